@@ -45,12 +45,52 @@ pub struct Finding {
 pub fn evaluate(scenario: &Scenario, timeline: &Timeline) -> Vec<Finding> {
     let one = |(of, expected): (ExpectationScope, &Expected)| {
         let (held, measured) = match timeline.span(of) {
+            Some(span) if is_cut_short(scenario, of, &span, timeline) => {
+                evaluate_in_part(&expected.what, span, timeline)
+            }
             Some(span) => evaluate_in_span(&expected.what, span, timeline),
             None => (ExpectationResult::Unknown, "the run did not get that far".to_owned()),
         };
         Finding { text: expected.text.clone(), line: expected.line, held, measured }
     };
     scenario.expected().map(one).collect()
+}
+
+/// Returns true if the run ended before a step's fault had lasted as long as the step asks.
+fn is_cut_short(
+    scenario: &Scenario,
+    scope: ExpectationScope,
+    span: &Range<Duration>,
+    seen: &Timeline,
+) -> bool {
+    let ExpectationScope::Step(step) = scope else { return false };
+    scenario.steps[step].lasts.is_some_and(|lasts| span.start + lasts > seen.lasted)
+}
+
+/// Evaluates an expectation over the beginning of its period. What has not happened yet might have
+/// happened in the rest.
+fn evaluate_in_part(
+    what: &Expectation,
+    span: Range<Duration>,
+    seen: &Timeline,
+) -> (ExpectationResult, String) {
+    let may_follow = match *what {
+        Expectation::Some { .. } | Expectation::Leads { .. } | Expectation::Voters { .. } => true,
+        Expectation::Elections { least, .. } => count_elections(&span, seen) < least,
+        _ => false,
+    };
+    let duration = short_duration(span.end - span.start);
+    match evaluate_in_span(what, span, seen) {
+        (ExpectationResult::No, measured) if may_follow => {
+            let measured = format!("{measured}, but the run ended {duration} after the step");
+            (ExpectationResult::Unknown, measured)
+        }
+        result => result,
+    }
+}
+
+fn count_elections(span: &Range<Duration>, seen: &Timeline) -> u64 {
+    seen.elections.iter().filter(|(at, _)| span.contains(at)).count() as u64
 }
 
 fn from_bool(is: bool) -> ExpectationResult {
@@ -117,7 +157,7 @@ fn evaluate_in_span(
             (from_bool(count >= least), format!("{count} {one}s were {answered}"))
         }
         Expectation::Elections { least, most } => {
-            let count = seen.elections.iter().filter(|(at, _)| span.contains(at)).count() as u64;
+            let count = count_elections(&span, seen);
             let s = if count == 1 { "" } else { "s" };
             (from_bool((least..=most).contains(&count)), format!("{count} election{s}"))
         }
@@ -244,6 +284,22 @@ mod tests {
         seen.steps = vec![(Some(secs(9)), Some(secs(12)))];
         assert_eq!(seen.span(ExpectationScope::Step(0)), Some(secs(9)..secs(10)));
         assert_eq!(seen.span(ExpectationScope::After(0)), None);
+    }
+
+    #[test]
+    fn a_fault_that_the_end_of_the_run_cuts_short_proves_no_absence() {
+        let text = "name = \"late\"\nteaches = \"Something.\"\nnodes = 3\nlasts = \"10s\"\n\
+                    expect = \"the verdict holds\"\n\
+                    [[step]]\nwhen = \"20 writes\"\ndo = \"isolate leader\"\nfor = \"4s\"\n\
+                    expect = [\"at least 1 election\", \"no write is acknowledged\"]\n";
+        let scenario = crate::read(crate::Source { name: "late.toml", text }).unwrap();
+        let results = |begun, ended| {
+            let seen = Timeline { steps: vec![(Some(secs(begun)), Some(secs(ended)))], ..seen() };
+            let findings = evaluate(&scenario, &seen);
+            (findings[0].held, findings[1].held)
+        };
+        assert_eq!(results(5, 9), (ExpectationResult::No, ExpectationResult::No));
+        assert_eq!(results(9, 10), (ExpectationResult::Unknown, ExpectationResult::No));
     }
 
     #[test]

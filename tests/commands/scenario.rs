@@ -17,12 +17,12 @@ fn kvctl(arguments: &[&str]) -> (i32, String, String) {
     (ended.code, ended.out, ended.err)
 }
 
-/// Returns a scenario that takes four seconds.
+/// Returns a scenario that leaves a busy machine time for an election.
 fn short(expectation: &str, more: &str) -> String {
     format!(
-        "name = \"short\"\nteaches = \"Something.\"\nnodes = 3\nlasts = \"4s\"\n\
+        "name = \"short\"\nteaches = \"Something.\"\nnodes = 3\nlasts = \"10s\"\n\
          expect = [\"the verdict holds\", \"all replicas are equal\"]\n\n[[step]]\n\
-         when = \"20 writes\"\ndo = \"isolate leader\"\nfor = \"1500ms\"\n\
+         when = \"20 writes\"\ndo = \"isolate leader\"\nfor = \"4s\"\n\
          expect = \"{expectation}\"\n{more}"
     )
 }
@@ -58,7 +58,7 @@ fn a_failed_expectation_exits_with_4() {
     let (code, out, err) = kvctl(&["chaos", "run", &path, "--up"]);
     assert_eq!(code, 4, "{out} {err}");
     let line = out.lines().find(|line| line.contains("no election")).unwrap_or_default();
-    assert!(line.contains("NO") && line.contains("1 election"), "{out}");
+    assert!(line.contains("NO") && !line.contains("0 elections"), "{out}");
     assert!(out.contains(" s  isolate "), "steps are printed as they happen: {out}");
 }
 
