@@ -169,7 +169,16 @@ fn users_with_more_rights_than_the_trial_has_granted() {
     for user in it.ok_as("root", "user list -o name").lines() {
         it.ok_as("root", &format!("user grant-role {user} root"));
     }
-    wait_for_progress(&it.home);
+    // The trial's own grants cannot explain so many requests in a row without a refusal.
+    let puts_of_users = || {
+        let found = it.ok_as("root", "get verify/users- --prefix -o json");
+        let found: Value = serde_json::from_str(&found).unwrap();
+        let keys = found["items"].as_array().unwrap().iter();
+        let areas = keys.filter(|it| !it["key"].as_str().unwrap().ends_with("mark"));
+        areas.map(|it| it["version"].as_u64().unwrap()).sum::<u64>()
+    };
+    let before = puts_of_users();
+    wait_until("the users do not write", || puts_of_users() > before + 50);
     assert_broken(verify, &["rights"]);
 }
 

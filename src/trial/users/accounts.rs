@@ -87,12 +87,13 @@ impl Accounts {
             ensure(AuthError::UserExists, async || operator.user_add(name, Some(password)).await)
                 .await?;
         }
-        operator.user_grant_role(NAME, ROOT).await?;
+        // Granting a role twice changes nothing.
+        repeat_if_unknown(async || operator.user_grant_role(NAME, ROOT).await).await?;
         if self.record.added_root {
-            operator.user_add(ROOT, None).await?;
+            ensure(AuthError::UserExists, async || operator.user_add(ROOT, None).await).await?;
         }
         if self.record.granted_root {
-            operator.user_grant_role(ROOT, ROOT).await?;
+            repeat_if_unknown(async || operator.user_grant_role(ROOT, ROOT).await).await?;
         }
         if self.record.enabled {
             operator.auth_enable().await?;
@@ -162,9 +163,13 @@ pub async fn ensure(
     done: AuthError,
     change: impl AsyncFn() -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let result = match change().await {
+    let result = repeat_if_unknown(change).await;
+    result.or_else(|error| if is(&error, done) { Ok(()) } else { Err(error) })
+}
+
+async fn repeat_if_unknown(change: impl AsyncFn() -> Result<(), Error>) -> Result<(), Error> {
+    match change().await {
         Err(error) if error.kind == Kind::Unknown => change().await,
         result => result,
-    };
-    result.or_else(|error| if is(&error, done) { Ok(()) } else { Err(error) })
+    }
 }

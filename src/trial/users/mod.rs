@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::join_all;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
 use super::check::{TrialCheck, TrialError, Unmet};
 use super::credentials::{ClientCredentials, connect};
@@ -35,6 +36,10 @@ const AREAS: u8 = 4;
 
 /// Time limit for a node to learn that authentication is enabled.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Time that the clients get at the end, if their responses do not allow a verdict yet.
+const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maximum number of recorded responses: more than a day's worth.
 const MAX_OBSERVATIONS: usize = 20_000_000;
@@ -66,6 +71,12 @@ impl Ledger {
     /// Returns the key at which an area begins, and the previous one ends.
     fn area(&self, area: u8) -> Bytes {
         format!("{}{area}", self.prefix).into()
+    }
+
+    /// Returns true if one request was allowed and another refused, as a verdict requires.
+    fn has_both_decisions(&self) -> bool {
+        let all = self.observations.borrow();
+        all.iter().any(is_allowed) && !all.iter().all(is_allowed)
     }
 
     fn observe(&self, observation: Observation) {
@@ -130,6 +141,10 @@ impl UserTrial {
 
     /// Stops the clients, removes the users and roles, and judges the responses.
     pub async fn finish(mut self) -> [TrialCheck; 2] {
+        let end = Instant::now() + EVIDENCE_TIMEOUT;
+        while !self.ledger.has_both_decisions() && Instant::now() < end {
+            sleep(POLL_INTERVAL).await;
+        }
         self.tasks.shutdown().await;
         let removed = self.accounts.remove().await.map_err(Unmet::Unseen);
         [TrialCheck::new("rights", judge(&self.ledger)), TrialCheck::new("users removed", removed)]
@@ -147,6 +162,10 @@ async fn wait_for_nodes(nodes: &[NodeEndpoints], credentials: &ClientCredentials
     join_all(nodes.iter().map(read)).await;
 }
 
+fn is_allowed(observation: &Observation) -> bool {
+    matches!(observation.decision, Decision::Allowed { .. })
+}
+
 fn judge(ledger: &Ledger) -> Result<String, Unmet> {
     let (grants, observations) = (ledger.grants.borrow(), ledger.observations.borrow());
     let mut wrong = violations(&grants, &observations);
@@ -154,14 +173,13 @@ fn judge(ledger: &Ledger) -> Result<String, Unmet> {
     if let Some(first) = wrong.first() {
         return Err(Unmet::Broken(format!("{} wrong decisions; the first: {first}", wrong.len())));
     }
-    let is_allowed = |it: &&Observation| matches!(it.decision, Decision::Allowed { .. });
-    let allowed = observations.iter().filter(is_allowed).count();
+    let allowed = observations.iter().filter(|it| is_allowed(it)).count();
     let (refused, ended) = (observations.len() - allowed, ledger.ended_watches.get());
     let counts = format!(
         "{allowed} answers and {refused} refusals match {} grants; {ended} watches were ended",
         grants.len()
     );
-    match allowed > 0 && refused > 0 {
+    match ledger.has_both_decisions() {
         true => Ok(counts),
         false => Err(Unmet::Unseen(format!("too few responses: {counts}"))),
     }

@@ -18,7 +18,8 @@ use kvraft_etcd_client::{self as etcd_client, WatchError, WatchOptions, WatchRes
 use kvraft_kv::auth::AuthError;
 use kvraft_kv::{PutRequest, RequestOp, Transaction};
 
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// Time limit of a request. A third of it must suffice for a login, which hashes the password.
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause between two requests.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Number of requests after which a client switches nodes.
