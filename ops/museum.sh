@@ -8,9 +8,9 @@
 need_build_tools
 
 say "build nodes that can have bugs"
-target=${CARGO_TARGET_DIR:-target}/museum
-cargo build --locked --release --features museum --target-dir "$target"
-export PATH="$PWD/$target/release:$PATH"
+cargo build --locked --profile quick "${without_jemalloc[@]}" --features museum \
+    --target-dir "$target/museum"
+export PATH="$target/museum/quick:$PATH"
 KVRAFT_HOME=$(mktemp -d "${TMPDIR:-/tmp}/kvraft-museum.XXXXXX")
 export KVRAFT_HOME
 trap 'kvctl cluster down --purge >/dev/null 2>&1 || true; rm -rf "$KVRAFT_HOME"' EXIT
