@@ -185,10 +185,15 @@ fn figure_8_is_caught_from_any_first_seed() {
 fn each_repair_that_is_switched_off_is_missed() {
     for bug in RepairBug::ALL {
         let search = kvraft_sim::bug_search::search_for_repair(*bug);
-        let caught = (0..search.seeds).find(|seed| sim::run(*seed, &search.plan).broken.is_some());
+        let algorithm = match bug {
+            RepairBug::SimplexSnapshotRefetched => Algorithm::Bft,
+            _ => Algorithm::Raft,
+        };
+        let is_caught = |seed: &u64| algorithm.run(*seed, &search.plan).broken.is_some();
+        let caught = (0..search.seeds).find(is_caught);
         let seed = caught.unwrap_or_else(|| panic!("{bug:?} is not caught"));
         let honest = SimulationOptions { bugs: EnabledBug::none(), ..search.plan };
-        assert_no_violation(&sim::run(seed, &honest));
+        assert_no_violation(&algorithm.run(seed, &honest));
     }
 }
 

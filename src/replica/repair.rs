@@ -359,7 +359,10 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             LogEvent::SnapshotReceived { snapshot } => self.adopt(snapshot),
             LogEvent::SnapshotRejected { index, why } => {
                 self.notices.push(SnapshotNotice::Rejected { index, why });
-                self.fetch.rejected();
+                match self.options.consensus.bugs.has_repair(RepairBug::RejectedSnapshotRefetched) {
+                    true => self.fetch.over(),
+                    false => self.fetch.rejected(),
+                }
             }
             _ => {}
         }
@@ -468,6 +471,9 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             match action {
                 RepairAction::Repair(entry) => self.repair_entry(entry),
                 RepairAction::RepairAsLast(entry) => {
+                    if self.options.consensus.bugs.has_repair(RepairBug::UncommittedSuccessorKept) {
+                        return;
+                    }
                     if let Err(why) = kvraft_storage::cut_after(&mut self.log, index) {
                         self.outputs.push(Output::PeerRejected { from: self.id, why });
                         return;

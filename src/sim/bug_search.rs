@@ -53,7 +53,7 @@ pub fn search_for_access(bug: AccessBug) -> BugSearch {
 
 /// Returns the search plan for a bug of repair.
 pub fn search_for_repair(bug: RepairBug) -> BugSearch {
-    use FaultCategory::{Crash, FullDisk, Partition, Rot};
+    use FaultCategory::{Crash, FullDisk, Partition, PowerCut, Rot};
     let only = |kinds, rate| Bias { kinds, rate: Some(rate), ..Bias::default() };
     let damaged_snapshots = Bias { snapshots: true, ..only(&[Rot, Crash], 0.2) };
     let (nodes, bias, description) = match bug {
@@ -67,6 +67,21 @@ pub fn search_for_repair(bug: RepairBug) -> BugSearch {
             3,
             Bias { snapshots: true, ..only(&[FullDisk, Partition], 1.0) },
             "snapshots all the time, nodes that fall behind, and full disks",
+        ),
+        RepairBug::RejectedSnapshotRefetched => (
+            3,
+            Bias { snapshots: true, ..only(&[FullDisk, Rot], 2.0) },
+            "damaged snapshots, and full disks",
+        ),
+        RepairBug::SimplexSnapshotRefetched => (
+            4,
+            Bias { snapshots: true, ..only(&[FullDisk, Partition], 1.0) },
+            "snapshots all the time, nodes that fall behind, and full disks",
+        ),
+        RepairBug::UncommittedSuccessorKept => (
+            2,
+            Bias { idle: 20.0, ..only(&[PowerCut, Rot], 1.0) },
+            "two nodes, one slow disk, power cuts right after elections, and corrupted entries",
         ),
         RepairBug::RepairNeedsMajority => (
             2,

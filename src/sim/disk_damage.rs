@@ -30,13 +30,19 @@ use kvraft_storage::snapshot_format::parse_snapshot_name;
 static SNAPSHOT_REPAIR: Rule = Rule {
     name: "snapshot repair",
     section: "ops/runbooks/corruption.md",
-    says: "a node replaces a damaged snapshot and never sends it, and a leader does not keep \
-           sending a rejected one while it has a newer one",
+    says: "a node replaces a damaged snapshot and never sends it, a leader does not keep \
+           sending a rejected one while it has a newer one, and a node pauses before it fetches \
+           a rejected one again",
 };
 
 /// Number of times that a node may reject an outdated snapshot. A leader learns of a rejection
 /// unless the response is lost, and this many are not lost in a row.
 const MAX_REJECTIONS: u32 = 12;
+
+/// Number of snapshots that one process may fetch and reject within [`REFETCH_PERIOD`]. Pauses that
+/// double allow fewer, even on a clock that runs four times as fast.
+const MAX_REFETCHES: usize = 6;
+const REFETCH_PERIOD: Duration = Duration::from_millis(1_500);
 
 /// Interval and number of the inspections within which a healed cluster must have replaced its
 /// damaged snapshots.
@@ -205,6 +211,7 @@ impl<C: SimulatedCore> Simulation<C> {
                 Err(unsound(format!("node {id} wrongly reports that {it}")))
             }
             SnapshotNotice::Rejected { index, why } if why.contains("no space") => {
+                self.count_refetch(node_index)?;
                 self.count_rejection(node_index, index)
             }
             SnapshotNotice::Rejected { index, why } if self.properties.liars.is_empty() => {
@@ -213,6 +220,24 @@ impl<C: SimulatedCore> Simulation<C> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Checks that a node which fetches snapshots by itself does not reject them in quick succession.
+    fn count_refetch(&mut self, node_index: usize) -> PropertyResult {
+        let node = &mut self.nodes[node_index];
+        if !node.repairing && C::FAULT_MODEL.capabilities().stable_leader {
+            return Ok(());
+        }
+        node.refetches.retain(|at| *at + REFETCH_PERIOD > self.now);
+        node.refetches.push(self.now);
+        if node.refetches.len() <= MAX_REFETCHES {
+            return Ok(());
+        }
+        SNAPSHOT_REPAIR.violated(format!(
+            "node {} has fetched and rejected {} snapshots within {REFETCH_PERIOD:?}",
+            node.id,
+            node.refetches.len()
+        ))
     }
 
     fn count_rejection(&mut self, node_index: usize, index: LogIndex) -> PropertyResult {

@@ -87,6 +87,31 @@ pub(crate) fn damage_snapshots(random: &mut Random, schedule: &mut Schedule) {
     }
 }
 
+/// Replaces the faults with a sequence that corrupts an entry whose successor no peer has:
+///
+/// 1. Node 1, whose disk is slow, is elected and isolated. It stores an entry that node 2 lacks.
+/// 2. It is elected again and sends that entry with the first of its new term.
+/// 3. In a power cut, it loses the newer entry. One of node 2's last entries is corrupted.
+pub(crate) fn corrupt_during_power_cuts(random: &mut Random, schedule: &mut Schedule) {
+    schedule.setting.disk = ms(1)..ms(2);
+    schedule.setting.value_bytes = 0;
+    schedule.setting.cache_bytes = 1 << 20;
+    let what = SimFaultKind::SlowDisk { target: Target::Node(NodeId(1)), latency: ms(30)..ms(35) };
+    schedule.faults = vec![Fault { when: FaultTrigger::At(ms(0)), lasts: schedule.duration, what }];
+    let mut add = |nth, wait, lasts, what| {
+        let when = FaultTrigger::AfterElection { nth, wait: ms(wait) };
+        schedule.faults.push(Fault { when, lasts: ms(lasts), what });
+    };
+    // Node 2 first gets time to catch up, so that the leader has all that it must send in memory.
+    for first in (2..20).step_by(3) {
+        add(first - 1, 300, 50, SimFaultKind::PowerCut { loss: CrashLoss::Nothing });
+        add(first, 0, 700, SimFaultKind::Isolate { target: Target::Leader });
+        add(first + 1, 25, 80, SimFaultKind::PowerCut { loss: CrashLoss::Unsynced });
+        let place = (999 - random.below(200)) as f64 / 1000.0;
+        add(first + 1, 35, 80, SimFaultKind::Rot { target: Target::Node(NodeId(2)), place });
+    }
+}
+
 /// Makes values as large as the segments allow, with messages and chunks that fit them.
 fn use_large_values(setting: &mut RunSettings) {
     (setting.value_bytes, setting.max_message_bytes) = (2_500, 10_000);

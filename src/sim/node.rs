@@ -83,6 +83,8 @@ pub struct Node<C: SimulatedCore> {
     pub(crate) damaged_snapshot: Option<DamagedSnapshot>,
     /// Outdated snapshot that the node rejected last, and the number of its rejections.
     pub(crate) rejected: (LogIndex, u32),
+    /// Recent times at which the running process rejected a snapshot that it had asked for.
+    pub(crate) refetches: Vec<Instant>,
     random: Random,
 }
 
@@ -111,6 +113,7 @@ impl<C: SimulatedCore> Node<C> {
             committed_at_start: LogIndex(0),
             damaged_snapshot: None,
             rejected: (LogIndex(0), 0),
+            refetches: Vec::new(),
             random,
             born: false,
             damaged: false,
@@ -195,6 +198,7 @@ impl<C: SimulatedCore> Node<C> {
     pub fn crash(&mut self, loss: CrashLoss) -> BTreeSet<RequestId> {
         self.replica = None;
         self.repairing = false;
+        self.refetches.clear();
         self.life += 1;
         self.wake = None;
         self.disk_busy = false;

@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::fault_combinations::{combine, damage_snapshots, loss, ms};
+use super::fault_combinations::{combine, corrupt_during_power_cuts, damage_snapshots, loss, ms};
 use super::fault_patterns::FaultPattern;
 use super::schedule::{
     ClientPlan, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule, SimFaultKind, Target,
@@ -152,6 +152,8 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
     } else if options.bias.snapshots && options.bias.kinds.contains(&FaultCategory::Rot) {
         schedule.faults.retain(|fault| !matches!(fault.what, SimFaultKind::Rot { .. }));
         damage_snapshots(random, &mut schedule);
+    } else if options.bias.kinds == [FaultCategory::PowerCut, FaultCategory::Rot] {
+        corrupt_during_power_cuts(random, &mut schedule);
     }
     schedule
 }

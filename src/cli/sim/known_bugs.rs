@@ -51,10 +51,12 @@ impl KnownBug {
     /// Returns the algorithm with which the bug is searched.
     fn algorithm(self) -> Algorithm {
         match self {
+            KnownBug::Byzantine(_) | KnownBug::Repair(RepairBug::SimplexSnapshotRefetched) => {
+                Algorithm::Bft
+            }
             KnownBug::Raft(_) | KnownBug::Access(_) | KnownBug::Host(_) | KnownBug::Repair(_) => {
                 Algorithm::Raft
             }
-            KnownBug::Byzantine(_) => Algorithm::Bft,
         }
     }
 

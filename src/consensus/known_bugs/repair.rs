@@ -14,6 +14,9 @@ pub enum RepairBug {
     EntriesNotFetched,
     RejectedSnapshotResent,
     RepairNeedsMajority,
+    UncommittedSuccessorKept,
+    RejectedSnapshotRefetched,
+    SimplexSnapshotRefetched,
 }
 
 impl RepairBug {
@@ -26,6 +29,9 @@ impl RepairBug {
         RepairBug::EntriesNotFetched,
         RepairBug::RejectedSnapshotResent,
         RepairBug::RepairNeedsMajority,
+        RepairBug::UncommittedSuccessorKept,
+        RepairBug::RejectedSnapshotRefetched,
+        RepairBug::SimplexSnapshotRefetched,
     ];
 
     /// Returns its name on the command line.
@@ -39,6 +45,9 @@ impl RepairBug {
             RepairBug::EntriesNotFetched => "entries-not-fetched",
             RepairBug::RejectedSnapshotResent => "rejected-snapshot-resent",
             RepairBug::RepairNeedsMajority => "repair-needs-majority",
+            RepairBug::UncommittedSuccessorKept => "uncommitted-successor-kept",
+            RepairBug::RejectedSnapshotRefetched => "rejected-snapshot-refetched",
+            RepairBug::SimplexSnapshotRefetched => "simplex-snapshot-refetched",
         }
     }
 
@@ -83,6 +92,21 @@ impl RepairBug {
                 "A node removes a damaged entry only if a majority lacks it. In a cluster of two, \
                  that majority would include the node itself.",
                 "an entry is uncommitted if the voters that may have it are no majority",
+            ),
+            RepairBug::UncommittedSuccessorKept => (
+                "A node restores a damaged entry only if a peer also has the entry after it. In a \
+                 cluster of two, that entry may exist nowhere else.",
+                "a node removes an entry that all other voters lack, to restore the one before",
+            ),
+            RepairBug::RejectedSnapshotRefetched => (
+                "A node that repairs its log cannot store a peer's snapshot, and fetches it again \
+                 at once.",
+                "a node waits longer after each snapshot that it rejects",
+            ),
+            RepairBug::SimplexSnapshotRefetched => (
+                "A Simplex node that has fallen behind cannot store a snapshot, and fetches it \
+                 again at once.",
+                "a node waits longer after each snapshot that it rejects",
             ),
         };
         let section = "ops/runbooks/corruption.md";

@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kvraft_consensus::known_bugs::RepairBug;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId};
 use kvraft_consensus::{Effect, SnapshotChunk, SnapshotMetadata, SnapshotTransfer};
 use serde::{Deserialize, Serialize};
@@ -176,7 +177,9 @@ impl Simplex {
     }
 
     pub(crate) fn snapshot_rejected(&mut self, now: Instant, index: LogIndex) {
-        if self.snapshots.download.take_if(|download| download.offer.index == index).is_some() {
+        if self.snapshots.download.take_if(|download| download.offer.index == index).is_some()
+            && !self.config.bugs.has_repair(RepairBug::SimplexSnapshotRefetched)
+        {
             self.snapshots.pace.note_rejection(now, self.config.election_timeout.start);
         }
     }
