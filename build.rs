@@ -1,6 +1,6 @@
 //! Generates the Cap'n Proto code of `kvraft-schema`, and checks that `schema/compiled` is current.
 //!
-//! `src/schema` links to this file and to `schema/`, so that its package contains both. The output
+//! `src/base/schema` links to this file and to `schema/`, so that its package contains both. The output
 //! of both schema compilers is committed in `schema/compiled`, so only `make schemas` needs them.
 
 use std::error::Error;

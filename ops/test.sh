@@ -8,7 +8,8 @@ need_build_tools
 read -ra filters <<<"${TESTS:-}"
 
 if [ -n "${CRATE:-}" ]; then
-    [ -f "src/$CRATE/Cargo.toml" ] || die "there is no crate in src/$CRATE; try CRATE=replica"
+    grep -q "^kvraft-$CRATE = " Cargo.toml ||
+        die "there is no crate kvraft-$CRATE; try CRATE=replica"
     # The root package selects the features of a whole run, so no dependency is rebuilt. --benches
     # selects the crate's tests, but no target of the root package.
     step "tests of $CRATE" run_tests -p kvraft -p "kvraft-$CRATE" --benches -- "${filters[@]}"

@@ -11,7 +11,7 @@ case $release in
 808c060* | 5bed07a*) RELEASED_VERSION=6 ;;
 *) die "$release is not a release: set RELEASE to 5bed07a, 808c060 or 030d7f8" ;;
 esac
-LATEST_VERSION=$(sed -n 's/^pub const LATEST_VERSION: u16 = \(.*\);/\1/p' src/kv/version.rs)
+LATEST_VERSION=$(sed -n 's/^pub const LATEST_VERSION: u16 = \(.*\);/\1/p' src/store/kv/version.rs)
 export RELEASED_VERSION LATEST_VERSION
 need_build_tools
 place=$(mktemp -d "${TMPDIR:-/tmp}/kvraft-upgrade.XXXXXX")

@@ -18,7 +18,7 @@
 //! Both clients against a temporary cluster (`cargo build && cargo run --example clients`):
 //!
 //! ```no_run
-#![doc = include_str!("examples/clients.rs")]
+#![doc = include_str!("testing/examples/clients.rs")]
 //! ```
 //!
 //! # Glossary
@@ -51,17 +51,17 @@
 //!   and never acknowledged. **Corruption**: damage to durable data.
 
 #[cfg(not(doc))]
-mod exports;
+mod released;
 pub mod testing;
 
 #[cfg(not(doc))]
-pub use exports::{
+pub use released::{
     chaos, client, codec, config, connection_limit, consensus, control, etcd_client, grpc,
     known_bugs as museum, known_bugs, kv, link, observe, quota, record, replica, retention, rpc,
     schema, storage, supervisor, text, tls, types, units, verify,
 };
 #[cfg(all(not(doc), feature = "programs"))]
-pub use exports::{cli, node, scenario, sim, trial};
+pub use released::{cli, node, scenario, sim, trial};
 #[doc(inline)]
 pub use {kvraft_net::login::Login, kvraft_protocol::KeyValueClient};
 // The documentation shows these modules without their former names, and omits the others.

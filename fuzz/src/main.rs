@@ -2,15 +2,15 @@
 
 #![no_main]
 
-#[path = "../../src/stepper"]
+#[path = "../../src/learn/stepper"]
 mod raft {
     pub mod log;
 }
-#[path = "../../tests/spec"]
+#[path = "../../tests/deterministic/spec"]
 mod spec {
     pub mod disk;
 }
-#[path = "../../tests/fuzz/targets/mod.rs"]
+#[path = "../../tests/deterministic/fuzz/targets/mod.rs"]
 mod targets;
 
 use std::sync::OnceLock;

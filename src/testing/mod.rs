@@ -1,7 +1,7 @@
 //! Real clusters for tests: real processes, sockets and disks, in a temporary directory.
 //!
 //! ```no_run
-#![doc = include_str!("../examples/test_cluster.rs")]
+#![doc = include_str!("examples/test_cluster.rs")]
 //! ```
 //!
 //! # What can go wrong

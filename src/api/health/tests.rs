@@ -1,0 +1,110 @@
+//! Cases that are hard to produce on a live cluster. `tests/live/health` compares the
+//! judgement with real requests.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::*;
+use kvraft_consensus::FaultModel;
+use kvraft_consensus::types::{LogIndex, NodeId, Revision};
+
+/// Returns a healthy cluster that node 1 leads.
+fn cluster(nodes: u64) -> ClusterObservation {
+    let member = |node| MemberObservation {
+        node: NodeId(node),
+        not_ready: None,
+        should_run: true,
+        is_disk_full: false,
+        condition: Some(Condition::default()),
+    };
+    ClusterObservation {
+        model: FaultModel::Crash,
+        leader: Some(NodeId(1)),
+        voters: (1..=nodes).map(NodeId).collect(),
+        members: (1..=nodes).map(member).collect(),
+    }
+}
+
+fn condition(cluster: &mut ClusterObservation, node: usize) -> &mut Condition {
+    cluster.members[node - 1].condition.as_mut().unwrap()
+}
+
+/// Judges members with these indexes, hashes and bases. Returns the ones that it names.
+fn differing(states: &[(u64, &str, &str)]) -> Vec<u64> {
+    let mut cluster = cluster(states.len() as u64);
+    for (node, (index, hash, basis)) in (1..).zip(states) {
+        condition(&mut cluster, node).state = Some(StateSummary {
+            index: LogIndex(*index),
+            revision: Revision(5),
+            hash: Some(hash.to_string()),
+            hash_basis: basis.to_string(),
+        });
+    }
+    let report = judge(&cluster);
+    assert_eq!(report.is_ready, report.problems.is_empty());
+    report.problems.iter().flat_map(|it| &it.nodes).map(|node| node.0).collect()
+}
+
+#[test]
+fn states_are_compared_only_at_the_same_index_and_on_the_same_basis() {
+    assert_eq!(differing(&[(9, "a", ""), (9, "a", ""), (8, "b", "")]), [0; 0]);
+    assert_eq!(differing(&[(9, "a", ""), (9, "a", ""), (9, "b", "other")]), [0; 0]);
+    assert_eq!(differing(&[(9, "b", ""), (9, "a", ""), (9, "a", "")]), [1]);
+    assert_eq!(differing(&[(9, "a", ""), (9, "b", ""), (8, "c", "")]), [1, 2]);
+}
+
+#[test]
+fn an_alarm_that_only_a_lagging_member_knows_has_been_cleared() {
+    let mut cluster = cluster(3);
+    condition(&mut cluster, 3).alarms.insert(Alarm::NoSpace);
+    assert_eq!(judge(&cluster).health, Health::Ready);
+    condition(&mut cluster, 1).alarms.insert(Alarm::NoSpace);
+    let report = judge(&cluster);
+    assert_eq!(report.to_string(), "not ready (alarm NOSPACE)");
+    assert!(report.has_started && report.has_quorum() && !report.is_ready);
+}
+
+#[test]
+fn followers_report_the_alarm_for_a_leader_of_an_older_version() {
+    let mut cluster = cluster(3);
+    cluster.members[0].condition = None;
+    condition(&mut cluster, 2).alarms.insert(Alarm::Corrupt);
+    assert!(judge(&cluster).has(ProblemKind::AlarmCorrupt));
+}
+
+#[test]
+fn a_deposed_leader_does_not_make_the_others_stalled() {
+    let mut cluster = cluster(3);
+    let silent = [1, 2].map(|node| (NodeId(node), Stall::Replication));
+    condition(&mut cluster, 3).stalled.extend(silent);
+    assert_eq!(judge(&cluster).health, Health::Ready);
+}
+
+#[test]
+fn a_stopped_node_degrades_a_cluster_that_is_still_ready() {
+    let mut cluster = cluster(3);
+    cluster.members[2].not_ready = Some("stopped".to_owned());
+    cluster.members[2].should_run = false;
+    let report = judge(&cluster);
+    assert_eq!(report.health, Health::Degraded { ready: 2, nodes: 3 });
+    assert!(report.is_ready);
+    cluster.members[1].not_ready = Some("stopped".to_owned());
+    cluster.members[1].should_run = false;
+    assert!(!judge(&cluster).is_ready, "the leader has not noticed yet");
+}
+
+#[test]
+fn a_steady_backlog_is_no_stall() {
+    let mut detector = StallDetector::new(Duration::from_millis(150));
+    let mut observe = |seconds, durable, last| {
+        let (durable, last) = (LogIndex(durable), LogIndex(last));
+        let (node, committed, applied) = (NodeId(1), durable, durable);
+        let log = LogProgress { node, last, durable, committed, applied, peers: Vec::new() };
+        detector.observe(Duration::from_secs(seconds), &log)
+    };
+    for second in 0..=10 {
+        assert_eq!(observe(second, 100 * second, 100 * second + 50), BTreeMap::new());
+    }
+    assert_eq!(observe(14, 1000, 1100), [(NodeId(1), Stall::Disk)].into());
+    assert_eq!(observe(15, 1000, 1000), BTreeMap::new(), "the entries were removed");
+}

@@ -1,0 +1,88 @@
+// @ts-check
+// A run: the stepper's frames (src/learn/stepper/frame.rs), and the whole picture after each of them.
+
+/**
+ * @typedef {{id: number, role: string, term: number, vote: number | null,
+ *   timer: [string, number] | null, discarded: number, log: [number, string][], commit: number,
+ *   durable: number, is_writing: boolean, members: string,
+ *   progress: Record<number, [number, number]>}} NodeView
+ * @typedef {{number: number, from: number, to: number, label: string, text: string,
+ *   has_write: boolean}} MessageView
+ * @typedef {{core: string, term_name: string, properties: [string, string][],
+ *   rule_off: string | null}} ClusterView
+ * @typedef {{property: string, text: string}} Violation
+ * @typedef {{text: string, chapter: string | null}} Sentence
+ * @typedef {{command: string, note: string[], cluster: ClusterView | null, goal: string | null,
+ *   millis: number, sentences: Sentence[], nodes: NodeView[], sent: MessageView[],
+ *   delivered: number[], in_flight: number[], held: number[], partition: number[][],
+ *   cuts: [number, number][], violations: Violation[]}} Frame
+ * @typedef {{frames: Frame[], helps_at: number}} Comparison
+ * @typedef {{title: string, frames: Frame[], conclusion: string[],
+ *   comparison: Comparison | null}} RunData
+ */
+
+/**
+ * @typedef {object} Step
+ * @property {Frame} frame
+ * @property {ClusterView} cluster
+ * @property {number} start step at which the cluster started
+ * @property {NodeView[]} nodes
+ * @property {(MessageView & {sentAt: number})[]} messages of the whole cluster, by number
+ * @property {Violation[]} violations so far
+ * @property {string[]} note the latest one
+ */
+
+export class Run {
+  /** @param {RunData} data */
+  constructor(data) {
+    this.data = data;
+    this.last = data.frames.length - 1;
+    /** Step at which a challenge begins, or -1. */
+    this.challengeAt = data.frames.findIndex((frame) => frame.goal);
+    /** @type {Step[]} */
+    this.steps = [];
+    for (const [at, frame] of data.frames.entries()) {
+      /** @type {Omit<Step, "frame">} */
+      const before = frame.cluster
+        ? { cluster: frame.cluster, start: at, nodes: [], messages: [], violations: [], note: [] }
+        : this.steps[at - 1];
+      for (const sent of frame.sent) before.messages[sent.number] = { ...sent, sentAt: at };
+      const unchanged = before.nodes.filter(({ id }) => frame.nodes.every((it) => it.id !== id));
+      this.steps.push({
+        ...before,
+        frame,
+        nodes: [...unchanged, ...frame.nodes].sort((a, b) => a.id - b.id),
+        violations: [...before.violations, ...frame.violations],
+        note: frame.note.length > 0 ? frame.note : before.note,
+      });
+    }
+  }
+
+  /**
+   * Returns the run up to step `at`, followed by other frames.
+   * @param {number} at
+   * @param {Frame[]} more
+   * @param {Comparison | null} comparison
+   */
+  branch(at, more = [], comparison = null) {
+    const frames = [...this.data.frames.slice(0, at + 1), ...more];
+    if (this.isSolvedAt(at)) comparison = this.data.comparison;
+    return new Run({ title: this.data.title, frames, conclusion: [], comparison });
+  }
+
+  /** @param {number} at */
+  isSolvedAt(at) {
+    const goal = this.data.frames[this.challengeAt]?.goal;
+    const isBroken = this.steps[at].violations.some(({ property }) => property === goal);
+    return isBroken && this.data.comparison !== null;
+  }
+
+  /** @returns {string} a script that repeats the run */
+  script() {
+    /** @param {string[]} note */
+    const comment = (note) => (note.length > 0 ? `\n# ${note.join("\n#\n# ")}\n` : "");
+    const lines = this.data.frames.map(({ note, violations, command }) =>
+      `${comment(note)}${violations.length > 0 ? "expect-break " : ""}${command}\n`);
+    return `# Title: ${this.data.title}\n${lines.join("")}${comment(this.data.conclusion)}`;
+  }
+}

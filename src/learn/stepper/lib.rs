@@ -1,0 +1,38 @@
+//! Scripts that drive a group of consensus cores by hand, one message or timer at a time.
+//!
+//! The lessons of `kvctl learn` and the golden scripts in `tests/deterministic/raft` share this interpreter. It
+//! splits each command into steps, and returns a [`Frame`] for each: the new state, the reasons for
+//! it, and the verdicts of the safety checks. A frame also has the command that repeats exactly its
+//! step. So the frames up to any point are a script again, which a student can continue.
+//!
+//! ```text
+//!   script ──► Interpreter ──► Group: cores, disks, network, checks ──► frames
+//! ```
+
+mod command;
+mod comparison;
+mod disk;
+mod execution;
+mod frame;
+mod group;
+mod interpreter;
+pub mod limits;
+pub mod log;
+mod network;
+mod properties;
+mod raft;
+mod replayer;
+mod script;
+mod simplex;
+mod stepped_core;
+
+#[cfg(test)]
+mod tests;
+
+pub use command::COMMANDS;
+pub use frame::{Frame, NodeView};
+pub use group::{Group, Setup};
+pub use interpreter::{Interpreter, Outcome};
+pub use network::Selection;
+pub use replayer::{Continuation, Replayer};
+pub use script::{Run, Script, ScriptError};

@@ -1,0 +1,280 @@
+//! Dashboards, rules and alerts. A real Prometheus evaluates each expression while it scrapes a
+//! real cluster with injected faults.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::prometheus_api::Prometheus;
+use serde_json::Value;
+
+/// Returns all dashboards by file name.
+fn dashboards() -> BTreeMap<String, Value> {
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards");
+    let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    files
+        .filter(|path| path.extension().is_some_and(|it| it == "json"))
+        .map(|path| {
+            let name = path.file_name().unwrap().to_str().unwrap().to_owned();
+            let text = fs::read_to_string(&path).unwrap();
+            (name, serde_json::from_str(&text).unwrap())
+        })
+        .collect()
+}
+
+/// Returns all panels, including those in rows, but not the rows themselves.
+fn panels(dashboard: &Value) -> Vec<&Value> {
+    let mut all = Vec::new();
+    for panel in dashboard["panels"].as_array().unwrap() {
+        match panel["type"].as_str() {
+            Some("row") => all.extend(panel["panels"].as_array().into_iter().flatten()),
+            _ => all.push(panel),
+        }
+    }
+    all
+}
+
+/// Substitutes the variables in an expression, as Grafana does.
+fn substitute_variables(expression: &str) -> String {
+    let values = [
+        ("$__rate_interval", "10s"),
+        ("$__interval", "1s"),
+        ("$__range", "60s"),
+        ("$cluster", "default"),
+        ("$node", ".*"),
+    ];
+    let mut text = expression.to_owned();
+    for (variable, value) in values {
+        text = text.replace(variable, value);
+    }
+    assert!(!text.contains('$'), "unknown variable: {text}");
+    text
+}
+
+fn text<'v>(value: &'v Value, what: &str) -> &'v str {
+    value.as_str().unwrap_or_else(|| panic!("{what}: {value}"))
+}
+
+#[test]
+fn dashboards_are_portable_and_consistent() {
+    let mut uids = BTreeSet::new();
+    for (file, dashboard) in dashboards() {
+        assert!(uids.insert(text(&dashboard["uid"], &file).to_owned()), "{file}: its uid is used");
+        assert!(dashboard["id"].is_null(), "{file} has a fixed id");
+        assert!(dashboard["tags"].as_array().unwrap().contains(&"kvraft".into()), "{file}");
+        let variables = dashboard["templating"]["list"].as_array().unwrap();
+        let names: Vec<_> = variables.iter().map(|it| text(&it["name"], &file)).collect();
+        assert!(names.starts_with(&["datasource", "cluster"]), "{file}: {names:?}");
+        let links = dashboard["links"].as_array().unwrap();
+        assert!(links.iter().any(|link| link["type"] == "dashboards"), "{file} leads nowhere");
+        let mut ids = BTreeSet::new();
+        for panel in panels(&dashboard) {
+            let title = format!("{file}, {}", text(&panel["title"], &file));
+            assert!(ids.insert(panel["id"].as_u64().unwrap()), "{title}: its id is used");
+            let description = text(&panel["description"], &title);
+            assert!(description.contains("Good"), "{title} does not describe a healthy value");
+            assert_eq!(panel["datasource"]["uid"], "${datasource}", "{title}");
+            for target in panel["targets"].as_array().unwrap() {
+                assert_eq!(target["datasource"]["uid"], "${datasource}", "{title}");
+                let expression = text(&target["expr"], &title);
+                assert!(
+                    expression.contains("$cluster"),
+                    "{title} does not select a cluster: {expression}"
+                );
+            }
+        }
+    }
+    assert!(uids.len() >= 5, "{uids:?}");
+}
+
+/// Grafana 10 and 11 read `expr` and `step`, and later versions read `target`.
+#[test]
+fn every_annotation_has_its_query_in_both_forms() {
+    for (file, dashboard) in dashboards() {
+        for annotation in dashboard["annotations"]["list"].as_array().unwrap() {
+            let target = &annotation["target"];
+            assert_eq!(text(&annotation["expr"], &file), text(&target["expr"], &file), "{file}");
+            assert_eq!(
+                text(&annotation["step"], &file),
+                text(&target["interval"], &file),
+                "{file}"
+            );
+        }
+    }
+}
+
+/// Process that is killed when dropped.
+struct KillOnDrop(Child);
+
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Starts a cluster with Prometheus, and waits until all targets are scraped.
+fn monitored_cluster() -> (Home, Prometheus) {
+    let home = Home::new();
+    // Some panels have data only with TLS.
+    home.ok(&["cluster", "up", "-n", "3", "--tls"]);
+    home.ok(&["ops", "up", "--no-grafana", "--windows", "short"]);
+    let prometheus = Prometheus::of_cluster(&home);
+    wait_until("Prometheus does not scrape every target", || prometheus.healthy().len() == 4);
+    (home, prometheus)
+}
+
+fn generate_activity(home: &Home) {
+    home.ok(&["bench", "--op", "mixed", "--clients", "4", "--duration", "2s", "--warm-up", "0s"]);
+    home.ok(&[
+        "bench",
+        "--op",
+        "stale-get",
+        "--clients",
+        "4",
+        "--duration",
+        "1s",
+        "--warm-up",
+        "0s",
+    ]);
+    home.ok(&["lease", "grant", "60s"]);
+    home.ok(&["snapshot", "now"]);
+    home.ok(&["chaos", "delay", "5ms", "--links", "1-2"]);
+    home.ok(&["chaos", "pause", "leader"]);
+    home.ok(&["put", "k", "v"]);
+    home.ok(&["chaos", "heal"]);
+    home.ok(&["node", "kill", "leader"]);
+    home.ok(&["cluster", "wait"]);
+    home.ok(&["chaos", "loss", "20%", "--links", "1-3"]);
+    home.ok(&["bench", "--op", "put", "--clients", "4", "--duration", "2s", "--warm-up", "0s"]);
+}
+
+/// Returns the location and text of every expression of every panel.
+fn expressions() -> Vec<(String, String)> {
+    let mut all = Vec::new();
+    for (file, dashboard) in dashboards() {
+        for panel in panels(&dashboard) {
+            for target in panel["targets"].as_array().unwrap() {
+                let expression = substitute_variables(text(&target["expr"], &file));
+                all.push((format!("{file}, {}", panel["title"]), expression));
+            }
+        }
+    }
+    all
+}
+
+fn has_data(prometheus: &Prometheus, expression: &str) -> bool {
+    prometheus.query(expression).as_array().is_some_and(|it| !it.is_empty())
+}
+
+#[test]
+#[ignore = "needs Prometheus"]
+fn every_expression_of_every_panel_finds_its_data() {
+    let (home, prometheus) = monitored_cluster();
+    generate_activity(&home);
+    let mut empty = expressions();
+    assert!(empty.len() > 100, "{}", empty.len());
+    empty.retain(|(_, expression)| !has_data(&prometheus, expression));
+    // The remaining panels need a hidden fault or a node that is down.
+    home.ok(&["chaos", "heal"]);
+    let mut drill = home.command(&["chaos", "drill", "--within", "1s", "--patience", "1m"]);
+    drill.args(["--exercise", "dead-follower", "--seed", "1"]);
+    let drill = drill.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let _drill = KillOnDrop(drill);
+    wait_until("the drill does not begin", || {
+        has_data(&prometheus, "kvraft_chaos_faults{kind=\"hidden\"} > 0")
+    });
+    // Targets are scraped at different times, so some report the fault later than others.
+    let deadline = Instant::now() + Duration::from_secs(20);
+    while !empty.is_empty() {
+        assert!(Instant::now() < deadline, "{} find nothing: {empty:#?}", empty.len());
+        std::thread::sleep(Duration::from_millis(100));
+        empty.retain(|(_, expression)| !has_data(&prometheus, expression));
+    }
+}
+
+#[test]
+#[ignore = "needs Prometheus"]
+fn every_variable_has_values_and_every_annotation_is_valid() {
+    let (home, prometheus) = monitored_cluster();
+    home.ok(&["put", "k", "v"]);
+    for (file, dashboard) in dashboards() {
+        let variables = dashboard["templating"]["list"].as_array().unwrap();
+        for variable in variables.iter().filter(|it| it["type"] == "query") {
+            let query = &variable["query"];
+            let query = query["query"].as_str().or(query.as_str()).unwrap();
+            let inner = query.strip_prefix("label_values(").unwrap().strip_suffix(')').unwrap();
+            let (series, label) = inner.rsplit_once(',').unwrap();
+            let found = prometheus.query(&substitute_variables(series));
+            let has = |it: &Value| it["metric"][label.trim()].is_string();
+            assert!(found.as_array().unwrap().iter().any(has), "{file}: {query}");
+        }
+        let annotations = dashboard["annotations"]["list"].as_array().unwrap();
+        let annotations = annotations.iter().filter_map(|it| it["target"]["expr"].as_str());
+        assert!(annotations.clone().count() > 0, "{file} draws no faults");
+        annotations.for_each(|it| drop(prometheus.query(&substitute_variables(it))));
+    }
+}
+
+#[test]
+#[ignore = "needs Prometheus"]
+fn every_rule_and_alert_evaluates_without_an_error() {
+    let (home, prometheus) = monitored_cluster();
+    generate_activity(&home);
+    let rules = prometheus.get("/api/v1/rules");
+    let groups = rules["groups"].as_array().unwrap();
+    let rules: Vec<_> = groups.iter().flat_map(|it| it["rules"].as_array().unwrap()).collect();
+    assert!(rules.len() > 25, "{}", rules.len());
+    for rule in rules {
+        let name = text(&rule["name"], "a rule");
+        assert_eq!(rule["health"], "ok", "{name}: {}", rule["lastError"]);
+        if rule["type"] == "recording" {
+            let found = prometheus.query(name);
+            assert!(found.as_array().is_some_and(|it| !it.is_empty()), "{name} has no data");
+        }
+    }
+}
+
+/// promtool's unit tests: each alert fires when it must, and not in the nearest harmless case.
+#[test]
+#[ignore = "needs promtool"]
+fn alerts_fire_when_they_must_and_only_then() {
+    let promtool = std::env::var_os("PROMTOOL").unwrap_or_else(|| "promtool".into());
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/ops/prometheus");
+    let tests: Vec<_> = fs::read_dir(format!("{directory}/tests"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().is_some_and(|it| it == "yml"))
+        .collect();
+    assert!(!tests.is_empty());
+    let run = |arguments: &[&str], files: &[std::path::PathBuf]| {
+        let output = Command::new(&promtool).args(arguments).args(files).output();
+        let ended = crate::support::kvctl_home::decode_output(
+            output.expect("promtool is part of Debian's prometheus"),
+        );
+        assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
+    };
+    run(
+        &["check", "rules"],
+        &[directory.to_owned() + "/rules.yml", directory.to_owned() + "/alerts.yml"]
+            .map(Into::into),
+    );
+    run(&["test", "rules"], &tests);
+    // Each alert needs test cases and a runbook.
+    let alerts = fs::read_to_string(format!("{directory}/alerts.yml")).unwrap();
+    let cases: String = tests.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
+    let names = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
+    for name in names {
+        let count = cases.matches(&format!("alertname: {name}\n")).count();
+        assert!(
+            count >= 2,
+            "{name} has {count} cases: one in which it fires, and one in which not"
+        );
+    }
+    for page in alerts.lines().filter_map(|line| line.trim().strip_prefix("runbook: ")) {
+        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/").to_owned() + page.trim_matches('"');
+        assert!(fs::exists(&page).unwrap(), "there is no {page}");
+    }
+}

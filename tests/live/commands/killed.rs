@@ -1,0 +1,47 @@
+//! A command that kvctl runs ends when kvctl is killed.
+
+use std::fs;
+
+use kvraft_process::Identity;
+
+use crate::support::kvctl_home::{Home, wait_until};
+
+/// Starts a grandchild that ignores SIGTERM, and writes both pids.
+const SCRIPT: &str =
+    "(trap '' TERM; exec sleep 120) & echo $$ $! >pids.new; mv pids.new pids; wait";
+
+fn assert_command_ends(home: &Home, arguments: &[&str]) {
+    let mut command = home.command(&[arguments, &["--", "sh", "-c", SCRIPT]].concat());
+    let mut kvctl = command.current_dir(home.path()).spawn().unwrap();
+    let file = home.path().join("pids");
+    wait_until("the command does not start", || file.exists());
+    let identity = |pid: &str| Identity::of(pid.parse().unwrap()).unwrap().unwrap();
+    let processes =
+        Vec::from_iter(fs::read_to_string(file).unwrap().split_whitespace().map(identity));
+    // The guard starts right after the command.
+    let guard = format!("--guard-command\0{}", owner_field(kvctl.id()));
+    wait_until("there is no guard", || command_lines().any(|line| line.contains(&guard)));
+    kvctl.kill().unwrap();
+    kvctl.wait().unwrap();
+    wait_until("the command continues", || processes.iter().all(|it| !it.is_alive().unwrap()));
+}
+
+fn owner_field(pid: u32) -> String {
+    let owner = serde_json::to_string(&Identity::of(pid).unwrap().unwrap()).unwrap();
+    format!("{{\"owner\":{owner}")
+}
+
+fn command_lines() -> impl Iterator<Item = String> {
+    let processes = fs::read_dir("/proc").unwrap().flatten();
+    processes.filter_map(|entry| fs::read_to_string(entry.path().join("cmdline")).ok())
+}
+
+#[test]
+fn with_its_temporary_cluster() {
+    assert_command_ends(&Home::new(), &["cluster", "run", "-n", "1"]);
+}
+
+#[test]
+fn with_its_lock() {
+    assert_command_ends(&Home::with(1), &["lock", "job"]);
+}

@@ -1,0 +1,237 @@
+//! Prometheus metrics of a running cluster's nodes and supervisor.
+
+use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use crate::support::kvctl_home::{Home, wait_until};
+
+/// Returns the name and metrics address of each node and of the supervisor.
+fn scrape_targets(home: &Home) -> Vec<(String, String)> {
+    let status = home.json(&["cluster", "status"]);
+    let nodes =
+        status["nodes"].as_array().unwrap().iter().map(|node| {
+            (format!("node {}", node["node"]), node["http"].as_str().unwrap().to_owned())
+        });
+    let supervisor = status["http_address"].as_str().unwrap().to_owned();
+    nodes.chain([("the supervisor".to_owned(), supervisor)]).collect()
+}
+
+fn scrape(address: &str) -> String {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).unwrap();
+    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    assert!(head.starts_with("HTTP/1.0 200") || head.starts_with("HTTP/1.1 200"), "{head}");
+    body.to_owned()
+}
+
+/// Returns the names of all series, with their labels.
+fn series(text: &str) -> BTreeSet<String> {
+    let samples = text.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
+    samples.map(|line| line.rsplit_once(' ').unwrap().0.to_owned()).collect()
+}
+
+fn value(text: &str, series: &str) -> f64 {
+    let line = text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+    line.unwrap_or_else(|| panic!("no {series} in\n{text}")).parse().unwrap()
+}
+
+/// Performs every kind of operation that a metric counts.
+fn generate_activity(home: &Home) {
+    home.ok(&["put", "k", "v"]);
+    home.ok(&["get", "k"]);
+    home.ok(&["get", "k", "--stale"]);
+    home.ok(&["lease", "grant", "60s"]);
+    home.ok(&["put", "k", "w"]);
+    let revision = home.json(&["get", "k"])["revision"].to_string();
+    home.ok(&["del", "k"]);
+    home.ok(&["compact", &revision]);
+    home.ok(&["snapshot", "now"]);
+    home.ok(&["leader", "transfer"]);
+    home.ok(&["node", "kill", "leader"]);
+    home.ok(&["cluster", "wait"]);
+    home.ok(&["chaos", "pause", "leader"]);
+    home.ok(&["put", "k", "v"]);
+    home.ok(&["chaos", "heal"]);
+    home.ok(&["cluster", "wait"]);
+    home.ok(&["chaos", "delay", "5ms", "--links", "1-2"]);
+    home.ok(&["chaos", "isolate", "3"]);
+    home.ok(&["put", "k", "v"]);
+}
+
+#[test]
+fn every_series_exists_before_its_first_event() {
+    let home = Home::with(3);
+    let shown = |home: &Home| -> Vec<_> {
+        scrape_targets(home)
+            .into_iter()
+            .map(|(target, at)| (target, series(&scrape(&at))))
+            .collect()
+    };
+    let before = shown(&home);
+    generate_activity(&home);
+    home.ok(&["chaos", "heal"]);
+    home.ok(&["cluster", "wait"]);
+    for ((target, before), (_, after)) in before.iter().zip(shown(&home)) {
+        let new: Vec<_> = after.difference(before).collect();
+        assert!(new.is_empty(), "{target} exports new metrics: {new:#?}");
+        let gone: Vec<_> = before.difference(&after).collect();
+        assert!(gone.is_empty(), "{target} no longer exports {gone:#?}");
+    }
+}
+
+/// Metrics that the alerts and dashboards of etcd's mixin use.
+const ETCD_MIXIN_METRICS: [&str; 18] = [
+    "etcd_disk_backend_commit_duration_seconds_bucket",
+    "etcd_disk_wal_fsync_duration_seconds_bucket",
+    "etcd_mvcc_db_total_size_in_bytes",
+    "etcd_mvcc_db_total_size_in_use_in_bytes",
+    "etcd_network_client_grpc_received_bytes_total",
+    "etcd_network_client_grpc_sent_bytes_total",
+    "etcd_network_peer_received_bytes_total",
+    "etcd_network_peer_round_trip_time_seconds_bucket",
+    "etcd_network_peer_sent_bytes_total",
+    "etcd_network_peer_sent_failures_total",
+    "etcd_server_has_leader",
+    "etcd_server_leader_changes_seen_total",
+    "etcd_server_proposals_failed_total",
+    "etcd_server_quota_backend_bytes",
+    "grpc_server_handled_total",
+    "grpc_server_handling_seconds_bucket",
+    "grpc_server_started_total",
+    "process_resident_memory_bytes",
+];
+
+#[test]
+fn all_metrics_of_the_etcd_mixin_exist() {
+    let home = Home::with(3);
+    let leader = home.leader();
+    let follower = (1..=3).find(|id| *id != leader).unwrap();
+    home.ok(&["put", "k", "v"]);
+    let of_leader = scrape_targets(&home)[leader as usize - 1].1.clone();
+    let text = scrape(&of_leader);
+    for name in ETCD_MIXIN_METRICS {
+        let is_there =
+            |line: &str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
+        assert!(text.lines().any(is_there), "no {name}");
+    }
+    let count = |name: &str| value(&text, name);
+    assert!(count("etcd_disk_backend_commit_duration_seconds_count") >= 1.0);
+    let round_trips =
+        format!("etcd_network_peer_round_trip_time_seconds_count{{To=\"{follower}\"}}");
+    assert!(count(&round_trips) >= 1.0);
+    let received = format!("etcd_network_peer_received_bytes_total{{From=\"{follower}\"}}");
+    assert!(count(&received) >= 1.0);
+    // Messages to a stopped node fail, and the mixin's first alert counts these failures.
+    let failures = format!("etcd_network_peer_sent_failures_total{{To=\"{follower}\"}}");
+    let before = count(&failures);
+    home.ok(&["node", "stop", &follower.to_string()]);
+    wait_until("nothing fails", || value(&scrape(&of_leader), &failures) > before + 3.0);
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn metrics_pass_promtool_lint() {
+    let home = Home::with(3);
+    generate_activity(&home);
+    let promtool = std::env::var_os("PROMTOOL").unwrap_or_else(|| "promtool".into());
+    for (target, at) in &scrape_targets(&home) {
+        let mut check = Command::new(&promtool)
+            .args(["check", "metrics"])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("promtool is part of Debian's package prometheus; or name one: PROMTOOL");
+        check.stdin.take().unwrap().write_all(scrape(at).as_bytes()).unwrap();
+        let ended = crate::support::kvctl_home::decode_output(check.wait_with_output().unwrap());
+        assert_eq!((ended.code, ended.err.as_str()), (0, ""), "of {target}: {}", ended.out);
+    }
+}
+
+/// Returns the value that etcd's alert `etcdDatabaseQuotaLowSpace` checks. It fires above 95.
+fn percent_of_quota(home: &Home) -> f64 {
+    let text = scrape(&scrape_targets(home)[0].1);
+    let stored = value(&text, "etcd_mvcc_db_total_size_in_bytes");
+    assert_eq!(stored, value(&text, "etcd_mvcc_db_total_size_in_use_in_bytes"));
+    stored / value(&text, "etcd_server_quota_backend_bytes") * 100.0
+}
+
+#[test]
+fn the_etcd_quota_alert_fires_and_clears() {
+    let home = Home::new();
+    home.up_with(1, &["quota = \"1MiB\""]);
+    let put = home.run_with(&["put", "large", "-"], &vec![b'x'; 1000 << 10]);
+    assert_eq!(put.code, 0, "{}", put.err);
+    wait_until("the alert does not fire", || percent_of_quota(&home) > 95.0);
+    home.ok(&["del", "large"]);
+    home.ok(&["compact"]);
+    wait_until("the alert does not clear", || percent_of_quota(&home) < 10.0);
+
+    let unbounded = Home::new();
+    unbounded.up_with(1, &["quota = \"off\""]);
+    unbounded.ok(&["put", "k", "v"]);
+    assert!(percent_of_quota(&unbounded) < 0.0, "without a quota it never fires");
+}
+
+#[test]
+fn fault_and_lag_metrics_name_the_affected_node() {
+    let home = Home::with(3);
+    let leader = home.leader();
+    let follower = (1..=3).find(|id| *id != leader).unwrap();
+    home.ok(&["chaos", "pause", &follower.to_string()]);
+    home.ok(&["put", "k", "v"]);
+    let targets = scrape_targets(&home);
+    let (of_leader, supervisor) = (&targets[leader as usize - 1].1, &targets[3].1);
+    wait_until("the lag is not seen", || {
+        let text = scrape(of_leader);
+        let lag = |unit| format!("kvraft_peer_lag_{unit}{{peer=\"{follower}\"}}");
+        value(&text, &lag("entries")) >= 1.0 && value(&text, &lag("seconds")) > 0.3
+    });
+    let text = scrape(supervisor);
+    let active = format!("kvraft_chaos_fault_active{{kind=\"pause\",target=\"{follower}\"}}");
+    assert_eq!(value(&text, &active), 1.0);
+    assert_eq!(value(&text, "kvraft_chaos_faults{kind=\"pause\"}"), 1.0);
+    assert_eq!(value(&text, "kvraft_chaos_injections_total{kind=\"pause\"}"), 1.0);
+    home.ok(&["chaos", "heal"]);
+    wait_until("the follower does not catch up", || {
+        let text = scrape(of_leader);
+        value(&text, &format!("kvraft_peer_lag_entries{{peer=\"{follower}\"}}")) == 0.0
+    });
+    let text = scrape(supervisor);
+    assert_eq!(value(&text, &active), 0.0);
+    assert_eq!(value(&text, "kvraft_chaos_injections_total{kind=\"pause\"}"), 1.0);
+
+    home.ok(&["env", "--client", "app"]);
+    home.ok(&["chaos", "client", "refuse", "app"]);
+    let text = scrape(supervisor);
+    for name in ["faults", "injections_total", "fired_total"] {
+        assert_eq!(value(&text, &format!("kvraft_chaos_{name}{{kind=\"client-refuse\"}}")), 1.0);
+    }
+}
+
+#[test]
+fn a_trial_of_the_cluster_is_counted_by_its_verdict() {
+    let home = Home::with(3);
+    let tried = home.run(&["verify", "--duration", "2s", "--reads", "stale", "--seed", "3"]);
+    let verdict = match tried.code {
+        0 => "valid",
+        4 => "violation",
+        code => panic!("{code}: {}{}", tried.out, tried.err),
+    };
+    let text = scrape(&scrape_targets(&home)[3].1);
+    assert_eq!(value(&text, &format!("kvraft_verify_trials_total{{verdict=\"{verdict}\"}}")), 1.0);
+    let violated: f64 = series(&text)
+        .iter()
+        .filter(|it| it.starts_with("kvraft_verify_violations_total"))
+        .map(|it| value(&text, it))
+        .sum();
+    assert_eq!(violated > 0.0, verdict == "violation");
+    let events = home.ok(&["cluster", "events"]);
+    assert!(events.contains(&format!("trial-{verdict}")), "{events}");
+}

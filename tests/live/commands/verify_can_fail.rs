@@ -1,0 +1,159 @@
+//! For each property of the report, a faulty relay in front of a live node violates it, and
+//! `kvctl verify` says so.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use kvraft::etcd_client::{Client, Options, pb};
+use kvraft_checker::judge::Property;
+use prost::Message;
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::support::kvctl_home::Home;
+use crate::support::standalone_node::{CLIENT_PORT, PEER_PORT, StandaloneNode, new_host};
+
+/// Changes the gRPC message in `frame`, if the frame is exactly one message.
+fn rewrite<M: Message + Default>(frame: Bytes, change: impl FnOnce(&mut M)) -> Bytes {
+    let prefix = |length: usize| (length as u64).to_be_bytes()[3..].to_vec();
+    if frame.len() < 5 || frame[..5] != prefix(frame.len() - 5) {
+        return frame;
+    }
+    let mut message = M::decode(&frame[5..]).unwrap();
+    change(&mut message);
+    [prefix(message.encoded_len()), message.encode_to_vec()].concat().into()
+}
+
+fn alter_request(property: Property, method: &str, frame: Bytes) -> Bytes {
+    match (property, method) {
+        (Property::Locks, "Txn") => rewrite(frame, |it: &mut pb::TxnRequest| it.compare.clear()),
+        (Property::Transactions, "Txn") => rewrite(frame, |it: &mut pb::TxnRequest| {
+            use pb::request_op::Request::RequestPut;
+            // Dropping the put would also violate the order of revisions, which is reported first.
+            if let Some(RequestPut(put)) = it.success.last_mut().and_then(|op| op.request.as_mut())
+            {
+                put.value = "forged".into();
+            }
+        }),
+        _ => frame,
+    }
+}
+
+fn alter_response(property: Property, method: &str, frame: Bytes) -> Bytes {
+    match (property, method) {
+        (Property::Revisions, "Txn") => rewrite(frame, |it: &mut pb::TxnResponse| {
+            it.header.as_mut().unwrap().revision = 2;
+        }),
+        (Property::Leases, "LeaseKeepAlive") => {
+            rewrite(frame, |it: &mut pb::LeaseKeepAliveResponse| it.ttl = 0)
+        }
+        (Property::Watches, "Watch") => {
+            let mut copies = 1;
+            let count = |it: &mut pb::WatchResponse| copies += usize::from(!it.events.is_empty());
+            rewrite(frame, count).repeat(copies).into()
+        }
+        _ => frame,
+    }
+}
+
+/// Passes one connection on to the node.
+async fn relay(property: Property, mut client: TcpStream, node: String) -> std::io::Result<()> {
+    let (mut node, mut preface) = (TcpStream::connect(node).await?, [0; 3]);
+    [&client, &node].iter().try_for_each(|socket| socket.set_nodelay(true))?;
+    client.peek(&mut preface).await?;
+    if &preface != b"PRI" {
+        return tokio::io::copy_bidirectional(&mut client, &mut node).await.map(drop);
+    }
+    let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(node));
+    let (sender, connection) = handshake.await.map_err(std::io::Error::other)?;
+    tokio::spawn(connection);
+    let service = service_fn(move |request: http::Request<Incoming>| {
+        let method = request.uri().path().rsplit('/').next().unwrap().to_owned();
+        let altered = |alter: fn(Property, &str, Bytes) -> Bytes| {
+            let method = method.clone();
+            move |body: Incoming| {
+                body.map_frame(move |it| it.map_data(|data| alter(property, &method, data))).boxed()
+            }
+        };
+        let response = sender.clone().send_request(request.map(altered(alter_request)));
+        let alter = altered(alter_response);
+        async move { response.await.map(|response| response.map(alter)) }
+    });
+    let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+    server.serve_connection(TokioIo::new(client), service).await.map_err(std::io::Error::other)
+}
+
+/// Keeps deleting or overwriting the keys of native clients, whose messages the relay cannot alter.
+async fn interfere(property: Property, node: String) {
+    let client = Client::connect(&[node], Options::default()).await.unwrap();
+    let mut ticks = tokio::time::interval(Duration::from_millis(200));
+    loop {
+        ticks.tick().await;
+        let (key, range_end) = ("verify/".into(), "verify0".into());
+        let found = client.range(pb::RangeRequest { key, range_end, ..Default::default() }).await;
+        for key in found.into_iter().flat_map(|found| found.kvs).map(|item| item.key) {
+            if property == Property::Durability {
+                drop(
+                    client.delete_range(pb::DeleteRangeRequest { key, ..Default::default() }).await,
+                );
+            } else {
+                let value = "forged".into();
+                drop(client.put(pb::PutRequest { key, value, ..Default::default() }).await);
+            }
+        }
+    }
+}
+
+async fn assert_caught(property: Property) {
+    let (workloads, clients) = match property {
+        Property::Linearizability | Property::Durability => ("register", "1"),
+        Property::Revisions | Property::Transactions => ("txn", "2"),
+        Property::Leases => ("lease", "4"),
+        Property::Locks => ("lock", "6"),
+        Property::Watches => ("txn,watch", "2"),
+    };
+    let (home, host) = (Home::new(), new_host());
+    let listener = TcpListener::bind((&*host, 0)).await.unwrap();
+    let front = listener.local_addr().unwrap().to_string();
+    let [node, peer] = [CLIENT_PORT, PEER_PORT].map(|port| format!("{host}:{port}"));
+    let _node =
+        StandaloneNode::start(&home, &host, &["--peers", &peer, "--advertise-client", &front]);
+    let kvctl = |line: String| {
+        let command = home.command(&line.split(' ').collect::<Vec<_>>());
+        async { tokio::process::Command::from(command).output().await.unwrap() }
+    };
+    assert!(kvctl(format!("cluster wait --endpoints {node}")).await.status.success());
+    let mut tasks = tokio::task::JoinSet::new();
+    if workloads == "register" {
+        tasks.spawn_local(interfere(property, node.clone()));
+    }
+    tasks.spawn_local(async move {
+        loop {
+            tokio::spawn(relay(property, listener.accept().await.unwrap().0, node.clone()));
+        }
+    });
+    let verify = format!(
+        "verify --endpoints {front} --faults none --workloads {workloads} --clients {clients} \
+         --rate 60 --duration 4s -o json"
+    );
+    // On a busy machine, a short run may end before the fault has done harm.
+    let mut found = Vec::new();
+    for _ in 0..6 {
+        let output = kvctl(verify.clone()).await;
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        found.extend(report["check"]["violations"].as_array().unwrap().clone());
+        if found.iter().any(|it| it["property"] == property.name()) {
+            return assert_eq!(output.status.code(), Some(4));
+        }
+    }
+    panic!("no violation of {property:?} is among {found:#?}");
+}
+
+#[tokio::test]
+async fn every_property_can_be_violated() {
+    let all = futures::future::join_all(Property::ALL.map(assert_caught));
+    tokio::task::LocalSet::new().run_until(all).await;
+}

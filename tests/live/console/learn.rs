@@ -1,0 +1,181 @@
+//! The page of `kvctl learn`.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Stdio};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+
+use crate::console::browser::Browser;
+use crate::console::http::Console;
+use crate::support::kvctl_home::{Home, wait_until};
+
+/// A running `kvctl learn`.
+pub struct Lessons {
+    home: Home,
+    process: Child,
+    url: String,
+}
+
+impl Lessons {
+    pub fn start(arguments: &[&str]) -> Lessons {
+        let home = Home::new();
+        let mut command = home.command(&[&["learn"], arguments].concat());
+        let mut process = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        let url = BufReader::new(process.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+        Lessons { home, process, url }
+    }
+
+    pub fn open(&self) -> Browser {
+        let mut page = Browser::open(&self.url, (1280, 720));
+        let size = json!({ "width": 1280, "height": 720, "deviceScaleFactor": 1, "mobile": false });
+        page.command("Emulation.setDeviceMetricsOverride", size);
+        page.until("document.querySelector('main:not([hidden])')");
+        page
+    }
+}
+
+impl Drop for Lessons {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+pub fn press(page: &mut Browser, key: &str) {
+    page.command("Input.dispatchKeyEvent", json!({ "type": "keyDown", "key": key }));
+}
+
+fn text(page: &mut Browser, id: &str) -> Value {
+    page.evaluate(&format!("document.getElementById('{id}').textContent"))
+}
+
+fn wait_for(page: &mut Browser, id: &str, part: &str) {
+    page.until(&format!("document.getElementById('{id}').textContent.includes({part:?})"));
+}
+
+/// Clicks the button for a line of a script, and waits for the new step.
+fn make_move(page: &mut Browser, line: &str) {
+    let before = text(page, "position");
+    if let [_, node] = line.split(' ').collect::<Vec<_>>()[..] {
+        page.click(&format!("#node-{node}"));
+    }
+    page.click(&format!("button[title='{line}']"));
+    page.until(&format!("document.getElementById('position').textContent !== {before}"));
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn figure_8_runs_both_ways_and_can_be_left_saved_and_opened() {
+    let lessons = Lessons::start(&["figure-8"]);
+    let page = &mut lessons.open();
+    let mut pictures = Vec::new();
+    while page.evaluate("document.getElementById('forward').ariaDisabled") == "false" {
+        pictures.push(text(page, "stepper"));
+        page.click("#forward");
+    }
+    wait_for(page, "verdict", "Yes, it can.");
+    assert!(!text(page, "nodes").to_string().contains("x=1"));
+    for picture in pictures.iter().rev() {
+        press(page, "ArrowLeft");
+        assert_eq!(text(page, "stepper"), *picture);
+    }
+
+    (0..22).for_each(|_| press(page, "ArrowRight"));
+    wait_for(page, "why", "does not commit entry 3, although nodes 1, 2 and 3 have it");
+    page.click("#why li:last-child .chapter");
+    wait_for(page, "chapter", "The rule for committing entries");
+    page.click("#chapter .close button");
+
+    // Case (e) of the figure: the leader's own entry reaches a majority.
+    make_move(page, "deliver 1 2 nth=1");
+    make_move(page, "deliver 2 1 nth=1");
+    wait_for(page, "why", "Node 1 commits entries 1–4");
+    let (own, directory) = (text(page, "nodes"), lessons.home.path());
+    let download = json!({ "behavior": "allow", "downloadPath": directory });
+    page.command("Browser.setDownloadBehavior", download);
+    ["#edit", "#save", "#editor .close button", "#return"].iter().for_each(|it| page.click(it));
+    assert_eq!(text(page, "stepper"), pictures[22]);
+
+    let saved = directory.join("lesson.txt");
+    wait_until("nothing is saved", || saved.metadata().is_ok_and(|file| file.len() > 0));
+    let input = page.command("Runtime.evaluate", json!({ "expression": "window.file" }));
+    let files = json!({ "objectId": input["result"]["objectId"], "files": [saved] });
+    page.command("DOM.setFileInputFiles", files);
+    wait_for(page, "position", "step 0 of 24");
+    press(page, "End");
+    assert_eq!(text(page, "nodes"), own);
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn a_challenge_is_solved_by_clicks_and_fails_with_the_rule_on() {
+    let lessons = Lessons::start(&[]);
+    let page = &mut lessons.open();
+    page.follow("#challenges a[href*=two-leaders]");
+    wait_for(page, "position", "step 1 of 1");
+    // These are not the moves of the built-in solution.
+    for line in ["campaign 2", "deliver 2 3 nth=1", "restart 3", "campaign 1"] {
+        make_move(page, line);
+    }
+    for link in ["1 3", "3 1", "3 2"] {
+        assert_eq!(text(page, "verdict"), "");
+        make_move(page, &format!("deliver {link} nth=1"));
+    }
+    wait_for(page, "verdict", "Solved");
+    wait_for(page, "properties", "✗ Election Safety");
+    page.click("#compare");
+    wait_for(page, "verdict", "The rule helps here, and no property breaks.");
+    wait_for(page, "why", "Node 3 restarts with its log up to entry 1, and its vote for node 2");
+    assert_eq!(text(page, "play"), "Play");
+    press(page, "End");
+    wait_for(page, "properties", "✓ Election Safety");
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn an_export_works_offline_and_shows_markup_as_text() {
+    let (home, markup) = (Home::new(), "</script><img src=x>");
+    let [script, file] = ["a.txt", "a.html"].map(|it| format!("{}/{it}", home.path().display()));
+    let lines = "# Title: @\n# @?\ncluster 3\nquietly campaign 1; deliver\npropose 1 '@'";
+    fs::write(&script, lines.replace('@', markup)).unwrap();
+    home.ok(&["learn", &script, "--export", &file]);
+    let page = &mut Browser::open("about:blank", (1280, 720));
+    let offline =
+        json!({ "offline": true, "latency": 0, "downloadThroughput": 0, "uploadThroughput": 0 });
+    page.command("Network.enable", json!({}));
+    page.command("Network.emulateNetworkConditions", offline);
+    page.command("Page.navigate", json!({ "url": format!("file://{file}") }));
+    wait_for(page, "position", "step 0 of 2");
+    page.click("#slider");
+    wait_for(page, "position", "step 1 of 2");
+    press(page, " ");
+    for id in ["title", "question", "note", "why", "nodes", "messages"] {
+        wait_for(page, id, markup);
+    }
+    assert_eq!(page.evaluate("document.images.length"), 0);
+    page.click("#why .chapter");
+    wait_for(page, "chapter", "Log replication");
+}
+
+#[test]
+fn the_server_checks_host_origin_and_token_and_ends_on_ctrl_c() {
+    let mut lessons = Lessons::start(&[]);
+    let (address, token) = lessons.url["http://".len()..].split_once("/learn/#token=").unwrap();
+    let server = Console { address: address.into(), token: token.into() };
+    let bearer = format!("Bearer {token}");
+    let (host, token) = (("Host", address), ("Authorization", &bearer[..]));
+    let status = |headers: &[_], name| server.request("POST /learn/lesson", headers, name).0;
+    assert_eq!(status(&[host, token], "election"), 200);
+    assert_eq!(status(&[host], "election"), 401);
+    assert_eq!(status(&[host, token, ("Sec-Fetch-Site", "cross-site")], "election"), 403);
+    assert!([403, 421].contains(&status(&[("Host", "other.example"), token], "election")));
+    assert_eq!(status(&[host, token], "tests/deterministic/raft/scripts/figure_8"), 400);
+
+    let (_, port) = address.split_once(':').unwrap();
+    assert!(lessons.home.fails(1, &["learn", "--port", port]).contains("another --port"));
+    kill(Pid::from_raw(lessons.process.id() as i32), Signal::SIGINT).unwrap();
+    assert!(lessons.process.wait().unwrap().success());
+}

@@ -1,0 +1,90 @@
+//! Many watches, and a watcher that does not read, on a running cluster.
+
+use std::collections::BTreeMap;
+
+use crate::support::etcd_client::watch_stream::{WatchStream, key, prefix};
+use crate::support::etcd_client::{Client, addresses, cluster, runtime};
+use crate::support::kvctl_home::Home;
+use futures::stream::{self, StreamExt};
+use kvraft::grpc::pb::etcdserverpb as pb;
+
+#[test]
+fn a_stalled_watcher_receives_all_of_twenty_thousand_puts() {
+    const PUTS: usize = 20_000;
+    // The default history of 10,000 revisions is too short for this test.
+    let home = Home::new();
+    home.up_with(1, &["history = \"all\""]);
+    let addresses = addresses(&home);
+    runtime().block_on(async {
+        let mut stalled = Client::connect(&addresses[0]).await.watch(false).await.unwrap();
+        let begun = stalled.create_and_wait(prefix("k/")).await;
+        let mut beside = Client::connect(&addresses[0]).await.watch(false).await.unwrap();
+        beside.create_and_wait(key("signal")).await;
+        let client = Client::connect(&addresses[0]).await;
+        // The events exceed any HTTP/2 window, so the node has to wait for the reader.
+        let put = async |number| client.set(&format!("k/{}/{number}", "x".repeat(200)), "").await;
+        let made = stream::iter(0..PUTS).map(put).buffer_unordered(64).collect::<Vec<_>>().await;
+        let last = begun + PUTS as i64;
+        assert_eq!(made.into_iter().max(), Some(last));
+        // The stalled watcher does not delay others.
+        let signal = client.set("signal", "").await;
+        assert_eq!(beside.revisions(1).await, [signal]);
+        let received = stalled.revisions(PUTS).await;
+        assert!(received.into_iter().eq(begun + 1..=last));
+        let next = client.set("k/next", "").await;
+        assert_eq!(stalled.revisions(1).await, [next]);
+    });
+}
+
+/// Half of the watches share one stream; the others are spread over a hundred.
+#[test]
+fn ten_thousand_watches_receive_every_event() {
+    const MANY: usize = 5_000;
+    const STREAMS: usize = 100;
+    const EACH: usize = 50;
+    const PUTS: usize = 5;
+    let (_home, addresses) = cluster(1);
+    runtime().block_on(async {
+        let client = Client::connect(&addresses[0]).await;
+        let mut streams = vec![(client.watch(false).await.unwrap(), MANY)];
+        for _ in 0..10 {
+            let connection = Client::connect(&addresses[0]).await;
+            for _ in 0..STREAMS / 10 {
+                streams.push((connection.watch(false).await.unwrap(), EACH));
+            }
+        }
+        for (watching, count) in &mut streams {
+            create(watching, *count).await;
+        }
+        let mut revisions = Vec::new();
+        for _ in 0..PUTS {
+            revisions.push(client.set("hot/key", "v").await);
+        }
+        for (watching, count) in &mut streams {
+            let mut received: BTreeMap<i64, Vec<i64>> = BTreeMap::new();
+            for (id, event) in watching.events(*count * PUTS).await {
+                received.entry(id).or_default().push(event.kv.unwrap().mod_revision);
+            }
+            assert_eq!(received.len(), *count);
+            assert!(
+                received.values().all(|its| *its == revisions),
+                "skipped, twice or in disorder"
+            );
+        }
+    });
+}
+
+/// Creates watches on the same key, by its name and by ranges that contain it.
+async fn create(watching: &mut WatchStream, count: usize) {
+    for number in 0..count {
+        watching.create(match number % 4 {
+            0 => prefix("hot/"),
+            1 => prefix(&format!("h{}", if number % 8 == 1 { "o" } else { "ot" })),
+            _ => key("hot/key"),
+        });
+    }
+    for number in 0..count {
+        let created: pb::WatchResponse = watching.next().await.unwrap();
+        assert_eq!((created.created, created.watch_id), (true, number as i64));
+    }
+}

@@ -1,0 +1,132 @@
+//! Under every fault, the status says "not ready" exactly if a client cannot write and read.
+
+use std::collections::BTreeSet;
+
+use super::{assert_health, endpoints_option, etcd_cluster, ok};
+use crate::support::kvctl_home::Home;
+use kvraft_chaos::{LIAR, LINK_KINDS, NODE_KINDS};
+
+const READY: &str = "ready";
+const DEGRADED: &str = "degraded";
+const NOT_READY: &str = "not-ready";
+
+/// Faults of three nodes, each with the health that results.
+const LINK_FAULTS: &[(&str, &str)] = &[
+    ("partition leader", DEGRADED),
+    ("partition 1 2 3", NOT_READY),
+    ("isolate followers", NOT_READY),
+    ("one-way followers leader", DEGRADED),
+    ("one-way minority leader", DEGRADED),
+    ("bridge leader", READY),
+    ("cut leader-minority", DEGRADED),
+    ("stall", NOT_READY),
+    ("loss 1%", READY),
+    ("loss 100%", NOT_READY),
+    ("dup 50%", READY),
+    ("rate 1MiB", READY),
+    ("delay 10ms", READY),
+    ("delay 30s", NOT_READY),
+    ("reorder 10% --hold 5ms", READY),
+];
+
+const PROCESS_FAULTS: &[(&str, &str)] = &[
+    ("pause leader", DEGRADED),
+    ("pause followers", NOT_READY),
+    ("kill leader", DEGRADED),
+    ("kill all", NOT_READY),
+    ("terminate majority", NOT_READY),
+    ("crash-loop minority --every 200ms", DEGRADED),
+    ("slow-cpu minority --to 50%", READY),
+    ("memory minority --limit 4GiB", READY),
+    ("clock drift leader 1.2", READY),
+    ("corrupt minority", DEGRADED),
+];
+
+const DISK_FAULTS: &[(&str, &str)] = &[
+    ("disk slow all 5ms", READY),
+    ("disk slow minority 20s", DEGRADED),
+    ("disk slow leader 20s", DEGRADED),
+    ("disk slow followers 20s", NOT_READY),
+    ("disk full minority", DEGRADED),
+    ("disk full leader", NOT_READY),
+    ("disk full followers", NOT_READY),
+    ("disk read-errors minority --share 1%", READY),
+    ("disk sync-error leader", READY),
+    ("disk forget all", READY),
+    ("disk tear all", READY),
+    ("disk write-errors minority", DEGRADED),
+];
+
+/// Faults of five nodes.
+const RINGS: &[(&str, &str)] = &[("rings", DEGRADED)];
+
+/// Faults of a Byzantine cluster of four nodes.
+const BYZANTINE_FAULTS: &[(&str, &str)] = &[
+    ("liar 3 --propose-nothing", READY),
+    ("isolate 4", DEGRADED),
+    ("partition 1,2", NOT_READY),
+    ("disk slow 1,2 20s", NOT_READY),
+];
+
+const ETCD_FAULTS: &[(&str, &str)] = &[
+    ("partition leader", DEGRADED),
+    ("one-way minority leader", DEGRADED),
+    ("pause followers", NOT_READY),
+    ("kill minority", DEGRADED),
+    ("disk slow minority 60s", DEGRADED),
+    ("disk slow all 60s", NOT_READY),
+];
+
+/// Injects each fault, and compares the status with real requests. `views` are kvctl's options.
+fn walk(home: &Home, views: &[&str], faults: &[(&str, &str)]) {
+    for (fault, health) in faults {
+        ok(home, &format!("chaos {fault}"));
+        for options in views {
+            assert_health(home, options, health, &format!("{fault} {options}"));
+        }
+        ok(home, "chaos heal");
+        assert_health(home, "", READY, &format!("after {fault}"));
+    }
+}
+
+#[test]
+fn the_walks_cover_every_kind_of_fault() {
+    let kind = |(fault, _): &(&str, &str)| {
+        let words: Vec<_> = fault.split(' ').collect();
+        if words[0] == "disk" { words[..2].join("-") } else { words[0].to_owned() }
+    };
+    let all = [LINK_FAULTS, PROCESS_FAULTS, DISK_FAULTS, RINGS, BYZANTINE_FAULTS].concat();
+    let covered: BTreeSet<String> = all.iter().map(kind).collect();
+    for kind in LINK_KINDS.iter().chain(&NODE_KINDS).chain(&[LIAR]) {
+        assert!(covered.contains(*kind), "no walk injects `{kind}`");
+    }
+}
+
+#[test]
+fn under_faults_of_links() {
+    walk(&Home::with(3), &[""], LINK_FAULTS);
+    walk(&Home::with(5), &[""], RINGS);
+}
+
+#[test]
+fn under_faults_of_processes() {
+    walk(&Home::with(3), &[""], PROCESS_FAULTS);
+}
+
+#[test]
+fn under_faults_of_disks() {
+    let home = Home::with(3);
+    walk(&home, &["", &endpoints_option(&home)], DISK_FAULTS);
+}
+
+#[test]
+fn in_a_byzantine_cluster() {
+    walk(&Home::byzantine(), &[""], BYZANTINE_FAULTS);
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn in_an_etcd() {
+    let home = etcd_cluster("");
+    walk(&home, &["", &endpoints_option(&home)], ETCD_FAULTS);
+}

@@ -1,0 +1,65 @@
+//! The judgement of health, compared with what a client really gets.
+
+mod alarms;
+mod faults;
+mod leader_change;
+
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use crate::support::kvctl_home::Home;
+
+/// Time for a fault to take effect and be noticed, on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+fn ok(home: &Home, line: &str) -> String {
+    home.ok(&words(line))
+}
+
+fn status(home: &Home, options: &str) -> Value {
+    home.json(&words(&format!("cluster status {options}")))
+}
+
+fn has_problem(status: &Value, kind: &str) -> bool {
+    status["problems"].as_array().unwrap().iter().any(|problem| problem["kind"] == kind)
+}
+
+/// Starts three members of a real etcd.
+fn etcd_cluster(flags: &str) -> Home {
+    let (home, etcd) = (Home::new(), std::env::var("ETCD").unwrap_or("etcd".into()));
+    ok(&home, &format!("cluster up -n 3 --engine etcd --binary {etcd} {flags}"));
+    home
+}
+
+/// Returns the option with which kvctl reaches the cluster without its supervisor.
+fn endpoints_option(home: &Home) -> String {
+    format!("--endpoints {}", ok(home, "env -o name").trim().replace('\n', ","))
+}
+
+/// True if a client can write a key and read it.
+fn serves(home: &Home) -> bool {
+    let succeeds = |line| home.run(&words(line)).code == 0;
+    succeeds("put probe value --timeout 2s") && succeeds("get probe --timeout 2s")
+}
+
+/// Waits until the status says `health`, and real requests agree with it. Returns that status.
+fn assert_health(home: &Home, options: &str, health: &str, cause: &str) -> Value {
+    let end = Instant::now() + TIMEOUT;
+    loop {
+        let (serves, status) = (serves(home), status(home, options));
+        if status["health"] == health && serves == (health != "not-ready") {
+            assert!(serves || status["ready"] == false, "{cause}: {status:#}");
+            return status;
+        }
+        let (said, problems) = (&status["health"], &status["problems"]);
+        assert!(
+            Instant::now() < end,
+            "{cause}: expected {health}, but the status is {said} and serves={serves}: {problems:#}"
+        );
+    }
+}

@@ -1,0 +1,132 @@
+//! Faults of single calls.
+
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use kvraft::grpc::pb::etcdserverpb as pb;
+use kvraft::testing::{ClientFaultKind, ClientFaultSpec, Cluster, TransientError};
+use tonic::{Code, Request};
+
+use super::Fixture;
+use crate::support::etcd_client::{Client, assert_error, get, put, runtime, until};
+
+#[test]
+fn a_response_is_lost_only_after_the_selected_commit() {
+    Fixture::new(1).run(async |it, app| {
+        it.ok("chaos client lose-response app --key k");
+        app.set("other", "1").await;
+        app.range(get("k")).await.unwrap();
+        app.delete("k").await;
+        let refused = app.put(pb::PutRequest { lease: 7, ..put("k", "0") }).await;
+        assert_error(refused, Code::NotFound, "etcdserver: requested lease not found");
+        Client::connect(&it.ok("env --client other -o name")).await.set("k", "1").await;
+        it.fails(3, "chaos wait 1 --timeout 0s", "not fired yet");
+
+        it.unanswered(app.put(put("k", "2"))).await;
+        assert_eq!(it.ok("get k"), "2");
+        app.set("k", "3").await;
+        it.fails(4, "chaos wait 1 --fired 2", "has ended");
+
+        it.ok("chaos client lose-request app --reset");
+        app.put(put("k", "4")).await.unwrap_err();
+        assert_eq!(it.ok("get k"), "3");
+    });
+}
+
+#[test]
+fn a_held_write_commits_after_its_client_has_given_up() {
+    Fixture::new(1).run(async |it, app| {
+        it.ok("chaos client hold-write app --late 0s");
+        let mut call = Box::pin(app.put(put("k", "late")));
+        it.unanswered(&mut call).await;
+        assert_eq!(app.range(get("k")).await.unwrap().count, 0);
+        drop(call);
+        until("no commit", async || app.range(get("k")).await.unwrap().kvs.pop()).await;
+
+        it.ok("chaos client hold-write app --late 1h");
+        let mut call = Box::pin(app.put(put("k", "old")));
+        it.unanswered(&mut call).await;
+        app.set("k", "new").await;
+        it.ok("chaos heal 2");
+        assert_eq!(it.ok("get k"), "old");
+        assert_error(call.await, Code::Unavailable, "etcdserver: request timed out");
+    });
+}
+
+#[test]
+fn concurrent_calls_do_not_exceed_the_count() {
+    let cluster = Cluster::start(1).unwrap();
+    let url = cluster.named_client("app").unwrap().etcd_endpoints.remove(0);
+    let kind = ClientFaultKind::Error { error: TransientError::NoLeader };
+    let mut spec = ClientFaultSpec::new("app", kind);
+    (spec.prefix, spec.skip, spec.count) = (Some("jobs/".into()), 1, Some(3));
+    let fault = cluster.inject_client(spec, None).unwrap();
+    runtime().block_on(async {
+        let app = Client::connect(url.trim_start_matches("http://")).await;
+        app.set("job", "unselected").await;
+        app.set("jobs/1", "skipped").await;
+        let results = join_all((0..20).map(|_| app.put(put("jobs/2", "x")))).await;
+        let errors: Vec<_> =
+            results.iter().filter_map(|it| Some(it.as_ref().err()?.message())).collect();
+        assert_eq!(errors, ["etcdserver: no leader"; 3]);
+        assert_eq!(app.range(get("jobs/2")).await.unwrap().kvs[0].version, 17);
+    });
+    cluster.wait_fired(fault, 3).unwrap();
+    assert!(cluster.client_faults().unwrap()[0].ended_millis.is_some());
+    cluster.down().unwrap();
+}
+
+#[test]
+fn a_renewed_lease_expires_but_not_before_its_time() {
+    Fixture::new(1).run(async |it, app| {
+        it.ok("chaos client expire-leases app");
+        let (start, grant) = (Instant::now(), pb::LeaseGrantRequest { ttl: 2, id: 7 });
+        app.call::<_, pb::LeaseGrantResponse>("/etcdserverpb.Lease/LeaseGrant", grant)
+            .await
+            .unwrap();
+        let renewal = Request::new(futures::stream::iter([pb::LeaseKeepAliveRequest { id: 7 }]));
+        let mut answers = app.stream("/etcdserverpb.Lease/LeaseKeepAlive", renewal).await.unwrap();
+        let answer: pb::LeaseKeepAliveResponse = answers.message().await.unwrap().unwrap();
+        assert_eq!(answer.ttl, 0);
+        assert!(start.elapsed() >= Duration::from_secs(2));
+        it.ok("chaos wait 1 --ended --timeout 0s");
+    });
+}
+
+#[test]
+fn held_writes_are_bounded() {
+    Fixture::new(1).run(async |it, app| {
+        it.ok("chaos client hold-write app --count all --late 1h");
+        let write = put("k", &"x".repeat(1 << 20));
+        let calls = (0..130).map(|_| app.put(write.clone()));
+        let mut calls = futures::stream::FuturesUnordered::from_iter(calls);
+        while futures::StreamExt::next(&mut calls).await.unwrap().unwrap_err().message()
+            != "etcdserver: too many requests"
+        {}
+        assert!(it.last_fault()["fired"].as_u64().unwrap() < 128);
+    });
+}
+
+#[test]
+fn wrong_requests_are_explained() {
+    let it = Fixture::new(1);
+    for (code, line, text) in [
+        (2, "chaos client cut ap", "no client `ap`; the known clients are: app"),
+        (2, "chaos partition 1,leadr", "leader, followers"),
+        (2, "chaos partition app|app", "listed twice"),
+        (2, "chaos partition 1,,app", "missing"),
+        (1, "chaos partition 1,app", "would affect no connection"),
+        (2, "chaos client cut app --nodes 2", "there is no node 2"),
+        (2, "chaos client error app timeout --method Putt", "is not a method"),
+        (2, "chaos client hold-write app --method get", "only happen to a write"),
+        (2, "chaos client lose-request app --key a --prefix a", "not both"),
+        (2, "chaos client lose-request app --count 0", "above zero"),
+        (2, "env --client leader-2", "selects nodes"),
+        (2, "env --client a;b", "begins with a letter"),
+        (4, "chaos wait 9", "no client has a fault 9"),
+    ] {
+        it.fails(code, line, text);
+    }
+    it.ok("chaos client cut app --for 1ms");
+    it.fails(4, "chaos wait 1", "(never fired); app has never connected");
+}

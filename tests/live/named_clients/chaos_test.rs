@@ -1,0 +1,116 @@
+//! `kvctl chaos test`, with shell scripts as the programs. `tests/application` has real ones.
+
+use std::fs;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+
+use super::words;
+use crate::support::kvctl_home::{Home, decode_output, wait_until};
+use kvraft_process::Identity;
+
+const HEAD: &str = "name = 't'\nteaches = 't'\nnodes = 1\nlasts = '1m'\nclients = ['app']\n";
+
+/// Writes one key through etcd's API, which kvctl uses for a lock.
+const WRITE: &str = "kvctl lock '<b>' -- true";
+
+fn test(home: &Home, code: i32, options: &str, script: &str) -> Value {
+    let line = format!("chaos test -o json --repeat 1 {options} -- sh -c");
+    let output = home.command(&words(&line)).arg(script).current_dir(home.path()).output();
+    let output = decode_output(output.unwrap());
+    assert_eq!(output.code, code, "{}{}", output.out, output.err);
+    serde_json::from_str(&output.out).unwrap()
+}
+
+fn read(result: &Value, file: &str) -> String {
+    fs::read_to_string(result[file].as_str().unwrap()).unwrap()
+}
+
+#[test]
+fn a_failure_is_reduced_saved_and_reported() {
+    let home = Home::new();
+    let needed = "client lose-response app --method LeaseGrant --reset --count all";
+    let steps = ["client delay app 1ms", needed, "client rate app 1MB"];
+    let steps = steps.map(|it| format!("[[step]]\ndo = '{it}'\nfor = '1m'\n")).concat();
+    fs::write(home.path().join("s.toml"), format!("{HEAD}{steps}")).unwrap();
+    let script = "echo '<script>'; kvctl lease grant 60 --timeout 1s";
+    let result = test(&home, 4, "--scenario s.toml", script);
+    assert_eq!(result["faults"], json!([needed]));
+    assert_eq!(result["reproduced"], json!({ "failures": 1, "runs": 1 }));
+    assert!(
+        home.ok(&["chaos", "lint", result["scenario"].as_str().unwrap()])
+            .contains("no named clients")
+    );
+    assert!(read(&result, "junit").contains("<failure"));
+    let report = read(&result, "report");
+    assert!(report.contains("response withheld") && report.contains("<td>&lt;script>"));
+    assert!(!report.contains("<script"));
+}
+
+#[test]
+fn a_run_that_tests_nothing_is_no_pass() {
+    let home = Home::new();
+    let step = "[[step]]\ndo = 'client lose-response app --key typo'";
+    fs::write(home.path().join("s.toml"), format!("{HEAD}{step}").replace("1m", "1s")).unwrap();
+    for (code, options, script, text) in [
+        (1, "-n 1", "exit 7", "Without any fault, the command failed with exit code 7"),
+        (1, "-n 1 --timeout 200ms", "exec yes", "hung"),
+        (5, "-n 1", "true", "never connected"),
+        (5, "-n 1 --faults compact-watch", WRITE, "None of the faults applies"),
+        (5, "--scenario s.toml", WRITE, "a fault never fired"),
+    ] {
+        let result = test(&home, code, options, script);
+        assert!(result["summary"].as_str().unwrap().contains(text), "{result}");
+        assert!(!read(&result, "junit").contains(r#"failures="0" errors="0""#), "{script}");
+        assert!(!read(&result, "report").contains(">Passed<"), "{script}");
+    }
+    let file = home.path().join("s.toml");
+    let run = home.run(&["chaos", "run", "--up", file.to_str().unwrap()]);
+    assert!(run.code == 5 && run.out.contains("never fired"), "{}", run.out);
+}
+
+#[test]
+#[ignore = "needs curl"]
+fn values_are_recorded_only_on_request() {
+    let home = Home::new();
+    let script = r#"until curl -s $ETCDCTL_ENDPOINTS/v3/kv/put \
+        -fd '{"key":"aw==","value":"c2VjcmV0"}'
+        do :; done"#;
+    for (option, is_shown) in [("", false), ("--values", true)] {
+        let result = test(&home, 0, &format!("-n 1 --runs 1 --faults error {option}"), script);
+        assert_eq!(read(&result, "report").contains("secret"), is_shown);
+    }
+}
+
+#[test]
+fn no_descendant_outlives_an_interrupted_or_killed_test() {
+    for signal in [Signal::SIGINT, Signal::SIGKILL] {
+        let home = Home::new();
+        let daemon = "trap '' TERM; echo $$ $KVRAFT_HOME >new; mv new started; exec sleep 300";
+        let mut command = home.command(&words("chaos test -n 1 -- sh -c"));
+        command.args(["(setsid sh -c \"$0\" &); sleep 300", daemon]).current_dir(home.path());
+        let (mut child, file) = (command.spawn().unwrap(), home.path().join("started"));
+        wait_until("the command does not start", || file.exists());
+        let text = fs::read_to_string(file).unwrap();
+        let (pid, directory) = text.trim().split_once(' ').unwrap();
+        let is_clean = || {
+            Identity::of(pid.parse().unwrap()).unwrap().is_none() && !fs::exists(directory).unwrap()
+        };
+        kill(Pid::from_raw(child.id() as i32), signal).unwrap();
+        let code = child.wait().unwrap().code();
+        assert!(signal == Signal::SIGKILL || (code == Some(130) && is_clean()));
+        wait_until("something is left", is_clean);
+    }
+}
+
+#[test]
+fn the_patroni_scenario_is_valid_and_needs_its_list_of_clients() {
+    let home = Home::new();
+    let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/ops/scenarios/applications/patroni.toml");
+    home.ok(&["chaos", "lint", shipped]);
+    let file = home.path().join("s.toml");
+    fs::write(&file, fs::read_to_string(shipped).unwrap().replace("cut pg-a", "cut pg-c")).unwrap();
+    let output = home.run(&["chaos", "lint", file.to_str().unwrap()]).out;
+    assert!(output.contains("`pg-c` is not a node or a client"), "{output}");
+}

@@ -1,0 +1,64 @@
+//! Faults of watches.
+
+use kvraft::grpc::pb::etcdserverpb as pb;
+use pb::watch_request::RequestUnion;
+use tonic::Code;
+
+use super::Fixture;
+use crate::support::etcd_client::watch_stream::key;
+use crate::support::etcd_client::{assert_error, get};
+
+#[test]
+fn a_stalled_watch_keeps_its_order_and_stops_no_other() {
+    Fixture::new(1).run(async |it, app| {
+        let mut stream = app.watch(false).await.unwrap();
+        stream.create_and_wait(key("a")).await;
+        stream.create_and_wait(key("b")).await;
+        it.ok("chaos client stall-watch app --key a");
+        let held = [app.set("a", "1").await, app.set("a", "2").await];
+        stream.send(RequestUnion::ProgressRequest(pb::WatchProgressRequest {}));
+        let passed = app.set("b", "1").await;
+        assert_eq!(
+            stream.next().await.unwrap().events[0].kv.as_ref().unwrap().mod_revision,
+            passed
+        );
+        it.ok("chaos heal");
+        assert_eq!(stream.revisions(2).await, held);
+    });
+}
+
+#[test]
+fn a_watch_falls_behind_a_real_compaction_with_the_operators_rights() {
+    let it = Fixture::new(1);
+    for user in ["root", "reader"] {
+        assert_eq!(it.home.run_with(&["user", "add", user], b"secret\n").code, 0);
+        it.ok(&format!("role add {user}"));
+        it.ok(&format!("user grant-role {user} {user}"));
+    }
+    it.ok("role grant-permission reader readwrite a");
+    it.ok("auth enable");
+    it.run(async |it, app| {
+        app.range(get("a")).await.unwrap_err();
+        let app = app.with_token(Some(&app.authenticate("reader", "secret").await.unwrap()));
+        let mut stream = app.watch(false).await.unwrap();
+        stream.create_and_wait(key("a")).await;
+        it.ok("chaos client compact-watch app");
+        let delivered = [app.set("a", "1").await, app.set("a", "2").await];
+        assert_eq!(stream.revisions(2).await, delivered);
+        it.fails(4, "chaos wait 1", "never fired: cannot compact");
+
+        it.ok("chaos client compact-watch app --user root:secret");
+        let (revision, last) = (app.set("a", "3").await, app.set("a", "4").await);
+        let end = stream.next().await.unwrap();
+        assert_eq!((end.canceled, end.compact_revision, end.events.len()), (true, last, 0));
+        let past = app.range(pb::RangeRequest { revision, ..get("a") }).await;
+        assert_error(
+            past,
+            Code::OutOfRange,
+            "etcdserver: mvcc: required revision has been compacted",
+        );
+        // The canceled watch stays silent, and the relay has written nothing.
+        assert_eq!(app.set("a", "5").await, last + 1);
+        stream.create_and_wait(key("a")).await;
+    });
+}

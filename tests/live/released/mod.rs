@@ -1,0 +1,35 @@
+//! Backward compatibility: the interfaces and stored data of a release must work in all later
+//! versions. `tests/released/README.md` describes the fixtures, and how to add those of the next
+//! release.
+
+mod command_line;
+mod fixed_to_raft;
+mod json_fields;
+mod restored_items;
+mod schemas;
+mod stored_data;
+mod user_files;
+
+/// Programs written against the library of 030d7f8. Only their `main` functions became tests: what
+/// they import and call must stay as it is.
+#[allow(deprecated)]
+#[path = "../../released/library"]
+mod library {
+    mod a_cluster_survives_its_leader;
+    mod etcd_client;
+    mod native_client;
+    mod three_cores;
+    mod tiny_history;
+}
+
+const RELEASES: [&str; 3] = ["030d7f8", "808c060", "5bed07a"];
+
+/// Reads a fixture of a release.
+fn fixture(release: &str, name: &str) -> String {
+    let path = fixture_path(release, name);
+    std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
+
+fn fixture_path(release: &str, name: &str) -> String {
+    format!("{}/tests/released/{release}/{name}", env!("CARGO_MANIFEST_DIR"))
+}

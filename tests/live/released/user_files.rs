@@ -1,0 +1,17 @@
+//! Scenarios, lessons and histories that users of a release keep.
+
+use std::process::Command;
+
+use crate::support::kvctl_home::Home;
+use crate::released::fixture_path;
+
+#[test]
+fn a_released_scenario_lesson_and_history_are_accepted() {
+    let home = Home::new();
+    home.ok(&["chaos", "lint", &fixture_path("5bed07a", "client-faults.toml")]);
+    home.ok(&["learn", "--text", &fixture_path("5bed07a", "lesson.txt")]);
+    let compressed = fixture_path("5bed07a", "history.jsonl.gz");
+    let history = Command::new("gzip").args(["-dc", &compressed]).output().unwrap().stdout;
+    let checked = home.run_with(&["check", "-"], &history);
+    assert_eq!(checked.code, 0, "{}{}", checked.out, checked.err);
+}

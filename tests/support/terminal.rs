@@ -1,0 +1,70 @@
+//! Terminal of 80 columns and 24 lines, for commands that behave differently when interactive.
+
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use crate::support::kvctl_home::{self, Home};
+use crate::support::test_directory::TestDirectory;
+
+/// Terminal with its own tmux server, which is stopped on drop.
+pub struct Terminal {
+    directory: TestDirectory,
+}
+
+impl Terminal {
+    /// Runs `kvctl` in a new terminal, with these `arguments` and `environment` variables.
+    pub fn run(home: &Home, arguments: &str, environment: &str) -> Terminal {
+        let terminal = Terminal { directory: TestDirectory::new() };
+        let kvctl = env!("CARGO_BIN_EXE_kvctl");
+        let path = home.path().display();
+        let line = format!(
+            "{environment} KVRAFT_HOME={path} {kvctl} {arguments}; echo ended with $?; sleep 60"
+        );
+        terminal.tmux(&["new-session", "-d", "-x", "80", "-y", "24", &line]);
+        terminal
+    }
+
+    fn tmux(&self, arguments: &[&str]) -> String {
+        let output = Command::new("tmux")
+            .arg("-S")
+            .arg(self.directory.path().join("socket"))
+            .args(["-f", "/dev/null"])
+            .args(arguments)
+            .env("LC_ALL", "C.UTF-8")
+            .env_remove("TMUX")
+            .stdin(Stdio::null())
+            .output()
+            .expect("tmux is Debian's package tmux");
+        let ended = kvctl_home::decode_output(output);
+        assert_eq!(ended.code, 0, "{arguments:?}: {}", ended.err);
+        ended.out
+    }
+
+    pub fn screen(&self) -> String {
+        self.tmux(&["capture-pane", "-p"])
+    }
+
+    pub fn press(&self, key: &str) {
+        self.tmux(&["send-keys", key]);
+    }
+
+    /// Waits until `wanted` accepts the screen.
+    pub fn until(&self, what: &str, wanted: impl Fn(&str) -> bool) -> String {
+        let end = Instant::now() + Duration::from_secs(20);
+        loop {
+            let screen = self.screen();
+            if wanted(&screen) {
+                return screen;
+            }
+            assert!(Instant::now() < end, "{what}; the screen:\n{screen}");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        let socket = self.directory.path().join("socket");
+        let _ = Command::new("tmux").arg("-S").arg(socket).arg("kill-server").output();
+    }
+}
