@@ -6,8 +6,8 @@ use super::Global;
 use super::etcd_connection::{self, EtcdConnectOptions};
 use super::failure::CommandResult;
 use super::output::{self, Format};
-use kvraft_consensus::types::NodeId;
 use kvraft_etcd_client::pb::{AlarmMember, AlarmType};
+use kvraft_types::NodeId;
 
 /// Subcommands of `kvctl alarm`.
 #[derive(Debug, clap::Subcommand)]

@@ -11,9 +11,9 @@ use super::failure::{CommandResult, Failure};
 use super::output::{self, Format, Progress};
 use super::{Global, connection, units};
 use kvraft_access::{AuditLog, AuditRecord};
-use kvraft_consensus::types::NodeId;
 use kvraft_text::units::timestamp;
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 /// Show who did what, from where, and whether it was allowed
 ///

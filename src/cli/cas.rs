@@ -13,8 +13,8 @@ use super::key_encoding::{Encoding, JsonItem, JsonKey, printable};
 use super::output::{self, Format};
 use super::put::read_value;
 use kvraft_client::CasResponse;
-use kvraft_consensus::types::Revision;
 use kvraft_kv::{Expected, KeyValue};
+use kvraft_types::Revision;
 
 /// Set a key only if it is in the expected state (compare and swap)
 ///

@@ -7,9 +7,9 @@ use super::connection::{self, ConnectOptions};
 use super::failure::CommandResult;
 use super::output::{self, Format};
 use kvraft_client::ClientError;
-use kvraft_consensus::types::Revision;
 use kvraft_kv::{Operation, Query, Refusal};
 use kvraft_protocol::Consistency;
+use kvraft_types::Revision;
 
 /// Discard all revisions before a given one; they can then be neither read nor watched
 ///

@@ -13,11 +13,11 @@ use super::{Global, units};
 use kvraft_client::{Client, ClientError, EndpointState, EndpointStatus, FailureDetails, Options};
 use kvraft_config::{Address, ClusterDirectory, Endpoint, Home, NodeConfig, PeerEndpoint};
 use kvraft_consensus::FaultModel;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{ClusterStatus, ControlError, NodeStatus, State, SupervisorClient};
 use kvraft_evidence::keys::public_keys_file;
 use kvraft_kv::Refusal;
 use kvraft_net::tls::Credentials;
+use kvraft_types::NodeId;
 
 /// Options for reaching the nodes of a cluster.
 #[derive(Clone, Debug, clap::Args)]

@@ -10,10 +10,10 @@ use super::failure::{CommandResult, Failure};
 use super::key_encoding::{Encoding, JsonKey};
 use super::key_range::{RangeEnd, SelectedKeys};
 use super::output::{self, Format};
-use kvraft_consensus::types::Revision;
 use kvraft_kv::{
     DeleteRangeRequest, Operation, OperationResult, RequestOp, ResponseOp, Transaction,
 };
+use kvraft_types::Revision;
 
 /// Delete one or more keys, or a range of keys at once
 ///

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::Global;
 use super::failure::{Exit, Failure};
-use kvraft_consensus::types::NodeId;
 use kvraft_etcd_client::survey::{Contact, Survey, SurveyedMember};
 use kvraft_etcd_client::{Client, Options};
 use kvraft_net::tls::Credentials;
+use kvraft_types::NodeId;
 
 pub struct EtcdCluster {
     client: Client,

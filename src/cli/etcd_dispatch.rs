@@ -7,7 +7,7 @@ use super::failure::CommandResult;
 use super::member::Member;
 use super::snapshot::{Snapshot, save};
 use super::{Command, Global, dispatch};
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 pub async fn run(global: &Global, command: Command) -> CommandResult {
     let unsupported = match command {

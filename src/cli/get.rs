@@ -10,9 +10,9 @@ use super::key_range::{KeyRangeArgs, RangeOptions, SelectedKeys};
 use super::listing::Listing;
 use super::output::{self, Format};
 use super::scan::print_count;
-use kvraft_consensus::types::{NodeId, Revision};
 use kvraft_kv::{Answer, Query, RangeRequest, SortOrder, SortTarget, after};
 use kvraft_protocol::Consistency;
+use kvraft_types::{NodeId, Revision};
 
 /// Print the value of a key, or a range of keys with their values
 ///

@@ -18,8 +18,8 @@ use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::key_encoding::{Encoding, JsonKey, format_lease};
 use super::output::{self, Format};
-use kvraft_consensus::types::{LeaseId, Revision};
 use kvraft_etcd_client::{Code, Error, GrantedLease, KeepAlive, Kind, LeaseLost};
+use kvraft_types::{LeaseId, Revision};
 
 /// Delay before the next attempt.
 const RETRY_DELAY: Duration = Duration::from_millis(500);

@@ -11,12 +11,12 @@ use super::Global;
 use super::failure::Failure;
 use super::output::{self, Progress};
 use kvraft_config::{HostPort, PEER_PORT};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::NodeClient;
 use kvraft_hosts::replacement::Refusal;
 use kvraft_hosts::{Answer, silent};
 use kvraft_node::standalone::{DataDirectory, HostError, MaintenanceLock, ask_other_hosts};
 use kvraft_node::{DirectoryLock, LockError};
+use kvraft_types::NodeId;
 
 /// Time limit for a node to answer, and to release its directory.
 const TIMEOUT: Duration = Duration::from_secs(30);

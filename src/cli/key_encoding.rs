@@ -15,8 +15,8 @@ use serde::ser::{SerializeMap, Serializer};
 use serde::{Deserialize, Serialize};
 
 use super::failure::Failure;
-use kvraft_consensus::types::LeaseId;
 use kvraft_kv::KeyValue;
+use kvraft_types::LeaseId;
 
 /// Encoding of keys on the command line and in tables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
@@ -197,7 +197,7 @@ pub struct RawJsonPair {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_consensus::types::Revision;
+    use kvraft_types::Revision;
 
     const HEX: Encoding = Encoding { hex: true, base64: false };
     const BASE64: Encoding = Encoding { hex: false, base64: true };

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use super::failure::Failure;
 use super::key_encoding::Encoding;
 use kvraft_client::prefix_end;
-use kvraft_consensus::types::Revision;
 use kvraft_kv::{RangeRequest, SortOrder, SortTarget, after};
+use kvraft_types::Revision;
 
 /// Options that select one key or a range of keys.
 #[derive(Clone, Debug, clap::Args)]

@@ -9,8 +9,8 @@ use super::failure::{CommandResult, Failure};
 use super::output::{self, Format};
 use super::units::parse_positive_duration;
 use super::{Global, cluster, connection, member};
-use kvraft_consensus::types::{NodeId, Term};
 use kvraft_control::LeaderTransfer;
+use kvraft_types::{NodeId, Term};
 
 /// Subcommands of `kvctl leader`.
 #[derive(Debug, clap::Subcommand)]

@@ -3,8 +3,8 @@
 use super::failure::Failure;
 use super::key_encoding::{Encoding, JsonItem, printable};
 use super::output::{self, Format, SCHEMA_VERSION};
-use kvraft_consensus::types::Revision;
 use kvraft_kv::KeyValue;
+use kvraft_types::Revision;
 
 /// Prints items page by page, so that a large range is never held in memory.
 pub struct Listing {

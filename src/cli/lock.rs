@@ -12,8 +12,8 @@ use super::interrupt::Interrupt;
 use super::key_encoding::Encoding;
 use super::store_client::messages::key_value;
 use super::{Global, output, subprocess};
-use kvraft_consensus::types::Revision;
 use kvraft_etcd_client::pb;
+use kvraft_types::Revision;
 
 /// Time between SIGTERM and SIGKILL for a command whose lock is lost. The lock counts as lost this
 /// long before another client can acquire it. For leases shorter than four times this value, both

@@ -7,9 +7,9 @@ use serde::Serialize;
 use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format};
 use super::{Global, node_or_directory};
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_storage::inspect::{InspectedRecord, Inspection, inspect};
 use kvraft_storage::{LogError, ReadOnlyDisk};
+use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Maximum number of attempts. A running node creates and deletes segments during the inspection.
 const MAX_ATTEMPTS: u32 = 5;

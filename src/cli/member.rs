@@ -16,10 +16,10 @@ use super::output::{self, Format, Progress};
 use super::units::{parse_positive_duration, short_duration, since};
 use super::{Global, cluster, connection};
 use kvraft_config::{Address, HostPort};
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_control::{
     ClusterStatus, ControlError, MembershipIntent, NodeStatus, State, SupervisorClient,
 };
+use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Interval between updates of the progress line.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

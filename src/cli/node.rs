@@ -8,9 +8,9 @@ use super::failure::{CommandResult, Failure};
 use super::output::{self, Format, Progress};
 use super::{Global, cluster, connection};
 use kvraft_chaos as chaos;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{Action, ControlError, SupervisorClient};
 use kvraft_supervisor::launch::{self, Until};
+use kvraft_types::NodeId;
 
 /// Time allowed for an election if a role depends on the leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);

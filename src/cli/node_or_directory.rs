@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::failure::Failure;
 use super::{Global, connection};
 use kvraft_config::ClusterDirectory;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Returns the directory that `argument` selects. `of_node` resolves a node ID. A path selects its
 /// `subdirectory` if it has one, and otherwise itself.

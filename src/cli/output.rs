@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::failure::Failure;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Version of the JSON documents. It increases when a field is removed or changes its meaning.
 pub const SCHEMA_VERSION: u32 = 1;

@@ -12,11 +12,11 @@ use super::connection::{self, ConnectOptions};
 use super::failure::{CommandResult, Failure};
 use super::key_encoding::{Encoding, JsonItem, JsonKey, parse_lease, printable};
 use super::output::{self, Format};
-use kvraft_consensus::types::{LeaseId, Revision};
 use kvraft_kv::limits::MAX_REQUEST_BYTES;
 use kvraft_kv::{
     KeyValue, Operation, OperationResult, PutRequest, RequestOp, ResponseOp, Transaction,
 };
+use kvraft_types::{LeaseId, Revision};
 
 /// Set a key to a value
 ///

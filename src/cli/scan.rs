@@ -12,9 +12,9 @@ use super::key_encoding::Encoding;
 use super::listing::Listing;
 use super::output::{self, Format};
 use kvraft_client::{Range, prefix_end};
-use kvraft_consensus::types::{NodeId, Revision};
 use kvraft_kv::Answer;
 use kvraft_protocol::Consistency;
+use kvraft_types::{NodeId, Revision};
 
 /// List keys and values in key order
 ///

@@ -6,7 +6,7 @@ use super::cluster::Cluster;
 use super::node::{Node, Nodes};
 use super::{Arguments, Command, Format, command_line};
 use kvraft_chaos::{LINK_KINDS, NODE_KINDS, NodeSelector};
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
     Arguments::try_parse_from(line.split_whitespace())

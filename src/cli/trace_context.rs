@@ -24,7 +24,7 @@ pub async fn traced<C: Future>(command: C) -> C::Output {
     use kvraft_observe::export::{self, Span, SpanRole};
 
     use super::output;
-    use kvraft_consensus::types::TraceContext;
+    use kvraft_types::TraceContext;
 
     if let Err(error) = export::init("kvctl", None) {
         output::warn(format!("cannot export traces: {error}"));

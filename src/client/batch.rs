@@ -13,11 +13,11 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::{mpsc, oneshot};
 
 use super::wire::{self, CallError, CallResult, Connection, Message};
-use kvraft_consensus::types::TraceContext;
 use kvraft_net::trace;
 use kvraft_protocol::Request;
 use kvraft_rpc::client_messages::{read_response, request_size, write_request};
 use kvraft_schema::client_capnp::{batch, progress};
+use kvraft_types::TraceContext;
 
 /// Size of the largest request that joins a batch.
 const MAX_REQUEST_BYTES: usize = 8 << 10;

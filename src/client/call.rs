@@ -28,8 +28,8 @@ use super::pool::{Endpoint, EndpointChoice, Pool};
 use super::transfer::{slow_link_time, upload_time};
 use super::wire::{CallError, Denied, Message};
 use super::{Jitter, Options};
-use kvraft_consensus::types::NodeId;
 use kvraft_protocol::{RefusalReason, Response};
+use kvraft_types::NodeId;
 
 /// First pause before a retry. It doubles with each attempt.
 const MIN_BACKOFF: Duration = Duration::from_millis(5);

@@ -10,8 +10,8 @@ use super::call::Attempts;
 use super::pool::Pool;
 use super::{Client, ClientError, ClientState, Jitter, Options};
 use kvraft_config::{Address, PeerEndpoint};
-use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_net::tls::Credentials;
+use kvraft_types::{ClusterId, NodeId};
 
 impl Client {
     /// Connects to the cluster at `endpoints`. Returns when the leader has answered, or when every

@@ -9,7 +9,7 @@ use std::fmt;
 use std::time::Duration;
 
 use kvraft_config::Address;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Reason why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq)]

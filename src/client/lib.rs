@@ -69,12 +69,12 @@ pub use error::{ClientError, EndpointState, EndpointStatus, FailureDetails};
 pub use kvraft_kv::prefix_end;
 
 pub use kvraft_config::{Address, PeerEndpoint};
-pub use kvraft_consensus::types::{NodeId, Revision};
 pub use kvraft_kv::{
     Answer, Expected, KeyValue, Operation, OperationResult, Outcome, Query, RangeRequest, Refusal,
 };
 pub use kvraft_protocol::Consistency;
 pub use kvraft_rpc::client_messages::Hello;
+pub use kvraft_types::{NodeId, Revision};
 
 /// Options of a client.
 #[derive(Clone, Debug)]
@@ -427,11 +427,11 @@ impl Drop for StampGuard {
 
 /// Randomises the pauses of many clients, so that they do not all retry at once.
 #[derive(Debug)]
-struct Jitter(RefCell<kvraft_consensus::types::Random>);
+struct Jitter(RefCell<kvraft_types::Random>);
 
 impl Default for Jitter {
     fn default() -> Jitter {
-        Jitter(RefCell::new(kvraft_consensus::types::Random::from_seed(rand::random())))
+        Jitter(RefCell::new(kvraft_types::Random::from_seed(rand::random())))
     }
 }
 

@@ -24,8 +24,8 @@ use hdrhistogram::Histogram;
 use tokio::time::{Instant, sleep};
 
 use super::{Client, ClientError};
-use kvraft_consensus::types::Random;
 use kvraft_protocol::Consistency;
+use kvraft_types::Random;
 
 /// Maximum latency that the histogram distinguishes, in microseconds.
 const LATENCY_MAX: u64 = 120_000_000;

@@ -34,9 +34,9 @@ use super::error::{EndpointState, EndpointStatus};
 use super::transfer::Transfers;
 use kvraft_config::{Address, PeerEndpoint};
 use kvraft_consensus::FaultModel;
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Term};
 use kvraft_net::tls::Credentials;
 use kvraft_rpc::client_messages::Hello;
+use kvraft_types::{ClusterId, LogIndex, NodeId, Term};
 
 /// Interval between two `hello`s while calls are made.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);

@@ -22,9 +22,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use kvraft_consensus::types::LogIndex;
 use kvraft_kv::{Command, SessionId, SessionStamp};
 use kvraft_simplex::keys::ClientKey;
+use kvraft_types::LogIndex;
 
 /// Maximum distance between a sequence and the mark. The replicas keep 1,024 results.
 pub(super) const WINDOW: u64 = 1_000;

@@ -13,12 +13,12 @@ use tokio::task::{JoinHandle, LocalSet};
 
 use super::{CasResponse, Client, ClientError, EndpointState, Options};
 use kvraft_config::Address;
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
 use kvraft_kv::{Answer, Command, Expected, OperationResult, Outcome, Refusal, SessionStamp};
 use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_rpc::client_messages::{Hello, ReceivedRequest, read_request, write_response};
 use kvraft_rpc::{Limits, Server, ServerOptions, listen};
 use kvraft_schema::client_capnp::client;
+use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
 /// Reaction of a scripted node to a request.
 #[derive(Clone, Debug)]

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use kvraft_consensus::types::Term;
 use kvraft_net::login::{Login, password};
 use kvraft_net::trace;
 use kvraft_protocol::codec::CodecError;
@@ -11,6 +10,7 @@ use kvraft_rpc::client_messages::{
     BATCH_PROTOCOL, Hello, MAX_TIMEOUT, read_response, write_request,
 };
 use kvraft_schema::client_capnp::{self, Denial};
+use kvraft_types::Term;
 
 /// Capability that a node offers to its clients.
 pub(super) type Connection = client_capnp::client::Client;

@@ -26,10 +26,10 @@ use super::pool::Endpoint;
 use super::session::Session;
 use super::wire::Message;
 use super::{Client, ClientError, matches_operation};
-use kvraft_consensus::types::LogIndex;
 use kvraft_kv::{Answer, Command, Operation, OperationResult, Outcome, Query, Refusal};
 use kvraft_protocol::witnesses::{ResultTally, RoundEnd, witnessed};
 use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
+use kvraft_types::LogIndex;
 
 /// Idle time after which a client opens a new session, because the cluster may have forgotten the
 /// old one. The outcome of a write in a forgotten session is unknown.

@@ -1,10 +1,10 @@
 //! Computes `KVRAFT_CORE`, a digest of the source of a crate with a consensus core.
 //!
 //! Only the core that made a recording can replay it. A version number cannot identify the core,
-//! because every build of a branch has the same one.
+//! because every build of a branch has the same one. The digest includes that of `kvraft-types`.
 
 use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::{env, fs, io};
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -12,14 +12,16 @@ fn main() -> io::Result<()> {
     let mut files = Vec::new();
     collect_sources(Path::new("."), &mut files)?;
     files.sort();
-    let mut digests = Vec::new();
+    let mut digests = env::var("DEP_KVRAFT_TYPES_DIGEST").unwrap_or_default().into_bytes();
     for file in files {
         // A new module needs a `mod` line in one of these files, so it triggers a run too.
         println!("cargo:rerun-if-changed={}", file.display());
         digests.extend(xxh3_64(file.as_os_str().as_encoded_bytes()).to_le_bytes());
         digests.extend(xxh3_64(&fs::read(&file)?).to_le_bytes());
     }
-    println!("cargo:rustc-env=KVRAFT_CORE={:016x}", xxh3_64(&digests));
+    let digest = xxh3_64(&digests);
+    println!("cargo:rustc-env=KVRAFT_CORE={digest:016x}");
+    println!("cargo:digest={digest:016x}");
     Ok(())
 }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::known_bugs::EnabledBug;
-use crate::types::NodeId;
+use kvraft_known_bugs::EnabledBug;
+use kvraft_types::NodeId;
 
 /// Settings of a core, fixed at its start.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 //! Former names of methods, for programs written against the released library.
 
 use crate::raft::durability::Durability;
-use crate::types::LogIndex;
-use crate::types::WriteId;
+use kvraft_types::LogIndex;
+use kvraft_types::WriteId;
 
 #[doc(hidden)]
 impl Durability {

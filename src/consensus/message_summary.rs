@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::types::{LogIndex, Term};
+use kvraft_types::{LogIndex, Term};
 
 /// Term of a message's sender, and the indexes of the entries in the message.
 pub type EntrySpan = (Term, Range<LogIndex>);

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::types::NodeId;
 use crate::{Consensus, Entry};
+use kvraft_types::NodeId;
 
 /// Check of a command that another member wants in the log. The error says why it is invalid.
 pub type CommandCheck = fn(&Bytes) -> Result<(), String>;

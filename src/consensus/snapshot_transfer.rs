@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::types::{LogIndex, NodeId, Term};
+use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Part of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use super::call::Method;
 use super::{Client, Error, pb};
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 const LIST: Method = Method::read("/etcdserverpb.Cluster/MemberList");
 const ADD: Method = Method::write("/etcdserverpb.Cluster/MemberAdd");

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::{Client, Revision, pb};
-use kvraft_consensus::types::LogIndex;
 use kvraft_health::{Alarm, StateSummary};
 use kvraft_protocol::etcd::unsigned;
+use kvraft_types::LogIndex;
 
 /// Size of the largest database that is hashed. etcd reads all of it for that.
 const MAX_HASHED_BYTES: i64 = 32 << 20;

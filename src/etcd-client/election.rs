@@ -6,8 +6,8 @@ use tonic::{Status, Streaming};
 use super::call::Method;
 use super::watch::ReconnectState;
 use super::{Client, Error, KeyValue, error, revision};
-use kvraft_consensus::types::{LeaseId, Revision};
 use kvraft_schema::pb::v3electionpb as election;
+use kvraft_types::{LeaseId, Revision};
 
 const CAMPAIGN: Method = Method::wait("/v3electionpb.Election/Campaign");
 const PROCLAIM: Method = Method::write("/v3electionpb.Election/Proclaim");

@@ -9,8 +9,8 @@ use super::condition::{alarms_in, idle_state};
 use super::survey::{Contact, Survey, SurveyedMember};
 use super::{Kind, Options, pb};
 use kvraft_consensus::FaultModel;
-use kvraft_consensus::types::NodeId;
 use kvraft_health::{ClusterObservation, Condition, HealthReport, MemberObservation};
+use kvraft_types::NodeId;
 
 /// Time limit for each question to a member.
 const TIMEOUT: Duration = Duration::from_secs(2);

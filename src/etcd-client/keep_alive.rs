@@ -27,7 +27,7 @@ use super::call::{Method, RetryState};
 use super::error::{self, AttemptFailure, Kind};
 use super::lease::{GrantedLease, seconds_of};
 use super::{Client, Error, pb};
-use kvraft_consensus::types::LeaseId;
+use kvraft_types::LeaseId;
 
 const KEEP_ALIVE: Method = Method::read("/etcdserverpb.Lease/LeaseKeepAlive").with_leader(true);
 

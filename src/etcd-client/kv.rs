@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use super::call::Method;
 use super::{Client, Error, pb};
-use kvraft_consensus::types::Revision;
 use kvraft_protocol::etcd::revision;
 use kvraft_protocol::{Consistency, KeyValueClient};
+use kvraft_types::Revision;
 use pb::request_op::Request;
 
 const RANGE: Method = Method::read("/etcdserverpb.KV/Range");

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::call::Method;
 use super::{Client, Error, pb};
-use kvraft_consensus::types::LeaseId;
+use kvraft_types::LeaseId;
 
 const GRANT: Method = Method::write("/etcdserverpb.Lease/LeaseGrant");
 const REVOKE: Method = Method::write("/etcdserverpb.Lease/LeaseRevoke");

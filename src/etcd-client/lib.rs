@@ -48,10 +48,10 @@ mod watch;
 use std::rc::Rc;
 use std::time::Duration;
 
-use kvraft_consensus::types::ClusterId;
 use kvraft_net::login::Login;
 use kvraft_net::tls::Credentials;
 use kvraft_protocol::etcd::signed;
+use kvraft_types::ClusterId;
 use pool::{EndpointChannel, MAX_ENDPOINTS, Pool};
 
 pub use election::{ElectionEvent, Leadership, Observer};
@@ -73,9 +73,9 @@ pub use kvraft_schema::pb::etcdserverpb as pb;
 pub use kvraft_schema::pb::mvccpb::KeyValue;
 
 pub use bytes::Bytes;
-pub use kvraft_consensus::types::{LeaseId, Revision};
 pub use kvraft_protocol::Consistency;
 pub(crate) use kvraft_protocol::etcd::revision;
+pub use kvraft_types::{LeaseId, Revision};
 
 /// Options of a client.
 #[derive(Clone, Debug)]

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::call::Method;
 use super::{Client, Error};
-use kvraft_consensus::types::LeaseId;
 use kvraft_schema::pb::v3lockpb;
+use kvraft_types::LeaseId;
 
 const LOCK: Method = Method::wait("/v3lockpb.Lock/Lock");
 const UNLOCK: Method = Method::write("/v3lockpb.Lock/Unlock");

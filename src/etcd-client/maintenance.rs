@@ -5,7 +5,7 @@ use tonic::Streaming;
 use super::call::{Method, RetryState};
 use super::error::{self, AttemptFailure, Kind};
 use super::{Client, Error, pb};
-use kvraft_consensus::types::{NodeId, Revision};
+use kvraft_types::{NodeId, Revision};
 use pb::alarm_request::AlarmAction;
 
 const STATUS: Method = Method::read("/etcdserverpb.Maintenance/Status");

@@ -16,9 +16,9 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tonic::transport::{Channel, Endpoint};
 
-use kvraft_consensus::types::ClusterId;
 use kvraft_net::resolver::resolve;
 use kvraft_net::tls::{Credentials, MaybeTlsStream, Protocol};
+use kvraft_types::ClusterId;
 
 /// Time limit for connecting.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);

@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures::future::{join_all, select_ok};
 
 use super::{Client, Code, Error, Kind, Options, pb};
-use kvraft_consensus::types::NodeId;
 use kvraft_net::tls::Credentials;
+use kvraft_types::NodeId;
 
 /// Time limit for a member's answer, once another member has answered.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -31,7 +31,7 @@ use tonic::{Status, Streaming};
 use super::call::{Method, RetryState};
 use super::error::{self, AttemptFailure, Kind};
 use super::{Client, Error, header_revision, pb, revision, signed};
-use kvraft_consensus::types::Revision;
+use kvraft_types::Revision;
 
 pub(super) const WATCH: Method = Method::read("/etcdserverpb.Watch/Watch").with_leader(true);
 

@@ -15,7 +15,7 @@
 
 use tokio::task::futures::TaskLocalFuture;
 
-use kvraft_consensus::types::TraceContext;
+use kvraft_types::TraceContext;
 
 tokio::task_local! {
     static CONTEXT: Option<TraceContext>;

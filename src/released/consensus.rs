@@ -8,7 +8,7 @@ pub use kvraft_consensus::{
 };
 
 pub mod known_bugs {
-    pub use kvraft_consensus::known_bugs::{
+    pub use kvraft_known_bugs::{
         AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, describe,
     };
 }
@@ -89,7 +89,7 @@ pub mod raft {
 }
 
 pub mod types {
-    pub use kvraft_consensus::types::{
+    pub use kvraft_types::{
         ClusterId, Instant, LeaseId, LogIndex, NodeId, Random, RequestId, Revision, Term,
         TraceContext, WriteId,
     };

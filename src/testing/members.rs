@@ -1,8 +1,8 @@
 //! Changes of the members and the leader of a test's cluster.
 
 use super::{Cluster, TIMEOUT, TestError};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{LeaderTransfer, SnapshotResult};
+use kvraft_types::NodeId;
 
 impl Cluster {
     /// Adds a node and waits until it votes. Returns its ID.

@@ -56,12 +56,12 @@ pub use kvraft_chaos::{
 pub use kvraft_config::{
     Address, ClusterConfig, ClusterDirectory, ClusterName, Durability, Transport,
 };
-pub use kvraft_consensus::types::NodeId;
 pub use kvraft_control::{
     Action, ClusterStatus, ControlError, Event, HealResult, InjectionResult, LeaderTransfer,
     NodeState, SnapshotResult, State, SupervisorClient,
 };
 pub use kvraft_supervisor::launch::{LaunchError, ShutdownReport};
+pub use kvraft_types::NodeId;
 
 /// Default time limit for a cluster to become ready, or for a condition to become true.
 pub const TIMEOUT: Duration = Duration::from_secs(30);

@@ -18,9 +18,9 @@ use http::{HeaderMap, Request, Response};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use support::kvctl_home::{Home, wait_until};
 use prost::Message;
 use serde_json::Value;
+use support::kvctl_home::{Home, wait_until};
 
 /// Relevant fields of `opentelemetry.proto.collector.trace.v1.ExportTraceServiceRequest`.
 #[derive(Clone, PartialEq, Message)]

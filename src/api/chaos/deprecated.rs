@@ -6,8 +6,8 @@ use super::{
     ClusterView, DirectedLink, Fault, FaultId, FaultTable, Injection, NodeSelector, SkewedClock,
 };
 use kvraft_consensus::FaultModel;
-use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_storage::DiskFaultPolicy;
+use kvraft_types::{Instant, NodeId};
 
 #[doc(hidden)]
 impl SkewedClock {

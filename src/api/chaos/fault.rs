@@ -12,8 +12,8 @@ use super::node_selector::NodeSelector;
 use super::{DirectedLink, NodeFault, partition};
 use crate::link::{MAX_DELAY, Policy};
 use kvraft_consensus::FaultModel;
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_text::units::parse_positive_duration;
+use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Id of a fault. A cluster never uses an id twice.
 #[derive(

@@ -16,8 +16,8 @@ use super::fault::Fault;
 use super::link::Policy;
 use super::{ClockFault, FaultId, Flap, NodeFault};
 use kvraft_consensus::Lie;
-use kvraft_consensus::types::NodeId;
 use kvraft_storage::DiskFaultPolicy;
+use kvraft_types::NodeId;
 
 /// Faults that one node must enforce. They are stored in `faults.json` in the node's directory.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

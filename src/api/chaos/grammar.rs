@@ -18,7 +18,7 @@ use std::fmt;
 
 use super::LinkSelector;
 use super::node_selector::NodeSelector;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Error in a text, with its position.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -62,4 +62,4 @@ pub use node_selector::NodeSelector;
 pub use skewed_clock::SkewedClock;
 
 /// Link in one direction: from, to.
-pub type DirectedLink = (kvraft_consensus::types::NodeId, kvraft_consensus::types::NodeId);
+pub type DirectedLink = (kvraft_types::NodeId, kvraft_types::NodeId);

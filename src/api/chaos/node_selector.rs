@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Single node, or all nodes that have a role when the fault begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::DirectedLink;
 use kvraft_consensus::FaultModel;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 type Nodes = BTreeSet<NodeId>;
 type Cut = BTreeSet<DirectedLink>;

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use kvraft_consensus::types::Instant;
+use kvraft_types::Instant;
 
 /// Minimum delay until a time that a stopped clock will never show.
 const NEVER: Duration = Duration::from_secs(365 * 24 * 3600);

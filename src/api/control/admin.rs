@@ -17,9 +17,9 @@ use bytes::Bytes;
 use super::client::{NodeClient, wire_millis};
 use super::error::{ControlError, not_in_schema, optional_node, text};
 use kvraft_consensus::MembershipChange;
-use kvraft_consensus::types::{LogIndex, Term};
 use kvraft_protocol::{AdminRequest, AdminResult};
 use kvraft_schema::control_capnp as schema;
+use kvraft_types::{LogIndex, Term};
 
 /// Maximum number of changes in one request.
 pub const MAX_CHANGES: usize = 64;
@@ -220,7 +220,7 @@ impl SnapshotClient<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_consensus::types::NodeId;
+    use kvraft_types::NodeId;
 
     #[test]
     fn outcomes_round_trip() {

@@ -14,9 +14,9 @@ use super::types::{
     Action, ClusterStatus, Event, LeaderTransfer, NodeStatus, SnapshotResult, Stopped,
 };
 use kvraft_config::Address;
-use kvraft_consensus::types::{NodeId, Term};
 use kvraft_rpc::{Connection, Limits, connect};
 use kvraft_schema::control_capnp as schema;
+use kvraft_types::{NodeId, Term};
 
 /// Name of the supervisor in errors. Its address follows.
 const SUPERVISOR: &str = "the supervisor";

@@ -7,8 +7,8 @@ use super::monitoring::{AlertWindows, SidecarState};
 use super::types::*;
 use super::{payload, traffic};
 use kvraft_config::SlowMotion;
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
 use kvraft_schema::control_capnp as schema;
+use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
 impl NodeStatus {
     /// Writes the status to a Cap'n Proto builder.

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Beginning of the error with which a node refuses a caller. Such a request had no effect.
 pub const NOT_ALLOWED: &str = "not allowed: ";

@@ -8,7 +8,7 @@ use super::client::{ACTION_TIMEOUT, SHORT_TIMEOUT, SupervisorClient, guarded, re
 use super::error::ControlError;
 use super::{Action, State, payload};
 use kvraft_chaos::{Fault, FaultId, Healed, Injection};
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Fault that was injected.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -14,12 +14,12 @@ use crate::{
     ClusterStatus, ControlError, MembershipIntent, NodeClient, NodeState, NodeStatus, State,
     SupervisorClient,
 };
-use kvraft_consensus::types::{LogIndex, NodeId};
 use kvraft_health::{
     ClusterObservation, Condition, Health, HealthReport, LogProgress, MemberObservation,
     PeerProgress,
 };
 use kvraft_schema::control_capnp::{node, supervisor};
+use kvraft_types::{LogIndex, NodeId};
 
 /// Status and health of a cluster at the same moment.
 #[derive(Clone, Debug)]

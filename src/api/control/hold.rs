@@ -2,8 +2,8 @@
 
 use super::client::{NodeClient, SHORT_TIMEOUT};
 use super::error::ControlError;
-use kvraft_consensus::types::NodeId;
 use kvraft_schema::control_capnp::hold;
+use kvraft_types::NodeId;
 
 /// File in a node's directory with messages that it receives at its next start.
 pub const IN_FLIGHT_FILE: &str = "in-flight";

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Time windows for rates, and for how long a condition must hold before an alert fires.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,7 +15,7 @@ use crate::error::{ControlError, text};
 use crate::relay::{ClientTraffic, Ports, Recording};
 use kvraft_chaos::client::{ClientFault, ClientInjection};
 use kvraft_chaos::{Fault, FaultId};
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 

@@ -15,8 +15,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use kvraft_chaos::client::ClientFault;
 use kvraft_config::clients::Clients;
 use kvraft_config::{ClusterDirectory, TlsSettings};
-use kvraft_consensus::types::NodeId;
 use kvraft_rpc::Stream;
+use kvraft_types::NodeId;
 
 const MAX_MESSAGE_BYTES: u64 = 16 << 20;
 

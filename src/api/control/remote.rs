@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use super::client::{NodeClient, SHORT_TIMEOUT, refused};
 use super::error::{ControlError, text};
-use kvraft_consensus::types::NodeId;
 use kvraft_net::login::{Login, password};
 use kvraft_protocol::Response;
 use kvraft_rpc::client_messages::read_response;
 use kvraft_rpc::{Connection, Limits, Socket};
 use kvraft_schema::client_capnp::{Denial, client};
+use kvraft_types::NodeId;
 
 /// Addresses of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 use super::*;
 use kvraft_config::{Durability, SlowMotion, Transport};
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
 use kvraft_schema::control_capnp as schema;
+use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
 fn report() -> NodeStatus {
     NodeStatus {

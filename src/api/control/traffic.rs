@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::error::ControlError;
-use kvraft_consensus::types::NodeId;
 use kvraft_schema::control_capnp as schema;
+use kvraft_types::NodeId;
 
 /// Traffic on the link to one peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use super::traffic::{LinkTraffic, ServedRequests};
 use kvraft_chaos::{ClusterView, Fault};
 use kvraft_config::{Address, Durability, SlowMotion, Transport};
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
 use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_evidence::evidence_file;
 use kvraft_evidence::keys::public_keys_file;
+use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
 /// Declares an enum whose variants each have one stable word, which is the same in the schema, in
 /// JSON, in events and on the command line.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use kvraft_consensus::types::{LogIndex, NodeId, Revision};
+use kvraft_types::{LogIndex, NodeId, Revision};
 
 /// Facts about its health that a member reports. A node of an older version reports none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::{Alarm, Condition, Health, HealthReport, Problem, ProblemKind, Stall, StateSummary};
 use kvraft_consensus::FaultModel;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Known facts about a cluster at one moment.
 #[derive(Clone, Debug)]

@@ -1,6 +1,6 @@
 //! Progress of a follower that its leader has not reached.
 
-use kvraft_consensus::types::LogIndex;
+use kvraft_types::LogIndex;
 
 /// Returns the last entry that a leader can assume a follower to have. `state` is that of the
 /// replication: `probe`, `replicate` or `snapshot`.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::Stall;
-use kvraft_consensus::types::{LogIndex, NodeId};
+use kvraft_types::{LogIndex, NodeId};
 
 /// Minimum wait that counts as a stall. It is below the default timeout of clients.
 const MIN_LIMIT: Duration = Duration::from_secs(3);

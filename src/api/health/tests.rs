@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::*;
 use kvraft_consensus::FaultModel;
-use kvraft_consensus::types::{LogIndex, NodeId, Revision};
+use kvraft_types::{LogIndex, NodeId, Revision};
 
 /// Returns a healthy cluster that node 1 leads.
 fn cluster(nodes: u64) -> ClusterObservation {

@@ -9,10 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::member_messages::{self, node, text};
-use kvraft_consensus::types::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term, TraceContext};
 use kvraft_protocol::codec::CodecError;
 use kvraft_protocol::{Consistency, LeaseRequest, RefusalReason, Request, Response};
 use kvraft_schema::client_capnp as schema;
+use kvraft_types::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term, TraceContext};
 
 /// Maximum size of a command or query that is read from a connection. The limits of the state
 /// machine are lower, so users encounter those.

@@ -1,10 +1,10 @@
 //! Conversion of clients' membership changes from and to Rust types.
 
 use kvraft_config::PeerUrls;
-use kvraft_consensus::types::NodeId;
 use kvraft_protocol::codec::CodecError;
 use kvraft_protocol::{MemberRefusal, MemberRequest, MemberResult};
 use kvraft_schema::client_capnp as schema;
+use kvraft_types::NodeId;
 
 /// Maximum size of an address in bytes.
 pub const MAX_ADDRESS_BYTES: usize = PeerUrls::MAX_BYTES;

@@ -223,7 +223,7 @@ fn malformed_input_closes_only_its_own_connection() {
         let fixture = echo(64);
         let stream = connect(&fixture.address).await.unwrap();
         let (client, _connection) = Connection::open::<client::Client>(stream, Limits::default());
-        let mut random = kvraft_consensus::types::Random::from_seed(1);
+        let mut random = kvraft_types::Random::from_seed(1);
         for round in 0..300 {
             let mut stream = connect(&fixture.address).await.unwrap();
             let length = random.below(400) as usize;

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use self::reference_store::ReferenceStore;
 use super::history::{Event, Type};
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 /// Options of the generator.
 #[derive(Clone, Debug)]

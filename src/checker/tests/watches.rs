@@ -6,7 +6,7 @@ use super::{check_all, read};
 use crate::generate::{GeneratorOptions, generate};
 use crate::history::{Event, Type};
 use crate::judge::{Property, SubjectVerdict};
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 /// Generates a history with watches, in which all responses contain their revisions.
 fn valid_history(seed: u64) -> Vec<Event> {

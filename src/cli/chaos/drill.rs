@@ -18,13 +18,13 @@ use crate::verify::supervisor_watchdog::SupervisorWatchdog;
 use crate::{Global, connection};
 use kvraft_chaos::{NodeSelector, etcd_support};
 use kvraft_checker::judge::{Limits, SubjectVerdict};
-use kvraft_consensus::types::Random;
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::launch::StartOptions;
 use kvraft_trial::drill::exercise::{EXERCISES, Exercise, exercise};
 use kvraft_trial::drill::{Drill, DrillOptions, Score, cancel, check_preconditions};
 use kvraft_trial::statistics::Gap;
 use kvraft_trial::{Statistics, TrialRecording, TrialVerdict, report};
+use kvraft_types::Random;
 
 /// Practise repairing an unknown failure, and see how well it went
 ///

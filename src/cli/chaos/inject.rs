@@ -10,11 +10,11 @@ use crate::output::{self, Format};
 use crate::{Global, cluster};
 use kvraft_chaos::client::{ClientFaultKind, ClientInjection};
 use kvraft_chaos::{FaultSpec, Injection};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::named_clients::{self, check_known};
 use kvraft_control::{InjectionResult, SupervisorClient};
 use kvraft_scenario::fault_commands::ParsedFault;
 use kvraft_supervisor::launch::with_leader;
+use kvraft_types::NodeId;
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 

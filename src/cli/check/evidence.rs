@@ -8,9 +8,9 @@ use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
 use kvraft_config::Home;
-use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_evidence::EvidenceFile;
 use kvraft_evidence::keys::{PublicKeys, public_keys_file};
+use kvraft_types::{ClusterId, NodeId};
 
 #[derive(Serialize)]
 struct EvidenceOutput<'a> {

@@ -37,7 +37,7 @@ struct ClusterRow {
     state: &'static str,
     nodes: Option<u32>,
     running: usize,
-    leader: Option<kvraft_consensus::types::NodeId>,
+    leader: Option<kvraft_types::NodeId>,
     transport: Option<&'static str>,
     directory: std::path::PathBuf,
 }

@@ -13,11 +13,11 @@ use crate::output::{self, Format, format_ids};
 use crate::revision_bump::RevisionBump;
 use crate::{Global, connection};
 use kvraft_config::{HostPort, PEER_PORT, PeerUrls};
-use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_node::peer_connector::PeerConnector;
 use kvraft_supervisor::recover::{
     self, HostChanges, Neighbours, RecoverError, RecoveryPlan, RecoveryResult, Survivor,
 };
+use kvraft_types::{ClusterId, NodeId};
 
 /// Recover from the loss of a quorum with the data of the survivors; data may be lost
 ///

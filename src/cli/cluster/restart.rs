@@ -9,8 +9,8 @@ use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use crate::units::{parse_positive_duration, short_duration};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{Action, ClusterStatus, NodeState, SupervisorClient};
+use kvraft_types::NodeId;
 
 /// Interval between status requests to the supervisor.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

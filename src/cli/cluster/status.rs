@@ -11,7 +11,6 @@ use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use crate::units::{self, short_duration};
 use kvraft_config::{Address, ClusterDirectory, Durability, HostPort, SlowMotion, TlsMode};
-use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{Algorithm, Capabilities};
 use kvraft_control::engine::is_etcd;
 use kvraft_control::health::ClusterReport;
@@ -20,6 +19,7 @@ use kvraft_evidence::evidence_file;
 use kvraft_health::Problem;
 use kvraft_net::tls::cluster_mode;
 use kvraft_supervisor::remote::{Attachment, stray_endpoints};
+use kvraft_types::NodeId;
 
 /// Show the nodes: state, role, progress, endpoints
 ///

@@ -8,10 +8,10 @@ use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use crate::units::parse_positive_duration;
 use kvraft_config::{HostPort, PEER_PORT};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::health::{ClusterReport, cluster_report};
 use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_supervisor::launch::{self, Until};
+use kvraft_types::NodeId;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -5,8 +5,8 @@ use crate::Global;
 use crate::failure::{Exit, Failure};
 use kvraft_config::etcd::{PROCESS_NAME, data_directory, is_etcd};
 use kvraft_config::{Address, Endpoint, NodeConfig};
-use kvraft_consensus::types::NodeId;
 use kvraft_etcd_client::{Client, Options};
+use kvraft_types::NodeId;
 
 /// True if the cluster that `--name` selects runs etcd, and no endpoints replace it.
 pub fn is_named(global: &Global) -> bool {

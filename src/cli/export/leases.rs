@@ -6,9 +6,9 @@ use futures::future::try_join_all;
 
 use crate::connection::ClusterConnection;
 use crate::failure::Failure;
-use kvraft_consensus::types::LeaseId;
 use kvraft_kv::KeyValue;
 use kvraft_protocol::Consistency;
+use kvraft_types::LeaseId;
 
 /// Remaining seconds of each lease, as of the first key attached to it.
 #[derive(Debug, Default)]

@@ -11,8 +11,8 @@ use tokio::sync::OnceCell;
 
 use crate::store_client::StoreClient;
 use kvraft_client::ClientError;
-use kvraft_consensus::types::LeaseId;
 use kvraft_kv::{Operation, PutRequest, Refusal, RequestOp, Transaction};
+use kvraft_types::LeaseId;
 
 /// New leases by the IDs of the old ones.
 #[derive(Debug, Default)]

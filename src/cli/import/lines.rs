@@ -9,8 +9,8 @@ use bytes::Bytes;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
 use crate::key_encoding::{RawJsonPair, from_base64, parse_lease};
-use kvraft_consensus::types::LeaseId;
 use kvraft_text::why_not_text;
+use kvraft_types::LeaseId;
 
 /// Maximum length of a line in bytes. A record may have 1.5 MiB, and JSON may need six bytes for
 /// each.

@@ -7,8 +7,8 @@ use crate::failure::{CommandResult, Failure};
 use crate::interrupt::Interrupt;
 use crate::key_encoding::{format_lease, parse_lease};
 use crate::output::{self, Format};
-use kvraft_consensus::types::LeaseId;
 use kvraft_etcd_client::GrantedLease;
+use kvraft_types::LeaseId;
 
 /// Keep renewing a lease
 ///

@@ -11,7 +11,7 @@ use super::etcd_connection::{self, EtcdConnectOptions, parse_ttl};
 use super::failure::{CommandResult, Failure};
 use super::key_encoding::{Encoding, JsonKey, format_lease, parse_lease};
 use super::output::{self, Format};
-use kvraft_consensus::types::LeaseId;
+use kvraft_types::LeaseId;
 
 /// Subcommands of `kvctl lease`.
 #[derive(Debug, clap::Subcommand)]

@@ -10,9 +10,9 @@ use crate::etcd_cluster::{self, EtcdCluster, unsupported, voter, with_timeout};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::node::NodeTarget;
 use crate::output::{self, Format, Progress};
-use kvraft_consensus::types::NodeId;
 use kvraft_etcd_client::pb;
 use kvraft_etcd_client::survey::{Survey, SurveyedMember};
+use kvraft_types::NodeId;
 
 pub async fn run(global: &Global, etcd: &EtcdCluster, command: Member) -> CommandResult {
     let (began, survey) = (Instant::now(), etcd.survey().await?);

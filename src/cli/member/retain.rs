@@ -10,7 +10,7 @@ use crate::output::{self, Format};
 use crate::units::parse_positive_duration;
 use crate::{Global, cluster};
 use kvraft_config::{HostPort, PEER_PORT};
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Remove every member of a cluster on other machines that is not on one of these hosts
 ///

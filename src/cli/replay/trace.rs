@@ -1,11 +1,11 @@
 //! Description of the replayed steps in the format of the simulator's traces.
 
 use super::time_argument::TimeWindow;
-use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{Consensus, Effect, Entry, Input, Role};
 use kvraft_record::ReplayedStep;
 use kvraft_sim::properties::with_term_and_vote;
 use kvraft_sim::{SimulatedCore, format};
+use kvraft_types::NodeId;
 
 /// Maximum number of lines.
 const MAX_LINES: usize = 100_000;

@@ -229,7 +229,7 @@ impl ReplayResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_consensus::types::{ClusterId, NodeId};
+    use kvraft_types::{ClusterId, NodeId};
 
     fn file(life: u64, first_step: u64, span: (u64, u64), ending: Ending) -> (Header, Replayed) {
         let header = Header {

@@ -7,10 +7,10 @@ use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format};
-use kvraft_consensus::known_bugs::{
+use kvraft_consensus::raft::Raft;
+use kvraft_known_bugs::{
     self, AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug, RepairBug,
 };
-use kvraft_consensus::raft::Raft;
 use kvraft_sim::bug_search::{BugSearch, search_for_access, search_for_repair};
 use kvraft_sim::{Algorithm, Simulate, SimulatedCore, SimulationOptions, hosts, users};
 use kvraft_simplex::Simplex;

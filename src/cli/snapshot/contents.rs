@@ -9,10 +9,10 @@ use serde::Serialize;
 use super::source::Source;
 use crate::output;
 use crate::units::short_size;
-use kvraft_consensus::types::{ClusterId, Revision};
 use kvraft_grpc::etcd_database::{self, EtcdFacts};
 use kvraft_kv::StateMachine;
 use kvraft_supervisor::backup::{self, BackupError, BackupInfo};
+use kvraft_types::{ClusterId, Revision};
 
 pub struct Contents {
     pub summary: Summary,

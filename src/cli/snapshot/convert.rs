@@ -13,8 +13,8 @@ use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format};
 use crate::units::short_size;
-use kvraft_consensus::types::Revision;
 use kvraft_supervisor::backup::{BackupError, BackupInfo};
+use kvraft_types::Revision;
 
 /// Write a saved snapshot in etcd's format
 ///

@@ -8,8 +8,8 @@ use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use crate::units::parse_positive_duration;
 use crate::{Global, cluster, connection, member};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::SnapshotResult;
+use kvraft_types::NodeId;
 
 /// Take a snapshot now on every running node, one after the other
 ///

@@ -25,12 +25,12 @@ use kvraft_config::retention::Retention;
 use kvraft_config::{
     ClusterConfig, Durability, Home, HostPort, MAX_NODES, PEER_PORT, TlsMode, Transport,
 };
-use kvraft_consensus::types::Term;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::replacement::check_command;
 use kvraft_kv::revision_bump::bump_revision;
 use kvraft_supervisor::backup::{self, BackupError, NewNode};
 use kvraft_supervisor::launch::{self, StartOptions};
+use kvraft_types::Term;
 
 /// Term that stands for the one that etcd 3.4 does not store. Clients distrust a lower term than
 /// they have seen, and etcd needs weeks of failed elections to reach this one.

@@ -35,7 +35,6 @@ use crate::output::{self, Format, Progress};
 use crate::store_client::EtcdStore;
 use crate::units::{parse_positive_duration, short_duration, short_size};
 use crate::{Global, cluster};
-use kvraft_consensus::types::{LogIndex, NodeId, Revision, Term};
 use kvraft_control::{
     NodeClient, NodeState, NodeStatus, SnapshotDescription, State, SupervisorClient,
 };
@@ -43,6 +42,7 @@ use kvraft_kv::Query;
 use kvraft_protocol::etcd::unsigned;
 use kvraft_protocol::{AdminRequest, AdminResult, Consistency};
 use kvraft_supervisor::backup::SnapshotVerifier;
+use kvraft_types::{LogIndex, NodeId, Revision, Term};
 
 /// Interval between checks of a node that has not applied enough yet.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -7,7 +7,6 @@ use bytes::Bytes;
 
 use super::messages::{self, key_value, revision};
 use kvraft_client::{CasResponse, ClientError, DeleteResponse, FailureDetails};
-use kvraft_consensus::types::{LeaseId, NodeId, Revision};
 use kvraft_etcd_client::{Client, Error, Kind, pb};
 use kvraft_kv::{
     Answer, Compare, CompareResult, CompareTarget, Expected, LeaseStatus, Operation,
@@ -16,6 +15,7 @@ use kvraft_kv::{
 };
 use kvraft_protocol::etcd::{signed, unsigned};
 use kvraft_protocol::{Consistency, KeyValueClient};
+use kvraft_types::{LeaseId, NodeId, Revision};
 
 /// Size that a page should have. etcd limits only the number of keys, so each page's limit follows
 /// from the size of the previous page.

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 
-use kvraft_consensus::types::{LeaseId, Revision};
 use kvraft_etcd_client::pb::{self, request_op::Request, response_op::Response};
 use kvraft_kv::{
     Compare, CompareResult, CompareTarget, KeyValue, PutRequest, RangeRequest, RequestOp,
     ResponseOp, SortOrder, SortTarget, Transaction, TransactionResult, after,
 };
 use kvraft_protocol::etcd::{signed, unsigned};
+use kvraft_types::{LeaseId, Revision};
 
 /// Returns a half-open range in etcd's notation, where the end `\0` means "to the last key".
 fn bounds(start: Bytes, end: Bytes) -> (Bytes, Bytes) {

@@ -9,9 +9,9 @@ use bytes::Bytes;
 pub use etcd::EtcdStore;
 use kvraft_client::load_generator::Target;
 use kvraft_client::{CasResponse, Client, ClientError, DeleteResponse, Range, RangeResponse};
-use kvraft_consensus::types::{LeaseId, NodeId};
 use kvraft_kv::{Answer, Expected, LeaseStatus, Operation, Outcome, Query, RangeRequest};
 use kvraft_protocol::{Consistency, KeyValueClient};
+use kvraft_types::{LeaseId, NodeId};
 
 #[derive(Clone)]
 pub enum StoreClient {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use crate::{Global, cluster};
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{FaultSpec, Injection, LinkSelector, Links, NodeSelector};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{Action, ControlError, SupervisorClient};
+use kvraft_types::NodeId;
 
 /// Time limit for a transfer of leadership.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(20);

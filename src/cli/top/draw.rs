@@ -15,9 +15,9 @@ use super::view::{HISTORY_WINDOW, LogExtent, Panel, ViewState};
 use crate::units::timestamp;
 use kvraft_chaos::Fault;
 use kvraft_consensus::Capabilities;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{Health, NodeState, Role, State, Throughput};
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 /// Width of the bar that shows the progress of a node's log.
 const BAR: usize = 14;

@@ -6,8 +6,8 @@ use ratatui::crossterm::event::{Event, KeyCode, KeyEventKind, KeyModifiers};
 
 use super::action::{ActionKind, UserAction};
 use super::view::{Panel, ViewState};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{Action, State};
+use kvraft_types::NodeId;
 
 /// Request of the user.
 #[derive(Clone, Debug, PartialEq)]

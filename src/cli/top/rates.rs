@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{LinkTraffic, NodeState, ServedRequests};
+use kvraft_types::NodeId;
 
 /// Recent rates of one node.
 #[derive(Clone, Debug, Default, PartialEq)]

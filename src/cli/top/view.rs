@@ -7,11 +7,11 @@ use super::action::{ActionOutcome, UserAction};
 use super::rates::{RateTracker, Rates};
 use kvraft_chaos::Fault;
 use kvraft_chaos::client::ClientFault;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::health::{ClusterReport, known_match};
 use kvraft_control::{ClusterStatus, Event, NodeState, State, Throughput};
 use kvraft_health::HealthReport;
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 /// Age above which a report does not describe the current state of a node.
 const STALE_AFTER: Duration = Duration::from_secs(2);

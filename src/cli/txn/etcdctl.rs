@@ -21,8 +21,8 @@ use crate::failure::Failure;
 use crate::key_encoding::{Encoding, parse_lease};
 use crate::key_range::{RangeEnd, RangeOptions, SelectedKeys, SortBy, SortDirection};
 use crate::put::PutOptions;
-use kvraft_consensus::types::{LeaseId, Revision};
 use kvraft_kv::{Compare, CompareResult, CompareTarget, DeleteRangeRequest, RequestOp, after};
+use kvraft_types::{LeaseId, Revision};
 
 fn message(failure: Failure) -> String {
     failure.message

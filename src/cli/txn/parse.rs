@@ -16,11 +16,11 @@ use crate::failure::Failure;
 use crate::key_encoding::{Encoding, parse_lease};
 use crate::key_range::{KeyRangeArgs, RangeOptions};
 use crate::put::PutOptions;
-use kvraft_consensus::types::{LeaseId, Revision};
 use kvraft_kv::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, RequestOp, Transaction, after,
 };
 use kvraft_text as text;
+use kvraft_types::{LeaseId, Revision};
 
 /// Operation with its original text.
 #[derive(Clone, Debug, PartialEq)]

@@ -8,8 +8,8 @@ use crate::failure::Failure;
 use crate::key_encoding::{Encoding, JsonItem};
 use crate::listing::line;
 use crate::output::{self, Format};
-use kvraft_consensus::types::Revision;
 use kvraft_kv::{KeyValue, RequestOp, ResponseOp, TransactionResult};
+use kvraft_types::Revision;
 
 /// JSON output of the command.
 #[derive(Serialize)]

@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use super::{Attempts, ClientError, EndpointChoice};
 use crate::Client;
-use kvraft_consensus::types::LeaseId;
 use kvraft_kv::{Answer, LeaseStatus, Query, Refusal};
 use kvraft_protocol::{Consistency, LeaseRequest, Request, Response};
+use kvraft_types::LeaseId;
 
 impl Client {
     /// Returns the remaining time of a lease, which only the leader knows, or `None` if the lease

@@ -9,9 +9,9 @@ use super::{ConnectionState, Endpoint, Pool, REFRESH_INTERVAL, foreign_node};
 use crate::batch::Batcher;
 use crate::wire;
 use kvraft_config::Address;
-use kvraft_consensus::types::Term;
 use kvraft_rpc::client_messages::Hello;
 use kvraft_rpc::{self as rpc, Limits};
+use kvraft_types::Term;
 
 /// Time limit for connecting, and for the first `hello`.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);

@@ -4,8 +4,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 
 use super::*;
-use kvraft_consensus::types::LeaseId;
 use kvraft_kv::KeyValue;
+use kvraft_types::LeaseId;
 
 /// The link passes at most this many bytes per [`TICK`], which is 400 KiB per second.
 const BYTES_PER_TICK: usize = 8 << 10;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::ledger::{Ca, Issued, Ledger, Subject};
 use super::{CaFiles, CertificateError, has_certificates, install, unix_seconds};
 use kvraft_config::{ClusterConfig, ClusterDirectory};
-use kvraft_consensus::types::ClusterId;
 use kvraft_net::tls::{TlsError, TlsFiles};
+use kvraft_types::ClusterId;
 
 /// Time for which the cluster's first certificates are valid.
 const DEFAULT_VALIDITY: Duration = Duration::from_hours(365 * 24);

@@ -23,8 +23,8 @@ mod signing;
 use std::fs;
 
 use kvraft_config::ClusterDirectory;
-use kvraft_consensus::types::NodeId;
 use kvraft_net::tls::TlsError;
+use kvraft_types::NodeId;
 
 pub use authority::{Authority, maintain};
 pub use ledger::{CertificateName, Subject};

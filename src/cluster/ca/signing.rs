@@ -11,8 +11,8 @@ use time::OffsetDateTime;
 
 use super::ledger::{Ca, Issued, Subject};
 use super::{CertificateError, unix_seconds};
-use kvraft_consensus::types::ClusterId;
 use kvraft_net::tls::{TlsError, read_certificates, read_keys};
+use kvraft_types::ClusterId;
 
 /// Seconds for which a new authority is valid.
 const CA_VALIDITY: u64 = 3650 * 86_400;

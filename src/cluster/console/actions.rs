@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 use super::Backend;
 use super::response::{RefusalBody, error_response, json};
 use kvraft_chaos::{Fault, FaultId, Healed, Injection};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{Action, HealResult, Refused, State};
 use kvraft_observe::RouteBody;
+use kvraft_types::NodeId;
 
 /// Maximum size of a request's body.
 const MAX_BODY: usize = 16 << 10;

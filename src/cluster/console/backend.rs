@@ -6,9 +6,9 @@ use tokio::sync::watch;
 use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::ClusterConfig;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{Action, EndedFault, Event, HealResult, InjectionResult, Refused, Throughput};
+use kvraft_types::NodeId;
 
 pub type Reply<'a, T> = LocalBoxFuture<'a, Result<T, Refused>>;
 

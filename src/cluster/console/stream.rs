@@ -26,11 +26,11 @@ use super::response::{error_response, json, with_headers};
 use kvraft_chaos::Fault;
 use kvraft_chaos::client::ClientFault;
 use kvraft_consensus::Algorithm;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, EndedFault, Event};
 use kvraft_observe::RouteBody;
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 /// Minimum interval between two states.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(250);

@@ -9,9 +9,9 @@ use crate::http::fetch;
 use crate::peers::peer_url;
 use crate::status::Member;
 use kvraft_consensus::MembershipChange::{self, AddLearner, Promote, Remove};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::NOT_ALLOWED;
 use kvraft_protocol::AdminResult;
+use kvraft_types::NodeId;
 
 pub async fn transfer(member: &Member, to: Option<NodeId>, limit: Duration) -> Result<AdminResult> {
     let status = member.status(&*member.observe().await?);

@@ -4,9 +4,9 @@ use std::rc::Rc;
 
 use crate::admin;
 use crate::status::Member;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{admin_timeout, payload, read_changes, write_outcome};
 use kvraft_schema::control_capnp::node as schema;
+use kvraft_types::NodeId;
 
 pub struct ControlServer(pub Rc<Member>);
 

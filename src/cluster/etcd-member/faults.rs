@@ -10,9 +10,9 @@ use tokio::sync::watch;
 
 use crate::peers::Peers;
 use kvraft_chaos::FaultTable;
-use kvraft_consensus::types::NodeId;
 use kvraft_node::faults::{FaultsError, read_table};
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 /// Current table of each node. The sidecar's own node always has one.
 pub type Tables = watch::Receiver<BTreeMap<NodeId, FaultTable>>;

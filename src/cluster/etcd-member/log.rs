@@ -8,8 +8,8 @@ use serde_json::{Map, Value};
 use tracing_subscriber::fmt::MakeWriter;
 
 use kvraft_config::LogFormat;
-use kvraft_consensus::types::NodeId;
 use kvraft_observe::log::format_fields;
+use kvraft_types::NodeId;
 
 /// Length at which a line is split.
 const MAX_LINE_BYTES: u64 = 64 << 10;

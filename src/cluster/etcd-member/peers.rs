@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use anyhow::{Context, Result, bail};
 
 use kvraft_config::{Address, ClusterDirectory, NodeConfig};
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Beginning of a member's name, before the number of its node.
 pub const NAME_PREFIX: &str = "node";

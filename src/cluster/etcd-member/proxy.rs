@@ -23,10 +23,10 @@ use crate::faults::Tables;
 use crate::peers::Peers;
 use kvraft_chaos::DirectedLink;
 use kvraft_chaos::link::delay::Delay;
-use kvraft_consensus::types::{NodeId, Random};
 use kvraft_control::LinkTraffic;
 use kvraft_net::carry::{PIECES_PER_SECOND, carry};
 use kvraft_text::unix_millis;
+use kvraft_types::{NodeId, Random};
 
 /// Each connection takes two of the usual 1,024 file descriptors.
 const MAX_CONNECTIONS: usize = 400;

@@ -20,10 +20,10 @@ use crate::metrics::{Metrics, interpolate};
 use crate::peers::{NAME_PREFIX, Peers, tcp};
 use crate::proxy::Proxy;
 use kvraft_config::{Durability, NodeConfig};
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
 use kvraft_control::health::{NodeReport, log_progress};
 use kvraft_control::{NodeStatus, PeerStatus, Role, ServedRequests};
 use kvraft_health::StallDetector;
+use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 

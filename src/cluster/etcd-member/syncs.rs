@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use crate::faults::Tables;
 use crate::seccomp::{PendingSync, SyncFilter};
-use kvraft_consensus::types::NodeId;
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 /// Interval at which delayed syncs are checked, so that they also end with their fault.
 const TICK: Duration = Duration::from_millis(1);

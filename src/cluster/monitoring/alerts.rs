@@ -10,9 +10,9 @@ use std::net::SocketAddr;
 use serde::Deserialize;
 
 use super::probe;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::FiringAlert;
 use kvraft_text::units::parse_timestamp;
+use kvraft_types::NodeId;
 
 /// Maximum number of alerts that are tracked.
 const MAX_ALERTS: usize = 100;

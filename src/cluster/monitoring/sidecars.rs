@@ -27,12 +27,12 @@ use super::alerts::{self, Firing, firing};
 use super::files::{MonitoringPaths, Targets};
 use super::{MonitoringSettings, Sidecar, SidecarRecord, grafana, load_check, probe};
 use kvraft_config::ClusterDirectory;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus};
 use kvraft_process::port_holder::is_taken;
 use kvraft_process::port_reservation::choose_port;
 use kvraft_process::spawn::{detached_with_stdout, last_lines_from, open_stderr_file};
 use kvraft_process::{self as process, Notifier, Process, Signal};
+use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::ops::keep";
 

@@ -30,8 +30,8 @@ use std::time::Duration;
 
 use crate::{Exit, Signal};
 use kvraft_config::Supervision;
-use kvraft_consensus::types::Instant;
 use kvraft_control::{Action, State};
+use kvraft_types::Instant;
 
 /// Exit code of a node that refuses its configuration or data (`EX_CONFIG`).
 pub const EXIT_REFUSED: i32 = 78;

@@ -14,9 +14,9 @@ use crate::upstream::Upstream;
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFaultKind, Direction};
 use kvraft_config::ClusterDirectory;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::call_record::{CallRecord, unix_micros};
 use kvraft_control::relay::{ClientTraffic, RelayConfig, calls_file};
+use kvraft_types::NodeId;
 
 /// Maximum number of open connections of one client.
 const MAX_CONNECTIONS: usize = 1024;

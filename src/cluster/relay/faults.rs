@@ -13,9 +13,9 @@ use tokio::time::timeout;
 use kvraft_chaos::client::{
     ClientFault, ClientFaultKind, ClientFaultSpec, Direction, is_on, next_change,
 };
-use kvraft_consensus::types::NodeId;
 use kvraft_process::Notifier;
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 /// Maximum time until a change of the calendar clock is noticed.
 const MAX_SLEEP_MILLIS: u64 = 1000;

@@ -15,8 +15,8 @@ use tokio::time::{Instant, timeout_at};
 use crate::client::Client;
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFaultKind, Direction};
-use kvraft_consensus::types::NodeId;
 use kvraft_net::carry::{PIECES_PER_SECOND, carry};
+use kvraft_types::NodeId;
 
 pub struct Link {
     pub client: Rc<Client>,

@@ -19,12 +19,12 @@ use crate::link::{Link, is_refused};
 use crate::upstream::Target;
 use crate::{LOG_TARGET, calls};
 use kvraft_chaos::client::Direction;
-use kvraft_consensus::types::NodeId;
 use kvraft_grpc::GrpcLimits;
 use kvraft_grpc::proxy::{serve_grpc, serve_json, speaks_http2};
 use kvraft_net::carry::CHUNK_BYTES;
 use kvraft_net::tls::{Protocol, is_native, until_rejected};
 use kvraft_observe::origin_policy::OriginPolicy;
+use kvraft_types::NodeId;
 
 pub const RETRY_DELAY: Duration = Duration::from_millis(100);
 const BACKLOG: u32 = 1024;

@@ -29,11 +29,11 @@ use super::leadership::Leadership;
 use super::nodes::Nodes;
 use kvraft_config::Address;
 use kvraft_consensus::MembershipChange;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{
     ControlError, LeaderTransfer, NodeClient, NodeStatus, Role, SnapshotResult, State,
 };
 use kvraft_protocol::{AdminRequest, AdminResult, unsupported};
+use kvraft_types::NodeId;
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -39,13 +39,13 @@ use kvraft_config::{
     NodeDirectory, create_file, json_file, new_cluster_id,
 };
 use kvraft_consensus::SnapshotMetadata;
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
 use kvraft_grpc::snapshot::{self, UnwrapError};
 use kvraft_hosts::enrolment::voters_at;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_kv::StateMachine;
 use kvraft_storage::snapshot_format::{Item, SNAPSHOT_VERSION, SnapshotDecoder};
 use kvraft_storage::{Identity, LogOptions};
+use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
 /// Number of bytes per read.
 const CHUNK: usize = 1 << 20;

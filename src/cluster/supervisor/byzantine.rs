@@ -10,10 +10,10 @@ use super::events::LIAR_CONVICTED;
 use super::state::StateFile;
 use kvraft_chaos::{Fault, FaultSpec, NodeFault};
 use kvraft_config::{ClusterConfig, ClusterDirectory};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::Refused;
 use kvraft_evidence::keys::{PublicKeys, public_keys_file};
 use kvraft_evidence::{EvidenceFile, evidence_file};
+use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::evidence";
 

@@ -46,10 +46,10 @@ use super::state::StateFile;
 use kvraft_chaos::client::{self, ClientInjection};
 use kvraft_chaos::{DirectedLink, Fault, FaultId, FaultSpec, Healed, Injection, NodeFault};
 use kvraft_consensus::FaultModel;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::named_clients::{ClientInjectionResult, check_known};
 use kvraft_control::{Action, EndedFault, HealResult, InjectionResult, Refused, State};
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 /// Maximum number of active faults.
 const MAX_FAULTS: usize = 256;

@@ -15,13 +15,13 @@ use crate::remote::cluster::RemoteCluster;
 use crate::state::{NodeRecord, StateFile, addresses_in};
 use kvraft_chaos::Fault;
 use kvraft_config::{Address, ClusterConfig, ClusterDirectory};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{Stopped, VerdictReport};
 use kvraft_monitoring::files::{Labels, Target, Targets};
 use kvraft_monitoring::{MonitoredCluster, MonitoringSettings};
 use kvraft_process::Notifier;
 use kvraft_process::port_reservation::PortClaims;
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::daemon";
 

@@ -36,12 +36,12 @@ use super::remote::cluster::NO_PROCESSES;
 use super::state::Mode;
 use super::throughput::ThroughputHistory;
 use super::tls::ClusterTls;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::named_clients::ClientsRequest;
 use kvraft_control::{Action, Refused, Stopped};
 use kvraft_monitoring::Monitoring;
 use kvraft_net::tls::{Acceptor, Protocol};
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 pub struct Supervisor {
     pub cluster: Rc<Cluster>,

@@ -8,10 +8,10 @@ use crate::nodes::Nodes;
 use kvraft_chaos::{Fault, NodeFault, etcd_support};
 use kvraft_config::NodeDirectory;
 use kvraft_config::etcd::{PROCESS_NAME, data_directory};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::LinkTraffic;
 use kvraft_control::engine::sync_filter_error_file;
 use kvraft_process::{self as process, Identity, Process, Signal};
+use kvraft_types::NodeId;
 
 /// Time for a sidecar to copy etcd's last output.
 const SIDECAR_TIMEOUT: Duration = Duration::from_secs(2);

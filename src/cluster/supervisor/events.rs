@@ -16,8 +16,8 @@ use std::path::PathBuf;
 
 use kvraft_chaos::Fault;
 use kvraft_config::ClusterDirectory;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::Event;
+use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::events";
 

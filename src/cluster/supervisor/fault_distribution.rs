@@ -8,8 +8,8 @@ use futures::future::join_all;
 use crate::cluster::Cluster;
 use crate::nodes::Nodes;
 use kvraft_config::replace_file;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{NodeClient, State};
+use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::chaos";
 

@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, FaultTable, NodeFault};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::relay::{Ports, Recording};
 use kvraft_process::Identity;
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 /// Faults in the state file.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

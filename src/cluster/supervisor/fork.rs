@@ -24,11 +24,11 @@ use std::time::Duration;
 use futures::future::try_join_all;
 
 use kvraft_config::{ClusterDirectory, Transport};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{
     ClusterStatus, ControlError, HeldNode, IN_FLIGHT_FILE, NodeClient, NodeState, State,
     SupervisorClient, saved_messages_file,
 };
+use kvraft_types::NodeId;
 
 /// Time for messages in sockets to reach their receivers, where they can be saved.
 const DRAIN_TIME: Duration = Duration::from_millis(10);

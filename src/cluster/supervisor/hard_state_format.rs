@@ -1,7 +1,7 @@
 //! A core's hard state, for the tools that work on the log of a stopped node.
 
-use kvraft_consensus::types::Term;
 use kvraft_consensus::{Consensus, TermAndVote, ToBytes};
+use kvraft_types::Term;
 
 /// Encoding of one core's hard state. It is a value, so that the tools are compiled only once.
 #[derive(Clone, Copy, Debug)]

@@ -36,11 +36,11 @@ use super::node_actions::{LOG_TARGET as ACTION_LOG_TARGET, remove_sockets};
 use super::nodes::{Nodes, Start};
 use super::process_faults::ProcessFaults;
 use super::tls::ClusterTls;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{Action, MembershipIntent};
 use kvraft_process::lifecycle::{EXIT_REFUSED, LifecycleAction, StartReason};
 use kvraft_process::spawn::{detached, last_lines_from, last_lines_of, open_stderr_file};
 use kvraft_process::{self as process, Exit, Process, port_holder};
+use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::start";
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 use crate::cluster::Cluster;
 use crate::nodes::Nodes;
 use kvraft_chaos::{ClusterProgress, ClusterView};
-use kvraft_consensus::types::{NodeId, Term};
 use kvraft_control::{NodeStatus, Role, State};
 use kvraft_text::unix_millis;
+use kvraft_types::{NodeId, Term};
 
 /// Maximum wait for a leader if an action names "the leader". An election may be under way.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);

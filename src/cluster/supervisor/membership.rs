@@ -33,10 +33,10 @@ use super::nodes::{Nodes, SupervisedNode};
 use super::state::Retirement;
 use super::tls::ClusterTls;
 use kvraft_config::{MAX_NODES, TlsMode, ignore_not_found};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{MembershipIntent, NodeStatus, State};
 use kvraft_protocol::unsupported;
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::membership";
 

@@ -11,11 +11,11 @@ use super::events::{FURTHER_KINDS, KINDS};
 use kvraft_chaos::client::{CLIENT_KINDS, ClientFault};
 use kvraft_chaos::{Fault, HIDDEN, LIAR, LINK_KINDS, NODE_KINDS};
 use kvraft_checker::judge::Property;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{ClusterStatus, State, VerdictReport};
 use kvraft_health::{HealthReport, ProblemKind};
 use kvraft_observe::{MetricError, Registry};
 use kvraft_process::lifecycle::StartReason;
+use kvraft_types::NodeId;
 
 /// Possible verdicts of a trial.
 pub(super) const VERDICTS: [&str; 3] = ["valid", "violation", "unknown"];

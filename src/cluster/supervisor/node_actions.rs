@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::nodes::Nodes;
 use kvraft_config::ignore_not_found;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{Action, State, Stopped};
 use kvraft_process::lifecycle::Lifecycle;
+use kvraft_types::NodeId;
 
 pub(super) const LOG_TARGET: &str = "kvraft::supervisor::act";
 

@@ -14,12 +14,12 @@ use tokio::time::Instant as TokioInstant;
 use crate::cluster::Cluster;
 use crate::state::NodeRecord;
 use kvraft_config::ClusterConfig;
-use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_control::{NodeStatus, State};
 use kvraft_health::Condition;
 use kvraft_process::lifecycle::{Lifecycle, LifecycleAction, StartReason};
 use kvraft_process::{Notifier, Process};
 use kvraft_text::unix_millis;
+use kvraft_types::{Instant, NodeId};
 
 const LOG_TARGET: &str = "kvraft::supervisor::daemon";
 

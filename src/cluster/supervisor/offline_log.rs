@@ -15,7 +15,6 @@ use bytes::Bytes;
 
 use super::hard_state_format::HardStateFormat;
 use kvraft_config::Durability;
-use kvraft_consensus::types::{LogIndex, Term};
 use kvraft_consensus::{Configuration, Entry, Payload, SnapshotMetadata, TermAndVote};
 use kvraft_hosts::offline::{OfflineLog, RewriteError};
 use kvraft_kv::StateMachine;
@@ -23,6 +22,7 @@ use kvraft_storage::{
     Completion, Disk, DiskError, FileDisk, Identity, LogError, LogOptions, Operation, OperationId,
     Outcome, Recovered, SegmentLog,
 };
+use kvraft_types::{LogIndex, Term};
 
 /// Error that prevents a log from being inspected or changed.
 #[derive(Debug, thiserror::Error)]
@@ -219,7 +219,7 @@ pub fn seed(
 mod tests {
     use super::*;
     use kvraft_consensus::raft::Raft;
-    use kvraft_consensus::types::{ClusterId, NodeId};
+    use kvraft_types::{ClusterId, NodeId};
 
     const FORMAT: HardStateFormat = HardStateFormat::of::<Raft>();
     const IDENTITY: Identity = Identity { cluster: ClusterId(7), node: NodeId(2) };

@@ -23,11 +23,11 @@ use super::fault_ledger::GuardRecord;
 use super::node_actions::KILL_TIMEOUT;
 use super::nodes::Nodes;
 use kvraft_chaos::{Fault, FaultId, NodeFault};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{Action, State};
 use kvraft_process::guard::{self, LOG_TARGET as GUARD_LOG, stop_guard};
 use kvraft_process::lifecycle::forget_crashes;
 use kvraft_process::{Process, Signal};
+use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::node_faults";
 

@@ -49,11 +49,11 @@ use super::events::EventLog;
 use super::offline_log::{self, LogSummary, OfflineError};
 use super::state::{Mode, Retirement, StateError, StateFile};
 use kvraft_config::{ClusterConfig, ClusterDirectory, ConfigError, LayoutError, ignore_not_found};
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_consensus::{Configuration, FaultModel, SnapshotMetadata};
 use kvraft_process as process;
 use kvraft_storage::Identity;
 use kvraft_text::unix_millis;
+use kvraft_types::{LogIndex, NodeId, Term};
 
 pub use standalone::{HostChanges, HostRecovery, Neighbours, check_hosts, neighbours, plan_host};
 

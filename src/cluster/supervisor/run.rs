@@ -238,7 +238,7 @@ fn watch_owner(pid: u32) -> Result<Option<Process>, SupervisorError> {
     watched.map_err(failed(format!("watch process {pid}")))
 }
 
-type RunningNodes = Vec<(kvraft_consensus::types::NodeId, Process)>;
+type RunningNodes = Vec<(kvraft_types::NodeId, Process)>;
 
 /// Returns the nodes that are already running.
 fn find_nodes(

@@ -6,9 +6,9 @@ use std::time::Duration;
 use super::admin_client::GoalError;
 use super::daemon::Supervisor;
 use kvraft_chaos::FaultId;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{HealResult, MAX_GRACE, payload};
 use kvraft_schema::control_capnp::supervisor;
+use kvraft_types::NodeId;
 
 /// Maximum number of events in one response.
 const MAX_EVENTS: usize = 1000;

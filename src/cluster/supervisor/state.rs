@@ -18,11 +18,11 @@ use kvraft_config::{
     Address, ClusterConfig, ClusterDirectory, Member, Members, NodeConfig, NodeDirectory, NodeTls,
     TlsMode, Transport, replace_file,
 };
-use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_control::MembershipIntent;
 use kvraft_monitoring::MonitoringSettings;
 use kvraft_process::Identity;
 use kvraft_process::port_holder::is_taken;
+use kvraft_types::{ClusterId, NodeId};
 
 mod port_allocator;
 

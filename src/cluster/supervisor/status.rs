@@ -9,7 +9,6 @@ use super::state::StateFile;
 use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::{Address, ClusterConfig};
-use kvraft_consensus::types::NodeId;
 use kvraft_console::Reply;
 use kvraft_control::health::{ClusterReport, judge};
 use kvraft_control::{
@@ -17,6 +16,7 @@ use kvraft_control::{
     State, Throughput,
 };
 use kvraft_observe::{ProbeSource, TlsMetrics, VERSION};
+use kvraft_types::NodeId;
 
 impl Supervisor {
     /// Returns the status and the health of the cluster.

@@ -26,11 +26,11 @@ use crate::fault_distribution::FaultDistributor;
 use crate::leadership::Leadership;
 use crate::membership::Membership;
 use crate::nodes::{Nodes, SupervisedNode};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::health::{NodeReport, node_report};
 use kvraft_control::{NodeClient, Role, State};
 use kvraft_process::Identity;
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::poll";
 

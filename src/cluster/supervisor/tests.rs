@@ -13,9 +13,9 @@ use crate::metrics::Metrics;
 use crate::nodes::{Nodes, Start};
 use crate::state::StateFile;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
-use kvraft_consensus::types::{NodeId, Term};
 use kvraft_control::{Action, NodeStatus, Role, State};
 use kvraft_observe::Registry;
+use kvraft_types::{NodeId, Term};
 
 pub fn leader(voters: &[u64], learners: &[u64], outgoing: &[u64]) -> NodeStatus {
     let ids = |ids: &[u64]| ids.iter().map(|id| NodeId(*id)).collect::<Vec<_>>();

@@ -10,9 +10,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::nodes::Nodes;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{ServedRequests, State, Throughput};
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 

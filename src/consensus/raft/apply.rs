@@ -9,8 +9,8 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use super::state::Raft;
-use crate::types::LogIndex;
 use crate::{Effect, Entry};
+use kvraft_types::LogIndex;
 
 /// Progress of the state machine.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

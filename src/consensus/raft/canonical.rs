@@ -39,7 +39,7 @@
 
 use super::progress::State;
 use super::state::{Leader, Raft, RoleState};
-use crate::types::{Instant, LogIndex, Random, WriteId};
+use kvraft_types::{Instant, LogIndex, Random, WriteId};
 
 /// Normal time of all events.
 pub const NOW: Instant = Instant::from_millis(1_000_000);

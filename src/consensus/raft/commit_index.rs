@@ -43,8 +43,8 @@ use std::time::Duration;
 
 use super::progress::State;
 use super::state::{Leader, Raft};
-use crate::known_bugs::Bug;
-use crate::types::{Instant, LogIndex, Term};
+use kvraft_known_bugs::Bug;
+use kvraft_types::{Instant, LogIndex, Term};
 
 /// Commits less than this apart are announced in one message.
 pub const INTERVAL: Duration = Duration::from_millis(5);

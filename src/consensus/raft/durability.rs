@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::state::{HardState, Raft};
 use crate::ToBytes;
-use crate::types::{LogIndex, NodeId, Term, WriteId};
 use crate::{Effect, Persist};
+use kvraft_types::{LogIndex, NodeId, Term, WriteId};
 
 /// Durable state and pending writes. See the [module](self).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -98,9 +98,9 @@ use std::collections::BTreeMap;
 use super::message::Message;
 use super::quorum::quorum;
 use super::state::{HardState, Raft, RoleState};
-use crate::known_bugs::Bug;
-use crate::types::{Instant, LogIndex, NodeId, Term};
 use crate::{Configuration, Role};
+use kvraft_known_bugs::Bug;
+use kvraft_types::{Instant, LogIndex, NodeId, Term};
 
 /// Role changes.
 impl Raft {

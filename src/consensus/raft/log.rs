@@ -26,8 +26,8 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{LogIndex, Term};
 use crate::{Configuration, Entry, Payload, SnapshotMetadata};
+use kvraft_types::{LogIndex, Term};
 
 /// Log of one server.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -249,7 +249,7 @@ pub fn take_within(entries: impl Iterator<Item = Entry>, max_bytes: usize) -> Ve
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::NodeId;
+    use kvraft_types::NodeId;
 
     fn entry(index: u64, term: u64) -> Entry {
         let payload = Payload::Command(bytes::Bytes::from(vec![0; 10]));

@@ -88,9 +88,9 @@
 use super::message::Message;
 use super::progress::Progress;
 use super::state::Raft;
-use crate::known_bugs::Bug;
-use crate::types::{Instant, NodeId, RequestId};
 use crate::{Configuration, Consensus, Entry, MembershipChange, Payload, Refusal};
+use kvraft_known_bugs::Bug;
+use kvraft_types::{Instant, NodeId, RequestId};
 
 impl Raft {
     /// Handles a request to change the members.

@@ -7,8 +7,8 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::types::{LogIndex, Term};
 use crate::{Entry, EntrySpan, MessageSummary};
+use kvraft_types::{LogIndex, Term};
 
 /// Message from one server to another.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

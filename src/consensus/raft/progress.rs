@@ -69,7 +69,7 @@ use serde::{Deserialize, Serialize};
 use super::snapshot::SnapshotSend;
 use crate::Config;
 use crate::PeerStatus;
-use crate::types::{Instant, LogIndex};
+use kvraft_types::{Instant, LogIndex};
 
 /// The leader's view of one follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 
 use crate::Configuration;
-use crate::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Returns true if `has` is true for a majority of `voters`, or if there are no voters.
 fn majority(voters: &BTreeSet<NodeId>, has: &impl Fn(NodeId) -> bool) -> bool {

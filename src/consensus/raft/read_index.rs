@@ -88,9 +88,9 @@ use serde::{Deserialize, Serialize};
 use super::message::{Message, ReadContext};
 use super::quorum::{quorum, reached};
 use super::state::{Leader, Raft, RoleState};
-use crate::known_bugs::Bug;
-use crate::types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
 use crate::{Consensus, Effect, Refusal};
+use kvraft_known_bugs::Bug;
+use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
 
 /// Maximum number of rounds whose start is stored for the lease.
 const MAX_ROUNDS: usize = 64;

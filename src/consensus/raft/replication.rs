@@ -85,9 +85,9 @@ use super::message::{AppendResult, Message};
 use super::progress::{Progress, State, window_is_full};
 use super::read_index::PendingReads;
 use super::state::{Leader, Raft, RoleState};
-use crate::known_bugs::Bug;
-use crate::types::{Instant, LogIndex, NodeId, RequestId, Term};
 use crate::{Config, Consensus, Effect, Entry, Payload, Proposal, Refusal};
+use kvraft_known_bugs::Bug;
+use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 /// Messages to a follower that is far behind are smaller by this factor, and as many more may be in
 /// flight. While one is read from the leader's disk, the next is on the network, a third is written

@@ -69,9 +69,9 @@
 
 use super::quorum;
 use super::state::Raft;
-use crate::known_bugs::Bug;
-use crate::types::{Instant, LogIndex, NodeId};
 use crate::{Checkpoint, Role};
+use kvraft_known_bugs::Bug;
+use kvraft_types::{Instant, LogIndex, NodeId};
 
 /// Commits.
 impl Raft {

@@ -92,9 +92,9 @@ use super::apply::ApplyProgress;
 use super::message::{Message, SnapshotResult};
 use super::progress::{Progress, State};
 use super::state::{Raft, RoleState};
-use crate::known_bugs::{Bug, RepairBug};
-use crate::types::{Instant, LogIndex, NodeId, Term, WriteId};
 use crate::{Config, Effect, SnapshotChunk, SnapshotMetadata, SnapshotTransfer};
+use kvraft_known_bugs::{Bug, RepairBug};
+use kvraft_types::{Instant, LogIndex, NodeId, Term, WriteId};
 
 /// Snapshot that the leader is sending to a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

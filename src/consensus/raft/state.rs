@@ -65,12 +65,12 @@ use super::progress::Progress;
 use super::read_index::{ForwardedReads, PendingReads};
 use super::snapshot::SnapshotReceive;
 use super::transfer::Transfer;
-use crate::known_bugs::Bug;
-use crate::types::{Instant, LogIndex, NodeId, Random, RequestId, Term, WriteId};
 use crate::{
     Checkpoint, Config, Consensus, Effect, Entry, EntrySpan, GroupCommit, Input, MessageSummary,
     Persist, PersistedState, Refusal, Role, Status, TermAndVote,
 };
+use kvraft_known_bugs::Bug;
+use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Term, WriteId};
 
 /// Current term and vote: the persistent state besides the log (figure 2).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::state::{Leader, Raft, RoleState};
-use crate::types::{Instant, LogIndex, NodeId};
 use crate::{Consensus, GroupCommit, PeerStatus, Status};
+use kvraft_types::{Instant, LogIndex, NodeId};
 
 impl Raft {
     /// Returns the data of the current role, such as the election timer and the votes so far.

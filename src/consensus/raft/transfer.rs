@@ -49,9 +49,9 @@ use serde::{Deserialize, Serialize};
 
 use super::message::Message;
 use super::state::Raft;
-use crate::known_bugs::Bug;
-use crate::types::{Instant, NodeId, RequestId, Term};
 use crate::{Proposal, Refusal};
+use kvraft_known_bugs::Bug;
+use kvraft_types::{Instant, NodeId, RequestId, Term};
 
 /// Transfer in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -15,8 +15,8 @@
 
 use super::message::{AppendResult, Message, SnapshotResult};
 use super::state::Raft;
-use crate::types::{LogIndex, NodeId, Term};
 use crate::{Consensus, Entry, Payload};
+use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Largest term or index accepted from other servers. It is far beyond the needs of any cluster,
 /// and prevents overflows in calculations.

@@ -7,7 +7,7 @@
 use super::diagnostic::Diagnostic;
 use super::spanned::SpannedText;
 use kvraft_chaos::{self as chaos, Links, NodeSelector, ParseError, SpannedSelector};
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Text of a step that is being parsed.
 #[derive(Clone, Debug)]

@@ -232,7 +232,7 @@ fn longest_gap(calls: OperationKind, span: &Range<Duration>, seen: &Timeline) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_consensus::types::NodeId;
+    use kvraft_types::NodeId;
 
     fn secs(seconds: u64) -> Duration {
         Duration::from_secs(seconds)

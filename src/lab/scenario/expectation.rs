@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::diagnostic::Diagnostic;
 use super::spanned::{SpannedText, phrase};
 use super::trigger::parse_count;
-use kvraft_consensus::types::NodeId;
 use kvraft_text::units::parse_positive_duration;
+use kvraft_types::NodeId;
 
 /// Kind of client operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

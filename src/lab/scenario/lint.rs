@@ -11,7 +11,7 @@ use super::trigger::Condition;
 use kvraft_chaos::client::{self, ClientInjection};
 use kvraft_chaos::{ClusterView, FaultId, Injection, etcd_support};
 use kvraft_consensus::FaultModel;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Records an error for every inconsistency.
 pub fn check(scenario: &Scenario, errors: &mut Vec<Diagnostic>) {

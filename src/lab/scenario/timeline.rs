@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::expectation::OperationKind;
 use super::model::{ExpectationScope, Scenario};
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Client operation that was answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,10 +9,10 @@ use super::properties::PropertyResult;
 use super::properties::soundness::unsound;
 use super::schedule::{CrashLoss, OperatorRequest, Target};
 use super::simulation::{ScheduledEvent, Simulation};
-use kvraft_consensus::types::{LogIndex, NodeId, RequestId};
 use kvraft_consensus::{Configuration, MembershipChange, Payload};
 use kvraft_protocol::{AdminRequest, AdminResult};
 use kvraft_replica::{Event, Observation};
+use kvraft_types::{LogIndex, NodeId, RequestId};
 
 /// Timeout of an operator's request.
 const TIMEOUT: Duration = Duration::from_secs(3);

@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use super::swarm::{Bias, FaultCategory, SimulationOptions};
-use kvraft_consensus::known_bugs::{AccessBug, EnabledBug, RepairBug};
+use kvraft_known_bugs::{AccessBug, EnabledBug, RepairBug};
 
 /// Sizes of the clusters that can continue without one of their nodes. Most bugs need one.
 pub const WITH_MINORITY: (u64, u64) = (3, 7);

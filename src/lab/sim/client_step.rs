@@ -5,10 +5,10 @@ use std::time::Duration;
 use crate::properties::PropertyResult;
 use crate::simulation::{ScheduledEvent, Simulation};
 use crate::{SimulatedCore, format};
-use kvraft_consensus::types::RequestId;
 use kvraft_kv::auth::Caller;
 use kvraft_kv::version::AUTH_VERSION;
 use kvraft_protocol::{RefusalReason, Request, Response};
+use kvraft_types::RequestId;
 
 /// Time that a client waits beyond the timeout it gives the node.
 const TIMEOUT_MARGIN: Duration = Duration::from_millis(100);

@@ -20,13 +20,13 @@ use super::schedule::{ClientPlan, Schedule};
 use super::users;
 use kvraft_checker::linearizable;
 use kvraft_checker::register::{Action, History, RegisterResponse};
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, Random, RequestId, Revision};
 use kvraft_kv::{
     Command, Expected, Operation, PutRequest, Query, RangeRequest, RequestOp, SessionId,
     SessionStamp, Transaction, after,
 };
 use kvraft_protocol::witnesses::ResultTally;
 use kvraft_protocol::{Consistency, Request};
+use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Revision};
 
 /// All clients and the histories of their operations.
 #[derive(Debug)]

@@ -9,8 +9,8 @@ use crate::trace::Trace;
 use crate::{Coverage, SimulatedCore};
 use kvraft_consensus::Configuration;
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_storage::LogError;
+use kvraft_types::{Instant, NodeId};
 
 #[doc(hidden)]
 impl Node<Raft> {

@@ -19,13 +19,13 @@ use super::properties::{PropertyResult, Rule};
 use super::schedule::CrashLoss;
 use super::simulation::Simulation;
 use super::snapshot_fault::{FileDamage, SnapshotFault};
-use kvraft_consensus::known_bugs::Bug;
-use kvraft_consensus::types::{LogIndex, NodeId};
+use kvraft_known_bugs::Bug;
 use kvraft_replica::{Replacement, SnapshotNotice};
 use kvraft_storage::LogError;
 use kvraft_storage::inspect::Inspection;
 use kvraft_storage::memory_disk::replace_file;
 use kvraft_storage::snapshot_format::parse_snapshot_name;
+use kvraft_types::{LogIndex, NodeId};
 
 static SNAPSHOT_REPAIR: Rule = Rule {
     name: "snapshot repair",

@@ -13,8 +13,8 @@
 use super::SimulatedCore;
 use super::coverage::FurtherEvent;
 use super::simulation::{ScheduledEvent, Simulation};
-use kvraft_consensus::types::Random;
 use kvraft_replica::PeerMessage;
+use kvraft_types::Random;
 
 impl<C: SimulatedCore> Simulation<C> {
     /// Lets the other nodes notice that a process has exited. A machine that loses power closes no

@@ -16,7 +16,7 @@ use super::schedule::{
     CrashLoss, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule, SimFaultKind, Target,
 };
 use super::snapshot_fault::SnapshotFault;
-use kvraft_consensus::types::{NodeId, Random};
+use kvraft_types::{NodeId, Random};
 
 /// Adds fault combinations to a schedule, each with a certain probability.
 pub fn combine(random: &mut Random, schedule: &mut Schedule) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::schedule::{CrashLoss, Fault, FaultTrigger, RunSettings, SimFaultKind, Target};
 use kvraft_chaos::link::Policy;
-use kvraft_consensus::types::{NodeId, Random};
+use kvraft_types::{NodeId, Random};
 
 /// Fault sequence that repeats throughout a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

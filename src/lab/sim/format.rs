@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::SimulatedCore;
 use super::properties::with_term_and_vote;
 use kvraft_chaos::link::Class;
-use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{
     Configuration, Entry, MessageSummary, Payload, Persist, SignedCommand, TermAndVote,
 };
@@ -17,6 +16,7 @@ use kvraft_kv::{
 };
 use kvraft_protocol::{LeaseRequest, Request, Response};
 use kvraft_replica::{Observation, PeerMessage};
+use kvraft_types::NodeId;
 
 /// Formats an entry as `5/2 k1 := c1-3`: index, term and content.
 pub fn entry(entry: &Entry) -> String {
@@ -285,8 +285,8 @@ pub fn class_and_size<C: SimulatedCore>(message: &PeerMessage<C::Message>) -> (C
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_consensus::types::Revision;
     use kvraft_kv::{PutRequest, RangeRequest, Refusal};
+    use kvraft_types::Revision;
 
     #[test]
     fn a_transaction_lists_its_operations() {

@@ -69,8 +69,8 @@ pub mod users;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use kvraft_consensus::types::Instant;
 use kvraft_scenario::Finding;
+use kvraft_types::Instant;
 use properties::soundness;
 use scenario_state::SimScenarioRunner;
 use simulation::Simulation;

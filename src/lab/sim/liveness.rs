@@ -17,8 +17,8 @@ use super::properties::{PropertyResult, PropertyViolation, progress};
 use super::schedule::CrashLoss;
 use super::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::link::{Distribution, Policy};
-use kvraft_consensus::types::{NodeId, Random};
 use kvraft_consensus::{Configuration, FaultModel};
+use kvraft_types::{NodeId, Random};
 
 /// Returns true if the nodes in `left` form a quorum.
 fn has_quorum(configuration: &Configuration, left: &BTreeSet<NodeId>, model: FaultModel) -> bool {

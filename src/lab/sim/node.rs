@@ -9,13 +9,13 @@ use super::schedule::{CrashLoss, RunSettings};
 use super::script::{Script, ScriptEvent};
 use kvraft_chaos::SkewedClock;
 use kvraft_config::retention::Retention;
-use kvraft_consensus::types::{ClusterId, Instant, LogIndex, NodeId, Random, RequestId, Term};
 use kvraft_consensus::{Config, Configuration, Lease};
 use kvraft_kv::StateMachineOptions;
 use kvraft_kv::version::{FIRST_VERSION, LATEST_VERSION};
 use kvraft_replica::{Event, OpenReport, Options, Output, Replica};
 use kvraft_storage::inspect::{Inspection, inspect};
 use kvraft_storage::{Crash, Identity, LogError, LogOptions, MemoryDisk, Recovered, SegmentLog};
+use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, Random, RequestId, Term};
 
 /// Arbitrary cluster id.
 pub const CLUSTER: ClusterId = ClusterId(7);

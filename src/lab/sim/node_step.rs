@@ -11,10 +11,10 @@ use super::script::{InFlightMessage, ScriptEvent};
 use super::simulation::{ScheduledEvent, Simulation};
 use super::{SimulatedCore, format};
 use kvraft_consensus::Consensus;
-use kvraft_consensus::types::{NodeId, RequestId};
 use kvraft_protocol::Request;
 use kvraft_replica::{Event, Fatal, Observation, Output, PeerMessage};
 use kvraft_storage::{DiskErrorKind, LogError};
+use kvraft_types::{NodeId, RequestId};
 
 /// Event processing of the nodes.
 impl<C: SimulatedCore> Simulation<C> {

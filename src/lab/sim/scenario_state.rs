@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvraft_chaos::FaultId;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId};
 use kvraft_scenario::action::AdminStep;
 use kvraft_scenario::{Finding, Scenario, StepScheduler, Timeline};
+use kvraft_types::{Instant, LogIndex, NodeId};
 
 /// Scenario in progress.
 #[derive(Debug)]

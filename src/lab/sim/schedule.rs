@@ -15,9 +15,9 @@ use serde::{Deserialize, Serialize};
 use crate::serde_time::{millis, millis_range};
 use crate::snapshot_fault::SnapshotFault;
 use kvraft_chaos::link::Policy;
-use kvraft_consensus::known_bugs::EnabledBug;
-use kvraft_consensus::types::NodeId;
+use kvraft_known_bugs::EnabledBug;
 use kvraft_scenario::Scenario;
+use kvraft_types::NodeId;
 
 /// Complete description of a run. The same schedule always produces exactly the same run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use super::SimulatedCore;
 use kvraft_config::retention::Retention;
 use kvraft_consensus::Consensus;
-use kvraft_consensus::types::{NodeId, RequestId, Revision};
 use kvraft_protocol::{AdminResult, Response};
 use kvraft_replica::{Counters, Observation, Options, PeerMessage};
+use kvraft_types::{NodeId, RequestId, Revision};
 
 /// Settings and events of a scripted run. A test may change the settings at any time.
 #[derive(Debug)]

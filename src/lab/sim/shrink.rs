@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use super::schedule::{OperatorRequest, Schedule, SimFaultKind, Target};
 use super::{Algorithm, Report, Simulate};
-use kvraft_consensus::types::{Instant, NodeId};
+use kvraft_types::{Instant, NodeId};
 
 /// Maximum number of runs spent on one failure.
 pub const MAX_RUNS: usize = 600;

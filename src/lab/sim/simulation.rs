@@ -20,9 +20,9 @@ use super::trace::Trace;
 use super::{SimulatedCore, format};
 use kvraft_chaos::Fault;
 use kvraft_chaos::link::{Link, Policy};
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
 use kvraft_consensus::{Configuration, Lie};
 use kvraft_replica::{Event, PeerMessage};
+use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
 
 /// Scheduled event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

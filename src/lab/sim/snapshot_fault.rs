@@ -9,7 +9,7 @@
 //! | the file is cut | 3 | 6 |
 //! | the file is deleted | 4 | 7 |
 
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 /// Smallest `place` that stands for a snapshot.
 const FIRST_PLACE: usize = 2;

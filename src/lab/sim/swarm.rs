@@ -21,9 +21,9 @@ use super::schedule::{
     ClientPlan, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule, SimFaultKind, Target,
 };
 use kvraft_chaos::link::{Distribution, Policy};
-use kvraft_consensus::known_bugs::EnabledBug;
-use kvraft_consensus::types::{NodeId, Random};
+use kvraft_known_bugs::EnabledBug;
 use kvraft_scenario::Scenario;
+use kvraft_types::{NodeId, Random};
 
 /// Options shared by a series of runs.
 #[derive(Clone, Debug, PartialEq)]

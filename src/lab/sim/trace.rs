@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use kvraft_consensus::types::Instant;
+use kvraft_types::Instant;
 
 /// Lines of the trace, if a trace is wanted.
 #[derive(Debug, Default)]

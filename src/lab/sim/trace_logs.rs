@@ -7,8 +7,8 @@ use super::SimulatedCore;
 use super::properties::log_model::Log;
 use super::script::InFlightMessage;
 use super::simulation::Simulation;
-use kvraft_consensus::types::NodeId;
 use kvraft_replica::PeerMessage;
+use kvraft_types::NodeId;
 
 /// Number of log entries shown on one line.
 const MAX_ENTRIES: usize = 12;

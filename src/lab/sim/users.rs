@@ -10,7 +10,6 @@ use bytes::Bytes;
 
 use super::response::ClientOutcome;
 use super::schedule::Schedule;
-use kvraft_consensus::types::{NodeId, Random};
 use kvraft_kv::auth::{
     AuthError, AuthOperation, Caller, Envelope, Permission, PermissionKind, ROOT, Receipt,
 };
@@ -18,6 +17,7 @@ use kvraft_kv::{
     Alarm, AlarmKind, AlarmUpdate, Command, Operation, PutRequest, RequestOp, Transaction,
 };
 use kvraft_protocol::{RefusalReason, Request, Response};
+use kvraft_types::{NodeId, Random};
 
 /// Seeds whose runs have users.
 pub const SEEDS: Range<u64> = 7_000_000_000_000_000..8_000_000_000_000_000;

@@ -7,9 +7,9 @@ use tokio::time::{Instant, sleep};
 
 use kvraft_chaos::NodeSelector;
 use kvraft_config::Address;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{Action, ClusterStatus, ControlError, SupervisorClient};
 use kvraft_scenario::action::AdminStep;
+use kvraft_types::NodeId;
 
 /// Delay before a request is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(250);

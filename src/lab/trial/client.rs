@@ -22,8 +22,8 @@ use super::planned_operation::PlannedOperation;
 use super::workload::WorkloadReads;
 use kvraft_checker::history::{Call, Found, Outcome};
 use kvraft_client::{CasResponse, Client, ClientError};
-use kvraft_consensus::types::Revision;
 use kvraft_kv::Expected;
+use kvraft_types::Revision;
 
 /// Maximum number of swaps for one append. If other clients win all of them, the append fails.
 const MAX_SWAP_ATTEMPTS: usize = 8;

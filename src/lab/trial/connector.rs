@@ -10,9 +10,9 @@ use super::planned_operation::PlannedOperation;
 use super::workload::WorkloadReads;
 use super::{client, etcd};
 use kvraft_checker::history::Outcome;
-use kvraft_consensus::types::NodeId;
 use kvraft_etcd_client::{Client, Options};
 use kvraft_kv::Refusal;
+use kvraft_types::NodeId;
 
 #[derive(Clone, Debug, Default)]
 pub struct Connector {

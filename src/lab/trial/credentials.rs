@@ -8,13 +8,13 @@ use super::node_endpoints::NodeEndpoints;
 use kvraft_client::{ClientError, Consistency, Range};
 use kvraft_config::etcd::is_etcd;
 use kvraft_config::{Address, ClusterDirectory, HostPort, PeerEndpoint};
-use kvraft_consensus::types::ClusterId;
 use kvraft_control::ClusterStatus;
 use kvraft_etcd_client::{Client, Kind, Options};
 use kvraft_net::login::Login;
 use kvraft_net::tls::{Credentials, cluster_credentials};
 use kvraft_protocol::KeyValueClient;
 use kvraft_supervisor::remote::ClientAccess;
+use kvraft_types::ClusterId;
 
 /// Time limit for testing the credentials.
 const TEST_TIMEOUT: Duration = Duration::from_secs(3);

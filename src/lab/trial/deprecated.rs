@@ -6,7 +6,7 @@ use crate::lease_tracker::LeaseTracker;
 use crate::scenario_runner::TimedMessage;
 use crate::watchers::WatchPeriod;
 use crate::{HistoryHandle, InjectedFault, LeaderMonitor, LiveScenarioRunner, Nemesis};
-use kvraft_consensus::types::LeaseId;
+use kvraft_types::LeaseId;
 
 #[doc(hidden)]
 impl Disruptions {

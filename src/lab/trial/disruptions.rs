@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::watchers::WatchPeriod;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{Event, NodeStatus};
+use kvraft_types::NodeId;
 
 /// Snapshots that a node installed between two polls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

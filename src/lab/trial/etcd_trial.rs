@@ -27,10 +27,10 @@ use super::verdict::{ClusterDescription, TrialRecording};
 use super::workload::{Workload, WorkloadKind};
 use kvraft_client::prefix_end;
 use kvraft_config::Address;
-use kvraft_consensus::types::NodeId;
 use kvraft_etcd_client::survey::{Contact, Survey};
 use kvraft_etcd_client::{Client, Error, pb};
 use kvraft_protocol::KeyValueClient;
+use kvraft_types::NodeId;
 
 /// Returns the damage that a workload can do to a version of etcd.
 pub fn danger(kind: WorkloadKind, version: &str) -> Option<String> {

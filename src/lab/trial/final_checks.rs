@@ -23,10 +23,10 @@ use super::workload::{WorkloadKind, WorkloadReads};
 use kvraft_checker::history::{Call, Outcome};
 use kvraft_client::prefix_end;
 use kvraft_config::Address;
-use kvraft_consensus::types::{LogIndex, NodeId, Revision};
 use kvraft_control::{ClusterStatus, NodeStatus, SupervisorClient};
 use kvraft_etcd_client::{Client, Options, pb};
 use kvraft_scenario::ExpectationResult;
+use kvraft_types::{LogIndex, NodeId, Revision};
 
 /// Time limit for a cluster without faults to become ready.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);

@@ -13,8 +13,8 @@ use super::history_writer::{
 use super::lease_tracker::{LeaseTracker, unknown_revoke_events};
 use kvraft_checker::history::Event;
 use kvraft_checker::kubernetes::Log;
-use kvraft_consensus::types::LeaseId;
 use kvraft_text::unix_millis;
+use kvraft_types::LeaseId;
 
 /// Clock and history. Clones are cheap and share both.
 #[derive(Clone)]

@@ -263,7 +263,7 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    use kvraft_consensus::types::LeaseId;
+    use kvraft_types::LeaseId;
 
     fn asked(process: u64, call: Call) -> Invocation {
         Invocation {

@@ -20,9 +20,9 @@ use super::check::{TrialCheck, Unmet};
 use super::disruptions::Disruptions;
 use super::history_handle::HistoryHandle;
 use kvraft_config::Address;
-use kvraft_consensus::types::{NodeId, Term};
 use kvraft_control::{ClusterStatus, ControlError, Event, Role, SupervisorClient};
 use kvraft_etcd_client::survey::{Contact, leadership};
+use kvraft_types::{NodeId, Term};
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use super::history_writer::{Invocation, OperationEnd};
 use kvraft_checker::history::{Call, Event, Found, Outcome, Type};
-use kvraft_consensus::types::LeaseId;
+use kvraft_types::LeaseId;
 
 /// State of one lease.
 #[derive(Clone, Copy, Debug)]

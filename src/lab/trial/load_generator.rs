@@ -27,8 +27,8 @@ use super::node_endpoints::NodeEndpoints;
 use super::watchers::Watchers;
 use super::workload::Workload;
 use kvraft_checker::history::{Found, Outcome};
-use kvraft_consensus::types::{NodeId, Random};
 use kvraft_etcd_client::Options;
+use kvraft_types::{NodeId, Random};
 
 /// Number of operations that a client performs on one node before it switches to another.
 const OPERATIONS_PER_NODE: std::ops::Range<u64> = 20..100;

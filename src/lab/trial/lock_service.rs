@@ -25,8 +25,8 @@ use tokio::time::timeout;
 use super::completion::{error_completion, ok};
 use super::history_writer::OperationEnd;
 use kvraft_checker::history::{Found, Outcome};
-use kvraft_consensus::types::LeaseId;
 use kvraft_etcd_client::{Client, pb};
+use kvraft_types::LeaseId;
 
 /// Time that a client waits for its turn. It is a fraction of the shortest lease, because the lease
 /// gets no keep-alives meanwhile.

@@ -6,7 +6,6 @@ use super::credentials::ClientCredentials;
 use super::kubernetes::Compaction;
 use kvraft_chaos::NodeSelector;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{ClusterStatus, ControlError};
 use kvraft_etcd_client::{Client, Options, pb};
 use kvraft_kv::Refusal;
@@ -14,6 +13,7 @@ use kvraft_net::login::Login;
 use kvraft_scenario::Scenario;
 use kvraft_scenario::action::{MaintenanceStep, maintenance_step};
 use kvraft_supervisor::remote::ClientAccess;
+use kvraft_types::NodeId;
 
 /// Node to compact through, or to defragment.
 pub struct Target {

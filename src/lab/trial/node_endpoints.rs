@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use kvraft_config::Address;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::ClusterStatus;
+use kvraft_types::NodeId;
 
 /// Node with its addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]

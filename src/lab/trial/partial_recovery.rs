@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep};
 use super::check::{TrialCheck, Unmet};
 use kvraft_chaos::Fault;
 use kvraft_config::Address;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{NodeState, State, SupervisorClient};
+use kvraft_types::NodeId;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 

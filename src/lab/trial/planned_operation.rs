@@ -2,7 +2,7 @@
 
 use super::workload::WorkloadKind;
 use kvraft_checker::history::Call;
-use kvraft_consensus::types::LeaseId;
+use kvraft_types::LeaseId;
 
 /// Operation, with the names of its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]

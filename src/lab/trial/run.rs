@@ -20,9 +20,9 @@ use super::verdict::{ClusterDescription, TrialRecording};
 use super::workload::Workload;
 use kvraft_chaos::Fault;
 use kvraft_config::{Address, ClusterConfig, ClusterDirectory};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{ClusterStatus, ControlError, SupervisorClient};
 use kvraft_net::login::Login;
+use kvraft_types::NodeId;
 
 /// Settings of a trial.
 pub struct TrialOptions {

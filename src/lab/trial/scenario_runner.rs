@@ -25,7 +25,6 @@ use kvraft_chaos::client::ClientInjection;
 use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection};
 use kvraft_checker::history::{Call, History, Operation, Outcome};
 use kvraft_config::Address;
-use kvraft_consensus::types::{NodeId, Term};
 use kvraft_control::{
     Action, ClusterStatus, ControlError, NodeStatus, State, SupervisorClient, named_clients,
 };
@@ -33,6 +32,7 @@ use kvraft_net::login::Login;
 use kvraft_scenario::action::{StepAction, client_fault, maintenance_step};
 use kvraft_scenario::expectation::OperationKind;
 use kvraft_scenario::{Answered, ClusterObservation, Scenario, Step, StepScheduler, Timeline};
+use kvraft_types::{NodeId, Term};
 
 /// Polling interval.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(50);

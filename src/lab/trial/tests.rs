@@ -13,7 +13,7 @@ use kvraft_chaos::FaultId;
 use kvraft_checker::generate::{GeneratorOptions, generate};
 use kvraft_checker::history::{Event, Reader, Type};
 use kvraft_checker::judge::Limits;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 const SECOND: u64 = 1_000_000_000;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use kvraft_consensus::MembershipChange;
-use kvraft_consensus::known_bugs::Bug;
-use kvraft_consensus::types::{NodeId, Term};
+use kvraft_known_bugs::Bug;
+use kvraft_types::{NodeId, Term};
 
 use crate::group::{Setup, TICK_MILLIS};
 use crate::limits;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kvraft_consensus::types::{LogIndex, NodeId};
+use kvraft_types::{LogIndex, NodeId};
 use serde::Serialize;
 
 use crate::frame::{Frame, NodeView};

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 
-use kvraft_consensus::types::{LogIndex, WriteId};
 use kvraft_consensus::{Persist, SnapshotChunk, SnapshotMetadata};
+use kvraft_types::{LogIndex, WriteId};
 
 use crate::log::Log;
 

@@ -4,7 +4,7 @@ use std::mem;
 
 use bytes::Bytes;
 use kvraft_consensus::FaultModel;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 use crate::command::{Command, NodeAction, Tampering};
 use crate::frame::{Frame, Sentence, node_list};

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_consensus::{Entry, Payload};
 use kvraft_sim::format;
+use kvraft_types::{LogIndex, NodeId, Term};
 use serde::Serialize;
 
 use crate::properties::{Property, Violation};

@@ -11,13 +11,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvraft_consensus::known_bugs::EnabledBug;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 use kvraft_consensus::{
     Config, Configuration, Consensus, Entry, Input, Lease, MembershipChange, Payload, Proposal,
     SnapshotMetadata, Status,
 };
+use kvraft_known_bugs::EnabledBug;
 use kvraft_record::panic_message;
+use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
 use crate::disk::Disk;
 use crate::frame::Sentence;

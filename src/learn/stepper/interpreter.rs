@@ -1,7 +1,7 @@
 //! The interpreter, which runs a script line by line.
 
-use kvraft_consensus::known_bugs::{EnabledBug, describe};
 use kvraft_consensus::raft::Raft;
+use kvraft_known_bugs::{EnabledBug, describe};
 use kvraft_simplex::Simplex;
 
 use crate::command::{Cluster, Command, Line, Tampering};

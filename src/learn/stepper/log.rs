@@ -1,9 +1,9 @@
 //! Log on a simulated disk, shared by the scripts, the model checker and the fuzzer.
 
-use kvraft_consensus::types::{LogIndex, Term};
 use kvraft_consensus::{
     Configuration, Consensus, Entry, Payload, Persist, PersistedState, SnapshotMetadata,
 };
+use kvraft_types::{LogIndex, Term};
 
 /// Log entries after `start`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

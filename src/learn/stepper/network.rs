@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 #[derive(Clone)]
 pub struct Envelope<M> {

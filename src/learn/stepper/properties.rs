@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use kvraft_consensus::Entry;
-use kvraft_consensus::types::{LogIndex, NodeId, RequestId, Term};
 use kvraft_sim::raft::RaftPrinter;
+use kvraft_types::{LogIndex, NodeId, RequestId, Term};
 use serde::{Serialize, Serializer};
 
 use crate::log::Log;

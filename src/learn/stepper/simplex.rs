@@ -1,10 +1,10 @@
 //! Simplex in the stepper. Signatures are blank, because no command signs in another node's name.
 
 use bytes::Bytes;
-use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_consensus::{Consensus, Effect, Entry, Input, Payload, Refusal, Status};
 use kvraft_sim::SimulatedCore;
 use kvraft_simplex::{Block, Kind, Message, Signature, Simplex, Statement, Vote, Voters};
+use kvraft_types::{Instant, NodeId};
 
 use crate::frame::{Sentence, content, node_list};
 use crate::properties::Property;

@@ -1,9 +1,9 @@
 //! Interface of a core for the stepper, in addition to that for the simulator.
 
 use bytes::Bytes;
-use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_consensus::{Consensus, Effect, Entry, Input, Status};
 use kvraft_sim::SimulatedCore;
+use kvraft_types::{Instant, NodeId};
 
 use crate::frame::Sentence;
 use crate::log::Log;

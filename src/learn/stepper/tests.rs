@@ -1,4 +1,4 @@
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 use crate::{COMMANDS, Frame, Interpreter, Replayer, Run, Script};
 

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use kvraft_config::{Address, PeerEndpoint, PeerUrls};
-use kvraft_consensus::types::ClusterId;
+use kvraft_types::ClusterId;
 
 /// Cluster and peer address of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use kvraft_config::AuditLevel;
-use kvraft_consensus::types::LeaseId;
 use kvraft_kv::auth::{AuthOperation, PermissionKind};
 use kvraft_kv::{Command, Operation, Query, RequestOp, Transaction, is_one_key};
+use kvraft_types::LeaseId;
 
 /// Maximum bytes of a key or name in a record, before escaping.
 const MAX_TARGET_BYTES: usize = 256;

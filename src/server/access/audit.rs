@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use kvraft_consensus::types::{LogIndex, NodeId};
+use kvraft_types::{LogIndex, NodeId};
 
 /// One line of the audit log. It never contains a password, a token or a value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

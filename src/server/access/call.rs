@@ -10,12 +10,12 @@ use super::{
     AccessError, Action, AuditLog, AuditRecord, ConnectionAccess, Meter, WatchPermit, action,
 };
 use kvraft_config::AuditLevel;
-use kvraft_consensus::types::{LeaseId, LogIndex};
 use kvraft_kv::StateMachine;
 use kvraft_kv::auth::{AuthError, AuthOperation, Caller, Envelope, PasswordHash, Requirement};
 use kvraft_kv::version::AUTH_VERSION;
 use kvraft_protocol::{LeaseRequest, MemberRequest, Request, Response};
 use kvraft_text::unix_millis;
+use kvraft_types::{LeaseId, LogIndex};
 
 /// Access of one call. A stream keeps its caller after the token has expired, but not after the
 /// user's password has changed.

@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{AccessControl, AccessError, LocalReplica};
-use kvraft_consensus::types::LogIndex;
 use kvraft_kv::StateMachine;
 use kvraft_kv::auth::{Caller, Receipt};
 use kvraft_net::tls::Remote;
 use kvraft_protocol::{RefusalReason, Response};
+use kvraft_types::LogIndex;
 
 /// Access control of one connection.
 pub struct ConnectionAccess {

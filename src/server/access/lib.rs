@@ -40,11 +40,11 @@ use std::time::Duration;
 use futures::future::LocalBoxFuture;
 
 use kvraft_config::{AuditLevel, NodeConfig, TokenSettings};
-use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_kv::StateMachine;
 use kvraft_kv::auth::AuthError;
 use kvraft_net::tls::TlsError;
 use kvraft_protocol::{Request, Response};
+use kvraft_types::{ClusterId, NodeId};
 
 pub use action::Action;
 pub use audit::{AuditLog, AuditRecord, AuditSink};

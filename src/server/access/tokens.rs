@@ -16,8 +16,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use sha2::{Digest, Sha256};
 
 use super::jwt::{Claims, JwtKey};
-use kvraft_consensus::types::ClusterId;
 use kvraft_kv::auth::{AuthOperation, AuthStore, Caller, Token};
+use kvraft_types::ClusterId;
 
 /// Length of a simple token: 32 bytes in Base64.
 const SIMPLE_TOKEN_BYTES: usize = 43;

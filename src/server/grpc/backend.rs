@@ -11,10 +11,10 @@ use futures::{FutureExt, TryFutureExt};
 use super::watch::Hub;
 use kvraft_access::LocalReplica;
 use kvraft_config::quota::Quota;
-use kvraft_consensus::types::{ClusterId, LeaseId, NodeId, Revision, Term};
 use kvraft_kv::{Answer, Query, StateMachine};
 use kvraft_protocol::{AdminRequest, AdminResult, Consistency, Request, Response};
 use kvraft_replica::ReplicaStatus;
+use kvraft_types::{ClusterId, LeaseId, NodeId, Revision, Term};
 
 /// Node, as seen by the services.
 pub trait Backend {

@@ -16,10 +16,10 @@ use super::header::header;
 use super::kv::{Kv, unexpected_response};
 use super::member;
 use super::status::{self, denied};
-use kvraft_consensus::types::{NodeId, Revision};
 use kvraft_kv::version::CLUSTER_INFO_VERSION;
 use kvraft_protocol::{MemberRequest, MemberResult, Response};
 use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_types::{NodeId, Revision};
 
 /// Cluster service of one call.
 pub struct Cluster {

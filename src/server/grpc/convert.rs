@@ -9,7 +9,6 @@ use bytes::Bytes;
 use tonic::Status;
 
 use super::status;
-use kvraft_consensus::types::{LeaseId, Revision};
 use kvraft_kv::limits::MAX_TRANSACTION_OPS;
 use kvraft_kv::{
     Answer, Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, PutRequest,
@@ -20,6 +19,7 @@ use kvraft_protocol::etcd::{revision, signed, unsigned};
 use kvraft_schema::pb::etcdserverpb::compare::{CompareResult as Result_, CompareTarget as Target};
 use kvraft_schema::pb::etcdserverpb::{self as pb, request_op, response_op};
 use kvraft_schema::pb::mvccpb;
+use kvraft_types::{LeaseId, Revision};
 
 /// Converts the upper bound of a revision; zero means no bound. A negative bound excludes all keys,
 /// and so does revision 1, which is the revision of the empty store.
@@ -274,8 +274,8 @@ pub fn has_changed(responses: &[ResponseOp]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_consensus::types::LogIndex;
     use kvraft_kv::{Command, Operation, Query, StateMachine};
+    use kvraft_types::LogIndex;
 
     /// As in etcd, no key was changed or created at a negative revision; all keys are newer.
     #[test]

@@ -18,11 +18,11 @@ use super::status::denied;
 use super::waiter_queue::{WaiterQueue, delete_created_at, is_created_at, with_unknown_code};
 use super::watch::KeyRange;
 use kvraft_access::Action;
-use kvraft_consensus::types::Revision;
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::{KeyValue, PutRequest, RequestOp, Transaction};
 use kvraft_protocol::etcd::signed;
 use kvraft_schema::pb::v3electionpb as pb;
+use kvraft_types::Revision;
 
 /// Election service of one call.
 pub struct Election {

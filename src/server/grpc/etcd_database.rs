@@ -20,8 +20,8 @@ use super::bolt::Database;
 use super::bolt::reader::{Reader, damaged};
 pub use super::bolt::reader::{declared_length, has_magic};
 use super::convert::key_value;
-use kvraft_consensus::types::Revision;
 use kvraft_kv::{Query, RangeRequest, SortOrder, SortTarget, StateMachine};
+use kvraft_types::Revision;
 pub use read::{EtcdFacts, read};
 
 pub const CHECKSUM_BYTES: usize = 32;

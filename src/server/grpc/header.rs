@@ -1,9 +1,9 @@
 //! Header of nearly every response. `schema/etcd/README.md` specifies its fields for each response.
 
 use super::backend::Backend;
-use kvraft_consensus::types::Revision;
 use kvraft_protocol::etcd::signed;
 use kvraft_schema::pb::etcdserverpb::ResponseHeader;
+use kvraft_types::Revision;
 
 /// Creates a header with a revision of the store.
 pub fn header(backend: &dyn Backend, revision: Revision) -> ResponseHeader {

@@ -13,8 +13,8 @@ use tonic::{Code, Status};
 use super::backend::Backend;
 use super::status;
 use super::watch::{KeyRange, Subscription, WatchRefusal};
-use kvraft_consensus::types::Revision;
 use kvraft_kv::{Change, KeyValue, Refusal};
+use kvraft_types::Revision;
 
 /// Observed keys, with changes that have arrived but are not yet delivered.
 pub struct KeyWatcher {

@@ -18,7 +18,6 @@ use super::query_offload::{QueryOffloader, into_result};
 use super::status::{self, denied};
 use super::unary::{Framed, Reply};
 use kvraft_access::{Access, Action};
-use kvraft_consensus::types::Revision;
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::{
     Answer, Command, DeleteRangeRequest, Operation, OperationResult, Outcome, PutRequest, Query,
@@ -27,6 +26,7 @@ use kvraft_kv::{
 use kvraft_protocol::Consistency;
 use kvraft_protocol::etcd::{signed, unsigned};
 use kvraft_schema::pb::etcdserverpb::{self as pb, request_op};
+use kvraft_types::Revision;
 
 /// KV service of one call.
 pub struct Kv {

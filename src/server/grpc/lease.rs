@@ -18,13 +18,13 @@ use super::header::header;
 use super::kv::{Kv, decoded, unexpected_response};
 use super::status::{self, denied};
 use kvraft_access::Action;
-use kvraft_consensus::types::LeaseId;
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::limits::MAX_LEASE_TTL;
 use kvraft_kv::{Answer, Operation, Outcome, Query, Refusal};
 use kvraft_protocol::etcd::{signed, unsigned};
 use kvraft_protocol::{Consistency, LeaseRequest, RefusalReason, Response};
 use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_types::LeaseId;
 
 /// Minimum duration of a lease in seconds. Same as in etcd with its default election timeout.
 const MIN_TTL: u64 = 2;

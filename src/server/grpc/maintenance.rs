@@ -14,7 +14,6 @@ use super::kv::{Kv, unexpected_response};
 use super::snapshot::{self, CLUSTER_VERSION};
 use super::status::{self, denied};
 use kvraft_access::Action;
-use kvraft_consensus::types::{NodeId, Revision};
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::{
     Alarm, AlarmKind, AlarmUpdate, CancelCheck, Operation, OperationResult, StateMachine,
@@ -24,6 +23,7 @@ use kvraft_protocol::{AdminRequest, AdminResult, unsupported};
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_schema::pb::etcdserverpb::alarm_request::AlarmAction;
 use kvraft_schema::pb::etcdserverpb::downgrade_request::DowngradeAction;
+use kvraft_types::{NodeId, Revision};
 
 /// Version of etcd whose API this server implements. Clients parse it.
 pub const ETCD_VERSION: &str = "3.5.33";

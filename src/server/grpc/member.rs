@@ -9,11 +9,11 @@ use super::backend::Identity;
 use super::status;
 use kvraft_config::PeerUrls;
 use kvraft_consensus::Configuration;
-use kvraft_consensus::types::NodeId;
 use kvraft_evidence::keys::split_key;
 use kvraft_kv::StateMachine;
 use kvraft_kv::version::{CLUSTER_INFO_VERSION, MEMBER_URLS_VERSION};
 use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_types::NodeId;
 
 /// Returns all members, sorted by ID. If the state contains no names yet, the only known client URL
 /// is this member's own.

@@ -41,13 +41,13 @@ use super::convert::lease_id;
 use super::key_watcher::{KeyEvent, KeyWatcher};
 use super::kv::{Kv, unexpected_response};
 use super::status;
-use kvraft_consensus::types::Revision;
 use kvraft_kv::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, PutRequest, Query,
     RangeRequest, RequestOp, ResponseOp, SortOrder, SortTarget, Transaction, after,
 };
 use kvraft_net::trace;
 use kvraft_protocol::Consistency;
+use kvraft_types::Revision;
 
 /// Delay before the next attempt to read while there is no quorum.
 const RETRY_DELAY: Duration = Duration::from_millis(100);

@@ -17,9 +17,9 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::inbox::{Arrival, Arrivals, Inbox};
-use kvraft_consensus::types::RequestId;
 use kvraft_peer::WireFormat;
 use kvraft_protocol::{AdminRequest, AdminResult};
+use kvraft_types::RequestId;
 
 /// Maximum number of requests in progress.
 const MAX_ADMIN_REQUESTS: usize = 64;

@@ -19,8 +19,8 @@ use tokio::sync::Notify;
 use super::rotating_file::RotatingFile;
 use kvraft_access::{AuditLog, AuditRecord, AuditSink};
 use kvraft_config::{AuditSettings, NodeConfig};
-use kvraft_consensus::types::NodeId;
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 /// Pause between two writes.
 const INTERVAL: Duration = Duration::from_millis(10);

@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use kvraft_chaos as chaos;
-use kvraft_consensus::types::Instant;
+use kvraft_types::Instant;
 
 /// Monotonic clock that starts at one second, so that moments before its origin can be represented.
 /// All clones are the same clock.

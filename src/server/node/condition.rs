@@ -9,7 +9,6 @@ use prometheus::IntGaugeVec;
 
 use super::hosting::ReadinessCheck;
 use super::status::NodeView;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::health::log_progress;
 use kvraft_control::{NodeStatus, ServedRequests};
 use kvraft_health::{Alarm, Condition, Stall, StallDetector, StateSummary};
@@ -17,6 +16,7 @@ use kvraft_kv::{AlarmKind, StateMachine};
 use kvraft_observe::{MetricError, Registry};
 use kvraft_peer::WireFormat;
 use kvraft_storage::Disk;
+use kvraft_types::NodeId;
 
 /// Interval at which the node looks for stalls, so that it knows one at the first request.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);

@@ -9,10 +9,10 @@ use super::admin_requests::InFlightAdminRequests;
 use super::faults::Faults;
 use super::shutdown::Shutdown;
 use super::snapshot_file::SnapshotFile;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{NodeStatus, admin_timeout, payload, read_changes, write_outcome};
 use kvraft_protocol::{AdminRequest, AdminResult};
 use kvraft_schema::control_capnp::node as schema;
+use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::node::control_server";
 

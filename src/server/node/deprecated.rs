@@ -14,10 +14,10 @@ use crate::peers::Peers;
 use crate::sender::{PeerLink, PeerSender};
 use kvraft_config::Address;
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_consensus::types::{ClusterId, Instant, NodeId};
 use kvraft_consensus::{Consensus, GroupCommit};
 use kvraft_protocol::{AdminRequest, AdminResult, Request, Response};
 use kvraft_replica::{PeerMessage, ReplicaStatus};
+use kvraft_types::{ClusterId, Instant, NodeId};
 
 #[doc(hidden)]
 impl InFlightRequests {

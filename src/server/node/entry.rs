@@ -7,9 +7,9 @@ use tracing_subscriber::fmt::MakeWriter;
 use crate::run::{LOG_TARGET, Launch};
 use crate::{DirectoryLock, LogFile, NodeError, core_choice, sandbox};
 use kvraft_config::{LogFormat, NodeConfig};
-use kvraft_consensus::types::NodeId;
 use kvraft_observe::VERSION;
 use kvraft_observe::log::{self, LogContext};
+use kvraft_types::NodeId;
 
 /// Time for sending the remaining traces to a collector at the end. It delays the exit of the node.
 #[cfg(feature = "otel")]

@@ -25,7 +25,7 @@ pub enum NodeError {
     #[error("{0}")]
     Disk(#[from] DiskError),
     #[error("node {node} is not one of the members listed in {}", file.display())]
-    NotAMember { node: kvraft_consensus::types::NodeId, file: PathBuf },
+    NotAMember { node: kvraft_types::NodeId, file: PathBuf },
     #[error(transparent)]
     Faults(#[from] super::faults::FaultsError),
     #[error(transparent)]

@@ -16,11 +16,11 @@ use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 use super::metric_set::{metrics, set_total};
 use super::peer_server::ReceivedTraffic;
 use super::peers::Peers;
-use kvraft_consensus::types::NodeId;
 use kvraft_grpc::{CODES, CallMetrics, ETCD_VERSION, MethodMetrics};
 use kvraft_observe::{MetricError, Registry, StaticCounters, StaticHistograms};
 use kvraft_peer::WireFormat;
 use kvraft_replica::ReplicaStatus;
+use kvraft_types::NodeId;
 
 /// Upper bounds in seconds, as in etcd, whose dashboards refer to some of them.
 const FSYNC_BUCKETS: [f64; 14] = [

@@ -49,12 +49,12 @@ use super::peers::Peers;
 use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
 use kvraft_consensus::Role;
-use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_grpc::watch::Hub;
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_peer::WireFormat;
 use kvraft_replica::{CorePosition, Event, Fatal, Output, PeerMessage, Replica, SnapshotNotice};
 use kvraft_storage::Disk;
+use kvraft_types::{Instant, NodeId};
 
 const LOG_TARGET: &str = "kvraft::node::event_loop";
 

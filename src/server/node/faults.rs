@@ -24,10 +24,10 @@ use super::peers::Peers;
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{FaultId, FaultTable};
 use kvraft_consensus::Lie;
-use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_peer::WireFormat;
 use kvraft_storage::DiskFaultInjector;
 use kvraft_text::unix_millis;
+use kvraft_types::{Instant, NodeId};
 
 const LOG_TARGET: &str = "kvraft::node::faults";
 

@@ -21,7 +21,6 @@ use super::read_batcher::ReadBatcher;
 use super::snapshot_file::SnapshotFile;
 use super::status::NodeView;
 use kvraft_config::quota::Quota;
-use kvraft_consensus::types::{LeaseId, NodeId, Revision, Term};
 use kvraft_grpc::watch::{Hub, Source};
 use kvraft_grpc::{Backend, CALL_TIMEOUT, Identity, SnapshotBytes};
 use kvraft_kv::{Answer, Query, StateMachine};
@@ -32,6 +31,7 @@ use kvraft_replica::ReplicaStatus;
 use kvraft_replica::transport::write_allowance;
 use kvraft_rpc::client_messages::MAX_TIMEOUT;
 use kvraft_storage::Disk;
+use kvraft_types::{LeaseId, NodeId, Revision, Term};
 #[cfg(feature = "otel")]
 use std::time::SystemTime;
 

@@ -17,10 +17,10 @@ use tokio::time::Instant;
 use super::inbox::{Gate, Inbox};
 use super::peers::Peers;
 use kvraft_config::NodeConfig;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{IN_FLIGHT_FILE, saved_messages_file};
 use kvraft_peer::{self as peer_messages, WireFormat};
 use kvraft_schema::control_capnp::hold as schema;
+use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::node::hold";
 

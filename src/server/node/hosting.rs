@@ -10,10 +10,10 @@ use super::admin_requests::InFlightAdminRequests;
 use super::in_flight::InFlightRequests;
 use super::shutdown::Shutdown;
 use kvraft_config::HostPort;
-use kvraft_consensus::types::NodeId;
 use kvraft_hosts::NodeState;
 use kvraft_net::tls::Remote;
 use kvraft_schema::peer_capnp::discovery;
+use kvraft_types::NodeId;
 
 /// Returns the discovery service for one connection of a peer.
 pub(crate) type DiscoveryFactory = Rc<dyn Fn(Remote) -> discovery::Client>;

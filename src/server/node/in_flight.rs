@@ -25,11 +25,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::inbox::{Arrival, Arrivals, Inbox};
-use kvraft_consensus::types::{RequestId, Term, TraceContext};
 use kvraft_net::trace;
 use kvraft_peer::WireFormat;
 use kvraft_protocol::{RefusalReason, Request, Response};
 use kvraft_rpc::client_messages::request_size;
+use kvraft_types::{RequestId, Term, TraceContext};
 use own_sessions::OwnSessions;
 use write_gate::{LARGE_WRITE_BYTES, WriteGate, WritePermit};
 

@@ -20,10 +20,10 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use kvraft_consensus::types::{NodeId, RequestId, TraceContext};
 use kvraft_peer::{self as peer_messages, WireFormat};
 use kvraft_protocol::{AdminRequest, Request};
 use kvraft_replica::{Event, PeerMessage};
+use kvraft_types::{NodeId, RequestId, TraceContext};
 
 /// Maximum size in bytes of the waiting messages from peers.
 const MAX_PEER_BYTES: usize = 16 << 20;

@@ -4,7 +4,7 @@
 //! variable names the bug, and a supervisor passes it on to its nodes: `KVRAFT_BUG=ack-before-disk
 //! kvctl cluster up`.
 
-use kvraft_consensus::known_bugs::{Bug, EnabledBug};
+use kvraft_known_bugs::{Bug, EnabledBug};
 
 const LOG_TARGET: &str = "kvraft::node::museum";
 

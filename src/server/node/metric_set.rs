@@ -6,10 +6,10 @@ use prometheus::IntCounter;
 
 use crate::peer_server::ReceivedTraffic;
 use crate::peers::Peers;
-use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_peer::WireFormat;
 use kvraft_replica::ReplicaStatus;
 use kvraft_rpc::ServerCounters;
+use kvraft_types::{Instant, NodeId};
 
 /// Raises a counter to a total that is maintained elsewhere.
 pub(super) fn set_total(counter: &IntCounter, total: u64) {

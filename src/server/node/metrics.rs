@@ -15,13 +15,13 @@ use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, I
 use super::etcd_metrics::{EtcdMetrics, etcd_id};
 use super::link_metrics::LinkMetrics;
 use super::metric_set::{MetricSources, metrics, set_total};
-use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{FaultModel, MessageSummary, Role};
 use kvraft_grpc::CallMetrics;
 use kvraft_observe::{LATENCY_BUCKETS, MetricError, Registry};
 use kvraft_peer::WireFormat;
 use kvraft_replica::{ReplicaStatus, Samples};
 use kvraft_storage::WriteTimings;
+use kvraft_types::NodeId;
 
 metrics! {
     /// Metrics of the replica and its event loop.

@@ -21,9 +21,9 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use kvraft_config::{Address, PeerEndpoint, PeerUrls};
-use kvraft_consensus::types::ClusterId;
 use kvraft_net::tls::Credentials;
 use kvraft_rpc::{Socket, Stream, connect};
+use kvraft_types::ClusterId;
 
 /// Time limit for resolving a name, and for connecting to each address.
 const TIMEOUT: Duration = Duration::from_secs(1);

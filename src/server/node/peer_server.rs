@@ -22,10 +22,10 @@ use std::time::Instant;
 use super::inbox::Inbox;
 use super::peers::Peers;
 use delayed_returns::DelayedReturns;
-use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_net::tls::RemoteCertificate;
 use kvraft_peer::{self as peer_messages, Batch, WireFormat};
 use kvraft_schema::peer_capnp::{discovery, peer as schema};
+use kvraft_types::{ClusterId, NodeId};
 
 const LOG_TARGET: &str = "kvraft::node::peer_server";
 

@@ -36,7 +36,6 @@ use super::sender::{PeerLink, PeerSender};
 use kvraft_chaos::link::{Class, Counters, Link, Policy, delayed_bulk};
 use kvraft_config::{Address, HostPort, PeerUrls};
 use kvraft_consensus::Configuration;
-use kvraft_consensus::types::{ClusterId, Instant, NodeId, Random};
 use kvraft_control::LinkTraffic;
 use kvraft_evidence::keys::split_key;
 use kvraft_net::tls::{CertificateInfo, Credentials};
@@ -44,6 +43,7 @@ use kvraft_peer::{WireFormat, size};
 use kvraft_replica::PeerMessage;
 use kvraft_replica::transport::ResendFilter;
 use kvraft_simplex::keys::Ed25519;
+use kvraft_types::{ClusterId, Instant, NodeId, Random};
 use overtaking::Overtaking;
 
 const LOG_TARGET: &str = "kvraft::node::peers";

@@ -107,8 +107,8 @@ mod tests {
     use crate::in_flight::InFlightLimits;
     use crate::inbox::Inbox;
     use kvraft_consensus::raft::Raft;
-    use kvraft_consensus::types::RequestId;
     use kvraft_replica::Event;
+    use kvraft_types::RequestId;
 
     const TIMEOUT: Duration = Duration::from_secs(5);
 

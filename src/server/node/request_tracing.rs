@@ -22,10 +22,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use kvraft_consensus::Consensus;
-use kvraft_consensus::types::{LogIndex, NodeId, RequestId, Term, TraceContext};
 use kvraft_observe::export::{self, Span, SpanRole};
 use kvraft_replica::{Replica, Stage, TracedRequest};
 use kvraft_storage::Disk;
+use kvraft_types::{LogIndex, NodeId, RequestId, Term, TraceContext};
 
 /// Open traces of one node.
 #[derive(Debug)]

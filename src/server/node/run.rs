@@ -30,7 +30,6 @@ use super::status::NodeView;
 use super::tls::{NodeSecurity, unusable_file};
 use kvraft_access::AccessControl;
 use kvraft_config::NodeConfig;
-use kvraft_consensus::types::Random;
 use kvraft_consensus::{Config, Lease, Lie, Signer};
 use kvraft_grpc::CallMetrics;
 use kvraft_grpc::watch::{Hub, HubOptions};
@@ -41,6 +40,7 @@ use kvraft_peer::WireFormat;
 use kvraft_replica::{Options, Replica};
 use kvraft_storage::{FileDisk, LogOptions};
 use kvraft_text::unix_millis;
+use kvraft_types::Random;
 
 pub(crate) const LOG_TARGET: &str = "kvraft::node::run";
 

@@ -228,8 +228,8 @@ mod tests {
 
     use super::*;
     use kvraft_consensus::raft::{Message, Raft};
-    use kvraft_consensus::types::{LogIndex, Term};
     use kvraft_consensus::{Entry, Payload};
+    use kvraft_types::{LogIndex, Term};
 
     fn vote(term: u64) -> PeerMessage<Message> {
         PeerMessage::Consensus(Message::RequestVoteReply { term: Term(term), granted: true })

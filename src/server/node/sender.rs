@@ -50,7 +50,6 @@ use tokio::time::MissedTickBehavior;
 use super::peer_connector::PeerConnector;
 use super::send_queue::{BatchLimits, OutgoingBatch, QueuedMessage, SendQueue};
 use kvraft_config::PeerUrls;
-use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_net::tls::{Credentials, until_rejected};
 use kvraft_peer::{self as peer_messages, WireFormat};
@@ -59,6 +58,7 @@ use kvraft_replica::transport::{delivery_timeout, is_congested, is_large_relay};
 use kvraft_rpc::{Connection, Limits, Socket};
 use kvraft_schema::peer_capnp::peer as schema;
 use kvraft_simplex::keys::Ed25519;
+use kvraft_types::{ClusterId, NodeId};
 
 const LOG_TARGET: &str = "kvraft::node::sender";
 

@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use kvraft_consensus::types::{LogIndex, Term};
 use kvraft_control::{MAX_CHUNK, SnapshotDescription};
 use kvraft_grpc::SnapshotBytes;
 use kvraft_schema::control_capnp::snapshot as schema;
 use kvraft_storage::file_disk::open_shared;
 use kvraft_storage::snapshot_format::parse_snapshot_name;
+use kvraft_types::{LogIndex, Term};
 
 /// Open file of a snapshot.
 #[derive(Debug)]

@@ -8,7 +8,6 @@ use super::clock::Clock;
 use super::faults::Faults;
 use kvraft_config::NodeConfig;
 use kvraft_consensus::GroupCommit;
-use kvraft_consensus::types::Instant;
 use kvraft_control::{LinkTraffic, MemberAddress, NodeStatus, PeerStatus, ServedRequests};
 use kvraft_hosts::NodeState;
 use kvraft_kv::{Answer, Query};
@@ -17,6 +16,7 @@ use kvraft_peer::WireFormat;
 use kvraft_replica::{Replica, ReplicaStatus};
 use kvraft_rpc::client_messages::Hello;
 use kvraft_storage::Disk;
+use kvraft_types::Instant;
 
 /// Maximum number of committed entries that a ready node may lack.
 const MAX_LAG: u64 = 1000;
@@ -204,7 +204,7 @@ impl<C: WireFormat, D: Disk> NodeView<C, D> {
 mod tests {
     use super::*;
     use kvraft_consensus::Role;
-    use kvraft_consensus::types::{LogIndex, NodeId, Term};
+    use kvraft_types::{LogIndex, NodeId, Term};
 
     const HEARTBEAT: Duration = Duration::from_millis(50);
     const NOW: Instant = Instant::from_millis(100_000);

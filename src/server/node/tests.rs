@@ -13,13 +13,13 @@ use super::sender::PeerSender;
 use kvraft_chaos::link::Policy;
 use kvraft_config::Address;
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_consensus::types::{ClusterId, Instant, LogIndex, NodeId, Random, Term};
 use kvraft_consensus::{Configuration, Entry, Payload};
 use kvraft_observe::Registry;
 use kvraft_peer as peer_messages;
 use kvraft_replica::PeerMessage;
 use kvraft_rpc::{Listener, Stream, listen};
 use kvraft_schema::peer_capnp;
+use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, Random, Term};
 
 type PeerLink = super::sender::PeerLink<Raft>;
 type Peers = super::peers::Peers<Raft>;

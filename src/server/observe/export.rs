@@ -21,7 +21,7 @@ use opentelemetry_sdk::trace::{
 };
 use tokio::sync::oneshot;
 
-use kvraft_consensus::types::{NodeId, TraceContext};
+use kvraft_types::{NodeId, TraceContext};
 
 const LOG_TARGET: &str = "kvraft::observe::trace::export";
 

@@ -40,8 +40,8 @@ use tokio_io_timeout::TimeoutWriter;
 use super::origin_policy::OriginPolicy;
 use super::registry::CONTENT_TYPE as METRICS_TYPE;
 use super::{MetricsToken, Registry};
-use kvraft_consensus::types::TraceContext;
 use kvraft_net::tls::{AcceptError, Acceptor, MaybeTlsStream, Protocol, Remote, until_rejected};
+use kvraft_types::TraceContext;
 
 const LOG_TARGET: &str = "kvraft::observe::http";
 

@@ -11,13 +11,13 @@ mod simplex_messages;
 #[cfg(test)]
 mod tests;
 
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, RequestId, Term};
 use kvraft_consensus::{Consensus, Entry, Payload};
 use kvraft_protocol::codec::{CodecError, encode_payload};
 use kvraft_replica::{PeerMessage, RepairVerdict};
 use kvraft_rpc::client_messages::{self, ReceivedRequest};
 use kvraft_rpc::member_messages::node;
 use kvraft_schema::{log_capnp, peer_capnp as schema};
+use kvraft_types::{ClusterId, LogIndex, NodeId, RequestId, Term};
 
 /// Maximum number of messages in a batch.
 pub const MAX_MESSAGES: usize = 4096;

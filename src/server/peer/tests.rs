@@ -8,9 +8,6 @@ use capnp::{Word, serialize};
 
 use crate as peer_messages;
 use kvraft_consensus::raft::{AppendResult, Message, Raft, ReadContext, SnapshotResult};
-use kvraft_consensus::types::{
-    ClusterId, LeaseId, LogIndex, NodeId, Random, RequestId, Revision, Term, TraceContext,
-};
 use kvraft_consensus::{Configuration, Entry, Payload, SnapshotChunk};
 use kvraft_protocol::codec::CodecError;
 use kvraft_protocol::{
@@ -20,6 +17,9 @@ use kvraft_protocol::{
 use kvraft_replica::{PeerMessage, RepairVerdict};
 use kvraft_rpc::{Limits, client_messages};
 use kvraft_schema::{client_capnp, peer_capnp};
+use kvraft_types::{
+    ClusterId, LeaseId, LogIndex, NodeId, Random, RequestId, Revision, Term, TraceContext,
+};
 
 type Batch = peer_messages::Batch<Raft>;
 

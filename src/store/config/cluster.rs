@@ -16,8 +16,8 @@ use super::file::{ConfigError, read_toml};
 use super::{
     ClusterName, Durability, LogFormat, NodeSettings, SlowMotion, Storage, TlsSettings, Transport,
 };
-use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_consensus::{Algorithm, FaultModel};
+use kvraft_types::{ClusterId, NodeId};
 
 mod byzantine;
 pub(super) mod version;

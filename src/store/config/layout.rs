@@ -37,7 +37,7 @@ use std::{fmt, fs, io};
 use serde::{Deserialize, Serialize};
 
 use super::Address;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 mod private;
 

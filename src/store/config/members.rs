@@ -11,7 +11,7 @@ use super::cluster::version;
 use super::file::{ConfigError, read_toml};
 use super::{Address, MAX_NODES};
 use kvraft_consensus::Configuration;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// The contents of `members.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,7 +16,7 @@ use super::retention::Retention;
 use super::storage::{Durability, KEEP_BYTES};
 use super::{Address, LogFormat, NodeSettings, NodeTls};
 use kvraft_consensus::Algorithm;
-use kvraft_consensus::types::{ClusterId, NodeId};
+use kvraft_types::{ClusterId, NodeId};
 
 /// The contents of `node.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use kvraft_config::{ConfigError, read_toml, replace_file};
 use kvraft_consensus::Configuration;
-use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_simplex::keys::Ed25519;
+use kvraft_types::{ClusterId, NodeId};
 
 /// Returns the file with the public keys, in the directory of a cluster or of a node.
 pub fn public_keys_file(directory: &Path) -> PathBuf {

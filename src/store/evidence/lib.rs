@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::keys::{PublicKeys, from_hex};
 use kvraft_config::replace_file;
-use kvraft_consensus::types::{NodeId, Term};
 use kvraft_simplex::{Digest, Evidence, Kind, Signature, Statement, Vote};
+use kvraft_types::{NodeId, Term};
 
 /// Maximum size of a file in bytes. That of 31 nodes has about 4,000.
 const MAX_BYTES: u64 = 64 << 10;

@@ -7,9 +7,9 @@
 
 use super::NodeState;
 use kvraft_config::{HostPort, MAX_NODES, PeerUrls};
-use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{MembershipChange, Role};
 use kvraft_kv::version::{CLUSTER_INFO_VERSION, MEMBER_URLS_VERSION};
+use kvraft_types::NodeId;
 
 /// Returns the next id, and the changes that give it to `new`.
 pub fn plan(state: &NodeState, new: &HostPort) -> Result<(NodeId, Vec<MembershipChange>), String> {

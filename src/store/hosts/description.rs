@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use kvraft_config::HostPort;
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Term};
+use kvraft_types::{ClusterId, LogIndex, NodeId, Term};
 
 /// Description of a host, or the reason why it gave none.
 pub type Answer = (HostPort, Result<Description, String>);

@@ -3,7 +3,7 @@
 use super::{Answer, Description, Founder, HostState, MemberState, join, silent};
 use kvraft_config::{HostPort, PeerUrls};
 use kvraft_consensus::Configuration;
-use kvraft_consensus::types::{ClusterId, NodeId};
+use kvraft_types::{ClusterId, NodeId};
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::HostState;
 use super::description::Generation;
 use kvraft_config::HostPort;
-use kvraft_consensus::types::ClusterId;
+use kvraft_types::ClusterId;
 
 /// Facts about a log. They are kept in its directory, so that one rename replaces both.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::MemberState;
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_consensus::{Configuration, Consensus, GroupCommit, Role};
 use kvraft_replica::{Replica, ReplicaStatus, term_at};
 use kvraft_storage::Disk;
+use kvraft_types::{LogIndex, NodeId, Term};
 
 /// State of a node at one moment.
 pub struct NodeState {

@@ -6,7 +6,6 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use kvraft_consensus::types::{Instant, WriteId};
 use kvraft_consensus::{Entry, FaultModel, Persist, SnapshotMetadata, ToBytes};
 use kvraft_kv::revision_bump::bump_revision;
 use kvraft_kv::{AppliedState, StateMachine, StateMachineOptions};
@@ -15,6 +14,7 @@ use kvraft_storage::{
     Completion, Disk, DiskError, Identity, LogError, LogEvent, LogOptions, Operation, OperationId,
     Outcome, Recovered, SegmentLog,
 };
+use kvraft_types::{Instant, WriteId};
 
 /// Number of bytes of entries per read.
 const READ_BYTES: usize = 1 << 20;

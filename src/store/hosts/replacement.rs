@@ -31,7 +31,7 @@ use std::time::Duration;
 use super::generation::GenerationRecord;
 use super::{Answer, Description, HostState, MemberState, join, silent};
 use kvraft_config::HostPort;
-use kvraft_consensus::types::{ClusterId, NodeId};
+use kvraft_types::{ClusterId, NodeId};
 
 /// Time for which a host waits for hosts that may be starting, or electing a leader.
 const GRACE: Duration = Duration::from_secs(10);

@@ -2,7 +2,7 @@
 
 use super::{Answer, Description, MemberState, join};
 use kvraft_config::HostPort;
-use kvraft_consensus::types::{ClusterId, LogIndex, Term};
+use kvraft_types::{ClusterId, LogIndex, Term};
 
 /// Result of a review.
 #[derive(Clone, Debug, PartialEq, Eq)]

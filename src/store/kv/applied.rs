@@ -9,10 +9,10 @@ use crate::{
     Command, LeaseStatus, MachineSnapshot, Operation, OperationResult, Query, Restore,
     StateMachine, StateMachineOptions,
 };
-use kvraft_consensus::types::{LeaseId, LogIndex, Revision, Term};
 use kvraft_consensus::{
     Capabilities, Configuration, Entry, FaultModel, Payload, SignedCommand, SnapshotMetadata,
 };
+use kvraft_types::{LeaseId, LogIndex, Revision, Term};
 
 /// Version of the state machine in a cluster that cannot raise it.
 const FIXED_VERSION: u16 = 6;

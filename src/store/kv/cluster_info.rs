@@ -33,7 +33,7 @@ use super::limits::{MAX_ALARMS, MAX_ANNOUNCED};
 use super::{
     Alarm, AlarmKind, AlarmUpdate, Announcement, Member, Operation, OperationResult, Refusal,
 };
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// All alarms and published members. A clone costs O(1).
 #[derive(Clone, Debug, Default)]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::limits::{STORED_ITEM_BYTES, STORED_LEASE_BYTES};
 use super::transaction::KeyValue;
 use super::{RequestOp, Transaction, TransactionResult};
-use kvraft_consensus::types::{LeaseId, LogIndex, NodeId, Revision};
+use kvraft_types::{LeaseId, LogIndex, NodeId, Revision};
 
 /// Command of the log: an operation, and the client session that it belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

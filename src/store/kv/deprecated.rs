@@ -10,7 +10,7 @@ use super::{
     AlarmUpdate, CancelCheck, Command, DecodeError, OperationResult, Refusal, StateMachine,
     Transaction, TransactionResult,
 };
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 #[doc(hidden)]
 impl ClusterInfo {

@@ -3,7 +3,7 @@
 use bytes::BufMut;
 
 use crate::{KeyValue, Member, ResponseOp, TransactionResult};
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Form of a machine whose keys have no history.
 pub(super) const FORMAT_WITHOUT_HISTORY: u16 = 1;

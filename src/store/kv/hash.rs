@@ -30,7 +30,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::encoding::{encode_result, put_member};
 use super::{Alarm, KeyValue, Member, OperationResult, Outcome, SessionId};
-use kvraft_consensus::types::{LeaseId, LogIndex, NodeId, Revision};
+use kvraft_types::{LeaseId, LogIndex, NodeId, Revision};
 
 /// Sum of hashes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use super::limits::MAX_LEASE_TTL;
 use super::revision_bump::MAX_REVISION;
 use super::version::{AUTH_VERSION, FIRST_VERSION};
 use super::{KeyValue, StateMachine};
-use kvraft_consensus::types::{LeaseId, LogIndex, Revision};
+use kvraft_types::{LeaseId, LogIndex, Revision};
 
 /// State that is being imported.
 pub struct Import {

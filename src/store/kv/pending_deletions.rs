@@ -1,7 +1,7 @@
 //! Access to the bookkeeping of deletions that is still to be done.
 
 use super::StateMachine;
-use kvraft_consensus::types::Revision;
+use kvraft_types::Revision;
 
 impl StateMachine {
     /// Does the bookkeeping for up to `keys` deleted keys. Each applied entry does a little of it;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::transaction::{RangeRequest, SortOrder, SortTarget};
 use super::{KeyValue, Refusal, Transaction, TransactionResult};
-use kvraft_consensus::types::{LeaseId, Revision};
+use kvraft_types::{LeaseId, Revision};
 
 /// Query to the state machine; it changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -4,7 +4,7 @@
 //! tokens would repeat, and a watch that resumes would miss changes without noticing.
 
 use super::StateMachine;
-use kvraft_consensus::types::Revision;
+use kvraft_types::Revision;
 
 /// Highest revision after a jump or an import. Some JSON parsers preserve no more than 53 bits.
 pub const MAX_REVISION: u64 = 1 << 52;

@@ -74,7 +74,7 @@ use super::{
     KeyValue, OperationResult, Outcome, Refusal, ResponseOp, SessionId, SessionStamp,
     TransactionResult,
 };
-use kvraft_consensus::types::LogIndex;
+use kvraft_types::LogIndex;
 
 /// Table of all sessions. A clone costs O(1) and shares everything until one side changes.
 #[derive(Clone, Debug)]

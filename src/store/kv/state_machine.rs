@@ -15,8 +15,8 @@ use super::session::Sessions;
 use super::store::{RevisionLog, Store};
 use super::version::{CLUSTER_INFO_VERSION, FIRST_VERSION, LATEST_VERSION, SESSION_EXPIRY_VERSION};
 use super::{Answer, CancelCheck, Change, KeyValue, LeaseStatus, Query, Refusal, hash};
-use kvraft_consensus::known_bugs::EnabledBug;
-use kvraft_consensus::types::{LeaseId, LogIndex, NodeId, Revision};
+use kvraft_known_bugs::EnabledBug;
+use kvraft_types::{LeaseId, LogIndex, NodeId, Revision};
 
 /// Replicated state. A clone costs O(1), so a snapshot does not block writes.
 #[derive(Clone, Debug)]
@@ -40,7 +40,7 @@ pub struct StateMachineOptions {
     pub supports: u16,
     /// Limits of sessions. All replicas of a cluster must agree on them.
     pub sessions: SessionLimits,
-    /// Known bugs that the simulator enables. See [`known_bugs`](kvraft_consensus::known_bugs).
+    /// Known bugs that the simulator enables. See [`kvraft_known_bugs`].
     pub bugs: EnabledBug,
     /// Number of this replica, for a bug that makes replicas differ. Nothing else may use it.
     pub replica: u64,

@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 
-use kvraft_consensus::types::{LeaseId, Revision};
+use kvraft_types::{LeaseId, Revision};
 
 /// Several operations that take effect at one revision, or not at all.
 ///

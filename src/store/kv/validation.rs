@@ -8,7 +8,7 @@ use crate::{
     Announcement, Command, LeaseCheckpoint, Operation, PutRequest, Query, RequestOp, SessionStamp,
     Transaction, duplicates,
 };
-use kvraft_consensus::types::{LeaseId, NodeId};
+use kvraft_types::{LeaseId, NodeId};
 
 impl Command {
     /// Checks that the command may be proposed. Call it before [`Command::encode`].

@@ -1,7 +1,7 @@
 //! Operators' requests to one replica.
 
 use kvraft_consensus::MembershipChange;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Admin request to one replica. Replicas do not forward these, so one that only the
 /// leader can carry out must be sent to the leader.

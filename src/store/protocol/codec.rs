@@ -7,9 +7,9 @@ use bytes::Bytes;
 use capnp::message::{Builder, ReaderOptions};
 use capnp::serialize;
 
-use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{Configuration, Payload};
 use kvraft_schema::log_capnp::{configuration, entry::Kind};
+use kvraft_types::NodeId;
 
 /// Error for invalid external data.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,6 +1,6 @@
 //! Conventions that the client and the server of etcd's API share.
 
-use kvraft_consensus::types::Revision;
+use kvraft_types::Revision;
 
 /// Metadata in which a caller may name its cluster, by the id in decimal.
 pub const CLUSTER_METADATA: &str = "kvraft-cluster-id";

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::Consistency;
-use kvraft_consensus::types::Revision;
+use kvraft_types::Revision;
 
 /// Reads and writes single keys through either API. All calls need a tokio `LocalSet`.
 pub trait KeyValueClient {

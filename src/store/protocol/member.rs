@@ -1,6 +1,6 @@
 //! Changes of membership that etcd clients request.
 
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Change of membership that an etcd client requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

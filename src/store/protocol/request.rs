@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::{MemberRequest, MemberResult};
-use kvraft_consensus::types::{LeaseId, NodeId};
+use kvraft_types::{LeaseId, NodeId};
 
 /// A client's request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

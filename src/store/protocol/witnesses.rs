@@ -11,8 +11,8 @@
 use bytes::Bytes;
 
 use super::Request;
-use kvraft_consensus::types::Revision;
 use kvraft_kv::{Answer, Query, RangeRequest, after};
+use kvraft_types::Revision;
 
 /// Results that the nodes have given for one write or one linearizable read.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use std::hash::{Hash, Hasher};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 /// Returns the digest of `value`.
 pub fn of(value: &(impl Hash + ?Sized)) -> u64 {

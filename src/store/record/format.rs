@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use kvraft_consensus::types::{ClusterId, Instant, NodeId};
+use kvraft_types::{ClusterId, Instant, NodeId};
 
 /// First bytes of every file.
 pub(super) const MAGIC: [u8; 8] = *b"kvrafrec";

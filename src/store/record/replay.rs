@@ -6,8 +6,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use super::digest;
 use super::format::{Record, State};
 use super::reader::{Damage, Reader};
-use kvraft_consensus::types::Instant;
 use kvraft_consensus::{Checkpoint, Consensus, Effect, Input};
+use kvraft_types::Instant;
 
 /// Result of the replay of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]

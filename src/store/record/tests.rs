@@ -5,11 +5,11 @@ use proptest::prelude::*;
 
 use super::*;
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_consensus::types::{ClusterId, Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 use kvraft_consensus::{
     Config, Configuration, Consensus, Effect, Entry, Input, Payload, PersistedState, Proposal,
     SnapshotMetadata,
 };
+use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
 type Recorded = Record<Input<Raft>, Raft>;
 

@@ -18,10 +18,10 @@ use super::snapshot_install::Installer;
 use super::snapshots::Snapshots;
 use super::upgrade::Upgrade;
 use super::{Event, Fatal, Observation, Output, PeerMessage, RepairVerdict};
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, Term};
 use kvraft_consensus::{Config, Consensus, Input, PersistedState, ToBytes};
 use kvraft_protocol::Response;
 use kvraft_storage::{Disk, LogError, Recovered, SegmentLog, next_known_term};
+use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 /// Replica with an undamaged log, which takes part in the cluster.
 pub struct ActiveReplica<C: Consensus, D: Disk> {

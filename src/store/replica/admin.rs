@@ -20,12 +20,12 @@ use std::time::Duration;
 
 use super::Output;
 use super::context::Context;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, Term};
 use kvraft_consensus::{Configuration, Consensus, Entry, Input, Payload, Proposal, Refusal};
 use kvraft_kv::{Command, Operation};
 use kvraft_protocol::{
     AdminRequest, AdminResult, MemberResult, RefusalReason, Response, unsupported,
 };
+use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 /// Maximum number of admin requests in progress.
 const MAX_ADMIN_REQUESTS: usize = 64;

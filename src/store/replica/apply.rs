@@ -23,8 +23,8 @@ use std::time::Duration;
 use super::Fatal;
 use super::context::Context;
 use super::latency_samples::MAX_SAMPLES;
-use kvraft_consensus::types::{Instant, LogIndex};
 use kvraft_consensus::{Consensus, Entry};
+use kvraft_types::{Instant, LogIndex};
 
 /// Approximate maximum time for applying entries in one turn, if there is a stopwatch.
 pub(super) const APPLY_TIME: Duration = Duration::from_millis(4);

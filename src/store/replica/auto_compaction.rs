@@ -38,9 +38,9 @@ use std::time::Duration;
 use crate::context::Context;
 use kvraft_config::retention::{Retention, max_history_bytes};
 use kvraft_consensus::Consensus;
-use kvraft_consensus::types::{Instant, LogIndex, Revision};
 use kvraft_kv::version::HISTORY_VERSION;
 use kvraft_kv::{AlarmKind, Operation};
+use kvraft_types::{Instant, LogIndex, Revision};
 
 /// Number of revisions recorded within the time of a retention by time.
 const SAMPLES: u32 = 16;

@@ -9,10 +9,10 @@ use crate::pending::{Origin, PendingRequests, Stage};
 use crate::snapshot_notice::Notices;
 use crate::status::Counters;
 use crate::{Fatal, Options, Output, PeerMessage};
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, Term};
 use kvraft_consensus::{Capabilities, Configuration, Consensus, Input, Proposal};
 use kvraft_kv::{AppliedState, Operation, StateMachineOptions};
 use kvraft_protocol::{RefusalReason, Request, Response};
+use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 pub struct Context<C: Consensus> {
     pub now: Instant,

@@ -7,9 +7,9 @@ use crate::PeerMessage;
 use crate::byzantine::check_command;
 use crate::context::{Context, invalid};
 use crate::recorder::Recorder;
-use kvraft_consensus::types::{Instant, NodeId, WriteId};
 use kvraft_consensus::{Consensus, Effect, Input, Signer};
 use kvraft_protocol::unsupported;
+use kvraft_types::{Instant, NodeId, WriteId};
 
 pub struct CoreDriver<C: Consensus> {
     pub core: C,

@@ -4,10 +4,10 @@ use super::lease_deadlines::LeaseDeadlines;
 use super::pending::PendingRequests;
 use super::snapshot_install::SnapshotInstall;
 use super::{CorePosition, Replica};
-use kvraft_consensus::types::{Instant, LeaseId, RequestId};
 use kvraft_consensus::{Consensus, Entry};
 use kvraft_kv::{LeaseCheckpoint, StateMachine};
 use kvraft_storage::Disk;
+use kvraft_types::{Instant, LeaseId, RequestId};
 
 #[doc(hidden)]
 impl LeaseDeadlines {

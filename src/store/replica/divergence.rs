@@ -28,8 +28,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::Context;
 use super::{Fatal, PeerMessage};
-use kvraft_consensus::types::{LogIndex, NodeId};
 use kvraft_consensus::{Consensus, FaultModel};
+use kvraft_types::{LogIndex, NodeId};
 
 /// Number of hashes kept for each replica, including this one.
 const MAX_HASHES: usize = 64;

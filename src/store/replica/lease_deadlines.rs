@@ -24,8 +24,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kvraft_consensus::types::{Instant, LeaseId};
 use kvraft_kv::LeaseCheckpoint;
+use kvraft_types::{Instant, LeaseId};
 
 /// Maximum time that counts between two readings of the clock; ten heartbeats.
 pub const MAX_CLOCK_STEP: Duration = Duration::from_millis(500);

@@ -24,9 +24,9 @@ use super::context::Context;
 use super::lessor::Lessor;
 use super::pending::Stage;
 use kvraft_consensus::Consensus;
-use kvraft_consensus::types::{LeaseId, RequestId};
 use kvraft_kv::{Answer, LeaseStatus, Refusal};
 use kvraft_protocol::{LeaseRequest, Request, Response};
+use kvraft_types::{LeaseId, RequestId};
 
 /// Number of requests waiting for one lease from which on expired requests are removed.
 const PRUNE_THRESHOLD: usize = 64;

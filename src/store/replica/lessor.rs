@@ -63,9 +63,9 @@ use bytes::Bytes;
 
 use super::context::Context;
 use super::lease_deadlines::LeaseDeadlines;
-use kvraft_consensus::types::{Instant, LeaseId, LogIndex, RequestId, Term};
 use kvraft_consensus::{Consensus, Input};
 use kvraft_kv::{AlarmKind, LeaseCheckpoint, Operation, OperationResult, Outcome};
+use kvraft_types::{Instant, LeaseId, LogIndex, RequestId, Term};
 
 /// Number of leases that may end at once, and the pause before the next ones.
 const EXPIRY_BATCH: usize = 100;

@@ -80,10 +80,10 @@ pub use status::*;
 
 use active::ActiveReplica;
 use context::Context;
-use kvraft_consensus::types::{Instant, LeaseId, LogIndex, NodeId, Revision, Term};
 use kvraft_consensus::{Configuration, Consensus, GroupCommit, Signer};
 use kvraft_kv::StateMachine;
 use kvraft_storage::{Disk, Identity, LogError, Recovered, SegmentLog, snapshot_repair};
+use kvraft_types::{Instant, LeaseId, LogIndex, NodeId, Revision, Term};
 use repair::RepairingReplica;
 
 /// One replica of one Raft group.

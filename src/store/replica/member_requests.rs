@@ -47,13 +47,13 @@ use crate::admin::AdminRequests;
 use crate::context::{Context, invalid};
 use crate::pending::Stage;
 use kvraft_config::PeerUrls;
-use kvraft_consensus::types::{Instant, NodeId, RequestId};
 use kvraft_consensus::{
     Configuration, Consensus, FaultModel, Input, MembershipChange, Refusal, Status,
 };
 use kvraft_kv::Member;
 use kvraft_kv::cluster_info::ClusterInfo;
 use kvraft_protocol::{MemberRefusal, MemberRequest, MemberResult, Response};
+use kvraft_types::{Instant, NodeId, RequestId};
 
 /// Time after its last message during which a member counts as reachable. The longer of the
 /// duration and the number of heartbeats applies.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kvraft_consensus::types::{LogIndex, NodeId, RequestId, Term, TraceContext};
 use kvraft_consensus::{Configuration, Entry, SnapshotChunk};
 use kvraft_protocol::{AdminRequest, AdminResult, Request, Response};
 use kvraft_storage::LogError;
+use kvraft_types::{LogIndex, NodeId, RequestId, Term, TraceContext};
 
 /// Event that a replica must handle.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,9 +6,9 @@
 //! replica records each change as it happens, and the checker collects the changes. Nodes do not
 //! observe their replicas, which then record nothing.
 
-use kvraft_consensus::types::{LogIndex, Term, WriteId};
 use kvraft_consensus::{Consensus, Payload, Persist};
 use kvraft_kv::Outcome;
+use kvraft_types::{LogIndex, Term, WriteId};
 
 /// One change, in the order in which they happened.
 #[derive(Clone, Debug)]

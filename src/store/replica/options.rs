@@ -4,10 +4,10 @@ use crate::latency_samples::Stopwatch;
 use kvraft_config::quota::Quota;
 use kvraft_config::retention::Retention;
 use kvraft_consensus::Config;
-use kvraft_consensus::known_bugs::EnabledBug;
-use kvraft_consensus::types::ClusterId;
+use kvraft_known_bugs::EnabledBug;
 use kvraft_kv::{Announcement, StateMachine, StateMachineOptions};
 use kvraft_storage::LogOptions;
+use kvraft_types::ClusterId;
 
 /// Settings that a replica gets at its start.
 #[derive(Clone, Debug)]

@@ -23,10 +23,8 @@ mod unapplied;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use kvraft_consensus::types::{
-    Instant, LeaseId, LogIndex, NodeId, Random, RequestId, Term, TraceContext,
-};
 use kvraft_protocol::{LeaseRequest, Request, Response};
+use kvraft_types::{Instant, LeaseId, LogIndex, NodeId, Random, RequestId, Term, TraceContext};
 use unapplied::Unapplied;
 pub(crate) use unapplied::stamp_and_caller;
 

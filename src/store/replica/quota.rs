@@ -34,10 +34,10 @@ use crate::auto_compaction::will_free_room;
 use crate::context::{Context, busy};
 use kvraft_config::quota::Quota;
 use kvraft_consensus::Consensus;
-use kvraft_consensus::types::Instant;
 use kvraft_kv::version::CLUSTER_INFO_VERSION;
 use kvraft_kv::{Alarm, AlarmKind, AlarmUpdate, Operation, Refusal};
 use kvraft_protocol::{RefusalReason, Response};
+use kvraft_types::Instant;
 
 /// Time after which a proposed alarm that has not been applied counts as lost.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,7 +1,7 @@
 //! Records the inputs of a consensus core, so that a run can be replayed.
 
-use kvraft_consensus::types::Instant;
 use kvraft_consensus::{Consensus, Effect, Input};
+use kvraft_types::Instant;
 
 /// Observer of every step of a core. Its methods must not block.
 pub trait Recorder<C: Consensus> {

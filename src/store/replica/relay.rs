@@ -36,8 +36,8 @@ use super::context::{Context, invalid};
 use super::pending::{Origin, PendingRequest, RelayFilter, Stage};
 use super::transport::is_question;
 use kvraft_consensus::Consensus;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, Term};
 use kvraft_protocol::{MemberRequest, MemberResult, Request, Response};
+use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 use large_writes::LargeWrites;
 
 /// Delay before an unanswered question to a leader is repeated.

@@ -56,11 +56,11 @@ use super::snapshot_fetch::SnapshotFetch;
 use super::snapshot_install::load;
 use super::snapshot_notice::{Notices, Replacement, SnapshotNotice};
 use super::{Event, Fatal, Options, Output, PeerMessage, RepairVerdict};
-use kvraft_consensus::known_bugs::RepairBug;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, Term};
 use kvraft_consensus::{Configuration, Consensus, Entry, Payload, SnapshotMetadata, ToBytes};
+use kvraft_known_bugs::RepairBug;
 use kvraft_protocol::AdminResult;
 use kvraft_storage::{Disk, LogError, LogEvent, Recovered, SegmentLog};
+use kvraft_types::{Instant, LogIndex, NodeId, Term};
 use lost_snapshot::LostSnapshot;
 
 /// Interval between two rounds of requests to all members.

@@ -35,8 +35,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use super::RepairVerdict;
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_consensus::{Entry, Payload};
+use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Answers of the members about each requested entry.
 pub(super) type Replies = BTreeMap<LogIndex, BTreeMap<NodeId, RepairVerdict>>;

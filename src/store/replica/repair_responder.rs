@@ -8,9 +8,9 @@
 use std::collections::VecDeque;
 
 use super::{Output, PeerMessage, RepairVerdict};
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_consensus::{Config, Entry, SnapshotChunk};
 use kvraft_storage::{Disk, SegmentLog};
+use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Maximum number of concurrent reads for peers. Further requests get no answer, and the peers
 /// repeat them.

@@ -13,12 +13,12 @@ use super::quota::QuotaGuard;
 use super::relay::Relays;
 use super::start_barrier::StartBarrier;
 use super::{Options, PeerMessage};
-use kvraft_consensus::known_bugs::AccessBug;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, Term};
 use kvraft_consensus::{Consensus, Entry, Input, Payload, Proposal, Refusal};
+use kvraft_known_bugs::AccessBug;
 use kvraft_kv::auth::{EntryResult, Envelope};
 use kvraft_kv::{AppliedState, OperationResult};
 use kvraft_protocol::{Consistency, MemberRequest, MemberResult, RefusalReason, Request, Response};
+use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 /// Passes each request, and each answer of the core, to the part that handles it.
 pub struct Router {

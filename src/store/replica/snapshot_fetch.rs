@@ -19,8 +19,8 @@
 //! with another one.
 
 use super::PeerMessage;
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_consensus::{SnapshotChunk, SnapshotTransfer};
+use kvraft_types::{LogIndex, NodeId, Term};
 
 /// State of the transfer.
 #[derive(Debug, Default)]

@@ -29,11 +29,11 @@ use bytes::Bytes;
 
 use super::Fatal;
 use super::context::Context;
-use kvraft_consensus::types::LogIndex;
 use kvraft_consensus::{Consensus, SnapshotMetadata};
 use kvraft_kv::{AppliedState, Restore};
 use kvraft_storage::snapshot_format::snapshot_name;
 use kvraft_storage::{Disk, LogError, SegmentLog};
+use kvraft_types::LogIndex;
 
 /// Installation of a snapshot in progress.
 #[derive(Clone, Debug)]

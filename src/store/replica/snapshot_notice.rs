@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use kvraft_consensus::types::LogIndex;
 use kvraft_storage::snapshot_repair::UnusableSnapshot;
+use kvraft_types::LogIndex;
 
 /// Maximum number of notices that wait to be collected. Further ones are dropped.
 const MAX_NOTICES: usize = 64;

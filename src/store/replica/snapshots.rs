@@ -55,11 +55,11 @@ use std::time::Duration;
 
 use crate::common_snapshots::CommonSnapshots;
 use crate::context::Context;
-use kvraft_consensus::known_bugs::Bug;
-use kvraft_consensus::types::{Instant, LogIndex, Random};
 use kvraft_consensus::{Consensus, Entry, Input};
+use kvraft_known_bugs::Bug;
 use kvraft_kv::{AppliedState, MachineSnapshot, StateMachine};
 use kvraft_storage::{Disk, SegmentLog};
+use kvraft_types::{Instant, LogIndex, Random};
 
 /// Delay before the next attempt after a failed snapshot. The usual cause is a full disk.
 const RETRY_AFTER: Duration = Duration::from_secs(10);

@@ -13,9 +13,9 @@
 //! The local log cannot give that index: a follower may apply entries before they are on its disk.
 
 use super::context::Context;
-use kvraft_consensus::known_bugs::HostBug;
-use kvraft_consensus::types::{LogIndex, RequestId};
 use kvraft_consensus::{Consensus, Input};
+use kvraft_known_bugs::HostBug;
+use kvraft_types::{LogIndex, RequestId};
 
 /// Progress of the first read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

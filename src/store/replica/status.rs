@@ -1,9 +1,9 @@
 //! Status of a replica for other components.
 
 use super::pending::Stage;
-use kvraft_consensus::types::{LogIndex, NodeId, Revision, Term, TraceContext};
 use kvraft_consensus::{self as consensus, Configuration, Role};
 use kvraft_storage::{DamagedEntry, LogStatus, TornTail};
+use kvraft_types::{LogIndex, NodeId, Revision, Term, TraceContext};
 
 /// Counters since the start of the replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

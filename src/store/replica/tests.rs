@@ -11,11 +11,11 @@ use super::apply::APPLY_TIME;
 use super::lessor::LOAD_BATCH;
 use super::*;
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_consensus::types::{ClusterId, RequestId};
 use kvraft_consensus::{Config, Configuration};
 use kvraft_kv::{Command, DeleteRangeRequest, Operation, PutRequest, RequestOp, Transaction};
 use kvraft_protocol::{AdminRequest, LeaseRequest, Request, Response};
 use kvraft_storage::MemoryDisk;
+use kvraft_types::{ClusterId, RequestId};
 
 const APPLY_BYTES: usize = 1000;
 const TIMEOUT: Duration = Duration::from_secs(60);

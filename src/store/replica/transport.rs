@@ -140,8 +140,8 @@ fn may_be_repeated<M>(message: &PeerMessage<M>) -> bool {
 mod tests {
     use super::*;
     use kvraft_consensus::raft::{Message, Raft};
-    use kvraft_consensus::types::{LogIndex, Term};
     use kvraft_consensus::{Entry, Payload, SnapshotChunk};
+    use kvraft_types::{LogIndex, Term};
 
     fn append(term: u64, indexes: std::ops::Range<u64>) -> PeerMessage<Message> {
         let entry = |at| Entry { term: Term(at), index: LogIndex(at), payload: Payload::Noop };

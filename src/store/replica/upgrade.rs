@@ -28,8 +28,8 @@ use std::time::Duration;
 use super::PeerMessage;
 use super::context::Context;
 use kvraft_consensus::Consensus;
-use kvraft_consensus::types::{Instant, NodeId, Term};
 use kvraft_kv::Operation;
+use kvraft_types::{Instant, NodeId, Term};
 
 /// Number of heartbeats between two reports, or between two checks by the leader, while nothing
 /// changes. This is enough time for a proposal to be applied.

@@ -25,9 +25,9 @@
 use super::RepairVerdict;
 use super::repair::{FOUNDING, RepairingReplica};
 use super::repair_decision::RepairAction;
-use kvraft_consensus::types::LogIndex;
 use kvraft_consensus::{Consensus, Entry};
 use kvraft_storage::Disk;
+use kvraft_types::LogIndex;
 
 impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     /// Decides on the first damaged entry, which is at `index`.

@@ -5,8 +5,8 @@
 
 use std::collections::VecDeque;
 
-use kvraft_consensus::types::LogIndex;
 use kvraft_consensus::{Effect, Entry, Payload};
+use kvraft_types::LogIndex;
 use serde::{Deserialize, Serialize};
 
 use crate::{Block, GENESIS, Simplex, View};

@@ -27,8 +27,8 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvraft_consensus::types::LogIndex;
 use kvraft_consensus::{Entry, Payload};
+use kvraft_types::LogIndex;
 use serde::{Deserialize, Serialize};
 
 use crate::requests::Request;

@@ -29,8 +29,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvraft_consensus::GroupCommit;
-use kvraft_consensus::known_bugs::ByzantineBug;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId};
+use kvraft_known_bugs::ByzantineBug;
+use kvraft_types::{Instant, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::message::with_notarizations;

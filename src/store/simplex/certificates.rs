@@ -29,7 +29,7 @@
 
 use std::collections::BTreeMap;
 
-use kvraft_consensus::known_bugs::ByzantineBug;
+use kvraft_known_bugs::ByzantineBug;
 use serde::{Deserialize, Serialize};
 
 use crate::{Certificate, Digest, GENESIS, Kind, Message, Simplex, Statement, View, Vote};

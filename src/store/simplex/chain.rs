@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use kvraft_consensus::types::{LogIndex, WriteId};
+use kvraft_types::{LogIndex, WriteId};
 use serde::{Deserialize, Serialize};
 
 use crate::certificates::Certificates;

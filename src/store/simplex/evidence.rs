@@ -33,7 +33,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry::Vacant;
 use std::fmt;
 
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::tally::Tally;

@@ -27,7 +27,7 @@
 //! `a_block_is_finalized_in_three_hops`, `a_notarized_block_can_be_abandoned`;
 //! `museum_finalize_after_nullify`, `museum_commit_on_notarization`.
 
-use kvraft_consensus::known_bugs::ByzantineBug;
+use kvraft_known_bugs::ByzantineBug;
 
 use crate::{Block, Kind, Simplex, Statement, View};
 

@@ -28,8 +28,8 @@ use std::fmt;
 
 use ed25519_zebra::{SigningKey, VerificationKey};
 use kvraft_consensus::SignedCommand;
-use kvraft_consensus::known_bugs::{ByzantineBug, EnabledBug};
-use kvraft_consensus::types::{ClusterId, NodeId};
+use kvraft_known_bugs::{ByzantineBug, EnabledBug};
+use kvraft_types::{ClusterId, NodeId};
 
 use crate::{Digest, Evidence, Message, Signature, Statement, Vote};
 pub use client_key::ClientKey;

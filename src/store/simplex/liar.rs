@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvraft_consensus::types::{NodeId, Random};
 use kvraft_consensus::{CommandCheck, Config, Entry, Lie, Payload, Signer};
+use kvraft_types::{NodeId, Random};
 
 use crate::block::Header;
 use crate::keys::{Keyring, Scheme};

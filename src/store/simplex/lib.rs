@@ -46,7 +46,7 @@
 //! # Tests
 //! The scripts in this crate's `tests/scripts` drive four nodes by hand, and show the result. A
 //! script whose name begins with *museum* enables a
-//! [known bug](kvraft_consensus::known_bugs::ByzantineBug). The same suite finds all twelve bugs
+//! [known bug](kvraft_known_bugs::ByzantineBug). The same suite finds all twelve bugs
 //! in random runs with liars, and explores a small specification exhaustively.
 //! `kvctl sim --consensus bft` runs the core with the real log and state machine.
 //!
@@ -88,7 +88,7 @@ mod tally;
 mod validation;
 pub mod vote;
 
-use kvraft_consensus::types::Term;
+use kvraft_types::Term;
 
 pub use block::Block;
 pub use digest::Digest;

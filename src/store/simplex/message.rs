@@ -1,7 +1,7 @@
 //! Messages between nodes. Each may be lost, delayed, duplicated, or a lie.
 
 use kvraft_consensus::SnapshotChunk;
-use kvraft_consensus::types::LogIndex;
+use kvraft_types::LogIndex;
 use serde::{Deserialize, Serialize};
 
 use crate::catch_up::Progress;

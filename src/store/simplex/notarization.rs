@@ -28,7 +28,7 @@
 //! `two_proposals_convict_the_proposer`, `a_block_cannot_skip_a_finalized_view`;
 //! `museum_skip_unproven`, `museum_locked_on_vote`.
 
-use kvraft_consensus::known_bugs::ByzantineBug;
+use kvraft_known_bugs::ByzantineBug;
 
 use crate::{Block, Kind, Simplex, Statement, Vote};
 

@@ -28,7 +28,7 @@
 
 use std::collections::BTreeSet;
 
-use kvraft_consensus::types::Instant;
+use kvraft_types::Instant;
 
 use crate::block::{Header, Justification};
 use crate::requests::Request;

@@ -28,7 +28,7 @@
 use std::collections::BTreeSet;
 
 use kvraft_consensus::FaultModel;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::View;

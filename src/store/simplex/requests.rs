@@ -34,8 +34,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId};
 use kvraft_consensus::{Effect, Entry, Proposal, Refusal};
+use kvraft_types::{Instant, LogIndex, NodeId, RequestId};
 use serde::{Deserialize, Serialize};
 
 use crate::proposal::MAX_BLOCK_BYTES;

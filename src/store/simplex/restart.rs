@@ -26,9 +26,9 @@
 //! # Scripts
 //! `a_vote_waits_for_the_disk`, `all_restart_and_nothing_is_lost`; `museum_nullify_forgotten`.
 
-use kvraft_consensus::known_bugs::ByzantineBug;
-use kvraft_consensus::types::{Instant, LogIndex, WriteId};
 use kvraft_consensus::{Config, Effect, Entry, PersistedState, ToBytes};
+use kvraft_known_bugs::ByzantineBug;
+use kvraft_types::{Instant, LogIndex, WriteId};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::ApplyProgress;

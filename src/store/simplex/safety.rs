@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 use crate::{Block, Digest, Evidence, Kind, Statement, View, Vote, Voters};
 

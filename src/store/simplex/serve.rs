@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use kvraft_consensus::types::{LogIndex, NodeId};
 use kvraft_consensus::{Effect, Entry};
+use kvraft_types::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::{Block, Certificate, Message, Simplex, View};

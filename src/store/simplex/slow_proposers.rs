@@ -24,7 +24,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kvraft_consensus::types::{Instant, NodeId};
+use kvraft_types::{Instant, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::{Simplex, View};

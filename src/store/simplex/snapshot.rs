@@ -26,8 +26,8 @@ mod download;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, WriteId};
 use kvraft_consensus::{Effect, PersistedState, SnapshotChunk, SnapshotMetadata};
+use kvraft_types::{Instant, LogIndex, NodeId, WriteId};
 use serde::{Deserialize, Serialize};
 
 use crate::{Block, Digest, Message, Simplex, View};

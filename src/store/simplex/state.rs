@@ -6,12 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvraft_consensus::known_bugs::ByzantineBug;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, WriteId};
 use kvraft_consensus::{
     Checkpoint, Config, Configuration, Consensus, Effect, FaultModel, GroupCommit, Input,
     MessageSummary, Persist, PersistedState, Refusal, Role, Status, TermAndVote,
 };
+use kvraft_known_bugs::ByzantineBug;
+use kvraft_types::{Instant, LogIndex, NodeId, RequestId, WriteId};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::ApplyProgress;

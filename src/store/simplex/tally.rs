@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::{Certificate, Evidence, Kind, Statement, View, Vote};

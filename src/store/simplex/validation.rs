@@ -4,8 +4,8 @@
 //! [`Effect::PeerRejected`](kvraft_consensus::Effect::PeerRejected). No honest node sends one.
 //! Signatures are checked before, by [`keys`](crate::keys).
 
-use kvraft_consensus::known_bugs::ByzantineBug;
-use kvraft_consensus::types::NodeId;
+use kvraft_known_bugs::ByzantineBug;
+use kvraft_types::NodeId;
 
 use crate::block::MAX_NUMBER;
 use crate::message::with_notarizations;

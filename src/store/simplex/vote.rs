@@ -26,7 +26,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::{Digest, View};

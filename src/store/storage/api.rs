@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use kvraft_consensus::known_bugs::EnabledBug;
-use kvraft_consensus::types::{LogIndex, NodeId, Term, WriteId};
 use kvraft_consensus::{Configuration, Entry, SnapshotChunk, SnapshotMetadata};
+use kvraft_known_bugs::EnabledBug;
+use kvraft_types::{LogIndex, NodeId, Term, WriteId};
 
 /// Options of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub struct LogOptions {
     /// Idle time after which the log proves its last group durable.
     pub idle_mark_after: Duration,
     /// Bugs to reintroduce, for the simulator only. See
-    /// [`known_bugs`](kvraft_consensus::known_bugs).
+    /// [`kvraft_known_bugs`].
     pub bugs: EnabledBug,
 }
 

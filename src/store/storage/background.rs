@@ -25,7 +25,7 @@ use super::disk::{Disk, DiskError, DiskErrorKind, Operation, Outcome};
 use super::error::LogError;
 use super::io_chain::{IoChain, LogIo, Purpose, RETRY_AFTER};
 use super::snapshot_format::{RECEIVING_FILE, TAKING_FILE, parse_snapshot_name};
-use kvraft_consensus::types::LogIndex;
+use kvraft_types::LogIndex;
 
 /// Snapshot to which a job belongs: its number among those taken or received, and its index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

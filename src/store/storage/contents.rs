@@ -6,7 +6,7 @@ use crate::format::Identity;
 use crate::metadata::LogMetadata;
 use crate::segments::{ActiveSegment, SegmentFile};
 use crate::tail::Tail;
-use kvraft_consensus::types::LogIndex;
+use kvraft_types::LogIndex;
 
 /// Index of a log. The writer maintains it, and the reader finds entries with it.
 pub struct LogContents {

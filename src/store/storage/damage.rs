@@ -48,7 +48,7 @@ use super::format::{RecordKind, Summary};
 use super::metadata::LogMetadata;
 use super::replay::RecordSource;
 use super::segment_reader::Record;
-use kvraft_consensus::types::{LogIndex, Term};
+use kvraft_types::{LogIndex, Term};
 
 /// Damaged region of a segment.
 pub struct DamagedRegion {

@@ -1,6 +1,6 @@
 //! Errors that prevent the log from opening or from continuing.
 
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId};
+use kvraft_types::{ClusterId, LogIndex, NodeId};
 
 use super::disk::DiskError;
 

@@ -40,7 +40,7 @@ use super::disk::{
     WriteTimings,
 };
 use kvraft_config::Durability;
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 use worker::Worker;
 
 /// Maximum number of waiting operations, beyond which submitting blocks. The log has at most four

@@ -140,7 +140,7 @@ mod segment_header;
 
 use bytes::{BufMut, BytesMut};
 
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Term};
+use kvraft_types::{ClusterId, LogIndex, NodeId, Term};
 
 pub use segment_header::{
     HeaderError, SegmentHeader, parse_segment_name, segment_name, two_numbers,

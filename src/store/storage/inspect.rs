@@ -9,7 +9,7 @@
 //! looks like a missing one; the caller should then try again.
 
 use kvraft_consensus::SnapshotMetadata;
-use kvraft_consensus::types::{LogIndex, Term};
+use kvraft_types::{LogIndex, Term};
 
 use super::api::{DamagedEntry, LogOptions, Recovered};
 use super::disk::{Disk, Operation, Outcome};

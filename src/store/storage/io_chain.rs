@@ -13,7 +13,7 @@ use super::segments::ActiveSegment;
 use super::snapshot_file::{BlockChecksums, SnapshotFile};
 use super::snapshot_format::SnapshotDecoder;
 use kvraft_consensus::SnapshotMetadata;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, WriteId};
+use kvraft_types::{Instant, LogIndex, NodeId, WriteId};
 
 /// Delay before an operation that failed for lack of space is retried.
 pub(super) const RETRY_AFTER: Duration = Duration::from_secs(1);

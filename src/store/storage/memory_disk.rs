@@ -24,7 +24,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 mod content;
 mod directory;

@@ -26,8 +26,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use kvraft_consensus::types::{LogIndex, Term};
 use kvraft_consensus::{Configuration, SnapshotMetadata};
+use kvraft_types::{LogIndex, Term};
 
 use super::api::DamagedEntry;
 use super::format::Summary;

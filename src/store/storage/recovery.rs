@@ -29,10 +29,10 @@ use super::snapshot_discovery::{SnapshotDiscovery, newest_beyond};
 use super::snapshot_file::SnapshotFile;
 use super::startup::{delete_durably, delete_temporary, grow, list, sync_recovered};
 use super::torn_tail::{SegmentEnd, truncate_torn_tail_and_sync};
-use kvraft_consensus::known_bugs::Bug;
-use kvraft_consensus::types::{LogIndex, Term};
 use kvraft_consensus::{Configuration, SnapshotMetadata};
+use kvraft_known_bugs::Bug;
 use kvraft_protocol::codec;
+use kvraft_types::{LogIndex, Term};
 
 /// Recovered log.
 pub struct RecoveredLog {

@@ -37,8 +37,8 @@ use super::log::SegmentLog;
 use super::metadata::LogMetadata;
 use super::records::{PendingWrite, encode, encode_opening};
 use super::snapshot_repair;
-use kvraft_consensus::types::{LogIndex, Term};
 use kvraft_consensus::{Entry, SnapshotMetadata};
+use kvraft_types::{LogIndex, Term};
 
 /// Size of a group in a healed log in bytes, unless one entry is larger.
 const GROUP_BYTES: usize = 1 << 20;

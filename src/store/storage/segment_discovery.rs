@@ -1,6 +1,6 @@
 //! Segments that are present at start-up, identified by their headers.
 
-use kvraft_consensus::types::LogIndex;
+use kvraft_types::LogIndex;
 
 use super::disk::{Disk, Operation};
 use super::error::LogError;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use kvraft_consensus::types::{LogIndex, Term};
+use kvraft_types::{LogIndex, Term};
 
 use super::disk::{Disk, Operation, Outcome};
 use super::error::LogError;

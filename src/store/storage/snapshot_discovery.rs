@@ -13,7 +13,7 @@
 use std::collections::btree_map::{BTreeMap, Entry};
 
 use kvraft_consensus::SnapshotMetadata;
-use kvraft_consensus::types::LogIndex;
+use kvraft_types::LogIndex;
 
 use super::disk::{Disk, Operation, Outcome};
 use super::error::LogError;

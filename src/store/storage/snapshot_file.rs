@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use super::error::LogError;
 use super::snapshot_format::{SnapshotDamage, snapshot_name};
-use kvraft_consensus::types::{LogIndex, Term};
+use kvraft_types::{LogIndex, Term};
 
 /// Number of bytes that one checksum covers. A snapshot of 1 GiB needs 256 KiB of checksums.
 const BLOCK: u64 = 16 << 10;

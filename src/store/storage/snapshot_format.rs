@@ -36,8 +36,8 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use kvraft_consensus::SnapshotMetadata;
-use kvraft_consensus::types::{ClusterId, LogIndex, Term};
 use kvraft_protocol::codec;
+use kvraft_types::{ClusterId, LogIndex, Term};
 
 /// Format version that is written, and the only one that is supported.
 pub const SNAPSHOT_VERSION: u32 = 1;

@@ -14,8 +14,8 @@
 use super::disk::Disk;
 use super::log::SegmentLog;
 pub use super::snapshot_file::UnusableSnapshot;
-use kvraft_consensus::types::LogIndex;
 use kvraft_consensus::{Entry, SnapshotMetadata};
+use kvraft_types::LogIndex;
 
 /// Returns the damage of the snapshot of `index`, if any was found.
 pub fn damage(log: &SegmentLog<impl Disk>, index: LogIndex) -> Option<&UnusableSnapshot> {

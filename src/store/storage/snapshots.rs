@@ -41,8 +41,8 @@ use super::snapshot_format::{
 };
 use super::snapshot_receiver::SnapshotReceiver;
 use kvraft_consensus::SnapshotMetadata;
-use kvraft_consensus::known_bugs::EnabledBug;
-use kvraft_consensus::types::{ClusterId, LogIndex};
+use kvraft_known_bugs::EnabledBug;
+use kvraft_types::{ClusterId, LogIndex};
 use reads::CheckCursor;
 
 /// Maximum number of background jobs at which a read is still accepted.

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use kvraft_consensus::types::{LogIndex, WriteId};
 use kvraft_consensus::{Entry, Persist, SnapshotMetadata};
+use kvraft_types::{LogIndex, WriteId};
 
 pub struct Tail {
     /// Entries that are neither durable nor truncated, each with the sequence number of its write.
@@ -73,7 +73,7 @@ impl Tail {
 mod tests {
     use super::*;
     use kvraft_consensus::Payload;
-    use kvraft_consensus::types::Term;
+    use kvraft_types::Term;
 
     #[test]
     fn an_entry_stays_until_the_write_that_replaced_it_is_durable() {

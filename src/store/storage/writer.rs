@@ -40,8 +40,8 @@ use super::format::{
 use super::io_chain::{IoChain, LogIo, Purpose, RETRY_AFTER};
 use super::records::{PendingWrite, encode, encode_opening, encode_seal, opening_len};
 use super::segments::{ActiveSegment, SegmentFile};
-use kvraft_consensus::known_bugs::Bug;
-use kvraft_consensus::types::{Instant, WriteId};
+use kvraft_known_bugs::Bug;
+use kvraft_types::{Instant, WriteId};
 
 /// Minimum number of groups of the current size for which zeros are written ahead. Larger groups
 /// get no zeros.

@@ -24,6 +24,8 @@ const GROUPS: &[&str] = &["api", "base", "cluster", "lab", "learn", "server", "s
 
 /// Code in which the same input always gives the same output.
 const DETERMINISTIC: &[&str] = &[
+    "src/base/known-bugs/",
+    "src/base/types/",
     "src/checker/",
     "src/consensus/",
     "src/api/chaos/",
@@ -44,6 +46,7 @@ const DETERMINISTIC: &[&str] = &[
 /// Exceptions to [`DETERMINISTIC`].
 const USES_THE_SYSTEM: &[&str] = &[
     "src/store/storage/file_disk",
+    "src/base/types/build.rs",
     "src/consensus/build.rs",
     "src/store/simplex/build.rs",
     "src/store/simplex/tests/",
@@ -104,15 +107,25 @@ fn the_core_is_deterministic() {
 }
 
 /// Code that may enable a known bug.
-const ENABLES_BUGS: &[&str] =
-    &["src/consensus/known_bugs", "src/lab/sim/", "src/cli/sim/", "src/learn/stepper/", ONLY_WITH_MUSEUM];
+const ENABLES_BUGS: &[&str] = &[
+    "src/base/known-bugs",
+    "src/lab/sim/",
+    "src/cli/sim/",
+    "src/learn/stepper/",
+    ONLY_WITH_MUSEUM,
+];
 
 /// The only file that enables a bug in a real node. It needs the feature `museum`.
 const ONLY_WITH_MUSEUM: &str = "src/server/node/known_bug.rs";
 
 /// Code that may test whether a bug is enabled.
-const HONOUR_BUGS: &[&str] =
-    &["src/consensus/", "src/store/storage/", "src/store/replica/", "src/store/kv/", "src/store/simplex/"];
+const HONOUR_BUGS: &[&str] = &[
+    "src/consensus/",
+    "src/store/storage/",
+    "src/store/replica/",
+    "src/store/kv/",
+    "src/store/simplex/",
+];
 
 #[test]
 fn no_node_can_be_given_a_bug() {
@@ -326,7 +339,10 @@ mod the_test_itself {
     fn the_place_of_a_violation_is_named() {
         let broken =
             violations("src/api/chaos/link/mod.rs", "//! Prose.\n\nuse std::fmt;\nuse std::fs;\n");
-        assert_eq!(broken, ["src/api/chaos/link/mod.rs:4: deterministic code uses files: `std::fs`"]);
+        assert_eq!(
+            broken,
+            ["src/api/chaos/link/mod.rs:4: deterministic code uses files: `std::fs`"]
+        );
     }
 
     #[test]

@@ -5,7 +5,9 @@ use nix::unistd::Pid;
 
 use crate::alerts::monitored_cluster::MonitoredCluster;
 use crate::support::kvctl_home::wait_until;
-use crate::support::standalone_node::{CLIENT_PORT, HTTP_PORT, PEER_PORT, StandaloneNode, new_host};
+use crate::support::standalone_node::{
+    CLIENT_PORT, HTTP_PORT, PEER_PORT, StandaloneNode, new_host,
+};
 
 #[test]
 #[ignore = "needs Prometheus"]

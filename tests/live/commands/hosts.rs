@@ -5,7 +5,9 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use crate::support::kvctl_home::{CommandOutput, Home, wait_until};
-use crate::support::standalone_node::{CLIENT_PORT, HTTP_PORT, PEER_PORT, StandaloneNode, new_host};
+use crate::support::standalone_node::{
+    CLIENT_PORT, HTTP_PORT, PEER_PORT, StandaloneNode, new_host,
+};
 
 /// Three hosts, numbered from 0.
 struct Hosts {

@@ -1,6 +1,8 @@
 //! etcd's API on a running cluster. Every node serves it, with etcd's own error messages.
 
-use crate::support::etcd_client::{Client, assert_error, cluster, connect, get, prefix, put, runtime, text};
+use crate::support::etcd_client::{
+    Client, assert_error, cluster, connect, get, prefix, put, runtime, text,
+};
 use crate::support::kvctl_home::wait_until;
 use bytes::Bytes;
 use http::uri::PathAndQuery;

@@ -9,8 +9,8 @@ use kvraft::grpc::pb::grpc::reflection::v1::server_reflection_request::MessageRe
 use kvraft::grpc::pb::grpc::reflection::v1::server_reflection_response::MessageResponse;
 use tonic::Code;
 
-use crate::support::etcd_client::assert_error;
 use crate::etcd_members::client::{Client, clients, cluster, leader_index};
+use crate::support::etcd_client::assert_error;
 use crate::support::kvctl_home::{Home, wait_until};
 
 #[test]

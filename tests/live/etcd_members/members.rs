@@ -6,8 +6,8 @@ use std::process::{Child, Command, Stdio};
 use kvraft::grpc::pb::etcdserverpb as pb;
 use tonic::Code;
 
-use crate::support::etcd_client::{addresses, assert_error};
 use crate::etcd_members::client::{Client, cluster, leader_index};
+use crate::support::etcd_client::{addresses, assert_error};
 use crate::support::kvctl_home::{Home, wait_until};
 
 #[test]

@@ -1,9 +1,9 @@
 //! Peer URLs from etcdctl: host names, and several URLs for one member.
 
-use crate::support::etcd_client::addresses;
 use crate::etcd_members::client::cluster;
 use crate::etcd_members::etcdctl::etcdctl_at;
 use crate::etcd_members::members::{Process, free_port, kvnode, node_toml};
+use crate::support::etcd_client::addresses;
 use crate::support::kvctl_home::wait_until;
 
 #[test]

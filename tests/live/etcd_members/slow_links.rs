@@ -3,8 +3,8 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::support::etcd_client::addresses;
 use crate::etcd_members::client::{Client, cluster, leader_index};
+use crate::support::etcd_client::addresses;
 use crate::support::kvctl_home::{Home, wait_until};
 
 /// It takes 8 s in each direction, which is longer than etcd's limit for a request.

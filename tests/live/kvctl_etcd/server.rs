@@ -5,8 +5,8 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::etcd::reference::{ReferenceEtcd, etcdctl};
-use crate::support::etcd_client;
 use crate::kvctl_etcd::process::BackgroundCommand;
+use crate::support::etcd_client;
 use crate::support::kvctl_home::{CommandOutput, Home};
 
 /// Server of etcd's API, and a kvctl that connects to it.

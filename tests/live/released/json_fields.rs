@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use crate::support::kvctl_home::{Home, wait_until};
 use crate::released::{RELEASES, fixture, fixture_path};
+use crate::support::kvctl_home::{Home, wait_until};
 
 /// Commands in an order in which all succeed, on a new cluster of three nodes.
 const COMMANDS: &[&str] = &[

@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use crate::support::kvctl_home::Home;
 use crate::released::fixture_path;
+use crate::support::kvctl_home::Home;
 
 #[test]
 fn a_released_scenario_lesson_and_history_are_accepted() {

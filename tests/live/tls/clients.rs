@@ -90,8 +90,9 @@ fn etcdctl_and_kvctl_work_with_the_environment_of_a_cluster() {
         eval "$("$0" env)"; "$etcdctl" member list; "$0" lock l -- true"#;
     let run = ["cluster", "run", "-n", "1", "--tls", "--transport", "tcp", "--", "sh", "-c"];
     let mut command = home.command(&[&run[..], &[script, env!("CARGO_BIN_EXE_kvctl")]].concat());
-    let ended =
-        crate::support::kvctl_home::decode_output(command.env("TMPDIR", home.path()).output().unwrap());
+    let ended = crate::support::kvctl_home::decode_output(
+        command.env("TMPDIR", home.path()).output().unwrap(),
+    );
     assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
     assert!(ended.out.contains("a\n1\n") && ended.out.contains("https://"), "{}", ended.out);
 }
@@ -119,7 +120,9 @@ fn etcdctl_succeeds_and_fails_as_it_does_against_etcd() {
             .code
     };
     let root = as_holder("root");
-    crate::support::kvctl_home::wait_until("etcd does not start", || put(&etcd, "https", &root, 5) == 0);
+    crate::support::kvctl_home::wait_until("etcd does not start", || {
+        put(&etcd, "https", &root, 5) == 0
+    });
     let kvraft = it.address(1, "grpc");
     for (scheme, files, succeeds) in [
         ("https", root.clone(), true),

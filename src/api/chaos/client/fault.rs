@@ -11,7 +11,7 @@ use crate::{
     ClusterProgress, ClusterView, Fault, FaultId, FaultSpec, Flap, Injection, NodeSelector,
 };
 use kvraft_consensus::FaultModel;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Request for one fault that affects clients. Its parts share an id, and end together.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

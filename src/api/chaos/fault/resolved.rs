@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::{Fault, FaultSpec, LinkSelector, Links};
 use crate::node_selector::NodeSelector;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 type Nodes = BTreeSet<NodeId>;
 

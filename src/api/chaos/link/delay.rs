@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::{Distribution, Policy};
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 /// Random choice of each message's delay.
 #[derive(Clone, Debug)]

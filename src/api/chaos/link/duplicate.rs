@@ -8,7 +8,7 @@
 //! request ids.
 
 use super::Policy;
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 /// Random choice of the messages that arrive twice.
 #[derive(Clone, Debug)]

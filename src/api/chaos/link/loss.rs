@@ -9,7 +9,7 @@
 //! requests, so apply the same policy to the opposite link.
 
 use super::Policy;
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 /// Random choice of the messages that are lost.
 #[derive(Clone, Debug)]

@@ -62,7 +62,7 @@ use self::loss::Loss;
 use self::queue::Queue;
 use self::rate::Rate;
 use self::reorder::Reorder;
-use kvraft_consensus::types::{Instant, Random};
+use kvraft_types::{Instant, Random};
 
 /// Priority of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

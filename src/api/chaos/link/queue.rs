@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use super::Class;
-use kvraft_consensus::types::Instant;
+use kvraft_types::Instant;
 
 /// Limits for each class. A single message may wait whatever its size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use super::{Class, Policy};
-use kvraft_consensus::types::Instant;
+use kvraft_types::Instant;
 
 /// End of the time for which the link is busy, for each class.
 #[derive(Clone, Debug, Default)]

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::Policy;
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 /// Random choice of the messages that are held back.
 #[derive(Clone, Debug)]

@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::wire::{Decoded, Wire, finite, optional, read_list, required, write_list};
 use kvraft_chaos::link::{Distribution, Policy};
 use kvraft_chaos::{ClockFault, FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
-use kvraft_consensus::types::NodeId;
 use kvraft_schema::control_capnp as schema;
 use kvraft_storage::DiskFaultPolicy;
+use kvraft_types::NodeId;
 
 /// Exclusive limit of the durations that a policy's JSON can hold.
 const MICROS_LIMIT: u64 = 10u64.pow(18);

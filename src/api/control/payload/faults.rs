@@ -8,8 +8,8 @@ use kvraft_chaos::{
     ClusterProgress, DirectedLink, Fault, FaultId, FaultTable, FaultTableEntry, Flap, Healed,
     Injection,
 };
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_schema::control_capnp as schema;
+use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Refuses invalid policies and node faults, like [`FaultTable::from_json`].
 pub(super) fn validate_table(table: FaultTable) -> Decoded<FaultTable> {

@@ -8,8 +8,8 @@ use crate::error::{TextField, nonzero};
 use crate::{
     FiringAlert, MonitoringRequest, MonitoringStatus, SidecarStatus, Throughput, VerdictReport,
 };
-use kvraft_consensus::types::NodeId;
 use kvraft_schema::control_capnp as schema;
+use kvraft_types::NodeId;
 
 /// Passes a path's bytes unchanged, so that the reader refuses a path that is not UTF-8. A lossy
 /// conversion would name a different file.

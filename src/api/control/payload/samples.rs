@@ -5,8 +5,8 @@ use std::time::Duration;
 use crate::*;
 use kvraft_chaos::link::{Distribution, Policy};
 use kvraft_chaos::*;
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_storage::DiskFaultPolicy;
+use kvraft_types::{LogIndex, NodeId, Term};
 
 const FLAP: Flap = Flap { on_millis: 20, off_millis: 30 };
 const PROGRESS: ClusterProgress = ClusterProgress {

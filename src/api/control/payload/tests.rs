@@ -8,9 +8,9 @@ use super::*;
 use crate::{AlertWindows, Event};
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{ClockFault, FaultSpec, Links, NodeFault, NodeSelector};
-use kvraft_consensus::types::NodeId;
 use kvraft_rpc::Limits;
 use kvraft_storage::DiskFaultPolicy;
+use kvraft_types::NodeId;
 use node::set_faults_params;
 use supervisor::*;
 

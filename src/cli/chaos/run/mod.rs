@@ -26,7 +26,6 @@ use crate::{Global, connection, output};
 use kvraft_checker::judge::SubjectVerdict;
 use kvraft_config::{ClusterConfig, ClusterDirectory, Home};
 use kvraft_consensus::Algorithm;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_evidence::evidence_file;
 use kvraft_scenario::lint::{check_cluster, check_etcd, check_leaderless};
@@ -44,6 +43,7 @@ use kvraft_trial::{
     TrialCheck, TrialRecording, TrialResult, TrialVerdict, Workload, WorkloadKind, maintenance,
     report,
 };
+use kvraft_types::NodeId;
 
 /// Run a scenario on a live cluster: its steps, its clients and its expectations
 ///

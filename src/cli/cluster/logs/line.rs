@@ -6,8 +6,8 @@ use serde_json::{Map, Value};
 use tracing::Level;
 
 use crate::output::escaped;
-use kvraft_consensus::types::NodeId;
 use kvraft_observe::log::format_fields;
+use kvraft_types::NodeId;
 
 /// Log line with its source, time and level.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

@@ -33,7 +33,7 @@ impl LogMerger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_consensus::types::NodeId;
+    use kvraft_types::NodeId;
 
     fn line(node: u64, second: u32) -> LogLine {
         let text = format!("2026-11-23T10:00:{second:02}.000000Z  INFO node {node}");

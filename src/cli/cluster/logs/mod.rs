@@ -20,7 +20,7 @@ use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use crate::{Global, connection};
 use kvraft_config::ClusterDirectory;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Interval between reads of the files with `-f`.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

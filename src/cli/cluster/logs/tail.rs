@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncSeekExt};
 
 use super::line::LogLine;
 use crate::failure::Failure;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Maximum number of bytes to read at once, and from the end of an existing file.
 const TAIL_BYTES: u64 = 4 << 20;

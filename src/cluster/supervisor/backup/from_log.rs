@@ -13,10 +13,10 @@ use super::{BackupError, io_error};
 use crate::core_choice::hard_state_format;
 use crate::offline_log;
 use kvraft_consensus::SnapshotMetadata;
-use kvraft_consensus::types::ClusterId;
 use kvraft_kv::StateMachine;
 use kvraft_storage::Identity;
 use kvraft_storage::snapshot_format::SnapshotEncoder;
+use kvraft_types::ClusterId;
 
 /// State after the last entry of a log.
 pub struct LogState {

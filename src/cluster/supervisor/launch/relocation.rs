@@ -136,7 +136,7 @@ mod tests {
     use std::net::SocketAddr;
 
     use super::*;
-    use kvraft_consensus::types::NodeId;
+    use kvraft_types::NodeId;
 
     /// Returns a cluster whose files were written in directory `a`.
     fn written(transport: Transport) -> (tempfile::TempDir, ClusterDirectory) {

@@ -17,13 +17,13 @@ use super::{
 use crate::core_choice::hard_state_format;
 use crate::offline_log;
 use kvraft_config::{HostPort, PeerUrls, json_file, new_cluster_id};
-use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{Algorithm, SnapshotMetadata};
 use kvraft_hosts::Answer;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::replacement::{Refusal, check_command, check_quorum_is_lost};
 use kvraft_storage::{Identity, LogOptions};
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 /// Planned recovery. The caller must keep the node from running until it is carried out.
 #[derive(Debug)]

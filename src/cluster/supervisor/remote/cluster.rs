@@ -7,8 +7,8 @@ use std::rc::Rc;
 use super::client_access::ClientAccess;
 use super::place::{Place, RemoteOptions};
 use kvraft_config::{Endpoint, HostPort};
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_control::{ControlError, NodeClient};
+use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Refusal of a request that needs a node's process.
 pub(crate) const NO_PROCESSES: &str = "kvctl does not manage the processes of a cluster that it \

@@ -13,8 +13,8 @@ use super::cluster::{NO_PROCESSES, RemoteCluster};
 use super::place::{NEEDS_EXEC, Place};
 use crate::fault_distribution::FaultDistributor;
 use kvraft_chaos::FaultSpec;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::State;
+use kvraft_types::NodeId;
 
 /// Time limit for a node to save its faults.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(3);

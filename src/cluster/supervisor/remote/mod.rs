@@ -30,12 +30,12 @@ use super::status::SupervisorProbe;
 use super::throughput::sample_throughput;
 use cluster::RemoteCluster;
 use kvraft_config::{ClusterConfig, ClusterDirectory, Endpoint, HostPort, Transport, create_file};
-use kvraft_consensus::types::NodeId;
 use kvraft_console::{Console, Token};
 use kvraft_control::{ControlError, NodeClient, NodeStatus};
 use kvraft_observe::{HttpLimits, HttpServer, Registry, TlsMetrics};
 use kvraft_rpc::{Limits, Server, ServerOptions, listen};
 use kvraft_schema::control_capnp::supervisor;
+use kvraft_types::NodeId;
 use place::{Answer, Place};
 use poll::RemotePoller;
 

@@ -15,9 +15,9 @@ use crate::leadership::Leadership;
 use crate::nodes::{Nodes, SupervisedNode};
 use crate::state::NodeRecord;
 use kvraft_config::{Address, CLIENT_PORT, Endpoint, HostPort};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{MemberAddress, MembershipIntent, State};
 use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::remote";
 

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 
 use crate::raft::{Message, Raft};
-use crate::types::{Instant, LogIndex, NodeId, Term};
 use crate::{
     Config, Configuration, Consensus, Entry, Input, Payload, PersistedState, SnapshotMetadata,
 };
+use kvraft_types::{Instant, LogIndex, NodeId, Term};
 
 fn voters(ids: &[u64]) -> Configuration {
     let voters = ids.iter().map(|id| NodeId(*id)).collect();

@@ -10,8 +10,8 @@ use crate::response::{ClientOutcome, interpret};
 use crate::trace::Trace;
 use crate::{format, users};
 use kvraft_checker::register::{Action, RegisterResponse};
-use kvraft_consensus::types::Instant;
 use kvraft_protocol::{RefusalReason, Response};
+use kvraft_types::Instant;
 
 impl Clients {
     /// Processes a response. Returns the delay before the client's next action.

@@ -4,10 +4,10 @@
 use crate::SimulatedCore;
 use crate::properties::PropertyResult;
 use crate::simulation::{ScheduledEvent, Simulation};
-use kvraft_consensus::types::RequestId;
 use kvraft_protocol::witnesses::{ResultTally, RoundEnd};
 use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_replica::deception;
+use kvraft_types::RequestId;
 
 impl<C: SimulatedCore> Simulation<C> {
     /// Returns the request that a client sends to all nodes, or `None` if it asks only one.

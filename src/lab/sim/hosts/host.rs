@@ -2,11 +2,11 @@
 
 use crate::SimulatedCore;
 use kvraft_config::HostPort;
-use kvraft_consensus::types::{ClusterId, Instant, LogIndex, NodeId, RequestId};
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::{Founder, HostState, MemberState, NodeState};
 use kvraft_replica::Replica;
 use kvraft_storage::{Identity, MemoryDisk};
+use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, RequestId};
 
 pub struct Log {
     pub disk: MemoryDisk,

@@ -8,17 +8,17 @@ use crate::SimulatedCore;
 use crate::properties::PropertyResult;
 use crate::properties::soundness::unsound;
 use kvraft_consensus::Config;
-use kvraft_consensus::known_bugs::HostBug;
-use kvraft_consensus::types::{ClusterId, NodeId, RequestId};
 use kvraft_hosts::enrolment::{Step, decide, founding};
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::replacement::{self, Candidate};
 use kvraft_hosts::review::{Verdict, review, stays_removed};
 use kvraft_hosts::{Answer, Description, Founder, HostState, admission};
+use kvraft_known_bugs::HostBug;
 use kvraft_kv::Announcement;
 use kvraft_protocol::{AdminRequest, MemberRequest, Request};
 use kvraft_replica::{Event, Options, Replica};
 use kvraft_storage::{Crash, Identity, LogOptions, MemoryDisk, SegmentLog};
+use kvraft_types::{ClusterId, NodeId, RequestId};
 
 impl<C: SimulatedCore> World<C> {
     /// Small segments keep the runs with an operator fast.

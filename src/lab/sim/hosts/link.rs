@@ -6,13 +6,13 @@ use std::time::Duration;
 use crate::{SimulatedCore, format};
 use kvraft_chaos::link::rate::Rate;
 use kvraft_chaos::link::{Class, Policy};
-use kvraft_consensus::known_bugs::{EnabledBug, HostBug};
-use kvraft_consensus::types::{Instant, NodeId};
+use kvraft_known_bugs::{EnabledBug, HostBug};
 use kvraft_replica::PeerMessage;
 use kvraft_replica::transport::{
     ResendFilter, delivery_timeout, is_congested, is_large_relay, may_overtake,
 };
 use kvraft_storage::Identity;
+use kvraft_types::{Instant, NodeId};
 
 /// Message with its sender and its receiver.
 pub type Envelope<M> = (NodeId, Identity, PeerMessage<M>);

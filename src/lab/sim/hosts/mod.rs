@@ -20,7 +20,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::bug_search::BugSearch;
 use crate::{Report, Rule, Schedule, SimulatedCore, SimulationOptions};
-use kvraft_consensus::known_bugs::{EnabledBug, HostBug};
+use kvraft_known_bugs::{EnabledBug, HostBug};
 use world::World;
 
 /// Seeds whose runs have hosts. Every fourth has a slow link instead of an operator.

@@ -8,16 +8,16 @@ use super::world::World;
 use crate::properties::PropertyResult;
 use crate::{PropertyViolation, SimulatedCore};
 use kvraft_consensus::SnapshotMetadata;
-use kvraft_consensus::known_bugs::HostBug;
-use kvraft_consensus::types::{ClusterId, NodeId, Term};
 use kvraft_hosts::Answer;
 use kvraft_hosts::enrolment::voters_at;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::offline::OfflineLog;
 use kvraft_hosts::replacement::{Refusal, check_command, check_quorum_is_lost};
+use kvraft_known_bugs::HostBug;
 use kvraft_kv::StateMachine;
 use kvraft_kv::revision_bump::bump_revision;
 use kvraft_storage::{Identity, MemoryDisk, SegmentLog};
+use kvraft_types::{ClusterId, NodeId, Term};
 
 /// State of a cluster, with its id and term.
 pub type Backup = (ClusterId, Term, StateMachine);

@@ -9,10 +9,10 @@ use super::link::Link;
 use super::world::World;
 use crate::SimulatedCore;
 use crate::properties::PropertyResult;
-use kvraft_consensus::types::RequestId;
 use kvraft_kv::{Command, Operation, SessionId, SessionStamp};
 use kvraft_protocol::{AdminRequest, Request, Response};
 use kvraft_replica::Event;
+use kvraft_types::RequestId;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -11,12 +11,12 @@ use super::{ONE_HISTORY, REPLACEMENT};
 use crate::properties::{PropertyResult, freshness, progress, soundness};
 use crate::trace::Trace;
 use crate::{PropertyViolation, Schedule, SimulatedCore};
-use kvraft_consensus::known_bugs::EnabledBug;
-use kvraft_consensus::types::{Instant, LogIndex, Random, RequestId, Revision};
+use kvraft_known_bugs::EnabledBug;
 use kvraft_kv::{Command, Operation, Outcome};
 use kvraft_protocol::{AdminResult, Request, Response};
 use kvraft_replica::{Event, Output};
 use kvraft_storage::Identity;
+use kvraft_types::{Instant, LogIndex, Random, RequestId, Revision};
 
 const TICK: Duration = Duration::from_millis(5);
 

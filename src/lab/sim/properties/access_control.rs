@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::{PropertyResult, Rule};
-use kvraft_consensus::types::{LogIndex, NodeId};
 use kvraft_kv::auth::{AuthOperation, Caller, Envelope, PermissionKind, ROOT};
 use kvraft_kv::{
     Command, Operation, OperationResult, Outcome, Refusal, RequestOp, SessionId, Transaction,
 };
+use kvraft_types::{LogIndex, NodeId};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

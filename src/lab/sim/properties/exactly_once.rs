@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 
 use super::{PropertyResult, Rule};
 use kvraft_consensus::SignedCommand;
-use kvraft_consensus::types::LogIndex;
 use kvraft_kv::auth::Envelope;
 use kvraft_kv::{Command, OperationResult, Outcome, SessionId};
+use kvraft_types::LogIndex;
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

@@ -4,7 +4,7 @@
 //! revoked long ago.
 
 use super::{PropertyResult, Rule};
-use kvraft_consensus::types::{LogIndex, NodeId};
+use kvraft_types::{LogIndex, NodeId};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

@@ -15,7 +15,7 @@ use std::fmt::Display;
 use super::{PropertyResult, Rule};
 use kvraft_checker::linearizable::SearchVerdict;
 use kvraft_checker::register::{self, History};
-use kvraft_consensus::types::Revision;
+use kvraft_types::Revision;
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

@@ -6,8 +6,8 @@ use std::hash::{Hash, Hasher};
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use kvraft_consensus::types::{LogIndex, Term, WriteId};
 use kvraft_consensus::{Payload, Persist, TermAndVote};
+use kvraft_types::{LogIndex, Term, WriteId};
 
 /// Hash of an entry and all entries before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

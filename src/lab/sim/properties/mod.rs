@@ -42,11 +42,11 @@ use bytes::Bytes;
 use crate::Schedule;
 use crate::bug_search::BugSearch;
 use crate::coverage::CoverageEvent;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, Term};
 use kvraft_consensus::{
     Configuration, Consensus, Entry, Lie, Payload, Persist, Signer, Status, TermAndVote,
 };
 use kvraft_replica::Observation;
+use kvraft_types::{Instant, LogIndex, NodeId, Term};
 use log_model::{LogModel, Tail};
 
 pub use rule::{PropertyResult, PropertyViolation, Rule};

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::{PropertyResult, Rule};
-use kvraft_consensus::types::{LogIndex, NodeId};
+use kvraft_types::{LogIndex, NodeId};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

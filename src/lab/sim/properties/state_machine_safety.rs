@@ -7,8 +7,8 @@
 
 use super::log_model::{Chain, LogModel, Tail};
 use super::{PropertyResult, PropertyViolation, Rule};
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_consensus::{Payload, Persist, TermAndVote};
+use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use crate::properties::{PropertyResult, Rule};
-use kvraft_consensus::types::{Instant, NodeId};
+use kvraft_types::{Instant, NodeId};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

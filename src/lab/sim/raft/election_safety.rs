@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use crate::properties::{PropertyResult, Rule};
-use kvraft_consensus::types::{NodeId, Term};
+use kvraft_types::{NodeId, Term};
 
 /// At most one leader per term.
 pub static RULE: Rule = Rule {

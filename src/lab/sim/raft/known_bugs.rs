@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::bug_search::{BugSearch, SNAPSHOTS, WITH_MINORITY};
 use crate::fault_patterns::FaultPattern;
 use crate::swarm::{Bias, FaultCategory, SimulationOptions};
-use kvraft_consensus::known_bugs::{Bug, EnabledBug};
+use kvraft_known_bugs::{Bug, EnabledBug};
 use kvraft_scenario::{self as scenario, Source};
 
 /// Returns the search plan for `bug`.

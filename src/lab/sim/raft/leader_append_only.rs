@@ -8,7 +8,7 @@ use crate::properties::log_model::LogModel;
 use crate::properties::{PropertyResult, Rule};
 use kvraft_consensus::Persist;
 use kvraft_consensus::raft::HardState;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

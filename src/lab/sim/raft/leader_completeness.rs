@@ -12,7 +12,7 @@
 use crate::properties::log_model::LogModel;
 use crate::properties::state_machine_safety::Committed;
 use crate::properties::{PropertyResult, Rule};
-use kvraft_consensus::types::{NodeId, Term};
+use kvraft_types::{NodeId, Term};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

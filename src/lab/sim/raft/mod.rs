@@ -17,10 +17,10 @@ use crate::bug_search::BugSearch;
 use crate::coverage::CoverageEvent;
 use crate::properties::{Properties, PropertyResult, durability};
 use election_safety::ElectionSafety;
-use kvraft_consensus::known_bugs::Bug;
 use kvraft_consensus::raft::{AppendResult, HardState, Message, Raft};
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, Term};
 use kvraft_consensus::{Entry, Persist};
+use kvraft_known_bugs::Bug;
+use kvraft_types::{Instant, LogIndex, NodeId, Term};
 
 impl Properties<Raft> {
     /// Checks a leader that tells another node to start an election.

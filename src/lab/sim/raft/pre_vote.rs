@@ -4,7 +4,7 @@
 //! time. If its question alone raised terms, it would depose a leader that works well.
 
 use crate::properties::{PropertyResult, Rule};
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

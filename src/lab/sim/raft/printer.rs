@@ -3,7 +3,7 @@
 use crate::format::{command, entry_with};
 use kvraft_consensus::Entry;
 use kvraft_consensus::raft::{AppendResult, Message, SnapshotResult};
-use kvraft_consensus::types::Term;
+use kvraft_types::Term;
 
 /// Printer of Raft's messages and entries.
 #[derive(Clone, Copy, Debug)]

@@ -9,8 +9,8 @@ use crate::scenario_state::{PendingStep, SimScenarioRunner};
 use crate::schedule::{OperatorRequest, Target};
 use crate::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::{NodeFault, NodeSelector};
-use kvraft_consensus::types::NodeId;
 use kvraft_scenario::action::{AdminStep, StepAction};
+use kvraft_types::NodeId;
 
 /// Delay before an operator repeats a request.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);

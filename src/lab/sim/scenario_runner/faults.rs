@@ -17,10 +17,10 @@ use crate::schedule::CrashLoss;
 use crate::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{Fault, FaultId, FaultSpec, FaultTable, Injection, NodeFault};
-use kvraft_consensus::types::NodeId;
 use kvraft_scenario::action::{StepAction, client_fault, maintenance_step};
 use kvraft_scenario::{Diagnostic, Scenario, Step};
 use kvraft_storage::DiskFaultPolicy;
+use kvraft_types::NodeId;
 
 /// Period of a CPU limit in milliseconds. A limited node is paused for the rest of each period.
 const PERIOD: u64 = 100;

@@ -20,9 +20,9 @@ use super::properties::{PropertyResult, PropertyViolation};
 use super::scenario_state::SimScenarioRunner;
 use super::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::ClusterView;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId};
 use kvraft_scenario::action::StepAction;
 use kvraft_scenario::{ClusterObservation, Step, StepScheduler};
+use kvraft_types::{Instant, LogIndex, NodeId};
 
 /// Interval between two observations of the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -4,9 +4,9 @@ use crate::SimulatedCore;
 use crate::properties::{PropertyResult, expectation};
 use crate::scenario_state::SimScenarioRunner;
 use crate::simulation::Simulation;
-use kvraft_consensus::types::Instant;
 use kvraft_scenario::expectation::OperationKind;
 use kvraft_scenario::{Answered, ExpectationResult, Finding, evaluate};
+use kvraft_types::Instant;
 
 impl<C: SimulatedCore> Simulation<C> {
     /// Evaluates the scenario's expectations, after all other checks.

@@ -20,14 +20,14 @@ use crate::bug_search::BugSearch;
 use crate::coverage::CoverageEvent;
 use crate::properties::{Properties, PropertyResult};
 use crate::{Rule, Schedule, SimulatedCore, SimulationOptions};
-use kvraft_consensus::known_bugs::{ByzantineBug, EnabledBug};
-use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{Config, Consensus, Entry, Lie, Payload, Persist, SignedCommand, Signer};
+use kvraft_known_bugs::{ByzantineBug, EnabledBug};
 use kvraft_kv::Command;
 use kvraft_simplex::keys::{Keyring, Scheme};
 use kvraft_simplex::liar::Liar;
 use kvraft_simplex::safety::SafetyCheck;
 use kvraft_simplex::{Block, Digest, HardState, Message, Signature, Simplex, Voters};
+use kvraft_types::NodeId;
 
 pub(crate) use schedule::adapt;
 

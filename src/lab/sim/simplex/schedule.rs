@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Schedule;
 use crate::schedule::{FaultTrigger, OperatorRequest, SimFaultKind};
-use kvraft_consensus::types::{NodeId, Random};
 use kvraft_consensus::{FaultModel, Lie};
+use kvraft_types::{NodeId, Random};
 
 /// Size of a log segment. A node drops a block that does not fit, and certificates make blocks
 /// larger than Raft's messages.

@@ -5,13 +5,13 @@ use crate::node::Node;
 use crate::schedule::CrashLoss;
 use crate::{Algorithm, Simulate, SimulationOptions};
 use kvraft_consensus::Configuration;
-use kvraft_consensus::types::{Instant, LeaseId, LogIndex, RequestId, Term};
 use kvraft_kv::version::LATEST_VERSION;
 use kvraft_kv::{Operation, SessionId, SessionStamp};
 use kvraft_protocol::{AdminRequest, AdminResult, LeaseRequest, Request, Response};
 use kvraft_replica::{Event, Output, PeerMessage, RepairVerdict};
 use kvraft_simplex::Statement;
 use kvraft_simplex::block::Header;
+use kvraft_types::{Instant, LeaseId, LogIndex, RequestId, Term};
 
 /// Proposer of the first view.
 const PEER: NodeId = NodeId(3);

@@ -10,11 +10,11 @@ use std::time::Duration;
 use super::record::RunRecord;
 use kvraft_chaos::client::{CLIENT_KINDS, method};
 use kvraft_config::{ClusterConfig, Timings};
-use kvraft_consensus::types::Random;
 use kvraft_control::call_record::{CallRecord, WATCH_EVENTS};
 use kvraft_scenario::action::StepAction;
 use kvraft_scenario::trigger::{Condition, Trigger};
 use kvraft_scenario::{Scenario, Source, Step, read};
+use kvraft_types::Random;
 
 /// Faults of the store's leader.
 const LEADER_KINDS: [&str; 3] = ["kill", "pause", "isolate"];

@@ -19,7 +19,6 @@ use super::record::{Change, FaultRecord, RunRecord};
 use crate::{HistoryHandle, LiveScenarioRunner};
 use kvraft_chaos::client::ClientFault;
 use kvraft_config::ClusterDirectory;
-use kvraft_consensus::types::Revision;
 use kvraft_control::call_record::{MAX_RECORDING_BYTES, recorded_text, unix_micros};
 use kvraft_control::named_clients;
 use kvraft_control::relay::calls_file;
@@ -30,6 +29,7 @@ use kvraft_process::{Exit, Process, Signal};
 use kvraft_scenario::Scenario;
 use kvraft_scenario::action::StepAction;
 use kvraft_supervisor::launch::{self, StartOptions};
+use kvraft_types::Revision;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
     use kvraft_chaos::{ClusterView, FaultId, Injection};
     use kvraft_consensus::FaultModel;
-    use kvraft_consensus::types::NodeId;
+    use kvraft_types::NodeId;
 
     #[test]
     fn every_exercise_can_be_injected_and_is_hidden() {

@@ -31,10 +31,10 @@ use super::run::{Trial, TrialOptions};
 use super::workload::Workload;
 use kvraft_chaos::{Fault, FaultId, Injection, NodeSelector};
 use kvraft_config::Address;
-use kvraft_consensus::types::{NodeId, Random};
 use kvraft_control::{ControlError, Event, State, SupervisorClient};
 use kvraft_net::login::Login;
 use kvraft_supervisor::launch::{self, Until};
+use kvraft_types::{NodeId, Random};
 
 /// Time limit for the cluster to become ready before a drill, and for a supervisor to respond.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,8 +4,8 @@ use serde::Serialize;
 
 use super::exercise::Remedy;
 use kvraft_chaos::{Fault, FaultId};
-use kvraft_consensus::types::NodeId;
 use kvraft_control::Event;
+use kvraft_types::NodeId;
 
 /// Operator's action on the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -16,7 +16,7 @@ use crate::history_writer::OperationEnd;
 use crate::planned_operation::PlannedOperation;
 use crate::workload::{Workload, WorkloadKind};
 use kvraft_checker::history::{Call, Found, Outcome, TxnAction};
-use kvraft_consensus::types::{LeaseId, Random};
+use kvraft_types::{LeaseId, Random};
 
 /// Maximum number of operations on a group.
 const MAX_GROUP_OPERATIONS: u32 = 300;

@@ -11,7 +11,7 @@ use super::keys::{KeyPool, LiveLease, random_ttl};
 use crate::planned_operation::PlannedOperation;
 use crate::workload::WorkloadKind;
 use kvraft_checker::history::Call;
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 /// Upper limit for the keep-alives of a lease.
 const MAX_RENEWALS: u64 = 20;

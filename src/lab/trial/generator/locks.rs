@@ -16,7 +16,7 @@ use crate::history_writer::OperationEnd;
 use crate::planned_operation::PlannedOperation;
 use crate::workload::WorkloadKind;
 use kvraft_checker::history::{Call, Outcome};
-use kvraft_consensus::types::{LeaseId, Random};
+use kvraft_types::{LeaseId, Random};
 
 /// Lock and lease of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]

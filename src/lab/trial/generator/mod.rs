@@ -19,7 +19,7 @@ use super::history_writer::OperationEnd;
 use super::planned_operation::PlannedOperation;
 use super::workload::{Workload, WorkloadKind};
 use kvraft_checker::history::{Call, Outcome};
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 /// Source of one client's operations.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use super::piece;
 use crate::planned_operation::PlannedOperation;
 use crate::workload::WorkloadKind;
 use kvraft_checker::history::{Call, Step, TxnAction};
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 /// Number of steps in a transaction.
 const STEPS: std::ops::Range<u64> = 2..5;

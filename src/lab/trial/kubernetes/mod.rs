@@ -18,8 +18,8 @@ use tokio::task::JoinSet;
 use self::requests::{Flaw, Write};
 use super::check::{TrialCheck, Unmet};
 use super::history_handle::HistoryHandle;
-use kvraft_consensus::types::{NodeId, Random};
 use kvraft_etcd_client::{Client, Options};
+use kvraft_types::{NodeId, Random};
 
 const KEYS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 /// Key that only transactions with a flaw write.

@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::requests::Write;
 use super::{ALL, Compaction, KEYS, MAX_DISTANCE, Member, Objects, random_range};
-use kvraft_consensus::types::Random;
 use kvraft_etcd_client::{Event, RawWatch, is_delete, pb};
+use kvraft_types::Random;
 
 /// Pause between two watches.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep};
 use super::extra_voter::ExtraVoter;
 use super::{InjectedFault, RETRY_DELAY, Shared};
 use crate::maintenance::Target;
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{ClusterStatus, ControlError, SupervisorClient};
+use kvraft_types::NodeId;
 
 /// Time limit for a compaction, a defragmentation or a transfer, with default timings.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use kvraft_consensus::types::NodeId;
 use kvraft_control::{ClusterStatus, ControlError, MembershipIntent, SupervisorClient};
+use kvraft_types::NodeId;
 
 /// Time limit for one request. The supervisor continues an unfinished change at the next one.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);

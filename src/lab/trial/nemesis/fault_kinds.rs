@@ -9,9 +9,9 @@ use std::time::Duration;
 use kvraft_chaos::etcd_support;
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{ClockFault, FaultSpec, LIAR, LinkSelector, Links, NodeFault, NodeSelector};
-use kvraft_consensus::types::{NodeId, Random};
 use kvraft_consensus::{Algorithm, Lie};
 use kvraft_storage::DiskFaultPolicy;
+use kvraft_types::{NodeId, Random};
 
 /// A kind of fault.
 #[derive(Debug)]

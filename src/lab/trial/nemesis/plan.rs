@@ -11,7 +11,7 @@ use super::fault_kinds::NemesisFaultKind;
 use super::pace::Pace;
 use kvraft_chaos::FaultSpec;
 use kvraft_config::Timings;
-use kvraft_consensus::types::{NodeId, Random};
+use kvraft_types::{NodeId, Random};
 
 /// Planned fault.
 #[derive(Clone, Debug, PartialEq)]

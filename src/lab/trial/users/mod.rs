@@ -25,10 +25,10 @@ use super::node_endpoints::NodeEndpoints;
 use accounts::Accounts;
 use kvraft_checker::access::{Decision, Grant, Observation, violations};
 use kvraft_client::Consistency;
-use kvraft_consensus::types::Random;
 use kvraft_control::ClusterStatus;
 use kvraft_net::login::Login;
 use kvraft_text::unix_millis;
+use kvraft_types::Random;
 use tenant::Tenant;
 
 const USERS: u8 = 3;

@@ -12,9 +12,9 @@ use tokio::time::sleep;
 use super::accounts::is;
 use super::{AREAS, Ledger};
 use kvraft_checker::access::{Grant, Right};
-use kvraft_consensus::types::Random;
 use kvraft_etcd_client::{Client, Error, Permission, PermissionType, pb};
 use kvraft_kv::auth::AuthError;
+use kvraft_types::Random;
 
 /// Time between two changes.
 const PAUSE: std::ops::Range<Duration> = Duration::from_millis(100)..Duration::from_millis(600);

@@ -12,11 +12,11 @@ use crate::credentials::{ClientCredentials, connect};
 use crate::node_endpoints::NodeEndpoints;
 use kvraft_checker::access::{Decision, Observation, Right};
 use kvraft_client::{self as client, Consistency, Operation, Range};
-use kvraft_consensus::types::Random;
 use kvraft_etcd_client::pb::request_op::Request;
 use kvraft_etcd_client::{self as etcd_client, WatchError, WatchOptions, WatchResponse, pb};
 use kvraft_kv::auth::AuthError;
 use kvraft_kv::{PutRequest, RequestOp, Transaction};
+use kvraft_types::Random;
 
 /// Time limit of a request. A third of it must suffice for a login, which hashes the password.
 const TIMEOUT: Duration = Duration::from_secs(3);

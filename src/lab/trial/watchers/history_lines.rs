@@ -8,8 +8,8 @@ use tokio::time::Instant;
 use crate::history_handle::HistoryHandle;
 use crate::history_writer::text;
 use kvraft_checker::history::{Event, Type};
-use kvraft_consensus::types::{NodeId, Revision};
 use kvraft_etcd_client::{self as etcd_client, event_revision, is_delete};
+use kvraft_types::{NodeId, Revision};
 
 /// Maximum age of a line. A line ends earlier if it gets long.
 const MAX_AGE: Duration = Duration::from_secs(1);

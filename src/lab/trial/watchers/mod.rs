@@ -38,7 +38,7 @@ use super::connector::Connector;
 use super::generator::KeyPool;
 use super::history_handle::HistoryHandle;
 use super::node_endpoints::NodeEndpoints;
-use kvraft_consensus::types::{NodeId, Random, Revision};
+use kvraft_types::{NodeId, Random, Revision};
 
 /// Number of watch clients per node.
 const WATCHERS_PER_NODE: u64 = 2;

@@ -15,8 +15,8 @@ use crate::generator::KeyPool;
 use crate::history_handle::HistoryHandle;
 use crate::node_endpoints::NodeEndpoints;
 use kvraft_client::prefix_end;
-use kvraft_consensus::types::{Random, Revision};
 use kvraft_etcd_client::{Options, WatchError, WatchOptions, WatchResponse, Watcher, unfiltered};
+use kvraft_types::{Random, Revision};
 
 /// Time for which a roaming watch client watches the same range.
 const WATCH_DURATION: std::ops::Range<Duration> = Duration::from_secs(2)..Duration::from_secs(12);

@@ -1,8 +1,8 @@
 //! One step of a core: its checks and its effects.
 
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_consensus::{Effect, Entry, Input, Payload, Role, Status};
 use kvraft_sim::raft::RaftPrinter;
+use kvraft_types::{LogIndex, NodeId, Term};
 
 use super::{Group, Node};
 use crate::disk::Received;

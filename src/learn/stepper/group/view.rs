@@ -3,9 +3,9 @@
 use std::mem;
 
 use bytes::Bytes;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId};
 use kvraft_consensus::{Consensus, TermAndVote};
 use kvraft_sim::format;
+use kvraft_types::{Instant, LogIndex, NodeId};
 
 use super::{Group, Journal, Node};
 use crate::frame::{Frame, MessageView, NodeView};

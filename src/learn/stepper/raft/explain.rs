@@ -5,10 +5,10 @@
 
 use kvraft_consensus::raft::state::RoleState;
 use kvraft_consensus::raft::{AppendResult, Message, Raft, SnapshotResult, quorum};
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_consensus::{
     Configuration, Effect, Input, Payload, Persist, Refusal, Role, TermAndVote,
 };
+use kvraft_types::{LogIndex, NodeId, Term};
 
 use crate::frame::{Sentence, Weight, content, entry_range, node_list};
 use crate::stepped_core::{SteppedCore, Transition};

@@ -1,8 +1,8 @@
 //! Forged messages, which scripts send to a core.
 
 use kvraft_consensus::raft::{AppendResult, Message, SnapshotResult};
-use kvraft_consensus::types::{LogIndex, Term};
 use kvraft_consensus::{Entry, Payload};
+use kvraft_types::{LogIndex, Term};
 
 const KINDS: &str = "the message is one of: append TERM PREV-INDEX PREV-TERM INDEX ENTRY-TERM, \
     matched TERM INDEX, confirmed TERM INDEX ROUND, conflict TERM REJECTED INDEX, vote TERM, \

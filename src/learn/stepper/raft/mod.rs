@@ -4,12 +4,12 @@ mod explain;
 mod forge;
 
 use bytes::Bytes;
-use kvraft_consensus::known_bugs::Bug;
 use kvraft_consensus::raft::state::RoleState;
 use kvraft_consensus::raft::{AppendResult, Message, Raft};
-use kvraft_consensus::types::Instant;
 use kvraft_consensus::{Consensus, Entry, Payload, Role, Status};
+use kvraft_known_bugs::Bug;
 use kvraft_sim::raft::RaftPrinter;
+use kvraft_types::Instant;
 
 use crate::frame::{Sentence, content, entry_range};
 use crate::properties::Property;

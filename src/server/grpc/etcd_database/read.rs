@@ -21,12 +21,12 @@ use super::{COMPACTION_MARKS, StoredLease, open};
 use crate::auth::permission;
 use crate::bolt::reader::{Pair, Reader, damaged};
 use kvraft_access::bcrypt_hash;
-use kvraft_consensus::types::{LeaseId, LogIndex, Revision, Term};
 use kvraft_kv::import::Import;
 use kvraft_kv::limits::MAX_REQUEST_BYTES;
 use kvraft_kv::revision_bump::MAX_REVISION;
 use kvraft_kv::{KeyValue, StateMachine};
 use kvraft_schema::pb::{authpb, etcdserverpb, mvccpb};
+use kvraft_types::{LeaseId, LogIndex, Revision, Term};
 
 /// Facts of etcd's snapshot that are not part of the state.
 #[derive(Clone, Debug, Default, Serialize)]

@@ -10,7 +10,7 @@ use tonic::body::Body;
 
 use super::parser::*;
 use crate::proxy::{Handler, LocalExecutor, serve_grpc};
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const DATA: u8 = 0;

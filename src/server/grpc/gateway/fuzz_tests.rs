@@ -3,7 +3,7 @@
 use super::descriptors::descriptors;
 use super::json_decoder::read;
 use super::json_encoder::JsonEncoder;
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 const SAMPLES: &[(&str, &str)] = &[
     (

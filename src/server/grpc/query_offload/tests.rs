@@ -20,7 +20,6 @@ use crate::kv::Kv;
 use crate::unary;
 use crate::watch::Hub;
 use kvraft_config::quota::Quota;
-use kvraft_consensus::types::{ClusterId, LeaseId, NodeId, Revision, Term};
 use kvraft_kv::limits::SMALL_QUERY_VISITS;
 use kvraft_kv::version::LATEST_VERSION;
 use kvraft_kv::{Command, Operation, StateMachine};
@@ -28,6 +27,7 @@ use kvraft_protocol::{AdminRequest, AdminResult, Consistency, Request, Response}
 use kvraft_replica::ReplicaStatus;
 use kvraft_schema::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
 use kvraft_schema::pb::etcdserverpb::{self as pb, request_op, response_op};
+use kvraft_types::{ClusterId, LeaseId, NodeId, Revision, Term};
 
 const KEYS: usize = 50_000;
 const TIMEOUT: Duration = Duration::from_secs(120);

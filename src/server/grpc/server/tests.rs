@@ -10,9 +10,9 @@ use tokio::task::{JoinHandle, LocalSet};
 
 use super::*;
 use crate::stub_backend;
-use kvraft_consensus::types::{LeaseId, Revision};
 use kvraft_kv::{Answer as Found, KeyValue, Query};
 use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_types::{LeaseId, Revision};
 
 mod frames;
 

@@ -15,9 +15,9 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::hub::{Hub, WatchRefusal};
 use super::range::{EventFilter, KeyRange};
 use super::watcher::{Changes, FeedQueue, SyncState, Watcher, bytes_of};
-use kvraft_consensus::types::Revision;
 use kvraft_kv::version::HISTORY_VERSION;
 use kvraft_kv::{Change, StateMachine};
+use kvraft_types::Revision;
 
 /// Number of changes that one step reads from the history.
 const CHANGES_PER_STEP: usize = 1000;

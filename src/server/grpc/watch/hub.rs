@@ -16,8 +16,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use super::index::{Group, Index};
 use super::range::{EventFilter, KeyRange};
 use super::watcher::{Changes, FeedQueue, Position, SyncState, Watcher, bytes_of};
-use kvraft_consensus::types::Revision;
 use kvraft_kv::{Change, StateMachine};
+use kvraft_types::Revision;
 
 /// Maximum number of changes examined, and of batches delivered, in one step.
 const STEP_BUDGET: usize = 256;

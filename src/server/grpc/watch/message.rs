@@ -8,10 +8,10 @@ use super::hub::Hub;
 use crate::backend::Backend;
 use crate::convert::key_value;
 use crate::header::header;
-use kvraft_consensus::types::Revision;
 use kvraft_kv::{Change, StateMachine};
 use kvraft_protocol::etcd::signed;
 use kvraft_schema::pb::{etcdserverpb as pb, mvccpb};
+use kvraft_types::Revision;
 
 /// Size from which a message is sent in fragments, if the client supports them. Same as in etcd:
 /// its limit on a request plus 512 KiB.

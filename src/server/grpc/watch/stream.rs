@@ -23,13 +23,13 @@ use crate::backend::Backend;
 use crate::call::{Call, ClientGone, Replies, TIMEOUT};
 use crate::status::{self, denied};
 use kvraft_access::{Access, AccessError, Action, WatchPermit};
-use kvraft_consensus::types::Revision;
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::{Refusal, StateMachine};
 use kvraft_protocol::etcd::signed;
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_schema::pb::etcdserverpb::watch_create_request::FilterType;
 use kvraft_schema::pb::etcdserverpb::watch_request::RequestUnion;
+use kvraft_types::Revision;
 
 /// Number of waiting answers at which the stream stops reading requests.
 const MAX_PENDING_RESPONSES: usize = 16;

@@ -6,7 +6,7 @@ use super::feed::{Feed, FeedOutput};
 use super::hub::{Hub, WatchRefusal};
 use super::range::{EventFilter, KeyRange};
 use super::watcher::Changes;
-use kvraft_consensus::types::Revision;
+use kvraft_types::Revision;
 
 /// Error: the next changes are compacted. The watcher must read the current state again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

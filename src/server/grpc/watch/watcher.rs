@@ -7,8 +7,8 @@ use std::rc::Rc;
 use tokio::sync::Notify;
 
 use super::range::{EventFilter, KeyRange};
-use kvraft_consensus::types::Revision;
 use kvraft_kv::Change;
+use kvraft_types::Revision;
 
 /// Position of a change: its revision, and its number within the revision.
 pub type Position = (Revision, u32);

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use kvraft_consensus::types::NodeId;
 use kvraft_evidence::keys::PublicKeys;
 use kvraft_evidence::{EvidenceFile, evidence_file};
 use kvraft_simplex::Simplex;
+use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::node::evidence";
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{CommandCheck, Config, Lie, Payload, Signer};
 use kvraft_kv::{Command, Operation, RequestOp};
+use kvraft_types::NodeId;
 
 /// Filter for the messages of one node. Raft has no signatures, so it signs and checks nothing.
 pub struct RaftLiar {

@@ -5,9 +5,9 @@
 
 use kvraft_chaos::link::rate::Rate;
 use kvraft_chaos::link::{Class, Policy};
-use kvraft_consensus::types::Instant;
 use kvraft_peer::WireFormat;
 use kvraft_replica::transport::{is_large_relay, may_overtake};
+use kvraft_types::Instant;
 
 use crate::send_queue::QueuedMessage;
 

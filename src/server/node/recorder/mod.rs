@@ -34,10 +34,10 @@ use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kvraft_config::ignore_not_found;
-use kvraft_consensus::types::{ClusterId, Instant, NodeId};
 use kvraft_consensus::{Consensus, Effect, Input};
 use kvraft_record::{Header, Record, State, begin_file, digest, write_record};
 use kvraft_replica as replica;
+use kvraft_types::{ClusterId, Instant, NodeId};
 use ring::Ring;
 use spool::{Spool, UnwrittenParts};
 use write_queue::WriteQueue;

@@ -8,10 +8,10 @@ use bytes::Bytes;
 
 use super::*;
 use kvraft_consensus::raft::Raft;
-use kvraft_consensus::types::RequestId;
 use kvraft_consensus::{Config, Configuration, PersistedState, Proposal, SnapshotMetadata};
 use kvraft_record::{Ending, Reader, Replayed, replay};
 use kvraft_replica::Recorder as _;
+use kvraft_types::RequestId;
 
 /// Only member of a group, and its recorder.
 struct SingleNode {
@@ -164,7 +164,7 @@ fn a_panicking_core_is_recorded_up_to_the_failing_step() {
     let temporary = tempfile::tempdir().unwrap();
     let mut node = SingleNode::recorded_in(temporary.path());
     node.put();
-    let impossible = Input::Persisted { seq: kvraft_consensus::types::WriteId(999) };
+    let impossible = Input::Persisted { seq: kvraft_types::WriteId(999) };
     let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(move || {
         node.step(impossible);
     }));

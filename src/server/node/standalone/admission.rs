@@ -7,11 +7,11 @@ use tokio::sync::Mutex;
 use super::LOG_TARGET;
 use super::host::Host;
 use crate::hosting::NodeHandle;
-use kvraft_consensus::types::NodeId;
 use kvraft_hosts::admission::plan;
 use kvraft_hosts::{Founder, HostState};
 use kvraft_net::tls::Remote;
 use kvraft_protocol::{AdminRequest, AdminResult};
+use kvraft_types::NodeId;
 
 /// Time limit for the change of the configuration.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);

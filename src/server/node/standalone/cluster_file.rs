@@ -12,8 +12,8 @@ use serde::Deserialize;
 
 use super::HostError;
 use kvraft_config::read_toml;
-use kvraft_consensus::types::ClusterId;
 use kvraft_text::units::timestamp;
+use kvraft_types::ClusterId;
 
 /// Contents of the file.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]

@@ -13,12 +13,12 @@ use serde::{Deserialize, Serialize};
 use super::HostError;
 use crate::{faults, saved_faults};
 use kvraft_config::{Address, HostPort, json_file};
-use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::{Founder, MemberState};
 use kvraft_storage::Identity;
 use kvraft_storage::format::{HEADER_LEN, SegmentHeader, parse_segment_name};
 use kvraft_text::unix_millis;
+use kvraft_types::{ClusterId, NodeId};
 
 /// Place of a host in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,10 +1,10 @@
 //! Encoding of a host's description: `HostDescription` in `peer.capnp`.
 
 use kvraft_config::{HostPort, MAX_NODES, PEER_PORT};
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Term};
 use kvraft_hosts::description::Generation;
 use kvraft_hosts::{Description, Founder, HostState, MemberState};
 use kvraft_schema::peer_capnp::host_description as schema;
+use kvraft_types::{ClusterId, LogIndex, NodeId, Term};
 
 /// Maximum length of a list in a description.
 const MAX_ITEMS: u32 = 4 * MAX_NODES;

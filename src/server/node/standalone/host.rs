@@ -16,13 +16,13 @@ use crate::hosting::KnownHosts;
 use kvraft_config::{
     Address, CLIENT_PORT, HostPort, NodeConfig, NodeTls, PEER_PORT, TlsMode, read_toml,
 };
-use kvraft_consensus::types::ClusterId;
 use kvraft_hosts::description::Generation;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::{Description, HostState, enrolment, join};
 use kvraft_net::tls::{Credentials, TlsFiles, check_usages, use_for_host};
 use kvraft_storage::{FileDisk, Identity, SegmentLog};
 use kvraft_text::unix_millis;
+use kvraft_types::ClusterId;
 
 /// Settings that `--settings` cannot change. Their values here are replaced later.
 const FIXED_SETTINGS: &str = r#"

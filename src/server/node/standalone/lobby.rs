@@ -14,7 +14,6 @@ use crate::host_metrics::HostMetrics;
 use crate::servers::{AbortOnDrop, bind_native, bind_peers, serve_http, spawn};
 use crate::tls::NodeSecurity;
 use kvraft_config::new_cluster_id;
-use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_hosts::description::Generation;
 use kvraft_hosts::enrolment::{Step, decide};
 use kvraft_hosts::generation::GenerationRecord;
@@ -26,6 +25,7 @@ use kvraft_schema::client_capnp::client;
 use kvraft_schema::peer_capnp::{discovery, peer};
 use kvraft_text::units::short_size;
 use kvraft_text::unix_millis;
+use kvraft_types::{ClusterId, NodeId};
 
 /// Pause between two attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(250);

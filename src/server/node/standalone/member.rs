@@ -16,12 +16,12 @@ use super::admission::Admission;
 use super::description::{self, read_host};
 use super::host::{Host, Removal};
 use crate::hosting::{HostServices, Hosting, NodeHandle};
-use kvraft_consensus::types::LogIndex;
 use kvraft_hosts::review::{Verdict, foreign_members, review, stays_removed};
 use kvraft_hosts::{Answer, Description, Founder, HostState, MemberState, silent};
 use kvraft_net::tls::Remote;
 use kvraft_protocol::{MemberRequest, Request};
 use kvraft_schema::peer_capnp::discovery;
+use kvraft_types::LogIndex;
 
 /// Interval between two checks of the node.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);

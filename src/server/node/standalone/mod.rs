@@ -27,10 +27,10 @@ use super::entry::install_log;
 use super::run::Launch;
 use super::{DirectoryLock, core_choice, sandbox};
 use host::Host;
-use kvraft_consensus::types::NodeId;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::review::Verdict;
 use kvraft_observe::VERSION;
+use kvraft_types::NodeId;
 use lobby::Lobby;
 use member::Member;
 

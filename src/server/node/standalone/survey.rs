@@ -8,13 +8,13 @@ use super::LOG_TARGET;
 use super::description::{self, read_text};
 use crate::peer_connector::PeerConnector;
 use kvraft_config::HostPort;
-use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_hosts::{Answer, Description, Founder};
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_net::tls::Credentials;
 use kvraft_rpc::{Connection, Limits};
 use kvraft_schema::peer_capnp::{discovery, peer};
 use kvraft_text::unix_millis;
+use kvraft_types::{ClusterId, NodeId};
 
 /// Time limit for a description. The limits of the connector add up to less.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -26,7 +26,7 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 
 use kvraft_config::LogFormat;
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
+use kvraft_types::{LogIndex, NodeId, Term};
 
 pub use formatter::LineFormatter;
 pub use json_to_text::{format_fields, to_text};

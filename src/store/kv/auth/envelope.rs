@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{AuthError, AuthOperation};
 use crate::{DecodeError, Outcome};
-use kvraft_consensus::types::LogIndex;
+use kvraft_types::LogIndex;
 
 /// In Cap'n Proto, these bytes would announce 2³² segments.
 const MARKER: &[u8] = &[0xff; 4];

@@ -4,8 +4,8 @@ use capnp::{data, data_list};
 
 use super::{DecodeFailure, struct_words, words};
 use crate::{Alarm, AlarmKind, AlarmUpdate, Announcement};
-use kvraft_consensus::types::NodeId;
 use kvraft_schema::kv_capnp as schema;
+use kvraft_types::NodeId;
 
 pub(super) fn encode_alarm_update(update: AlarmUpdate, mut into: schema::alarm_order::Builder<'_>) {
     into.set_is_on(update.is_on);

@@ -37,8 +37,8 @@ use cluster_info::{
     announcement_words, decode_alarm_update, decode_announcement, encode_alarm_update,
     encode_announcement,
 };
-use kvraft_consensus::types::{LeaseId, LogIndex, NodeId, Revision};
 use kvraft_schema::kv_capnp as schema;
+use kvraft_types::{LeaseId, LogIndex, NodeId, Revision};
 use transaction::{decode_transaction, encode_transaction, transaction_words};
 
 /// The only version of the command format.

@@ -12,8 +12,8 @@ use super::{
 };
 use crate::limits::MAX_ANSWER_BYTES;
 use crate::{KeyValue, OperationResult, Outcome, Refusal, ResponseOp, TransactionResult};
-use kvraft_consensus::types::Revision;
 use kvraft_schema::kv_capnp as schema;
+use kvraft_types::Revision;
 
 impl Outcome {
     /// Encodes the outcome for the client.

@@ -14,8 +14,8 @@ use super::{
 };
 use crate::limits::{MAX_ANSWER_BYTES, MAX_QUERY_BYTES};
 use crate::{Answer, LeaseStatus, Query};
-use kvraft_consensus::types::{LeaseId, Revision};
 use kvraft_schema::kv_capnp as schema;
+use kvraft_types::{LeaseId, Revision};
 
 impl Query {
     /// Encodes the query for a request. It must be [valid](Query::validate).

@@ -7,8 +7,8 @@ use crate::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     SortOrder, SortTarget, Transaction,
 };
-use kvraft_consensus::types::{LeaseId, Revision};
 use kvraft_schema::kv_capnp as schema;
+use kvraft_types::{LeaseId, Revision};
 
 /// Returns the words of the targets of a transaction's pointers.
 pub(super) fn transaction_words(transaction: &Transaction) -> usize {

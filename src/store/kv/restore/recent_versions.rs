@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::store::KeyVersion;
-use kvraft_consensus::types::Revision;
+use kvraft_types::Revision;
 
 /// Number of revisions that are sorted together. Sorting all at once would block the node.
 const GROUP_REVISIONS: u64 = 1024;

@@ -24,7 +24,7 @@ use crate::{
     Alarm, AlarmKind, KeyValue, Member, OperationResult, Outcome, Refusal, ResponseOp,
     TransactionResult,
 };
-use kvraft_consensus::types::{LeaseId, NodeId, Revision};
+use kvraft_types::{LeaseId, NodeId, Revision};
 
 pub fn item(rest: &mut &[u8], format: u16) -> Result<KeyValue, PartError> {
     let has_lease = format > FORMAT_WITHOUT_HISTORY;

@@ -78,7 +78,7 @@ use super::encoding::{FORMAT_WITH_HISTORY, FORMAT_WITHOUT_HISTORY, put_item, put
 use super::store::{Position, RevisionLog};
 use super::version::{AUTH_VERSION, CLUSTER_INFO_VERSION, HISTORY_VERSION};
 use super::{KeyValue, SessionId, StateMachine};
-use kvraft_consensus::types::{LeaseId, LogIndex, Revision};
+use kvraft_types::{LeaseId, LogIndex, Revision};
 use records::{
     LEASE_BYTES, MEMBER, MIN_RESULT_BYTES, RAISED, SESSION, SESSION_BYTES, change_bytes,
     item_bytes, put_alarm, put_change, put_owner, put_result,

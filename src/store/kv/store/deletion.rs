@@ -40,7 +40,7 @@ use super::old_versions::OldVersions;
 use super::revision_log::RevisionLog;
 use super::tree::Tree;
 use super::{ChangeCounter, InlineKey, KeyVersion, Lease, Store};
-use kvraft_consensus::types::LeaseId;
+use kvraft_types::LeaseId;
 
 /// Number of deleted keys whose bookkeeping is done with the deletion itself. Most deletions are
 /// finished at once this way.

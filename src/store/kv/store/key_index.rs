@@ -17,7 +17,7 @@ use super::key_version::KeyVersion;
 use super::old_versions::OldVersions;
 use super::tree::{self, Tree};
 use crate::after;
-use kvraft_consensus::types::Revision;
+use kvraft_types::Revision;
 
 /// Ordered keys with their history: see the [module](self). A clone costs O(1).
 ///

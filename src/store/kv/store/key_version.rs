@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::{KeyValue, hash};
-use kvraft_consensus::types::{LeaseId, Revision};
+use kvraft_types::{LeaseId, Revision};
 
 /// Version of a key. It never changes, so the map of current keys, the old versions and the log of
 /// changes share it.

@@ -5,7 +5,7 @@
 //! ([`LeaseRevoke`](crate::Operation::LeaseRevoke)), and another one records its remaining time
 //! ([`LeaseCheckpoint`](crate::Operation::LeaseCheckpoint)), so that a new leader does not
 //! start from the beginning. The leader counts the time and proposes both: see
-//! [`replica::lessor`](kvraft_replica::lessor).
+//! `replica::lessor`.
 //!
 //! Each key names its lease. The lease also keeps a list of its keys, so that revoking it does not
 //! have to search all keys.
@@ -18,7 +18,7 @@ use imbl::OrdMap;
 use super::LeaseKeys;
 use crate::hash::{self, Digest};
 use crate::{LeaseCheckpoint, LeaseStatus, Refusal};
-use kvraft_consensus::types::LeaseId;
+use kvraft_types::LeaseId;
 
 /// Table of all leases. A clone costs O(1).
 #[derive(Clone, Debug, Default)]

@@ -42,7 +42,7 @@ pub use revision_log::{Position, RevisionLog, SWEEP_PER_ENTRY};
 
 use super::hash::{self, Digest};
 use super::{Expected, KeyValue, Operation, OperationResult, Outcome, Refusal};
-use kvraft_consensus::types::{LeaseId, Revision};
+use kvraft_types::{LeaseId, Revision};
 
 /// Current and past versions of all keys. A clone costs O(1) and shares everything until one side
 /// changes.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::Vector;
 
 use super::key_version::KeyVersion;
-use kvraft_consensus::types::Revision;
+use kvraft_types::Revision;
 
 /// Versions of one key in the order of their revisions, including deletions. A clone costs O(1).
 ///

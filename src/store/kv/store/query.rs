@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{InlineKey, Position, RevisionLog, Store};
 use crate::limits::{ITEM_OVERHEAD_BYTES, MAX_ANSWER_PAYLOAD_BYTES};
 use crate::{Answer, CancelCheck, Change, KeyValue, Query, Refusal};
-use kvraft_consensus::types::{LeaseId, Revision};
+use kvraft_types::{LeaseId, Revision};
 
 impl Store {
     /// Answers a valid query, and a range with at most `max_bytes` bytes of items.

@@ -22,7 +22,7 @@ use super::key_index::{LiveKeys, Range, Versions};
 use super::key_version::KeyVersion;
 use crate::limits::ITEM_OVERHEAD_BYTES;
 use crate::{CancelCheck, KeyValue, RangeRequest, Refusal, SortOrder, SortTarget, is_one_key};
-use kvraft_consensus::types::Revision;
+use kvraft_types::Revision;
 
 /// Result of reading a range.
 #[derive(Default)]

@@ -11,7 +11,7 @@ use super::Store;
 use super::key_version::KeyVersion;
 use super::revision_log::{Position, RevisionLog};
 use crate::KeyValue;
-use kvraft_consensus::types::{LeaseId, Revision};
+use kvraft_types::{LeaseId, Revision};
 
 /// Change as a snapshot holds it.
 pub enum StoredChange {

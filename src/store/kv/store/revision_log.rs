@@ -58,7 +58,7 @@ use super::key_index::{KeyIndex, SetResult};
 use super::key_version::KeyVersion;
 use crate::Refusal;
 use crate::hash::{self, Digest};
-use kvraft_consensus::types::Revision;
+use kvraft_types::Revision;
 
 /// Position in the log: a revision, and the number of the change within it, from 0.
 pub type Position = (Revision, u32);

@@ -26,7 +26,7 @@ use crate::{
     CancelCheck, Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, PutRequest,
     RangeRequest, Refusal, RequestOp, ResponseOp, Transaction, TransactionResult,
 };
-use kvraft_consensus::types::LeaseId;
+use kvraft_types::LeaseId;
 
 /// Transaction whose branches have been chosen.
 struct TransactionPlan {
@@ -334,7 +334,7 @@ impl CompareResult {
 mod tests {
     use super::*;
     use crate::{Operation, SortTarget};
-    use kvraft_consensus::types::Revision;
+    use kvraft_types::Revision;
 
     /// A refused transaction must not block other requests longer than its limit allows.
     #[test]

@@ -211,7 +211,7 @@ fn a_users_tokens_are_limited_and_expired_ones_are_dropped() {
 fn rights_are_checked_before_the_alarms() {
     let mut machine = with_users();
     change(&mut machine, grant("alice", PermissionKind::Write, "a", "")).unwrap();
-    let alarm = Alarm { member: kvraft_consensus::types::NodeId(1), kind: AlarmKind::NoSpace };
+    let alarm = Alarm { member: kvraft_types::NodeId(1), kind: AlarmKind::NoSpace };
     let switch = |is_on| unstamped(Operation::Alarm(AlarmUpdate { alarm, is_on }));
     run(&mut machine, ROOT, &switch(true)).unwrap();
     let full = run(&mut machine, "alice", &unstamped(put("a", "v"))).unwrap();

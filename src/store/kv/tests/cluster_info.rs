@@ -6,7 +6,7 @@ use super::history::{any_alarm_update, any_announcement, machine_with_history};
 use super::*;
 use crate::Member;
 use crate::limits::{MAX_ALARMS, MAX_ANNOUNCED, MAX_URLS, STORED_ITEM_BYTES};
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 fn ids(ids: &[u64]) -> BTreeSet<NodeId> {
     ids.iter().copied().map(NodeId).collect()

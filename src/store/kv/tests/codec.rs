@@ -1,6 +1,6 @@
 use super::history::{any_alarm_update, any_announcement, any_range, any_transaction};
 use super::*;
-use kvraft_consensus::types::{NodeId, Random};
+use kvraft_types::{NodeId, Random};
 
 fn any_bytes() -> impl Strategy<Value = Bytes> {
     prop::collection::vec(any::<u8>(), 0..40).prop_map(Bytes::from)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 use crate::limits::SessionLimits;
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 /// Client with a record of its requests and the answers it got.
 struct Client {

@@ -5,7 +5,7 @@ use super::history_model::HistoryModel;
 use super::*;
 use crate::limits::BOUNDED_WORK_VERSION;
 use crate::version::LATEST_VERSION;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 fn any_key() -> impl Strategy<Value = Bytes> {
     prop::sample::select(vec!["a", "b", "ba", "c"]).prop_map(bytes)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 use crate::Member;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 pub type Map = BTreeMap<Bytes, KeyValue>;
 

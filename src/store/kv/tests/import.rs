@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::auth::{Permission, PermissionKind};
 use crate::import::Import;
 use crate::{KeyValue, StateMachine};
-use kvraft_consensus::types::{LeaseId, LogIndex, Revision};
+use kvraft_types::{LeaseId, LogIndex, Revision};
 
 /// Imports changes of the form (revision, key, version, lease), and passes them through a snapshot.
 fn imported(

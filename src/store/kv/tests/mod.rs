@@ -21,7 +21,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
-use kvraft_consensus::types::{LeaseId, LogIndex, Revision};
+use kvraft_types::{LeaseId, LogIndex, Revision};
 
 /// Converts text to bytes.
 fn bytes(text: &str) -> Bytes {

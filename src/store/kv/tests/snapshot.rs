@@ -4,7 +4,7 @@ use super::*;
 use crate::limits::{SESSION_LIMITS, SessionLimits};
 use crate::snapshot::{KEYS_PER_HISTORY_PART, MAX_PART_BYTES, PART_BYTES};
 use crate::version::LATEST_VERSION;
-use kvraft_consensus::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Returns a machine after `entries`, some of which belong to sessions.
 fn machine_after(entries: &[(u8, Operation)], raised: bool) -> StateMachine {

@@ -5,10 +5,10 @@ use crate::latency_samples::Samples;
 use crate::pending::PendingRequest;
 use crate::status::{CorePosition, TracedRequest};
 use crate::{Observation, ReplicaStatus};
-use kvraft_consensus::types::{LeaseId, RequestId, Revision};
 use kvraft_consensus::{Checkpoint, Consensus};
 use kvraft_kv::StateMachine;
 use kvraft_storage::Disk;
+use kvraft_types::{LeaseId, RequestId, Revision};
 
 impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     pub fn status(&self) -> ReplicaStatus {

@@ -1,8 +1,8 @@
 use super::*;
-use kvraft_consensus::types::{LeaseId, LogIndex, NodeId, Revision};
 use kvraft_kv::auth::Caller;
 use kvraft_kv::version::LATEST_VERSION;
 use kvraft_kv::{SessionId, SessionStamp};
+use kvraft_types::{LeaseId, LogIndex, NodeId, Revision};
 
 fn command(has_session: bool, operation: Operation) -> Bytes {
     let stamp =

@@ -1,9 +1,9 @@
 //! Tests of the leader's decisions about requests, which match those of etcd.
 
 use super::*;
-use kvraft_consensus::types::LogIndex;
 use kvraft_kv::version::LATEST_VERSION;
 use kvraft_kv::{Announcement, Command, Operation, StateMachine};
+use kvraft_types::LogIndex;
 
 /// Cluster as seen by its leader, node 1.
 struct Fixture {

@@ -31,10 +31,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use kvraft_consensus::types::{LogIndex, Term};
 use kvraft_consensus::{Entry, Payload, Persist};
 use kvraft_kv::auth::{Caller, Envelope};
 use kvraft_kv::{Command, SessionId, SessionStamp};
+use kvraft_types::{LogIndex, Term};
 
 /// Maximum number of unindexed commands, and the maximum size of each. They stay in memory even if
 /// the log has dropped them from its cache.
@@ -136,8 +136,8 @@ mod retries;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_consensus::types::WriteId;
     use kvraft_kv::Operation;
+    use kvraft_types::WriteId;
 
     const TERM: Term = Term(2);
 

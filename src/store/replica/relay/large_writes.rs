@@ -24,11 +24,11 @@ use crate::context::Context;
 use crate::pending::{Stage, stamp_and_caller};
 use crate::transport::{is_large, write_allowance};
 use kvraft_consensus::Consensus;
-use kvraft_consensus::known_bugs::HostBug;
-use kvraft_consensus::types::{Instant, NodeId, RequestId, Term};
+use kvraft_known_bugs::HostBug;
 use kvraft_kv::SessionStamp;
 use kvraft_kv::auth::Caller;
 use kvraft_protocol::{RefusalReason, Request, Response};
+use kvraft_types::{Instant, NodeId, RequestId, Term};
 
 /// Interval between two questions about a write.
 const QUESTION_INTERVAL: Duration = Duration::from_secs(1);

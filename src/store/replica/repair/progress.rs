@@ -4,10 +4,10 @@ use super::RepairingReplica;
 use crate::repair_decision::{Gap, Peers, RepairAction};
 use crate::snapshot_notice::{Replacement, SnapshotNotice};
 use crate::{Output, PeerMessage, RepairVerdict};
-use kvraft_consensus::known_bugs::RepairBug;
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_consensus::{Consensus, SnapshotChunk, SnapshotMetadata};
+use kvraft_known_bugs::RepairBug;
 use kvraft_storage::Disk;
+use kvraft_types::{LogIndex, NodeId, Term};
 
 impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     /// Records whether `peer` is ahead of this log. A change discards its earlier answers.

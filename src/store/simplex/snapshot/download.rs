@@ -10,9 +10,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kvraft_consensus::known_bugs::RepairBug;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId};
 use kvraft_consensus::{Effect, SnapshotChunk, SnapshotMetadata, SnapshotTransfer};
+use kvraft_known_bugs::RepairBug;
+use kvraft_types::{Instant, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::{Content, SnapshotOffer};

@@ -2,7 +2,6 @@
 //! valid ones uses unbounded memory.
 
 use bytes::Bytes;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, Random, RequestId};
 use kvraft_consensus::{Config, Consensus, Input, Proposal, Refusal, ToBytes};
 use kvraft_simplex::block::{Header, Justification, MAX_NUMBER};
 use kvraft_simplex::catch_up::Progress;
@@ -11,6 +10,7 @@ use kvraft_simplex::requests::Request;
 use kvraft_simplex::{
     Block, Certificate, Digest, Evidence, HardState, Message, Statement, View, Vote,
 };
+use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId};
 
 use crate::disk::Disk;
 use crate::node::{Action, Node, POISON};

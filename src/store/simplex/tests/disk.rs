@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_consensus::{
     Configuration, Entry, Payload, Persist, PersistedState, SnapshotChunk, SnapshotMetadata,
     ToBytes,
 };
 use kvraft_simplex::{Block, Digest, GENESIS, HardState, Simplex};
+use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Everything that survives a crash.
 #[derive(Clone)]

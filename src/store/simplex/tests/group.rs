@@ -6,10 +6,10 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvraft_consensus::known_bugs::EnabledBug;
-use kvraft_consensus::types::{Instant, NodeId, RequestId};
 use kvraft_consensus::{Config, Consensus, Input, Payload, Proposal};
+use kvraft_known_bugs::EnabledBug;
 use kvraft_simplex::{Block, Digest, Message, Statement, View, Vote, Voters};
+use kvraft_types::{Instant, NodeId, RequestId};
 
 use crate::disk::Disk;
 use crate::node::{Action, Node};

@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, WriteId};
 use kvraft_consensus::{
     Config, Consensus, Effect, Entry, Input, Persist, Refusal, Signer, SnapshotMetadata,
 };
 use kvraft_simplex::keys::{Keyring, Scheme};
 use kvraft_simplex::{Block, Digest, Evidence, HardState, Message, Signature, Simplex, Vote};
+use kvraft_types::{Instant, LogIndex, NodeId, RequestId, WriteId};
 
 use crate::disk::{Disk, Machine};
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use kvraft_consensus::Config;
 use kvraft_consensus::Lie;
-use kvraft_consensus::known_bugs::EnabledBug;
-use kvraft_consensus::types::{NodeId, Random};
+use kvraft_known_bugs::EnabledBug;
+use kvraft_types::{NodeId, Random};
 
 #[derive(Clone, Debug)]
 pub enum Misconduct {

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kvraft_consensus::Payload;
-use kvraft_consensus::types::{LogIndex, NodeId, RequestId};
 use kvraft_simplex::Voters;
 use kvraft_simplex::safety::SafetyCheck;
+use kvraft_types::{LogIndex, NodeId, RequestId};
 
 use crate::disk::Machine;
 use crate::node::Action;

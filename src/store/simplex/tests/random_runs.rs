@@ -5,9 +5,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use kvraft_consensus::Consensus;
-use kvraft_consensus::known_bugs::{ByzantineBug, EnabledBug};
-use kvraft_consensus::types::NodeId;
+use kvraft_known_bugs::{ByzantineBug, EnabledBug};
 use kvraft_simplex::Simplex;
+use kvraft_types::NodeId;
 
 use crate::plan::{Misconduct, Plan};
 use crate::properties::Violation;

@@ -22,12 +22,12 @@ use std::time::Duration;
 
 use goldenscript::{Command, Context, Runner};
 use kvraft_consensus::Input;
-use kvraft_consensus::known_bugs::{ByzantineBug, EnabledBug};
-use kvraft_consensus::types::{LogIndex, NodeId};
+use kvraft_known_bugs::{ByzantineBug, EnabledBug};
 use kvraft_simplex::block::{Header, Justification};
 use kvraft_simplex::keys::Keyring;
 use kvraft_simplex::snapshot::{Content, SnapshotOffer};
 use kvraft_simplex::{Block, Certificate, GENESIS, Message, Statement, View, Vote};
+use kvraft_types::{LogIndex, NodeId};
 
 use crate::group::{Group, Outcome, Setup};
 use crate::node::FastScheme;

@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvraft_consensus::types::{Instant, NodeId, Random, RequestId};
 use kvraft_consensus::{Consensus, Input, Proposal, Signer};
 use kvraft_simplex::keys::Keyring;
 use kvraft_simplex::liar::Liar;
 use kvraft_simplex::{Certificate, Evidence, Message, Simplex, Voters};
+use kvraft_types::{Instant, NodeId, Random, RequestId};
 
 use crate::disk::Disk;
 use crate::node::{Action, FastScheme, Node};

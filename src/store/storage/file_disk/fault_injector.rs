@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::super::disk::Operation;
 use super::super::disk_fault::DiskFaultPolicy;
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 /// Control for the faults of a disk. All clones control the same disk.
 #[derive(Clone, Debug, Default)]

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use super::super::tests::{IDENTITY, command, durable, entries, members};
 use super::*;
 use crate::{DiskFaultPolicy, LogEvent, LogOptions, SegmentLog};
-use kvraft_consensus::types::{LogIndex, WriteId};
+use kvraft_types::{LogIndex, WriteId};
 
-type LogInstant = kvraft_consensus::types::Instant;
+type LogInstant = kvraft_types::Instant;
 
 /// Opens a disk, and returns a receiver for the calls of its waker.
 fn disk(directory: &Path, durability: Durability) -> (FileDisk, Receiver<()>) {

@@ -17,7 +17,7 @@ use super::super::snapshot_format::parse_snapshot_name;
 use super::reclaimer::Reclaimer;
 use super::{DiskFaultInjector, describe, list_files};
 use kvraft_config::Durability;
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 /// Maximum number of files that are kept open.
 const MAX_OPEN_FILES: usize = 8;

@@ -3,7 +3,7 @@
 use bytes::BufMut;
 
 use super::{HEADER_LEN, Identity, VERSION, u32_at, u64_at};
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId};
+use kvraft_types::{ClusterId, LogIndex, NodeId};
 
 const MAGIC: [u8; 8] = *b"KVRAFTLG";
 const SUFFIX: &str = ".seg";

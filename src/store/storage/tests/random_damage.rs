@@ -1,7 +1,7 @@
 //! Random damage in random logs whose groups hold several votes, truncations and terms. Recovery
 //! must refuse such a log or reconstruct it exactly.
 
-use kvraft_consensus::types::Random;
+use kvraft_types::Random;
 
 use super::repair::{ExpectedEntries, heals};
 use super::*;

@@ -124,7 +124,9 @@ fn every_node_decides_on_users_and_rights_as_etcd_does() {
 fn each_difference_cites_a_rule() {
     let Differences { difference: known } =
         toml::from_str(include_str!("differences.toml")).unwrap();
-    let rules =
-        include_str!("../../../../docs/security.md").split_whitespace().collect::<Vec<_>>().join(" ");
+    let rules = include_str!("../../../../docs/security.md")
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
     known.iter().for_each(|it| assert!(it.rule.len() > 10 && rules.contains(&it.rule), "{it:?}"));
 }

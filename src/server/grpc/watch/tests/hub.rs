@@ -9,8 +9,8 @@ use super::super::hub::{Hub, HubOptions, WatchRefusal};
 use super::super::range::{EventFilter, KeyRange};
 use super::model::Reader;
 use super::{TestStore, name};
-use kvraft_consensus::types::Revision;
 use kvraft_kv::{Operation, OperationResult, PutRequest, RequestOp};
+use kvraft_types::Revision;
 
 /// Creates a hub with a state machine and a reader.
 fn fresh() -> (Rc<TestStore>, Rc<Hub>, Reader) {

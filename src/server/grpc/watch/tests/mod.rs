@@ -11,11 +11,11 @@ use std::rc::Rc;
 use bytes::Bytes;
 
 use super::hub::Source;
-use kvraft_consensus::types::{LogIndex, Revision};
 use kvraft_kv::{
     Change, Command, DeleteRangeRequest, Operation, OperationResult, RequestOp, StateMachine,
     Transaction,
 };
+use kvraft_types::{LogIndex, Revision};
 
 /// State machine with a list of all its changes.
 struct TestStore {

@@ -9,8 +9,8 @@ use super::super::feed::{Feed, FeedOutput};
 use super::super::hub::{Hub, HubOptions};
 use super::super::range::{EventFilter, KeyRange};
 use super::{KEYS, TestStore, name};
-use kvraft_consensus::types::Revision;
 use kvraft_kv::{Change, Operation, PutRequest, RequestOp};
+use kvraft_types::Revision;
 
 /// Changes that a watch must receive, and those that it has received.
 pub struct Expectation {

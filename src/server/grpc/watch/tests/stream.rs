@@ -8,11 +8,11 @@ use super::super::hub::{Hub, HubOptions};
 use super::super::stream::WatchStream;
 use super::{TestStore, name};
 use crate::stub_backend;
-use kvraft_consensus::types::Revision;
 use kvraft_kv::{Operation, OperationResult, PutRequest, RequestOp};
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_schema::pb::etcdserverpb::watch_create_request::FilterType;
 use kvraft_schema::pb::etcdserverpb::watch_request::RequestUnion;
+use kvraft_types::Revision;
 
 /// Client with one stream.
 struct TestClient {

@@ -7,11 +7,11 @@ use bytes::Bytes;
 
 use crate::{Event, Options, Output, PeerMessage, Replica};
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_consensus::types::{ClusterId, Instant, LogIndex, NodeId, RequestId};
 use kvraft_consensus::{Config, Configuration};
 use kvraft_kv::{Command, Operation, Outcome, SessionId, SessionStamp};
 use kvraft_protocol::{Request, Response};
 use kvraft_storage::{Identity, MemoryDisk, SegmentLog};
+use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, RequestId};
 
 const CLUSTER: ClusterId = ClusterId(7);
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,0 +1,1 @@
+../../consensus/build.rs
