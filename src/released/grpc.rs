@@ -6,7 +6,7 @@ pub use kvraft_grpc::{
 pub use kvraft_schema::pb;
 
 pub mod etcd_database {
-    pub use kvraft_grpc::etcd_database::write;
+    pub use kvraft_etcd_snapshot::write;
 }
 
 pub mod snapshot {

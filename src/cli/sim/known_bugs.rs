@@ -9,7 +9,7 @@ use crate::interrupt::Interrupt;
 use crate::output::{self, Format};
 use kvraft_consensus::raft::Raft;
 use kvraft_known_bugs::{
-    self, AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug, RepairBug,
+    AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug, RepairBug,
 };
 use kvraft_sim::bug_search::{BugSearch, search_for_access, search_for_repair};
 use kvraft_sim::{Algorithm, Simulate, SimulatedCore, SimulationOptions, hosts, users};
@@ -82,7 +82,7 @@ impl KnownBug {
 
     fn describe(self) -> BugDescription {
         match self {
-            KnownBug::Raft(bug) => known_bugs::describe(bug),
+            KnownBug::Raft(bug) => kvraft_known_bugs::describe(bug),
             KnownBug::Access(bug) => bug.describe(),
             KnownBug::Byzantine(bug) => bug.describe(),
             KnownBug::Host(bug) => bug.describe(),

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::source::Source;
 use crate::output;
 use crate::units::short_size;
-use kvraft_grpc::etcd_database::{self, EtcdFacts};
+use kvraft_etcd_snapshot::EtcdFacts;
 use kvraft_kv::StateMachine;
 use kvraft_supervisor::backup::{self, BackupError, BackupInfo};
 use kvraft_types::{ClusterId, Revision};
@@ -39,7 +39,7 @@ impl Contents {
     pub fn load(source: &Source) -> Result<Contents, BackupError> {
         let contents = source.read(|path| {
             // Reading from a pipe would take bytes away from its next reader.
-            if !(path.is_file() && File::open(path).is_ok_and(etcd_database::has_magic)) {
+            if !(path.is_file() && File::open(path).is_ok_and(kvraft_etcd_snapshot::has_magic)) {
                 return backup::load(path).map(|(info, state)| Contents::new(info, state, None));
             }
             Contents::of_etcd(path).map_err(|source| match source.kind() {
@@ -60,7 +60,7 @@ impl Contents {
 
     fn of_etcd(path: &Path) -> io::Result<Contents> {
         let file = File::open(path)?;
-        let (machine, etcd) = etcd_database::read(&file)?;
+        let (machine, etcd) = kvraft_etcd_snapshot::read(&file)?;
         let info = BackupInfo {
             bytes: file.metadata()?.len(),
             format_version: 0,
@@ -96,12 +96,12 @@ impl Contents {
         if self.summary.etcd.is_some() {
             let bumped =
                 Some(self.machine.revision()).filter(|it| *it > self.summary.info.revision);
-            return etcd_database::copy(File::open(source.path())?, bumped, file);
+            return kvraft_etcd_snapshot::copy(File::open(source.path())?, bumped, file);
         }
         if self.summary.users + self.summary.roles > 0 {
             output::warn("users and roles are not converted: etcd will allow every request");
         }
-        etcd_database::write(&self.machine, file)
+        kvraft_etcd_snapshot::write(&self.machine, file)
     }
 }
 

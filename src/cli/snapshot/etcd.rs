@@ -9,7 +9,7 @@ use super::encryption::Sink;
 use crate::failure::{Exit, Failure};
 use crate::output::Progress;
 use kvraft_etcd_client::Client;
-use kvraft_grpc::etcd_database::CHECKSUM_BYTES;
+use kvraft_etcd_snapshot::CHECKSUM_BYTES;
 
 /// Copies a member's snapshot, verifies it and returns its size. Each piece has the time `limit`.
 pub async fn copy(client: &Client, sink: &mut Sink<'_>, limit: Duration) -> Result<u64, Failure> {

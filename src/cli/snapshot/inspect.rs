@@ -10,7 +10,7 @@ use crate::Global;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, format_ids};
 use crate::units::short_size;
-use kvraft_grpc::etcd_database::EtcdFacts;
+use kvraft_etcd_snapshot::EtcdFacts;
 use kvraft_supervisor::backup::BackupInfo;
 
 /// Verify a snapshot file and show its contents

@@ -15,7 +15,6 @@ use procfs::{Current, Meminfo};
 
 use super::stream::{FileFormat, Stream};
 use crate::units::short_size;
-use kvraft_grpc::etcd_database;
 use kvraft_process::kernel;
 use kvraft_supervisor::backup::SnapshotVerifier;
 
@@ -115,7 +114,7 @@ impl EndFinder {
                 Ok(()) => return,
                 Err(damage) => (position, damage),
             },
-            EndFinder::Etcd => match etcd_database::declared_length(chunk) {
+            EndFinder::Etcd => match kvraft_etcd_snapshot::declared_length(chunk) {
                 Ok(end) => (end, format!("data follows the {end} bytes of its database")),
                 Err(damage) => (position, damage.to_string()),
             },

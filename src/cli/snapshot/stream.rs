@@ -5,7 +5,6 @@ use std::io::{self, Cursor, Read};
 use flate2::read::MultiGzDecoder;
 
 use super::encryption;
-use kvraft_grpc::etcd_database;
 
 /// Number of bytes that determine the format: one header of tar.
 const HEAD_BYTES: u64 = 512;
@@ -32,7 +31,7 @@ impl FileFormat {
         match head {
             _ if head.starts_with(b"KVRAFTSN") => FileFormat::Kvraft,
             _ if head.starts_with(encryption::MAGIC) => FileFormat::Encrypted,
-            _ if etcd_database::has_magic(head) => FileFormat::Etcd,
+            _ if kvraft_etcd_snapshot::has_magic(head) => FileFormat::Etcd,
             [0x1f, 0x8b, ..] => FileFormat::Gzip,
             // The second is an archive without files.
             [b'P', b'K', 3, 4, ..] | [b'P', b'K', 5, 6, ..] => FileFormat::Zip,

@@ -221,16 +221,10 @@ impl Auth {
     }
 }
 
-pub(crate) fn permission(message: Option<authpb::Permission>) -> Result<Permission, Status> {
+fn permission(message: Option<authpb::Permission>) -> Result<Permission, Status> {
     let missing = || Status::invalid_argument("etcdserver: permission not given");
-    let authpb::Permission { perm_type, key, range_end } = message.ok_or_else(missing)?;
-    let kind = match Type::try_from(perm_type) {
-        Ok(Type::Read) => PermissionKind::Read,
-        Ok(Type::Write) => PermissionKind::Write,
-        Ok(Type::Readwrite) => PermissionKind::ReadWrite,
-        Err(_) => return Err(denied(AuthError::InvalidManagement.into())),
-    };
-    Ok(Permission { key, range_end, kind })
+    kvraft_protocol::etcd::permission(message.ok_or_else(missing)?)
+        .ok_or_else(|| denied(AuthError::InvalidManagement.into()))
 }
 
 fn permission_message(permission: &Permission) -> authpb::Permission {

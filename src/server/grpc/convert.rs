@@ -15,10 +15,10 @@ use kvraft_kv::{
     RangeRequest, RequestOp, ResponseOp, SortOrder, SortTarget, Transaction, TransactionResult,
     after,
 };
+pub use kvraft_protocol::etcd::key_value;
 use kvraft_protocol::etcd::{revision, signed, unsigned};
 use kvraft_schema::pb::etcdserverpb::compare::{CompareResult as Result_, CompareTarget as Target};
 use kvraft_schema::pb::etcdserverpb::{self as pb, request_op, response_op};
-use kvraft_schema::pb::mvccpb;
 use kvraft_types::{LeaseId, Revision};
 
 /// Converts the upper bound of a revision; zero means no bound. A negative bound excludes all keys,
@@ -182,17 +182,6 @@ fn compare(request: pb::Compare) -> Result<Compare, Status> {
 fn constant_compare(start: Bytes, end: Bytes, holds: bool) -> Compare {
     let result = if holds { CompareResult::NotEqual } else { CompareResult::Equal };
     Compare { start, end, result, target: CompareTarget::Version(u64::MAX) }
-}
-
-pub fn key_value(item: KeyValue) -> mvccpb::KeyValue {
-    mvccpb::KeyValue {
-        key: item.key,
-        create_revision: signed(item.create_revision.0),
-        mod_revision: signed(item.mod_revision.0),
-        version: signed(item.version),
-        value: item.value,
-        lease: item.lease.0 as i64,
-    }
 }
 
 /// Converts the answer to a range query. The header gets the answer's revision.

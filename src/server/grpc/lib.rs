@@ -28,14 +28,12 @@
 mod admission;
 mod auth;
 pub mod backend;
-mod bolt;
 mod byte_counter;
 pub(crate) mod call;
 mod call_metrics;
 mod cluster;
 pub(crate) mod convert;
 mod election;
-pub mod etcd_database;
 mod frames;
 mod gateway;
 mod header;

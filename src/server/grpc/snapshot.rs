@@ -17,7 +17,7 @@
 //! # Caveats
 //! `etcdctl snapshot status` and `restore` cannot read the file, because it is not an etcd
 //! database. `kvctl snapshot convert` creates one from it
-//! ([`etcd_database`](super::etcd_database)).
+//! (`kvraft-etcd-snapshot`).
 
 use std::fs::File;
 use std::io;

@@ -1,5 +1,9 @@
 //! Conventions that the client and the server of etcd's API share.
 
+use kvraft_kv::KeyValue;
+use kvraft_kv::auth::{Permission, PermissionKind};
+use kvraft_schema::pb::authpb::permission::Type;
+use kvraft_schema::pb::{authpb, mvccpb};
 use kvraft_types::Revision;
 
 /// Metadata in which a caller may name its cluster, by the id in decimal.
@@ -21,4 +25,26 @@ pub fn signed(number: u64) -> i64 {
 /// Converts a revision. Negative values become zero.
 pub fn revision(number: i64) -> Revision {
     Revision(unsigned(number))
+}
+
+pub fn key_value(item: KeyValue) -> mvccpb::KeyValue {
+    mvccpb::KeyValue {
+        key: item.key,
+        create_revision: signed(item.create_revision.0),
+        mod_revision: signed(item.mod_revision.0),
+        version: signed(item.version),
+        value: item.value,
+        lease: item.lease.0 as i64,
+    }
+}
+
+/// Converts a permission. Returns `None` if its kind is unknown.
+pub fn permission(message: authpb::Permission) -> Option<Permission> {
+    let authpb::Permission { perm_type, key, range_end } = message;
+    let kind = match Type::try_from(perm_type).ok()? {
+        Type::Read => PermissionKind::Read,
+        Type::Write => PermissionKind::Write,
+        Type::Readwrite => PermissionKind::ReadWrite,
+    };
+    Some(Permission { key, range_end, kind })
 }

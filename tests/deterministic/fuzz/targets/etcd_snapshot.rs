@@ -5,8 +5,6 @@
 
 use std::io::Cursor;
 
-use kvraft_grpc::etcd_database;
-
 const PAGE_BYTES: usize = 4096;
 /// Byte that ends a page. The samples' pages do not contain it.
 const SEPARATOR: u8 = 0xF9;
@@ -30,8 +28,8 @@ fn expand(input: &[u8]) -> Vec<u8> {
 }
 
 pub fn run(input: &[u8]) {
-    let _ = etcd_database::read(Cursor::new(input));
-    let Ok((machine, _)) = etcd_database::read(Cursor::new(expand(input))) else { return };
+    let _ = kvraft_etcd_snapshot::read(Cursor::new(input));
+    let Ok((machine, _)) = kvraft_etcd_snapshot::read(Cursor::new(expand(input))) else { return };
     assert_eq!(machine.state_hash(), machine.recompute_state_hash());
     let mut restore = machine.restore();
     machine.snapshot().for_each(|part| restore.take(&part).expect("a node accepts each part"));
@@ -43,7 +41,7 @@ pub fn samples() -> Vec<Vec<u8>> {
         let used = |page: &[u8]| page.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1);
         let pages: Vec<_> = file.chunks_exact(PAGE_BYTES).map(|page| &page[..used(page)]).collect();
         let sample = pages.join(&SEPARATOR);
-        etcd_database::read(Cursor::new(expand(&sample))).expect("a sample is well-formed");
+        kvraft_etcd_snapshot::read(Cursor::new(expand(&sample))).expect("a sample is well-formed");
         sample
     };
     vec![

@@ -18,13 +18,13 @@ use prost::Message;
 use serde::Serialize;
 
 use super::{COMPACTION_MARKS, StoredLease, open};
-use crate::auth::permission;
 use crate::bolt::reader::{Pair, Reader, damaged};
 use kvraft_access::bcrypt_hash;
 use kvraft_kv::import::Import;
 use kvraft_kv::limits::MAX_REQUEST_BYTES;
 use kvraft_kv::revision_bump::MAX_REVISION;
 use kvraft_kv::{KeyValue, StateMachine};
+use kvraft_protocol::etcd::permission;
 use kvraft_schema::pb::{authpb, etcdserverpb, mvccpb};
 use kvraft_types::{LeaseId, LogIndex, Revision, Term};
 
@@ -126,7 +126,7 @@ fn read_auth(
     for pair in database.bucket("authRoles")? {
         let authpb::Role { name, key_permission } = decode("a role", &pair?.1)?;
         // In etcd, a permission of an unknown kind allows nothing.
-        let permissions = key_permission.into_iter().filter_map(|it| permission(Some(it)).ok());
+        let permissions = key_permission.into_iter().filter_map(permission);
         check("role", &name, import.add_role(&name, permissions));
     }
     for pair in database.bucket("authUsers")? {

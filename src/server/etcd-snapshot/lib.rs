@@ -8,6 +8,7 @@
 //! Leases keep their IDs and the time left at their last checkpoint. Members and alarms are not
 //! included: the new cluster has its own. Sessions have no counterpart in etcd.
 
+mod bolt;
 mod read;
 
 use std::fs::File;
@@ -16,11 +17,11 @@ use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-use super::bolt::Database;
-use super::bolt::reader::{Reader, damaged};
-pub use super::bolt::reader::{declared_length, has_magic};
-use super::convert::key_value;
+use bolt::Database;
+use bolt::reader::{Reader, damaged};
+pub use bolt::reader::{declared_length, has_magic};
 use kvraft_kv::{Query, RangeRequest, SortOrder, SortTarget, StateMachine};
+use kvraft_protocol::etcd::key_value;
 use kvraft_types::Revision;
 pub use read::{EtcdFacts, read};
 
