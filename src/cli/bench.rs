@@ -2,24 +2,19 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
 use serde::Serialize;
 
 use super::Global;
 use super::connection::{self, ClusterConnection, ConnectOptions};
-use super::etcd_connection::{self, EtcdConnectOptions};
 use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Format, Progress};
-use super::store_client::{EtcdStore, StoreClient};
 use super::units::{self, short_duration};
+use kvraft_client::Options;
 use kvraft_client::load_generator::{self, Mix, Report, Workload};
-use kvraft_client::{Client, Options};
 use kvraft_control::State;
-use kvraft_etcd_client::is_etcd;
-use kvraft_etcd_client::survey::Survey;
-use kvraft_net::tls::Credentials;
 use kvraft_observe::build_info;
+use kvraft_supervisor::engine::{self, Feature};
 
 /// Measure the cluster with a closed loop of clients
 ///
@@ -174,7 +169,7 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
     let mut measured = describe_cluster(&cluster).await;
     let mut clients = vec![cluster.client.clone()];
     for _ in 1..command.connections.min(command.clients) {
-        clients.push(connect_again(global, &cluster, &options).await?);
+        clients.push(cluster.connect_again(&options).await?);
     }
     let workload = Workload {
         mix: command.op.mix(),
@@ -195,9 +190,9 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
         let _progress = Progress::spinner(format!("measuring {} for {time}", command.op.as_str()));
         load_generator::run(&clients, &workload).await
     };
-    if let (None, StoreClient::Kvraft(client)) = (&measured.name, &cluster.client) {
+    if measured.name.is_none() {
         // Without a supervisor, only greetings show who runs, and most arrive after the first one.
-        measured.running = measured.running.max(client.hellos().len());
+        measured.running = measured.running.max(cluster.client.greetings());
     }
     print(global, command, clients.len() as u16, &report, measured)?;
     let has_written = workload.mix != Mix::Put || !report.latency.is_empty();
@@ -213,26 +208,6 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
     }
 }
 
-async fn connect_again(
-    global: &Global,
-    cluster: &ClusterConnection<'_>,
-    options: &Options,
-) -> Result<StoreClient, Failure> {
-    let StoreClient::Kvraft(first) = &cluster.client else {
-        let reach = EtcdConnectOptions { timeout: options.timeout };
-        let client = etcd_connection::client(global, &reach)?.client;
-        return Ok(StoreClient::Etcd(EtcdStore::new(client)));
-    };
-    let (id, places) = (first.expected_cluster(), first.places());
-    match Client::connect_to_cluster(id, &places, options.clone(), cluster.tls.clone()).await {
-        Ok(client) => {
-            client.set_login(global.login.get()?);
-            Ok(StoreClient::Kvraft(client))
-        }
-        Err(error) => Err(cluster.explain(error).await),
-    }
-}
-
 fn cleanup_hint(global: &Global) -> String {
     format!("delete the keys that were written: {}", cleanup_command(global))
 }
@@ -243,20 +218,18 @@ fn cleanup_command(global: &Global) -> String {
 }
 
 async fn describe_cluster(cluster: &ClusterConnection<'_>) -> MeasuredCluster {
-    let client = match &cluster.client {
-        StoreClient::Kvraft(client) => client,
-        StoreClient::Etcd(etcd) => return describe_etcd(etcd, cluster.tls.as_ref()).await,
-    };
-    let hellos = client.hellos();
+    let servers = cluster.client.servers(cluster.tls.as_ref()).await;
     let mut measured = MeasuredCluster {
         name: None,
-        nodes: client.endpoints().len(),
-        running: hellos.len(),
+        nodes: servers.nodes,
+        running: servers.running,
         durability: None,
-        transport: None,
-        build: hellos.first().map(|hello| hello.build.clone()),
+        transport: servers.transport.map(String::from),
+        build: servers.build,
     };
-    if let Some(status) = cluster.status().await {
+    if let Some(status) = cluster.status().await
+        && engine::of_status(&status).supports(Feature::NodeSettings)
+    {
         let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
         let mut durabilities: Vec<&str> =
             reports.map(|report| report.durability.as_str()).collect();
@@ -272,21 +245,6 @@ async fn describe_cluster(cluster: &ClusterConnection<'_>) -> MeasuredCluster {
         measured.build.get_or_insert(status.build);
     }
     measured
-}
-
-async fn describe_etcd(etcd: &EtcdStore, tls: Option<&Credentials>) -> MeasuredCluster {
-    let (nodes, running, build) = match Survey::take(&etcd.client, tls).await {
-        Ok(it) => {
-            (it.members.len(), it.contacts().count(), format!("etcd {}", it.versions().join("+")))
-        }
-        // Some versions give their status only to root. Then only the endpoints can be counted.
-        Err(_) => {
-            let answers = join_all(etcd.client.each().iter().map(is_etcd)).await;
-            (answers.len(), answers.iter().filter(|it| **it).count(), "etcd".to_owned())
-        }
-    };
-    let (transport, build) = (Some("tcp".to_owned()), Some(build));
-    MeasuredCluster { name: None, nodes, running, durability: None, transport, build }
 }
 
 fn print(

@@ -1,14 +1,13 @@
 //! Connections from commands to their cluster, and error messages that name missing nodes.
 
+pub mod etcd_api;
 pub mod local_etcd;
 
 use std::path::Path;
 use std::time::Duration;
 
-use super::engine::{self, Engine};
 use super::etcd_cluster::{self, EtcdCluster, with_timeout};
 use super::failure::{Exit, Failure};
-use super::store_client::{EtcdStore, StoreClient};
 use super::{Global, units};
 use kvraft_client::{Client, ClientError, EndpointState, EndpointStatus, FailureDetails, Options};
 use kvraft_config::{Address, ClusterDirectory, Endpoint, Home, NodeConfig, PeerEndpoint};
@@ -17,6 +16,9 @@ use kvraft_control::{ClusterStatus, ControlError, NodeStatus, State, SupervisorC
 use kvraft_evidence::keys::public_keys_file;
 use kvraft_kv::Refusal;
 use kvraft_net::tls::Credentials;
+use kvraft_store_client::probe::{self, Connected};
+use kvraft_store_client::{EtcdStore, StoreClient};
+use kvraft_supervisor::engine::{self, Engine, Kvraft};
 use kvraft_types::NodeId;
 
 /// Options for reaching the nodes of a cluster.
@@ -72,6 +74,14 @@ pub fn directory(global: &Global) -> Result<ClusterDirectory, Failure> {
     match &global.remote.attachment {
         Some(attachment) => Ok(attachment.directory().clone()),
         None => Ok(Home::from_environment()?.cluster(&global.name)),
+    }
+}
+
+/// Returns the engine of the selected cluster. A supervisor for other machines has only kvraft's.
+pub fn engine(global: &Global) -> &'static dyn Engine {
+    match directory(global) {
+        Ok(directory) if !global.remote.replaces_local_cluster() => engine::of(directory.path()),
+        _ => &Kvraft,
     }
 }
 
@@ -175,9 +185,9 @@ pub async fn connect_with<'a>(
     global.remote.check_schemes(tls.as_ref())?;
     let limit = options.connect_timeout;
     let native = Client::connect_to_cluster(id, &places, options, tls.clone());
-    let connected = engine::connect(&global.remote.endpoints, tls.as_ref(), limit, native).await;
+    let connected = probe::connect(&global.remote.endpoints, tls.as_ref(), limit, native).await;
     let client = match connected {
-        Ok(Engine::Kvraft(mut client)) => {
+        Ok(Connected::Kvraft(mut client)) => {
             if directory.as_ref().is_some_and(|it| public_keys_file(it.path()).exists()) {
                 client.expect_liars();
             }
@@ -187,7 +197,7 @@ pub async fn connect_with<'a>(
             client.set_login(login);
             StoreClient::Kvraft(client)
         }
-        Ok(Engine::Etcd(mut client)) => {
+        Ok(Connected::Etcd(mut client)) => {
             if let Some(node) = node {
                 let survey = EtcdCluster::new(global, &client)?.survey().await?;
                 client = etcd_cluster::contact(&survey, node)?.client.clone();
@@ -244,6 +254,24 @@ pub async fn is_listening(address: &Address) -> bool {
 }
 
 impl ClusterConnection<'_> {
+    /// Returns a client with connections of its own.
+    pub async fn connect_again(&self, options: &Options) -> Result<StoreClient, Failure> {
+        let login = self.global.login.get()?;
+        let StoreClient::Kvraft(first) = &self.client else {
+            let client = etcd_api::client(self.global, options.timeout)?.0;
+            return Ok(StoreClient::Etcd(EtcdStore::new(client)));
+        };
+        let cluster = first.expected_cluster();
+        let tls = self.tls.clone();
+        match Client::connect_to_cluster(cluster, &first.places(), options.clone(), tls).await {
+            Ok(client) => {
+                client.set_login(login);
+                Ok(StoreClient::Kvraft(client))
+            }
+            Err(error) => Err(self.explain(error).await),
+        }
+    }
+
     /// Converts a client error into a failure that names missing nodes and suggests a remedy.
     pub async fn explain(&self, error: ClientError) -> Failure {
         let failure = explain(self.global, self.directory.as_ref(), self.node, error).await;

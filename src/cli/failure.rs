@@ -22,6 +22,7 @@ use kvraft_config::{ConfigError, LayoutError};
 use kvraft_control::ControlError;
 use kvraft_etcd_client::{Code, Kind};
 use kvraft_net::tls::TlsError;
+use kvraft_supervisor::engine::Unsupported;
 use kvraft_supervisor::launch::LaunchError;
 
 /// Result of a command: the exit code of a success (almost always 0), or the failure.
@@ -126,6 +127,12 @@ impl From<ControlError> for Failure {
         };
         let supervisor_is_unresponsive = error.is_silent_supervisor();
         Failure { supervisor_is_unresponsive, ..Failure::new(exit, error.to_string()) }
+    }
+}
+
+impl From<Unsupported> for Failure {
+    fn from(refusal: Unsupported) -> Failure {
+        Failure::usage(refusal.to_string()).next("docs/real-etcd.md lists what works with an etcd")
     }
 }
 

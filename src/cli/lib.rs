@@ -24,11 +24,9 @@ mod defrag;
 mod del;
 mod doctor;
 mod elect;
-mod engine;
 mod env;
 mod etcd_cluster;
 mod etcd_connection;
-mod etcd_dispatch;
 mod export;
 mod failure;
 mod get;
@@ -45,6 +43,7 @@ mod listing;
 mod lock;
 mod log;
 mod login_options;
+mod manager;
 mod member;
 mod node;
 mod node_or_directory;
@@ -57,7 +56,6 @@ mod revision_bump;
 mod scan;
 mod sim;
 mod snapshot;
-mod store_client;
 mod subprocess;
 mod tls_options;
 mod top;
@@ -78,11 +76,14 @@ use std::process::ExitCode;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use tokio::task::LocalSet;
 
+use cluster::Cluster;
 use failure::{CommandResult, Failure};
 use kvraft_config::ClusterName;
 use login_options::LoginOptions;
+use manager::Manager;
 use output::Format;
 use remote::{Remote, RemoteArguments};
+use snapshot::Snapshot;
 use tls_options::TlsOptions;
 
 /// Run a replicated key-value store, use it, and inject faults
@@ -298,14 +299,34 @@ fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
         .map_err(|error| Failure::failed(format!("cannot start: {error}")))
 }
 
-async fn dispatch(global: &Global, command: Command) -> CommandResult {
+async fn dispatch(global: &Global, manager: &Manager, command: Command) -> CommandResult {
+    manager.check(global, &command)?;
     match command {
-        Command::Cluster(command) => cluster::run(global, command).await,
+        Command::Cluster(command) => match command {
+            Cluster::Up(command) => cluster::up::run(global, command).await,
+            Cluster::Run(command) => cluster::run::run(global, command).await,
+            Cluster::Down(command) => cluster::down::run(global, command).await,
+            Cluster::Status(command) => manager.status(global, command).await,
+            Cluster::Wait(command) => manager.wait(global, command).await,
+            Cluster::List(command) => cluster::list::run(global, command).await,
+            Cluster::Restart(command) => cluster::restart::run(global, command).await,
+            Cluster::Tls(command) => cluster::tls::run(global, command).await,
+            Cluster::Logs(command) => cluster::logs::run(global, command).await,
+            Cluster::Events(command) => cluster::events::run(global, command).await,
+            Cluster::Fork(command) => cluster::fork::run(global, command).await,
+            Cluster::Recover(command) => cluster::recover::run(global, &command).await,
+        },
         Command::Node(command) => node::run(global, command).await,
         Command::Chaos(command) => chaos::run(global, command).await,
-        Command::Member(command) => member::run(global, command).await,
-        Command::Leader(command) => leader::run(global, command).await,
-        Command::Snapshot(command) => snapshot::run(global, command).await,
+        Command::Member(command) => manager.member(global, command).await,
+        Command::Leader(command) => manager.leader(global, command).await,
+        Command::Snapshot(command) => match command {
+            Snapshot::Now(command) => snapshot::now::run(global, command).await,
+            Snapshot::Save(command) => manager.save(global, command).await,
+            Snapshot::Inspect(command) => snapshot::inspect::run(global, &command).await,
+            Snapshot::Restore(command) => snapshot::restore::run(global, command).await,
+            Snapshot::Convert(command) => snapshot::convert::run(global, command).await,
+        },
         Command::Certs(command) => certs::run(global, command),
         Command::Auth(command) => auth::run(global, command).await,
         Command::User(command) => auth::user::run(global, command).await,
@@ -329,7 +350,7 @@ async fn dispatch(global: &Global, command: Command) -> CommandResult {
         Command::Sim(command) => sim::run(global, command).await,
         Command::Replay(command) => replay::run(global, command).await,
         Command::Check(command) => check::run(global, command).await,
-        Command::Verify(command) => verify::run(global, command).await,
+        Command::Verify(command) => manager.verify(global, command).await,
         Command::Ops(command) => ops::run(global, command).await,
         Command::Console(command) => console::run(global, command).await,
         Command::Top(command) => top::run(global, command).await,

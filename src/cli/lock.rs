@@ -10,9 +10,9 @@ use super::failure::{CommandResult, Failure};
 use super::held_lease::{self, HeldLease};
 use super::interrupt::Interrupt;
 use super::key_encoding::Encoding;
-use super::store_client::messages::key_value;
 use super::{Global, output, subprocess};
 use kvraft_etcd_client::pb;
+use kvraft_store_client::messages::key_value;
 use kvraft_types::Revision;
 
 /// Time between SIGTERM and SIGKILL for a command whose lock is lost. The lock counts as lost this

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use super::failure::Failure;
 use super::{Global, connection};
 use kvraft_config::ClusterDirectory;
+use kvraft_supervisor::engine::{self, Feature};
 use kvraft_types::NodeId;
 
 /// Returns the directory that `argument` selects. `of_node` resolves a node ID. A path selects its
@@ -20,9 +21,8 @@ pub fn resolve(
         if !cluster.cluster_toml().exists() {
             return Err(connection::no_cluster(global, &cluster));
         }
-        if kvraft_config::etcd::is_etcd(cluster.path()) {
-            return Err(connection::local_etcd::unsupported("reading a node's log or recording"));
-        }
+        engine::of(cluster.path())
+            .require(Feature::ReadableFiles, "reading a node's log or recording")?;
         return of_node(&cluster, node);
     }
     let path = PathBuf::from(argument);

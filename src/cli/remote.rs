@@ -6,18 +6,17 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::chaos::Chaos;
-use super::cluster::{self, Cluster};
-use super::connection::local_etcd;
-use super::engine::{self, Engine};
-use super::etcd_cluster::{EtcdCluster, unsupported};
+use super::cluster::Cluster;
 use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
-use super::member::{self, Member};
+use super::manager::Manager;
+use super::member::Member;
 use super::output::Progress;
-use super::snapshot::{Snapshot, save};
-use super::{Command, Global, dispatch, etcd_dispatch, leader, verify};
+use super::snapshot::Snapshot;
+use super::{Command, Global, dispatch};
 use kvraft_config::{CLIENT_PORT, Endpoint, HostPort};
 use kvraft_net::tls::Credentials;
+use kvraft_store_client::probe::{self, Connected};
 use kvraft_supervisor::remote::{AttachError, Attachment, RemoteOptions};
 
 const HEADING: &str = "Global options";
@@ -116,7 +115,7 @@ impl Remote {
         }))
     }
 
-    fn exec(&self) -> Result<Option<Vec<String>>, Failure> {
+    pub(crate) fn exec(&self) -> Result<Option<Vec<String>>, Failure> {
         let ssh = (!self.arguments.ssh.is_empty()).then_some(SSH);
         let split = |command| {
             let words = shlex::split(command).filter(|words| !words.is_empty());
@@ -176,28 +175,21 @@ pub async fn run(global: &Global, command: Command) -> CommandResult {
         }
         Use::Supervisor(timeout) if remote.replaces_local_cluster() => timeout,
         Use::Session if remote.replaces_local_cluster() => Duration::ZERO,
-        _ if local_etcd::is_named(global) => return etcd_dispatch::run(global, command).await,
-        _ => return dispatch(global, command).await,
+        _ => return dispatch(global, &Manager::Supervisor, command).await,
     };
     // A signal must not kill the process, because the supervisor has a temporary directory.
     let mut interrupt = Interrupt::new()?;
     let interrupted = || Failure::new(Exit::Interrupted, "interrupted");
-    let engine = tokio::select! {
-        engine = attach(global, timeout) => engine?,
+    let store = tokio::select! {
+        store = attach(global, timeout) => store?,
         () = interrupt.signalled() => return Err(interrupted()),
     };
     let is_change = matches!(&command, Command::Member(it) if !matches!(it, Member::List(_)))
         || matches!(command, Command::Leader(_));
     let work = async {
-        match engine {
-            Engine::Etcd(client) => {
-                dispatch_to_etcd(global, &EtcdCluster::new(global, &client)?, command).await
-            }
-            Engine::Kvraft(attachment) => {
-                let remote = Remote { attachment: Some(Rc::new(attachment)), ..remote.clone() };
-                dispatch(&Global { remote, ..global.clone() }, command).await
-            }
-        }
+        let mut global = global.clone();
+        let manager = Manager::of(&mut global, store)?;
+        dispatch(&global, &manager, command).await
     };
     tokio::select! {
         biased;
@@ -210,23 +202,7 @@ pub async fn run(global: &Global, command: Command) -> CommandResult {
     }
 }
 
-/// Runs a command that would need a supervisor if the cluster were kvraft's.
-async fn dispatch_to_etcd(global: &Global, etcd: &EtcdCluster, command: Command) -> CommandResult {
-    if global.remote.exec()?.is_some() {
-        return Err(unsupported("injecting faults through --ssh or --exec"));
-    }
-    match command {
-        Command::Cluster(Cluster::Status(_)) => cluster::etcd::status(global, etcd).await,
-        Command::Cluster(Cluster::Wait(wait)) => cluster::etcd::wait(global, etcd, wait).await,
-        Command::Member(command) => member::etcd::run(global, etcd, command).await,
-        Command::Leader(command) => leader::run_on_etcd(global, etcd, command).await,
-        Command::Snapshot(Snapshot::Save(command)) => save::run(global, Some(etcd), command).await,
-        Command::Verify(command) => verify::etcd::run(global, etcd, command).await,
-        _ => Err(unsupported("this command")),
-    }
-}
-
-async fn attach(global: &Global, timeout: Duration) -> Result<Engine<Attachment>, Failure> {
+async fn attach(global: &Global, timeout: Duration) -> Result<Connected<Attachment>, Failure> {
     let (remote, tls) = (&global.remote, global.tls.credentials(None)?);
     remote.check_schemes(tls.as_ref())?;
     let (endpoints, login, exec) = (remote.endpoints.clone(), global.login.get()?, remote.exec()?);
@@ -235,8 +211,8 @@ async fn attach(global: &Global, timeout: Duration) -> Result<Engine<Attachment>
     let _progress = Progress::spinner("connecting");
     loop {
         let native = Attachment::open(options.clone());
-        match engine::connect(&remote.endpoints, options.tls.as_ref(), ETCD_TIMEOUT, native).await {
-            Ok(engine) => return Ok(engine),
+        match probe::connect(&remote.endpoints, options.tls.as_ref(), ETCD_TIMEOUT, native).await {
+            Ok(store) => return Ok(store),
             Err(AttachError::Unreachable(_)) if Instant::now() < deadline => {
                 tokio::time::sleep(RETRY_DELAY).await;
             }

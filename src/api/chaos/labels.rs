@@ -60,7 +60,8 @@ impl Fault {
     }
 }
 
-pub(crate) fn kinds_of(fault: &FaultSpec) -> Vec<&'static str> {
+/// Returns the [kinds](crate::Fault::kinds) of a fault that has not begun.
+pub fn kinds_of(fault: &FaultSpec) -> Vec<&'static str> {
     match fault {
         FaultSpec::Partition { .. } => vec!["partition"],
         FaultSpec::Isolate { .. } => vec!["isolate"],

@@ -38,7 +38,6 @@
 pub mod client;
 mod clock_fault;
 mod deprecated;
-pub mod etcd_support;
 mod fault;
 mod fault_table;
 mod grammar;
@@ -56,7 +55,7 @@ pub use fault::{
 };
 pub use fault_table::{FaultTable, FaultTableEntry};
 pub use grammar::{ParseError, SpannedSelector, groups, links, nodes};
-pub use labels::{HIDDEN, LIAR, LINK_KINDS, NODE_KINDS};
+pub use labels::{HIDDEN, LIAR, LINK_KINDS, NODE_KINDS, kinds_of};
 pub use node_fault::NodeFault;
 pub use node_selector::NodeSelector;
 pub use skewed_clock::SkewedClock;

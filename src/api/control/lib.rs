@@ -20,7 +20,6 @@ mod admin;
 pub mod call_record;
 mod client;
 mod convert;
-pub mod engine;
 mod error;
 mod faults;
 pub mod health;

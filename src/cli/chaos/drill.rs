@@ -16,9 +16,10 @@ use crate::verify;
 use crate::verify::output_files::{self, OutputFileArgs, OutputFiles};
 use crate::verify::supervisor_watchdog::SupervisorWatchdog;
 use crate::{Global, connection};
-use kvraft_chaos::{NodeSelector, etcd_support};
+use kvraft_chaos::NodeSelector;
 use kvraft_checker::judge::{Limits, SubjectVerdict};
 use kvraft_scenario::ExpectationResult;
+use kvraft_supervisor::engine::{Engine, Unsupported};
 use kvraft_supervisor::launch::StartOptions;
 use kvraft_trial::drill::exercise::{EXERCISES, Exercise, exercise};
 use kvraft_trial::drill::{Drill, DrillOptions, Score, cancel, check_preconditions};
@@ -99,8 +100,8 @@ struct ClientImpact {
 pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
     let seed = command.seed.unwrap_or_else(|| rand::random::<u32>().into());
     let directory = connection::directory(global)?;
-    let exercise = choose_exercise(&command, seed, connection::local_etcd::is_named(global))
-        .map_err(Failure::usage)?;
+    let exercise = choose_exercise(&command, seed, connection::engine(global))
+        .map_err(|refusal| Failure::usage(refusal.to_string()))?;
     // Start a supervisor if none runs, and check that the cluster is healthy.
     check_preconditions(&crate::cluster::supervisor(global).await?).await?;
     let output_files =
@@ -189,12 +190,9 @@ pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
 fn choose_exercise(
     command: &DrillCommand,
     seed: u64,
-    is_etcd: bool,
-) -> Result<&'static Exercise, String> {
-    let check = |it: &Exercise| match is_etcd {
-        true => etcd_support::check(&(it.wish)(NodeSelector::Followers)),
-        false => Ok(()),
-    };
+    engine: &'static dyn Engine,
+) -> Result<&'static Exercise, Unsupported> {
+    let check = |it: &Exercise| engine.check_fault(&(it.wish)(NodeSelector::Followers));
     let possible: Vec<_> = EXERCISES.iter().filter(|it| check(it).is_ok()).collect();
     let drawn = possible[Random::from_seed(seed).below(possible.len() as u64) as usize];
     let chosen = command.exercise.as_deref().and_then(exercise).unwrap_or(drawn);

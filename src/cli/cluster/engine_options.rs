@@ -1,13 +1,14 @@
 //! Options that make a new cluster run a real etcd.
 
+use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
-use std::{env, fs, io};
 
 use crate::failure::Failure;
 use kvraft_config::etcd::{self, EtcdSettings};
-use kvraft_config::{ClusterConfig, ClusterDirectory, ignore_not_found, replace_file};
+use kvraft_config::{ClusterConfig, ClusterDirectory};
+use kvraft_supervisor::engine::{self, Engine, EngineSettings, Etcd, Kvraft};
 
 const HEADING: &str = "Engine (for a new cluster)";
 
@@ -36,34 +37,52 @@ pub struct EngineOptions {
 }
 
 impl EngineOptions {
-    pub fn is_etcd(&self) -> bool {
+    pub fn engine(&self) -> &'static dyn Engine {
+        if self.is_etcd() { &Etcd } else { &Kvraft }
+    }
+
+    /// Returns the option that selects the engine in a suggested command, if it needs one.
+    pub fn flag(&self) -> Option<String> {
+        self.is_etcd().then(|| " --engine etcd".to_owned())
+    }
+
+    fn is_etcd(&self) -> bool {
         self.engine == Some(EngineName::Etcd)
     }
 
-    /// Finds etcd, checks it, and adapts the `config` of a new cluster. Returns `None` for kvraft.
-    pub async fn resolve(
-        &self,
-        config: &mut ClusterConfig,
-    ) -> Result<Option<EtcdSettings>, Failure> {
+    /// Puts a scenario's flags for etcd before those on the command line. Returns false if the
+    /// options do not select an etcd.
+    pub fn add_flags(&mut self, flags: &[String]) -> bool {
+        if self.is_etcd() {
+            self.etcd_flag.splice(..0, flags.iter().cloned());
+        }
+        self.is_etcd()
+    }
+
+    /// Finds the engine's program, checks it, and adapts the `config` of a new cluster.
+    pub async fn resolve(&self, config: &mut ClusterConfig) -> Result<EngineSettings, Failure> {
         if !self.is_etcd() {
             return match self.binary.is_none() && self.etcd_flag.is_empty() {
-                true => Ok(None),
+                true => Ok(EngineSettings::Kvraft),
                 false => Err(Failure::usage("--binary and --etcd-flag need --engine etcd")),
             };
         }
         let settings = EtcdSettings { binary: self.program()?, flags: self.etcd_flag.clone() };
         settings.check_flags().map_err(Failure::usage)?;
         settings.apply_to(config);
-        etcd::check_config(config).and(config.validate()).map_err(Failure::usage)?;
-        check_program(&settings).await.map(|()| Some(settings))
+        check_config(&Etcd, config)?;
+        config.validate().map_err(Failure::usage)?;
+        check_program(&settings).await.map(|()| EngineSettings::Etcd(settings))
     }
 
     /// Refuses options that differ from those with which the cluster was created.
     pub fn check_existing(&self, directory: &ClusterDirectory) -> Result<(), Failure> {
-        let (path, is_etcd) = (directory.path(), etcd::is_etcd(directory.path()));
+        let path = directory.path();
+        let engine = engine::of(path).name();
         let has_settings = self.binary.is_some() || !self.etcd_flag.is_empty();
-        if (self.engine.is_some() && self.is_etcd() != is_etcd) || (has_settings && !is_etcd) {
-            let engine = if is_etcd { "etcd" } else { "kvraft" };
+        if (self.engine.is_some() && self.engine().name() != engine)
+            || (has_settings && engine != Etcd.name())
+        {
             return Err(Failure::usage(format!("this cluster exists with the engine {engine}"))
                 .next("choose another --name, or remove it with `kvctl cluster down --purge`"));
         }
@@ -113,18 +132,18 @@ async fn check_program(settings: &EtcdSettings) -> Result<(), Failure> {
     }
 }
 
-/// Records the engine of a cluster. This must precede its `cluster.toml`, from which on other
-/// commands may start it.
-pub fn save(directory: &ClusterDirectory, etcd: Option<&EtcdSettings>) -> Result<(), Failure> {
-    let path = etcd::settings_file(directory.path());
-    let saved = match etcd {
-        // An earlier attempt to create the cluster may have left the file.
-        None => ignore_not_found(fs::remove_file(&path)),
-        Some(settings) => {
-            directory.create()?;
-            let text = settings.to_commented_toml().map_err(io::Error::other);
-            text.and_then(|text| replace_file(&path, text.as_bytes()))
-        }
-    };
-    saved.map_err(|error| Failure::failed(format!("cannot write {}: {error}", path.display())))
+/// Refuses the settings that the engine's nodes cannot follow.
+pub fn check_config(engine: &dyn Engine, config: &ClusterConfig) -> Result<(), Failure> {
+    engine.check_config(config).map_err(|refusal| Failure::usage(refusal.to_string()))
+}
+
+/// Records the engine of a new cluster.
+pub fn save(directory: &ClusterDirectory, engine: &EngineSettings) -> Result<(), Failure> {
+    if let EngineSettings::Etcd(_) = engine {
+        directory.create()?;
+    }
+    engine.save(directory.path()).map_err(|error| {
+        let path = etcd::settings_file(directory.path());
+        Failure::failed(format!("cannot write {}: {error}", path.display()))
+    })
 }

@@ -1,27 +1,27 @@
 //! `kvctl cluster`: commands for the cluster as a whole.
 
 mod disk;
-mod down;
+pub mod down;
 pub mod engine_options;
 pub mod etcd;
-mod events;
-mod fork;
+pub mod events;
+pub mod fork;
 pub mod health;
-mod list;
-mod logs;
+pub mod list;
+pub mod logs;
 pub mod options;
 mod ports;
-mod recover;
-mod restart;
-mod run;
-mod status;
-mod tls;
-mod up;
-mod wait;
+pub mod recover;
+pub mod restart;
+pub mod run;
+pub mod status;
+pub mod tls;
+pub mod up;
+pub mod wait;
 
 use std::rc::Rc;
 
-use super::failure::{CommandResult, Failure};
+use super::failure::Failure;
 use super::{Global, connection, output};
 use kvraft_config::ClusterDirectory;
 use kvraft_control::health::{ClusterReport, cluster_report};
@@ -52,23 +52,6 @@ pub enum Cluster {
     Events(events::Events),
     Fork(fork::Fork),
     Recover(recover::Recover),
-}
-
-pub async fn run(global: &Global, command: Cluster) -> CommandResult {
-    match command {
-        Cluster::Up(command) => up::run(global, command).await,
-        Cluster::Run(command) => run::run(global, command).await,
-        Cluster::Down(command) => down::run(global, command).await,
-        Cluster::Status(command) => status::run(global, command).await,
-        Cluster::Wait(command) => wait::run(global, command).await,
-        Cluster::List(command) => list::run(global, command).await,
-        Cluster::Restart(command) => restart::run(global, command).await,
-        Cluster::Tls(command) => tls::run(global, command).await,
-        Cluster::Logs(command) => logs::run(global, command).await,
-        Cluster::Events(command) => events::run(global, command).await,
-        Cluster::Fork(command) => fork::run(global, command).await,
-        Cluster::Recover(command) => recover::run(global, &command).await,
-    }
 }
 
 /// Maximum number of attempts if a supervisor accepts the connection and then breaks it.

@@ -8,6 +8,7 @@ use crate::Global;
 use crate::failure::Failure;
 use kvraft_config::{ClusterConfig, MAX_NODES, TlsMode, Transport};
 use kvraft_consensus::Algorithm;
+use kvraft_supervisor::engine::Feature;
 
 #[derive(Debug, clap::Args)]
 pub struct ClusterOptions {
@@ -38,8 +39,8 @@ impl ClusterOptions {
         let mut config = ClusterConfig::new(global.name.clone(), nodes);
         (config.consensus, config.transport) = (self.consensus, self.transport);
         config.tls.mode = if self.tls { TlsMode::Require } else { TlsMode::Off };
-        if self.engine.is_etcd() && self.settings.iter().any(|it| it.trim().starts_with("timings"))
-        {
+        let sets_timings = self.settings.iter().any(|it| it.trim().starts_with("timings"));
+        if sets_timings && !self.engine.engine().supports(Feature::NodeSettings) {
             return Err(Failure::usage("etcd takes its timings from flags")
                 .next("for example: --etcd-flag=--election-timeout=500"));
         }

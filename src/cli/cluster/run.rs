@@ -23,9 +23,9 @@ use crate::units::parse_positive_duration;
 use crate::variables::variables;
 use crate::verify::output_files::redirect_runs;
 use crate::{Global, subprocess};
-use kvraft_config::etcd::EtcdSettings;
 use kvraft_config::{ClusterConfig, ClusterDirectory, Home};
 use kvraft_control::ClusterStatus;
+use kvraft_supervisor::engine::EngineSettings;
 use kvraft_supervisor::launch::{self, LaunchError, RequestedSettings, StartOptions, Until};
 
 /// Run a command with a temporary cluster
@@ -59,9 +59,9 @@ pub struct Run {
 
 pub async fn run(global: &Global, command: Run) -> CommandResult {
     let (mut interrupt, mut config) = (Interrupt::new()?, command.cluster.config(global)?);
-    let etcd = command.cluster.engine.resolve(&mut config).await?;
+    let engine = command.cluster.engine.resolve(&mut config).await?;
     warn_about_size(config.nodes as usize, config.fault_model());
-    let mut cluster = TemporaryCluster::new(&config, etcd.as_ref())?;
+    let mut cluster = TemporaryCluster::new(&config, &engine)?;
     cluster.is_kept = command.keep_failed;
     // The command also runs for a user who has no home directory.
     if let Ok(outer) = Home::from_environment() {
@@ -96,7 +96,7 @@ impl TemporaryCluster {
     /// Creates the cluster without starting it.
     pub fn new(
         config: &ClusterConfig,
-        etcd: Option<&EtcdSettings>,
+        engine: &EngineSettings,
     ) -> Result<TemporaryCluster, Failure> {
         let temp_dir = TempDir::with_prefix("kvraft-run-").map_err(|error| {
             Failure::failed(format!("cannot create a temporary directory: {error}"))
@@ -104,7 +104,7 @@ impl TemporaryCluster {
         })?;
         let home = Home::at(temp_dir.path())?;
         let directory = home.cluster(&config.name);
-        engine_options::save(&directory, etcd)?;
+        engine_options::save(&directory, engine)?;
         launch::create(&home, config, &RequestedSettings::default())?;
         Ok(TemporaryCluster { temp_dir, home, directory, is_kept: false })
     }

@@ -1,6 +1,6 @@
 //! `kvctl cluster status`: shows the state, leader and progress of the nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use anstyle::{AnsiColor, Style};
 use serde::Serialize;
@@ -12,12 +12,12 @@ use crate::output::{self, Format};
 use crate::units::{self, short_duration};
 use kvraft_config::{Address, ClusterDirectory, Durability, HostPort, SlowMotion, TlsMode};
 use kvraft_consensus::{Algorithm, Capabilities};
-use kvraft_control::engine::is_etcd;
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, NodeState, Role, State};
 use kvraft_evidence::evidence_file;
 use kvraft_health::Problem;
 use kvraft_net::tls::cluster_mode;
+use kvraft_supervisor::engine;
 use kvraft_supervisor::remote::{Attachment, stray_endpoints};
 use kvraft_types::NodeId;
 
@@ -67,7 +67,7 @@ pub fn print(global: &Global, report: &ClusterReport) -> Result<(), Failure> {
     match global.output {
         Format::Json => {
             let (convicted, hosts) = (status.convicted(), remote.map(Attachment::hosts));
-            let engine = if is_etcd(status) { "etcd" } else { "kvraft" };
+            let engine = engine::of_status(status).name();
             output::json(&ClusterStatusOutput {
                 status,
                 engine,
@@ -116,7 +116,7 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
         if tls == TlsMode::Off { String::new() } else { format!(", TLS {tls}") },
         durability(status.durability),
         slow(status.slow),
-        etcd_versions(status),
+        engine_versions(status),
     ))?;
 
     let head = [
@@ -179,10 +179,9 @@ fn durability(durability: Durability) -> String {
     }
 }
 
-fn etcd_versions(status: &ClusterStatus) -> String {
-    let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
-    let builds = reports.filter(|_| is_etcd(status)).map(|it| format!(", {}", it.build));
-    BTreeSet::from_iter(builds).into_iter().collect()
+fn engine_versions(status: &ClusterStatus) -> String {
+    let versions = engine::of_status(status).versions(status);
+    versions.iter().map(|version| format!(", {version}")).collect()
 }
 
 fn slow(slow: SlowMotion) -> String {

@@ -9,7 +9,6 @@ use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::units::{parse_positive_duration, short_duration};
-use kvraft_config::etcd::check_config;
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion, TlsMode,
     Transport,
@@ -130,11 +129,9 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     if directory.cluster_toml().exists() {
         command.engine.check_existing(&directory)?;
     } else {
-        let etcd = command.engine.resolve(&mut config).await?;
-        if etcd.is_some() {
-            check_config(&launch::with_requested(&config, &wanted)).map_err(Failure::usage)?;
-        }
-        engine_options::save(&directory, etcd.as_ref())?;
+        let settings = command.engine.resolve(&mut config).await?;
+        engine_options::check_config(settings.engine(), &launch::with_requested(&config, &wanted))?;
+        engine_options::save(&directory, &settings)?;
     }
     let (config, new) = launch::create(&home, &config, &wanted)?;
     warn_about_size(config.nodes as usize, config.fault_model());

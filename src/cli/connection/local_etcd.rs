@@ -1,16 +1,17 @@
-//! Connections to a cluster of this machine that runs a real etcd.
+//! Connections to a cluster of this machine whose nodes serve only etcd's API.
 
-use super::{configurations, directory, is_named_client, not_running, select_addresses};
+use super::{configurations, directory, engine, is_named_client, not_running, select_addresses};
 use crate::Global;
 use crate::failure::{Exit, Failure};
-use kvraft_config::etcd::{PROCESS_NAME, data_directory, is_etcd};
+use kvraft_config::etcd::{PROCESS_NAME, data_directory};
 use kvraft_config::{Address, Endpoint, NodeConfig};
 use kvraft_etcd_client::{Client, Options};
+use kvraft_supervisor::engine::Feature;
 use kvraft_types::NodeId;
 
-/// True if the cluster that `--name` selects runs etcd, and no endpoints replace it.
+/// True if `--name` selects such a cluster, and no endpoints replace it.
 pub fn is_named(global: &Global) -> bool {
-    !global.remote.replaces_local_cluster() && directory(global).is_ok_and(|it| is_etcd(it.path()))
+    !engine(global).supports(Feature::NativeApi)
 }
 
 /// True if data commands go to that cluster. The environment may have the sockets of another one.
@@ -21,11 +22,6 @@ pub fn is_selected(global: &Global) -> bool {
         ports.any(|port| *endpoint == Endpoint::Native(Address::Tcp(port)))
     };
     is_named(global) && (is_named_client() || global.remote.endpoints.iter().all(is_own))
-}
-
-pub fn unsupported(what: &str) -> Failure {
-    Failure::usage(format!("the engine etcd does not support {what}"))
-        .next("docs/real-etcd.md lists what works with an etcd")
 }
 
 /// Creates a client without a login for the cluster, or for one of its nodes.

@@ -9,9 +9,9 @@ use std::rc::Rc;
 use bytes::Bytes;
 use tokio::sync::OnceCell;
 
-use crate::store_client::StoreClient;
 use kvraft_client::ClientError;
 use kvraft_kv::{Operation, PutRequest, Refusal, RequestOp, Transaction};
+use kvraft_store_client::StoreClient;
 use kvraft_types::LeaseId;
 
 /// New leases by the IDs of the old ones.

@@ -2,21 +2,19 @@
 
 mod archive;
 mod contents;
-mod convert;
+pub mod convert;
 mod encryption;
 mod etcd;
-mod etcd_seed;
-mod inspect;
+pub mod inspect;
 mod memory_copy;
-mod now;
-mod restore;
+pub mod now;
+pub mod restore;
 mod retention;
-pub(super) mod save;
+pub mod save;
 mod source;
 mod stream;
 
-use super::Global;
-use super::failure::{CommandResult, Failure};
+use super::failure::Failure;
 use super::output::Progress;
 use kvraft_supervisor::backup::BackupError;
 
@@ -35,16 +33,6 @@ pub enum Snapshot {
     Inspect(inspect::Inspect),
     Restore(restore::Restore),
     Convert(convert::Convert),
-}
-
-pub async fn run(global: &Global, command: Snapshot) -> CommandResult {
-    match command {
-        Snapshot::Now(command) => now::run(global, command).await,
-        Snapshot::Save(command) => save::run(global, None, command).await,
-        Snapshot::Inspect(command) => inspect::run(global, &command).await,
-        Snapshot::Restore(command) => restore::run(global, command).await,
-        Snapshot::Convert(command) => convert::run(global, command).await,
-    }
 }
 
 impl From<BackupError> for Failure {

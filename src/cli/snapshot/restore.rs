@@ -1,5 +1,7 @@
 //! `kvctl snapshot restore`: creates a new cluster from a saved snapshot.
 
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,10 +10,10 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::contents::{Contents, Summary};
-use super::etcd_seed::{EtcdSeed, find_tool};
+use super::memory_copy::memory_file;
 use super::source::{Decryption, Source};
 use super::with_progress;
-use crate::cluster::engine_options::EngineOptions;
+use crate::cluster::engine_options::{EngineOptions, check_config};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::host_data::{HostData, Replacement};
 use crate::interrupt::Interrupt;
@@ -19,7 +21,6 @@ use crate::output::{self, Format, Progress};
 use crate::revision_bump::RevisionBump;
 use crate::units::{parse_positive_duration, short_size};
 use crate::{Global, cluster};
-use kvraft_config::etcd::{EtcdSettings, check_config};
 use kvraft_config::quota::Quota;
 use kvraft_config::retention::Retention;
 use kvraft_config::{
@@ -27,8 +28,11 @@ use kvraft_config::{
 };
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::replacement::check_command;
+use kvraft_kv::StateMachine;
 use kvraft_kv::revision_bump::bump_revision;
-use kvraft_supervisor::backup::{self, BackupError, NewNode};
+use kvraft_supervisor::backup::{self, BackupError};
+use kvraft_supervisor::engine::restore::{Backup, RestoreError, Restorer, Seed};
+use kvraft_supervisor::engine::{EngineSettings, Feature};
 use kvraft_supervisor::launch::{self, StartOptions};
 use kvraft_types::Term;
 
@@ -121,36 +125,59 @@ struct SnapshotRestoreOutput<'a> {
     snapshot: &'a Summary,
 }
 
-/// Writer of a node's data.
-type Seed = Box<dyn Fn(&NewNode<'_>) -> Result<(), BackupError> + Send>;
+/// Snapshot that was read and verified.
+struct Loaded {
+    contents: Contents,
+    source: Source,
+}
+
+impl Backup for Loaded {
+    fn into_state(self) -> (StateMachine, Term) {
+        (self.contents.machine, last_term(&self.contents.summary))
+    }
+
+    fn into_etcd_snapshot(self) -> io::Result<File> {
+        let mut file = memory_file()?;
+        self.contents.write_for_etcd(&self.source, &mut file)?;
+        Ok(file)
+    }
+}
+
+impl From<RestoreError> for Failure {
+    fn from(error: RestoreError) -> Failure {
+        let failure = Failure::failed(error.to_string());
+        match error {
+            RestoreError::NoTool { etcd } => failure.next(format!(
+                "put it beside {} or on PATH (apt install etcd-server etcd-client)",
+                etcd.display()
+            )),
+            RestoreError::Conversion(_) => failure,
+            RestoreError::OverQuota { bytes, .. } => failure
+                .next("nothing was created")
+                .next(format!("raise it: --etcd-flag=--quota-backend-bytes={}", 2 * bytes)),
+        }
+    }
+}
 
 pub async fn run(global: &Global, command: Restore) -> CommandResult {
     if let Some((path, host)) = command.data.as_ref().zip(command.host.as_ref()) {
         return restore_host(global, &command, path, host).await;
     }
     let home = Home::from_environment()?;
-    let (mut config, etcd) = configure(global, &command).await?;
-    let tool = etcd.as_ref().map(find_tool).transpose()?;
+    let (mut config, settings) = configure(global, &command).await?;
+    let restorer = Restorer::new(&settings)?;
     backup::check_destination(&home, &config).map_err(|error| explain(global, error))?;
-    let (contents, source) = load(global, &command).await?;
-    let facts = contents.summary.clone();
-    let seed: Seed = match tool.zip(etcd.clone()) {
-        Some((tool, settings)) => {
-            let convert = move || EtcdSeed::new(tool, &settings, contents, &source);
-            let seed = with_progress("converting the snapshot", convert).await??;
-            Box::new(move |node| seed.write(node))
+    let loaded = load(global, &command).await?;
+    let facts = loaded.contents.summary.clone();
+    if settings.engine().supports(Feature::NodeSettings) {
+        check_for_kvraft(&command, &loaded.contents)?;
+        if facts.etcd.is_some() {
+            config.storage.history = Retention::All;
         }
-        None => {
-            drop(source);
-            check_for_kvraft(&command, &contents)?;
-            if facts.etcd.is_some() {
-                config.storage.history = Retention::All;
-            }
-            Box::new(move |node| node.write_log(&contents.machine, last_term(&contents.summary)))
-        }
-    };
+    }
+    let seed = with_progress("converting the snapshot", move || restorer.load(loaded)).await??;
     let mut interrupt = Interrupt::new()?;
-    create(global, &home, &config, etcd, seed, &mut interrupt).await?;
+    create(global, &home, &config, settings, seed, &mut interrupt).await?;
     command.bump.warn_if_missing();
     cluster::warn_about_size(config.nodes as usize, config.fault_model());
     if !command.no_start {
@@ -186,20 +213,19 @@ pub async fn run(global: &Global, command: Restore) -> CommandResult {
 async fn configure(
     global: &Global,
     command: &Restore,
-) -> Result<(ClusterConfig, Option<EtcdSettings>), Failure> {
-    if command.engine.is_etcd() && command.quota.is_some() {
-        return Err(Failure::usage("the engine etcd does not support --quota")
-            .next("use --etcd-flag=--quota-backend-bytes=BYTES"));
+) -> Result<(ClusterConfig, EngineSettings), Failure> {
+    if command.quota.is_some() {
+        command.engine.engine().require(Feature::NodeSettings, "--quota").map_err(|refusal| {
+            Failure::usage(refusal.to_string()).next("use --etcd-flag=--quota-backend-bytes=BYTES")
+        })?;
     }
     let mut config = ClusterConfig::new(global.name.clone(), command.nodes);
-    let etcd = command.engine.resolve(&mut config).await?;
+    let settings = command.engine.resolve(&mut config).await?;
     (config.transport, config.durability) = (command.transport, command.durability);
     config.tls.mode = if command.tls { TlsMode::Require } else { TlsMode::Off };
     config.storage.quota = command.quota.unwrap_or_default();
-    if etcd.is_some() {
-        check_config(&config).map_err(Failure::usage)?;
-    }
-    Ok((config, etcd))
+    check_config(settings.engine(), &config)?;
+    Ok((config, settings))
 }
 
 async fn restore_host(
@@ -208,7 +234,7 @@ async fn restore_host(
     path: &Path,
     host: &HostPort,
 ) -> CommandResult {
-    let (contents, _) = load(global, command).await?;
+    let contents = load(global, command).await?.contents;
     check_for_kvraft(command, &contents)?;
     HostData::create(path)?;
     let data = HostData::take(path, &command.replacement).await?;
@@ -242,7 +268,7 @@ async fn restore_host(
 }
 
 /// Reads the snapshot and bumps its revision.
-async fn load(global: &Global, command: &Restore) -> Result<(Contents, Source), Failure> {
+async fn load(global: &Global, command: &Restore) -> Result<Loaded, Failure> {
     let source = Source::open(&command.file, &command.decryption)?;
     let (loaded, source) =
         with_progress("checking the snapshot", move || (Contents::load(&source), source)).await?;
@@ -252,7 +278,7 @@ async fn load(global: &Global, command: &Restore) -> Result<(Contents, Source), 
     for alarm in contents.summary.etcd.iter().flat_map(|etcd| &etcd.alarms) {
         output::warn(format!("etcd had raised the alarm {alarm}, which is not restored"));
     }
-    Ok((contents, source))
+    Ok(Loaded { contents, source })
 }
 
 fn refuse(command: &Restore, why: &str) -> Failure {
@@ -296,17 +322,17 @@ async fn create(
     global: &Global,
     home: &Home,
     config: &ClusterConfig,
-    etcd: Option<EtcdSettings>,
+    settings: EngineSettings,
     seed: Seed,
     interrupt: &mut Interrupt,
 ) -> Result<(), Failure> {
     let is_interrupted = Arc::new(AtomicBool::new(false));
     let (home, config, must_stop) = (home.clone(), config.clone(), is_interrupted.clone());
     let work = with_progress("writing the data of the nodes", move || {
-        backup::create_cluster(&home, &config, etcd.as_ref(), &mut |node| {
+        backup::create_cluster(&home, &config, &settings, &mut |node| {
             seed(&node)?;
             if must_stop.load(Ordering::Relaxed) {
-                let (path, source) = (home.path().into(), std::io::ErrorKind::Interrupted.into());
+                let (path, source) = (home.path().into(), io::ErrorKind::Interrupted.into());
                 return Err(BackupError::Io { what: "restore into", path, source });
             }
             Ok(())

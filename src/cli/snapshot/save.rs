@@ -32,7 +32,6 @@ use crate::etcd_cluster::{self, EtcdCluster};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
-use crate::store_client::EtcdStore;
 use crate::units::{parse_positive_duration, short_duration, short_size};
 use crate::{Global, cluster};
 use kvraft_control::{
@@ -41,6 +40,7 @@ use kvraft_control::{
 use kvraft_kv::Query;
 use kvraft_protocol::etcd::unsigned;
 use kvraft_protocol::{AdminRequest, AdminResult, Consistency};
+use kvraft_store_client::EtcdStore;
 use kvraft_supervisor::backup::SnapshotVerifier;
 use kvraft_types::{LogIndex, NodeId, Revision, Term};
 

@@ -4,6 +4,7 @@ use crate::failure::Failure;
 use kvraft_chaos::LIAR;
 use kvraft_consensus::Algorithm;
 use kvraft_protocol::unsupported;
+use kvraft_supervisor::engine::{Engine, EngineSettings};
 use kvraft_trial::nemesis::admin_faults::AdminFaultKind;
 use kvraft_trial::nemesis::fault_kinds::{self, FAULT_KINDS, NemesisFaultKind};
 
@@ -11,10 +12,10 @@ use kvraft_trial::nemesis::fault_kinds::{self, FAULT_KINDS, NemesisFaultKind};
 pub const SETS: [&str; 3] = ["default", "all", "none"];
 
 /// Properties of a cluster that limit its faults.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub struct Target {
     pub algorithm: Algorithm,
-    pub is_etcd: bool,
+    pub engine: &'static dyn Engine,
     /// True if a node lies already: a second one could be more than the cluster tolerates.
     pub has_liar: bool,
     /// True if the cluster is protected and the user has not passed `--yes`.
@@ -23,6 +24,20 @@ pub struct Target {
     pub keeps_history: bool,
     /// Access to the nodes, if they run on other machines.
     pub remote: Option<Remote>,
+}
+
+impl Default for Target {
+    /// Returns a cluster that can take every fault.
+    fn default() -> Target {
+        Target {
+            algorithm: Algorithm::default(),
+            engine: EngineSettings::default().engine(),
+            has_liar: false,
+            is_protected: false,
+            keeps_history: false,
+            remote: None,
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -79,8 +94,7 @@ impl Target {
     fn fit(self, kind: &'static NemesisFaultKind) -> Result<&'static NemesisFaultKind, String> {
         match self.remote {
             Some(it) if !it.can_inject || kind.needs_processes() => Err(it.limit().to_owned()),
-            _ if self.is_etcd => fault_kinds::for_etcd(kind),
-            _ => Ok(kind),
+            _ => fault_kinds::for_engine(kind, self.engine).map_err(|refusal| refusal.to_string()),
         }
     }
 
@@ -120,7 +134,7 @@ mod tests {
 
     #[test]
     fn an_etcd_gets_only_the_kinds_that_it_can_take() {
-        let etcd = Target { is_etcd: true, ..Target::default() };
+        let etcd = Target { engine: &kvraft_supervisor::engine::Etcd, ..Target::default() };
         let all: Vec<_> = select(etcd, "all").unwrap().kinds.iter().map(|it| it.name).collect();
         assert!(all.contains(&"pause") && all.contains(&"disk"), "{all:?}");
         for name in ["loss", "dup", "reorder", "clock", "power-cut", "corrupt", "liar"] {

@@ -35,6 +35,7 @@ use kvraft_consensus::Algorithm;
 use kvraft_control::{ClusterStatus, SupervisorClient, VerdictReport};
 use kvraft_protocol::unsupported;
 use kvraft_scenario::ExpectationResult;
+use kvraft_supervisor::engine::{self, Feature};
 use kvraft_supervisor::launch::StartOptions;
 use kvraft_trial::history_handle::take_log;
 use kvraft_trial::run::{cluster_config, start_with_admin_faults};
@@ -226,7 +227,7 @@ impl Verify {
         let attachment = global.remote.attachment.as_ref();
         let target = Target {
             algorithm: status.consensus(),
-            is_etcd: kvraft_control::engine::is_etcd(status),
+            engine: engine::of_status(status),
             has_liar: supervisor.faults().await?.iter().any(|it| it.kinds().contains(&LIAR)),
             is_protected: !self.yes && cluster_config(status).is_some_and(|it| it.protected),
             keeps_history: cluster_config(status)
@@ -257,8 +258,8 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     let algorithm = status.consensus();
     let workload = command.workload(algorithm)?;
     let faults = command.select_faults(global, &supervisor, &status).await?;
-    if command.users && kvraft_control::engine::is_etcd(&status) {
-        return Err(connection::local_etcd::unsupported("--users"));
+    if command.users {
+        engine::of_status(&status).require(Feature::UserTrials, "--users")?;
     }
     if command.users && !algorithm.capabilities().users {
         return Err(Failure::usage(unsupported("users")));

@@ -7,8 +7,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::peers::{NAME_PREFIX, Peers, peer_url, tcp};
-use kvraft_config::etcd::{EtcdSettings, PROCESS_NAME, data_directory};
+use crate::peers::{Peers, peer_url, tcp};
+use kvraft_config::etcd::{EtcdSettings, NAME_PREFIX, PROCESS_NAME, data_directory};
 use kvraft_config::{Members, NodeConfig};
 
 pub fn etcd(config: &NodeConfig, proxy: SocketAddr) -> Result<Command> {

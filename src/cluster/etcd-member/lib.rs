@@ -27,8 +27,6 @@ mod seccomp;
 mod status;
 mod syncs;
 
-pub use peers::{NAME_PREFIX, peer_url};
-
 use std::convert::Infallible;
 use std::io::PipeReader;
 use std::net::TcpListener;
@@ -40,8 +38,8 @@ use anyhow::{Context, Result};
 use nix::unistd::fork;
 use tokio::task::{LocalSet, spawn_local};
 
+use kvraft_config::etcd::sync_filter_error_file;
 use kvraft_config::{NodeConfig, ignore_not_found};
-use kvraft_control::engine::sync_filter_error_file;
 use kvraft_node::LogFile;
 use kvraft_rpc::{Limits, Server, ServerOptions, listen};
 use kvraft_schema::control_capnp::node;

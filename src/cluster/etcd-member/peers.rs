@@ -8,9 +8,6 @@ use anyhow::{Context, Result, bail};
 use kvraft_config::{Address, ClusterDirectory, NodeConfig};
 use kvraft_types::NodeId;
 
-/// Beginning of a member's name, before the number of its node.
-pub const NAME_PREFIX: &str = "node";
-
 pub struct Peers {
     pub directory: ClusterDirectory,
 }
@@ -43,7 +40,6 @@ pub fn tcp(address: &Address) -> Result<SocketAddr> {
     }
 }
 
-/// Returns the URL that a member advertises to its peers. Go would bypass the proxy for 127.0.0.1.
 pub fn peer_url(address: &Address) -> Result<String> {
-    Ok(format!("http://0.0.0.0:{}", tcp(address)?.port()))
+    Ok(kvraft_config::etcd::peer_url(tcp(address)?.port()))
 }

@@ -30,10 +30,11 @@ use serde::Serialize;
 
 use super::core_choice::hard_state_format;
 use super::directory_lock::lock;
+use super::engine::EngineSettings;
 use super::launch::removal;
 use super::offline_log::{self, OfflineError};
 use super::state::{Mode, StateError, StateFile};
-use kvraft_config::etcd::{self, EtcdSettings};
+use kvraft_config::etcd::settings_file;
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, ConfigError, Home, HostPort, LayoutError, Members,
     NodeDirectory, create_file, json_file, new_cluster_id,
@@ -239,7 +240,7 @@ pub fn restore(
     check_destination(home, config)?;
     progress("reading and checking the snapshot".to_owned());
     let (info, machine) = load(path)?;
-    create_cluster(home, config, None, &mut |node| {
+    create_cluster(home, config, &EngineSettings::default(), &mut |node| {
         progress(format!("writing the log of node {}", node.id));
         node.write_log(&machine, info.term)
     })?;
@@ -286,13 +287,13 @@ type SeedNode<'a> = &'a mut dyn FnMut(NewNode<'_>) -> Result<(), BackupError>;
 pub fn create_cluster(
     home: &Home,
     config: &ClusterConfig,
-    etcd: Option<&EtcdSettings>,
+    engine: &EngineSettings,
     seed: SeedNode<'_>,
 ) -> Result<(), BackupError> {
     check_destination(home, config)?;
     let directory = home.cluster(&config.name);
     let mut make =
-        |staging: &ClusterDirectory| write_files(&directory, staging, config, etcd, seed);
+        |staging: &ClusterDirectory| write_files(&directory, staging, config, engine, seed);
     match directory.path().exists() {
         true => fill(&directory, &mut make),
         false => create(home, &directory, config, &mut make),
@@ -338,7 +339,7 @@ fn is_vacant(directory: &ClusterDirectory) -> Result<bool, BackupError> {
 /// because it marks the others as remains.
 fn restored_paths(directory: &ClusterDirectory) -> [PathBuf; 5] {
     let [nodes, staging] = ["nodes", RESTORING].map(|name| directory.path().join(name));
-    let engine = etcd::settings_file(directory.path());
+    let engine = settings_file(directory.path());
     [engine, directory.members_toml(), directory.supervisor_json(), nodes, staging]
 }
 
@@ -385,7 +386,7 @@ fn write_files(
     directory: &ClusterDirectory,
     staging: &ClusterDirectory,
     config: &ClusterConfig,
-    etcd: Option<&EtcdSettings>,
+    engine: &EngineSettings,
     seed: SeedNode<'_>,
 ) -> Result<(), BackupError> {
     staging.create()?;
@@ -393,11 +394,7 @@ fn write_files(
         create_file(&path, text.as_bytes()).map_err(io_error("write", &path))
     };
     write(staging.cluster_toml(), config.to_commented_toml())?;
-    if let Some(settings) = etcd {
-        let path = etcd::settings_file(staging.path());
-        let text = settings.to_commented_toml().map_err(io::Error::other);
-        write(path.clone(), text.map_err(io_error("write", &path))?)?;
-    }
+    engine.save(staging.path()).map_err(io_error("write", &settings_file(staging.path())))?;
     let mut state = StateFile::new(config, directory)?;
     state.mode = Mode::Down;
     let members = state.members();

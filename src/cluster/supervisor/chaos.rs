@@ -37,6 +37,7 @@ use std::time::Duration;
 
 use super::byzantine::check_lies;
 use super::cluster::Cluster;
+use super::engine::Unsupported;
 use super::fault_distribution::FaultDistributor;
 use super::leadership::Leadership;
 use super::named_clients::NamedClients;
@@ -144,11 +145,21 @@ impl Faults {
         Ok(InjectionResult { fault, warning, unheard })
     }
 
+    /// Refuses a fault that would have no effect.
+    fn check_engine(&self, fault: &Fault) -> Result<(), Unsupported> {
+        let Cluster { engine, directory, .. } = &*self.cluster;
+        engine.check_fault(&fault.wish)?;
+        for node in &fault.nodes {
+            if let Some(on_node) = fault.on(*node) {
+                engine.check_machine(&directory.node(*node), on_node)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Adds a fault to the state. Returns a warning for the operator.
     fn prepare(&self, fault: &Fault, yes: bool) -> Result<Option<String>, Refused> {
-        if self.cluster.is_etcd {
-            super::etcd::check_fault(&self.cluster, fault)?;
-        }
+        self.check_engine(fault).map_err(|refusal| refusal.to_string())?;
         let (view, runs) = (self.leadership.view(), self.nodes.in_state(State::Running));
         let chaos = &mut self.cluster.state_mut().chaos;
         let (id, model) = (fault.id, self.cluster.config.fault_model());

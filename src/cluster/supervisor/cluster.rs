@@ -9,6 +9,7 @@ use std::rc::Rc;
 use futures::future::LocalBoxFuture;
 use tokio::sync::watch;
 
+use crate::engine::{self, Engine};
 use crate::events::{EventLog, FURTHER_KINDS, KINDS};
 use crate::metrics::Metrics;
 use crate::remote::cluster::RemoteCluster;
@@ -39,7 +40,7 @@ pub(super) enum Phase {
 pub struct Cluster {
     pub directory: ClusterDirectory,
     pub config: ClusterConfig,
-    pub is_etcd: bool,
+    pub engine: &'static dyn Engine,
     pub metrics: Metrics,
     /// Set if the nodes run on other machines.
     pub remote: Option<Rc<RemoteCluster>>,
@@ -65,7 +66,7 @@ impl Cluster {
         let (state, events, phase) = (state.into(), events.into(), Phase::Up.into());
         let (remote, ports, updates, saved, version) = Default::default();
         Cluster {
-            is_etcd: kvraft_config::etcd::is_etcd(directory.path()),
+            engine: engine::of(directory.path()),
             directory,
             config,
             metrics,

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::etcd::node_processes;
+use super::engine::node_processes;
 use super::leak_check;
 use super::state::{Mode, StateError, StateFile};
 use kvraft_config::{Address, ClusterDirectory, ConfigError, LayoutError};

@@ -29,7 +29,7 @@ use std::{fs, io};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::cluster::Cluster;
-use super::etcd;
+use super::engine::node_processes;
 use super::fault_distribution::FaultDistributor;
 use super::leadership::Leadership;
 use super::node_actions::{LOG_TARGET as ACTION_LOG_TARGET, remove_sockets};
@@ -91,7 +91,7 @@ impl Launcher {
         let node_directory = self.cluster.directory.node(id);
         let mut command = Command::new(&self.kvnode);
         command
-            .arg(if self.cluster.is_etcd { "etcd" } else { "run" })
+            .arg(self.cluster.engine.run_command())
             .arg("--config")
             .arg(node_directory.node_toml())
             .current_dir(node_directory.path());
@@ -130,7 +130,7 @@ impl Launcher {
                 entry.is_ok_and(|entry| entry.path().extension() == Some("seg".as_ref()))
             })
         });
-        if !has_log && !self.cluster.is_etcd {
+        if !has_log && self.cluster.engine.needs_init() {
             let mut command = tokio::process::Command::new(&self.kvnode);
             command.arg("init").arg("--config").arg(node_directory.node_toml());
             match joins {
@@ -212,15 +212,15 @@ impl Launcher {
                 );
                 Exit::Unknown
             });
-            if this.cluster.is_etcd {
-                etcd::wait_for_sidecar(&this.cluster.directory.node(id)).await;
+            this.cluster.engine.wait_for_helpers(&this.cluster.directory.node(id)).await;
+            if this.cluster.engine.exits_when_removed() {
                 this.expect_exit_if_leaving(id);
             }
             this.exited(id, exit, stderr_offset);
         });
     }
 
-    /// Treats the exit of an etcd that is being removed as a stop, because etcd exits by itself.
+    /// Treats the exit of a node that is being removed as a stop.
     fn expect_exit_if_leaving(&self, id: NodeId) {
         let standing = self.cluster.state().nodes.get(&id).map(|record| record.standing);
         if standing == Some(MembershipIntent::Leaving) {
@@ -240,17 +240,16 @@ impl Launcher {
         self.cluster.state_mut().chaos.consume_one_shot_faults(id);
         let node_directory = self.cluster.directory.node(id);
         let mut stderr_tail = last_lines_from(&node_directory.stderr(), stderr_offset, 3);
-        let fatal =
-            (self.cluster.is_etcd && !stderr_tail.is_empty()).then(|| format!(": {stderr_tail}"));
+        let is_quoted = self.cluster.engine.quotes_last_output() && !stderr_tail.is_empty();
+        let quotation = is_quoted.then(|| format!(": {stderr_tail}"));
         if stderr_tail.is_empty() {
             stderr_tail = last_lines_from(&node_directory.log_file(), 0, 3);
         }
         let stderr_tail = with_port_holder(stderr_tail);
         self.nodes.transition(id, |node, now| {
             let mut actions = node.exited(now, exit, &stderr_tail);
-            // The status forgets the reason after a restart, and etcd's log buries it.
             if let Some(LifecycleAction::Tell { detail, .. }) = actions.first_mut() {
-                detail.extend(fatal);
+                detail.extend(quotation);
             }
             actions
         });
@@ -288,7 +287,7 @@ fn kill(id: NodeId, stray: &process::Identity) {
 pub fn clean_up(nodes: &Nodes) {
     for id in nodes.ids().iter().filter(|id| nodes.process(**id).is_none()) {
         let node_directory = nodes.cluster.directory.node(*id);
-        match etcd::node_processes(&node_directory) {
+        match node_processes(&node_directory) {
             Ok(strays) => strays.iter().for_each(|stray| kill(*id, stray)),
             Err(error) => {
                 tracing::warn!(

@@ -14,7 +14,7 @@ use std::{fs, io};
 use serde::{Deserialize, Serialize};
 
 use super::directory_lock::{SupervisorError, lock};
-use super::etcd::node_processes;
+use super::engine::node_processes;
 use super::relay_process;
 use super::state::StateFile;
 use kvraft_config::{Address, ClusterDirectory, ignore_not_found};

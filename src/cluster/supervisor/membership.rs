@@ -26,6 +26,7 @@ use tokio::time::Instant as TokioInstant;
 
 use super::admin_client::{AdminClient, GoalError, MembershipGoal, time_left};
 use super::cluster::Cluster;
+use super::engine::JoinOrder;
 use super::launch::removal;
 use super::leadership::Leadership;
 use super::node_actions::{START_TIMEOUT, remove_sockets};
@@ -116,8 +117,9 @@ impl Membership {
             None => self.find_or_create_joining_node(deadline).await?,
         };
         let progress = ProgressMessage { nodes: &self.nodes, node: id };
-        if self.cluster.is_etcd {
-            // etcd starts only as a member. Until then, the sidecars know it by this file.
+        let order = self.cluster.engine.join_order();
+        if order == JoinOrder::AddFirst {
+            // Until the node runs, the others know it by this file.
             let Cluster { config, directory, .. } = &*self.cluster;
             let written = self.cluster.state().write_node_config(config, directory, id);
             written.map_err(|error| error.to_string())?;
@@ -129,7 +131,7 @@ impl Membership {
         progress.report("is being added as a learner");
         let goal = MembershipGoal::Member { node: id, address };
         let view = self.admin.reach_goal(&goal, deadline, |it| progress.report(it)).await?;
-        if self.cluster.is_etcd {
+        if order == JoinOrder::AddFirst {
             self.start_joining_node(id, deadline, &progress).await?;
         }
         if !view.voters.contains(&id) {
@@ -293,8 +295,10 @@ impl Membership {
         let settled = || matches!(state(), Some(State::Running | State::CrashLooping) | None);
         let time_limit = START_TIMEOUT.min(time_left(deadline));
         self.cluster.updates.wait_until(time_limit, settled).await;
-        // etcd refuses clients until it has announced itself, which it retries only after seconds.
-        let serves = || !self.cluster.is_etcd || self.nodes.report(id).is_some_and(|it| it.ready);
+        // A node that starts as a member refuses clients until it has announced itself. etcd
+        // retries that only after seconds.
+        let is_member = self.cluster.engine.join_order() == JoinOrder::AddFirst;
+        let serves = || !is_member || self.nodes.report(id).is_some_and(|it| it.ready);
         self.cluster
             .updates
             .wait_until(time_left(deadline), || serves() || state() != Some(State::Running))

@@ -40,9 +40,8 @@ use super::state::{Mode, StateFile};
 use super::status::SupervisorProbe;
 use super::status_poll::Poller;
 use super::throughput::sample_throughput;
-use super::{byzantine, certificate_set, etcd};
+use super::{byzantine, certificate_set, engine};
 use super::{health_events, launch};
-use kvraft_config::etcd::{check_config, is_etcd};
 use kvraft_config::{ClusterConfig, ClusterDirectory, ConfigError, TlsMode, create_file};
 use kvraft_console::{Console, Token};
 use kvraft_observe::origin_policy::OriginPolicy;
@@ -90,9 +89,8 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     let _lock = lock(directory)?;
     // This process holds the lock: no other supervisor writes to the directory.
     let config = ClusterConfig::read(&directory.cluster_toml())?;
-    if is_etcd(directory.path()) {
-        check_config(&config).map_err(|why| ConfigError::wrong(&directory.cluster_toml(), why))?;
-    }
+    let supported = engine::of(directory.path()).check_config(&config);
+    supported.map_err(|why| ConfigError::wrong(&directory.cluster_toml(), why.to_string()))?;
     let kvnode = program("kvnode")?;
     let owner = match options.until_exit_of {
         Some(pid) => Some(watch_owner(pid)?),
@@ -245,13 +243,10 @@ fn find_nodes(
     directory: &ClusterDirectory,
     state: &StateFile,
 ) -> Result<RunningNodes, SupervisorError> {
+    let engine = engine::of(directory.path());
     let mut found = Vec::new();
     for (id, record) in state.live() {
-        let (recorded, node) = (record.process.as_ref(), directory.node(id));
-        let process = match is_etcd(directory.path()) {
-            true => etcd::find(recorded, &node),
-            false => process::find(recorded, &["kvnode"], &node.node_toml()),
-        };
+        let process = engine.main_process(record.process.as_ref(), &directory.node(id));
         let process = process.map_err(failed(format!("look for node {id}")))?;
         found.extend(process.map(|process| (id, process)));
     }

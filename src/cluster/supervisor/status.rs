@@ -65,21 +65,14 @@ impl Supervisor {
         let reported_pid = remote.and(node.report.as_ref()).map(|(report, _)| report.pid);
         let remote_problem = remote.filter(|_| lifecycle.state() != State::Running);
         let remote_problem = remote_problem.and_then(|cluster| cluster.problem(id));
-        let (mut client, mut report) = (record.client.clone(), node.report.clone().map(|it| it.0));
-        if self.cluster.is_etcd {
-            client = record.grpc.map_or(client, Address::Tcp);
-            report
-                .iter_mut()
-                .for_each(|it| it.links = super::etcd::outgoing_links(&self.nodes, id));
-        }
-        Some(NodeState {
+        let mut node_state = NodeState {
             node: id,
             state: lifecycle.state(),
             pid: node.process.as_ref().map(|process| process.pid()).or(reported_pid),
             since_millis: node.since_millis,
             restarts: lifecycle.restarts(),
             last_exit: lifecycle.last_exit().map(str::to_owned),
-            client,
+            client: record.client.clone(),
             peer: record.peer.clone(),
             control: Address::Unix(node_directory.socket("control")),
             http: record.http,
@@ -88,11 +81,15 @@ impl Supervisor {
             adopted: node.adopted,
             next_start_millis: lifecycle.next_start().map(|start| self.nodes.unix_millis_of(start)),
             problem: remote_problem.or(lifecycle.problem().map(str::to_owned)),
-            report,
+            report: node.report.clone().map(|(report, _)| report),
             report_millis: node.report.as_ref().map(|(_, at)| *at),
             standing: record.standing,
             progress: node.progress.clone(),
-        })
+        };
+        let reports: Vec<_> = self.nodes.reports().collect();
+        let reports: Vec<_> = reports.iter().map(|report| &**report).collect();
+        self.cluster.engine.complete_state(&mut node_state, &reports);
+        Some(node_state)
     }
 }
 

@@ -47,9 +47,6 @@ const FAST_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum time of fast polling after the last change, even if something is still missing.
 const FAST_POLL_DURATION: Duration = Duration::from_secs(10);
 
-/// Time that SIGSTOP may take to reach all threads of etcd.
-const ETCD_STOP_MILLIS: u64 = 2_000;
-
 /// Timeout of one request.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -116,11 +113,10 @@ impl Poller {
         }
     }
 
-    /// True if a paused etcd may not have stopped yet. Its other threads and its sidecar still
-    /// answer while its main thread is in a sync, or waits for a CPU.
+    /// True if a paused node may not have stopped yet.
     fn may_be_stopping(&self, id: NodeId) -> bool {
         let since = self.nodes.get(id).map_or(0, |node| node.since_millis);
-        self.cluster.is_etcd && unix_millis().abs_diff(since) < ETCD_STOP_MILLIS
+        Duration::from_millis(unix_millis().abs_diff(since)) < self.cluster.engine.pause_delay()
     }
 
     async fn request_status(

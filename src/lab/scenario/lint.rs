@@ -9,7 +9,7 @@ use super::expectation::{Expectation, OperationKind};
 use super::model::{ExpectationScope, Expected, Scenario, Step};
 use super::trigger::Condition;
 use kvraft_chaos::client::{self, ClientInjection};
-use kvraft_chaos::{ClusterView, FaultId, Injection, etcd_support};
+use kvraft_chaos::{ClusterView, FaultId, Injection};
 use kvraft_consensus::FaultModel;
 use kvraft_types::NodeId;
 
@@ -62,26 +62,6 @@ pub fn check_leaderless(scenario: &Scenario) -> Vec<Diagnostic> {
     let expected = scenario.expected().map(|(_, it)| it).filter(is_about_leaders).map(|it| &it.at);
     let what = "this needs Raft: a Byzantine cluster has fixed members and no elections";
     steps.chain(expected).map(|at| Diagnostic::new(at.clone(), what)).collect()
-}
-
-/// Returns the reasons why the scenario cannot run on a real etcd.
-pub fn check_etcd(scenario: &Scenario) -> Vec<Diagnostic> {
-    let refusal = |step: &Step| {
-        let error = |what| Diagnostic::new(step.at.clone(), what);
-        match &step.deed {
-            StepAction::Fault(fault) => etcd_support::check(fault).err().map(error),
-            StepAction::Order(AdminStep::Snapshot) => Some(
-                error("the engine etcd does not support `snapshot now`".to_owned())
-                    .help("make it take snapshots often: etcd_flags = [\"--snapshot-count=100\"]"),
-            ),
-            _ => None,
-        }
-    };
-    let lease = scenario.lease.then(|| {
-        Diagnostic::new(0..0, "the engine etcd does not support `lease = true`")
-            .help("leave it out: etcd confirms every linearizable read with a majority")
-    });
-    lease.into_iter().chain(scenario.steps.iter().filter_map(refusal)).collect()
 }
 
 fn check_nodes(scenario: &Scenario, errors: &mut Vec<Diagnostic>) {
@@ -243,23 +223,5 @@ fn check_expectation(
             wrong(what, "it can never fail: make it shorter")
         }
         _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Source, read_with_settings};
-
-    #[test]
-    fn etcd_gets_its_flags_and_refuses_by_name_what_it_lacks() {
-        let text = "name = ''\nteaches = ''\nlasts = '9s'\nlease = true\netcd_flags = ['--a=1']\n\
-                    step = [{ do = 'loss 5%' }, { do = 'disk slow 1 5s' }, { do = 'compact' },\n\
-                    { do = 'defrag' }, { do = 'snapshot now' }, { do = 'heal' }]";
-        let (scenario, settings) = read_with_settings(Source { name: "", text }).unwrap();
-        assert_eq!(settings.etcd_flags, ["--a=1"]);
-        let errors = check_etcd(&scenario);
-        let names: Vec<_> = errors.iter().map(|it| it.what.split('`').nth(1).unwrap()).collect();
-        assert_eq!(names, ["lease = true", "loss", "snapshot now"]);
     }
 }

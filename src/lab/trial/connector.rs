@@ -12,26 +12,33 @@ use super::{client, etcd};
 use kvraft_checker::history::Outcome;
 use kvraft_etcd_client::{Client, Options};
 use kvraft_kv::Refusal;
+use kvraft_supervisor::engine::{Engine, Feature};
 use kvraft_types::NodeId;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Connector {
     pub credentials: ClientCredentials,
-    /// Set if the cluster is an etcd. Any hosts and ports in it replace the addresses in
-    /// [`NodeEndpoints`], which cannot hold the name that a certificate is issued for.
-    pub etcd_members: Option<BTreeMap<NodeId, String>>,
+    pub engine: &'static dyn Engine,
+    /// Hosts and ports that replace the addresses in [`NodeEndpoints`], which cannot hold the name
+    /// that a certificate is issued for.
+    pub hosts: BTreeMap<NodeId, String>,
+}
+
+impl Default for Connector {
+    fn default() -> Connector {
+        Connector::new(ClientCredentials::default())
+    }
 }
 
 impl Connector {
     /// Creates the connector for a cluster that has a supervisor.
     pub fn new(credentials: ClientCredentials) -> Connector {
-        Connector { etcd_members: credentials.is_for_etcd().then(BTreeMap::new), credentials }
+        Connector { engine: credentials.engine(), hosts: BTreeMap::new(), credentials }
     }
 
     /// Returns the endpoint at which a node serves etcd's API.
     pub fn etcd_endpoint(&self, node: &NodeEndpoints) -> Option<String> {
-        let named = self.etcd_members.as_ref().and_then(|members| members.get(&node.node));
-        named.cloned().or(node.grpc.map(|address| address.to_string()))
+        self.hosts.get(&node.node).cloned().or(node.grpc.map(|address| address.to_string()))
     }
 
     /// Creates a client of etcd's API that tries `nodes` in order, without connecting yet.
@@ -52,9 +59,9 @@ impl Connector {
         connect_timeout: Duration,
     ) -> Option<NodeClients> {
         let etcd = self.etcd_client([node], Options { timeout, attempt_timeout: timeout / 3 }).ok();
-        let native = match self.etcd_members {
-            None => Some(connect(&node.client, &self.credentials, timeout, connect_timeout).await?),
-            Some(_) => {
+        let native = match self.engine.supports(Feature::NativeApi) {
+            true => Some(connect(&node.client, &self.credentials, timeout, connect_timeout).await?),
+            false => {
                 // Every write to a paused member would have an unknown outcome.
                 let options = Options { timeout: connect_timeout, ..Options::default() };
                 etcd.as_ref()?.with_options(options).status().await.ok()?;

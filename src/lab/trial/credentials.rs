@@ -6,13 +6,13 @@ use std::time::Duration;
 use super::check::TrialError;
 use super::node_endpoints::NodeEndpoints;
 use kvraft_client::{ClientError, Consistency, Range};
-use kvraft_config::etcd::is_etcd;
 use kvraft_config::{Address, ClusterDirectory, HostPort, PeerEndpoint};
 use kvraft_control::ClusterStatus;
 use kvraft_etcd_client::{Client, Kind, Options};
 use kvraft_net::login::Login;
 use kvraft_net::tls::{Credentials, cluster_credentials};
 use kvraft_protocol::KeyValueClient;
+use kvraft_supervisor::engine::{self, Engine, Feature, Kvraft};
 use kvraft_supervisor::remote::ClientAccess;
 use kvraft_types::ClusterId;
 
@@ -43,9 +43,10 @@ impl ClientCredentials {
             Some(access) => access.credentials(),
             None => directory.as_ref().map_or(Ok(None), cluster_credentials),
         };
+        let has_native_api = engine::of_status(status).supports(Feature::NativeApi);
         Ok(ClientCredentials {
             cluster: Some(status.cluster),
-            remote: directory.filter(|it| remote.is_some() || is_etcd(it.path())),
+            remote: directory.filter(|_| remote.is_some() || !has_native_api),
             tls: tls.map_err(|error| TrialError::NotNow(error.to_string()))?,
             login,
             witnesses: match status.consensus().capabilities().signatures {
@@ -55,8 +56,8 @@ impl ClientCredentials {
         })
     }
 
-    pub(crate) fn is_for_etcd(&self) -> bool {
-        self.remote.as_ref().is_some_and(|directory| is_etcd(directory.path()))
+    pub(crate) fn engine(&self) -> &'static dyn Engine {
+        self.remote.as_ref().map_or(&Kvraft, |directory| engine::of(directory.path()))
     }
 
     /// Returns the host that has or had `address`, if the cluster runs on other machines.
@@ -74,7 +75,7 @@ impl ClientCredentials {
     /// of refusals, and prove nothing.
     pub async fn test(&self, nodes: &[NodeEndpoints], prefix: &str) -> Result<(), TrialError> {
         let denied = |why: String| TrialError::NotNow(format!("cannot read {prefix}: {why}"));
-        if self.is_for_etcd() {
+        if !self.engine().supports(Feature::NativeApi) {
             let endpoints = nodes.iter().filter_map(|node| Some(node.grpc?.to_string()));
             let client = self.etcd_client(endpoints, Options::default()).map_err(denied)?;
             return match client.get_value(prefix.to_owned(), Consistency::Stale).await {

@@ -30,6 +30,7 @@ use kvraft_config::Address;
 use kvraft_etcd_client::survey::{Contact, Survey};
 use kvraft_etcd_client::{Client, Error, pb};
 use kvraft_protocol::KeyValueClient;
+use kvraft_supervisor::engine::Etcd;
 use kvraft_types::NodeId;
 
 /// Returns the damage that a workload can do to a version of etcd.
@@ -109,7 +110,7 @@ impl<'a> EtcdTrial<'a> {
             .map(|(node, _)| NodeEndpoints { node, client: unused(), grpc: None })
             .collect();
         let members = voters().map(|(node, it)| (node, it.client.endpoint().to_owned()));
-        let connector = Connector { credentials, etcd_members: Some(members.collect()) };
+        let connector = Connector { credentials, engine: &Etcd, hosts: members.collect() };
         let (clients, watchers) = LoadGenerator::lanes(&workload, &nodes);
         let handle = HistoryHandle::start(clients + watchers + nodes.len() as u64, Some(history));
         let below = |name| format!("{}{name}/", keys.prefix);

@@ -26,6 +26,7 @@ use kvraft_config::Address;
 use kvraft_control::{ClusterStatus, NodeStatus, SupervisorClient};
 use kvraft_etcd_client::{Client, Options, pb};
 use kvraft_scenario::ExpectationResult;
+use kvraft_supervisor::engine::Feature;
 use kvraft_types::{LogIndex, NodeId, Revision};
 
 /// Time limit for a cluster without faults to become ready.
@@ -223,7 +224,8 @@ async fn check_leases_expire(
             let count = living.len();
             let why = format!("{count} leases and {keys} keys remain without keep-alives");
             // etcd lengthens leases according to its election timeout, which is not known here.
-            if let Some(lease) = living.last().filter(|_| connector.etcd_members.is_some())
+            if !connector.engine.supports(Feature::ExactLeases)
+                && let Some(lease) = living.last()
                 && let Ok(Some(left)) = client.lease_ttl(*lease, false).await
                 && (!left.ttl.is_zero() || left.granted * 2 > LEASE_EXPIRY_TIMEOUT)
             {
@@ -310,7 +312,7 @@ async fn compare(
         }
     };
     let status = reachable().await?;
-    if connector.etcd_members.is_some() {
+    if !connector.engine.supports(Feature::StateHash) {
         return compare_etcds(&NodeEndpoints::running(&status), connector, end).await;
     }
     let first = applied(&status);

@@ -57,6 +57,7 @@ pub mod credentials;
 mod deprecated;
 pub mod disruptions;
 pub mod drill;
+pub mod engine_fit;
 pub mod etcd;
 pub mod etcd_trial;
 pub mod evidence;

@@ -17,6 +17,7 @@ use kvraft_checker::judge::{Limits, Subject, SubjectVerdict};
 use kvraft_checker::kubernetes::Log;
 use kvraft_control::ClusterStatus;
 use kvraft_scenario::ExpectationResult;
+use kvraft_supervisor::engine;
 
 /// Cluster of a trial.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -32,15 +33,13 @@ pub struct ClusterDescription {
 impl ClusterDescription {
     /// Returns the description in a supervisor's status.
     pub fn of(status: &ClusterStatus) -> ClusterDescription {
-        let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
-        let etcd =
-            reports.max_by_key(|it| &it.build).filter(|_| kvraft_control::engine::is_etcd(status));
+        let newest = engine::of_status(status).versions(status).pop();
         ClusterDescription {
             name: status.name.clone(),
             nodes: status.nodes.len(),
             transport: status.transport.as_str().to_owned(),
             durability: status.durability.as_str().to_owned(),
-            build: etcd.map_or(&status.build, |report| &report.build).clone(),
+            build: newest.unwrap_or_else(|| status.build.clone()),
         }
     }
 }

@@ -4,11 +4,13 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::clients::Clients;
-use crate::{ClusterConfig, ConfigError, Durability, Storage, TlsMode, Transport, read_toml};
+use crate::{ClusterConfig, ConfigError, Transport, read_toml};
 
 /// First argument of a member's process, by which the supervisor finds it.
 pub const PROCESS_NAME: &str = "kvraft-etcd";
+
+/// Beginning of a member's name, before the number of its node.
+pub const NAME_PREFIX: &str = "node";
 
 /// Beginnings of the flags that would take a member out of the supervisor's reach.
 const RESERVED_FLAGS: &str = "name data-dir wal-dir listen- advertise- initial-advertise- \
@@ -29,13 +31,19 @@ pub fn settings_file(cluster_directory: &Path) -> PathBuf {
     cluster_directory.join("etcd.toml")
 }
 
-pub fn is_etcd(cluster_directory: &Path) -> bool {
-    settings_file(cluster_directory).exists()
-}
-
 /// Returns a member's `--data-dir`.
 pub fn data_directory(node_directory: &Path) -> PathBuf {
     node_directory.join("etcd")
+}
+
+/// Returns the file in which a sidecar says why it cannot intercept etcd's syncs.
+pub fn sync_filter_error_file(node_directory: &Path) -> PathBuf {
+    node_directory.join("sync-filter-error")
+}
+
+/// Returns the URL that a member advertises to its peers. Go would bypass the proxy for 127.0.0.1.
+pub fn peer_url(port: u16) -> String {
+    format!("http://0.0.0.0:{port}")
 }
 
 impl EtcdSettings {
@@ -84,26 +92,6 @@ impl EtcdSettings {
     }
 }
 
-/// Refuses the settings that only kvraft's nodes can follow.
-pub fn check_config(config: &ClusterConfig) -> Result<(), String> {
-    let settings = [
-        (!config.consensus.is_default(), "--consensus bft"),
-        (config.transport != Transport::Tcp, "--transport unix"),
-        (config.durability != Durability::Fsync, "--durability"),
-        (config.tls.mode != TlsMode::Off, "--tls"),
-        (config.record, "--record"),
-        (!config.timings.slow.is_real_time(), "--slow"),
-        (config.timings.lease_clock_error_millis.is_some(), "`lease_clock_error_millis`"),
-        (config.storage != Storage::default(), "the settings in [storage]"),
-        (config.clients != Clients::default(), "the settings in [clients]"),
-        (!config.node.is_empty(), "the settings in [node]"),
-    ];
-    match settings.iter().find(|(is_set, _)| *is_set) {
-        Some((_, name)) => Err(format!("the engine etcd does not support {name}")),
-        None => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -126,8 +114,5 @@ mod tests {
         let mut config = ClusterConfig::new(Default::default(), 3);
         with(&["--election-timeout=9", "--election-timeout=600"]).apply_to(&mut config);
         assert_eq!(config.timings.election_timeout_max_millis, 1_200);
-        assert_eq!(check_config(&config), Ok(()));
-        config.record = true;
-        assert!(check_config(&config).unwrap_err().ends_with("--record"));
     }
 }

@@ -16,7 +16,6 @@ use std::time::Duration;
 use super::lint::{load, load_with_settings};
 use crate::cluster::engine_options::EngineOptions;
 use crate::cluster::{self, TemporaryCluster};
-use crate::connection::local_etcd;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::verify;
@@ -28,11 +27,13 @@ use kvraft_config::{ClusterConfig, ClusterDirectory, Home};
 use kvraft_consensus::Algorithm;
 use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_evidence::evidence_file;
-use kvraft_scenario::lint::{check_cluster, check_etcd, check_leaderless};
+use kvraft_scenario::lint::{check_cluster, check_leaderless};
 use kvraft_scenario::{ExpectationResult, Finding, Scenario, Timeline, evaluate};
+use kvraft_supervisor::engine::Feature;
 use kvraft_supervisor::launch::StartOptions;
 use kvraft_trial::check::Unmet;
 use kvraft_trial::credentials::ClientCredentials;
+use kvraft_trial::engine_fit::check_engine;
 use kvraft_trial::final_checks::{self, FinalChecks};
 use kvraft_trial::load_generator::add_kubernetes;
 use kvraft_trial::scenario_runner::{POLL_INTERVAL, TimedMessage, check_fired, set_login};
@@ -112,20 +113,20 @@ pub const CLOCK_ERROR_MILLIS: u64 = 5;
 
 pub async fn run(global: &Global, mut command: Run) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
-    let is_etcd = if command.up { command.engine.is_etcd() } else { local_etcd::is_named(global) };
-    let fits_core = |scenario: &Scenario, algorithms: &[Algorithm]| match algorithms {
-        _ if is_etcd => check_etcd(scenario),
-        _ if algorithms.iter().any(|it| !it.capabilities().stable_leader) => {
-            check_leaderless(scenario)
+    let engine = if command.up { command.engine.engine() } else { connection::engine(global) };
+    let fits_core = |scenario: &Scenario, algorithms: &[Algorithm]| {
+        let mut errors = check_engine(scenario, engine);
+        if algorithms.iter().any(|it| !it.capabilities().stable_leader) {
+            errors.extend(check_leaderless(scenario));
         }
-        _ => Vec::new(),
+        errors
     };
     let (scenario, settings) =
         load_with_settings(&command.file, |it| fits_core(it, &command.consensus))?;
     command.workloads = settings.workloads;
-    if command.engine.is_etcd() {
-        command.engine.etcd_flag.splice(..0, settings.etcd_flags);
-    } else if is_etcd && !settings.etcd_flags.is_empty() {
+    let has_taken_flags = command.engine.add_flags(&settings.etcd_flags);
+    let needs_flags = !settings.etcd_flags.is_empty() && !engine.supports(Feature::NodeSettings);
+    if needs_flags && !has_taken_flags {
         output::warn("the scenario's etcd_flags apply only to a new cluster: add --engine etcd");
     }
     if !command.up {
@@ -189,8 +190,8 @@ async fn run_on_new_cluster(
     interrupt: &mut Interrupt,
 ) -> Result<ScenarioRunResult, Failure> {
     let mut config = config.clone();
-    let etcd = command.engine.resolve(&mut config).await?;
-    let cluster = TemporaryCluster::new(&config, etcd.as_ref())?;
+    let engine = command.engine.resolve(&mut config).await?;
+    let cluster = TemporaryCluster::new(&config, &engine)?;
     let started = tokio::select! {
         started = cluster.start(config.nodes, READY_TIMEOUT) => started,
         () = interrupt.signalled() => Err(Failure::new(Exit::Interrupted, "interrupted")),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::builder::PossibleValuesParser;
 
-use super::lint::{load, load_with_settings};
+use super::lint::load_with_settings;
 use super::run::CLOCK_ERROR_MILLIS;
 use crate::Global;
 use crate::cluster::options::ClusterOptions;
@@ -19,9 +19,10 @@ use crate::output;
 use crate::units::parse_positive_duration;
 use kvraft_chaos::client::check_client_name;
 use kvraft_scenario::Scenario;
-use kvraft_scenario::lint::{check_etcd, check_leaderless};
+use kvraft_scenario::lint::check_leaderless;
 use kvraft_trial::application::plan::{self, Planner, empty_scenario, with_steps};
 use kvraft_trial::application::record::Outcome;
+use kvraft_trial::engine_fit::check_engine;
 use results::{Reproduced, Results, Verdict};
 use session::Session;
 
@@ -119,12 +120,17 @@ pub async fn run(global: &Global, mut test: Test) -> CommandResult {
     let (interrupt, mut config) = (Interrupt::new()?, test.cluster.config(global)?);
     let has_leader = config.consensus.capabilities().stable_leader;
     let scenario = match &test.scenario {
-        Some(file) if test.cluster.engine.is_etcd() => {
-            let (scenario, settings) = load_with_settings(file, check_etcd)?;
-            test.cluster.engine.etcd_flag.splice(..0, settings.etcd_flags);
+        Some(file) => {
+            let (scenario, settings) = load_with_settings(file, |scenario| {
+                let mut errors = check_engine(scenario, test.cluster.engine.engine());
+                if !has_leader {
+                    errors.extend(check_leaderless(scenario));
+                }
+                errors
+            })?;
+            test.cluster.engine.add_flags(&settings.etcd_flags);
             scenario
         }
-        Some(file) => load(file, |it| if has_leader { Vec::new() } else { check_leaderless(it) })?,
         None => empty_scenario(config.nodes).map_err(Failure::usage)?,
     };
     if scenario.expected().next().is_some() {
@@ -136,10 +142,10 @@ pub async fn run(global: &Global, mut test: Test) -> CommandResult {
     }
     config.validate().map_err(Failure::usage)?;
 
-    let etcd = test.cluster.engine.resolve(&mut config).await?;
+    let engine = test.cluster.engine.resolve(&mut config).await?;
     let mut results = Results::new(global.output, &test)?;
     let timeout = test.timeout.unwrap_or(FIRST_TIMEOUT);
-    let mut session = Session { test: &test, config, etcd, timeout, interrupt };
+    let mut session = Session { test: &test, config, engine, timeout, interrupt };
     let searched = search(&mut session, &scenario, &mut results).await;
     // A failure that was found is worth keeping, even if its reduction is interrupted.
     if searched.is_ok() || results.verdict == Verdict::Failed {

@@ -224,7 +224,7 @@ impl<'t> Results<'t> {
             (cluster.transport != Default::default())
                 .then(|| format!(" --transport {}", cluster.transport)),
             cluster.tls.then(|| " --tls".to_owned()),
-            cluster.engine.is_etcd().then(|| " --engine etcd".to_owned()),
+            cluster.engine.flag(),
             cluster
                 .engine
                 .binary

@@ -12,10 +12,10 @@ use crate::interrupt::Interrupt;
 use crate::output::Progress;
 use crate::variables::variables;
 use kvraft_config::ClusterConfig;
-use kvraft_config::etcd::EtcdSettings;
 use kvraft_control::named_clients;
 use kvraft_control::relay::Recording;
 use kvraft_scenario::Scenario;
+use kvraft_supervisor::engine::EngineSettings;
 use kvraft_supervisor::launch;
 use kvraft_trial::application::record::RunRecord;
 use kvraft_trial::application::run::{reaped, run};
@@ -25,14 +25,14 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Session<'t> {
     pub test: &'t Test,
     pub config: ClusterConfig,
-    pub etcd: Option<EtcdSettings>,
+    pub engine: EngineSettings,
     pub timeout: Duration,
     pub interrupt: Interrupt,
 }
 
 impl Session<'_> {
     pub async fn run(&mut self, name: &str, scenario: &Scenario) -> Result<RunRecord, Failure> {
-        let cluster = TemporaryCluster::new(&self.config, self.etcd.as_ref())?;
+        let cluster = TemporaryCluster::new(&self.config, &self.engine)?;
         let record = self.run_on(&cluster, name, scenario).await;
         cluster.tear_down(record).await
     }

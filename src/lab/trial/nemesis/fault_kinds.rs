@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
-use kvraft_chaos::etcd_support;
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{ClockFault, FaultSpec, LIAR, LinkSelector, Links, NodeFault, NodeSelector};
 use kvraft_consensus::{Algorithm, Lie};
 use kvraft_storage::DiskFaultPolicy;
+use kvraft_supervisor::engine::{Engine, Unsupported};
 use kvraft_types::{NodeId, Random};
 
 /// A kind of fault.
@@ -80,17 +80,25 @@ pub fn liar(algorithm: Algorithm) -> &'static NemesisFaultKind {
     if algorithm.capabilities().signatures { &TOLERATED } else { &HARMFUL }
 }
 
-/// Returns the form of `kind` that a real etcd can take, or the reason why there is none.
-pub fn for_etcd(kind: &'static NemesisFaultKind) -> Result<&'static NemesisFaultKind, String> {
-    static DISK: NemesisFaultKind = NemesisFaultKind::new("disk", 1, syncs);
-    let kind = if kind.name == DISK.name { &DISK } else { kind };
-    check_on_etcd(kind, &mut Random::from_seed(0)).map(|()| kind)
+/// Returns the form of `kind` that an engine can take.
+pub fn for_engine(
+    kind: &'static NemesisFaultKind,
+    engine: &'static dyn Engine,
+) -> Result<&'static NemesisFaultKind, Unsupported> {
+    static SYNCS_ONLY: NemesisFaultKind = NemesisFaultKind::new("disk", 1, syncs);
+    let is_limited = engine.fault_kinds().is_some();
+    let kind = if is_limited && kind.name == SYNCS_ONLY.name { &SYNCS_ONLY } else { kind };
+    check_one(kind, engine, &mut Random::from_seed(0)).map(|()| kind)
 }
 
-/// Draws one fault of `kind`, and checks that etcd can take it.
-fn check_on_etcd(kind: &NemesisFaultKind, random: &mut Random) -> Result<(), String> {
-    kind.under.map_or(Ok(()), |under| etcd_support::check(&under(random)))?;
-    etcd_support::check(&(kind.draw)(random, &[1, 2, 3, 4].map(NodeId)))
+/// Draws one fault of `kind`, and checks that the engine can take it.
+fn check_one(
+    kind: &NemesisFaultKind,
+    engine: &'static dyn Engine,
+    random: &mut Random,
+) -> Result<(), Unsupported> {
+    kind.under.map_or(Ok(()), |under| engine.check_fault(&under(random)))?;
+    engine.check_fault(&(kind.draw)(random, &[1, 2, 3, 4].map(NodeId)))
 }
 
 /// Draws the lies of the last node. It is always the same one, because a lie outlasts its fault:
@@ -314,12 +322,13 @@ mod tests {
     use super::*;
     use kvraft_chaos::{ClusterView, FaultId, Injection};
     use kvraft_consensus::FaultModel;
+    use kvraft_supervisor::engine::Etcd;
 
     #[test]
     fn etcd_can_take_every_fault_of_its_kinds() {
         let mut random = Random::from_seed(1);
-        for kind in FAULT_KINDS.iter().flat_map(for_etcd) {
-            (0..200).for_each(|_| check_on_etcd(kind, &mut random).unwrap());
+        for kind in FAULT_KINDS.iter().flat_map(|kind| for_engine(kind, &Etcd)) {
+            (0..200).for_each(|_| check_one(kind, &Etcd, &mut random).unwrap());
         }
     }
 
@@ -331,7 +340,9 @@ mod tests {
             let voters = all.clone();
             let view =
                 ClusterView { voters, all, leader: Some(NodeId(2)), ..ClusterView::default() };
-            let kinds = FAULT_KINDS.iter().chain(FAULT_KINDS.iter().flat_map(for_etcd));
+            let kinds = FAULT_KINDS
+                .iter()
+                .chain(FAULT_KINDS.iter().flat_map(|kind| for_engine(kind, &Etcd)));
             for kind in kinds.filter(|kind| kind.least_nodes <= nodes.len()) {
                 let mut random = Random::from_seed(count);
                 for _ in 0..200 {

@@ -1,8 +1,9 @@
-//! Client for the data commands. It returns the native client's results for kvraft and for etcd, so
-//! a command prints the same for both.
+//! One client for the data of kvraft and of etcd. It returns the native client's results for both,
+//! so a command prints the same for both. [`probe`] finds out which of them serves some endpoints.
 
 mod etcd;
 pub mod messages;
+pub mod probe;
 
 use bytes::Bytes;
 
@@ -10,8 +11,19 @@ pub use etcd::EtcdStore;
 use kvraft_client::load_generator::Target;
 use kvraft_client::{CasResponse, Client, ClientError, DeleteResponse, Range, RangeResponse};
 use kvraft_kv::{Answer, Expected, LeaseStatus, Operation, Outcome, Query, RangeRequest};
+use kvraft_net::tls::Credentials;
 use kvraft_protocol::{Consistency, KeyValueClient};
 use kvraft_types::{LeaseId, NodeId};
+
+/// Nodes behind a client's endpoints.
+pub struct Servers {
+    pub nodes: usize,
+    pub running: usize,
+    /// Program and version.
+    pub build: Option<String>,
+    /// Name of the transport, if there is only one that they can use.
+    pub transport: Option<&'static str>,
+}
 
 #[derive(Clone)]
 pub enum StoreClient {
@@ -20,6 +32,27 @@ pub enum StoreClient {
 }
 
 impl StoreClient {
+    /// Describes the nodes. Those of kvraft count as running once their greetings have arrived.
+    pub async fn servers(&self, tls: Option<&Credentials>) -> Servers {
+        match self {
+            Self::Kvraft(client) => {
+                let hellos = client.hellos();
+                let build = hellos.first().map(|hello| hello.build.clone());
+                let nodes = client.endpoints().len();
+                Servers { nodes, running: hellos.len(), build, transport: None }
+            }
+            Self::Etcd(etcd) => etcd.servers(tls).await,
+        }
+    }
+
+    /// Returns the number of greetings so far. etcd sends none.
+    pub fn greetings(&self) -> usize {
+        match self {
+            Self::Kvraft(client) => client.hellos().len(),
+            Self::Etcd(_) => 0,
+        }
+    }
+
     pub async fn write(&self, operation: Operation) -> Result<Outcome, ClientError> {
         match self {
             Self::Kvraft(client) => client.write(operation).await,

@@ -9,29 +9,32 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::{env, io};
 
-use super::contents::Contents;
-use super::memory_copy::memory_file;
-use super::source::Source;
-use crate::failure::Failure;
-use crate::units::short_size;
-use kvraft_config::etcd::{EtcdSettings, data_directory};
+use crate::backup::{BackupError, NewNode};
+use kvraft_config::Address;
+use kvraft_config::etcd::{EtcdSettings, NAME_PREFIX, data_directory, peer_url};
 use kvraft_config::quota::DEFAULT_BYTES;
-use kvraft_etcd_member::{NAME_PREFIX, peer_url};
 use kvraft_process::spawn::last_lines_of;
-use kvraft_supervisor::backup::{BackupError, NewNode};
+use kvraft_text::units::short_size;
+
+/// Reason why a backup cannot be restored into an etcd.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    #[error("a restore into etcd needs etcdutl (before 3.5: etcdctl)")]
+    NoTool { etcd: PathBuf },
+    #[error("cannot convert the snapshot: {0}")]
+    Conversion(io::Error),
+    #[error("the database takes {}, but etcd's quota is {}", short_size(*bytes), short_size(*quota))]
+    OverQuota { bytes: u64, quota: u64 },
+}
 
 /// Returns the program that restores snapshots, preferably the one that came with etcd.
-pub fn find_tool(settings: &EtcdSettings) -> Result<PathBuf, Failure> {
+pub fn find_tool(settings: &EtcdSettings) -> Result<PathBuf, RestoreError> {
     let path = env::var_os("PATH");
     let beside = settings.binary.parent().map(PathBuf::from);
     let directories = beside.into_iter().chain(path.iter().flat_map(env::split_paths));
     let mut tools = directories.flat_map(|it| [it.join("etcdutl"), it.join("etcdctl")]);
-    tools.find(|tool| tool.is_file()).ok_or_else(|| {
-        Failure::failed("a restore into etcd needs etcdutl (before 3.5: etcdctl)").next(format!(
-            "put it beside {} or on PATH (apt install etcd-server etcd-client)",
-            settings.binary.display()
-        ))
-    })
+    let tool = tools.find(|tool| tool.is_file());
+    tool.ok_or_else(|| RestoreError::NoTool { etcd: settings.binary.clone() })
 }
 
 /// Snapshot in etcd's format, and the program that turns it into data directories.
@@ -44,20 +47,13 @@ impl EtcdSeed {
     pub fn new(
         tool: PathBuf,
         settings: &EtcdSettings,
-        contents: Contents,
-        source: &Source,
-    ) -> Result<EtcdSeed, Failure> {
-        let failed = |error| Failure::failed(format!("cannot convert the snapshot: {error}"));
-        let mut snapshot = memory_file().map_err(failed)?;
-        contents.write_for_etcd(source, &mut snapshot).map_err(failed)?;
-        let bytes = snapshot.metadata().map_err(failed)?.len();
+        snapshot: File,
+    ) -> Result<EtcdSeed, RestoreError> {
+        let bytes = snapshot.metadata().map_err(RestoreError::Conversion)?.len();
         let quota = settings.number("quota-backend-bytes").filter(|quota| *quota > 0);
         let quota = quota.unwrap_or(DEFAULT_BYTES);
         if bytes > quota {
-            let (size, quota) = (short_size(bytes), short_size(quota));
-            let what = format!("the database takes {size}, but etcd's quota is {quota}");
-            let advice = format!("raise it: --etcd-flag=--quota-backend-bytes={}", 2 * bytes);
-            return Err(Failure::failed(what).next("nothing was created").next(advice));
+            return Err(RestoreError::OverQuota { bytes, quota });
         }
         Ok(EtcdSeed { tool, snapshot })
     }
@@ -76,7 +72,10 @@ impl EtcdSeed {
         let mut members = Vec::new();
         for member in &node.members.member {
             let name = format!("{NAME_PREFIX}{}", member.id);
-            let url = peer_url(&member.address).map_err(io::Error::other)?;
+            let Address::Tcp(address) = member.address else {
+                return Err(io::Error::other(format!("{} is no TCP address", member.address)));
+            };
+            let url = peer_url(address.port());
             if member.id == node.id {
                 command.args(["--name", &name, "--initial-advertise-peer-urls", &url]);
             }

@@ -4,15 +4,19 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 
+use super::Servers;
 use super::messages::{self, key_value, revision};
 use kvraft_client::{CasResponse, ClientError, DeleteResponse, FailureDetails};
-use kvraft_etcd_client::{Client, Error, Kind, pb};
+use kvraft_etcd_client::survey::Survey;
+use kvraft_etcd_client::{Client, Error, Kind, is_etcd, pb};
 use kvraft_kv::{
     Answer, Compare, CompareResult, CompareTarget, Expected, LeaseStatus, Operation,
     OperationResult, Outcome, PutRequest, Query, RangeRequest, Refusal, RequestOp, ResponseOp,
     Transaction, TransactionResult, after,
 };
+use kvraft_net::tls::Credentials;
 use kvraft_protocol::etcd::{signed, unsigned};
 use kvraft_protocol::{Consistency, KeyValueClient};
 use kvraft_types::{LeaseId, NodeId, Revision};
@@ -32,6 +36,24 @@ pub struct EtcdStore {
 impl EtcdStore {
     pub fn new(client: Client) -> EtcdStore {
         EtcdStore { client, page_keys: Cell::new(FIRST_PAGE_KEYS) }
+    }
+
+    pub(crate) async fn servers(&self, tls: Option<&Credentials>) -> Servers {
+        let transport = Some("tcp");
+        match Survey::take(&self.client, tls).await {
+            Ok(survey) => Servers {
+                nodes: survey.members.len(),
+                running: survey.contacts().count(),
+                build: Some(format!("etcd {}", survey.versions().join("+"))),
+                transport,
+            },
+            // Some versions give their status only to root. Then only the endpoints can be counted.
+            Err(_) => {
+                let answers = join_all(self.client.each().iter().map(is_etcd)).await;
+                let running = answers.iter().filter(|is_etcd| **is_etcd).count();
+                Servers { nodes: answers.len(), running, build: Some("etcd".to_owned()), transport }
+            }
+        }
     }
 
     pub async fn write(&self, operation: Operation) -> Result<Outcome, ClientError> {

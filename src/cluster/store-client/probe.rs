@@ -11,7 +11,8 @@ use kvraft_net::tls::Credentials;
 /// Head start of the native protocol, which spares a nearby kvraft node the second connection.
 const PROBE_DELAY: Duration = Duration::from_millis(25);
 
-pub enum Engine<T> {
+/// Connection to the store that has answered.
+pub enum Connected<T> {
     Kvraft(T),
     /// Has the client that found the etcd. It has no login.
     Etcd(Client),
@@ -24,25 +25,25 @@ pub async fn connect<T, E>(
     tls: Option<&Credentials>,
     timeout: Duration,
     native: impl Future<Output = Result<T, E>>,
-) -> Result<Engine<T>, E> {
+) -> Result<Connected<T>, E> {
     let probe = async {
         let host = |it: &Endpoint| matches!(it, Endpoint::Host { .. }).then(|| it.to_string());
         let hosts: Vec<_> = endpoints.iter().map(host).collect::<Option<_>>()?;
         let options = Options { timeout, ..Options::default() };
         let client = Client::with_tls(hosts, options, tls).ok()?;
         sleep(PROBE_DELAY).await;
-        is_etcd(&client).await.then_some(Engine::Etcd(client))
+        is_etcd(&client).await.then_some(Connected::Etcd(client))
     };
     tokio::pin!(native, probe);
     tokio::select! {
         biased;
         connected = &mut native => match connected {
-            Ok(connection) => Ok(Engine::Kvraft(connection)),
+            Ok(connection) => Ok(Connected::Kvraft(connection)),
             Err(error) => probe.await.ok_or(error),
         },
         found = &mut probe => match found {
             Some(etcd) => Ok(etcd),
-            None => native.await.map(Engine::Kvraft),
+            None => native.await.map(Connected::Kvraft),
         },
     }
 }

@@ -1,0 +1,188 @@
+//! The engine etcd, whose node is a member of a real etcd with a sidecar.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+use std::{fs, io};
+
+use futures::future::LocalBoxFuture;
+
+use super::{Engine, Feature, JoinOrder, Unsupported};
+use kvraft_chaos::NodeFault;
+use kvraft_config::clients::Clients;
+use kvraft_config::etcd::{PROCESS_NAME, data_directory, sync_filter_error_file};
+use kvraft_config::{
+    Address, ClusterConfig, Durability, NodeDirectory, Storage, TlsMode, Transport,
+};
+use kvraft_control::{ClusterStatus, LinkTraffic, NodeState, NodeStatus};
+use kvraft_process::{self as process, Identity, Process, Signal};
+
+/// Time for a sidecar to copy etcd's last output.
+const SIDECAR_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Its links are TCP streams, which cannot lose, repeat or reorder bytes. Of its disk, only the
+/// syncs can be intercepted without root, and its clock not at all.
+const FAULT_KINDS: &[&str] = &[
+    "partition",
+    "isolate",
+    "one-way",
+    "rings",
+    "bridge",
+    "cut",
+    "stall",
+    "rate",
+    "delay",
+    "pause",
+    "kill",
+    "terminate",
+    "crash-loop",
+    "slow-cpu",
+    "memory",
+    "disk-slow",
+    "disk-sync-error",
+];
+
+const MISSING_FEATURES: &[Feature] = &[
+    Feature::NativeApi,
+    Feature::NodeSettings,
+    Feature::ReadableFiles,
+    Feature::StateHash,
+    Feature::ExactLeases,
+    Feature::LeaseReads,
+    Feature::SnapshotOnRequest,
+    Feature::UserTrials,
+    Feature::Fork,
+    Feature::Recover,
+    Feature::Tls,
+    Feature::MemberRetain,
+];
+
+#[derive(Debug)]
+pub struct Etcd;
+
+impl Engine for Etcd {
+    fn name(&self) -> &'static str {
+        "etcd"
+    }
+
+    fn missing_features(&self) -> &'static [Feature] {
+        MISSING_FEATURES
+    }
+
+    fn fault_kinds(&self) -> Option<&'static [&'static str]> {
+        Some(FAULT_KINDS)
+    }
+
+    fn check_config(&self, config: &ClusterConfig) -> Result<(), Unsupported> {
+        let settings = [
+            (!config.consensus.is_default(), "--consensus bft"),
+            (config.transport != Transport::Tcp, "--transport unix"),
+            (config.durability != Durability::Fsync, "--durability"),
+            (config.tls.mode != TlsMode::Off, "--tls"),
+            (config.record, "--record"),
+            (!config.timings.slow.is_real_time(), "--slow"),
+            (config.timings.lease_clock_error_millis.is_some(), "`lease_clock_error_millis`"),
+            (config.storage != Storage::default(), "the settings in [storage]"),
+            (config.clients != Clients::default(), "the settings in [clients]"),
+            (!config.node.is_empty(), "the settings in [node]"),
+        ];
+        match settings.into_iter().find(|(is_set, _)| *is_set) {
+            Some((_, name)) => Err(Unsupported::Request { engine: self.name(), what: name.into() }),
+            None => Ok(()),
+        }
+    }
+
+    fn check_machine(&self, node: &NodeDirectory, fault: &NodeFault) -> Result<(), Unsupported> {
+        if matches!(fault, NodeFault::Disk(_))
+            && let Ok(why) = fs::read_to_string(sync_filter_error_file(node.path()))
+        {
+            let needs = "seccomp notifications (Linux 5.7)";
+            return Err(Unsupported::Machine {
+                engine: self.name(),
+                what: "disk faults",
+                needs,
+                why,
+            });
+        }
+        Ok(())
+    }
+
+    fn run_command(&self) -> &'static str {
+        "etcd"
+    }
+
+    fn needs_init(&self) -> bool {
+        false
+    }
+
+    fn main_process(
+        &self,
+        recorded: Option<&Identity>,
+        node: &NodeDirectory,
+    ) -> io::Result<Option<Process>> {
+        process::find(recorded, &[PROCESS_NAME], &data_directory(node.path()))
+    }
+
+    /// The sidecar must write the reason of the exit, and free its ports.
+    fn wait_for_helpers<'a>(&self, node: &'a NodeDirectory) -> LocalBoxFuture<'a, ()> {
+        Box::pin(async {
+            if let Ok(Some(sidecar)) = process::find(None, &["kvnode"], &node.node_toml())
+                && tokio::time::timeout(SIDECAR_TIMEOUT, sidecar.ended()).await.is_err()
+            {
+                // If this fails, the next start reports the process that holds the ports.
+                let _ = sidecar.send(Signal::Kill);
+            }
+        })
+    }
+
+    /// The status forgets the reason after a restart, and etcd's log buries it.
+    fn quotes_last_output(&self) -> bool {
+        true
+    }
+
+    /// Its other threads and its sidecar still answer while its main thread is in a sync, or waits
+    /// for a CPU.
+    fn pause_delay(&self) -> Duration {
+        Duration::from_secs(2)
+    }
+
+    /// Only the sidecars of the receivers see the traffic from a node to its peers.
+    fn complete_state(&self, state: &mut NodeState, reports: &[&NodeStatus]) {
+        if let Some(grpc) = state.grpc {
+            state.client = Address::Tcp(grpc);
+        }
+        let Some(own) = &mut state.report else { return };
+        let outgoing = reports.iter().filter_map(|report| {
+            let link = report.links.iter().find(|link| link.peer == state.node)?;
+            Some(LinkTraffic { peer: report.node, ..link.clone() })
+        });
+        own.links = outgoing.collect();
+    }
+
+    fn versions(&self, status: &ClusterStatus) -> Vec<String> {
+        let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
+        BTreeSet::from_iter(reports.map(|report| report.build.clone())).into_iter().collect()
+    }
+
+    fn join_order(&self) -> JoinOrder {
+        JoinOrder::AddFirst
+    }
+
+    fn exits_when_removed(&self) -> bool {
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kvraft_config::etcd::EtcdSettings;
+
+    #[test]
+    fn a_setting_of_kvraft_is_refused_by_name() {
+        let mut config = ClusterConfig::new(Default::default(), 3);
+        EtcdSettings { binary: "etcd".into(), flags: Vec::new() }.apply_to(&mut config);
+        assert_eq!(Etcd.check_config(&config), Ok(()));
+        config.record = true;
+        assert!(Etcd.check_config(&config).unwrap_err().to_string().ends_with("--record"));
+    }
+}

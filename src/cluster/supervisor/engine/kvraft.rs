@@ -1,0 +1,79 @@
+//! The engine kvraft, whose node is one process of `kvnode`.
+
+use std::io;
+use std::time::Duration;
+
+use futures::future::LocalBoxFuture;
+
+use super::{Engine, Feature, JoinOrder, Unsupported};
+use kvraft_chaos::NodeFault;
+use kvraft_config::{ClusterConfig, NodeDirectory};
+use kvraft_control::{ClusterStatus, NodeState, NodeStatus};
+use kvraft_process::{self as process, Identity, Process};
+
+#[derive(Debug)]
+pub struct Kvraft;
+
+impl Engine for Kvraft {
+    fn name(&self) -> &'static str {
+        "kvraft"
+    }
+
+    fn missing_features(&self) -> &'static [Feature] {
+        &[]
+    }
+
+    fn fault_kinds(&self) -> Option<&'static [&'static str]> {
+        None
+    }
+
+    fn check_config(&self, _: &ClusterConfig) -> Result<(), Unsupported> {
+        Ok(())
+    }
+
+    fn check_machine(&self, _: &NodeDirectory, _: &NodeFault) -> Result<(), Unsupported> {
+        Ok(())
+    }
+
+    fn run_command(&self) -> &'static str {
+        "run"
+    }
+
+    fn needs_init(&self) -> bool {
+        true
+    }
+
+    fn main_process(
+        &self,
+        recorded: Option<&Identity>,
+        node: &NodeDirectory,
+    ) -> io::Result<Option<Process>> {
+        process::find(recorded, &["kvnode"], &node.node_toml())
+    }
+
+    fn wait_for_helpers<'a>(&self, _: &'a NodeDirectory) -> LocalBoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
+
+    fn quotes_last_output(&self) -> bool {
+        false
+    }
+
+    fn pause_delay(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn complete_state(&self, _: &mut NodeState, _: &[&NodeStatus]) {}
+
+    fn versions(&self, _: &ClusterStatus) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn join_order(&self) -> JoinOrder {
+        JoinOrder::StartFirst
+    }
+
+    fn exits_when_removed(&self) -> bool {
+        false
+    }
+}

@@ -1,0 +1,118 @@
+//! The engine of a cluster: the store that its nodes run, kvraft or a real etcd.
+//!
+//! Other code does not ask which engine it has. It asks an [`Engine`] what that supports, and how
+//! to start, watch and add a node. [`choice`] finds the engine of a cluster, and [`restore`] fills
+//! the nodes of a new one from a backup.
+
+pub mod choice;
+mod etcd;
+mod etcd_seed;
+mod kvraft;
+pub mod restore;
+mod support;
+
+use std::fmt::Debug;
+use std::io;
+use std::time::Duration;
+
+use futures::future::LocalBoxFuture;
+
+use kvraft_chaos::{FaultSpec, NodeFault, kinds_of};
+use kvraft_config::{ClusterConfig, NodeDirectory};
+use kvraft_control::{ClusterStatus, NodeState, NodeStatus};
+use kvraft_process::{Identity, Process};
+
+pub use choice::{EngineSettings, node_processes, of, of_status};
+pub use etcd::Etcd;
+pub use kvraft::Kvraft;
+pub use support::{Feature, Unsupported};
+
+/// Order of the two steps with which a node joins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JoinOrder {
+    /// The node starts, and waits until it is added.
+    StartFirst,
+    /// The node can start only as a member.
+    AddFirst,
+}
+
+/// Store that the nodes of a cluster run.
+pub trait Engine: Debug + Sync {
+    /// Returns the name in `--engine`.
+    fn name(&self) -> &'static str;
+
+    // What it supports.
+
+    fn missing_features(&self) -> &'static [Feature];
+
+    /// Returns the supported [kinds](kvraft_chaos::Fault::kinds) of link and node faults, or `None`
+    /// for all.
+    fn fault_kinds(&self) -> Option<&'static [&'static str]>;
+
+    /// Refuses the settings that its nodes cannot follow.
+    fn check_config(&self, config: &ClusterConfig) -> Result<(), Unsupported>;
+
+    /// Refuses a supported fault that this machine does not allow on a node.
+    fn check_machine(&self, node: &NodeDirectory, fault: &NodeFault) -> Result<(), Unsupported>;
+
+    // Starting and stopping a node.
+
+    /// Returns the command of `kvnode` that runs a node.
+    fn run_command(&self) -> &'static str;
+
+    /// True if `kvnode init` must create a node's data before its first run.
+    fn needs_init(&self) -> bool;
+
+    /// Returns the process of a node that gets its signals and limits.
+    fn main_process(
+        &self,
+        recorded: Option<&Identity>,
+        node: &NodeDirectory,
+    ) -> io::Result<Option<Process>>;
+
+    /// Waits for the other processes of a node whose main process has exited.
+    fn wait_for_helpers<'a>(&self, node: &'a NodeDirectory) -> LocalBoxFuture<'a, ()>;
+
+    /// True if the event of a node's exit should quote its last output.
+    fn quotes_last_output(&self) -> bool;
+
+    /// Returns the time for which a node may still answer after SIGSTOP.
+    fn pause_delay(&self) -> Duration;
+
+    // Status.
+
+    /// Adds to the state of a node what only the reports of all nodes show.
+    fn complete_state(&self, state: &mut NodeState, reports: &[&NodeStatus]);
+
+    /// Returns the versions that the nodes run, if they are not those of kvraft's programs.
+    fn versions(&self, status: &ClusterStatus) -> Vec<String>;
+
+    // Membership.
+
+    fn join_order(&self) -> JoinOrder;
+
+    /// True if a node exits by itself when it is removed.
+    fn exits_when_removed(&self) -> bool;
+}
+
+impl dyn Engine {
+    pub fn supports(&self, feature: Feature) -> bool {
+        !self.missing_features().contains(&feature)
+    }
+
+    /// Fails if the feature is missing. `what` is the user's way to ask for it.
+    pub fn require(&self, feature: Feature, what: &str) -> Result<(), Unsupported> {
+        match self.supports(feature) {
+            true => Ok(()),
+            false => Err(Unsupported::Request { engine: self.name(), what: what.to_owned() }),
+        }
+    }
+
+    pub fn check_fault(&self, fault: &FaultSpec) -> Result<(), Unsupported> {
+        let Some(supported) = self.fault_kinds() else { return Ok(()) };
+        match kinds_of(fault).into_iter().find(|kind| !supported.contains(kind)) {
+            None => Ok(()),
+            Some(kind) => Err(Unsupported::Fault { engine: self.name(), kind, supported }),
+        }
+    }
+}
