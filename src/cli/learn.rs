@@ -17,10 +17,8 @@ use kvraft_learn::{STEPPER_THREAD, Source, catalog};
 /// any step. In a challenge one rule of Raft is off, and you cause the damage that it prevents. No
 /// cluster is needed: this command serves the page, only on this machine, until Ctrl-C. The script
 /// language is described in docs/learn.md.
-#[derive(Debug, clap::Parser)]
-#[command(
-    name = "learn",
-    after_help = "\
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
 Examples:
   kvctl learn                               choose a lesson in the browser
   kvctl learn figure-8
@@ -32,8 +30,7 @@ Examples:
 With --text, the exit code is 4 if a line without `expect-break` breaks a safety property.
 
 JSON fields: schema_version, url; with --list: lessons (name, kind, title, question); with --export:
-path, bytes, steps; with --text: title, steps (command, note, sentences, violations), conclusion"
-)]
+path, bytes, steps; with --text: title, steps (command, note, sentences, violations), conclusion")]
 pub struct Learn {
     /// Name of a lesson, a challenge or a test script of the core, or the path of a script
     lesson: Option<PathBuf>,

@@ -27,6 +27,7 @@ mod elect;
 mod env;
 mod etcd_cluster;
 mod etcd_connection;
+mod experiment;
 mod export;
 mod failure;
 mod get;
@@ -73,7 +74,7 @@ mod tests;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Args, CommandFactory, Parser, Subcommand};
 use tokio::task::LocalSet;
 
 use cluster::Cluster;
@@ -249,16 +250,54 @@ pub enum Command {
     Alarm(alarm::Alarm),
     Env(env::Env),
     Completions(completions::Completions),
+    Learn(learn::Learn),
+}
+
+/// Arguments of the commands, for the released copy of [`Command`].
+pub mod arguments {
+    pub use crate::alarm::Alarm;
+    pub use crate::audit::Audit;
+    pub use crate::auth::Auth;
+    pub use crate::auth::Role;
+    pub use crate::auth::User;
+    pub use crate::bench::Bench;
+    pub use crate::cas::Cas;
+    pub use crate::certs::CertsCommand;
+    pub use crate::chaos::Chaos;
+    pub use crate::check::Check;
+    pub use crate::cluster::Cluster;
+    pub use crate::compact::Compact;
+    pub use crate::completions::Completions;
+    pub use crate::console::Console;
+    pub use crate::defrag::Defrag;
+    pub use crate::del::Del;
+    pub use crate::doctor::Doctor;
+    pub use crate::elect::Elect;
+    pub use crate::env::Env;
+    pub use crate::export::Export;
+    pub use crate::get::Get;
+    pub use crate::import::Import;
+    pub use crate::leader::Leader;
+    pub use crate::lease::Lease;
+    pub use crate::lock::Lock;
+    pub use crate::log::Log;
+    pub use crate::member::Member;
+    pub use crate::node::Node;
+    pub use crate::ops::Ops;
+    pub use crate::put::Put;
+    pub use crate::replay::Replay;
+    pub use crate::scan::Scan;
+    pub use crate::sim::Sim;
+    pub use crate::snapshot::Snapshot;
+    pub use crate::top::Top;
+    pub use crate::txn::Txn;
+    pub use crate::verify::Verify;
+    pub use crate::watch::Watch;
 }
 
 /// Entry point of kvctl: parses the command line, runs the command and returns its exit code.
 pub fn main() -> ExitCode {
-    let matches = command_line().get_matches();
-    let outcome = match matches.subcommand_matches("learn") {
-        Some(learn) => run(parsed(&matches), async |it| learn::run(it, parsed(learn)).await),
-        None => run(parsed(&matches), async |it| remote::run(it, parsed(&matches)).await),
-    };
-    match outcome {
+    match run(Arguments::parse()) {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
             failure.print();
@@ -267,24 +306,17 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Returns all commands. [`Command`] is released, so it gains no variant for a new one.
+/// Returns the definition of all commands and options.
 pub fn command_line() -> clap::Command {
-    Arguments::command().subcommand(learn::Learn::command())
+    Arguments::command()
 }
 
-fn parsed<T: FromArgMatches>(matches: &clap::ArgMatches) -> T {
-    T::from_arg_matches(matches).unwrap_or_else(|error| error.format(&mut command_line()).exit())
-}
-
-fn run(
-    global: GlobalArguments,
-    command: impl AsyncFnOnce(&Global) -> CommandResult,
-) -> CommandResult {
+fn run(Arguments { global, command }: Arguments) -> CommandResult {
     let global =
         global.resolve(std::env::var_os("KVRAFT_NAME"), std::env::var("KVRAFT_ENDPOINTS").ok())?;
     let runtime = runtime()?;
     let local = LocalSet::new();
-    let outcome = local.block_on(&runtime, trace_context::traced(command(&global)));
+    let outcome = local.block_on(&runtime, trace_context::traced(remote::run(&global, command)));
     drop(local);
     // Do not wait for blocking tasks: an unfinished read of standard input would hang the process.
     runtime.shutdown_background();
@@ -359,5 +391,6 @@ async fn dispatch(global: &Global, manager: &Manager, command: Command) -> Comma
         Command::Alarm(command) => alarm::run(global, command).await,
         Command::Env(command) => env::run(global, command).await,
         Command::Completions(command) => completions::run(&command),
+        Command::Learn(command) => learn::run(global, command).await,
     }
 }

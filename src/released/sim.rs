@@ -226,9 +226,14 @@ pub mod scenario_runner {
     pub use kvraft_sim::scenario_state::{SimScenarioRunner as Stage, SimScenarioRunner};
 
     pub mod faults {
-        pub use kvraft_sim::scenario_runner::faults::{
-            unsupported_steps as refusals, unsupported_steps,
-        };
+        pub use self::unsupported_steps as refusals;
+        use crate::scenario::{Diagnostic, Scenario};
+        use kvraft_sim::released_scenario::to_current;
+
+        /// Returns an error for each step that the simulator does not support.
+        pub fn unsupported_steps(scenario: &Scenario) -> Vec<Diagnostic> {
+            kvraft_sim::scenario_runner::faults::unsupported_steps(&to_current(scenario))
+        }
     }
 }
 

@@ -1,30 +1,31 @@
 //! `kvctl chaos drill`: practice with an unannounced failure.
 
-use std::io::{BufWriter, IsTerminal};
-use std::pin::pin;
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use crate::check::run_blocking;
+use crate::experiment::output_files::{self, OutputFileArgs, OutputFiles};
+use crate::experiment::{Terminal, Wording};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
-use crate::output::{self, Format, Progress};
+use crate::output::{self, Format};
 use crate::units::{self, short_duration};
-use crate::verify;
-use crate::verify::output_files::{self, OutputFileArgs, OutputFiles};
-use crate::verify::supervisor_watchdog::SupervisorWatchdog;
 use crate::{Global, connection};
 use kvraft_chaos::NodeSelector;
-use kvraft_checker::judge::{Limits, SubjectVerdict};
+use kvraft_checker::judge::SubjectVerdict;
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::engine::{Engine, Unsupported};
 use kvraft_supervisor::launch::StartOptions;
 use kvraft_trial::drill::exercise::{EXERCISES, Exercise, exercise};
-use kvraft_trial::drill::{Drill, DrillOptions, Score, cancel, check_preconditions};
+use kvraft_trial::drill::{self, Drill, DrillOptions, Notice, Score, check_preconditions};
+use kvraft_trial::experiment::Experiment;
+use kvraft_trial::experiment::cluster::RunningCluster;
+use kvraft_trial::experiment::judgement::Judgement;
+use kvraft_trial::experiment::watchdog::SupervisorWatchdog;
 use kvraft_trial::statistics::Gap;
-use kvraft_trial::{Statistics, TrialRecording, TrialVerdict, report};
+use kvraft_trial::{Trial, TrialOptions, TrialRecording, TrialVerdict};
 use kvraft_types::Random;
 
 /// Practise repairing an unknown failure, and see how well it went
@@ -106,17 +107,7 @@ pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
     check_preconditions(&crate::cluster::supervisor(global).await?).await?;
     let output_files =
         OutputFiles::choose(&command.files, &output_files::runs_directory(&directory), seed)?;
-    let supervisor = directory.supervisor_address();
-    let history = BufWriter::with_capacity(256 << 10, output_files.create_files()?);
-    let plan = DrillOptions {
-        exercise,
-        seed,
-        within: command.within,
-        patience: command.patience,
-        supervisor: supervisor.clone(),
-        yes: command.yes,
-        history: Some(Box::new(history)),
-    };
+    let history = output_files.create_files()?;
     let mut interrupt = Interrupt::new()?;
     output::note(format!(
         "drill: something will fail within {}; find the cause and repair it from another terminal \
@@ -125,45 +116,35 @@ pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
         short_duration(command.patience),
         if std::io::stdin().is_terminal() { "; press Enter as soon as you notice" } else { "" }
     ));
-    let mut watchdog = SupervisorWatchdog::new(&directory, StartOptions::default());
-    // Keep the text constant, so that it does not reveal when the failure begins.
-    let progress = Progress::spinner("the drill is running");
-    let mut drill = {
-        let mut beginning = pin!(Drill::begin_as(plan, global.login.get()?));
-        loop {
-            tokio::select! {
-                begun = &mut beginning => break begun?,
-                // `Drill::begin` itself detects that the cluster is gone.
-                _ = watchdog.next_check() => {}
-                () = interrupt.signalled() => {
-                    // The fault may have just begun.
-                    cancel(&supervisor).await?;
-                    return Err(Failure::new(Exit::Interrupted, "the drill was interrupted"));
-                }
-            }
-        }
+    let supervisor = directory.supervisor_address();
+    let cluster = RunningCluster::connect(&supervisor, global.login.get()?).await?;
+    let trial = Trial::start(&cluster, TrialOptions::new(seed, drill::workload(), Some(history)));
+    let trial = trial.await?;
+    let DrillCommand { within, patience: timeout, yes, .. } = command;
+    let options = DrillOptions { exercise, seed, within, timeout, supervisor, yes };
+    let faults = Drill::new(options, trial.history_handle());
+    // The end of a closed input does not mean that the user noticed.
+    if std::io::stdin().is_terminal() {
+        tokio::task::spawn_local(notice_on_enter(faults.notice.clone()));
+    }
+    let wording = Wording {
+        // The text is constant, so that it does not reveal when the failure begins.
+        running: Some(Box::new(|_| "the drill is running".to_owned())),
+        ending: Some("the drill is over; reading every key through every node"),
+        cancelled: Some(|_| "the drill was interrupted"),
+        has_faults: true,
+        ..Wording::default()
     };
-    let repaired = wait_for_repair(&mut drill, &mut watchdog, &mut interrupt).await?;
-    drop(progress);
-    let (score, trial, injected_fault) = drill.end(repaired).await;
-    let mut record = {
-        let _progress =
-            Progress::spinner("the drill is over; reading every key through every node");
-        tokio::select! {
-            record = trial.finish() => record?,
-            () = interrupt.signalled() => {
-                return Err(verify::interrupted_failure(global, &output_files));
-            }
-        }
-    };
-    record.injuries.push(injected_fault);
-    let path = output_files.history.display().to_string();
-    let (record, cost, html) = run_blocking(move || {
-        let (cost, html) = measure_impact(&record, &path);
-        (record, cost, html)
-    })
-    .await?;
-    output_files::write(&output_files.report, &html)?;
+    let terminal = Terminal::new(global, wording, Some(&output_files));
+    let watchdog =
+        SupervisorWatchdog { directory: &directory, start_options: StartOptions::default() };
+    let experiment = Experiment { load: trial, faults, watchdog: Some(watchdog) };
+    let observed = terminal.run(experiment, &mut interrupt).await?;
+    let no_fault = || Failure::failed("the drill's fault never began");
+    let (score, _) = observed.faults.results().ok_or_else(no_fault)?;
+    let repaired = observed.faults.is_repaired();
+    let judgement = terminal.judge(observed.observations, Duration::MAX, &mut interrupt).await?;
+    let cost = measure_impact(&judgement);
     let code = match cost.verdict {
         TrialVerdict::Valid if repaired => 0,
         TrialVerdict::Unknown if repaired => Exit::Undecided as u8,
@@ -179,7 +160,7 @@ pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
         })?,
         Format::Name => output::line(score.exercise)?,
         Format::Table => {
-            print_score(&score, &cost, &record)?;
+            print_score(&score, &cost, &judgement.record)?;
             output::line(format!("\nhistory: {}", output_files.history.display()))?;
             output::line(format!("report: {}", output_files.report.display()))?;
         }
@@ -199,48 +180,25 @@ fn choose_exercise(
     check(chosen).map(|()| chosen)
 }
 
-/// Waits for the repair. Returns false if the time is over, the cluster is gone or the user
-/// interrupts.
-async fn wait_for_repair(
-    drill: &mut Drill,
-    watchdog: &mut SupervisorWatchdog<'_>,
-    interrupt: &mut Interrupt,
-) -> Result<bool, Failure> {
-    // Read Enter only from a terminal: the end of a closed input does not mean that the user
-    // noticed.
+async fn notice_on_enter(notice: Notice) {
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
-    let mut listens = std::io::stdin().is_terminal();
-    loop {
-        tokio::select! {
-            repaired = drill.watch() => return Ok(repaired),
-            cluster_exists = watchdog.next_check() => if !cluster_exists { return Ok(false) },
-            line = lines.next_line(), if listens => {
-                listens = matches!(line, Ok(Some(_)));
-                drill.notice();
-            }
-            () = interrupt.signalled() => return Ok(false),
-        }
+    while let Ok(Some(_)) = lines.next_line().await {
+        notice.give();
     }
 }
 
-/// Measures the effects on clients. Takes a while, so it must not run on an event loop.
-fn measure_impact(record: &TrialRecording, history: &str) -> (ClientImpact, String) {
-    /// Maximum search steps for each key, as in `kvctl check`.
-    const MAX_STEPS: u64 = kvraft_checker::DEFAULT_MAX_STEPS;
-    let judgement = record.judge(Limits { steps: MAX_STEPS, go_on: &mut |_| true });
-    let statistics = Statistics::of(record);
+fn measure_impact(Judgement { result, statistics, .. }: &Judgement) -> ClientImpact {
     let writes = || statistics.operations.iter().filter(|count| count.f != "read");
-    let violated = judgement.subjects.iter();
+    let violated = result.subjects.iter();
     let violated = violated.filter(|it| matches!(it.verdict, SubjectVerdict::Violated(_)));
-    let cost = ClientImpact {
+    ClientImpact {
         acknowledged_writes: writes().map(|count| count.ok).sum(),
         refused_writes: writes().map(|count| count.fail).sum(),
         unknown_writes: writes().map(|count| count.info).sum(),
         longest_gap: statistics.longest_gap,
-        verdict: judgement.verdict,
+        verdict: result.verdict,
         violated_keys: violated.count(),
-    };
-    (cost, report::html(record, &judgement, &statistics, history))
+    }
 }
 
 fn print_score(score: &Score, cost: &ClientImpact, record: &TrialRecording) -> Result<(), Failure> {
@@ -264,7 +222,7 @@ fn print_score(score: &Score, cost: &ClientImpact, record: &TrialRecording) -> R
     let lost = match (cost.verdict, cost.violated_keys) {
         (TrialVerdict::Valid, _) => "no acknowledged writes".to_owned(),
         (_, 0) => record
-            .expectations
+            .checks
             .iter()
             .find(|it| it.held == ExpectationResult::No)
             .map_or("could not be checked".to_owned(), |it| format!("{}: {}", it.name, it.detail)),

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
-use kvraft_scenario::{Diagnostic, LiveSettings, Scenario, Source, read, read_with_settings};
+use kvraft_scenario::{Diagnostic, Scenario, Source, read};
 use kvraft_sim::scenario_runner::faults::unsupported_steps;
 use kvraft_text as text;
 
@@ -79,23 +79,16 @@ pub fn load(
     path: &Path,
     refusals: impl Fn(&Scenario) -> Vec<Diagnostic>,
 ) -> Result<Scenario, Failure> {
-    load_with_settings(path, refusals).map(|(scenario, _)| scenario)
-}
-
-/// Same as [`load`], but also returns the settings for a live cluster.
-pub fn load_with_settings(
-    path: &Path,
-    refusals: impl Fn(&Scenario) -> Vec<Diagnostic>,
-) -> Result<(Scenario, LiveSettings), Failure> {
-    let (name, text) = (path.display().to_string(), read_text(path)?);
+    let name = path.display().to_string();
+    let text = read_text(path)?;
     let source = Source { name: &name, text: &text };
     let refuse = |mistakes: &[Diagnostic]| {
         Failure::usage(format!("{name} cannot be run\n{}", render_diagnostics(source, mistakes)))
             .next("see ops/scenarios/README.md for the format")
     };
-    let (scenario, settings) = read_with_settings(source).map_err(|mistakes| refuse(&mistakes))?;
+    let scenario = read(source).map_err(|mistakes| refuse(&mistakes))?;
     match refusals(&scenario).as_slice() {
-        [] => Ok((scenario, settings)),
+        [] => Ok(scenario),
         mistakes => Err(refuse(mistakes)),
     }
 }

@@ -5,7 +5,6 @@ mod pool;
 mod render;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -178,13 +177,7 @@ impl Sim {
         let defaults = SimulationOptions::default();
         if let Some(path) = &self.scenario {
             let scenario = crate::chaos::load(path, unsupported_steps)?;
-            let (nodes, duration) = ((scenario.nodes, scenario.nodes), scenario.lasts);
-            return Ok(SimulationOptions {
-                nodes,
-                duration,
-                scenario: Some(Arc::new(scenario)),
-                ..defaults
-            });
+            return Ok(kvraft_sim::swarm::options_for(scenario));
         }
         let duration = self.duration.unwrap_or(defaults.duration);
         Ok(SimulationOptions { nodes: self.nodes, duration, ..defaults })

@@ -1,23 +1,23 @@
 //! `kvctl verify` on an etcd that somebody else runs.
 
-use std::time::Duration;
-
 use super::faults::{SETS, Target};
-use super::output_files::temporary_runs_directory;
-use super::{Verify, check_and_report, exit_code, render};
+use super::{Verify, render};
 use crate::Global;
 use crate::etcd_cluster::{self, EtcdCluster, unsupported};
+use crate::experiment::output_files::temporary_runs_directory;
+use crate::experiment::{Terminal, Wording, exit_code};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
-use crate::output::{self, Progress};
+use crate::output;
 use kvraft_config::Home;
 use kvraft_consensus::Algorithm;
 use kvraft_etcd_client::Options;
 use kvraft_etcd_client::survey::Survey;
 use kvraft_trial::check::Unmet;
 use kvraft_trial::credentials::ClientCredentials;
-use kvraft_trial::etcd_trial::{EtcdTrial, OwnKeys, danger, numbered_voters};
-use kvraft_trial::{HistoryHandle, TrialCheck, Workload};
+use kvraft_trial::experiment::Experiment;
+use kvraft_trial::foreign_etcd::{ForeignEtcd, NoFaults, OwnKeys, danger, numbered_voters};
+use kvraft_trial::{Trial, TrialCheck, TrialOptions, Workload};
 
 pub async fn run(global: &Global, etcd: &EtcdCluster, command: Verify) -> CommandResult {
     Target::default().select(&command.faults)?;
@@ -35,8 +35,8 @@ pub async fn run(global: &Global, etcd: &EtcdCluster, command: Verify) -> Comman
     };
     etcd_cluster::voter(&survey, None)?;
     let workload = safe_workload(&command, &survey)?;
-    let (tls, login) = (etcd.tls.clone(), global.login.get()?);
-    let credentials = ClientCredentials { tls, login, ..Default::default() };
+    let login = global.login.get()?;
+    let credentials = ClientCredentials { tls: etcd.tls.clone(), login, ..Default::default() };
     let voters = survey.voters().map(|it| it.client.endpoint());
     let client = credentials.etcd_client(voters, Options::default()).map_err(Failure::usage)?;
     let keys = OwnKeys::new(client);
@@ -46,29 +46,23 @@ pub async fn run(global: &Global, etcd: &EtcdCluster, command: Verify) -> Comman
     keys.test().await.map_err(unusable)?;
     announce(&survey, &keys);
 
-    let mut trial = EtcdTrial::start(&survey, &keys, credentials, seed, workload, history);
-    if command.has_kubernetes() {
-        trial.add_kubernetes();
-    }
-    let handle = trial.history_handle.clone();
-    let interrupted = tokio::select! {
-        () = wait_for_end(&handle, command.duration) => false,
-        () = interrupt.signalled() => true,
+    let cluster = ForeignEtcd::new(&survey, keys.clone(), credentials);
+    let trial = Trial::start_on_foreign(cluster, TrialOptions::new(seed, workload, Some(history)));
+    let wording = Wording {
+        ending: Some("reading every key through every node"),
+        ..render::progress(trial.history_handle(), command.duration)
     };
-    let progress = Progress::spinner("reading every key through every node");
-    let record = tokio::select! {
-        record = trial.finish() => record.map_err(Failure::from),
-        () = interrupt.signalled() => Err(unchecked()
-            .next(format!("check the recorded history: kvctl check {}", files.history.display()))),
-    };
-    drop(progress);
+    let terminal = Terminal::new(global, wording, Some(&files));
+    let faults = NoFaults { duration: command.duration, clock: trial.history_handle().clone() };
+    let experiment = Experiment { load: trial, faults, watchdog: None };
+    let observed = terminal.run(experiment, &mut interrupt).await;
     let cleaned = clean_up(global, &keys).await;
-    let mut record = record?;
-    record.expectations.push(TrialCheck::new("clean-up", cleaned));
-    let (_, judgement) =
-        check_and_report(global, &command, record, &handle, &files, interrupted, &mut interrupt)
-            .await?;
-    Ok(exit_code(judgement.verdict))
+    let observed = observed?;
+    let mut record = observed.observations;
+    record.checks.push(TrialCheck::new("clean-up", cleaned));
+    let judgement = terminal.judge(record, command.check_timeout, &mut interrupt).await?;
+    command.print(global, &judgement, &files, observed.end)?;
+    Ok(exit_code(&[judgement.result.verdict]))
 }
 
 /// Leaves out the workloads that can damage a member. Fails if the user has named one of them.
@@ -98,16 +92,9 @@ fn announce(survey: &Survey, keys: &OwnKeys) {
     }
 }
 
-async fn wait_for_end(history: &HistoryHandle, duration: Duration) {
-    let (progress, elapsed) = (Progress::spinner(""), || Duration::from_nanos(history.now()));
-    while elapsed() < duration && history.trouble().is_none() {
-        progress.message(render::client_progress(&history.progress(), elapsed(), duration));
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-}
-
 async fn clean_up(global: &Global, keys: &OwnKeys) -> Result<String, Unmet> {
-    let (prefix, flag) = (&keys.prefix, global.flag());
+    let prefix = &keys.prefix;
+    let flag = global.flag();
     match keys.delete().await {
         Ok(count) => Ok(format!("the {count} keys {prefix}… were deleted")),
         Err(error) => {

@@ -7,6 +7,7 @@ use kvraft_protocol::unsupported;
 use kvraft_supervisor::engine::{Engine, EngineSettings};
 use kvraft_trial::nemesis::admin_faults::AdminFaultKind;
 use kvraft_trial::nemesis::fault_kinds::{self, FAULT_KINDS, NemesisFaultKind};
+use kvraft_trial::nemesis::random_faults::Selection;
 
 /// Names of sets. A set omits the kinds that the cluster cannot take.
 pub const SETS: [&str; 3] = ["default", "all", "none"];
@@ -52,12 +53,6 @@ impl Remote {
             false => "no faults can be injected without --ssh or --exec",
         }
     }
-}
-
-#[derive(Default)]
-pub struct Selection {
-    pub kinds: Vec<&'static NemesisFaultKind>,
-    pub admin_kinds: Vec<AdminFaultKind>,
 }
 
 impl Target {

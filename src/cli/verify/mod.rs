@@ -1,51 +1,45 @@
 //! `kvctl verify`: runs clients and faults, and checks the results.
 //!
-//! [`trial`](kvraft_trial) and [`verify`](kvraft_checker) do the work. This module selects the
-//! files, decides when the run ends and prints the results.
+//! This module configures an [experiment](kvraft_trial::experiment) with random faults, and prints
+//! the results.
 
 pub mod etcd;
 mod faults;
-pub mod output_files;
 pub mod render;
-pub mod start;
-pub mod supervisor_watchdog;
 
 use std::collections::BTreeMap;
-use std::io::{BufWriter, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::OptionFuture;
 
-use self::faults::{Remote, Selection, Target};
-use self::output_files::{OutputFileArgs, OutputFiles};
-use self::supervisor_watchdog::SupervisorWatchdog;
-use super::check::{CheckResult, render as checked, run_blocking};
-use super::failure::{CommandResult, Exit, Failure};
+use self::faults::{Remote, Target};
+use super::check::{CheckResult, render as checked};
+use super::experiment::output_files::{self, OutputFileArgs, OutputFiles};
+use super::experiment::{Terminal, Wording, exit_code, start};
+use super::failure::{CommandResult, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Progress};
 use super::{Global, cluster, connection, units};
 use kvraft_chaos::LIAR;
-use kvraft_checker::judge::{self, Limits};
+use kvraft_checker::judge;
 use kvraft_config::ClusterDirectory;
 use kvraft_config::retention::Retention;
 use kvraft_consensus::Algorithm;
 use kvraft_control::{ClusterStatus, SupervisorClient, VerdictReport};
 use kvraft_protocol::unsupported;
-use kvraft_scenario::ExpectationResult;
+use kvraft_scenario::{ExpectationResult, UnknownWorkload};
 use kvraft_supervisor::engine::{self, Feature};
 use kvraft_supervisor::launch::StartOptions;
-use kvraft_trial::history_handle::take_log;
-use kvraft_trial::run::{cluster_config, start_with_admin_faults};
+use kvraft_trial::experiment::cluster::{RunningCluster, cluster_config};
+use kvraft_trial::experiment::judgement::Judgement;
+use kvraft_trial::experiment::watchdog::SupervisorWatchdog;
+use kvraft_trial::experiment::{End, Experiment};
+use kvraft_trial::nemesis::random_faults::{RandomFaultOptions, RandomFaults, Selection};
 use kvraft_trial::users::UserTrial;
-use kvraft_trial::verdict::judge_with_log;
-use kvraft_trial::workload::{KUBERNETES, parse_kinds};
-use kvraft_trial::{
-    HistoryHandle, Statistics, Trial, TrialError, TrialOptions, TrialRecording, TrialResult,
-    TrialVerdict, Workload, WorkloadKind, WorkloadReads, report,
-};
+use kvraft_trial::workload::with_default;
+use kvraft_trial::{Trial, TrialOptions, Workload, WorkloadKind, WorkloadReads};
 
 /// Inject random faults while clients use the cluster, and verify its guarantees
 ///
@@ -170,8 +164,6 @@ pub enum ReadConsistencyArg {
 
 /// Time allowed for the cluster to become ready before the trial.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum search steps for each key, as in `kvctl check`.
-const MAX_STEPS: u64 = kvraft_checker::DEFAULT_MAX_STEPS;
 
 impl Verify {
     /// Chooses the seed and creates the files of the run. Also returns the history's writer.
@@ -179,9 +171,9 @@ impl Verify {
         let seed = self.seed.unwrap_or_else(|| rand::random::<u32>().into());
         let files = OutputFiles::choose(&self.files, runs, seed)?;
         output::note(format!("seed {seed}, history in {}", files.history.display()));
-        let history = BufWriter::with_capacity(256 << 10, files.create_files()?);
+        let history = files.create_files()?;
         self.junit.iter().try_for_each(|path| output_files::create(path).map(drop))?;
-        Ok((seed, files, Box::new(history)))
+        Ok((seed, files, history))
     }
 
     fn workload(&self, algorithm: Algorithm) -> Result<Workload, Failure> {
@@ -195,7 +187,7 @@ impl Verify {
             },
             ..Workload::default()
         };
-        workload.validate().map_err(Failure::usage)?;
+        workload.validate().map_err(|why| Failure::usage(why.to_string()))?;
         Ok(workload)
     }
 
@@ -203,9 +195,11 @@ impl Verify {
         let is_possible =
             |kind: &WorkloadKind| algorithm.capabilities().leases || !kind.needs_leases();
         if self.workloads == ["all"] {
-            return Ok(WorkloadKind::ALL.into_iter().filter(is_possible).collect());
+            return Ok(WorkloadKind::ALL.iter().copied().filter(is_possible).collect());
         }
-        let kinds = parse_kinds(&self.workloads).map_err(Failure::usage)?;
+        let kinds: Result<_, UnknownWorkload> =
+            self.workloads.iter().map(|it| it.parse()).collect();
+        let kinds = with_default(kinds.map_err(|why| Failure::usage(why.to_string()))?);
         match kinds.iter().find(|kind| !is_possible(kind)) {
             Some(kind) => Err(Failure::usage(unsupported(&format!(
                 "leases, which the workload {kind} needs"
@@ -214,8 +208,29 @@ impl Verify {
         }
     }
 
-    fn has_kubernetes(&self) -> bool {
-        self.workloads.iter().any(|name| name == "all" || name == KUBERNETES)
+    /// Prints the verdict, and writes it as JUnit XML if that was asked for.
+    fn print(
+        &self,
+        global: &Global,
+        judgement: &Judgement,
+        output_files: &OutputFiles,
+        end: End,
+    ) -> Result<(), Failure> {
+        let Judgement { record, result, statistics, took } = judgement;
+        let checked =
+            CheckResult { history: record.history(), subjects: &result.subjects, elapsed: *took };
+        if let Some(path) = &self.junit {
+            checked::write_junit(&render::junit(&checked, record, statistics), path)?;
+        }
+        let summary = render::TrialSummary {
+            record,
+            verdict: result.verdict,
+            statistics,
+            checked,
+            output_files,
+            interrupted: end == End::Interrupted,
+        };
+        summary.print(global)
     }
 
     async fn select_faults(
@@ -257,7 +272,7 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     let status = supervisor.status().await?;
     let algorithm = status.consensus();
     let workload = command.workload(algorithm)?;
-    let faults = command.select_faults(global, &supervisor, &status).await?;
+    let selection = command.select_faults(global, &supervisor, &status).await?;
     if command.users {
         engine::of_status(&status).require(Feature::UserTrials, "--users")?;
     }
@@ -266,103 +281,58 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     }
     start::wait_until_writable(global, &supervisor, READY_TIMEOUT).await?;
     let mut interrupt = Interrupt::new()?;
-    let (seed, output_files, history) =
-        command.create_files(&output_files::runs_directory(&directory))?;
-    let setup = TrialOptions {
-        seed,
-        workload,
-        faults: faults.kinds,
-        supervisor: directory.supervisor_address(),
-        yes: command.yes,
-        history: Some(history),
-    };
+    let (seed, files, history) = command.create_files(&output_files::runs_directory(&directory))?;
     let users = match command.users {
         true => Some(start_users(global, &directory, &supervisor.status().await?, seed).await?),
         false => None,
     };
     let login =
         users.as_ref().map_or_else(|| global.login.get(), |users| Ok(Some(users.admin())))?;
-    let worked = async {
-        let started =
-            start_with_admin_faults(setup, login, &faults.admin_kinds, command.has_kubernetes());
-        let (mut trial, handle) = match started.await {
+    let options = TrialOptions {
+        joins: selection.joins(),
+        compaction: selection.compaction(),
+        ..TrialOptions::new(seed, workload, Some(history))
+    };
+    let fault_options =
+        RandomFaultOptions { seed, selection, duration: command.duration, yes: command.yes };
+    let observed = async {
+        let started = async {
+            let cluster = RunningCluster::connect(&directory.supervisor_address(), login).await?;
+            Trial::start(&cluster, options).await.map(|trial| (cluster, trial))
+        };
+        let (cluster, trial) = match started.await {
             Ok(started) => started,
             Err(error) => {
                 return Err(cluster::health::explain(global, &supervisor, error.into()).await);
             }
         };
-        let mut watchdog = SupervisorWatchdog::new(&directory, StartOptions::default());
-        let interrupted =
-            wait_for_end(&mut trial, command.duration, &mut watchdog, &mut interrupt).await;
-        finish(global, trial, &mut interrupt, &output_files)
-            .await
-            .map(|it| (it, handle, interrupted))
+        let wording = Wording {
+            ending: Some("healing the faults and reading every key through every node"),
+            has_faults: true,
+            ..render::progress(trial.history_handle(), command.duration)
+        };
+        let watchdog =
+            SupervisorWatchdog { directory: &directory, start_options: StartOptions::default() };
+        let faults = RandomFaults::start(&cluster, fault_options, trial.history_handle());
+        let experiment = Experiment { load: trial, faults, watchdog: Some(watchdog) };
+        let terminal = Terminal::new(global, wording, Some(&files));
+        terminal.run(experiment, &mut interrupt).await.map(|observed| (terminal, observed))
     };
-    let worked = worked.await;
+    let observed = observed.await;
     // Even after an error, because the users' setup may lock out other clients.
     let user_checks = OptionFuture::from(users.map(UserTrial::finish)).await;
-    let (mut record, handle, interrupted) = worked?;
-    record.expectations.extend(user_checks.into_iter().flatten());
-    let (record, judgement) = check_and_report(
-        global,
-        &command,
-        record,
-        &handle,
-        &output_files,
-        interrupted,
-        &mut interrupt,
-    )
-    .await?;
+    let (terminal, observed) = observed?;
+    let mut record = observed.observations;
+    record.checks.extend(user_checks.into_iter().flatten());
+    let judgement = terminal.judge(record, command.check_timeout, &mut interrupt).await?;
+    command.print(global, &judgement, &files, observed.end)?;
     // Add the verdict to the cluster's history and metrics. A cluster that is gone has neither.
     if let Ok(supervisor) = cluster::supervisor(global).await
-        && let Err(error) = supervisor.judged(&verdict_report(&record, &judgement)).await
+        && let Err(error) = supervisor.judged(&verdict_report(&judgement)).await
     {
         output::warn(format!("cannot add the verdict to the cluster's history: {error}"));
     }
-    Ok(exit_code(judgement.verdict))
-}
-
-/// Checks the history, writes the reports and prints the verdict.
-async fn check_and_report(
-    global: &Global,
-    command: &Verify,
-    record: TrialRecording,
-    handle: &HistoryHandle,
-    output_files: &OutputFiles,
-    interrupted: bool,
-    interrupt: &mut Interrupt,
-) -> Result<(TrialRecording, TrialResult), Failure> {
-    let (record, judgement, took) =
-        check_with_progress(record, handle, command.check_timeout, interrupt).await?;
-    let statistics = Statistics::of(&record);
-    let path = output_files.history.display().to_string();
-    output_files::write(
-        &output_files.report,
-        &report::html(&record, &judgement, &statistics, &path),
-    )?;
-    let checked =
-        CheckResult { history: record.history(), subjects: &judgement.subjects, elapsed: took };
-    if let Some(path) = &command.junit {
-        checked::write_junit(&render::junit(&checked, &record, &statistics), path)?;
-    }
-    let summary = render::TrialSummary {
-        record: &record,
-        verdict: judgement.verdict,
-        statistics: &statistics,
-        checked,
-        output_files,
-        interrupted,
-    };
-    summary.print(global)?;
-    Ok((record, judgement))
-}
-
-fn exit_code(verdict: TrialVerdict) -> u8 {
-    match verdict {
-        TrialVerdict::Valid => 0,
-        TrialVerdict::Violation => Exit::Violated as u8,
-        TrialVerdict::Unknown => Exit::Undecided as u8,
-    }
+    Ok(exit_code(&[judgement.result.verdict]))
 }
 
 async fn start_users(
@@ -371,7 +341,8 @@ async fn start_users(
     status: &ClusterStatus,
     seed: u64,
 ) -> Result<UserTrial, Failure> {
-    let (operator, recovery) = (global.login.get()?, directory.path().join("verify-login.json"));
+    let operator = global.login.get()?;
+    let recovery = directory.path().join("verify-login.json");
     let progress = Progress::spinner("setting up users");
     let users = UserTrial::start(status, operator, &recovery, seed).await?;
     drop(progress);
@@ -380,114 +351,21 @@ async fn start_users(
 }
 
 /// Converts the verdict into the form that the supervisor expects.
-fn verdict_report(record: &TrialRecording, judgement: &TrialResult) -> VerdictReport {
+fn verdict_report(Judgement { record, result, .. }: &Judgement) -> VerdictReport {
     let mut violations = BTreeMap::<String, u64>::new();
-    for subject in &judgement.subjects {
+    for subject in &result.subjects {
         if let judge::SubjectVerdict::Violated(violation) = &subject.verdict {
             *violations.entry(violation.property.name().to_owned()).or_default() += 1;
         }
     }
-    let broken =
-        record.expectations.iter().filter(|it| it.held == ExpectationResult::No).count() as u64;
+    let broken = record.checks.iter().filter(|it| it.held == ExpectationResult::No).count() as u64;
     if broken > 0 {
         violations.insert("expectation".to_owned(), broken);
     }
     VerdictReport {
-        verdict: judgement.verdict.name().to_owned(),
+        verdict: result.verdict.name().to_owned(),
         seed: record.seed,
         operations: record.history().operations.len() as u64,
         violations,
-    }
-}
-
-/// Waits until the time is over or the cluster is gone. Returns true if interrupted.
-async fn wait_for_end(
-    trial: &mut Trial,
-    duration: Duration,
-    watchdog: &mut SupervisorWatchdog<'_>,
-    interrupt: &mut Interrupt,
-) -> bool {
-    let progress = Progress::spinner("");
-    let mut tick = tokio::time::interval(Duration::from_millis(100));
-    loop {
-        tokio::select! {
-            _ = tick.tick() => {}
-            () = interrupt.signalled() => return true,
-        }
-        let elapsed = trial.elapsed();
-        if elapsed >= duration || trial.trouble().is_some() || !watchdog.check_if_due().await {
-            return false;
-        }
-        progress.message(render::progress(trial, elapsed, duration));
-    }
-}
-
-/// Heals all faults first. Only then may the user leave.
-async fn finish(
-    global: &Global,
-    mut trial: Trial,
-    interrupt: &mut Interrupt,
-    output_files: &OutputFiles,
-) -> Result<TrialRecording, Failure> {
-    let _progress =
-        Progress::spinner("healing the faults and reading every key through every node");
-    // A fault that cannot be healed ends by itself. The record will report it.
-    let _ = trial.heal().await;
-    tokio::select! {
-        record = trial.finish() => Ok(record?),
-        () = interrupt.signalled() => Err(interrupted_failure(global, output_files)),
-    }
-}
-
-/// Checks the history in its own thread.
-pub async fn check_with_progress(
-    record: TrialRecording,
-    handle: &HistoryHandle,
-    timeout: Duration,
-    interrupt: &mut Interrupt,
-) -> Result<(TrialRecording, TrialResult, Duration), Failure> {
-    let began = Instant::now();
-    let done = Arc::new(AtomicUsize::new(0));
-    let progress = Progress::count("checking keys", record.history().keys.len() as u64);
-    let stop = Arc::new(std::sync::atomic::AtomicBool::new(false));
-    let (is_done, is_stopped) = (Arc::clone(&done), Arc::clone(&stop));
-    let log = take_log(handle);
-    let work = run_blocking(move || {
-        let mut go_on = |keys| {
-            is_done.store(keys, Ordering::Relaxed);
-            began.elapsed() < timeout && !is_stopped.load(Ordering::Relaxed)
-        };
-        let judgement =
-            judge_with_log(&record, &log, Limits { steps: MAX_STEPS, go_on: &mut go_on });
-        (record, judgement, began.elapsed())
-    });
-    tokio::pin!(work);
-    let mut tick = tokio::time::interval(Duration::from_millis(100));
-    loop {
-        tokio::select! {
-            judged = &mut work => return judged,
-            _ = tick.tick() => progress.position(done.load(Ordering::Relaxed) as u64),
-            // Keys that are not checked by now remain unknown.
-            () = interrupt.signalled() => stop.store(true, Ordering::Relaxed),
-        }
-    }
-}
-
-/// Creates the failure for a user who leaves before the end.
-pub fn interrupted_failure(global: &Global, output_files: &OutputFiles) -> Failure {
-    let status = format!("kvctl{} chaos status", global.flag());
-    let what =
-        format!("interrupted; no more faults will begin ({status}), and nothing was checked");
-    Failure::new(Exit::Interrupted, what)
-        .next(format!("check the recorded history: kvctl check {}", output_files.history.display()))
-}
-
-impl From<TrialError> for Failure {
-    fn from(error: TrialError) -> Failure {
-        match error {
-            TrialError::Control(error) => error.into(),
-            TrialError::Invalid(why) => Failure::usage(why),
-            TrialError::NotNow(_) | TrialError::Recording(_) => Failure::failed(error.to_string()),
-        }
     }
 }

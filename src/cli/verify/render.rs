@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::OutputFiles;
 use crate::Global;
 use crate::check::{CheckResult, render};
+use crate::experiment::Wording;
 use crate::failure::Failure;
 use crate::output::{self, Format};
 use crate::units::{short_duration, timestamp};
@@ -18,7 +19,8 @@ use kvraft_trial::disruptions::DisruptionTotals;
 use kvraft_trial::history_writer::TrialProgress;
 use kvraft_trial::statistics::{FaultKindStatistics, Spread};
 use kvraft_trial::verdict::ClusterDescription;
-use kvraft_trial::{Statistics, Trial, TrialCheck, TrialRecording, TrialVerdict, Workload};
+use kvraft_trial::workload::listed;
+use kvraft_trial::{HistoryHandle, Statistics, TrialCheck, TrialRecording, TrialVerdict, Workload};
 
 /// Data to print.
 pub struct TrialSummary<'a> {
@@ -57,15 +59,17 @@ struct HistoryFile<'a> {
     xxh3: &'a str,
 }
 
-/// Describes the progress of a running trial.
-pub fn progress(trial: &Trial, elapsed: Duration, duration: Duration) -> String {
-    let (faults, now) = trial.in_force();
-    let clients = client_progress(&trial.progress(), elapsed, duration);
-    let separator = if now.is_empty() { "" } else { ", now " };
-    format!("{clients}; {faults} faults{separator}{}", now.join(" and "))
+/// Returns the words for the progress of a trial that runs for `duration`.
+pub fn progress(history: &HistoryHandle, duration: Duration) -> Wording<'static> {
+    let history = history.clone();
+    let running = move |faults: Option<String>| {
+        let clients = client_progress(&history.progress(), history.elapsed(), duration);
+        faults.map_or(clients.clone(), |faults| format!("{clients}; {faults}"))
+    };
+    Wording { running: Some(Box::new(running)), ..Wording::default() }
 }
 
-pub fn client_progress(seen: &TrialProgress, elapsed: Duration, duration: Duration) -> String {
+fn client_progress(seen: &TrialProgress, elapsed: Duration, duration: Duration) -> String {
     let silent = seen.acknowledged.map(Duration::from_nanos).unwrap_or_default();
     let silent = match elapsed.saturating_sub(silent) {
         short if short < Duration::from_millis(300) => String::new(),
@@ -101,12 +105,12 @@ impl TrialSummary<'_> {
             interrupted: self.interrupted,
             seed: self.record.seed,
             workload: &self.record.workload,
-            allowed_faults: &self.record.faults,
-            cluster: &self.record.about,
+            allowed_faults: &self.record.allowed_faults,
+            cluster: &self.record.cluster,
             build: VERSION,
             began_unix_millis: self.record.began_unix_millis,
             statistics: self.statistics,
-            expectations: &self.record.expectations,
+            expectations: &self.record.checks,
             check: render::to_json(&self.checked),
             history: HistoryFile {
                 path: self.output_files.history.display().to_string(),
@@ -162,7 +166,7 @@ impl TrialSummary<'_> {
             ))?;
         }
         output::line(describe_disruptions(&self.statistics.casualties))?;
-        for expectation in &self.record.expectations {
+        for expectation in &self.record.checks {
             let held = result_label(expectation.held);
             output::line(format!("{}: {held}: {}", expectation.name, expectation.detail))?;
         }
@@ -200,16 +204,16 @@ impl TrialSummary<'_> {
     }
 
     fn print_verdict(&self, check: &render::CheckJson<'_>) -> Result<(), Failure> {
-        let TrialRecording { seed, workload, about, recording, .. } = self.record;
-        let kinds: Vec<_> = workload.kinds.iter().map(|kind| kind.name()).collect();
+        let TrialRecording { seed, workload, cluster, recording, .. } = self.record;
+        let kinds: Vec<_> = listed(&workload.kinds).map(|kind| kind.name()).collect();
         output::line(format!(
             "\n{} clients ({}), {}, transport {}, durability {}, build {}, {}",
             workload.clients,
             kinds.join(", "),
-            output::nodes(about.nodes),
-            about.transport,
-            about.durability,
-            about.build,
+            output::nodes(cluster.nodes),
+            cluster.transport,
+            cluster.durability,
+            cluster.build,
             timestamp(self.record.began_unix_millis),
         ))?;
         let lines = recording.lines;
@@ -290,7 +294,7 @@ pub fn junit(
     ] {
         suite.add_property((format!("casualties.{name}"), count.to_string()));
     }
-    for TrialCheck { name, held, detail } in &record.expectations {
+    for TrialCheck { name, held, detail } in &record.checks {
         let kind = match held {
             ExpectationResult::Yes => None,
             ExpectationResult::No => Some(NonSuccessKind::Failure),

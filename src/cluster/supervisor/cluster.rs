@@ -10,7 +10,7 @@ use futures::future::LocalBoxFuture;
 use tokio::sync::watch;
 
 use crate::engine::{self, Engine};
-use crate::events::{EventLog, FURTHER_KINDS, KINDS};
+use crate::events::{EventLog, KINDS};
 use crate::metrics::Metrics;
 use crate::remote::cluster::RemoteCluster;
 use crate::state::{NodeRecord, StateFile, addresses_in};
@@ -125,10 +125,7 @@ impl Cluster {
     }
 
     fn append_event(&self, node: Option<NodeId>, kind: &str, detail: &str, fault: Option<&Fault>) {
-        debug_assert!(
-            KINDS.contains(&kind) || FURTHER_KINDS.contains(&kind),
-            "unknown event kind {kind}"
-        );
+        debug_assert!(KINDS.contains(&kind), "unknown event kind {kind}");
         tracing::info!(target: LOG_TARGET, node = node.map(|node| node.0), kind, "{detail}");
         self.events.borrow_mut().record(unix_millis(), node, kind, detail, fault);
         self.metrics.event(kind);

@@ -39,11 +39,11 @@ pub(crate) const FAULT_FIRED: &str = "fault-fired";
 /// Kind of the event for a lasting change of the cluster's health.
 pub(crate) const HEALTH_CHANGED: &str = "health-changed";
 
-/// Kinds of events besides [`KINDS`], whose length is released.
-pub(crate) const FURTHER_KINDS: [&str; 3] = [LIAR_CONVICTED, FAULT_FIRED, HEALTH_CHANGED];
-
-/// Kinds of events about the nodes, faults and trials of a cluster with Raft.
-pub const KINDS: [&str; 37] = [
+/// All kinds of events.
+pub(crate) const KINDS: &[&str] = &[
+    FAULT_FIRED,
+    HEALTH_CHANGED,
+    LIAR_CONVICTED,
     "alert-fires",
     "alert-over",
     "cluster-down",

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
-use super::events::{FURTHER_KINDS, KINDS};
+use super::events::KINDS;
 use kvraft_chaos::client::{CLIENT_KINDS, ClientFault};
 use kvraft_chaos::{Fault, HIDDEN, LIAR, LINK_KINDS, NODE_KINDS};
 use kvraft_checker::judge::Property;
@@ -121,7 +121,7 @@ impl Metrics {
     }
 
     fn initialise_series(&self) {
-        for kind in KINDS.iter().chain(&FURTHER_KINDS) {
+        for kind in KINDS {
             self.events.with_label_values(&[kind]);
         }
         for kind in CLIENT_KINDS.map(client_label) {

@@ -13,14 +13,21 @@ use kvraft_chaos::{FaultSpec, NodeSelector};
 /// Action of a step.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StepAction {
-    /// The step only marks a moment from which something is expected, or its text is a fault of
-    /// named clients, a compaction or a defragmentation.
+    /// The step only marks a moment from which something is expected.
     Nothing,
-    /// Injects a fault.
+    /// Injects a fault into nodes or their links.
     Fault(FaultSpec),
+    /// Injects a fault into named clients.
+    ClientFault(ClientInjection),
     /// Ends all faults.
     Heal,
-    Order(AdminStep),
+    Admin(AdminStep),
+}
+
+impl StepAction {
+    pub(crate) fn is_fault(&self) -> bool {
+        matches!(self, StepAction::Fault(_) | StepAction::ClientFault(_))
+    }
 }
 
 /// Operator's request.
@@ -57,34 +64,31 @@ pub enum AdminStep {
     },
     /// Takes a snapshot on every node.
     Snapshot,
-}
-
-/// Operator's request through etcd's API. [`AdminStep`] is released, and cannot gain variants.
-#[derive(Clone, Debug, PartialEq)]
-pub enum MaintenanceStep {
     /// Discards the history before the leader's last revision.
     Compact,
     /// Defragments these nodes at the same time.
-    Defragment { nodes: Vec<NodeSelector> },
+    Defragment {
+        nodes: Vec<NodeSelector>,
+    },
 }
 
 /// Parses the action of a step.
 pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepAction, Diagnostic> {
     let mut line = CommandLine::new(text);
     let verb = line.expect("the step's action")?;
-    let order = |order| Ok(StepAction::Order(order));
+    let admin = |request| Ok(StepAction::Admin(request));
     match verb.text {
         "heal" => line.finish().map(|()| StepAction::Heal),
-        "node" => order(node(line, reader)?),
-        "leader" => order(leader(line, reader)?),
-        "member" => order(member(line, reader)?),
-        "snapshot" => order(snapshot(line)?),
-        "compact" => line.finish().map(|()| StepAction::Nothing),
-        "defrag" => defrag(line, reader).map(|_| StepAction::Nothing),
+        "node" => admin(node(line, reader)?),
+        "leader" => admin(leader(line, reader)?),
+        "member" => admin(member(line, reader)?),
+        "snapshot" => admin(snapshot(line)?),
+        "compact" => line.finish().map(|()| StepAction::Admin(AdminStep::Compact)),
+        "defrag" => admin(defrag(line, reader)?),
         name if let Some(command) = fault_commands::all().find(|it| it.name == name) => {
             Ok(match fault(command, line, reader)? {
                 ParsedFault::Nodes(spec) => StepAction::Fault(spec),
-                ParsedFault::Clients(_) => StepAction::Nothing,
+                ParsedFault::Clients(injection) => StepAction::ClientFault(injection),
             })
         }
         unknown => {
@@ -98,37 +102,12 @@ pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepA
     }
 }
 
-/// Returns the fault of named clients in the text of a step, if it has one. [`StepAction`] is
-/// released, and cannot gain a variant for it.
-pub fn client_fault(text: &str) -> Option<ClientInjection> {
-    let mut line = CommandLine::new(SpannedText { text, at: 0 });
-    let verb = line.next()?.text;
-    let command = fault_commands::all().find(|it| it.name == verb)?;
-    match fault(command, line, &mut SelectorParser::default()).ok()? {
-        ParsedFault::Clients(injection) => Some(injection),
-        ParsedFault::Nodes(_) => None,
-    }
-}
-
-/// Returns the compaction or defragmentation in the text of a valid step, if it has one.
-pub fn maintenance_step(text: &str) -> Option<MaintenanceStep> {
-    let mut line = CommandLine::new(SpannedText { text, at: 0 });
-    match line.next()?.text {
-        "compact" => Some(MaintenanceStep::Compact),
-        "defrag" => defrag(line, &mut SelectorParser::default()).ok(),
-        _ => None,
-    }
-}
-
-fn defrag(
-    mut line: CommandLine<'_>,
-    reader: &mut SelectorParser,
-) -> Result<MaintenanceStep, Diagnostic> {
+fn defrag(mut line: CommandLine<'_>, reader: &mut SelectorParser) -> Result<AdminStep, Diagnostic> {
     let nodes = match line.words.is_empty() {
         true => vec![NodeSelector::All],
         false => reader.nodes(line.rest("a node")?)?,
     };
-    line.finish().map(|()| MaintenanceStep::Defragment { nodes })
+    line.finish().map(|()| AdminStep::Defragment { nodes })
 }
 
 /// Assigns the words of `line` to the arguments of `command`.
@@ -149,11 +128,13 @@ fn fault(
     };
     let is_option = |name: &str| name.starts_with("--");
     let has_one_word = command.arguments.iter().filter(|it| !is_option(it.name())).count() == 1;
-    let (mut texts, implied) = (BTreeMap::new(), |text| SpannedText { text, at: 0 });
+    let implied = |text| SpannedText { text, at: 0 };
+    let mut texts = BTreeMap::new();
     for argument in command.arguments {
-        let (name, what) = (argument.name(), &format!("`{}`", argument.0.trim_end_matches('.')));
+        let name = argument.name();
+        let what = &format!("`{}`", argument.0.trim_end_matches('.'));
         if name == "TO" && line.words.first().is_some_and(|word| word.text == "to") {
-            line.next();
+            line.next_word();
         }
         let text = match name {
             "GROUPS" | "NODES" | "LINKS" if has_one_word => Some(line.rest(what)?),
@@ -185,7 +166,7 @@ fn node(mut line: CommandLine<'_>, reader: &mut SelectorParser) -> Result<AdminS
 
 fn leader(mut line: CommandLine<'_>, reader: &mut SelectorParser) -> Result<AdminStep, Diagnostic> {
     line.subcommand("leader", &["transfer"])?;
-    let to = match line.next() {
+    let to = match line.next_word() {
         Some(word) => Some(reader.selector(word)?),
         None => None,
     };
@@ -195,7 +176,7 @@ fn leader(mut line: CommandLine<'_>, reader: &mut SelectorParser) -> Result<Admi
 
 fn member(mut line: CommandLine<'_>, reader: &mut SelectorParser) -> Result<AdminStep, Diagnostic> {
     let verb = line.subcommand("member", &["add", "promote", "remove"])?;
-    let order = match verb.text {
+    let request = match verb.text {
         "add" => {
             let learner = line.flag("--learner");
             line.finish()?;
@@ -205,7 +186,7 @@ fn member(mut line: CommandLine<'_>, reader: &mut SelectorParser) -> Result<Admi
         _ => AdminStep::Remove { node: reader.selector(line.expect("a node")?)? },
     };
     line.finish()?;
-    Ok(order)
+    Ok(request)
 }
 
 fn snapshot(mut line: CommandLine<'_>) -> Result<AdminStep, Diagnostic> {

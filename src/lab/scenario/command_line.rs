@@ -43,14 +43,14 @@ impl<'t> CommandLine<'t> {
     }
 
     /// Returns the next word.
-    pub fn next(&mut self) -> Option<SpannedText<'t>> {
+    pub fn next_word(&mut self) -> Option<SpannedText<'t>> {
         (!self.words.is_empty()).then(|| self.words.remove(0))
     }
 
     /// Returns the next word, or an error if there is none.
     pub fn expect(&mut self, what: &str) -> Result<SpannedText<'t>, Diagnostic> {
         let end = self.text.span().end;
-        self.next().ok_or_else(|| Diagnostic::new(end..end, format!("{what} is missing here")))
+        self.next_word().ok_or_else(|| Diagnostic::new(end..end, format!("{what} is missing here")))
     }
 
     /// Returns all remaining words as one, including the text between them.

@@ -28,7 +28,7 @@
 //! for one. A step that never began is reported as a failure.
 
 pub mod action;
-mod command_line;
+pub mod command_line;
 pub mod diagnostic;
 pub mod evaluate;
 pub mod expectation;
@@ -37,15 +37,17 @@ pub mod lint;
 pub mod model;
 mod parse;
 pub mod scheduler;
-mod spanned;
+pub mod spanned;
 mod table_reader;
 pub mod timeline;
 pub mod trigger;
+mod workload_kind;
 pub mod write;
 
 pub use diagnostic::{Diagnostic, Source};
 pub use evaluate::{ExpectationResult, Finding, evaluate};
-pub use model::{ExpectationScope, LiveSettings, Scenario, Step, Workload};
-pub use parse::{read, read_with_settings};
+pub use model::{ExpectationScope, Scenario, Step, Workload};
+pub use parse::read;
 pub use scheduler::{ClusterObservation, StepScheduler};
 pub use timeline::{Answered, Timeline};
+pub use workload_kind::{UnknownWorkload, WorkloadKind};

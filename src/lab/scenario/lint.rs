@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::action::{AdminStep, MaintenanceStep, StepAction, client_fault, maintenance_step};
+use super::action::{AdminStep, StepAction};
 use super::diagnostic::Diagnostic;
 use super::expectation::{Expectation, OperationKind};
 use super::model::{ExpectationScope, Expected, Scenario, Step};
@@ -46,14 +46,14 @@ pub fn check_cluster(scenario: &Scenario, nodes: &BTreeSet<NodeId>) -> Vec<Diagn
 
 /// Returns the reasons why the scenario cannot run on a cluster whose nodes propose in turn.
 pub fn check_leaderless(scenario: &Scenario) -> Vec<Diagnostic> {
-    use AdminStep::{Kill, Restart, Start, Stop};
+    use AdminStep::{Compact, Kill, Restart, Start, Stop};
     use Expectation::{Elections, Leads, NewLeader, NotElected};
-    let needs_raft = |step: &&Step| match &step.deed {
-        _ if step.moment.condition == Condition::LeaderChanges => true,
-        StepAction::Order(order) => {
-            !matches!(order, Kill { .. } | Restart { .. } | Stop { .. } | Start { .. })
+    let needs_raft = |step: &&Step| match &step.action {
+        _ if step.trigger.condition == Condition::LeaderChanges => true,
+        StepAction::Admin(request) => {
+            !matches!(request, Kill { .. } | Restart { .. } | Stop { .. } | Start { .. } | Compact)
         }
-        _ => matches!(maintenance_step(&step.text), Some(MaintenanceStep::Defragment { .. })),
+        _ => false,
     };
     let is_about_leaders = |it: &&Expected| {
         matches!(it.what, Elections { .. } | NewLeader { .. } | Leads { .. } | NotElected { .. })
@@ -84,18 +84,29 @@ fn check_nodes(scenario: &Scenario, errors: &mut Vec<Diagnostic>) {
 /// Reports a fault that would be refused whichever node leads.
 fn check_fault(scenario: &Scenario, step: &Step, errors: &mut Vec<Diagnostic>) {
     let all: BTreeSet<NodeId> = (1..=scenario.nodes + scenario.joins()).map(NodeId).collect();
-    let (flap, duration_millis) = (step.flap, step.lasts.map(|lasts| lasts.as_millis() as u64));
+    let flap = step.flap;
+    let duration_millis = step.lasts.map(|lasts| lasts.as_millis() as u64);
+    // A scenario names no core. The run checks the step again, with its core's quorum.
+    let model = FaultModel::Crash;
     let refusal = |leader: &NodeId| {
-        let (all, leader) = (all.clone(), Some(*leader));
-        let view = ClusterView { voters: all.clone(), all, leader, ..ClusterView::default() };
-        // A scenario names no core. The run checks the step again, with its core's quorum.
-        let (id, model) = (FaultId(0), FaultModel::Crash);
-        let StepAction::Fault(wish) = step.deed.clone() else {
-            let injection = ClientInjection { flap, duration_millis, ..client_fault(&step.text)? };
-            return client::start(injection, id, &view, model, 0).err();
+        let view = ClusterView {
+            voters: all.clone(),
+            all: all.clone(),
+            leader: Some(*leader),
+            ..ClusterView::default()
         };
-        let injection = Injection { wish, flap, duration_millis, by: String::new(), blind: false };
-        injection.start(id, &view, model, 0).err()
+        match step.action.clone() {
+            StepAction::Fault(wish) => {
+                let by = String::new();
+                let injection = Injection { wish, flap, duration_millis, by, blind: false };
+                injection.start(FaultId(0), &view, model, 0).err()
+            }
+            StepAction::ClientFault(injection) => {
+                let injection = ClientInjection { flap, duration_millis, ..injection };
+                client::start(injection, FaultId(0), &view, model, 0).err()
+            }
+            _ => None,
+        }
     };
     let refusals: Option<Vec<String>> = all.iter().map(refusal).collect();
     let is_named = |(node, at): &(NodeId, _)| !all.contains(node) && within(at, &step.at);
@@ -112,19 +123,21 @@ fn within(inner: &std::ops::Range<usize>, outer: &std::ops::Range<usize>) -> boo
 
 /// Checks that every fault ends, and that stopped nodes are started again.
 fn check_end(scenario: &Scenario, index: usize, step: &Step, errors: &mut Vec<Diagnostic>) {
-    let starts = |step: &Step| matches!(step.deed, StepAction::Order(AdminStep::Start { .. }));
+    let starts = |step: &Step| matches!(step.action, StepAction::Admin(AdminStep::Start { .. }));
     let later = |is: &dyn Fn(&Step) -> bool| scenario.steps[index + 1..].iter().any(is);
-    let heals = |step: &Step| step.deed == StepAction::Heal;
-    let has_count = |it: ClientInjection| it.clients.iter().all(|spec| spec.count.is_some());
-    let ends_by_itself = step.is_momentary() || client_fault(&step.text).is_some_and(has_count);
-    let (what, help) = match &step.deed {
+    let heals = |step: &Step| step.action == StepAction::Heal;
+    let ends_by_itself = match &step.action {
+        StepAction::ClientFault(it) => it.clients.iter().all(|fault| fault.count.is_some()),
+        _ => step.is_momentary(),
+    };
+    let (what, help) = match &step.action {
         StepAction::Fault(_) if step.lasts.is_some() && step.is_momentary() => {
             ("a jump has no duration", "leave out its `for`")
         }
         _ if step.is_fault() && step.lasts.is_none() && !ends_by_itself && !later(&heals) => {
             ("this fault has no end", "give it `for = \"5s\"`, or a later step `do = \"heal\"`")
         }
-        StepAction::Order(AdminStep::Stop { .. }) if !later(&starts) => {
+        StepAction::Admin(AdminStep::Stop { .. }) if !later(&starts) => {
             ("the stopped nodes never restart", "add a later step `do = \"node start …\"`")
         }
         _ => return,
@@ -147,9 +160,9 @@ fn check_order(scenario: &Scenario, errors: &mut Vec<Diagnostic>) {
     let mut faults = false;
     for step in &scenario.steps {
         let before = earliest;
-        earliest = match step.moment.condition {
-            Condition::At(at) => at + step.moment.wait,
-            _ => earliest + step.moment.wait,
+        earliest = match step.trigger.condition {
+            Condition::At(at) => at + step.trigger.wait,
+            _ => earliest + step.trigger.wait,
         };
         if earliest < before {
             let what = format!(
@@ -167,7 +180,7 @@ fn check_order(scenario: &Scenario, errors: &mut Vec<Diagnostic>) {
             errors
                 .push(Diagnostic::new(step.at.clone(), what).help("let the scenario last longer"));
         }
-        if step.moment.condition == Condition::FaultsOver && !faults {
+        if step.trigger.condition == Condition::FaultsOver && !faults {
             let what = "no earlier step is a fault, so there is nothing to wait for";
             errors.push(Diagnostic::new(step.at.clone(), what));
         }

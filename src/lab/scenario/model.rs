@@ -3,14 +3,15 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::action::{AdminStep, StepAction, client_fault};
+use super::action::{AdminStep, StepAction};
 use super::command_line::Mentions;
 use super::expectation::Expectation;
 use super::trigger::Trigger;
+use super::workload_kind::WorkloadKind;
 use kvraft_chaos::Flap;
 
 /// Scenario, as its file describes it.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Scenario {
     /// Name of the file, for messages.
     pub file: String,
@@ -32,19 +33,10 @@ pub struct Scenario {
     pub expect: Vec<Expected>,
     /// Nodes that the scenario mentions, with their positions.
     pub mentions: Mentions,
-}
-
-/// Names of the workloads of `kvctl verify`.
-pub const WORKLOADS: [&str; 9] =
-    ["register", "cas", "multi-key", "txn", "lease", "lock", "lock-service", "watch", "kubernetes"];
-
-/// Settings that only a live cluster uses. [`Scenario`] is released, and cannot gain fields.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct LiveSettings {
     /// Extra flags for an etcd that is started for the scenario, as `--name` or `--name=value`.
     pub etcd_flags: Vec<String>,
-    /// Workloads of the clients, from [`WORKLOADS`]. None means `register`.
-    pub workloads: Vec<String>,
+    /// Workloads of the clients on a live cluster. None means `register`.
+    pub workloads: Vec<WorkloadKind>,
 }
 
 /// Workload of the clients.
@@ -68,8 +60,8 @@ pub struct Step {
     pub at: Range<usize>,
     /// Line number, from 1.
     pub line: usize,
-    pub moment: Trigger,
-    pub deed: StepAction,
+    pub trigger: Trigger,
+    pub action: StepAction,
     /// Text of the action in the file.
     pub text: String,
     /// Duration of a fault. Without one, the fault lasts until it is healed.
@@ -83,12 +75,12 @@ pub struct Step {
 
 impl Step {
     pub(crate) fn is_fault(&self) -> bool {
-        matches!(self.deed, StepAction::Fault(_)) || client_fault(&self.text).is_some()
+        self.action.is_fault()
     }
 
     /// Returns true if the step is a fault that happens in one moment, such as a clock's jump.
     pub fn is_momentary(&self) -> bool {
-        matches!(&self.deed, StepAction::Fault(wish) if wish.is_momentary())
+        matches!(&self.action, StepAction::Fault(fault) if fault.is_momentary())
     }
 }
 
@@ -106,7 +98,7 @@ pub struct Expected {
 impl Scenario {
     /// Returns the number of nodes that join.
     pub fn joins(&self) -> u64 {
-        let adds = |step: &&Step| matches!(step.deed, StepAction::Order(AdminStep::Add { .. }));
+        let adds = |step: &&Step| matches!(step.action, StepAction::Admin(AdminStep::Add { .. }));
         self.steps.iter().filter(adds).count() as u64
     }
 

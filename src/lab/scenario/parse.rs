@@ -8,9 +8,10 @@ use toml::de::DeTable;
 use super::action::{self, StepAction};
 use super::command_line::SelectorParser;
 use super::diagnostic::{Diagnostic, Source};
-use super::model::{Expected, LiveSettings, Scenario, Step, WORKLOADS, Workload};
+use super::model::{Expected, Scenario, Step, Workload};
 use super::table_reader::{TableReader, TomlString, WithSpan};
 use super::trigger::{self, Condition, Trigger};
+use super::workload_kind::WorkloadKind;
 use super::{expectation, lint};
 
 /// Maximum timeout of a client. With a longer one, the client would observe too little.
@@ -22,18 +23,13 @@ const MAX_DURATION: Duration = Duration::from_secs(3_600);
 
 /// Parses a scenario. Returns all errors in the order of the file.
 pub fn read(source: Source<'_>) -> Result<Scenario, Vec<Diagnostic>> {
-    read_with_settings(source).map(|(scenario, _)| scenario)
-}
-
-/// Same as [`read`], but also returns the settings for a live cluster.
-pub fn read_with_settings(source: Source<'_>) -> Result<(Scenario, LiveSettings), Vec<Diagnostic>> {
     let (table, errors) = DeTable::parse_recoverable(source.text);
     let mut diagnostics: Vec<Diagnostic> = errors.iter().map(syntax_error).collect();
     if diagnostics.is_empty() {
-        let (scenario, settings) = parse_scenario(source, table.get_ref(), &mut diagnostics);
+        let scenario = parse_scenario(source, table.get_ref(), &mut diagnostics);
         lint::check(&scenario, &mut diagnostics);
         if diagnostics.is_empty() {
-            return Ok((scenario, settings));
+            return Ok(scenario);
         }
     }
     diagnostics.sort_by_key(|diagnostic| (diagnostic.at.start, diagnostic.at.end));
@@ -50,7 +46,7 @@ fn parse_scenario<'t>(
     source: Source<'t>,
     table: &DeTable<'t>,
     diagnostics: &mut Vec<Diagnostic>,
-) -> (Scenario, LiveSettings) {
+) -> Scenario {
     let mut nested = Vec::new();
     let mut reader = SelectorParser::default();
     let mut fields = TableReader::new(source.text, "scenario", table, 0..0, diagnostics);
@@ -88,11 +84,11 @@ fn parse_scenario<'t>(
         let error = Diagnostic::new(at.clone(), format!("`{name}` is not a node or a client"));
         fields.report(error.help(format!("list a client at the top: clients = [\"{name}\"]")));
     }
-    let settings =
-        LiveSettings { etcd_flags: etcd_flags(&mut fields), workloads: workloads(&mut fields) };
+    let etcd_flags = etcd_flags(&mut fields);
+    let workloads = workloads(&mut fields);
     fields.finish();
     diagnostics.append(&mut nested);
-    let scenario = Scenario {
+    Scenario {
         file: source.name.to_owned(),
         name: name.unwrap_or_default(),
         teaches: teaches.unwrap_or_default().trim().to_owned(),
@@ -105,17 +101,24 @@ fn parse_scenario<'t>(
         steps,
         expect,
         mentions: reader.mentions,
-    };
-    (scenario, settings)
+        etcd_flags,
+        workloads,
+    }
 }
 
-fn workloads(fields: &mut TableReader<'_, '_>) -> Vec<String> {
-    let names = fields.texts("workloads");
-    for name in names.iter().filter(|name| !WORKLOADS.contains(&name.text.as_str())) {
-        let error = Diagnostic::new(name.span(), format!("`{}` is not a workload", name.text));
-        fields.report(error.near(&name.text, WORKLOADS));
+fn workloads(fields: &mut TableReader<'_, '_>) -> Vec<WorkloadKind> {
+    let mut kinds = Vec::new();
+    for name in fields.texts("workloads") {
+        match name.text.parse() {
+            Ok(kind) => kinds.push(kind),
+            Err(_) => {
+                let what = format!("`{}` is not a workload", name.text);
+                let known = WorkloadKind::ALL.iter().map(|kind| kind.name());
+                fields.report(Diagnostic::new(name.span(), what).near(&name.text, known));
+            }
+        }
     }
-    names.into_iter().map(|name| name.text).collect()
+    kinds
 }
 
 fn etcd_flags(fields: &mut TableReader<'_, '_>) -> Vec<String> {
@@ -176,7 +179,7 @@ fn step<'t>(
 ) -> Step {
     let mut nested = Vec::new();
     let mut fields = TableReader::new(source.text, "step", table, at.clone(), diagnostics);
-    let moment = parse_trigger(&mut fields);
+    let trigger = parse_trigger(&mut fields);
     let text = fields.text("do");
     let step_action = text.as_ref().map(|text| {
         action::parse(text.word(), reader).unwrap_or_else(|diagnostic| {
@@ -191,7 +194,7 @@ fn step<'t>(
     let texts = fields.texts("then");
     let then = expected(source, texts, &mut nested);
     let step_action = step_action.unwrap_or(StepAction::Nothing);
-    if nested.is_empty() && text.as_ref().and_then(|it| action::client_fault(&it.text)).is_none() {
+    if nested.is_empty() {
         check_fault_only_keys(
             &mut fields,
             &step_action,
@@ -203,8 +206,8 @@ fn step<'t>(
     Step {
         line: source.place(at.start).line,
         at: text.as_ref().map_or(at, TomlString::span),
-        moment,
-        deed: step_action,
+        trigger,
+        action: step_action,
         text: text.map_or_else(String::new, |text| text.text),
         lasts: lasts.map(|(lasts, _)| lasts),
         flap: flap.map(|(flap, _)| flap),
@@ -219,7 +222,7 @@ fn check_fault_only_keys(
     step_action: &StepAction,
     keys: [&Option<Range<usize>>; 2],
 ) {
-    if matches!(step_action, StepAction::Fault(_)) {
+    if step_action.is_fault() {
         return;
     }
     for (key, at) in ["for", "flap"].iter().zip(keys) {

@@ -42,7 +42,7 @@ impl StepScheduler {
 
     /// Returns the index of the step that must begin now.
     pub fn due(&mut self, scenario: &Scenario, observation: &ClusterObservation) -> Option<usize> {
-        let trigger = scenario.steps.get(self.next)?.moment;
+        let trigger = scenario.steps.get(self.next)?.trigger;
         let since = |seen: u64, before: u64| seen.saturating_sub(before);
         let is_met = match trigger.condition {
             Condition::Next => true,
@@ -80,7 +80,7 @@ impl StepScheduler {
         let step = scenario.steps.get(self.next)?;
         let why = match &self.refused {
             Some(why) => why.clone(),
-            None => format!("it waits for {}", step.moment.condition),
+            None => format!("it waits for {}", step.trigger.condition),
         };
         Some((self.next, why))
     }

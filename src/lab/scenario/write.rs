@@ -5,14 +5,17 @@ use std::time::Duration;
 
 use toml::Value;
 
-use super::action::client_fault;
+use super::action::StepAction;
 use super::model::Scenario;
 use super::trigger::{Condition, PHRASES};
 
 /// Returns a file with the scenario's steps. It omits the workload and the expectations.
 pub fn steps_to_toml(scenario: &Scenario) -> String {
-    let faults = scenario.steps.iter().filter_map(|step| client_fault(&step.text));
-    let clients: BTreeSet<_> = faults.flat_map(|it| it.clients).map(|it| it.client).collect();
+    let faults = scenario.steps.iter().filter_map(|step| match &step.action {
+        StepAction::ClientFault(injection) => Some(&injection.clients),
+        _ => None,
+    });
+    let clients: BTreeSet<_> = faults.flatten().map(|fault| fault.client.as_str()).collect();
     let mut text = table([
         ("name", Some(scenario.name.as_str().into())),
         ("teaches", Some(scenario.teaches.as_str().into())),
@@ -22,7 +25,7 @@ pub fn steps_to_toml(scenario: &Scenario) -> String {
         ("lasts", Some(time(scenario.lasts))),
     ]);
     for step in &scenario.steps {
-        let condition = match step.moment.condition {
+        let condition = match step.trigger.condition {
             Condition::At(at) => ("at", Some(time(at))),
             Condition::Writes(count) => ("when", Some(format!("{count} writes").into())),
             other => ("when", PHRASES.iter().find(|it| it.1 == other).map(|it| it.0.into())),
@@ -31,7 +34,7 @@ pub fn steps_to_toml(scenario: &Scenario) -> String {
         text += "\n[[step]]\n";
         text += &table([
             condition,
-            ("wait", (!step.moment.wait.is_zero()).then(|| time(step.moment.wait))),
+            ("wait", (!step.trigger.wait.is_zero()).then(|| time(step.trigger.wait))),
             ("do", (!step.text.is_empty()).then(|| step.text.as_str().into())),
             ("for", step.lasts.map(time)),
             ("flap", flap),

@@ -50,6 +50,7 @@ pub mod node;
 pub mod node_step;
 pub mod properties;
 pub mod raft;
+pub mod released_scenario;
 mod response;
 pub mod saved_run;
 pub mod scenario_runner;

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::released_scenario::Scenario;
 use crate::serde_time::{millis, millis_range};
 use crate::snapshot_fault::SnapshotFault;
 use kvraft_chaos::link::Policy;
 use kvraft_known_bugs::EnabledBug;
-use kvraft_scenario::Scenario;
 use kvraft_types::NodeId;
 
 /// Complete description of a run. The same schedule always produces exactly the same run.

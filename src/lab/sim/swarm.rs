@@ -17,12 +17,12 @@ use std::time::Duration;
 
 use super::fault_combinations::{combine, corrupt_during_power_cuts, damage_snapshots, loss, ms};
 use super::fault_patterns::FaultPattern;
+use super::released_scenario::{Scenario, to_released};
 use super::schedule::{
     ClientPlan, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule, SimFaultKind, Target,
 };
 use kvraft_chaos::link::{Distribution, Policy};
 use kvraft_known_bugs::EnabledBug;
-use kvraft_scenario::Scenario;
 use kvraft_types::{NodeId, Random};
 
 /// Options shared by a series of runs.
@@ -53,6 +53,16 @@ impl Default for SimulationOptions {
             bias: Bias::default(),
             scenario: None,
         }
+    }
+}
+
+/// Returns the options that run a scenario.
+pub fn options_for(scenario: kvraft_scenario::Scenario) -> SimulationOptions {
+    SimulationOptions {
+        nodes: (scenario.nodes, scenario.nodes),
+        duration: scenario.lasts,
+        scenario: Some(Arc::new(to_released(scenario))),
+        ..SimulationOptions::default()
     }
 }
 

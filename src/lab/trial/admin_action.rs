@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
+use super::maintenance::{Maintenance, MaintenanceTask};
 use kvraft_chaos::NodeSelector;
 use kvraft_config::Address;
 use kvraft_control::{Action, ClusterStatus, ControlError, SupervisorClient};
@@ -108,31 +109,38 @@ async fn try_once(
     }
 }
 
+/// Operator's request with its roles resolved, by who carries it out.
+pub(crate) enum AdminTask {
+    Supervisor(ResolvedAdminAction),
+    Maintenance(MaintenanceTask),
+}
+
 /// Resolves the roles in an operator's request, with the current status.
-pub(crate) fn resolve(
-    request: &AdminStep,
-    status: &ClusterStatus,
-) -> Result<ResolvedAdminAction, String> {
-    let (leader, view, model) = (status.leader, status.view(), status.fault_model());
-    let act = |selectors: &[NodeSelector], action| {
-        let nodes = view.select(selectors, model)?.into_iter().collect();
-        Ok(ResolvedAdminAction::Act { nodes, action })
+pub(crate) fn resolve(request: &AdminStep, status: &ClusterStatus) -> Result<AdminTask, String> {
+    let view = status.view();
+    let select = |selectors: &[NodeSelector]| -> Result<Vec<NodeId>, String> {
+        Ok(view.select(selectors, status.fault_model())?.into_iter().collect())
     };
+    let act = |nodes, action| select(nodes).map(|nodes| ResolvedAdminAction::Act { nodes, action });
     let one = |who: NodeSelector| -> Result<NodeId, String> {
-        let nodes = view.select(&[who], model)?;
-        nodes.into_iter().next().ok_or_else(|| format!("no node matches {who}"))
+        select(&[who])?.first().copied().ok_or_else(|| format!("no node matches {who}"))
     };
-    match request {
-        AdminStep::Kill { nodes } => act(nodes, Action::Kill),
-        AdminStep::Restart { nodes } => act(nodes, Action::Restart),
-        AdminStep::Stop { nodes } => act(nodes, Action::Stop),
-        AdminStep::Start { nodes } => act(nodes, Action::Start),
+    let maintain = |nodes, kind| {
+        select(nodes).map(|nodes| AdminTask::Maintenance(MaintenanceTask { kind, nodes }))
+    };
+    Ok(AdminTask::Supervisor(match request {
+        AdminStep::Kill { nodes } => act(nodes, Action::Kill)?,
+        AdminStep::Restart { nodes } => act(nodes, Action::Restart)?,
+        AdminStep::Stop { nodes } => act(nodes, Action::Stop)?,
+        AdminStep::Start { nodes } => act(nodes, Action::Start)?,
         AdminStep::Transfer { to } => {
-            Ok(ResolvedAdminAction::Transfer { from: leader, to: to.map(one).transpose()? })
+            ResolvedAdminAction::Transfer { from: status.leader, to: to.map(one).transpose()? }
         }
-        AdminStep::Add { learner } => Ok(ResolvedAdminAction::Add { learner: *learner }),
-        AdminStep::Promote { node } => Ok(ResolvedAdminAction::Promote { node: one(*node)? }),
-        AdminStep::Remove { node } => Ok(ResolvedAdminAction::Remove { node: one(*node)? }),
-        AdminStep::Snapshot => Ok(ResolvedAdminAction::Snapshot),
-    }
+        AdminStep::Add { learner } => ResolvedAdminAction::Add { learner: *learner },
+        AdminStep::Promote { node } => ResolvedAdminAction::Promote { node: one(*node)? },
+        AdminStep::Remove { node } => ResolvedAdminAction::Remove { node: one(*node)? },
+        AdminStep::Snapshot => ResolvedAdminAction::Snapshot,
+        AdminStep::Compact => return maintain(&[NodeSelector::Leader], Maintenance::Compact),
+        AdminStep::Defragment { nodes } => return maintain(nodes, Maintenance::Defragment),
+    }))
 }

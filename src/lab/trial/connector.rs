@@ -24,12 +24,6 @@ pub struct Connector {
     pub hosts: BTreeMap<NodeId, String>,
 }
 
-impl Default for Connector {
-    fn default() -> Connector {
-        Connector::new(ClientCredentials::default())
-    }
-}
-
 impl Connector {
     /// Creates the connector for a cluster that has a supervisor.
     pub fn new(credentials: ClientCredentials) -> Connector {
@@ -82,7 +76,7 @@ pub struct NodeClients {
 impl NodeClients {
     /// Performs an operation, through the native API if its kind and the node allow that.
     pub async fn perform(&self, planned: &PlannedOperation, reads: WorkloadReads) -> OperationEnd {
-        match (self.native.as_ref().filter(|_| !planned.kind.is_etcd()), &self.etcd) {
+        match (self.native.as_ref().filter(|_| !planned.kind.needs_etcd_api()), &self.etcd) {
             (Some(native), _) => client::perform(native, planned, reads).await,
             (None, Some(etcd)) => {
                 let mut ended = etcd::perform(etcd, planned, reads).await;

@@ -18,12 +18,12 @@ pub fn check_engine(scenario: &Scenario, engine: &'static dyn Engine) -> Vec<Dia
 }
 
 fn check_step(step: &Step, engine: &'static dyn Engine) -> Option<Diagnostic> {
-    match &step.deed {
+    match &step.action {
         StepAction::Fault(fault) => {
             let refusal = engine.check_fault(fault).err()?;
             Some(Diagnostic::new(step.at.clone(), refusal.to_string()))
         }
-        StepAction::Order(AdminStep::Snapshot) => {
+        StepAction::Admin(AdminStep::Snapshot) => {
             let refusal = engine.require(Feature::SnapshotOnRequest, "`snapshot now`").err()?;
             let help = "make it take snapshots often: etcd_flags = [\"--snapshot-count=100\"]";
             Some(Diagnostic::new(step.at.clone(), refusal.to_string()).help(help))
@@ -35,7 +35,7 @@ fn check_step(step: &Step, engine: &'static dyn Engine) -> Option<Diagnostic> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_scenario::{Source, read_with_settings};
+    use kvraft_scenario::{Source, read};
     use kvraft_supervisor::engine::{Etcd, Kvraft};
 
     #[test]
@@ -43,8 +43,8 @@ mod tests {
         let text = "name = ''\nteaches = ''\nlasts = '9s'\nlease = true\netcd_flags = ['--a=1']\n\
                     step = [{ do = 'loss 5%' }, { do = 'disk slow 1 5s' }, { do = 'compact' },\n\
                     { do = 'defrag' }, { do = 'snapshot now' }, { do = 'heal' }]";
-        let (scenario, settings) = read_with_settings(Source { name: "", text }).unwrap();
-        assert_eq!(settings.etcd_flags, ["--a=1"]);
+        let scenario = read(Source { name: "", text }).unwrap();
+        assert_eq!(scenario.etcd_flags, ["--a=1"]);
         let errors = check_engine(&scenario, &Etcd);
         let names: Vec<_> = errors.iter().map(|it| it.what.split('`').nth(1).unwrap()).collect();
         assert_eq!(names, ["lease = true", "loss", "snapshot now"]);

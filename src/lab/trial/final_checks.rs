@@ -91,11 +91,12 @@ pub async fn run_final_checks(
         nodes.retain(|it| !cut_off.contains(&it.node));
         nodes
     };
-    let (objects, connector) = (load.objects.clone(), load.connector.clone());
+    let objects = load.objects.clone();
+    let connector = load.connector.clone();
     let mut checks = stop_and_read(load, nodes, history_handle, can_see).await;
     checks.expectations.insert(0, recovery);
     let compared = compare(supervisor, &connector, &cut_off);
-    let compared = match objects.get() {
+    let compared = match objects {
         Some(objects) => objects.fail_on_compacted_read(compared).await,
         None => compared.await,
     };
@@ -117,9 +118,10 @@ pub(super) async fn stop_and_read(
 ) -> FinalChecks {
     wait_for_a_write(history_handle).await;
     let worked = Duration::from_nanos(history_handle.now());
-    let (connector, prefixes) = (&load.connector.clone(), load.prefixes.clone());
+    let connector = &load.connector.clone();
+    let prefixes = load.prefixes.clone();
     let objects = load.objects.clone();
-    let StoppedLoad { prefix, has_leases, lane, onlookers: watchers } = load.stop().await;
+    let StoppedLoad { prefix, has_leases, lane, watchers } = load.stop().await;
     let nodes = nodes.await;
     let mut expectations = vec![history_handle.check_writes()];
     if has_leases {
@@ -141,7 +143,7 @@ pub(super) async fn stop_and_read(
     let keys = history_handle.keys();
     expectations
         .push(read_everywhere(&keys, &nodes, connector, lane, history_handle, can_see).await);
-    if let Some(objects) = objects.get() {
+    if let Some(objects) = objects {
         expectations.push(objects.finish().await);
     }
     FinalChecks { worked, expectations, seen }
@@ -281,9 +283,9 @@ async fn read_at(
     let process = history_handle.process(lane);
     for (index, key) in keys.iter().enumerate() {
         let planned = PlannedOperation::of(WorkloadKind::Register, key, Call::Read);
-        let invocation = Invocation { process, node: client.node.0, wish: planned };
+        let invocation = Invocation { process, node: client.node.0, operation: planned };
         history_handle.invoke(&invocation);
-        let ended = client.perform(&invocation.wish, WorkloadReads::Linearizable).await;
+        let ended = client.perform(&invocation.operation, WorkloadReads::Linearizable).await;
         history_handle.complete(&invocation, &ended);
         if !matches!(ended.outcome, Outcome::Ok { .. }) {
             return keys.len() - index;

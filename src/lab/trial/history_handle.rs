@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::io::Write;
 use std::rc::Rc;
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -12,7 +13,6 @@ use super::history_writer::{
 };
 use super::lease_tracker::{LeaseTracker, unknown_revoke_events};
 use kvraft_checker::history::Event;
-use kvraft_checker::kubernetes::Log;
 use kvraft_text::unix_millis;
 use kvraft_types::LeaseId;
 
@@ -30,13 +30,6 @@ struct SharedHistory {
     processes: RefCell<Vec<u64>>,
     writer: RefCell<Option<HistoryWriter>>,
     leases: RefCell<LeaseTracker>,
-    log: RefCell<Log>,
-}
-
-/// Returns the lines of the workload `kubernetes`, once the recording has ended.
-/// [`RecordedHistory`] is released, and cannot gain a field for them.
-pub fn take_log(history_handle: &HistoryHandle) -> Log {
-    history_handle.inner.log.take()
 }
 
 /// Marks a clock as wrong until this value is dropped.
@@ -60,7 +53,6 @@ impl HistoryHandle {
             processes: RefCell::new((0..lanes.max(1)).collect()),
             writer: RefCell::new(Some(HistoryWriter::new(out))),
             leases: RefCell::default(),
-            log: RefCell::default(),
         };
         HistoryHandle { inner: Rc::new(inner) }
     }
@@ -68,6 +60,10 @@ impl HistoryHandle {
     /// Returns the nanoseconds since the start.
     pub fn now(&self) -> u64 {
         self.inner.began.elapsed().as_nanos() as u64
+    }
+
+    pub fn elapsed(&self) -> Duration {
+        self.inner.began.elapsed()
     }
 
     /// Returns the Unix time of the start, in milliseconds.
@@ -158,11 +154,8 @@ impl HistoryHandle {
         self.inner.writer.borrow().as_ref()?.trouble().map(str::to_owned)
     }
 
-    /// Returns the history and ends the recording. Fails if the history was already returned.
-    pub fn finish(&self) -> Result<RecordedHistory, String> {
-        let writer = self.inner.writer.borrow_mut().take();
-        let (recording, log) = writer.ok_or("the recording has already ended")?.finish_with_log();
-        self.inner.log.replace(log);
-        Ok(recording)
+    /// Returns the history and ends the recording. Returns `None` if it has already ended.
+    pub fn finish(&self) -> Option<RecordedHistory> {
+        self.inner.writer.take().map(HistoryWriter::finish)
     }
 }

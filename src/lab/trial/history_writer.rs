@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::io::Write;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -32,7 +33,7 @@ pub struct Invocation {
     pub process: u64,
     /// Node that received the request.
     pub node: u64,
-    pub wish: PlannedOperation,
+    pub operation: PlannedOperation,
 }
 
 /// Counts of the operations so far.
@@ -63,9 +64,11 @@ pub struct HistoryWriter {
 }
 
 /// Whole history, with its hash.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct RecordedHistory {
     pub history: History,
+    /// Lines of the workload `kubernetes`, which the checker judges by other rules.
+    pub kubernetes: Arc<Log>,
     /// XXH3 (64 bits) of the lines, hexadecimal.
     pub hash: String,
     pub lines: u64,
@@ -92,14 +95,16 @@ impl HistoryWriter {
     pub fn invoke(&mut self, now: u64, invocation: &Invocation) {
         self.progress.begun += 1;
         // The name of a lock of the service is not a key.
-        let is_key = invocation.wish.kind != WorkloadKind::LockService;
-        for key in invocation.wish.keys.iter().filter(|_| is_key) {
+        let is_key = invocation.operation.kind != WorkloadKind::LockService;
+        for key in invocation.operation.keys.iter().filter(|_| is_key) {
             if !self.keys.contains(key) {
                 self.keys.insert(key.clone());
             }
         }
-        let event =
-            Event { value: argument(&invocation.wish), ..event(now, Type::Invoke, invocation) };
+        let event = Event {
+            value: argument(&invocation.operation),
+            ..event(now, Type::Invoke, invocation)
+        };
         self.write_event(&event);
     }
 
@@ -111,14 +116,14 @@ impl HistoryWriter {
             Outcome::Unknown => (Type::Info, &mut self.progress.unknown),
         };
         *counter += 1;
-        self.writes.record(&invocation.wish.call, &ended.outcome, ended.error.as_deref());
+        self.writes.record(&invocation.operation.call, &ended.outcome, ended.error.as_deref());
         let mut event = event(now, kind, invocation);
         event.error.clone_from(&ended.error);
         match &ended.outcome {
             Outcome::Ok { found, rev } => {
                 event.rev = *rev;
-                event.value = response_value(&invocation.wish, found);
-                if !invocation.wish.call.only_looks() {
+                event.value = response_value(&invocation.operation, found);
+                if !invocation.operation.call.only_looks() {
                     self.progress.acknowledged = Some(now);
                     self.progress.writes += 1;
                 }
@@ -168,22 +173,19 @@ impl HistoryWriter {
     }
 
     /// Returns the history. The outcome of operations in progress stays unknown.
-    pub fn finish(self) -> RecordedHistory {
-        self.finish_with_log().0
-    }
-
-    pub(crate) fn finish_with_log(mut self) -> (RecordedHistory, Log) {
+    pub fn finish(mut self) -> RecordedHistory {
         if let Some(Err(error)) = self.out.as_mut().map(|out| out.flush()) {
             self.error.get_or_insert(format!("the history cannot be written: {error}"));
         }
         let (history, log) = self.reader.finish_with_log();
         let hash = format!("{:016x}", self.hash.digest());
-        (RecordedHistory { history, hash, lines: self.lines, trouble: self.error }, log)
+        let kubernetes = Arc::new(log);
+        RecordedHistory { history, kubernetes, hash, lines: self.lines, trouble: self.error }
     }
 }
 
 fn event(now: u64, kind: Type, invocation: &Invocation) -> Event {
-    let Invocation { process, node, wish: planned } = invocation;
+    let Invocation { process, node, operation: planned } = invocation;
     let lease = || planned.lease.map(|lease| lease.to_string());
     let (key, lease) = match &planned.call {
         Call::Txn(_) => (None, None),
@@ -269,7 +271,7 @@ mod tests {
         Invocation {
             process,
             node: 2,
-            wish: PlannedOperation::of(WorkloadKind::Register, "k", call),
+            operation: PlannedOperation::of(WorkloadKind::Register, "k", call),
         }
     }
 
@@ -311,7 +313,7 @@ mod tests {
         for (operation, (invocation, ended)) in recording.history.operations.iter().zip(&steps) {
             assert_eq!(
                 (&operation.call, &operation.outcome),
-                (&invocation.wish.call, &ended.outcome)
+                (&invocation.operation.call, &ended.outcome)
             );
             assert_eq!((operation.process, operation.node), (invocation.process, Some(2)));
         }
@@ -350,7 +352,7 @@ mod tests {
         ];
         let mut writer = HistoryWriter::new(None);
         for (now, (planned, outcome, ..)) in all.iter().enumerate() {
-            let invocation = Invocation { process: 1, node: 2, wish: planned.clone() };
+            let invocation = Invocation { process: 1, node: 2, operation: planned.clone() };
             writer.invoke(2 * now as u64, &invocation);
             let ended = OperationEnd { outcome: outcome.clone(), error: None };
             writer.complete(2 * now as u64 + 1, &invocation, &ended);

@@ -41,8 +41,8 @@ impl LeaseTracker {
     /// Records the start of an operation. Returns its lease if the lease's lifetime is uncertain
     /// from now on.
     pub fn invoke(&mut self, now: u64, invocation: &Invocation) -> Option<LeaseId> {
-        let lease = invocation.wish.lease?;
-        match invocation.wish.call {
+        let lease = invocation.operation.lease?;
+        match invocation.operation.call {
             Call::Grant(time) => {
                 self.leases.insert(
                     lease,
@@ -62,8 +62,8 @@ impl LeaseTracker {
 
     /// Records the end of an operation.
     pub fn complete(&mut self, now: u64, invocation: &Invocation, ended: &OperationEnd) {
-        let Some(lease) = invocation.wish.lease else { return };
-        match (&invocation.wish.call, &ended.outcome) {
+        let Some(lease) = invocation.operation.lease else { return };
+        match (&invocation.operation.call, &ended.outcome) {
             (Call::Grant(_), Outcome::Ok { found: Found::Life(time), .. }) => {
                 if let Some(tracked) = self.leases.get_mut(&lease) {
                     (tracked.ttl, tracked.until) = (*time, later(now, *time));
@@ -136,7 +136,7 @@ mod tests {
         let act = |call: Call, outcome: Outcome| {
             let planned =
                 PlannedOperation::of(WorkloadKind::Lease, "k", call).with_lease(LeaseId(5));
-            let invocation = Invocation { process: 0, node: 1, wish: planned };
+            let invocation = Invocation { process: 0, node: 1, operation: planned };
             history_handle.invoke(&invocation);
             history_handle.complete(&invocation, &OperationEnd { outcome, error: None });
         };

@@ -34,14 +34,13 @@
 //!
 //! # Structure
 //!
-//! A [`HistoryHandle`] is the clock and the recorder of a trial. A [`LoadGenerator`] runs a
-//! [`Workload`] and records it there, a [`Nemesis`] injects faults, and a [`LeaderMonitor`] records
-//! the leaders and the disruptions of the nodes. Each is started and stopped separately, so that a
-//! scenario can combine the same clients with other faults. A [`Trial`] combines them all. If a
-//! [scenario](kvraft_scenario) determines the faults, a [`LiveScenarioRunner`] replaces the
-//! nemesis. The result is a [`TrialRecording`], judged in a [`TrialResult`]. Clients with changing
-//! rights can run beside a trial ([`users`]). An etcd has no supervisor, and gets an
-//! [`etcd_trial`].
+//! Start with [`experiment`], the pipeline that every command uses. A [`HistoryHandle`] is the
+//! clock and the recorder of a trial. A [`LoadGenerator`] runs a [`Workload`] and records it there,
+//! and a [`LeaderMonitor`] records the leaders and the disruptions of the nodes. A [`Trial`]
+//! combines these three. The faults come from a [`Nemesis`], a [`LiveScenarioRunner`] or a
+//! [`drill`]. The result is a [`TrialRecording`], judged in a [`TrialResult`]. Clients with
+//! changing rights can run beside a trial ([`users`]). An etcd that somebody else runs needs
+//! special care ([`foreign_etcd`]).
 //!
 //! Operations and faults are drawn from a seed, and the same seed gives the same ones. Their
 //! effects depend on the cluster and differ from run to run.
@@ -51,7 +50,7 @@ pub mod application;
 pub mod check;
 pub mod client;
 mod completion;
-mod connector;
+pub mod connector;
 mod convictions;
 pub mod credentials;
 mod deprecated;
@@ -59,10 +58,12 @@ pub mod disruptions;
 pub mod drill;
 pub mod engine_fit;
 pub mod etcd;
-pub mod etcd_trial;
 pub mod evidence;
+pub mod experiment;
 pub mod final_checks;
+pub mod foreign_etcd;
 pub mod generator;
+mod healing;
 pub mod history_handle;
 pub mod history_writer;
 pub mod kubernetes;
@@ -79,6 +80,7 @@ pub mod properties;
 mod recovery;
 pub mod report;
 pub mod run;
+pub mod scenario_faults;
 pub mod scenario_runner;
 pub mod statistics;
 pub mod users;

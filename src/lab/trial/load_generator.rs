@@ -7,7 +7,7 @@
 //! with a new connection and a new session replaces the client. Clients have different timeouts,
 //! and the short ones produce unknown outcomes for the checker.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::RefCell;
 use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
@@ -18,14 +18,13 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connector::{Connector, NodeClients};
-use super::credentials::ClientCredentials;
 use super::generator::{Generator, KeyPool, KeyPrefixes, lease_id_range};
 use super::history_handle::HistoryHandle;
 use super::history_writer::{Invocation, OperationEnd};
 use super::kubernetes::{Compaction, Member, Objects};
 use super::node_endpoints::NodeEndpoints;
-use super::watchers::Watchers;
-use super::workload::Workload;
+use super::watchers::{Aim, Watchers};
+use super::workload::{Workload, WorkloadKind};
 use kvraft_checker::history::{Found, Outcome};
 use kvraft_etcd_client::Options;
 use kvraft_types::{NodeId, Random};
@@ -49,26 +48,22 @@ pub struct LoadGenerator {
     remainder: StoppedLoad,
     pub(super) connector: Connector,
     pub(super) prefixes: KeyPrefixes,
-    /// Workload `kubernetes`, if it was added.
-    pub(super) objects: Rc<OnceCell<Rc<Objects>>>,
-    object_watches: JoinSet<()>,
-    members: Vec<Member>,
-    history_handle: HistoryHandle,
-    seed: u64,
+    /// Workload `kubernetes`, if it runs.
+    pub(super) objects: Option<Rc<Objects>>,
+    /// Its watches, which end with the clients.
+    _object_watches: JoinSet<()>,
 }
 
-/// Adds the workload `kubernetes` on the nodes that serve etcd's API. It is no
-/// [`WorkloadKind`](crate::WorkloadKind), because that type is released.
-pub fn add_kubernetes(load: &mut LoadGenerator, compaction: Compaction) {
-    let LoadGenerator { prefixes, members, seed, history_handle, object_watches, .. } = load;
-    // The watches of the other workloads must not cover these keys.
-    let prefix = format!("{}-objects/", prefixes.keys.trim_end_matches('/'));
-    let members = std::mem::take(members);
-    if !members.is_empty() {
-        load.objects.get_or_init(|| {
-            Objects::start(prefix, members, compaction, *seed, history_handle, object_watches)
-        });
-    }
+/// Settings of the clients.
+pub struct LoadOptions<'a> {
+    pub workload: &'a Workload,
+    pub seed: u64,
+    /// No other trial may use keys that begin with these.
+    pub prefixes: KeyPrefixes,
+    pub nodes: &'a [NodeEndpoints],
+    pub connector: Connector,
+    /// Whether the workload `kubernetes` may compact.
+    pub compaction: Compaction,
 }
 
 /// Remains of the load after the clients have ended.
@@ -79,53 +74,26 @@ pub struct StoppedLoad {
     pub has_leases: bool,
     /// First unused lane of the history.
     pub lane: u64,
-    pub onlookers: Option<Watchers>,
+    pub watchers: Option<Watchers>,
 }
 
 impl LoadGenerator {
     /// Starts the clients. They use the lanes of `history_handle` from 0 on, and the watch clients
-    /// use the next ones. No other trial may use keys that begin with `prefix`. Must run on a
-    /// `LocalSet`.
-    pub fn start(
-        workload: &Workload,
-        seed: u64,
-        prefix: &str,
-        nodes: &[NodeEndpoints],
-        history_handle: &HistoryHandle,
-    ) -> LoadGenerator {
-        LoadGenerator::start_with(workload, seed, prefix, nodes, history_handle, Default::default())
-    }
-
-    /// Same as [`LoadGenerator::start`], but the clients identify themselves.
-    pub fn start_with(
-        workload: &Workload,
-        seed: u64,
-        prefix: &str,
-        nodes: &[NodeEndpoints],
-        history_handle: &HistoryHandle,
-        credentials: ClientCredentials,
-    ) -> LoadGenerator {
-        let (prefixes, connector) = (KeyPrefixes::of(prefix), Connector::new(credentials));
-        LoadGenerator::start_on(workload, seed, prefixes, nodes, history_handle, connector)
-    }
-
-    pub(super) fn start_on(
-        workload: &Workload,
-        seed: u64,
-        prefixes: KeyPrefixes,
-        nodes: &[NodeEndpoints],
-        history_handle: &HistoryHandle,
-        connector: Connector,
-    ) -> LoadGenerator {
+    /// use the next ones. Must run on a `LocalSet`.
+    pub fn start(options: LoadOptions<'_>, history_handle: &HistoryHandle) -> LoadGenerator {
+        let mut object_watches = JoinSet::new();
+        let objects = start_kubernetes(&options, history_handle, &mut object_watches);
+        let LoadOptions { workload, seed, prefixes, nodes, connector, .. } = options;
         let prefix = &prefixes.keys;
         let (stop, stopped) = watch::channel(false);
         let leases = lease_id_range(history_handle.began_unix_millis());
         let keys = Rc::new(RefCell::new(KeyPool::below(prefixes.clone(), leases, workload)));
         let watchers = workload.is_watched().then(|| {
+            let keys = keys.clone();
+            let aim: Aim = Rc::new(move |random| keys.borrow().aim(random));
             let lane = u64::from(workload.clients);
-            Watchers::start_with(seed, prefix, &keys, nodes, lane, history_handle, &connector)
+            Watchers::start(seed, prefix, &aim, nodes, lane, history_handle, &connector)
         });
-        let objects = Rc::new(OnceCell::new());
         let worker = |number: u32| Worker {
             lane: number.into(),
             process: history_handle.process(number.into()),
@@ -147,24 +115,16 @@ impl LoadGenerator {
             prefix: prefix.to_owned(),
             has_leases: workload.has_leases(),
             lane: clients_lanes + watcher_lanes,
-            onlookers: watchers,
-        };
-        let timeout = workload.timeout() / 2;
-        let member = |it: &NodeEndpoints| {
-            let client = connector.etcd_client([it], Options { timeout, attempt_timeout: timeout });
-            Some(Member { node: it.node, client: client.ok()? })
+            watchers,
         };
         LoadGenerator {
-            members: nodes.iter().filter_map(member).collect(),
             stop,
             clients: Tasks(clients),
             remainder: left,
             connector,
             prefixes,
             objects,
-            object_watches: JoinSet::new(),
-            history_handle: history_handle.clone(),
-            seed,
+            _object_watches: object_watches,
         }
     }
 
@@ -182,6 +142,28 @@ impl LoadGenerator {
         self.clients.join().await;
         self.remainder
     }
+}
+
+/// Starts the workload `kubernetes`, if it is wanted, on the nodes that serve etcd's API.
+fn start_kubernetes(
+    options: &LoadOptions<'_>,
+    history_handle: &HistoryHandle,
+    watches: &mut JoinSet<()>,
+) -> Option<Rc<Objects>> {
+    let LoadOptions { workload, seed, prefixes, nodes, connector, compaction } = options;
+    if !workload.kinds.contains(&WorkloadKind::Kubernetes) {
+        return None;
+    }
+    let timeout = workload.timeout() / 2;
+    let member = |it: &NodeEndpoints| {
+        let client = connector.etcd_client([it], Options { timeout, attempt_timeout: timeout });
+        Some(Member { node: it.node, client: client.ok()? })
+    };
+    let members: Vec<_> = nodes.iter().filter_map(member).collect();
+    // The watches of the other workloads must not cover these keys.
+    let prefix = format!("{}-objects/", prefixes.keys.trim_end_matches('/'));
+    (!members.is_empty())
+        .then(|| Objects::start(prefix, members, *compaction, *seed, history_handle, watches))
 }
 
 /// Tasks that are aborted when this value is dropped.
@@ -206,7 +188,7 @@ struct Worker {
     generator: Generator,
     random: Random,
     keys: Rc<RefCell<KeyPool>>,
-    objects: Rc<OnceCell<Rc<Objects>>>,
+    objects: Option<Rc<Objects>>,
     nodes: Vec<NodeEndpoints>,
     connector: Connector,
     workload: Workload,
@@ -251,7 +233,8 @@ impl Worker {
     async fn connect_to_any(&mut self) -> Option<NodeClients> {
         loop {
             let index = self.random.below(self.nodes.len() as u64) as usize;
-            let (node, connector) = (self.nodes[index].clone(), self.connector.clone());
+            let node = self.nodes[index].clone();
+            let connector = self.connector.clone();
             let most = self.workload.timeout();
             let timeout = self.random.duration(most / 4..most);
             match self.unless_stopped(connector.connect(&node, timeout, CONNECT_TIMEOUT)).await? {
@@ -271,7 +254,7 @@ impl Worker {
 
     /// Gives this turn to the workload `kubernetes`, or returns `None`.
     async fn run_kubernetes_request(&mut self, node: NodeId) -> Option<Outcome> {
-        let objects = self.objects.get().filter(|_| self.random.chance(KUBERNETES_SHARE))?;
+        let objects = self.objects.as_ref().filter(|_| self.random.chance(KUBERNETES_SHARE))?;
         Some(match objects.perform(node, &mut self.random).await {
             true => Outcome::Ok { found: Found::Nothing, rev: None },
             false => Outcome::Failed,
@@ -282,11 +265,11 @@ impl Worker {
     async fn run_operation(&mut self, node_clients: &NodeClients) -> OperationEnd {
         let planned = self.generator.next(&mut self.keys.borrow_mut());
         let invocation =
-            Invocation { process: self.process, node: node_clients.node.0, wish: planned };
+            Invocation { process: self.process, node: node_clients.node.0, operation: planned };
         self.history_handle.invoke(&invocation);
-        let ended = node_clients.perform(&invocation.wish, self.workload.reads).await;
+        let ended = node_clients.perform(&invocation.operation, self.workload.reads).await;
         self.history_handle.complete(&invocation, &ended);
-        self.generator.ended(&mut self.keys.borrow_mut(), &invocation.wish, &ended);
+        self.generator.ended(&mut self.keys.borrow_mut(), &invocation.operation, &ended);
         ended
     }
 }

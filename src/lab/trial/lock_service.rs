@@ -93,7 +93,7 @@ mod tests {
             let planned = |call| {
                 let planned = PlannedOperation::of(WorkloadKind::LockService, "door", call)
                     .with_lease(LeaseId(*process));
-                Invocation { process: *process, node: 1, wish: planned }
+                Invocation { process: *process, node: 1, operation: planned }
             };
             match script {
                 LockEvent::Waits => {
@@ -142,7 +142,7 @@ mod tests {
         let lease = LeaseId(if call == Call::Revoke { process - 2 } else { process });
         let planned =
             PlannedOperation::of(WorkloadKind::LockService, "door", call).with_lease(lease);
-        let asked = Invocation { process, node: 1, wish: planned };
+        let asked = Invocation { process, node: 1, operation: planned };
         history_handle.invoke(&asked);
         history_handle.complete(&asked, &OperationEnd { outcome, error: None });
     }

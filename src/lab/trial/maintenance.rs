@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use super::credentials::ClientCredentials;
 use super::kubernetes::Compaction;
-use kvraft_chaos::NodeSelector;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_control::{ClusterStatus, ControlError};
 use kvraft_etcd_client::{Client, Options, pb};
 use kvraft_kv::Refusal;
 use kvraft_net::login::Login;
-use kvraft_scenario::Scenario;
-use kvraft_scenario::action::{MaintenanceStep, maintenance_step};
+use kvraft_scenario::action::{AdminStep, StepAction};
+use kvraft_scenario::{Scenario, Step};
 use kvraft_supervisor::remote::ClientAccess;
 use kvraft_types::NodeId;
 
@@ -54,8 +53,7 @@ impl Target {
 
 /// Allows a workload to compact if the scenario does. It must have passed [`check_allowed`].
 pub fn compaction(scenario: &Scenario) -> Compaction {
-    let mut steps = scenario.steps.iter().filter_map(|step| maintenance_step(&step.text));
-    match steps.any(|it| it == MaintenanceStep::Compact) {
+    match scenario.steps.iter().any(|step| step.action == StepAction::Admin(AdminStep::Compact)) {
         true => Compaction::Allowed,
         false => Compaction::Never,
     }
@@ -67,7 +65,10 @@ pub fn check_allowed(
     status: &ClusterStatus,
     yes: bool,
 ) -> Result<(), ControlError> {
-    let step = scenario.steps.iter().find(|step| maintenance_step(&step.text).is_some());
+    let is_maintenance = |step: &&Step| {
+        matches!(step.action, StepAction::Admin(AdminStep::Compact | AdminStep::Defragment { .. }))
+    };
+    let step = scenario.steps.iter().find(is_maintenance);
     let (Some(step), Ok(directory)) = (step, ClusterDirectory::at(&status.directory)) else {
         return Ok(());
     };
@@ -81,29 +82,39 @@ pub fn check_allowed(
     Err(ControlError::Refused(format!("`{}` needs {needs}", step.text).into()))
 }
 
-/// Resolves the roles in a scenario's step. Returns the work, which describes its result.
-pub fn prepare(
-    step: MaintenanceStep,
-    status: &ClusterStatus,
-    login: Option<Login>,
-    timeout: Duration,
-) -> Result<impl Future<Output = String> + use<>, String> {
-    let credentials = ClientCredentials::of(status, login).map_err(|error| error.to_string())?;
-    let selectors = match &step {
-        MaintenanceStep::Compact => &[NodeSelector::Leader][..],
-        MaintenanceStep::Defragment { nodes } => nodes,
-    };
-    let nodes = status.view().select(selectors, status.fault_model())?;
-    let targets = nodes.into_iter().map(|node| Target::new(node, status, &credentials, timeout));
-    let targets: Vec<Target> = targets.collect::<Result<_, _>>()?;
-    Ok(async move {
-        let results = targets.iter().map(async |target| {
-            let result = match step {
-                MaintenanceStep::Compact => target.compact(0).await,
-                MaintenanceStep::Defragment { .. } => target.defragment().await,
-            };
-            result.unwrap_or_else(|why| format!("not done: {why}"))
-        });
-        futures::future::join_all(results).await.join("; ")
-    })
+#[derive(Clone, Copy)]
+pub(crate) enum Maintenance {
+    Compact,
+    Defragment,
+}
+
+/// Step of a scenario that these nodes carry out at the same time.
+pub(crate) struct MaintenanceTask {
+    pub kind: Maintenance,
+    pub nodes: Vec<NodeId>,
+}
+
+impl MaintenanceTask {
+    /// Returns the work, which describes its result.
+    pub fn prepare(
+        self,
+        status: &ClusterStatus,
+        login: Option<Login>,
+        timeout: Duration,
+    ) -> Result<impl Future<Output = String> + use<>, String> {
+        let credentials =
+            ClientCredentials::of(status, login).map_err(|error| error.to_string())?;
+        let target = |node: &NodeId| Target::new(*node, status, &credentials, timeout);
+        let targets: Vec<Target> = self.nodes.iter().map(target).collect::<Result<_, _>>()?;
+        Ok(async move {
+            let results = targets.iter().map(async |target| {
+                let result = match self.kind {
+                    Maintenance::Compact => target.compact(0).await,
+                    Maintenance::Defragment => target.defragment().await,
+                };
+                result.unwrap_or_else(|why| format!("not done: {why}"))
+            });
+            futures::future::join_all(results).await.join("; ")
+        })
+    }
 }

@@ -32,10 +32,4 @@ impl PlannedOperation {
     pub fn key(&self) -> &str {
         self.keys.first().map_or("", String::as_str)
     }
-
-    /// Returns true if the operation concerns a lease itself.
-    #[deprecated(note = "kvraft no longer uses it")]
-    pub fn is_of_lease(&self) -> bool {
-        matches!(self.call, Call::Grant(_) | Call::KeepAlive | Call::Revoke)
-    }
 }

@@ -121,18 +121,18 @@ fn data<'a>(
         seed: record.seed,
         began_unix_millis: record.began_unix_millis,
         build: VERSION,
-        cluster: &record.about,
+        cluster: &record.cluster,
         workload: &record.workload,
-        allowed_faults: &record.faults,
+        allowed_faults: &record.allowed_faults,
         properties: properties(history, &judgement.subjects),
-        expectations: &record.expectations,
+        expectations: &record.checks,
         keys_judged: history.keys.len(),
         statistics,
         curves: &statistics.curves,
         end: seconds(end(history).max(record.worked.as_nanos() as u64)),
         lanes: lanes(record),
         operations: drawn(record, &part),
-        injuries: record.injuries.iter().map(injected_fault).collect(),
+        injuries: record.injected_faults.iter().map(injected_fault).collect(),
         leaderships: record.leaderships.iter().map(leadership).collect(),
         violations: violations
             .iter()
@@ -164,7 +164,7 @@ fn reported_violation<'a>(
 /// Returns the names of the lanes: the clients, the watch clients, and then the final reads.
 fn lanes(record: &TrialRecording) -> Vec<String> {
     let clients = u64::from(record.workload.clients);
-    let readers = clients + record.onlookers;
+    let readers = clients + record.watcher_lanes;
     let lane = |lane| match lane {
         client if client < clients => format!("client {client}"),
         watcher if watcher < readers => format!("watcher {}", watcher - clients + 1),

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::admin_action::{ResolvedAdminAction, execute, resolve};
+use super::admin_action::{AdminTask, ResolvedAdminAction, execute, resolve};
 use super::check::{TrialCheck, Unmet};
 use super::history_handle::HistoryHandle;
 use super::maintenance;
@@ -29,13 +29,10 @@ use kvraft_control::{
     Action, ClusterStatus, ControlError, NodeStatus, State, SupervisorClient, named_clients,
 };
 use kvraft_net::login::Login;
-use kvraft_scenario::action::{StepAction, client_fault, maintenance_step};
+use kvraft_scenario::action::StepAction;
 use kvraft_scenario::expectation::OperationKind;
 use kvraft_scenario::{Answered, ClusterObservation, Scenario, Step, StepScheduler, Timeline};
 use kvraft_types::{NodeId, Term};
-
-/// Polling interval.
-pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Maximum age of a node's status.
 const MAX_STATUS_AGE: Duration = Duration::from_millis(300);
@@ -83,11 +80,13 @@ pub struct LiveScenarioRunner {
 }
 
 impl LiveScenarioRunner {
-    /// Starts the scenario, with a first look at the cluster.
+    /// Starts the scenario, with a first look at the cluster. `login` is the user who compacts and
+    /// defragments.
     pub async fn start(
         scenario: &Arc<Scenario>,
         supervisor: &Address,
         yes: bool,
+        login: Option<Login>,
         history_handle: &HistoryHandle,
     ) -> Result<LiveScenarioRunner, ControlError> {
         let client = SupervisorClient::connect(supervisor).await?;
@@ -107,7 +106,7 @@ impl LiveScenarioRunner {
             is_silent: false,
             is_unsure: false,
             yes,
-            login: None,
+            login,
             history_handle: history_handle.clone(),
             began: Instant::now(),
             began_nanos: history_handle.now(),
@@ -210,7 +209,8 @@ impl LiveScenarioRunner {
             && status.term > self.term
             && status.consensus().capabilities().stable_leader
         {
-            (self.term, self.elections) = (status.term, self.elections + 1);
+            self.term = status.term;
+            self.elections += 1;
             self.timeline.elections.push((now, leader));
             messages.push((now, format!("node {leader} leads in term {}", status.term)));
         }
@@ -239,26 +239,25 @@ impl LiveScenarioRunner {
         status: &ClusterStatus,
         messages: &mut Vec<TimedMessage>,
     ) -> Result<(), ControlError> {
-        match &step.deed {
-            StepAction::Nothing => {
-                if let Some(injection) = client_fault(&step.text) {
-                    self.inject_into_clients(index, step, injection, messages).await?;
-                } else if let Some(request) = maintenance_step(&step.text) {
-                    let (login, timeout) = (self.login.clone(), self.scenario.lasts);
-                    let work = maintenance::prepare(request, status, login, timeout);
-                    self.spawn(work.map_err(|why| ControlError::Refused(why.into()))?, &step.text);
-                    messages.push((self.elapsed(), step.text.clone()));
-                }
+        match &step.action {
+            StepAction::Nothing => {}
+            StepAction::ClientFault(injection) => {
+                self.inject_into_clients(index, step, injection.clone(), messages).await?;
             }
             StepAction::Heal => {
                 self.heal().await?;
                 messages.push((self.elapsed(), "all faults are healed".to_owned()));
             }
             StepAction::Fault(spec) => self.inject(index, step, spec, messages).await?,
-            StepAction::Order(request) => {
-                let admin_action =
-                    resolve(request, status).map_err(|why| ControlError::Refused(why.into()))?;
-                self.begin_admin_action(admin_action, &step.text);
+            StepAction::Admin(request) => {
+                let refused = |why: String| ControlError::Refused(why.into());
+                match resolve(request, status).map_err(refused)? {
+                    AdminTask::Supervisor(action) => self.begin_admin_action(action, &step.text),
+                    AdminTask::Maintenance(task) => {
+                        let work = task.prepare(status, self.login.clone(), self.scenario.lasts);
+                        self.spawn(work.map_err(refused)?, &step.text);
+                    }
+                }
                 messages.push((self.elapsed(), step.text.clone()));
             }
         }
@@ -309,7 +308,8 @@ impl LiveScenarioRunner {
     ) -> Result<(), ControlError> {
         let Some(client) = &self.client else { return Ok(()) };
         injection.by = fault_owner(&self.scenario);
-        (injection.flap, injection.duration_millis) = (step.flap, Some(self.millis_of(step)));
+        injection.flap = step.flap;
+        injection.duration_millis = Some(self.millis_of(step));
         // The program may ask for its endpoints only after this step.
         for spec in &injection.clients {
             named_clients::add(client, &spec.client).await?;
@@ -389,7 +389,8 @@ impl LiveScenarioRunner {
 
     /// Runs an operator's request in the background, and reports its result.
     fn spawn(&mut self, work: impl Future<Output = String> + 'static, text: &str) {
-        let (sender, text) = (self.messages.0.clone(), text.to_owned());
+        let sender = self.messages.0.clone();
+        let text = text.to_owned();
         self.admin_tasks.push(tokio::task::spawn_local(async move {
             // Sending fails only if the scenario has ended.
             let _ = sender.send(format!("{text}: {}", work.await));
@@ -448,6 +449,14 @@ impl LiveScenarioRunner {
         self.injected_faults.clone()
     }
 
+    /// Returns an undecided check if one of the scenario's faults never met its named client.
+    pub(crate) async fn check_fired(&self) -> Option<TrialCheck> {
+        let faults = named_clients::status(self.client.as_ref()?).await.ok()?.client_faults;
+        let is_own = |id| self.injected_faults.iter().any(|it| it.id == Some(id));
+        let missed = faults.iter().find(|fault| fault.fired == 0 && is_own(fault.id))?;
+        Some(TrialCheck::new("faults of clients", Err(Unmet::Unseen(missed.to_string()))))
+    }
+
     /// Returns the timeline with the responses of the clients. If a step never began, also returns
     /// its index and the reason.
     pub fn timeline(mut self, history: &History) -> (Timeline, Option<(usize, String)>) {
@@ -468,13 +477,8 @@ impl LiveScenarioRunner {
     }
 }
 
-/// Sets the user who compacts and defragments.
-pub fn set_login(runner: &mut LiveScenarioRunner, login: Option<Login>) {
-    runner.login = login;
-}
-
 /// Returns the owner of the faults, which every status shows.
-fn fault_owner(scenario: &Scenario) -> String {
+pub(crate) fn fault_owner(scenario: &Scenario) -> String {
     format!("scenario {}", scenario.name)
 }
 
@@ -482,12 +486,4 @@ fn fault_owner(scenario: &Scenario) -> String {
 fn leader_of(status: &ClusterStatus) -> Option<&NodeStatus> {
     let leader = status.nodes.iter().find(|state| Some(state.node) == status.leader)?;
     leader.report.as_ref()
-}
-
-/// Returns an undecided check if one of the scenario's faults never met its named client.
-pub async fn check_fired(runner: &LiveScenarioRunner) -> Option<TrialCheck> {
-    let faults = named_clients::status(runner.client.as_ref()?).await.ok()?.client_faults;
-    let is_own = |id| runner.injected_faults.iter().any(|it| it.id == Some(id));
-    let missed = faults.iter().find(|fault| fault.fired == 0 && is_own(fault.id))?;
-    Some(TrialCheck::new("faults of clients", Err(Unmet::Unseen(missed.to_string()))))
 }

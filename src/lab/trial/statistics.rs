@@ -195,7 +195,7 @@ impl Statistics {
             operations.iter().filter_map(done).filter_map(in_time).collect();
         latencies.sort_unstable();
         let at = |share| quantile(&latencies, share).map_or(0.0, seconds);
-        let periods = record.seen.as_ref().map_or(&[][..], |seen| &seen.stands);
+        let periods = record.watches.as_ref().map_or(&[][..], |seen| &seen.stands);
         Statistics {
             seconds: record.worked.as_secs_f64(),
             operations: history.counts(),
@@ -203,10 +203,10 @@ impl Statistics {
             ops_per_second: latencies.len() as f64 / record.worked.as_secs_f64().max(1e-9),
             latency_seconds: Latency { p50: at(0.5), p99: at(0.99), max: at(1.0) },
             longest_gap: acknowledged.longest(),
-            watches: record.seen.clone(),
+            watches: record.watches.clone(),
             faults: faults(record, &acknowledged),
             leaders: leaders(record, worked),
-            casualties: record.casualties.totals(periods),
+            casualties: record.disruptions.totals(periods),
             curves: curves(history, worked),
         }
     }
@@ -219,7 +219,7 @@ impl Statistics {
 
 fn faults(record: &TrialRecording, acknowledged: &Acknowledgements) -> Vec<FaultKindStatistics> {
     let mut kinds: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-    for injected_fault in &record.injuries {
+    for injected_fault in &record.injected_faults {
         kinds.entry(&injected_fault.kind).or_default().push(injected_fault);
     }
     let kinds = kinds.into_iter().map(|(kind, of_kind)| {

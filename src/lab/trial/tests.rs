@@ -49,8 +49,8 @@ fn record(events: &[Event]) -> TrialRecording {
     TrialRecording {
         seed: 7,
         workload: Workload::default(),
-        faults: vec!["pause".into()],
-        about: ClusterDescription {
+        allowed_faults: vec!["pause".into()],
+        cluster: ClusterDescription {
             name: "default".into(),
             nodes: 5,
             transport: "unix".into(),
@@ -60,18 +60,19 @@ fn record(events: &[Event]) -> TrialRecording {
         began_unix_millis: 0,
         worked: Duration::from_secs(10),
         lanes: 15,
-        onlookers: 0,
-        seen: None,
+        watcher_lanes: 0,
+        watches: None,
         recording: RecordedHistory {
             history: reader.finish(),
+            kubernetes: Default::default(),
             hash: "abc".into(),
             lines,
             trouble: None,
         },
-        injuries: Vec::new(),
+        injected_faults: Vec::new(),
         leaderships: Vec::new(),
-        casualties: Disruptions::default(),
-        expectations: vec![TrialCheck::new("recovery", Ok("it was ready".into()))],
+        disruptions: Disruptions::default(),
+        checks: vec![TrialCheck::new("recovery", Ok("it was ready".into()))],
     }
 }
 
@@ -97,7 +98,7 @@ fn silence_and_recovery_are_measured_by_acknowledged_writes() {
     let seconds = |n: f64| (n * SECOND as f64) as u64;
     let writes = [1.0, 2.0, 5.0, 5.5].map(|at| write(&at.to_string(), seconds(at)));
     let mut record = record(&writes.concat());
-    record.injuries = vec![
+    record.injected_faults = vec![
         injected_fault(seconds(2.5), seconds(4.0), None),
         // One fault that ends exactly when a write is acknowledged, and one that no write follows.
         injected_fault(seconds(1.5), seconds(2.0), None),
@@ -148,7 +149,7 @@ fn the_report_samples_a_large_history_and_says_so() {
         ..GeneratorOptions::default()
     };
     let mut record = record(&generate(&plan));
-    record.injuries = vec![injected_fault(1, 2, None)];
+    record.injected_faults = vec![injected_fault(1, 2, None)];
     let statistics = Statistics::of(&record);
     let judgement = record.judge(Limits { steps: 0, go_on: &mut |_| false });
     assert_eq!(judgement.verdict, TrialVerdict::Unknown);

@@ -14,7 +14,6 @@ use super::watchers::WatchObservations;
 use super::workload::Workload;
 use kvraft_checker::history::History;
 use kvraft_checker::judge::{Limits, Subject, SubjectVerdict};
-use kvraft_checker::kubernetes::Log;
 use kvraft_control::ClusterStatus;
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::engine;
@@ -50,23 +49,23 @@ pub struct TrialRecording {
     pub seed: u64,
     pub workload: Workload,
     /// Allowed kinds of fault.
-    pub faults: Vec<String>,
-    pub about: ClusterDescription,
+    pub allowed_faults: Vec<String>,
+    pub cluster: ClusterDescription,
     /// Unix time in milliseconds of time 0 in the history.
     pub began_unix_millis: u64,
     /// Time from the start until the clients were stopped. Only the final reads come after that.
     pub worked: Duration,
     pub lanes: u64,
     /// Number of lanes of the watch clients. These lanes follow those of the clients.
-    pub onlookers: u64,
+    pub watcher_lanes: u64,
     /// Observations of the watch clients.
-    pub seen: Option<WatchObservations>,
+    pub watches: Option<WatchObservations>,
     pub recording: RecordedHistory,
-    pub injuries: Vec<InjectedFault>,
+    pub injected_faults: Vec<InjectedFault>,
     pub leaderships: Vec<Leadership>,
     /// Disruptions of the nodes.
-    pub casualties: Disruptions,
-    pub expectations: Vec<TrialCheck>,
+    pub disruptions: Disruptions,
+    pub checks: Vec<TrialCheck>,
 }
 
 impl TrialRecording {
@@ -77,18 +76,13 @@ impl TrialRecording {
     /// Checks the history for contradictions. This takes a while, so it must not run on an event
     /// loop.
     pub fn judge(&self, limits: Limits<'_>) -> TrialResult {
-        judge_with_log(self, &Log::default(), limits)
+        let subjects = self.recording.kubernetes.check_with(self.history(), limits);
+        let verdict = match TrialVerdict::of(&subjects, &self.checks) {
+            TrialVerdict::Valid if !has_acknowledged_write(self.history()) => TrialVerdict::Unknown,
+            verdict => verdict,
+        };
+        TrialResult { subjects, verdict }
     }
-}
-
-/// Same as [`TrialRecording::judge`], but also checks the workload `kubernetes`.
-pub fn judge_with_log(record: &TrialRecording, log: &Log, limits: Limits<'_>) -> TrialResult {
-    let subjects = log.check_with(record.history(), limits);
-    let verdict = match TrialVerdict::of(&subjects, &record.expectations) {
-        TrialVerdict::Valid if !has_acknowledged_write(record.history()) => TrialVerdict::Unknown,
-        verdict => verdict,
-    };
-    TrialResult { subjects, verdict }
 }
 
 /// Verdict on a trial.

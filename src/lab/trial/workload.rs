@@ -1,108 +1,11 @@
 //! Workload of the clients in a trial.
 
-use std::fmt;
-use std::str::FromStr;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use kvraft_protocol::Consistency;
-
-/// Name of the workload [`kubernetes`](crate::kubernetes).
-pub const KUBERNETES: &str = "kubernetes";
-
-/// Kind of operations. Each kind has its own keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum WorkloadKind {
-    /// Reads and writes, as on a classic register.
-    Register,
-    /// Mostly compare-and-swap. No update may be lost.
-    #[serde(rename = "cas")]
-    CompareAndSwap,
-    /// Appends, reads and deletes on several keys. A value shows its whole history, so few errors
-    /// stay hidden.
-    MultiKey,
-    /// Transactions with several steps on several keys. Values that are read together must have
-    /// existed together.
-    #[serde(rename = "txn")]
-    Transaction,
-    /// Leases that are kept alive, revoked or left to end. Their keys must disappear with them, and
-    /// not earlier.
-    Lease,
-    /// Locks with leases, which several clients want at once. Some holders crash.
-    Lock,
-    /// Locks through etcd's lock service. Clients wait for their turn.
-    LockService,
-    /// Watches of the other clients' keys, through every node. Only watch clients use them.
-    Watch,
-}
-
-impl WorkloadKind {
-    pub const ALL: [WorkloadKind; 8] = [
-        WorkloadKind::Register,
-        WorkloadKind::CompareAndSwap,
-        WorkloadKind::MultiKey,
-        WorkloadKind::Transaction,
-        WorkloadKind::Lease,
-        WorkloadKind::Lock,
-        WorkloadKind::LockService,
-        WorkloadKind::Watch,
-    ];
-
-    /// Kinds that use the native client.
-    pub const NATIVE: [WorkloadKind; 3] =
-        [WorkloadKind::Register, WorkloadKind::CompareAndSwap, WorkloadKind::MultiKey];
-
-    /// Returns true if the kind uses etcd's API, over gRPC.
-    pub fn is_etcd(self) -> bool {
-        !WorkloadKind::NATIVE.contains(&self)
-    }
-
-    /// Returns true if the kind uses leases, which a Byzantine cluster refuses.
-    pub fn needs_leases(self) -> bool {
-        matches!(self, WorkloadKind::Lease | WorkloadKind::Lock | WorkloadKind::LockService)
-    }
-
-    pub fn name(self) -> &'static str {
-        match self {
-            WorkloadKind::Register => "register",
-            WorkloadKind::CompareAndSwap => "cas",
-            WorkloadKind::MultiKey => "multi-key",
-            WorkloadKind::Transaction => "txn",
-            WorkloadKind::Lease => "lease",
-            WorkloadKind::Lock => "lock",
-            WorkloadKind::LockService => "lock-service",
-            WorkloadKind::Watch => "watch",
-        }
-    }
-}
-
-impl fmt::Display for WorkloadKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.name())
-    }
-}
-
-impl FromStr for WorkloadKind {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<WorkloadKind, String> {
-        WorkloadKind::ALL.into_iter().find(|kind| kind.name() == text).ok_or_else(|| {
-            let known = WorkloadKind::ALL.map(WorkloadKind::name).join(", ");
-            format!("`{text}` is not a workload; choose from {known}")
-        })
-    }
-}
-
-/// Parses the names of workloads, and omits `kubernetes`. That one takes turns from the other
-/// workloads, so `register` accompanies it if there are none.
-pub fn parse_kinds(names: &[String]) -> Result<Vec<WorkloadKind>, String> {
-    let others = names.iter().filter(|name| *name != KUBERNETES).map(|name| name.parse());
-    let kinds: Result<Vec<_>, String> = others.collect();
-    let kinds = kinds.map_err(|why| format!("{why}, {KUBERNETES}"))?;
-    Ok(if kinds.is_empty() { vec![WorkloadKind::Register] } else { kinds })
-}
+pub use kvraft_scenario::WorkloadKind;
 
 /// Consistency of the clients' reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,12 +27,12 @@ impl From<WorkloadReads> for Consistency {
 }
 
 /// Workload of a trial.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Workload {
     /// Number of clients that work at the same time.
     pub clients: u32,
     /// Kinds of operations, all with the same probability. Watches run in addition.
+    #[serde(serialize_with = "serialize_kinds")]
     pub kinds: Vec<WorkloadKind>,
     /// Maximum number of operations per second that all clients together start.
     pub rate: u32,
@@ -144,6 +47,23 @@ pub struct Workload {
     pub reads: WorkloadReads,
     /// Percentage of reads among the operations on a register.
     pub read_percent: u64,
+}
+
+/// Returns the kinds that results list. `kubernetes` appears there as a check instead.
+pub fn listed(kinds: &[WorkloadKind]) -> impl Iterator<Item = WorkloadKind> {
+    kinds.iter().copied().filter(|kind| *kind != WorkloadKind::Kubernetes)
+}
+
+fn serialize_kinds<S: Serializer>(kinds: &[WorkloadKind], to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(listed(kinds))
+}
+
+/// Adds `register` if there is no other kind from which `kubernetes` could take turns.
+pub fn with_default(mut kinds: Vec<WorkloadKind>) -> Vec<WorkloadKind> {
+    if listed(&kinds).next().is_none() {
+        kinds.insert(0, WorkloadKind::Register);
+    }
+    kinds
 }
 
 impl Default for Workload {
@@ -167,18 +87,14 @@ impl Workload {
     }
 
     pub fn has_leases(&self) -> bool {
-        let has_leases = |kind: &WorkloadKind| {
-            matches!(kind, WorkloadKind::Lease | WorkloadKind::Lock | WorkloadKind::LockService)
-        };
-        self.kinds.iter().any(has_leases)
+        self.kinds.iter().any(|kind| kind.needs_leases())
     }
 
     pub fn timeout(&self) -> Duration {
         Duration::from_millis(self.timeout_millis)
     }
 
-    /// Checks the settings. The error names the invalid one.
-    pub fn validate(&self) -> Result<(), String> {
+    pub fn validate(&self) -> Result<(), InvalidWorkload> {
         let counts = [
             ("clients", self.clients.into(), 1..=1_000),
             ("rate", self.rate.into(), 1..=1_000_000),
@@ -190,33 +106,31 @@ impl Workload {
         for (name, count, range) in counts {
             if !range.contains(&count) {
                 let (least, most) = range.into_inner();
-                return Err(format!("{name} must be between {least} and {most}, not {count}"));
+                return Err(InvalidWorkload::OutOfRange { name, least, most, count });
             }
         }
-        if self.kinds.is_empty() {
-            return Err("a workload needs at least one kind of operation".to_owned());
+        if listed(&self.kinds).next().is_none() {
+            return Err(InvalidWorkload::NoKind);
         }
         let is_watchable =
-            |kind: &WorkloadKind| !matches!(kind, WorkloadKind::Watch | WorkloadKind::LockService);
-        match self.is_watched() && !self.kinds.iter().any(is_watchable) {
-            true => {
-                let why = "watches need something to watch: add another workload";
-                let but = "; the keys of lock-service are internal to the service";
-                let but = if self.kinds.contains(&WorkloadKind::LockService) { but } else { "" };
-                Err(format!("{why}{but}"))
-            }
-            false => Ok(()),
+            |kind: &WorkloadKind| kind.is_generated() && *kind != WorkloadKind::LockService;
+        if self.is_watched() && !self.kinds.iter().any(is_watchable) {
+            let has_lock_service = self.kinds.contains(&WorkloadKind::LockService);
+            return Err(InvalidWorkload::NothingToWatch { has_lock_service });
         }
+        Ok(())
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn scenarios_know_every_workload() {
-        let names = kvraft_scenario::model::WORKLOADS.map(String::from);
-        assert_eq!(parse_kinds(&names).unwrap(), WorkloadKind::ALL);
-    }
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidWorkload {
+    #[error("{name} must be between {least} and {most}, not {count}")]
+    OutOfRange { name: &'static str, least: u64, most: u64, count: u64 },
+    #[error("a workload needs at least one kind of operation")]
+    NoKind,
+    #[error(
+        "watches need something to watch: add another workload{}",
+        if *has_lock_service { "; the keys of lock-service are internal to the service" } else { "" }
+    )]
+    NothingToWatch { has_lock_service: bool },
 }

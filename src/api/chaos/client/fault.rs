@@ -14,7 +14,7 @@ use kvraft_consensus::FaultModel;
 use kvraft_types::NodeId;
 
 /// Request for one fault that affects clients. Its parts share an id, and end together.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClientInjection {
     pub clients: Vec<ClientFaultSpec>,
     /// Groups of nodes, if the clients are part of a partition.

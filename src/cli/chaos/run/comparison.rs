@@ -62,8 +62,8 @@ fn print_table(algorithms: &[Algorithm], results: &[ScenarioRunResult]) -> Resul
     let names = algorithms.iter().map(|it| it.slug());
     let mut table = output::table(&["expectation"].into_iter().chain(names).collect::<Vec<_>>());
     // All runs have the same expectations, in the same order.
-    for (at, finding) in results[0].findings.iter().enumerate() {
-        let held = results.iter().map(|result| result.findings[at].held.to_string());
+    for (at, finding) in results[0].result.findings.iter().enumerate() {
+        let held = results.iter().map(|result| result.result.findings[at].held.to_string());
         table.add_row([finding.text.clone()].into_iter().chain(held));
     }
     table.add_row(["verdict"].into_iter().chain(results.iter().map(|it| it.verdict().name())));

@@ -10,7 +10,8 @@ use crate::output::{self, Format};
 use crate::units::short_duration;
 use crate::verify::render::result_label as held_word;
 use kvraft_scenario::Finding;
-use kvraft_trial::scenario_runner::TimedMessage;
+use kvraft_trial::experiment::judgement::Judgement;
+use kvraft_trial::scenario_faults::ScenarioResult;
 use kvraft_trial::{TrialCheck, TrialVerdict};
 
 #[derive(Serialize)]
@@ -48,14 +49,6 @@ struct EventJson<'a> {
     what: &'a str,
 }
 
-/// Prints an event as it happens.
-pub fn print_event(global: &Global, (at, what): &TimedMessage) -> Result<(), Failure> {
-    match global.output {
-        Format::Table => output::line(format!("{:>8.3} s  {what}", at.as_secs_f64())),
-        Format::Json | Format::Name => Ok(()),
-    }
-}
-
 /// Prints the results of the run.
 pub fn print_results(global: &Global, result: &ScenarioRunResult) -> Result<(), Failure> {
     match global.output {
@@ -66,16 +59,9 @@ pub fn print_results(global: &Global, result: &ScenarioRunResult) -> Result<(), 
 }
 
 pub fn to_json(result: &ScenarioRunResult) -> ScenarioRunJson<'_> {
-    let ScenarioRunResult {
-        scenario,
-        record,
-        timeline,
-        never_began,
-        findings,
-        events: told,
-        output_files,
-        ..
-    } = result;
+    let ScenarioRunResult { result, output_files } = result;
+    let ScenarioResult { scenario, judgement, timeline, never_began, findings, messages } = result;
+    let record = &judgement.record;
     let steps = scenario.steps.iter().zip(&timeline.steps).map(|(step, (began, ended))| StepJson {
         line: step.line,
         text: &step.text,
@@ -94,8 +80,11 @@ pub fn to_json(result: &ScenarioRunResult) -> ScenarioRunJson<'_> {
         steps: steps.collect(),
         never_began,
         expectations: findings,
-        checks: &record.expectations,
-        told: told.iter().map(|(at, what)| EventJson { seconds: at.as_secs_f64(), what }).collect(),
+        checks: &record.checks,
+        told: messages
+            .iter()
+            .map(|(at, what)| EventJson { seconds: at.as_secs_f64(), what })
+            .collect(),
         history: serde_json::json!({
             "path": output_files.history.display().to_string(),
             "lines": recording.lines,
@@ -106,17 +95,16 @@ pub fn to_json(result: &ScenarioRunResult) -> ScenarioRunJson<'_> {
 }
 
 pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
-    let took = result.checked_in;
-    let ScenarioRunResult {
-        scenario, record, judgement, findings, output_files, never_began, ..
-    } = result;
+    let ScenarioRunResult { result, output_files } = result;
+    let ScenarioResult { scenario, judgement, findings, never_began, .. } = result;
+    let Judgement { record, took, .. } = judgement;
     output::line("")?;
     let mut table = output::table(&["line", "expectation", "held", "measured"]);
     for Finding { line, text, held, measured } in findings {
         table.add_row([line.to_string(), text.clone(), held.to_string(), measured.clone()]);
     }
     output::print_table(&mut table)?;
-    for TrialCheck { name, held, detail } in &record.expectations {
+    for TrialCheck { name, held, detail } in &record.checks {
         output::line(format!("{name}: {}: {detail}", held_word(*held)))?;
     }
     if let Some((step, why)) = never_began {
@@ -124,7 +112,7 @@ pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
         output::line(format!("{}:{line}: this step never began: {why}", scenario.file))?;
     }
     let history = record.history();
-    let checked = CheckResult { history, subjects: &judgement.subjects, elapsed: took };
+    let checked = CheckResult { history, subjects: &judgement.result.subjects, elapsed: *took };
     render::print_violations(&render::to_json(&checked))?;
     output::line(format!("history: {}", output_files.history.display()))?;
     output::line(format!("report: {}", output_files.report.display()))?;
@@ -134,7 +122,7 @@ pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
         history.operations.len(),
         history.keys.len(),
         result.timeline.elections.len(),
-        short_duration(took),
+        short_duration(*took),
         record.seed,
     ))
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::builder::PossibleValuesParser;
 
-use super::lint::load_with_settings;
+use super::lint::load;
 use super::run::CLOCK_ERROR_MILLIS;
 use crate::Global;
 use crate::cluster::options::ClusterOptions;
@@ -18,10 +18,11 @@ use crate::interrupt::Interrupt;
 use crate::output;
 use crate::units::parse_positive_duration;
 use kvraft_chaos::client::check_client_name;
-use kvraft_scenario::Scenario;
 use kvraft_scenario::lint::check_leaderless;
+use kvraft_scenario::{Scenario, Step};
 use kvraft_trial::application::plan::{self, Planner, empty_scenario, with_steps};
-use kvraft_trial::application::record::Outcome;
+use kvraft_trial::application::record::{Outcome, RunRecord};
+use kvraft_trial::application::reduction;
 use kvraft_trial::engine_fit::check_engine;
 use results::{Reproduced, Results, Verdict};
 use session::Session;
@@ -31,9 +32,6 @@ const FIRST_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Time that a run with drawn faults may take beyond three times the first run.
 const FAULT_ALLOWANCE: Duration = Duration::from_secs(30);
-
-/// Number of runs without a step that must succeed before the step counts as needed.
-const REDUCTION_ATTEMPTS: usize = 2;
 
 /// Run your own test under faults, and find those that make it fail
 ///
@@ -117,18 +115,19 @@ pub struct Test {
 }
 
 pub async fn run(global: &Global, mut test: Test) -> CommandResult {
-    let (interrupt, mut config) = (Interrupt::new()?, test.cluster.config(global)?);
+    let interrupt = Interrupt::new()?;
+    let mut config = test.cluster.config(global)?;
     let has_leader = config.consensus.capabilities().stable_leader;
     let scenario = match &test.scenario {
         Some(file) => {
-            let (scenario, settings) = load_with_settings(file, |scenario| {
+            let scenario = load(file, |scenario| {
                 let mut errors = check_engine(scenario, test.cluster.engine.engine());
                 if !has_leader {
                     errors.extend(check_leaderless(scenario));
                 }
                 errors
             })?;
-            test.cluster.engine.add_flags(&settings.etcd_flags);
+            test.cluster.engine.add_flags(&scenario.etcd_flags);
             scenario
         }
         None => empty_scenario(config.nodes).map_err(Failure::usage)?,
@@ -145,7 +144,7 @@ pub async fn run(global: &Global, mut test: Test) -> CommandResult {
     let engine = test.cluster.engine.resolve(&mut config).await?;
     let mut results = Results::new(global.output, &test)?;
     let timeout = test.timeout.unwrap_or(FIRST_TIMEOUT);
-    let mut session = Session { test: &test, config, engine, timeout, interrupt };
+    let mut session = Session { global, test: &test, config, engine, timeout, interrupt };
     let searched = search(&mut session, &scenario, &mut results).await;
     // A failure that was found is worth keeping, even if its reduction is interrupted.
     if searched.is_ok() || results.verdict == Verdict::Failed {
@@ -164,7 +163,8 @@ async fn search(
     given: &Scenario,
     results: &mut Results<'_>,
 ) -> Result<(), Failure> {
-    let (test, calm) = (session.test, Scenario { steps: Vec::new(), ..given.clone() });
+    let test = session.test;
+    let calm = Scenario { steps: Vec::new(), ..given.clone() };
     let name = "without faults";
     let first = results.add(name, &calm, session.run(name, &calm).await?)?;
     if first != Outcome::Passed {
@@ -187,7 +187,8 @@ async fn search(
         return Ok(());
     }
 
-    let (runs, mut passed) = (test.runs.unwrap_or(if planner.is_some() { 20 } else { 1 }), 0);
+    let runs = test.runs.unwrap_or(if planner.is_some() { 20 } else { 1 });
+    let mut passed = 0;
     for number in 1..=runs {
         let drawn = planner.as_mut().map(|it| with_steps(given, it.draw())).transpose();
         let scenario = drawn.map_err(Failure::failed)?.unwrap_or_else(|| given.clone());
@@ -215,27 +216,12 @@ async fn search(
 /// Removes the steps without which the command fails in the same way, and repeats the rest.
 async fn reduce(
     session: &mut Session<'_>,
-    mut scenario: Scenario,
+    scenario: Scenario,
     results: &mut Results<'_>,
 ) -> Result<(), Failure> {
     let exit_code = results.run.exit_code;
-    for index in (0..scenario.steps.len()).rev() {
-        let mut steps = scenario.steps.clone();
-        let name = format!("trying without `{}`", steps.remove(index).text);
-        let Some(smaller) = with_steps(&scenario, steps).ok().filter(|it| !it.steps.is_empty())
-        else {
-            continue;
-        };
-        for _ in 0..REDUCTION_ATTEMPTS {
-            let run = session.run(&name, &smaller).await?;
-            results.print(format!("{name}: {run}"))?;
-            if run.exit_code == exit_code {
-                results.show(&smaller, run);
-                scenario = smaller;
-                break;
-            }
-        }
-    }
+    let scenario =
+        reduction::reduce(scenario, exit_code, &mut Reducer { session, results }).await?;
     let mut failures = 0;
     for runs in 1..=session.test.repeat {
         let name = format!("repeating the failure, {runs} of {}", session.test.repeat);
@@ -243,4 +229,29 @@ async fn reduce(
         results.reproduced = Some(Reproduced { failures, runs });
     }
     Ok(())
+}
+
+/// Runs and prints the attempts of a reduction.
+struct Reducer<'a, 's, 'r> {
+    session: &'a mut Session<'s>,
+    results: &'a mut Results<'r>,
+}
+
+impl reduction::Runner for Reducer<'_, '_, '_> {
+    type Error = Failure;
+
+    async fn run_without(
+        &mut self,
+        removed: &Step,
+        scenario: &Scenario,
+    ) -> Result<RunRecord, Failure> {
+        let name = format!("trying without `{}`", removed.text);
+        let run = self.session.run(&name, scenario).await?;
+        self.results.print(format!("{name}: {run}"))?;
+        Ok(run)
+    }
+
+    fn reduced(&mut self, scenario: &Scenario, run: RunRecord) {
+        self.results.show(scenario, run);
+    }
 }

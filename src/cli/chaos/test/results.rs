@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 
 use super::Test;
 use crate::check::render::write_junit;
+use crate::experiment::output_files::{self, create_run_directory, temporary_runs_directory};
 use crate::failure::Failure;
 use crate::output::{self, Format};
-use crate::verify::output_files::{self, create_run_directory, temporary_runs_directory};
 use kvraft_config::Home;
 use kvraft_scenario::Scenario;
 use kvraft_scenario::write::steps_to_toml;

@@ -2,27 +2,29 @@
 
 use std::env;
 use std::ffi::OsString;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::Test;
+use crate::Global;
 use crate::cluster::TemporaryCluster;
+use crate::experiment::{Terminal, Wording, on_new_cluster};
 use crate::failure::{Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::Progress;
 use crate::variables::variables;
 use kvraft_config::ClusterConfig;
-use kvraft_control::named_clients;
 use kvraft_control::relay::Recording;
+use kvraft_control::{ClusterStatus, named_clients};
 use kvraft_scenario::Scenario;
 use kvraft_supervisor::engine::EngineSettings;
 use kvraft_supervisor::launch;
 use kvraft_trial::application::record::RunRecord;
 use kvraft_trial::application::run::{reaped, run};
 
-const READY_TIMEOUT: Duration = Duration::from_secs(30);
-
 pub struct Session<'t> {
+    pub global: &'t Global,
     pub test: &'t Test,
     pub config: ClusterConfig,
     pub engine: EngineSettings,
@@ -32,46 +34,48 @@ pub struct Session<'t> {
 
 impl Session<'_> {
     pub async fn run(&mut self, name: &str, scenario: &Scenario) -> Result<RunRecord, Failure> {
-        let cluster = TemporaryCluster::new(&self.config, &self.engine)?;
-        let record = self.run_on(&cluster, name, scenario).await;
-        cluster.tear_down(record).await
+        let Session { global, test, config, engine, timeout, interrupt } = self;
+        on_new_cluster(config, engine, interrupt, async |cluster, status, interrupt| {
+            let command = prepare(test, cluster, &status).await?;
+            let _progress = Progress::spinner(name);
+            let terminal = Terminal::new(global, Wording::default(), None);
+            let record = run(
+                &cluster.directory,
+                &TemporaryCluster::start_options(),
+                &Arc::new(scenario.clone()),
+                command,
+                *timeout,
+                &terminal,
+                async || interrupt.wait().await,
+            )
+            .await;
+            terminal.end_stage(record).map_err(|failure| match failure.exit {
+                Exit::Interrupted => failure,
+                _ => Failure::failed(format!("{name}: {}", failure.message)),
+            })
+        })
+        .await
     }
+}
 
-    async fn run_on(
-        &mut self,
-        cluster: &TemporaryCluster,
-        name: &str,
-        scenario: &Scenario,
-    ) -> Result<RunRecord, Failure> {
-        let interrupted = || Err(Failure::new(Exit::Interrupted, "interrupted"));
-        let status = tokio::select! {
-            started = cluster.start(self.config.nodes, READY_TIMEOUT) => started?,
-            () = self.interrupt.wait() => return interrupted(),
-        };
-        let (supervisor, client) = (launch::connect(&cluster.directory).await?, &self.test.client);
-        let what = if self.test.values { Recording::KeysAndValues } else { Recording::Keys };
-        named_clients::record(&supervisor, what).await?;
-        let ports = named_clients::add(&supervisor, client).await?;
-        let mut command =
-            reaped(&self.test.command).map_err(|why| Failure::failed(why.to_string()))?;
-        command
-            .env("KVRAFT_HOME", cluster.home.path())
-            .envs(variables(&status, Some((client, &ports)))?)
-            .envs(path_with_kvctl().map(|path| ("PATH", path)))
-            // Python would buffer its output, which would then appear at the end of the timeline.
-            .env("PYTHONUNBUFFERED", "1");
-
-        let (_progress, mut is_interrupted) = (Progress::spinner(name), false);
-        let stop = async {
-            is_interrupted =
-                tokio::time::timeout(self.timeout, self.interrupt.wait()).await.is_ok();
-        };
-        let (options, scenario) = (TemporaryCluster::start_options(), Arc::new(scenario.clone()));
-        match run(&cluster.directory, &options, &scenario, command, stop).await {
-            _ if is_interrupted => interrupted(),
-            record => record.map_err(|why| Failure::failed(format!("{name}: {why}"))),
-        }
-    }
+/// Gives the user's command a named client whose calls are recorded.
+async fn prepare(
+    test: &Test,
+    cluster: &TemporaryCluster,
+    status: &ClusterStatus,
+) -> Result<Command, Failure> {
+    let supervisor = launch::connect(&cluster.directory).await?;
+    let what = if test.values { Recording::KeysAndValues } else { Recording::Keys };
+    named_clients::record(&supervisor, what).await?;
+    let ports = named_clients::add(&supervisor, &test.client).await?;
+    let mut command = reaped(&test.command).map_err(|why| Failure::failed(why.to_string()))?;
+    command
+        .env("KVRAFT_HOME", cluster.home.path())
+        .envs(variables(status, Some((&test.client, &ports)))?)
+        .envs(path_with_kvctl().map(|path| ("PATH", path)))
+        // Python would buffer its output, which would then appear at the end of the timeline.
+        .env("PYTHONUNBUFFERED", "1");
+    Ok(command)
 }
 
 /// Lets the command call kvctl even if that is not installed.

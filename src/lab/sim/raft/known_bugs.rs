@@ -1,11 +1,10 @@
 //! Search plan for each known bug of a Raft cluster.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use crate::bug_search::{BugSearch, SNAPSHOTS, WITH_MINORITY};
 use crate::fault_patterns::FaultPattern;
-use crate::swarm::{Bias, FaultCategory, SimulationOptions};
+use crate::swarm::{Bias, FaultCategory, SimulationOptions, options_for};
 use kvraft_known_bugs::{Bug, EnabledBug};
 use kvraft_scenario::{self as scenario, Source};
 
@@ -32,12 +31,7 @@ fn half_dead_leader(plan: SimulationOptions) -> SimulationOptions {
     let name = "ops/scenarios/half-dead-leader.toml";
     let text = include_str!("../half-dead-leader.toml");
     match scenario::read(Source { name, text }) {
-        Ok(scenario) => SimulationOptions {
-            nodes: (scenario.nodes, scenario.nodes),
-            duration: scenario.lasts,
-            scenario: Some(Arc::new(scenario)),
-            ..plan
-        },
+        Ok(scenario) => SimulationOptions { bugs: plan.bugs, ..options_for(scenario) },
         // A test lints this scenario. If it were unreadable, the search would fail to find the bug,
         // which would be noticed.
         Err(_) => plan,

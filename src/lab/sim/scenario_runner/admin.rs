@@ -96,6 +96,7 @@ impl<C: SimulatedCore> Simulation<C> {
                 }
                 Ok(())
             }
+            AdminStep::Compact | AdminStep::Defragment { .. } => Ok(()),
         };
         Ok(planned.err())
     }
@@ -158,7 +159,7 @@ impl SimScenarioRunner {
     fn joins_begun(&self) -> u64 {
         let adds = self.scenario.steps.iter().zip(&self.timeline.steps);
         let begun = adds.filter(|(step, (begun, _))| {
-            begun.is_some() && matches!(step.deed, StepAction::Order(AdminStep::Add { .. }))
+            begun.is_some() && matches!(step.action, StepAction::Admin(AdminStep::Add { .. }))
         });
         begun.count() as u64
     }

@@ -17,7 +17,7 @@ use crate::schedule::CrashLoss;
 use crate::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{Fault, FaultId, FaultSpec, FaultTable, Injection, NodeFault};
-use kvraft_scenario::action::{StepAction, client_fault, maintenance_step};
+use kvraft_scenario::action::{AdminStep, StepAction};
 use kvraft_scenario::{Diagnostic, Scenario, Step};
 use kvraft_storage::DiskFaultPolicy;
 use kvraft_types::NodeId;
@@ -27,10 +27,13 @@ const PERIOD: u64 = 100;
 
 /// Returns an error for each step that the simulator does not support.
 pub fn unsupported_steps(scenario: &Scenario) -> Vec<Diagnostic> {
-    let why = |step: &Step| match &step.deed {
+    let why = |step: &Step| match &step.action {
         StepAction::Fault(FaultSpec::Node { fault, .. }) => unsupported_reason(fault),
-        _ if maintenance_step(&step.text).is_some() => Some("its nodes do not serve etcd's API"),
-        _ => client_fault(&step.text).map(|_| "it has no named clients"),
+        StepAction::Admin(AdminStep::Compact | AdminStep::Defragment { .. }) => {
+            Some("its nodes do not serve etcd's API")
+        }
+        StepAction::ClientFault(_) => Some("it has no named clients"),
+        _ => None,
     };
     let refusal = |step: &Step| {
         let error = Diagnostic::new(

@@ -20,7 +20,7 @@ use super::properties::{PropertyResult, PropertyViolation};
 use super::scenario_state::SimScenarioRunner;
 use super::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::ClusterView;
-use kvraft_scenario::action::StepAction;
+use kvraft_scenario::action::{AdminStep, StepAction};
 use kvraft_scenario::{ClusterObservation, Step, StepScheduler};
 use kvraft_types::{Instant, LogIndex, NodeId};
 
@@ -149,15 +149,18 @@ impl<C: SimulatedCore> Simulation<C> {
         index: usize,
         step: &Step,
     ) -> Result<Option<String>, PropertyViolation> {
-        match &step.deed {
+        match &step.action {
+            // `unsupported_steps` reports these.
+            StepAction::ClientFault(_)
+            | StepAction::Admin(AdminStep::Compact | AdminStep::Defragment { .. }) => {}
             StepAction::Nothing => {}
             StepAction::Heal => {
                 self.story.record(self.now, || "— all faults are healed".to_owned());
                 self.heal_injected(runner)?;
             }
             StepAction::Fault(spec) => return self.inject(runner, index, step, spec),
-            StepAction::Order(order) => {
-                let done = self.begin_admin_step(runner, order);
+            StepAction::Admin(request) => {
+                let done = self.begin_admin_step(runner, request);
                 self.story.record(self.now, || format!("— {}", step.text));
                 return done;
             }

@@ -11,7 +11,8 @@ use super::record::RunRecord;
 use kvraft_chaos::client::{CLIENT_KINDS, method};
 use kvraft_config::{ClusterConfig, Timings};
 use kvraft_control::call_record::{CallRecord, WATCH_EVENTS};
-use kvraft_scenario::action::StepAction;
+use kvraft_scenario::action::{StepAction, parse as parse_action};
+use kvraft_scenario::spanned::SpannedText;
 use kvraft_scenario::trigger::{Condition, Trigger};
 use kvraft_scenario::{Scenario, Source, Step, read};
 use kvraft_types::Random;
@@ -142,11 +143,22 @@ impl Planner {
             steps.push((Duration::ZERO, text, None));
         }
         steps.sort();
-        let step = |(at, text, lasts): (Duration, _, _)| {
+        let step = |(at, text, lasts): (Duration, String, _)| {
             let condition = if at.is_zero() { Condition::Next } else { Condition::At(at) };
-            let moment = Trigger { condition, wait: Duration::ZERO };
-            let (at, line, flap, expect, then) = Default::default();
-            Step { at, line, moment, deed: StepAction::Nothing, text, lasts, flap, expect, then }
+            // `with_steps` reports a text that is invalid.
+            let parsed = parse_action(SpannedText { text: &text, at: 0 }, &mut Default::default());
+            let action = parsed.unwrap_or(StepAction::Nothing);
+            Step {
+                at: 0..0,
+                line: 0,
+                trigger: Trigger { condition, wait: Duration::ZERO },
+                action,
+                text,
+                lasts,
+                flap: None,
+                expect: Vec::new(),
+                then: Vec::new(),
+            }
         };
         steps.into_iter().map(step).collect()
     }

@@ -1,7 +1,6 @@
 //! One run of a program on a fresh cluster.
 
 use std::collections::VecDeque;
-use std::error::Error;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -16,22 +15,23 @@ use tokio::net::unix::pipe;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::record::{Change, FaultRecord, RunRecord};
-use crate::{HistoryHandle, LiveScenarioRunner};
+use crate::experiment::cluster::RunningCluster;
+use crate::experiment::{Experiment, ExperimentError, FaultLog, Faults, Frontend, Load, Observed};
+use crate::scenario_faults::ScenarioFaults;
+use crate::scenario_runner::TimedMessage;
+use crate::{HistoryHandle, LiveScenarioRunner, TrialError};
 use kvraft_chaos::client::ClientFault;
 use kvraft_config::ClusterDirectory;
 use kvraft_control::call_record::{MAX_RECORDING_BYTES, recorded_text, unix_micros};
 use kvraft_control::named_clients;
 use kvraft_control::relay::calls_file;
 use kvraft_etcd_client::{Client, Options, WatchError, WatchOptions, WatchResponse, is_delete};
-use kvraft_net::tls::cluster_credentials;
 use kvraft_process::spawn::program;
 use kvraft_process::{Exit, Process, Signal};
 use kvraft_scenario::Scenario;
 use kvraft_scenario::action::StepAction;
 use kvraft_supervisor::launch::{self, StartOptions};
 use kvraft_types::Revision;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Time for the last output to arrive after the program has ended.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -47,87 +47,145 @@ pub fn reaped(words: &[OsString]) -> io::Result<Command> {
     Ok(command)
 }
 
-/// Runs a [`reaped`] command until it exits or `stop` completes. The relay must be recording.
+/// Program under test, as the workload of an experiment.
+struct Application<'a> {
+    directory: &'a ClusterDirectory,
+    start_options: &'a StartOptions,
+    timeout: Duration,
+    store: Client,
+    process: Process,
+    output: Option<pipe::Receiver>,
+    has_exited: bool,
+    record: RunRecord,
+}
+
+/// Runs a [`reaped`] command until it exits or `timeout` is over. The relay must be recording.
 pub async fn run(
     directory: &ClusterDirectory,
     start_options: &StartOptions,
     scenario: &Arc<Scenario>,
-    mut command: Command,
-    stop: impl Future<Output = ()>,
-) -> Result<RunRecord, Box<dyn Error>> {
-    let nodes = launch::connect(directory).await?.status().await?.nodes;
-    let nodes = nodes.iter().filter_map(|node| Some(node.grpc?.to_string()));
-    let store =
-        Client::with_tls(nodes, Options::default(), cluster_credentials(directory)?.as_ref())?;
-    let (clock, address) = (HistoryHandle::start(1, None), directory.supervisor_address());
-    let mut runner = LiveScenarioRunner::start(scenario, &address, true, &clock).await?;
-    let mut record = RunRecord::default();
-    // Steps that are due at the start must be in place before the first call.
-    while poll(&mut runner, &mut record.events).await {}
+    command: Command,
+    timeout: Duration,
+    frontend: &impl Frontend,
+    interrupt: impl AsyncFnMut(),
+) -> Result<RunRecord, ExperimentError> {
+    let cluster = RunningCluster::connect(&directory.supervisor_address(), None).await?;
+    let endpoints = cluster.status.nodes.iter().filter_map(|node| Some(node.grpc?.to_string()));
+    let store = Client::with_tls(endpoints, Options::default(), cluster.credentials.tls.as_ref());
+    let store = store.map_err(TrialError::NotNow)?;
+    let clock = HistoryHandle::start(1, None);
+    let mut faults =
+        ScenarioFaults::start(scenario, &cluster.supervisor, true, None, &clock).await?;
+    let scenario_micros = unix_micros();
+    begin_due_steps(&mut faults).await?;
 
-    let (reader, writer) = io::pipe()?;
-    let process = Process::of_child(command.stdout(writer.try_clone()?).stderr(writer).spawn()?)?;
-    // The command holds the pipe open.
-    drop(command);
-    let (began, output) = (Instant::now(), pipe::Receiver::from_owned_fd(reader.into())?);
-    record.began_micros = unix_micros();
-    let mut dropped_lines = 0;
-    {
-        let output = read_lines(output, &mut record.output, &mut dropped_lines).shared();
-        let steps = async {
-            while !runner.is_over() {
-                poll(&mut runner, &mut record.events).await;
-                sleep(POLL_INTERVAL).await;
-            }
-        };
-        let changes = watch_store(&store, &mut record.changes, &mut record.omissions);
-        let observe = async {
-            tokio::join!(output.clone(), steps, changes);
-            std::future::pending().await
-        };
-        let mut ended = pin!(process.ended().fuse());
-        record.exit_code = tokio::select! {
-            exit = &mut ended => Some(if let Exit::Code(code) = exit? { code } else { 1 }),
-            () = stop => None,
-            never = observe => never,
-        };
-        record.lasted = began.elapsed();
-        if record.exit_code.is_none() {
-            process.send(Signal::Terminate)?;
-            ended.await?;
-        }
-        let _ = timeout(DRAIN_TIMEOUT, output).await;
-    }
-    if dropped_lines > 0 {
-        record.omissions.push(format!("the first {dropped_lines} lines of output"));
-    }
-
-    // The program may have restarted the supervisor, which has then ended with it.
-    let supervisor = launch::start(directory, start_options).await?;
-    // A fault of the nodes that cannot be healed does not change what the program did.
-    let _ = supervisor.heal(&[]).await;
-    let named = named_clients::status(&supervisor).await?;
-    let connected = named.clients.into_iter().filter(|(_, traffic)| traffic.connections > 0);
-    record.clients = connected.map(|(name, _)| name).collect();
-    record.faults = faults(scenario, &runner, clock.began_unix_millis(), &named.client_faults);
-    let _ = runner.end().await;
-    let lines = std::fs::read(calls_file(directory)).unwrap_or_default();
-    if lines.len() as u64 >= MAX_RECORDING_BYTES {
-        record.omissions.push("the calls after the recording was full".to_owned());
-    }
-    record.calls = lines.split(|byte| *byte == b'\n').flat_map(serde_json::from_slice).collect();
+    let (process, output) = spawn(command)?;
+    let load = Application {
+        directory,
+        start_options,
+        timeout,
+        store,
+        process,
+        output: Some(output),
+        has_exited: false,
+        record: RunRecord { began_micros: unix_micros(), ..RunRecord::default() },
+    };
+    let experiment = Experiment { load, faults, watchdog: None };
+    let Observed { observations, faults, .. } = experiment.run(frontend, interrupt).await?;
+    let (mut record, of_clients) = observations;
+    record.faults = fault_records(scenario, &faults.runner, clock.began_unix_millis(), &of_clients);
+    let timed = |(at, text): TimedMessage| (scenario_micros + at.as_micros() as u64, text);
+    record.events = faults.messages.into_iter().map(timed).collect();
     Ok(record)
 }
 
-/// Returns true if a step has begun.
-async fn poll(runner: &mut LiveScenarioRunner, events: &mut Vec<(u64, String)>) -> bool {
-    let next = runner.waits_for().map(|(step, _)| step);
-    events.extend(runner.poll().await.into_iter().map(|(_, text)| (unix_micros(), text)));
-    next != runner.waits_for().map(|(step, _)| step)
+/// Steps that are due at the start must be in place before the first call.
+async fn begin_due_steps(faults: &mut ScenarioFaults) -> Result<(), ExperimentError> {
+    let next_step = |faults: &ScenarioFaults| faults.runner.waits_for().map(|(step, _)| step);
+    loop {
+        let before = next_step(faults);
+        faults.poll().await?;
+        if next_step(faults) == before {
+            return Ok(());
+        }
+    }
+}
+
+/// Starts the command, and returns its output. That ends only after the command is dropped.
+fn spawn(mut command: Command) -> io::Result<(Process, pipe::Receiver)> {
+    let (reader, writer) = io::pipe()?;
+    let process = Process::of_child(command.stdout(writer.try_clone()?).stderr(writer).spawn()?)?;
+    Ok((process, pipe::Receiver::from_owned_fd(reader.into())?))
+}
+
+impl Load for Application<'_> {
+    /// The record without its faults, and all faults of clients.
+    type Observations = (RunRecord, Vec<ClientFault>);
+
+    const POLL_INTERVAL: Duration = Duration::from_millis(20);
+    const ENDS_WITH_FAULTS: bool = false;
+
+    async fn run(&mut self) -> Result<(), ExperimentError> {
+        let Some(output) = self.output.take() else { return Ok(()) };
+        let Application { store, process, record, .. } = self;
+        let began = Instant::now();
+        let mut dropped_lines = 0;
+        {
+            let output = read_lines(output, &mut record.output, &mut dropped_lines).shared();
+            let changes = watch_store(store, &mut record.changes, &mut record.omissions);
+            let observe = async {
+                tokio::join!(output.clone(), changes);
+                std::future::pending().await
+            };
+            let mut ended = pin!(process.ended().fuse());
+            record.exit_code = tokio::select! {
+                exit = &mut ended => Some(if let Exit::Code(code) = exit? { code } else { 1 }),
+                () = sleep(self.timeout) => None,
+                never = observe => never,
+            };
+            record.lasted = began.elapsed();
+            if record.exit_code.is_none() {
+                process.send(Signal::Terminate)?;
+                ended.await?;
+            }
+            self.has_exited = true;
+            let _ = timeout(DRAIN_TIMEOUT, output).await;
+        }
+        if dropped_lines > 0 {
+            record.omissions.push(format!("the first {dropped_lines} lines of output"));
+        }
+        Ok(())
+    }
+
+    async fn stop(&mut self) {
+        if !self.has_exited && self.process.send(Signal::Terminate).is_ok() {
+            // The reaper ends all of the program's processes.
+            let _ = self.process.ended().await;
+        }
+    }
+
+    async fn observe(self, _: FaultLog) -> Result<Self::Observations, ExperimentError> {
+        let mut record = self.record;
+        // The program may have restarted the supervisor, which has then ended with it.
+        let supervisor = launch::start(self.directory, self.start_options).await?;
+        // A fault of the nodes that cannot be healed does not change what the program did.
+        let _ = supervisor.heal(&[]).await;
+        let named = named_clients::status(&supervisor).await?;
+        let connected = named.clients.into_iter().filter(|(_, traffic)| traffic.connections > 0);
+        record.clients = connected.map(|(name, _)| name).collect();
+        let lines = std::fs::read(calls_file(self.directory)).unwrap_or_default();
+        if lines.len() as u64 >= MAX_RECORDING_BYTES {
+            record.omissions.push("the calls after the recording was full".to_owned());
+        }
+        record.calls =
+            lines.split(|byte| *byte == b'\n').flat_map(serde_json::from_slice).collect();
+        Ok((record, named.client_faults))
+    }
 }
 
 async fn read_lines(pipe: pipe::Receiver, lines: &mut VecDeque<(u64, String)>, dropped: &mut u64) {
-    let (mut pipe, mut line) = (BufReader::new(pipe), Vec::new());
+    let mut pipe = BufReader::new(pipe);
+    let mut line = Vec::new();
     while let Ok(1..) = (&mut pipe).take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await {
         let text =
             anstream::adapter::strip_str(String::from_utf8_lossy(&line).trim_end()).to_string();
@@ -173,7 +231,7 @@ async fn watch_store(store: &Client, changes: &mut Vec<Change>, omissions: &mut 
 }
 
 /// Returns the scenario's faults, and those that the program has injected into clients itself.
-fn faults(
+fn fault_records(
     scenario: &Scenario,
     runner: &LiveScenarioRunner,
     began_millis: u64,
@@ -195,9 +253,11 @@ fn faults(
     }));
     let (next, why) = runner.waits_for().unwrap_or((usize::MAX, String::new()));
     for (index, step) in scenario.steps.iter().enumerate() {
-        let what = match step.deed {
-            StepAction::Order(_) if index < next => step.text.clone(),
-            _ if index < next || step.text.is_empty() || step.deed == StepAction::Heal => continue,
+        let what = match step.action {
+            StepAction::Admin(_) if index < next => step.text.clone(),
+            _ if index < next || step.text.is_empty() || step.action == StepAction::Heal => {
+                continue;
+            }
             _ if index == next => format!("{} (never began: {why})", step.text),
             _ => format!("{} (never began)", step.text),
         };

@@ -15,36 +15,41 @@
 //! - *Needless actions*: actions that repaired nothing. Under pressure, people restart things.
 
 pub mod exercise;
+mod hidden_fault;
 pub mod operator_actions;
 
-use std::io::Write;
+use std::cell::Cell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use serde::Serialize;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::Instant;
 
 use self::exercise::Exercise;
-use self::operator_actions::{OperatorAction, action_from_event};
+use self::hidden_fault::{FAULT_OWNER, HiddenFault};
+use self::operator_actions::OperatorAction;
 use super::check::TrialError;
+use super::experiment::{End, ExperimentError, FaultLog, Faults};
+use super::healing::check_healing;
+use super::history_handle::HistoryHandle;
 use super::nemesis::{InjectedFault, heal_all_of};
-use super::run::{Trial, TrialOptions};
+use super::scenario_runner::TimedMessage;
 use super::workload::Workload;
-use kvraft_chaos::{Fault, FaultId, Injection, NodeSelector};
 use kvraft_config::Address;
-use kvraft_control::{ControlError, Event, State, SupervisorClient};
-use kvraft_net::login::Login;
+use kvraft_control::{ControlError, SupervisorClient};
 use kvraft_supervisor::launch::{self, Until};
-use kvraft_types::{NodeId, Random};
+use kvraft_types::Random;
 
-/// Time limit for the cluster to become ready before a drill, and for a supervisor to respond.
+/// Time limit for the cluster to become ready before a drill.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Owner of the drill's faults.
-const FAULT_OWNER: &str = "a drill";
-/// Polling interval.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time by which the fault may outlast the drill's time limit. It then ends by itself, if nothing
 /// else has ended it.
 const MARGIN: Duration = Duration::from_secs(30);
+
+/// Returns the workload of a drill.
+pub fn workload() -> Workload {
+    Workload { clients: 5, rate: 100, ..Workload::default() }
+}
 
 /// Settings of a drill.
 pub struct DrillOptions {
@@ -53,27 +58,34 @@ pub struct DrillOptions {
     /// Latest start of the fault after the start of the drill.
     pub within: Duration,
     /// Time limit for the repair.
-    pub patience: Duration,
+    pub timeout: Duration,
     pub supervisor: Address,
     pub yes: bool,
-    /// Additional destination of the history.
-    pub history: Option<Box<dyn Write>>,
+}
+
+/// Time at which the operator noticed the fault. Clones share it.
+#[derive(Clone, Default)]
+pub struct Notice(Rc<Cell<Option<Instant>>>);
+
+impl Notice {
+    /// Records the first call after the fault has begun.
+    pub fn give(&self) {
+        self.0.set(self.0.get().or(Some(Instant::now())));
+    }
 }
 
 /// Drill in progress.
 pub struct Drill {
-    plan: DrillOptions,
-    trial: Trial,
-    /// Connection to the supervisor. `None` after it failed to respond.
-    supervisor: Option<SupervisorClient>,
-    fault: Fault,
-    /// Start of the fault, in nanoseconds of the trial.
-    fault_start_nanos: u64,
-    begun: Instant,
-    /// Sequence number of the last event processed.
-    last_sequence: u64,
-    noticed: Option<Duration>,
-    actions: Vec<OperatorAction>,
+    options: DrillOptions,
+    clock: HistoryHandle,
+    random: Random,
+    /// Time at which the fault begins.
+    due: Instant,
+    fault: Option<HiddenFault>,
+    pub notice: Notice,
+    is_repaired: bool,
+    /// Time at which the drill ended.
+    ended: Option<Instant>,
 }
 
 /// Result of a drill. Times are measured from the start of the fault.
@@ -93,153 +105,111 @@ pub struct Score {
 }
 
 impl Drill {
-    /// Starts a drill, and returns when the fault has begun. Must run on a `LocalSet`.
-    pub async fn begin(plan: DrillOptions) -> Result<Drill, TrialError> {
-        Drill::begin_as(plan, None).await
-    }
-
-    /// Same as [`Drill::begin`], but the clients log in.
-    pub async fn begin_as(
-        mut plan: DrillOptions,
-        login: Option<Login>,
-    ) -> Result<Drill, TrialError> {
-        check_preconditions(&SupervisorClient::connect(&plan.supervisor).await?).await?;
-        let options = TrialOptions {
-            seed: plan.seed,
-            workload: Workload { clients: 5, rate: 100, ..Workload::default() },
-            faults: Vec::new(),
-            supervisor: plan.supervisor.clone(),
-            yes: plan.yes,
-            history: plan.history.take(),
-        };
-        let trial = Trial::start_as(options, login).await?;
-        let mut random = Random::from_seed(plan.seed ^ u64::from_le_bytes(*b"a drill!"));
-        let least = Duration::from_millis(100).min(plan.within);
-        sleep(random.duration(least..plan.within + Duration::from_millis(1))).await;
-        let ask = async |it: &SupervisorClient| Ok((it.status().await?, last_event(it).await?));
-        let (supervisor, (status, before)) = request_with_retries(&plan.supervisor, ask).await?;
-        let nodes = status.nodes.iter().filter(|node| node.state == State::Running);
-        let followers: Vec<NodeId> =
-            nodes.map(|node| node.node).filter(|node| Some(*node) != status.leader).collect();
-        if followers.len() < 2 {
-            let why = "a drill needs a leader and at least two followers";
-            return Err(TrialError::NotNow(why.to_owned()));
-        }
-        let follower = followers[random.below(followers.len() as u64) as usize];
-        let injection = Injection {
-            wish: (plan.exercise.wish)(NodeSelector::Node(follower)),
-            flap: None,
-            duration_millis: Some((plan.patience + MARGIN).as_millis() as u64),
-            by: FAULT_OWNER.to_owned(),
-            blind: true,
-        };
-        let (supervisor, fault) = match supervisor.inject(&injection, plan.yes).await {
-            Ok(injected) => (supervisor, injected.fault),
-            // The fault may have begun, because the supervisor records a fault before it acts.
-            Err(ControlError::Broken { .. } | ControlError::Timeout { .. }) => {
-                let ask = async |it: &SupervisorClient| find_unconfirmed_fault(it, before).await;
-                let (supervisor, fault) = request_with_retries(&plan.supervisor, ask).await?;
-                let why = || "the supervisor exited before the fault began".to_owned();
-                (supervisor, fault.ok_or_else(|| TrialError::NotNow(why()))?)
-            }
-            Err(error) => return Err(error.into()),
-        };
-        let (begun, fault_start_nanos) = (Instant::now(), trial.elapsed().as_nanos() as u64);
-        let seen = match fault_start_sequence(&supervisor, before, fault.id).await {
-            Ok(seen) => seen,
-            // The fault is active from here on, so the drill continues even if its supervisor has
-            // exited.
-            Err(_) => {
-                let ask =
-                    async |it: &SupervisorClient| fault_start_sequence(it, before, fault.id).await;
-                request_with_retries(&plan.supervisor, ask).await?.1
-            }
-        };
-        let (noticed, actions) = (None, Vec::new());
-        let supervisor = Some(supervisor);
-        Ok(Drill {
-            plan,
-            trial,
-            supervisor,
-            fault,
-            fault_start_nanos,
-            begun,
-            last_sequence: seen,
-            noticed,
-            actions,
-        })
-    }
-
-    /// Records that the operator has noticed the fault.
-    pub fn notice(&mut self) {
-        self.noticed.get_or_insert(self.begun.elapsed());
-    }
-
-    /// Waits until the fault is repaired or the time limit is reached. Returns true if it is
-    /// repaired. The call may be cancelled at any time and repeated. If the supervisor does not
-    /// respond, the drill connects again, because the operator may have started another one.
-    pub async fn watch(&mut self) -> bool {
-        let end = self.begun + self.plan.patience;
-        loop {
-            match self.poll().await {
-                Ok(true) => return true,
-                Ok(false) => {}
-                Err(_) => self.supervisor = None,
-            }
-            if Instant::now() >= end {
-                return false;
-            }
-            sleep_until((Instant::now() + POLL_INTERVAL).min(end)).await;
+    /// Draws the time of the fault, which a later poll injects.
+    pub fn new(options: DrillOptions, clock: &HistoryHandle) -> Drill {
+        let mut random = Random::from_seed(options.seed ^ u64::from_le_bytes(*b"a drill!"));
+        let least = Duration::from_millis(100).min(options.within);
+        let delay = random.duration(least..options.within + Duration::from_millis(1));
+        Drill {
+            options,
+            clock: clock.clone(),
+            random,
+            due: Instant::now() + delay,
+            fault: None,
+            notice: Notice::default(),
+            is_repaired: false,
+            ended: None,
         }
     }
 
-    /// Records the operator's actions since the last call. Returns true if the fault is repaired.
-    async fn poll(&mut self) -> Result<bool, ControlError> {
-        let supervisor = match self.supervisor.take() {
-            Some(supervisor) => supervisor,
-            None => SupervisorClient::connect(&self.plan.supervisor).await?,
-        };
-        let over = supervisor.faults().await?.iter().all(|it| it.id != self.fault.id);
-        let repaired = over && supervisor.status().await?.ready;
-        let events = supervisor.events(self.last_sequence, 1000, Duration::ZERO).await?;
-        self.supervisor = Some(supervisor);
-        for event in &events {
-            self.last_sequence = self.last_sequence.max(event.sequence);
-            if let Some(action) = action_from_event(event, &self.fault, self.plan.exercise.remedy) {
-                self.notice();
-                self.actions.push(action);
-            }
-        }
-        Ok(repaired)
+    pub fn has_begun(&self) -> bool {
+        self.fault.is_some()
     }
 
-    /// Ends the drill and heals the fault if it is still active. The caller must finish the trial
-    /// and check it, together with the returned fault.
-    pub async fn end(self, repaired: bool) -> (Score, Trial, InjectedFault) {
-        let took = self.begun.elapsed();
-        // The fault may have ended already. If it cannot be healed, it ends by itself.
-        let _ = cancel(&self.plan.supervisor).await;
-        let needless = self.actions.iter().filter(|action| !action.helped).count();
-        let Exercise { name, what, lesson, .. } = self.plan.exercise;
+    pub fn is_repaired(&self) -> bool {
+        self.is_repaired
+    }
+
+    /// Injects the fault if it is due. After that, watches the operator.
+    pub async fn advance(&mut self) -> Result<(), TrialError> {
+        if let Some(fault) = &mut self.fault {
+            // The next call tries again.
+            self.is_repaired = fault.poll().await.unwrap_or(false);
+            if !fault.actions.is_empty() {
+                self.notice.give();
+            }
+        } else if Instant::now() >= self.due {
+            let DrillOptions { supervisor, exercise, timeout, yes, .. } = &self.options;
+            let duration = *timeout + MARGIN;
+            let fault = HiddenFault::inject(supervisor, exercise, duration, *yes, &mut self.random);
+            self.fault = Some(fault.await?);
+            self.notice.0.take();
+        }
+        Ok(())
+    }
+
+    /// Returns the score and the fault of a drill that has ended, if the fault ever began.
+    pub fn results(&self) -> Option<(Score, InjectedFault)> {
+        let HiddenFault { fault, begun, actions, .. } = self.fault.as_ref()?;
+        let took = self.ended? - *begun;
+        let Exercise { name, what, lesson, .. } = self.options.exercise;
         let score = Score {
             exercise: name,
             what,
-            fault: self.fault.to_string(),
+            fault: fault.to_string(),
             lesson,
-            noticed_seconds: self.noticed.map(|time| time.as_secs_f64()),
-            mended_seconds: repaired.then_some(took.as_secs_f64()),
-            deeds: self.actions,
-            needless,
+            noticed_seconds: self.notice.0.get().map(|at| (at - *begun).as_secs_f64()),
+            mended_seconds: self.is_repaired.then_some(took.as_secs_f64()),
+            deeds: actions.clone(),
+            needless: actions.iter().filter(|action| !action.helped).count(),
         };
+        let begun_nanos = self.clock.elapsed().saturating_sub(begun.elapsed()).as_nanos() as u64;
         let injected_fault = InjectedFault {
             kind: (*name).to_owned(),
             what: score.fault.clone(),
-            id: Some(self.fault.id),
-            begun: self.fault_start_nanos,
-            ended: self.fault_start_nanos + took.as_nanos() as u64,
+            id: Some(fault.id),
+            begun: begun_nanos,
+            ended: begun_nanos + took.as_nanos() as u64,
             refused: None,
         };
-        (score, self.trial, injected_fault)
+        Some((score, injected_fault))
+    }
+}
+
+impl Faults for Drill {
+    async fn poll(&mut self) -> Result<Vec<TimedMessage>, ExperimentError> {
+        self.advance().await?;
+        Ok(Vec::new())
+    }
+
+    fn is_over(&self) -> bool {
+        let is_late = |fault: &HiddenFault| fault.begun.elapsed() >= self.options.timeout;
+        self.is_repaired || self.fault.as_ref().is_some_and(is_late)
+    }
+
+    async fn heal(&mut self) {
+        self.ended = Some(Instant::now());
+        // Enter must not count as noticing once the drill is over.
+        self.notice = Notice(Rc::new(Cell::new(self.notice.0.get())));
+        // The fault may have ended already. If it cannot be healed, it ends by itself.
+        let _ = cancel(&self.options.supervisor).await;
+    }
+
+    fn check_end(&self, end: End) -> Result<(), ExperimentError> {
+        match end {
+            _ if self.has_begun() => Ok(()),
+            End::Interrupted => Err(ExperimentError::Cancelled { is_healed: true }),
+            End::Finished => {
+                Err(TrialError::NotNow("the drill ended before its fault began".to_owned()).into())
+            }
+        }
+    }
+
+    async fn log(&mut self) -> FaultLog {
+        let (healing, mut injected) =
+            check_healing(Ok(()), &self.options.supervisor, &self.clock).await;
+        injected.extend(self.results().map(|(_, fault)| fault));
+        FaultLog { injected, healing: Some(healing), ..FaultLog::default() }
     }
 }
 
@@ -263,61 +233,4 @@ pub async fn check_preconditions(supervisor: &SupervisorClient) -> Result<(), Tr
         .await
         .map_err(|error| TrialError::NotNow(error.to_string()))?;
     Ok(())
-}
-
-/// Sends a request to the current supervisor, again and again until one responds or the time limit
-/// is reached.
-async fn request_with_retries<T>(
-    address: &Address,
-    ask: impl AsyncFn(&SupervisorClient) -> Result<T, ControlError>,
-) -> Result<(SupervisorClient, T), ControlError> {
-    let end = Instant::now() + TIMEOUT;
-    let once = async || {
-        let supervisor = SupervisorClient::connect(address).await?;
-        let answer = ask(&supervisor).await?;
-        Ok((supervisor, answer))
-    };
-    loop {
-        match once().await {
-            Err(_) if Instant::now() < end => sleep(POLL_INTERVAL).await,
-            done => return done,
-        }
-    }
-}
-
-/// Returns the drill's fault if it began although its injection was not confirmed. The fault may
-/// have ended since.
-async fn find_unconfirmed_fault(
-    supervisor: &SupervisorClient,
-    before: u64,
-) -> Result<Option<Fault>, ControlError> {
-    let active = supervisor.faults().await?;
-    let ended = supervisor.events(before, 1000, Duration::ZERO).await?.into_iter();
-    let ended = ended.filter(|event| event.kind == "fault-ended").filter_map(|event| event.fault);
-    Ok(active.into_iter().chain(ended.map(|fault| *fault)).find(|fault| fault.by == FAULT_OWNER))
-}
-
-/// Returns the sequence number of the event that reports the start of a fault. The events up to
-/// there result from the fault and not from the operator.
-async fn fault_start_sequence(
-    supervisor: &SupervisorClient,
-    before: u64,
-    id: FaultId,
-) -> Result<u64, ControlError> {
-    let events = supervisor.events(before, 1000, Duration::ZERO).await?;
-    let is_it = |event: &&Event| {
-        event.kind == "fault-began" && event.fault.as_ref().is_some_and(|fault| fault.id == id)
-    };
-    Ok(events.iter().find(is_it).map_or(before, |event| event.sequence))
-}
-
-async fn last_event(supervisor: &SupervisorClient) -> Result<u64, ControlError> {
-    let mut last = 0;
-    loop {
-        let events = supervisor.events(last, 1000, Duration::ZERO).await?;
-        match events.last() {
-            Some(event) => last = event.sequence,
-            None => return Ok(last),
-        }
-    }
 }

@@ -68,7 +68,7 @@ pub fn lock_service_prefix(prefix: &str) -> String {
 
 /// Prefixes of a trial's keys. Neither begins with the other: see [`lock_service_prefix`].
 #[derive(Clone, Debug)]
-pub(crate) struct KeyPrefixes {
+pub struct KeyPrefixes {
     pub keys: String,
     pub lock_service: String,
 }
@@ -101,7 +101,7 @@ impl KeyPool {
             slots: Vec::new(),
             leases,
         };
-        for kind in workload.kinds.iter().filter(|kind| **kind != WorkloadKind::Watch) {
+        for kind in workload.kinds.iter().filter(|kind| kind.is_generated()) {
             for _ in 0..workload.keys {
                 let group = keys.group(*kind, keys.slots.len(), 0);
                 keys.slots.push(group);
@@ -146,11 +146,12 @@ impl KeyPool {
     /// first.
     fn count_operation(&mut self, index: usize) {
         let slot = &self.slots[index];
-        let most = match slot.kind.is_etcd() {
+        let most = match slot.kind.needs_etcd_api() {
             true => self.operations_per_key.min(MAX_GROUP_OPERATIONS),
             false => self.operations_per_key,
         };
-        let is_expensive = slot.kind.is_etcd() && slot.unknown_outcomes >= MAX_UNKNOWN_OUTCOMES;
+        let is_expensive =
+            slot.kind.needs_etcd_api() && slot.unknown_outcomes >= MAX_UNKNOWN_OUTCOMES;
         if slot.used >= most || is_expensive {
             self.slots[index] = self.group(slot.kind, index, slot.generation + 1);
         }

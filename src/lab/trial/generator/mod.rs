@@ -12,7 +12,7 @@ mod transactions;
 
 use bytes::Bytes;
 
-pub(crate) use self::keys::KeyPrefixes;
+pub use self::keys::KeyPrefixes;
 pub use self::keys::{KeyPool, lease_id_range, lock_service_prefix};
 use self::locks::LockSession;
 use super::history_writer::OperationEnd;
@@ -43,12 +43,7 @@ impl Generator {
             random,
             client,
             generated: 0,
-            kinds: workload
-                .kinds
-                .iter()
-                .copied()
-                .filter(|kind| *kind != WorkloadKind::Watch)
-                .collect(),
+            kinds: workload.kinds.iter().copied().filter(|kind| kind.is_generated()).collect(),
             read_percent: workload.read_percent,
             holding: None,
         }

@@ -15,7 +15,7 @@ fn of(kinds: &[WorkloadKind], keys: u32) -> Workload {
 }
 
 fn drawn(seed: u64, client: u32, count: usize) -> Vec<PlannedOperation> {
-    let workload = of(&WorkloadKind::ALL, 3);
+    let workload = of(WorkloadKind::ALL, 3);
     let mut keys = keys(&workload);
     let mut generator = Generator::new(seed, client, &workload);
     (0..count).map(|_| generator.next(&mut keys)).collect()

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{LAST_KEY, Member, Objects};
 use crate::generator::lease_id_range;
-use crate::workload::KUBERNETES;
+use crate::workload::WorkloadKind;
 use kvraft_etcd_client::{Code, Error, KeyValue, pb};
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
@@ -32,7 +32,7 @@ pub enum Flaw {
 impl Objects {
     pub(super) fn record(&self, id: u64, f: &'static str, mut line: Value) {
         *self.counts.borrow_mut().entry(f).or_default() += 1;
-        (line["process"], line["type"]) = (KUBERNETES.into(), "info".into());
+        (line["process"], line["type"]) = (WorkloadKind::Kubernetes.name().into(), "info".into());
         (line["id"], line["f"]) = (id.into(), f.into());
         self.history_handle.note_json(line);
     }

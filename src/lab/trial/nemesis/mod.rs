@@ -10,6 +10,7 @@ mod extra_voter;
 pub mod fault_kinds;
 mod pace;
 pub mod plan;
+pub mod random_faults;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -77,19 +78,9 @@ struct Shared {
 
 impl Nemesis {
     /// Starts the nemesis. Every status shows `by` as the owner of the faults. With `yes`, faults
-    /// are allowed even on a protected cluster. Must run on a `LocalSet`.
+    /// are allowed even on a protected cluster. `credentials` are for compaction and
+    /// defragmentation. Must run on a `LocalSet`.
     pub fn start(
-        plan: NemesisPlan,
-        supervisor: &Address,
-        by: String,
-        yes: bool,
-        history_handle: &HistoryHandle,
-    ) -> Nemesis {
-        Nemesis::start_with(plan, supervisor, by, yes, history_handle, Default::default())
-    }
-
-    /// Same as [`Nemesis::start`], with credentials for compaction and defragmentation.
-    pub(crate) fn start_with(
         plan: NemesisPlan,
         supervisor: &Address,
         by: String,

@@ -161,7 +161,7 @@ mod tests {
             let value = Bytes::from(format!("v{revision}"));
             let planned =
                 PlannedOperation::of(WorkloadKind::Register, "t/a", Call::Write(value.clone()));
-            let invocation = Invocation { process: 0, node: 1, wish: planned };
+            let invocation = Invocation { process: 0, node: 1, operation: planned };
             history_handle.invoke(&invocation);
             let outcome = Outcome::Ok { found: Found::Nothing, rev: Some(revision) };
             history_handle.complete(&invocation, &OperationEnd { outcome, error: None });

@@ -35,7 +35,6 @@ use tokio::time::Instant;
 use self::watch_client::WatchClient;
 use super::check::{TrialCheck, Unmet};
 use super::connector::Connector;
-use super::generator::KeyPool;
 use super::history_handle::HistoryHandle;
 use super::node_endpoints::NodeEndpoints;
 use kvraft_types::{NodeId, Random, Revision};
@@ -90,6 +89,9 @@ impl WatchObservations {
     }
 }
 
+/// Draws a key to watch, and returns true with it if it is a prefix.
+pub type Aim = Rc<dyn Fn(&mut Random) -> (String, bool)>;
+
 /// All watch clients. If this value is dropped, they are aborted.
 pub struct Watchers {
     last: watch::Sender<Option<(Revision, Instant)>>,
@@ -108,18 +110,7 @@ impl Watchers {
     pub fn start(
         seed: u64,
         prefix: &str,
-        keys: &Rc<RefCell<KeyPool>>,
-        nodes: &[NodeEndpoints],
-        lane: u64,
-        history_handle: &HistoryHandle,
-    ) -> Watchers {
-        Watchers::start_with(seed, prefix, keys, nodes, lane, history_handle, &Default::default())
-    }
-
-    pub(super) fn start_with(
-        seed: u64,
-        prefix: &str,
-        keys: &Rc<RefCell<KeyPool>>,
+        aim: &Aim,
         nodes: &[NodeEndpoints],
         lane: u64,
         history_handle: &HistoryHandle,
@@ -133,7 +124,7 @@ impl Watchers {
             lane: lane + number,
             random: Random::from_seed(seed ^ (number + 1).wrapping_mul(0xd1b5_4a32_d192_ed03)),
             prefix: prefix.to_owned(),
-            keys: keys.clone(),
+            aim: aim.clone(),
             nodes: nodes.to_vec(),
             connector: connector.clone(),
             history_handle: history_handle.clone(),

@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::WatchObservations;
 use super::history_lines::{WatchLineWriter, WatchTarget};
 use crate::connector::Connector;
-use crate::generator::KeyPool;
 use crate::history_handle::HistoryHandle;
 use crate::node_endpoints::NodeEndpoints;
 use kvraft_client::prefix_end;
@@ -36,7 +35,7 @@ pub struct WatchClient {
     pub random: Random,
     /// Prefix of all keys of the trial.
     pub prefix: String,
-    pub keys: Rc<RefCell<KeyPool>>,
+    pub aim: super::Aim,
     pub nodes: Vec<NodeEndpoints>,
     pub connector: Connector,
     pub history_handle: HistoryHandle,
@@ -103,7 +102,7 @@ impl WatchClient {
         if self.is_steady {
             return WatchTarget { name: self.prefix.clone(), is_prefix: true, start: None };
         }
-        let (name, is_prefix) = self.keys.borrow().aim(&mut self.random);
+        let (name, is_prefix) = (self.aim)(&mut self.random);
         let revisions = self.seen.borrow().past.filter(|_| self.random.chance(0.5) && !from_now);
         let draw = |(first, last): (u64, u64)| first + self.random.below(last - first + 1);
         WatchTarget { name, is_prefix, start: revisions.map(draw).map(Revision) }

@@ -1,23 +1,34 @@
+mod history;
+mod operations;
+mod participants;
+mod recording;
+mod whole_trial;
+pub mod workload;
+
 pub use self::admin_action as errand;
 pub use self::disruptions as casualties;
 pub use self::final_checks as finish;
+pub use self::history::{HistoryHandle as Tape, HistoryHandle};
 pub use self::history_handle as tape;
 pub use self::history_writer as recorder;
 pub use self::leader_monitor as watch;
 pub use self::lease_tracker as lives;
 pub use self::load_generator as load;
 pub use self::node_endpoints as site;
+pub use self::participants::{
+    LeaderMonitor as Watch, LeaderMonitor, LiveScenarioRunner as Performance, LiveScenarioRunner,
+    LoadGenerator as Load, LoadGenerator, Nemesis,
+};
 pub use self::planned_operation as wish;
+pub use self::recording::{Statistics, TrialRecording as Record, TrialRecording};
 pub use self::scenario_runner as performance;
 pub use self::watchers as onlookers;
+pub use self::whole_trial::{Trial, TrialOptions as Setup, TrialOptions};
+pub use self::workload::{Workload, WorkloadKind as Kind, WorkloadKind};
 pub use kvraft_trial::{
-    HistoryHandle as Tape, HistoryHandle, InjectedFault as Injury, InjectedFault,
-    LeaderMonitor as Watch, LeaderMonitor, Leadership, LiveScenarioRunner as Performance,
-    LiveScenarioRunner, LoadGenerator as Load, LoadGenerator, Nemesis, NodeEndpoints as Site,
-    NodeEndpoints, Statistics, Trial, TrialCheck as Expectation, TrialCheck, TrialError,
-    TrialOptions as Setup, TrialOptions, TrialRecording as Record, TrialRecording,
-    TrialResult as Judgement, TrialResult, TrialVerdict as Verdict, TrialVerdict, Workload,
-    WorkloadKind as Kind, WorkloadKind, WorkloadReads as Reads, WorkloadReads,
+    InjectedFault as Injury, InjectedFault, Leadership, NodeEndpoints as Site, NodeEndpoints,
+    TrialCheck as Expectation, TrialCheck, TrialError, TrialResult as Judgement, TrialResult,
+    TrialVerdict as Verdict, TrialVerdict, WorkloadReads as Reads, WorkloadReads,
 };
 
 pub mod admin_action {
@@ -27,7 +38,7 @@ pub mod admin_action {
 }
 
 pub mod client {
-    pub use kvraft_trial::client::perform;
+    pub use super::operations::perform_natively as perform;
 }
 
 pub mod credentials {
@@ -43,9 +54,9 @@ pub mod disruptions {
 
 pub mod drill {
     pub use self::operator_actions as deeds;
+    pub use super::whole_trial::{Drill, DrillOptions as Plan, DrillOptions};
     pub use kvraft_trial::drill::{
-        Drill, DrillOptions as Plan, DrillOptions, Score, cancel as call_off, cancel,
-        check_preconditions as may_begin, check_preconditions,
+        Score, cancel as call_off, cancel, check_preconditions as may_begin, check_preconditions,
     };
 
     pub mod exercise {
@@ -60,50 +71,52 @@ pub mod drill {
 }
 
 pub mod etcd {
-    pub use kvraft_trial::etcd::perform;
+    pub use super::operations::perform_on_etcd as perform;
 }
 
 pub mod final_checks {
+    pub use super::history::{check_history_complete as is_whole, check_history_complete};
+    pub use super::participants::{run_final_checks as conclude, run_final_checks};
     pub use kvraft_trial::final_checks::{
         EQUAL_REPLICAS as EQUAL, EQUAL_REPLICAS, FinalChecks as Concluded, FinalChecks,
-        check_history_complete as is_whole, check_history_complete, run_final_checks as conclude,
-        run_final_checks,
     };
 }
 
 pub mod generator {
+    pub use super::operations::{Generator, KeyPool as Keys, KeyPool};
     pub use kvraft_trial::generator::{
-        Generator, KeyPool as Keys, KeyPool, lease_id_range as leases, lease_id_range,
-        lock_service_prefix as beneath_locks, lock_service_prefix,
+        lease_id_range as leases, lease_id_range, lock_service_prefix as beneath_locks,
+        lock_service_prefix,
     };
 }
 
 pub mod history_handle {
-    pub use kvraft_trial::history_handle::{
-        ClockFaultGuard as Upset, ClockFaultGuard, HistoryHandle as Tape, HistoryHandle,
-    };
+    pub use super::history::{HistoryHandle as Tape, HistoryHandle};
+    pub use kvraft_trial::history_handle::{ClockFaultGuard as Upset, ClockFaultGuard};
 }
 
 pub mod history_writer {
+    pub use super::history::{
+        HistoryWriter as Recorder, HistoryWriter, RecordedHistory as Recording, RecordedHistory,
+    };
+    pub use super::operations::{Invocation as Asked, Invocation};
     pub use kvraft_trial::history_writer::{
-        HistoryWriter as Recorder, HistoryWriter, Invocation as Asked, Invocation,
-        OperationEnd as Ended, OperationEnd, RecordedHistory as Recording, RecordedHistory,
-        TrialProgress as Progress, TrialProgress,
+        OperationEnd as Ended, OperationEnd, TrialProgress as Progress, TrialProgress,
     };
 }
 
 pub mod leader_monitor {
-    pub use kvraft_trial::leader_monitor::{LeaderMonitor as Watch, LeaderMonitor, Leadership};
+    pub use super::participants::{LeaderMonitor as Watch, LeaderMonitor};
+    pub use kvraft_trial::leader_monitor::Leadership;
 }
 
 pub mod lease_tracker {
-    pub use kvraft_trial::lease_tracker::{
-        LeaseTracker as Lives, LeaseTracker, unknown_revoke_events as doubt, unknown_revoke_events,
-    };
+    pub use super::operations::{LeaseTracker as Lives, LeaseTracker};
+    pub use kvraft_trial::lease_tracker::{unknown_revoke_events as doubt, unknown_revoke_events};
 }
 
 pub mod load_generator {
-    pub use kvraft_trial::load_generator::{
+    pub use super::participants::{
         LoadGenerator as Load, LoadGenerator, StoppedLoad as Left, StoppedLoad,
     };
 }
@@ -114,7 +127,8 @@ pub mod lock_service {
 
 pub mod nemesis {
     pub use self::fault_kinds as table;
-    pub use kvraft_trial::nemesis::{InjectedFault as Injury, InjectedFault, Nemesis, heal_all_of};
+    pub use super::participants::Nemesis;
+    pub use kvraft_trial::nemesis::{InjectedFault as Injury, InjectedFault, heal_all_of};
 
     pub mod fault_kinds {
         pub use kvraft_trial::nemesis::fault_kinds::{
@@ -135,7 +149,7 @@ pub mod node_endpoints {
 }
 
 pub mod planned_operation {
-    pub use kvraft_trial::planned_operation::{PlannedOperation as Wish, PlannedOperation};
+    pub use super::operations::{PlannedOperation as Wish, PlannedOperation};
 }
 
 pub mod properties {
@@ -143,25 +157,27 @@ pub mod properties {
 }
 
 pub mod report {
-    pub use kvraft_trial::report::html;
+    pub use super::recording::html;
 }
 
 pub mod run {
+    pub use super::whole_trial::{Trial, TrialOptions as Setup, TrialOptions};
     pub use kvraft_trial::check::TrialError;
-    pub use kvraft_trial::run::{Trial, TrialOptions as Setup, TrialOptions};
 }
 
 pub mod scenario_runner {
-    pub use kvraft_trial::scenario_runner::{
+    pub use super::participants::{
         LiveScenarioRunner as Performance, LiveScenarioRunner, POLL_INTERVAL as GLANCE,
-        POLL_INTERVAL, TimedMessage as Told, TimedMessage,
+        POLL_INTERVAL,
     };
+    pub use kvraft_trial::scenario_runner::{TimedMessage as Told, TimedMessage};
 }
 
 pub mod statistics {
+    pub use super::recording::Statistics;
     pub use kvraft_trial::statistics::{
         Curves, FaultKindStatistics as OfKind, FaultKindStatistics, Gap, Latency,
-        LeaderTime as Led, LeaderTime, Leaders, Spread, Statistics,
+        LeaderTime as Led, LeaderTime, Leaders, Spread,
     };
 }
 
@@ -170,22 +186,17 @@ pub mod users {
 }
 
 pub mod verdict {
+    pub use super::recording::{TrialRecording as Record, TrialRecording};
     pub use kvraft_trial::check::{TrialCheck as Expectation, TrialCheck, Unmet};
     pub use kvraft_trial::verdict::{
-        ClusterDescription as About, ClusterDescription, TrialRecording as Record, TrialRecording,
-        TrialResult as Judgement, TrialResult, TrialVerdict as Verdict, TrialVerdict,
+        ClusterDescription as About, ClusterDescription, TrialResult as Judgement, TrialResult,
+        TrialVerdict as Verdict, TrialVerdict,
     };
 }
 
 pub mod watchers {
+    pub use super::participants::{Watchers as Onlookers, Watchers};
     pub use kvraft_trial::watchers::{
         WatchObservations as Seen, WatchObservations, WatchPeriod as Stand, WatchPeriod,
-        Watchers as Onlookers, Watchers,
-    };
-}
-
-pub mod workload {
-    pub use kvraft_trial::workload::{
-        Workload, WorkloadKind as Kind, WorkloadKind, WorkloadReads as Reads, WorkloadReads,
     };
 }

@@ -6,7 +6,7 @@
 //! to the home directory of all clusters.
 
 use std::fs::{self, File, TryLockError};
-use std::io;
+use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
@@ -90,10 +90,10 @@ impl OutputFiles {
         Ok(OutputFiles { history, report, _lock })
     }
 
-    /// Creates both files, and returns that of the history.
-    pub fn create_files(&self) -> Result<File, Failure> {
+    /// Creates both files, and returns the writer of the history.
+    pub fn create_files(&self) -> Result<Box<dyn Write>, Failure> {
         create(&self.report)?;
-        create(&self.history)
+        Ok(Box::new(BufWriter::with_capacity(256 << 10, create(&self.history)?)))
     }
 }
 

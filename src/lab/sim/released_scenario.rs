@@ -1,0 +1,1 @@
+../../released/scenario_shapes.rs

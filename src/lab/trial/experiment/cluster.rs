@@ -1,0 +1,36 @@
+//! The cluster of an experiment, as it is at the start.
+
+use crate::check::TrialError;
+use crate::credentials::ClientCredentials;
+use crate::node_endpoints::NodeEndpoints;
+use kvraft_config::{Address, ClusterConfig, ClusterDirectory};
+use kvraft_control::{ClusterStatus, SupervisorClient};
+use kvraft_net::login::Login;
+
+/// Cluster with a supervisor and at least one running node.
+pub struct RunningCluster {
+    pub supervisor: Address,
+    pub status: ClusterStatus,
+    pub nodes: Vec<NodeEndpoints>,
+    pub credentials: ClientCredentials,
+}
+
+impl RunningCluster {
+    pub async fn connect(
+        supervisor: &Address,
+        login: Option<Login>,
+    ) -> Result<RunningCluster, TrialError> {
+        let status = SupervisorClient::connect(supervisor).await?.status().await?;
+        let nodes = NodeEndpoints::running(&status);
+        if nodes.is_empty() {
+            return Err(TrialError::Invalid("no node of the cluster is running".to_owned()));
+        }
+        let credentials = ClientCredentials::of(&status, login)?;
+        Ok(RunningCluster { supervisor: supervisor.clone(), status, nodes, credentials })
+    }
+}
+
+/// Reads the cluster's settings, if its directory has valid ones.
+pub fn cluster_config(status: &ClusterStatus) -> Option<ClusterConfig> {
+    ClusterConfig::read(&ClusterDirectory::at(&status.directory).ok()?.cluster_toml()).ok()
+}

@@ -1,0 +1,72 @@
+//! The verdict on a trial's observations, and its report.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use super::parts::{Event, ExperimentError, Frontend};
+use crate::report;
+use crate::statistics::Statistics;
+use crate::verdict::{TrialRecording, TrialResult};
+use kvraft_checker::DEFAULT_MAX_STEPS;
+use kvraft_checker::judge::Limits;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Trial whose history was checked.
+pub struct Judgement {
+    pub record: TrialRecording,
+    pub result: TrialResult,
+    pub statistics: Statistics,
+    /// Time that the check took.
+    pub took: Duration,
+}
+
+impl Judgement {
+    /// Checks the history in its own thread. Keys that are not checked within `timeout`, or before
+    /// an interrupt, remain unknown.
+    pub async fn of(
+        record: TrialRecording,
+        timeout: Duration,
+        frontend: &impl Frontend,
+        mut interrupt: impl AsyncFnMut(),
+    ) -> Result<Judgement, ExperimentError> {
+        let keys = record.history().keys.len();
+        let progress = Arc::new(Progress::default());
+        let shared = Arc::clone(&progress);
+        let mut work = tokio::task::spawn_blocking(move || judge(record, timeout, &shared));
+        let mut tick = tokio::time::interval(PROGRESS_INTERVAL);
+        loop {
+            tokio::select! {
+                judged = &mut work => return judged.map_err(ExperimentError::Checker),
+                _ = tick.tick() => {
+                    let done = progress.done.load(Ordering::Relaxed);
+                    frontend.show(Event::Checking { done, keys })?;
+                }
+                () = interrupt() => progress.must_stop.store(true, Ordering::Relaxed),
+            }
+        }
+    }
+
+    /// Returns the report as one HTML page. `history` is the path of the history's file.
+    pub fn report(&self, history: &str) -> String {
+        report::html(&self.record, &self.result, &self.statistics, history)
+    }
+}
+
+#[derive(Default)]
+struct Progress {
+    done: AtomicUsize,
+    must_stop: AtomicBool,
+}
+
+fn judge(record: TrialRecording, timeout: Duration, progress: &Progress) -> Judgement {
+    let began = Instant::now();
+    let mut go_on = |keys| {
+        progress.done.store(keys, Ordering::Relaxed);
+        began.elapsed() < timeout && !progress.must_stop.load(Ordering::Relaxed)
+    };
+    let result = record.judge(Limits { steps: DEFAULT_MAX_STEPS, go_on: &mut go_on });
+    let took = began.elapsed();
+    Judgement { statistics: Statistics::of(&record), record, result, took }
+}

@@ -1,0 +1,125 @@
+//! The parts of which an experiment consists.
+
+use std::io;
+use std::time::Duration;
+
+use crate::check::{TrialCheck, TrialError};
+use crate::nemesis::InjectedFault;
+use crate::scenario_runner::TimedMessage;
+use kvraft_control::ControlError;
+use kvraft_supervisor::launch::LaunchError;
+
+/// Workload: whatever uses the cluster while the faults act, and observes it.
+#[allow(async_fn_in_trait, reason = "experiments run on one thread")]
+pub trait Load {
+    type Observations;
+
+    /// Interval at which the faults may act.
+    const POLL_INTERVAL: Duration;
+    /// False if only the workload itself ends the experiment.
+    const ENDS_WITH_FAULTS: bool;
+
+    /// Returns if the workload ends by itself.
+    async fn run(&mut self) -> Result<(), ExperimentError>;
+
+    /// Ends what must not continue after the faults are healed.
+    async fn stop(&mut self) {}
+
+    /// Ends the workload, after the faults.
+    async fn observe(self, faults: FaultLog) -> Result<Self::Observations, ExperimentError>;
+}
+
+/// Source of faults.
+#[allow(async_fn_in_trait, reason = "experiments run on one thread")]
+pub trait Faults {
+    /// Begins and ends the faults that are due. Returns messages for the user.
+    async fn poll(&mut self) -> Result<Vec<TimedMessage>, ExperimentError>;
+
+    fn is_over(&self) -> bool;
+
+    /// Describes the faults so far, for a line of progress.
+    fn summary(&self) -> Option<String> {
+        None
+    }
+
+    /// Ends the active faults. Those that cannot be healed end by themselves.
+    async fn heal(&mut self);
+
+    /// Fails if a run that has ended in this way deserves no verdict.
+    fn check_end(&self, _: End) -> Result<(), ExperimentError> {
+        Ok(())
+    }
+
+    /// Returns what has happened, after [`Faults::heal`].
+    async fn log(&mut self) -> FaultLog;
+}
+
+/// Faults of a run that has ended.
+#[derive(Debug, Default)]
+pub struct FaultLog {
+    /// Names of the kinds that were allowed.
+    pub allowed: Vec<String>,
+    pub injected: Vec<InjectedFault>,
+    /// Whether they were healed, if the results are to say so.
+    pub healing: Option<TrialCheck>,
+    /// Set if a fault never met its target.
+    pub unfired: Option<TrialCheck>,
+}
+
+/// Reason why the faults have ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    Finished,
+    Interrupted,
+}
+
+/// Receiver of an experiment's progress.
+pub trait Frontend {
+    /// Fails with [`ExperimentError::Output`] if nobody can see the results any more.
+    fn show(&self, event: Event<'_>) -> Result<(), ExperimentError>;
+}
+
+#[derive(Debug)]
+pub enum Event<'a> {
+    /// The faults have had a turn.
+    Running {
+        faults: Option<String>,
+    },
+    Message(&'a TimedMessage),
+    /// The faults are being healed, and the observation follows.
+    Ending,
+    /// The checker has judged this many keys.
+    Checking {
+        done: usize,
+        keys: usize,
+    },
+    /// The supervisor was gone, and a new one has adopted the nodes.
+    SupervisorReplaced,
+    SupervisorLost(&'a LaunchError),
+    ClusterGone,
+}
+
+/// Reason why an experiment has no verdict.
+#[derive(Debug, thiserror::Error)]
+pub enum ExperimentError {
+    #[error("interrupted")]
+    Cancelled { is_healed: bool },
+    #[error("interrupted; nothing was checked")]
+    Unchecked,
+    #[error("the progress cannot be shown")]
+    Output,
+    #[error("the check itself failed: {0}")]
+    Checker(tokio::task::JoinError),
+    #[error(transparent)]
+    Trial(#[from] TrialError),
+    #[error(transparent)]
+    Launch(#[from] LaunchError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl From<ControlError> for ExperimentError {
+    fn from(error: ControlError) -> ExperimentError {
+        ExperimentError::Trial(error.into())
+    }
+}

@@ -1,0 +1,113 @@
+//! The nemesis as the source of an experiment's faults.
+
+use std::time::Duration;
+
+use super::Nemesis;
+use super::admin_faults::AdminFaultKind;
+use super::fault_kinds::NemesisFaultKind;
+use super::plan::NemesisPlan;
+use crate::experiment::cluster::{RunningCluster, cluster_config};
+use crate::experiment::{ExperimentError, FaultLog, Faults};
+use crate::healing::check_healing;
+use crate::history_handle::HistoryHandle;
+use crate::kubernetes::Compaction;
+use crate::scenario_runner::TimedMessage;
+use kvraft_config::Address;
+
+/// Kinds of faults that a nemesis may inject.
+#[derive(Default)]
+pub struct Selection {
+    pub kinds: Vec<&'static NemesisFaultKind>,
+    pub admin_kinds: Vec<AdminFaultKind>,
+}
+
+impl Selection {
+    /// Returns the number of added voters that may be left at the end.
+    pub fn joins(&self) -> u64 {
+        self.admin_kinds.contains(&AdminFaultKind::Member).into()
+    }
+
+    /// Allows a workload to compact if the faults do.
+    pub fn compaction(&self) -> Compaction {
+        match self.admin_kinds.contains(&AdminFaultKind::Compact) {
+            true => Compaction::Allowed,
+            false => Compaction::Never,
+        }
+    }
+
+    fn names(&self) -> Vec<String> {
+        let admin_names = self.admin_kinds.iter().map(|kind| kind.name());
+        self.kinds.iter().map(|kind| kind.name).chain(admin_names).map(String::from).collect()
+    }
+}
+
+pub struct RandomFaultOptions {
+    pub seed: u64,
+    pub selection: Selection,
+    /// Time for which faults begin.
+    pub duration: Duration,
+    /// Allows faults that take away the majority of a protected cluster.
+    pub yes: bool,
+}
+
+/// Random faults in progress.
+pub struct RandomFaults {
+    pub nemesis: Nemesis,
+    options: RandomFaultOptions,
+    supervisor: Address,
+    clock: HistoryHandle,
+}
+
+impl RandomFaults {
+    /// Starts the nemesis. Must run on a `LocalSet`.
+    pub fn start(
+        cluster: &RunningCluster,
+        options: RandomFaultOptions,
+        clock: &HistoryHandle,
+    ) -> RandomFaults {
+        let RandomFaultOptions { seed, ref selection, yes, .. } = options;
+        let members: Vec<_> = cluster.nodes.iter().map(|endpoints| endpoints.node).collect();
+        let config = cluster_config(&cluster.status);
+        let plan = NemesisPlan::new(seed, &selection.kinds, &members)
+            .with_timings(&config.map(|config| config.timings).unwrap_or_default())
+            .with_admin_kinds(&selection.admin_kinds);
+        let supervisor = cluster.supervisor.clone();
+        let owner = format!("verify, seed {seed}");
+        let credentials = cluster.credentials.clone();
+        let nemesis = Nemesis::start(plan, &supervisor, owner, yes, clock, credentials);
+        RandomFaults { nemesis, options, supervisor, clock: clock.clone() }
+    }
+}
+
+impl Faults for RandomFaults {
+    /// The nemesis acts in a task of its own.
+    async fn poll(&mut self) -> Result<Vec<TimedMessage>, ExperimentError> {
+        Ok(Vec::new())
+    }
+
+    fn is_over(&self) -> bool {
+        self.clock.elapsed() >= self.options.duration
+    }
+
+    fn summary(&self) -> Option<String> {
+        let (count, active) = self.nemesis.in_force();
+        let separator = if active.is_empty() { "" } else { ", now " };
+        Some(format!("{count} faults{separator}{}", active.join(" and ")))
+    }
+
+    async fn heal(&mut self) {
+        // `log` tries again, and reports a failure.
+        let _ = self.nemesis.stop().await;
+    }
+
+    async fn log(&mut self) -> FaultLog {
+        let healed = self.nemesis.stop().await;
+        let (healing, of_others) = check_healing(healed, &self.supervisor, &self.clock).await;
+        FaultLog {
+            allowed: self.options.selection.names(),
+            injected: [self.nemesis.injected_faults(), of_others].concat(),
+            healing: Some(healing),
+            unfired: None,
+        }
+    }
+}

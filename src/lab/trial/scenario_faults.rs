@@ -1,0 +1,158 @@
+//! A scenario as the source of an experiment's faults, and the verdict on its expectations.
+
+use std::sync::Arc;
+
+use super::check::{TrialCheck, Unmet};
+use super::experiment::judgement::Judgement;
+use super::experiment::{End, ExperimentError, FaultLog, Faults};
+use super::final_checks::EQUAL_REPLICAS;
+use super::history_handle::HistoryHandle;
+use super::scenario_runner::{LiveScenarioRunner, TimedMessage, fault_owner};
+use super::verdict::TrialVerdict;
+use super::workload::{Workload, with_default};
+use kvraft_checker::judge::SubjectVerdict;
+use kvraft_config::Address;
+use kvraft_control::ControlError;
+use kvraft_net::login::Login;
+use kvraft_scenario::{ExpectationResult, Finding, Scenario, Timeline, evaluate};
+
+/// Scenario in progress.
+pub struct ScenarioFaults {
+    scenario: Arc<Scenario>,
+    pub(crate) runner: LiveScenarioRunner,
+    /// All messages so far.
+    pub(crate) messages: Vec<TimedMessage>,
+    /// Set if the faults could not be healed.
+    healing: Option<TrialCheck>,
+}
+
+impl ScenarioFaults {
+    /// Starts the scenario. With `yes`, faults are allowed even on a protected cluster.
+    pub async fn start(
+        scenario: &Arc<Scenario>,
+        supervisor: &Address,
+        yes: bool,
+        login: Option<Login>,
+        clock: &HistoryHandle,
+    ) -> Result<ScenarioFaults, ControlError> {
+        Ok(ScenarioFaults {
+            scenario: Arc::clone(scenario),
+            runner: LiveScenarioRunner::start(scenario, supervisor, yes, login, clock).await?,
+            messages: Vec::new(),
+            healing: None,
+        })
+    }
+
+    /// Evaluates the scenario's expectations.
+    pub fn evaluate(self, judgement: Judgement) -> ScenarioResult {
+        let (mut timeline, never_began) = self.runner.timeline(judgement.record.history());
+        let subjects = &judgement.result.subjects;
+        let any = |is: fn(&SubjectVerdict) -> bool| subjects.iter().any(|it| is(&it.verdict));
+        timeline.verdict = match any(|it| matches!(it, SubjectVerdict::Violated(_))) {
+            true => Some(false),
+            false if subjects.is_empty() => None,
+            false => (!any(|it| matches!(it, SubjectVerdict::Unknown(_)))).then_some(true),
+        };
+        let equal = judgement.record.checks.iter().find(|check| check.name == EQUAL_REPLICAS);
+        timeline.replicas_equal = equal.and_then(|check| match check.held {
+            ExpectationResult::Yes => Some(true),
+            ExpectationResult::No => Some(false),
+            ExpectationResult::Unknown => None,
+        });
+        ScenarioResult {
+            findings: evaluate(&self.scenario, &timeline),
+            scenario: self.scenario,
+            judgement,
+            timeline,
+            never_began,
+            messages: self.messages,
+        }
+    }
+}
+
+impl Faults for ScenarioFaults {
+    async fn poll(&mut self) -> Result<Vec<TimedMessage>, ExperimentError> {
+        let messages = self.runner.poll().await;
+        self.messages.extend_from_slice(&messages);
+        Ok(messages)
+    }
+
+    fn is_over(&self) -> bool {
+        self.runner.is_over()
+    }
+
+    /// Also starts the nodes that were stopped.
+    async fn heal(&mut self) {
+        let now = self.runner.elapsed();
+        match self.runner.end().await {
+            Ok(refusals) => self.messages.extend(refusals.into_iter().map(|why| (now, why))),
+            Err(error) => self.healing = Some(TrialCheck::new("healing", Err(Unmet::from(error)))),
+        }
+    }
+
+    /// A part of a scenario says nothing about its expectations.
+    fn check_end(&self, end: End) -> Result<(), ExperimentError> {
+        match end {
+            End::Finished => Ok(()),
+            End::Interrupted => {
+                Err(ExperimentError::Cancelled { is_healed: self.healing.is_none() })
+            }
+        }
+    }
+
+    async fn log(&mut self) -> FaultLog {
+        FaultLog {
+            allowed: vec![fault_owner(&self.scenario)],
+            injected: self.runner.injected_faults(),
+            healing: self.healing.clone(),
+            unfired: self.runner.check_fired().await,
+        }
+    }
+}
+
+/// Results of a scenario.
+pub struct ScenarioResult {
+    pub scenario: Arc<Scenario>,
+    pub judgement: Judgement,
+    pub timeline: Timeline,
+    /// Index of the step that never began, and the reason.
+    pub never_began: Option<(usize, String)>,
+    pub findings: Vec<Finding>,
+    pub messages: Vec<TimedMessage>,
+}
+
+impl ScenarioResult {
+    /// Combines all results. One broken expectation is a violation, and an unknown result is never
+    /// valid.
+    pub fn verdict(&self) -> TrialVerdict {
+        let any = |held| self.findings.iter().any(|finding| finding.held == held);
+        match self.judgement.result.verdict {
+            TrialVerdict::Violation => TrialVerdict::Violation,
+            _ if any(ExpectationResult::No) || self.never_began.is_some() => {
+                TrialVerdict::Violation
+            }
+            TrialVerdict::Unknown => TrialVerdict::Unknown,
+            TrialVerdict::Valid if any(ExpectationResult::Unknown) => TrialVerdict::Unknown,
+            TrialVerdict::Valid => TrialVerdict::Valid,
+        }
+    }
+}
+
+/// Returns the workload that a scenario describes.
+pub fn workload(scenario: &Scenario) -> Workload {
+    let wanted = &scenario.workload;
+    let rate = wanted.clients as f64 / wanted.pause.as_secs_f64().max(1e-6);
+    Workload {
+        clients: wanted.clients as u32,
+        kinds: with_default(scenario.workloads.clone()),
+        rate: (rate as u32).max(1),
+        keys: wanted.keys as u32,
+        timeout_millis: (wanted.timeout.as_millis() as u64).max(1),
+        // Rounding must not turn some reads into none, or most into all.
+        read_percent: match wanted.reads {
+            all if all <= 0.0 || all >= 1.0 => (all * 100.0) as u64,
+            some => ((some * 100.0).round() as u64).clamp(1, 99),
+        },
+        ..Workload::default()
+    }
+}
