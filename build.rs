@@ -1,7 +1,8 @@
 //! Generates the Cap'n Proto code of `kvraft-schema`, and checks that `schema/compiled` is current.
 //!
-//! `src/base/schema` links to this file and to `schema/`, so that its package contains both. The output
-//! of both schema compilers is committed in `schema/compiled`, so only `make schemas` needs them.
+//! `src/base/schema` links to this file and to `schema/`, so that its package contains both. The
+//! output of both schema compilers is committed in `schema/compiled`, so only `make schemas` needs
+//! them.
 
 use std::error::Error;
 use std::fs;

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Part of make soak: the full explorations of tests/deterministic/spec, one at a time. Each prints its states,
-# transitions, depth, time and memory; a violation prints the shortest trace. SPEC=full_loss runs
-# one of them; SPEC_VERBOSE=1 prints a line per level.
+# Part of make soak: the full explorations of tests/deterministic/spec, one at a time. Each prints
+# its states, transitions, depth, time and memory; a violation prints the shortest trace.
+# SPEC=full_loss runs one of them; SPEC_VERBOSE=1 prints a line per level.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 

@@ -54,6 +54,7 @@ mod algorithm;
 mod config;
 mod deprecated;
 mod fault_model;
+pub mod known_bugs;
 mod lie;
 mod message_summary;
 pub mod raft;
@@ -62,6 +63,7 @@ mod signed_command;
 mod signer;
 mod snapshot_transfer;
 mod to_bytes;
+pub mod types;
 
 pub use algorithm::Algorithm;
 pub use config::{Config, Lease};
@@ -73,21 +75,6 @@ pub use signed_command::SignedCommand;
 pub use signer::{CommandCheck, Signer};
 pub use snapshot_transfer::{SnapshotChunk, SnapshotTransfer};
 pub use to_bytes::ToBytes;
-
-/// Identifiers, positions and time, from the crate `kvraft-types`.
-pub mod types {
-    pub use kvraft_types::{
-        ClusterId, Instant, LeaseId, LogIndex, NodeId, Random, RequestId, Revision, Term,
-        TraceContext, WriteId,
-    };
-}
-
-/// Switches that reintroduce known bugs, from the crate `kvraft-known-bugs`.
-pub mod known_bugs {
-    pub use kvraft_known_bugs::{
-        AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug, describe,
-    };
-}
 
 /// The part of any core's hard state that tools show and check. Raft's hard state has nothing else.
 pub type TermAndVote = raft::HardState;

@@ -1,11 +1,15 @@
-//! Every public path of the library outside `testing`, by name.
+//! The edge of the library: every public path outside `testing`, and the released shapes of the
+//! types that have changed since.
 //!
 //! Each file lists the names of one module, with the former names of renamed items. No file uses a
 //! glob or re-exports a member's whole module, so a new `pub` item in a member crate stays internal
 //! until it is listed here. Only the generated modules in `schema` follow their schemas.
 //!
-//! Renamed methods have forwarders in each crate's `deprecated.rs`. Items that are generic over the
-//! consensus core are fixed to Raft here.
+//! A type that has changed has a copy here, which converts to and from the current one. So does
+//! every type whose methods take or return it. `scenario_shapes.rs` is compiled by the simulator.
+//!
+//! Renamed methods of the other types have forwarders in each crate's `deprecated.rs`. Items that
+//! are generic over the consensus core are fixed to Raft here.
 
 #![allow(deprecated, reason = "released names stay public")]
 

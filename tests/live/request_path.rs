@@ -190,7 +190,7 @@ fn a_request_is_traced_from_its_client_to_the_disks_and_back() {
         let mut command = home.command(arguments);
         command.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{address}"));
         command.env("OTEL_BSP_SCHEDULE_DELAY", "100").env("TRACEPARENT", trace);
-        let ended = kvctl_home::decode_output(command.output().unwrap());
+        let ended = support::kvctl_home::decode_output(command.output().unwrap());
         assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
     };
     run(&["cluster", "up", "-n", "3"], "");
@@ -268,7 +268,7 @@ fn an_unresponsive_collector_does_not_block_exit() {
     for arguments in [&["cluster", "up", "-n", "1"][..], &["put", "k", "v"], &["get", "k"]] {
         let mut command = home.command(arguments);
         command.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{nobody}"));
-        let ended = kvctl_home::decode_output(command.output().unwrap());
+        let ended = support::kvctl_home::decode_output(command.output().unwrap());
         assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
     }
     let stopped = home.ok(&["cluster", "down"]);

@@ -22,7 +22,9 @@ macro_rules! byzantine_bugs {
 
             pub fn describe(self) -> BugDescription {
                 let (what, rule, section) = match self {
-                    $(ByzantineBug::$name => ($what, $rule, concat!("src/store/simplex/", $chapter)),)*
+                    $(ByzantineBug::$name => {
+                        ($what, $rule, concat!("src/store/simplex/", $chapter))
+                    })*
                 };
                 let seen = "other Byzantine-fault-tolerant systems";
                 BugDescription { what, rule, section, seen }

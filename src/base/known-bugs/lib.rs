@@ -8,7 +8,7 @@
 //! # Protection of real nodes
 //! A bug is enabled by a value in the options of a core, a log or a replica. Only the simulator,
 //! lessons and tests create any value other than [`EnabledBug::none`], and `kvnode` always uses
-//! [`EnabledBug::none`]. `tests/deterministic/layering/mod.rs` reads the source, and refuses the name [`Bug`] in all
+//! [`EnabledBug::none`]. The layering test reads the source, and refuses the name [`Bug`] in all
 //! modules except those that implement the bugs.
 //!
 //! There is one exception, which must be compiled in: with `--features museum` a node enables the

@@ -3,20 +3,14 @@
 use std::time::Duration;
 
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
-use crate::units::{parse_positive_duration, short_duration};
-use kvraft_control::{Action, ClusterStatus, NodeState, SupervisorClient};
+use crate::units::parse_positive_duration;
+use kvraft_supervisor::rolling_restart::{self, RestartError};
 use kvraft_types::NodeId;
-
-/// Interval between status requests to the supervisor.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Time allowed for a leader to transfer its leadership.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Restart every node, one after the other, while the cluster continues to serve requests
 ///
@@ -64,14 +58,14 @@ pub(super) async fn restart_all(
     report: impl Fn(NodeId) -> Result<(), Failure>,
 ) -> Result<Vec<NodeId>, Failure> {
     let supervisor = super::supervisor(global).await?;
-    let status = supervisor.status().await?;
-    let alive = status.nodes.iter().filter(|node| node.state.is_alive());
-    let alive = alive.map(|node| (node.node, node.is_ready())).collect();
     let mut restarted = Vec::new();
-    for node in restart_order(alive, status.leader) {
+    for node in rolling_restart::order(&supervisor.status().await?) {
         let progress = Progress::spinner(format!("restarting node {node}"));
-        restart(&supervisor, node, timeout).await.map_err(|failure| {
-            failure
+        let note = |error| {
+            output::note(format!("restarting node {node} while it is still the leader: {error}"));
+        };
+        rolling_restart::restart(&supervisor, node, timeout, note).await.map_err(|error| {
+            Failure::from(error)
                 .next(format!("restarted before it: {}", output::nodes(restarted.len())))
                 .next(format!("check its log: kvctl{} cluster logs --node {node}", global.flag()))
         })?;
@@ -82,65 +76,11 @@ pub(super) async fn restart_all(
     Ok(restarted)
 }
 
-/// Sorts nodes, each given with its readiness. Nodes that are not ready come first: they may lack
-/// part of the log, and the cluster needs the others until they have it. The leader comes last.
-fn restart_order(mut nodes: Vec<(NodeId, bool)>, leader: Option<NodeId>) -> Vec<NodeId> {
-    nodes.sort_by_key(|(node, is_ready)| (Some(*node) == leader, *is_ready, *node));
-    nodes.into_iter().map(|(node, _)| node).collect()
-}
-
-/// Restarts one node and waits until it is ready and the cluster has a leader.
-async fn restart(
-    supervisor: &SupervisorClient,
-    node: NodeId,
-    timeout: Duration,
-) -> Result<(), Failure> {
-    // A transfer is abandoned after an election timeout. On a busy machine, it may need a second
-    // attempt.
-    for is_last in [false, true] {
-        let status = supervisor.status().await?;
-        if status.leader != Some(node) || !status.consensus().capabilities().stable_leader {
-            break;
+impl From<RestartError> for Failure {
+    fn from(error: RestartError) -> Failure {
+        match error {
+            RestartError::Control(error) => error.into(),
+            RestartError::NotReady { .. } => Failure::new(Exit::NoQuorum, error.to_string()),
         }
-        match supervisor.transfer(None, timeout.min(TRANSFER_TIMEOUT)).await {
-            Ok(_) => break,
-            // A cluster of one has no other voter. Otherwise, the restart causes only a short gap.
-            Err(error) if is_last => {
-                output::note(format!(
-                    "restarting node {node} while it is still the leader: {error}"
-                ));
-            }
-            Err(_) => {}
-        }
-    }
-    supervisor.act(Some(node), Action::Restart, true).await?;
-    let deadline = Instant::now() + timeout;
-    loop {
-        let status = supervisor.status().await?;
-        if status.leader.is_some() && is_ready(&status, node) {
-            return Ok(());
-        }
-        if Instant::now() >= deadline {
-            let time = short_duration(timeout);
-            let what = format!("node {node} was not ready again after {time}");
-            return Err(Failure::new(Exit::NoQuorum, what));
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-}
-
-fn is_ready(status: &ClusterStatus, node: NodeId) -> bool {
-    status.node(node).is_some_and(NodeState::is_ready)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_that_lacks_some_of_the_log_is_restarted_before_those_that_have_it() {
-        let nodes = [(1, true), (2, true), (3, false), (4, true)];
-        let nodes = nodes.map(|(node, is_ready)| (NodeId(node), is_ready)).to_vec();
-        assert_eq!(restart_order(nodes, Some(NodeId(1))), [3, 2, 4, 1].map(NodeId));
     }
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 
-use super::encryption::Sink;
 use crate::failure::{Exit, Failure};
 use crate::output::Progress;
+use kvraft_backup_cipher::Sink;
 use kvraft_etcd_client::Client;
 use kvraft_etcd_snapshot::CHECKSUM_BYTES;
 

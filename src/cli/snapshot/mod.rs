@@ -3,7 +3,6 @@
 mod archive;
 mod contents;
 pub mod convert;
-mod encryption;
 mod etcd;
 pub mod inspect;
 mod memory_copy;

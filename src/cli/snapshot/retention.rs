@@ -4,9 +4,9 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
 
-use super::encryption::decrypt;
 use super::source::open_encrypted;
 use crate::output;
+use kvraft_backup_cipher::decrypt;
 use kvraft_supervisor::backup::CLUSTER_ID_RANGE;
 
 /// Deletes the oldest backups of the same cluster beside `newest`, so that `keep` remain with it.

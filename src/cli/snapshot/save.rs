@@ -24,7 +24,6 @@ use serde::Serialize;
 use tempfile::NamedTempFile;
 use tokio::time::Instant;
 
-use super::encryption::Sink;
 use super::retention::delete_older;
 use super::source::read_passphrase;
 use crate::connection::{self, ConnectOptions};
@@ -34,6 +33,7 @@ use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::units::{parse_positive_duration, short_duration, short_size};
 use crate::{Global, cluster};
+use kvraft_backup_cipher::Sink;
 use kvraft_control::{
     NodeClient, NodeState, NodeStatus, SnapshotDescription, State, SupervisorClient,
 };

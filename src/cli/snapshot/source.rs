@@ -6,11 +6,11 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use super::archive::ArchiveSearch;
-use super::encryption::{MAGIC, decrypt};
 use super::memory_copy::MemoryCopy;
 use super::stream::{FileFormat, Stream};
 use crate::failure::Failure;
 use crate::output::{self, Progress};
+use kvraft_backup_cipher::{MAGIC, decrypt};
 use kvraft_supervisor::backup::BackupError;
 
 /// Number of bytes that are read of a file with a passphrase.

@@ -4,8 +4,6 @@ use std::io::{self, Cursor, Read};
 
 use flate2::read::MultiGzDecoder;
 
-use super::encryption;
-
 /// Number of bytes that determine the format: one header of tar.
 const HEAD_BYTES: u64 = 512;
 
@@ -30,7 +28,7 @@ impl FileFormat {
     fn of(head: &[u8]) -> FileFormat {
         match head {
             _ if head.starts_with(b"KVRAFTSN") => FileFormat::Kvraft,
-            _ if head.starts_with(encryption::MAGIC) => FileFormat::Encrypted,
+            _ if head.starts_with(kvraft_backup_cipher::MAGIC) => FileFormat::Encrypted,
             _ if kvraft_etcd_snapshot::has_magic(head) => FileFormat::Etcd,
             [0x1f, 0x8b, ..] => FileFormat::Gzip,
             // The second is an archive without files.

@@ -53,6 +53,7 @@ mod process_faults;
 pub mod recover;
 mod relay_process;
 pub mod remote;
+pub mod rolling_restart;
 mod run;
 mod server;
 pub mod state;

@@ -44,11 +44,11 @@
 //! [`quorum`] (majorities) and [`canonical`] (state reduction for the model checker).
 //!
 //! # Scripts
-//! The scripts in `tests/deterministic/raft/scripts` drive a few servers by hand, one message and one disk write
-//! at a time, and show the result. Begin with normal operation: `a_leader_is_elected`,
-//! `a_split_vote_is_settled_by_time`, `entries_are_replicated_and_committed`,
-//! `a_minority_commits_nothing`, `all_restart_and_nothing_is_lost`. `kvctl learn NAME` steps
-//! through a script in the browser.
+//! The scripts in `tests/deterministic/raft/scripts` drive a few servers by hand, one message and
+//! one disk write at a time, and show the result. Begin with normal operation:
+//! `a_leader_is_elected`, `a_split_vote_is_settled_by_time`,
+//! `entries_are_replicated_and_committed`, `a_minority_commits_nothing`,
+//! `all_restart_and_nothing_is_lost`. `kvctl learn NAME` steps through a script in the browser.
 //!
 //! Their output uses this notation:
 //!

@@ -222,7 +222,7 @@ impl<C: SimulatedCore> Simulation<C> {
         }
     }
 
-    /// Checks that a node which fetches snapshots by itself does not reject them in quick succession.
+    /// Checks that a node which fetches snapshots by itself pauses after it rejects one.
     fn count_refetch(&mut self, node_index: usize) -> PropertyResult {
         let node = &mut self.nodes[node_index];
         if !node.repairing && C::FAULT_MODEL.capabilities().stable_leader {

@@ -12,7 +12,7 @@ use kvraft_etcd_client::{Client, Kind, Options};
 use kvraft_net::login::Login;
 use kvraft_net::tls::{Credentials, cluster_credentials};
 use kvraft_protocol::KeyValueClient;
-use kvraft_supervisor::engine::{self, Engine, Feature, Kvraft};
+use kvraft_supervisor::engine::{self, Engine, EngineSettings, Feature};
 use kvraft_supervisor::remote::ClientAccess;
 use kvraft_types::ClusterId;
 
@@ -57,7 +57,8 @@ impl ClientCredentials {
     }
 
     pub(crate) fn engine(&self) -> &'static dyn Engine {
-        self.remote.as_ref().map_or(&Kvraft, |directory| engine::of(directory.path()))
+        let directory = self.remote.as_ref();
+        directory.map_or(EngineSettings::default().engine(), |it| engine::of(it.path()))
     }
 
     /// Returns the host that has or had `address`, if the cluster runs on other machines.

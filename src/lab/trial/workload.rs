@@ -122,6 +122,8 @@ impl Workload {
     }
 }
 
+const INTERNAL_KEYS: &str = "; the keys of lock-service are internal to the service";
+
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidWorkload {
     #[error("{name} must be between {least} and {most}, not {count}")]
@@ -130,7 +132,7 @@ pub enum InvalidWorkload {
     NoKind,
     #[error(
         "watches need something to watch: add another workload{}",
-        if *has_lock_service { "; the keys of lock-service are internal to the service" } else { "" }
+        if *has_lock_service { INTERNAL_KEYS } else { "" }
     )]
     NothingToWatch { has_lock_service: bool },
 }

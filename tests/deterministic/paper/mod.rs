@@ -1,8 +1,8 @@
 //! Tests of the claims in the Raft paper (extended version) and the dissertation on which the core
 //! depends, modelled on etcd's `raft_paper_test.go`. Each test steps a single core by hand.
 //!
-//! Each test names its claim, quoted if it is short. The scripts in `tests/deterministic/raft` and the simulator
-//! test whole groups.
+//! Each test names its claim, quoted if it is short. The scripts in `tests/deterministic/raft` and
+//! the simulator test whole groups.
 
 mod server;
 mod sole_voter;

@@ -1,5 +1,5 @@
-//! Users, tokens, limits and the audit log on real clusters. `tests/live/etcd/auth` compares the rights
-//! themselves with etcd's.
+//! Users, tokens, limits and the audit log on real clusters. `tests/live/etcd/auth` compares the
+//! rights themselves with etcd's.
 
 pub mod user_cluster;
 

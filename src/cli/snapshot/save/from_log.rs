@@ -5,8 +5,8 @@ use std::path::Path;
 
 use super::{Fetched, unwritable};
 use crate::failure::Failure;
-use crate::snapshot::encryption::Sink;
 use crate::snapshot::with_progress;
+use kvraft_backup_cipher::Sink;
 use kvraft_control::SnapshotDescription;
 use kvraft_node::standalone::DataDirectory;
 use kvraft_supervisor::backup::from_log::LogState;

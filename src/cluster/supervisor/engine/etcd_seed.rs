@@ -23,7 +23,11 @@ pub enum RestoreError {
     NoTool { etcd: PathBuf },
     #[error("cannot convert the snapshot: {0}")]
     Conversion(io::Error),
-    #[error("the database takes {}, but etcd's quota is {}", short_size(*bytes), short_size(*quota))]
+    #[error(
+        "the database takes {}, but etcd's quota is {}",
+        short_size(*bytes),
+        short_size(*quota)
+    )]
     OverQuota { bytes: u64, quota: u64 },
 }
 

@@ -5,8 +5,8 @@
 //! be encoded and decoded again to the same value. [`Target::samples`] returns well-formed inputs
 //! to begin with: without them, a fuzzer spends days on the structure of a Cap'n Proto message.
 //!
-//! This file is shared: `tests/deterministic/fuzz` runs every target for a short time with fixed inputs, and
-//! `fuzz/` passes the same functions to libFuzzer.
+//! This file is shared: `tests/deterministic/fuzz` runs every target for a short time with fixed
+//! inputs, and `fuzz/` passes the same functions to libFuzzer.
 
 pub mod client;
 pub mod configuration;

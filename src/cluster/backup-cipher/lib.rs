@@ -31,8 +31,8 @@ fn invalid(why: impl ToString) -> io::Error {
 
 fn derive_key(passphrase: &str, salt: &[u8]) -> io::Result<Key> {
     let params = Params::new(64 << 10, 3, 4, None).map_err(invalid)?;
-    let (argon2, mut key) =
-        (Argon2::new(Algorithm::Argon2id, Version::V0x13, params), Key::default());
+    let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);
+    let mut key = Key::default();
     argon2.hash_password_into(passphrase.as_bytes(), salt, &mut key).map_err(invalid)?;
     Ok(key)
 }
@@ -95,7 +95,8 @@ pub fn decrypt(passphrase: &str, mut input: impl Read, mut output: impl Write) -
         let mut bytes = Vec::with_capacity(count);
         (&mut input).take(count as u64).read_to_end(&mut bytes).map(|_| bytes)
     };
-    let (version, salt) = (read(VERSION.len())?, read(SALT_BYTES)?);
+    let version = read(VERSION.len())?;
+    let salt = read(SALT_BYTES)?;
     if salt.len() < SALT_BYTES {
         return Err(invalid("the file is truncated"));
     }
