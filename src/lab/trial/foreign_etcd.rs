@@ -126,11 +126,19 @@ impl ForeignEtcd {
     pub(crate) async fn compare_replicas(&self) -> Result<String, Unmet> {
         let keys = &self.keys;
         let unseen = |error: Error| Unmet::Unseen(error.to_string());
-        let newest = keys.client.range(keys.range()).await.map_err(unseen)?;
-        let revision = newest.header.unwrap_or_default().revision;
-        let request = pb::RangeRequest { revision, ..keys.range() };
-        let reads = self.voters.iter().map(|(_, voter)| voter.client.range(request.clone()));
-        let all = try_join_all(reads).await.map_err(unseen)?;
+        // A member that has missed a change is a revision behind, at which all may still agree.
+        let count = pb::RangeRequest { count_only: true, ..keys.range() };
+        let newest = self.read_from_all(count).await.map_err(unseen)?;
+        let revisions = newest.iter().map(|it| it.header.unwrap_or_default().revision);
+        let revision = revisions.max().unwrap_or_default();
+        let all = match self.read_from_all(pb::RangeRequest { revision, ..keys.range() }).await {
+            // Before a linearizable read, a member applies everything that was committed.
+            Err(error) if error.text.ends_with("future revision") => {
+                let member = error.endpoint;
+                return Err(Unmet::Broken(format!("{member} lacks the revision {revision}")));
+            }
+            all => all.map_err(unseen)?,
+        };
         let compared = format!("keys {}… at revision {revision}", keys.prefix);
         match (1..).zip(&all).find(|(_, it)| it.kvs != all[0].kvs) {
             None => Ok(format!("{} replicas have the same {compared}", all.len())),
@@ -138,6 +146,13 @@ impl ForeignEtcd {
                 Err(Unmet::Broken(format!("node 1 and node {node} differ in the {compared}")))
             }
         }
+    }
+
+    async fn read_from_all(
+        &self,
+        request: pb::RangeRequest,
+    ) -> Result<Vec<pb::RangeResponse>, Error> {
+        try_join_all(self.voters.iter().map(|(_, voter)| voter.client.range(request.clone()))).await
     }
 }
 

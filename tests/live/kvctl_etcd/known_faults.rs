@@ -47,7 +47,7 @@ fn replicas_that_differ_are_found_without_a_supervisor() {
     let held = final_check(&etcd, "equal replicas", |prefix| {
         diverge(etcd.address(), &format!("{prefix}diverged"));
     });
-    assert_ne!(held, "yes");
+    assert_eq!(held, "no");
 }
 
 #[test]
