@@ -180,11 +180,12 @@ build_quick() {
     install_programs "$target/quick" "$bin"
 }
 
-# build_debug: the programs that the tests use.
+# build_debug [CARGO_OPTION...]: the programs that the tests use.
+# shellcheck disable=SC2120
 build_debug() {
     need_build_tools
     # Building an example too selects the features of `make test`, whose artifacts are then reused.
-    cargo build --locked "${without_jemalloc[@]}" --bins --example test_cluster
+    cargo build --locked "${without_jemalloc[@]}" --bins --example test_cluster "$@"
     bin=$target/debug
 }
 

@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
 # make museum: enables known bugs in real nodes. `kvctl verify` or a scenario must catch each within
 # ten minutes, which shows that the checks can fail. The programs are built with `--features museum`
-# in their own directory, and KVRAFT_BUG names the bug. BUGS="no-sessions …" selects some.
+# and copied to their own directory. KVRAFT_BUG names the bug. BUGS="no-sessions …" selects some.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
 need_build_tools
 
 say "build nodes that can have bugs"
-cargo build --locked --profile quick "${without_jemalloc[@]}" --features museum \
-    --target-dir "$target/museum"
-export PATH="$target/museum/quick:$PATH"
+build_debug --features museum
+install_programs "$bin" "$target/museum"
+export PATH="$target/museum:$PATH"
 KVRAFT_HOME=$(mktemp -d "${TMPDIR:-/tmp}/kvraft-museum.XXXXXX")
 export KVRAFT_HOME
 trap 'kvctl cluster down --purge >/dev/null 2>&1 || true; rm -rf "$KVRAFT_HOME"' EXIT
