@@ -181,7 +181,8 @@ pub async fn connect_with<'a>(
         // The cluster is probably down: fail fast.
         options.connect_timeout = options.connect_timeout.min(Duration::from_millis(300));
     }
-    let (tls, login) = (global.tls.credentials(directory.as_ref())?, global.login.get()?);
+    let tls = global.tls.credentials(directory.as_ref())?;
+    let login = global.login.get()?;
     global.remote.check_schemes(tls.as_ref())?;
     let limit = options.connect_timeout;
     let native = Client::connect_to_cluster(id, &places, options, tls.clone());
@@ -307,7 +308,8 @@ async fn explain(
     error: ClientError,
 ) -> Failure {
     let none_reachable = error.details().is_some_and(|t| t.missing().count() == t.endpoints.len());
-    let (brief, details) = (error.brief(), error.details().cloned());
+    let brief = error.brief();
+    let details = error.details().cloned();
     let never_connected = none_reachable && error.is_without_effect();
     let failure = Failure::from(error);
     let is_about_certificates = |reasons: &str| never_connected && reasons.contains("certificate");
@@ -447,7 +449,8 @@ fn node_unavailable(
 ) -> Failure {
     let has_quorum = kvraft_control::health::judge(status, &Default::default()).has_quorum();
     let quorum = if has_quorum { "has a quorum" } else { "has no quorum" };
-    let (node, state) = (target.node, target.state);
+    let node = target.node;
+    let state = target.state;
     let what = format!("node {node} is {state} and did not answer; the cluster {quorum}");
     let failure = Failure::new(Exit::NoQuorum, what);
     let failure = match recovery_command(global, target) {
@@ -459,7 +462,8 @@ fn node_unavailable(
 
 /// Returns the command that brings a node back.
 fn recovery_command(global: &Global, node: &kvraft_control::NodeState) -> Option<String> {
-    let (flag, id) = (global.flag(), node.node);
+    let flag = global.flag();
+    let id = node.node;
     match node.state {
         State::Stopped | State::CrashLooping => Some(format!("kvctl{flag} node start {id}")),
         State::Paused => Some(format!("kvctl{flag} node resume {id}")),

@@ -203,11 +203,14 @@ pub async fn run(global: &Global, command: Command) -> CommandResult {
 }
 
 async fn attach(global: &Global, timeout: Duration) -> Result<Connected<Attachment>, Failure> {
-    let (remote, tls) = (&global.remote, global.tls.credentials(None)?);
+    let remote = &global.remote;
+    let tls = global.tls.credentials(None)?;
     remote.check_schemes(tls.as_ref())?;
-    let (endpoints, login, exec) = (remote.endpoints.clone(), global.login.get()?, remote.exec()?);
-    let (options, deadline) =
-        (RemoteOptions { endpoints, tls, login, exec }, Instant::now() + timeout);
+    let endpoints = remote.endpoints.clone();
+    let login = global.login.get()?;
+    let exec = remote.exec()?;
+    let options = RemoteOptions { endpoints, tls, login, exec };
+    let deadline = Instant::now() + timeout;
     let _progress = Progress::spinner("connecting");
     loop {
         let native = Attachment::open(options.clone());

@@ -92,10 +92,12 @@ fn parse(
         Body::Group(faults) => return parse(&path, &mut faults.iter(), matches),
     };
     // Positions count as if the values were on one line.
-    let (mut values, mut end) = (Vec::new(), 0);
+    let mut values = Vec::new();
+    let mut end = 0;
     for name in fault.arguments.iter().map(|it| it.name()) {
         let Some(words) = matches.get_many::<String>(name) else { continue };
-        let (text, at) = (words.cloned().collect::<Vec<_>>().join(" "), end);
+        let text = words.cloned().collect::<Vec<_>>().join(" ");
+        let at = end;
         end += text.len() + 1;
         values.push((name, text, at));
     }

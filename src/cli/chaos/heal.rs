@@ -33,7 +33,8 @@ pub async fn run(global: &Global, command: super::Heal) -> CommandResult {
             let model = status.map(|it| it.consensus()).unwrap_or_default().fault_model();
             for healed in &receipt.healed {
                 let lasted = short_duration(Duration::from_millis(healed.lasted_millis));
-                let (id, what) = (healed.id, &healed.what);
+                let id = healed.id;
+                let what = &healed.what;
                 output::line(format!("healed fault {id}: {what} (active for {lasted})"))?;
                 output::line(format!("  meanwhile: {}", healed.describe(model)))?;
             }

@@ -24,7 +24,8 @@ const MAX_ENDED: usize = 5;
 
 pub async fn run(global: &Global) -> CommandResult {
     let supervisor = cluster::supervisor(global).await?;
-    let (faults, named) = (supervisor.faults().await?, named_clients::status(&supervisor).await?);
+    let faults = supervisor.faults().await?;
+    let named = named_clients::status(&supervisor).await?;
     let (active, ended): (Vec<_>, Vec<_>) =
         named.client_faults.iter().partition(|it| it.ended_millis.is_none());
     let of_nodes = faults.iter().map(|it| {

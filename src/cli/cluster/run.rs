@@ -58,7 +58,8 @@ pub struct Run {
 }
 
 pub async fn run(global: &Global, command: Run) -> CommandResult {
-    let (mut interrupt, mut config) = (Interrupt::new()?, command.cluster.config(global)?);
+    let mut interrupt = Interrupt::new()?;
+    let mut config = command.cluster.config(global)?;
     let engine = command.cluster.engine.resolve(&mut config).await?;
     warn_about_size(config.nodes as usize, config.fault_model());
     let mut cluster = TemporaryCluster::new(&config, &engine)?;

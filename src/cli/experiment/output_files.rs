@@ -86,7 +86,8 @@ impl OutputFiles {
         let or = |given: &Option<PathBuf>, name: &str| {
             given.as_ref().map_or_else(|| own.join(name), absolute)
         };
-        let (history, report) = (or(history, "history.jsonl"), or(report, "report.html"));
+        let history = or(history, "history.jsonl");
+        let report = or(report, "report.html");
         Ok(OutputFiles { history, report, _lock })
     }
 

@@ -242,7 +242,9 @@ async fn restore_host(
         let failure = Failure::failed(format!("{} has a log already", path.display()));
         return Err(failure.next("stop the nodes, and move `log` out of their directories first"));
     }
-    let (log, address, snapshot) = (data.directory.log(), host.clone(), &contents.summary);
+    let log = data.directory.log();
+    let address = host.clone();
+    let snapshot = &contents.summary;
     let mut record =
         GenerationRecord::restored(snapshot.info.cluster, contents.machine.state_hash());
     record.is_forced = command.replacement.force;
@@ -253,7 +255,8 @@ async fn restore_host(
     with_progress("restoring", create).await?.map_err(|error| explain(global, error))?;
     command.replacement.report(host, &answers);
     command.bump.warn_if_missing();
-    let (file, name) = (&command.file, &host.to_string());
+    let file = &command.file;
+    let name = &host.to_string();
     match global.output {
         Format::Json => {
             output::json(&SnapshotRestoreOutput { file, name, nodes: 1, started: false, snapshot })?
@@ -288,8 +291,10 @@ fn refuse(command: &Restore, why: &str) -> Failure {
 
 /// Refuses a state that kvraft cannot hold, and reports what will differ from its origin.
 fn check_for_kvraft(command: &Restore, contents: &Contents) -> Result<(), Failure> {
-    let (size, quota) = (contents.machine.size(), command.quota.unwrap_or_default());
-    let (etcd, is_standalone) = (contents.summary.etcd.as_ref(), command.data.is_some());
+    let size = contents.machine.size();
+    let quota = command.quota.unwrap_or_default();
+    let etcd = contents.summary.etcd.as_ref();
+    let is_standalone = command.data.is_some();
     if quota.bytes().is_some_and(|quota| size > quota) {
         let what = format!("the state takes {}, but the quota is {quota}", short_size(size));
         if etcd.is_some() && !is_standalone {
@@ -327,12 +332,15 @@ async fn create(
     interrupt: &mut Interrupt,
 ) -> Result<(), Failure> {
     let is_interrupted = Arc::new(AtomicBool::new(false));
-    let (home, config, must_stop) = (home.clone(), config.clone(), is_interrupted.clone());
+    let home = home.clone();
+    let config = config.clone();
+    let must_stop = is_interrupted.clone();
     let work = with_progress("writing the data of the nodes", move || {
         backup::create_cluster(&home, &config, &settings, &mut |node| {
             seed(&node)?;
             if must_stop.load(Ordering::Relaxed) {
-                let (path, source) = (home.path().into(), io::ErrorKind::Interrupted.into());
+                let path = home.path().into();
+                let source = io::ErrorKind::Interrupted.into();
                 return Err(BackupError::Io { what: "restore into", path, source });
             }
             Ok(())

@@ -113,7 +113,8 @@ fn admin_kind(name: &str) -> Result<AdminFaultKind, Failure> {
     AdminFaultKind::ALL.into_iter().find(|kind| kind.name() == name).ok_or_else(|| {
         let known = FAULT_KINDS.iter().map(|kind| kind.name).chain([LIAR]);
         let known: Vec<_> = known.chain(AdminFaultKind::ALL.map(AdminFaultKind::name)).collect();
-        let (known, sets) = (known.join(", "), SETS.join(", "));
+        let known = known.join(", ");
+        let sets = SETS.join(", ");
         Failure::usage(format!("`{name}` is not a kind of fault; choose from {known}; {sets}"))
     })
 }

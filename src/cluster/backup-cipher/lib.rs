@@ -149,7 +149,8 @@ mod tests {
     fn a_wrong_passphrase_and_every_kind_of_damage_are_noticed() {
         let file = encrypted(&vec![7; 3 * CHUNK_BYTES]);
         assert!(decrypted("wrong", &file).unwrap_err().contains("passphrase is wrong"));
-        let (mut flipped, mut reordered) = (file.clone(), file.clone());
+        let mut flipped = file.clone();
+        let mut reordered = file.clone();
         flipped[HEADER + SEALED] ^= 1;
         reordered[HEADER + SEALED..HEADER + 3 * SEALED].rotate_left(SEALED);
         let extended = [&file[..], b"x"].concat();

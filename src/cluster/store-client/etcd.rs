@@ -100,7 +100,8 @@ impl EtcdStore {
             Expected::ModRevision(Revision(0)) => CompareTarget::Version(u64::MAX),
             Expected::ModRevision(revision) => CompareTarget::ModRevision(revision),
         };
-        let (start, end) = (key.clone(), after(&key));
+        let start = key.clone();
+        let end = after(&key);
         let transaction = Transaction {
             compare: vec![Compare { start, end, result: CompareResult::Equal, target }],
             failure: vec![RequestOp::Range(single(&key))],
@@ -216,7 +217,8 @@ const INVALID_REQUEST: [&str; 5] = [
 fn client_error(error: Error, is_write: bool) -> ClientError {
     // Without the prefix, etcd's refusals have the same texts as those of the state machine.
     let why = error.text.trim_start_matches("etcdserver: ").to_owned();
-    let (last, waited) = (format!("etcd at {}: {why}", error.endpoint), error.waited);
+    let last = format!("etcd at {}: {why}", error.endpoint);
+    let waited = error.waited;
     let details = Box::new(FailureDetails { is_write, waited, last, endpoints: Vec::new() });
     match error.kind {
         Kind::Refused if INVALID_REQUEST.iter().any(|it| why.starts_with(it)) => {

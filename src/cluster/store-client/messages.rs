@@ -79,7 +79,8 @@ fn compare(compare: Compare) -> pb::Compare {
         CompareTarget::Value(it) => (Target::Value, Union::Value(it)),
         CompareTarget::Lease(it) => (Target::Lease, Union::Lease(it.0 as i64)),
     };
-    let (result, target) = (result.into(), target.into());
+    let result = result.into();
+    let target = target.into();
     pb::Compare { result, target, key, range_end, target_union: Some(union) }
 }
 

@@ -80,7 +80,8 @@ impl<'t> Source<'t> {
         let rest = text.chars().count().saturating_sub(column - 1);
         let wide = self.text.get(diagnostic.at.clone()).map_or(1, |marked| marked.chars().count());
         let carets = "^".repeat(wide.min(rest).max(1));
-        let (number, margin) = (line.to_string(), " ".repeat(line.to_string().len()));
+        let number = line.to_string();
+        let margin = " ".repeat(line.to_string().len());
         // Tabs are kept, so that the carets are in the right place for any tab width.
         let skip: String =
             text.chars().take(column - 1).map(|c| if c == '\t' { c } else { ' ' }).collect();

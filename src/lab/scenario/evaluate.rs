@@ -304,8 +304,9 @@ mod tests {
 
     #[test]
     fn each_expectation_is_checked_over_its_period() {
-        let (whole, during, after) =
-            (ExpectationScope::Whole, ExpectationScope::Step(0), ExpectationScope::After(0));
+        let whole = ExpectationScope::Whole;
+        let during = ExpectationScope::Step(0);
+        let after = ExpectationScope::After(0);
         for (text, of, held, measured) in [
             (
                 "writes resume within 2s",

@@ -29,7 +29,8 @@ pub fn check(scenario: &Scenario, errors: &mut Vec<Diagnostic>) {
 
 /// Returns the reasons why the scenario cannot run on a cluster with these nodes.
 pub fn check_cluster(scenario: &Scenario, nodes: &BTreeSet<NodeId>) -> Vec<Diagnostic> {
-    let (wanted, found) = (scenario.nodes, nodes.len());
+    let wanted = scenario.nodes;
+    let found = nodes.len();
     let mut errors = Vec::new();
     if wanted != found as u64 {
         let what = format!("the scenario is for {wanted} nodes, but the cluster has {found}");
@@ -173,7 +174,8 @@ fn check_order(scenario: &Scenario, errors: &mut Vec<Diagnostic>) {
             earliest = before;
         }
         if earliest >= scenario.lasts {
-            let (sooner, lasts) = (earliest, scenario.lasts);
+            let sooner = earliest;
+            let lasts = scenario.lasts;
             let what = format!(
                 "this step never begins: not due before {sooner:?}, but the run ends at {lasts:?}"
             );

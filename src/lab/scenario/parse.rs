@@ -260,7 +260,8 @@ fn expected(
 ) -> Vec<Expected> {
     let read = |text: TomlString| match expectation::parse(text.word()) {
         Ok(what) => {
-            let (at, line) = (text.span(), source.place(text.span().start).line);
+            let at = text.span();
+            let line = source.place(text.span().start).line;
             Some(Expected { at, line, text: text.text, what })
         }
         Err(diagnostic) => {

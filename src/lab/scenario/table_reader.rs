@@ -154,7 +154,8 @@ impl<'a, 't> TableReader<'a, 't> {
         range: RangeInclusive<u64>,
     ) -> Option<WithSpan<u64>> {
         let value = self.value(key)?;
-        let (least, most) = (*range.start(), *range.end());
+        let least = *range.start();
+        let most = *range.end();
         let DeValue::Integer(integer) = value.get_ref() else {
             return self.type_error(key, value, "a whole number");
         };

@@ -16,7 +16,8 @@ const RECENT_EVENTS: u32 = 1_000;
 /// because an honest node has then contradicted itself.
 pub async fn check(supervisor: &Address) -> Result<String, Unmet> {
     let supervisor = SupervisorClient::connect(supervisor).await?;
-    let (status, active) = (supervisor.status().await?, supervisor.faults().await?);
+    let status = supervisor.status().await?;
+    let active = supervisor.faults().await?;
     let events = supervisor.events(0, RECENT_EVENTS, Duration::ZERO).await?;
     let faults = events.iter().filter_map(|event| event.fault.as_deref()).chain(&active);
     let lies: Vec<_> = faults.filter(|fault| fault.kinds().contains(&LIAR)).collect();

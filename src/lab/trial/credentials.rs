@@ -86,7 +86,8 @@ impl ClientCredentials {
         }
         let range = Range { count_only: true, ..Range::prefix(prefix.to_owned()) };
         let read = |node: &NodeEndpoints| {
-            let (address, range) = (node.client.clone(), range.clone());
+            let address = node.client.clone();
+            let range = range.clone();
             Box::pin(async move {
                 let client = connect(&address, self, TEST_TIMEOUT, TEST_TIMEOUT).await.ok_or(())?;
                 match client.range(range, Consistency::Stale).await {

@@ -72,14 +72,18 @@ impl Disruptions {
 
     /// Processes the status of a node.
     pub fn heard(&mut self, report: &NodeStatus, at: u64) {
-        let (node, pid, installed) = (report.node, report.pid, report.snapshots_installed);
+        let node = report.node;
+        let pid = report.pid;
+        let installed = report.snapshots_installed;
         let sample = ProcessSample { pid, uptime_millis: report.uptime_millis, installed, at };
         let last = self.processes.insert(node, sample);
         // Snapshots installed before the first status do not belong to the trial.
         let Some(last) = last else { return };
         let known = if report.continues(last.pid, last.uptime_millis) { last.installed } else { 0 };
         if installed > known {
-            let (count, after, before) = (installed - known, last.at, at);
+            let count = installed - known;
+            let after = last.at;
+            let before = at;
             self.installed.push(SnapshotInstalls { node, count, after, before });
         }
     }
@@ -143,7 +147,8 @@ mod tests {
     fn leader_changes_and_node_starts_are_counted_from_events() {
         let mut disruptions = Disruptions::default();
         for kind in ["node-started", "leader-changed", "leader-lost", "node-started"] {
-            let (node, detail) = (Some(NodeId(1)), String::new());
+            let node = Some(NodeId(1));
+            let detail = String::new();
             let event =
                 Event { sequence: 1, time_millis: 0, node, kind: kind.into(), detail, fault: None };
             disruptions.happened(&event);

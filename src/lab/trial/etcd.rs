@@ -135,7 +135,8 @@ async fn only_if(
     then: pb::RequestOp,
     otherwise: Outcome,
 ) -> Result<Outcome, Error> {
-    let (compare, success) = (vec![condition], vec![then]);
+    let compare = vec![condition];
+    let success = vec![then];
     let answer = client.txn(pb::TxnRequest { compare, success, failure: Vec::new() }).await?;
     Ok(match answer.succeeded {
         true => ok(Found::Nothing, revision(answer.header.as_ref())),

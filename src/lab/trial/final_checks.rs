@@ -255,7 +255,8 @@ async fn read_everywhere(
         (missing > 0).then(|| format!("node {} left {missing} unanswered", node.node))
     });
     let missing: Vec<String> = join_all(readers).await.into_iter().flatten().collect();
-    let (count, all) = (keys.len(), nodes.len());
+    let count = keys.len();
+    let all = nodes.len();
     let done = match missing.is_empty() && !nodes.is_empty() {
         true => Ok(format!("{count} keys were read through each of {all} nodes")),
         false => {

@@ -286,7 +286,8 @@ mod tests {
 
     #[test]
     fn every_call_and_every_outcome_is_read_back_as_it_was() {
-        let (a, b) = (Bytes::from("a"), Bytes::from("b"));
+        let a = Bytes::from("a");
+        let b = Bytes::from("b");
         let swap = Call::Cas { old: None, new: Some(b.clone()) };
         let unknown = OperationEnd { outcome: Outcome::Unknown, error: Some("lost".into()) };
         let failed = OperationEnd { outcome: Outcome::Failed, error: Some("nobody leads".into()) };

@@ -175,7 +175,8 @@ async fn poll_etcd(
         if leader.is_some_and(|new| last_leader.replace(new).is_some_and(|old| old != new)) {
             seen.borrow_mut().disruptions.leader_changes += 1;
         }
-        let (since, leader) = (history_handle.now(), leader.and_then(number));
+        let since = history_handle.now();
+        let leader = leader.and_then(number);
         seen.borrow_mut().record_leadership(Leadership { since, leader, term });
         sleep(POLL_INTERVAL).await;
     }

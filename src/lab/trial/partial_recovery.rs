@@ -25,11 +25,11 @@ pub async fn check_partial_recovery(
     began_millis: u64,
     timeout: Duration,
 ) -> Option<(TrialCheck, Vec<NodeId>)> {
-    let (supervisor, end) =
-        (SupervisorClient::connect(supervisor).await.ok()?, Instant::now() + timeout);
+    let supervisor = SupervisorClient::connect(supervisor).await.ok()?;
+    let end = Instant::now() + timeout;
     loop {
-        let (mut faults, status) =
-            (supervisor.faults().await.ok()?, supervisor.status().await.ok()?);
+        let mut faults = supervisor.faults().await.ok()?;
+        let status = supervisor.status().await.ok()?;
         faults.retain(|fault| cuts(fault) || !fault.taken_away().is_empty());
         faults.retain(|fault| fault.since_millis <= began_millis);
         let fault = faults.first()?;

@@ -50,7 +50,8 @@ fn violations(subjects: &[Subject]) -> impl Iterator<Item = (&Subject, &Violatio
 pub fn distinct_violations(subjects: &[Subject]) -> Vec<(&Subject, &Violation)> {
     let mut all: Vec<_> = violations(subjects).collect();
     all.sort_by_key(|(_, it)| it.part.len());
-    let (mut kinds, mut properties) = (BTreeSet::new(), BTreeSet::new());
+    let mut kinds = BTreeSet::new();
+    let mut properties = BTreeSet::new();
     let is_new = |(_, it): &(_, &Violation)| {
         let unquoted = it.story.why.split('`').step_by(2).flat_map(str::chars);
         (properties.insert(it.property) || it.part.len() <= MAX_SHORT)

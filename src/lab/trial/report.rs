@@ -108,7 +108,8 @@ fn data<'a>(
     let part: BTreeSet<usize> =
         violations.iter().flat_map(|(_, it)| it.part.iter().copied()).collect();
     let injected_fault = |it: &super::InjectedFault| {
-        let (begun, ended) = (seconds(it.begun), seconds(it.ended));
+        let begun = seconds(it.begun);
+        let ended = seconds(it.ended);
         json!({ "kind": it.kind, "what": it.what, "begun": begun, "ended": ended,
                 "refused": it.refused })
     };
@@ -188,7 +189,8 @@ fn drawn(record: &TrialRecording, part: &BTreeSet<usize>) -> DrawnOperations {
     let each_notable = each(important, MAX_DRAWN / 2);
     let room = MAX_DRAWN - (important / each_notable).min(MAX_DRAWN / 2);
     let each_other = each(count - important, room);
-    let (mut notables, mut others) = (0, 0);
+    let mut notables = 0;
+    let mut others = 0;
     let mut rows = Vec::new();
     for (index, operation) in all() {
         let (counter, each) = match notable(&(index, operation)) {

@@ -466,10 +466,12 @@ impl LiveScenarioRunner {
         let invocation = history.operations.iter().filter(|it| !is_watch(it));
         let answered = invocation.filter_map(|operation| {
             let is_ok = matches!(operation.outcome, Outcome::Ok { .. } | Outcome::Mismatch);
-            let (called, answered) = (operation.called.time?, operation.ended?.time?);
+            let called = operation.called.time?;
+            let answered = operation.ended?.time?;
             let only_looks = operation.call.only_looks();
             let calls = if only_looks { OperationKind::Reads } else { OperationKind::Writes };
-            let (called, answered) = (since(called)?, since(answered)?);
+            let called = since(called)?;
+            let answered = since(answered)?;
             is_ok.then_some(Answered { calls, called, answered })
         });
         self.timeline.answered = answered.collect();

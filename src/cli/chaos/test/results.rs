@@ -69,7 +69,8 @@ impl Files {
         };
         let _lock = File::open(&own).ok().filter(|directory| directory.try_lock_shared().is_ok());
         let or = |given: &Option<PathBuf>, name| given.clone().unwrap_or_else(|| own.join(name));
-        let (report, junit) = (or(&test.report, "report.html"), or(&test.junit, "junit.xml"));
+        let report = or(&test.report, "report.html");
+        let junit = or(&test.junit, "junit.xml");
         output_files::create(&report).and(output_files::create(&junit))?;
         // An earlier scenario stays unless this test finds a failure.
         let scenario = or(&test.save, "scenario.toml");
@@ -85,7 +86,8 @@ impl<'t> Results<'t> {
     pub fn new(format: Format, test: &'t Test) -> Result<Results<'t>, Failure> {
         let seed = test.seed.unwrap_or_else(|| rand::random::<u32>().into());
         let (summary, reproduced, run, scenario, runs) = Default::default();
-        let (verdict, suite) = (Verdict::NotTested, TestSuite::new("runs"));
+        let verdict = Verdict::NotTested;
+        let suite = TestSuite::new("runs");
         let files = Files::choose(test, seed)?;
         let results = Results {
             verdict,
@@ -188,7 +190,8 @@ impl<'t> Results<'t> {
     fn write_files(&self, findings: &[Finding]) -> Result<(), Failure> {
         let Results { summary, run, files, .. } = self;
         let scenario = &self.scenario.as_ref().map(steps_to_toml).unwrap_or_default();
-        let (mut suite, mut outcome) = (self.suite.clone(), run.outcome());
+        let mut suite = self.suite.clone();
+        let mut outcome = run.outcome();
         match self.verdict {
             Verdict::Passed => outcome = Outcome::Passed,
             Verdict::Failed => output_files::write(&files.scenario, scenario)?,

@@ -203,7 +203,9 @@ pub fn partition(values: &mut Values<'_>) -> Result<ParsedFault, Diagnostic> {
     if words().all(|word| check_client_name(word).is_err()) {
         return Ok(ParsedFault::Nodes(FaultSpec::Partition { groups: values.groups("GROUPS")? }));
     }
-    let (mut groups, mut clients, mut end) = (Vec::<Vec<_>>::new(), Vec::new(), 0);
+    let mut groups = Vec::<Vec<_>>::new();
+    let mut clients = Vec::new();
+    let mut end = 0;
     for word in words() {
         let start = word.as_ptr().addr() - text.as_ptr().addr();
         let word = SpannedText { text: word, at: all.at + start };

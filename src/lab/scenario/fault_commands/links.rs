@@ -126,7 +126,8 @@ fault when they do)",
             LINKS,
         ],
         body: Fault(|it| {
-            let (loss, loss_burst) = (it.get("SHARE", parse_fraction)?, it.number("--burst")?);
+            let loss = it.get("SHARE", parse_fraction)?;
+            let loss_burst = it.number("--burst")?;
             it.on_links(Policy { loss, loss_burst, ..Default::default() })
         }),
     },

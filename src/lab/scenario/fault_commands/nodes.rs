@@ -191,7 +191,8 @@ const CLOCK: &[FaultCommand] = &[
             Argument("[--every TIME=100ms]", "Interval between jumps"),
         ],
         body: Fault(|it| {
-            let (millis, every_millis) = (it.millis("TIME")?, it.millis("--every")?);
+            let millis = it.millis("TIME")?;
+            let every_millis = it.millis("--every")?;
             it.on_nodes(NodeFault::Clock(ClockFault::Strobe { millis, every_millis }))
         }),
     },

@@ -91,7 +91,8 @@ fn lost_keys(run: &RunRecord) -> impl Iterator<Item = (i64, &Change)> {
     let own: BTreeSet<i64> = own.map(|it| it.revision).collect();
     let revocations = run.calls.iter().rev().filter(|it| it.method == "LeaseRevoke");
     let revoked: BTreeMap<i64, u64> = revocations.map(|it| (it.lease, it.began_micros)).collect();
-    let (mut leases, mut reported) = (BTreeMap::new(), BTreeSet::new());
+    let mut leases = BTreeMap::new();
+    let mut reported = BTreeSet::new();
     run.changes.iter().filter_map(move |change| {
         let lease = leases.insert(&change.key, change.lease).filter(|it| *it != 0)?;
         let is_voluntary = own.contains(&change.revision)
@@ -109,7 +110,8 @@ fn write_after(run: &RunRecord, client: &str, loss: &Change) -> Option<Finding> 
     let is_data =
         |it: &&CallRecord| it.is_applied && matches!(&*it.method, "Put" | "DeleteRange" | "Txn");
     let write = later().filter(is_data).find(|it| it.began_micros < renewed && it.lease == 0)?;
-    let (key, revision) = (range_of(write).1, write.revision);
+    let key = range_of(write).1;
+    let revision = write.revision;
     let text =
         format!("{client} wrote `{key}` at revision {revision}, after it had lost its lease");
     Some(Finding { kind: "write-after-lost-lease", text, micros: write.ended_micros })
@@ -179,8 +181,11 @@ mod tests {
         for (micros, line) in (0..).zip(lines.split(';')) {
             let words: Vec<_> = line.split_whitespace().collect();
             let number = |at: usize| words.get(at).map_or(0, |it| it.parse().unwrap());
-            let (method, key) = (words[1].replace('!', ""), words[2].to_owned());
-            let (revision, lease, is_delete) = (number(3), number(4), method.contains("Delete"));
+            let method = words[1].replace('!', "");
+            let key = words[2].to_owned();
+            let revision = number(3);
+            let lease = number(4);
+            let is_delete = method.contains("Delete");
             let is_write = is_delete || matches!(&*method, "Put" | "Txn");
             if is_write {
                 run.changes.push(Change { micros, revision, key: key.clone(), lease, is_delete });

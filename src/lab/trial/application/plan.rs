@@ -94,7 +94,8 @@ impl Planner {
         allowed: &[String],
     ) -> Option<Planner> {
         let targets = targets(baseline);
-        let (mut logic, mut others) = (Deck::default(), Deck::default());
+        let mut logic = Deck::default();
+        let mut others = Deck::default();
         for kind in kinds().filter(|kind| allowed.is_empty() || allowed.iter().any(|it| it == kind))
         {
             let deck = if LOGIC_KINDS.contains(&kind) { &mut logic } else { &mut others };
@@ -185,7 +186,8 @@ impl Planner {
         let skip = below(times.len().div_ceil(2));
         let lasts = [Duration::from_millis(500), self.long][below(2)];
         let mut one_of = |words: &[&'static str]| words[below(words.len())];
-        let (fault, start) = (format!("client {kind} {client}"), Duration::ZERO);
+        let fault = format!("client {kind} {client}");
+        let start = Duration::ZERO;
         let calls = format!("--method {method}{keys} --skip {skip}");
         // The margin lets a fault begin before the call, although no two runs take the same time.
         let before = Duration::from_millis(times[skip].as_millis() as u64 * 3 / 4);

@@ -85,7 +85,8 @@ impl RunRecord {
 /// Describes the outcome, to complete "the command …".
 impl fmt::Display for RunRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (time, code) = (short_duration(self.lasted), self.exit_code.unwrap_or_default());
+        let time = short_duration(self.lasted);
+        let code = self.exit_code.unwrap_or_default();
         match self.outcome() {
             Outcome::Passed => write!(f, "passed in {time}"),
             Outcome::Failed => write!(f, "failed with exit code {code} after {time}"),

@@ -34,7 +34,8 @@ impl Report<'_> {
             Outcome::NeverConnected | Outcome::NotFired => ("unknown", "Not tested"),
         };
         let story = |(index, it): (usize, &Finding)| {
-            let (time, text) = (run.offset(it.micros).as_secs_f64(), escape(&it.text));
+            let time = run.offset(it.micros).as_secs_f64();
+            let text = escape(&it.text);
             format!("<p class=story><a href=#finding-{index}>At {time:.3} s</a>, {text}.</p>\n")
         };
         let mut omissions = run.omissions.clone();
@@ -79,7 +80,8 @@ fn lanes(run: &RunRecord) -> String {
     let lane = |name: &str, marks: BTreeSet<((u8, &str), u32, u32)>| {
         let percent = |x: u32| f64::from(x) * 100.0 / RESOLUTION;
         let marks = marks.into_iter().map(|((_, colour), from, to)| {
-            let (x, width) = (percent(from), percent(to.saturating_sub(from).max(1)));
+            let x = percent(from);
+            let width = percent(to.saturating_sub(from).max(1));
             format!("<rect x={x}% width={width}% style='color:var(--{colour})'/>")
         });
         format!("<dt>{}<dd><svg>{}</svg></dd>\n", escape(name), String::from_iter(marks))

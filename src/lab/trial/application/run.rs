@@ -209,8 +209,10 @@ async fn watch_store(store: &Client, changes: &mut Vec<Change>, omissions: &mut 
         match watcher.next().await {
             Ok(WatchResponse::Events { events, .. }) => {
                 changes.extend(events.iter().filter_map(|event| {
-                    let (item, micros) = (event.kv.as_ref()?, unix_micros());
-                    let (key, is_delete) = (recorded_text(&item.key), is_delete(event));
+                    let item = event.kv.as_ref()?;
+                    let micros = unix_micros();
+                    let key = recorded_text(&item.key);
+                    let is_delete = is_delete(event);
                     Some(Change {
                         micros,
                         revision: item.mod_revision,

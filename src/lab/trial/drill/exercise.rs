@@ -34,7 +34,8 @@ fn node_fault(who: NodeSelector, fault: NodeFault) -> FaultSpec {
 }
 
 fn leader_link_fault(policy: Policy) -> FaultSpec {
-    let (from, to) = (NodeSelector::Leader, NodeSelector::All);
+    let from = NodeSelector::Leader;
+    let to = NodeSelector::All;
     FaultSpec::Link { links: Links::These(vec![LinkSelector { from, to, both: true }]), policy }
 }
 

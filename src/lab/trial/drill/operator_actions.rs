@@ -78,7 +78,8 @@ mod tests {
 
     fn event(node: u64, kind: &str, detail: &str) -> Event {
         let node = Some(NodeId(node)).filter(|node| node.0 > 0);
-        let (kind, detail) = (kind.into(), detail.into());
+        let kind = kind.into();
+        let detail = detail.into();
         Event { sequence: 1, time_millis: 5, node, kind, detail, fault: None }
     }
 

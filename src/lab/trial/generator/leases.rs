@@ -32,7 +32,8 @@ pub(super) fn next_operation(
         call,
     };
     let Some(live_lease) = &mut slot.live_lease else {
-        let (renewals, revoked) = (random.below(MAX_RENEWALS), random.chance(0.4));
+        let renewals = random.below(MAX_RENEWALS);
+        let revoked = random.chance(0.4);
         slot.live_lease = Some(LiveLease { id: new, renewals, revoked });
         return all(new, Call::Grant(random_ttl(random)));
     };

@@ -53,7 +53,8 @@ impl Generator {
     pub fn next(&mut self, keys: &mut KeyPool) -> PlannedOperation {
         let kind = self.kinds[self.random.below(self.kinds.len() as u64) as usize];
         self.generated += 1;
-        let (client, made) = (self.client, self.generated);
+        let client = self.client;
+        let made = self.generated;
         let fresh = Bytes::from(format!("{client}.{made}"));
         match kind {
             WorkloadKind::Transaction => {

@@ -210,7 +210,8 @@ fn a_lease_is_kept_alive_and_then_revoked_or_left_to_end() {
 #[test]
 fn a_holder_releases_its_lock_or_crashes() {
     let mut holds: Option<(Bytes, _)> = None;
-    let (mut released, mut died) = (0, 0);
+    let mut released = 0;
+    let mut died = 0;
     let both = [WorkloadKind::Lock, WorkloadKind::LockService]
         .map(|kind| with_outcomes(kind, 5_000, success));
     for planned in both.concat() {

@@ -80,7 +80,8 @@ impl Objects {
         let line = json!({ "from": keys[0], "to": keys[1], "at": at, "limit": limit });
         let id = self.begin(member, "range", line);
         let [key, range_end] = keys.map(|name| self.key(name));
-        let (revision, limit) = (at as i64, limit as i64);
+        let revision = at as i64;
+        let limit = limit as i64;
         let request = pb::RangeRequest { key, range_end, revision, limit, ..Default::default() };
         let answer = member.client.range(request).await.inspect_err(|it| self.record_error(id, it));
         let Ok(pb::RangeResponse { header, kvs, more, count }) = answer else { return false };
@@ -110,7 +111,8 @@ impl Objects {
         let id = self.begin(member, "txn", json!({ "writes": writes, "flaw": flaw }));
         let answer = member.client.txn(self.txn_request(id, writes, flaw)).await;
         let answer = answer.inspect_err(|error| self.record_error(id, error))?;
-        let (rev, mut revisions) = (self.observe(answer.header), self.revisions.borrow_mut());
+        let rev = self.observe(answer.header);
+        let mut revisions = self.revisions.borrow_mut();
         if answer.succeeded {
             revisions.extend(writes.iter().map(|it| (it.key, if it.delete { 0 } else { rev })));
             self.record(id, "done", json!({ "rev": rev }));

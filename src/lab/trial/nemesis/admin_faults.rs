@@ -60,7 +60,8 @@ impl Shared {
         if !self.sleep(planned.after).await {
             return;
         }
-        let (name, begun) = (planned.kind.name(), self.history_handle.now());
+        let name = planned.kind.name();
+        let begun = self.history_handle.now();
         let index = self.injected.borrow().len();
         self.injected.borrow_mut().push(InjectedFault {
             kind: name.to_owned(),

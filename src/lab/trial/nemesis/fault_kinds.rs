@@ -175,8 +175,10 @@ fn links(random: &mut Random, nodes: &[NodeId]) -> Links {
 fn one_link(random: &mut Random, nodes: &[NodeId]) -> Links {
     let at = random.below(nodes.len() as u64) as usize;
     let step = 1 + random.below(nodes.len() as u64 - 1) as usize;
-    let (from, to) = (nodes[at], nodes[(at + step) % nodes.len()]);
-    let (from, to) = (NodeSelector::Node(from), NodeSelector::Node(to));
+    let from = nodes[at];
+    let to = nodes[(at + step) % nodes.len()];
+    let from = NodeSelector::Node(from);
+    let to = NodeSelector::Node(to);
     Links::These(vec![LinkSelector { from, to, both: random.chance(0.5) }])
 }
 
@@ -191,7 +193,8 @@ fn stall(random: &mut Random, nodes: &[NodeId]) -> FaultSpec {
 
 fn delay(random: &mut Random, nodes: &[NodeId]) -> FaultSpec {
     let millis = |random: &mut Random, most| Duration::from_millis(1 + random.below(most));
-    let (delay, jitter) = (millis(random, 120), millis(random, 60));
+    let delay = millis(random, 120);
+    let jitter = millis(random, 60);
     let policy = Policy { delay, jitter: jitter.min(delay), ..Policy::default() };
     FaultSpec::Link { links: links(random, nodes), policy }
 }
@@ -249,7 +252,8 @@ fn power_cut(random: &mut Random, _: &[NodeId]) -> FaultSpec {
 /// Makes the disks lose unsynced data in a crash. They are slow, too, so that a node that
 /// acknowledges writes before they are on disk has much to lose.
 fn lose_unsynced_writes(random: &mut Random) -> FaultSpec {
-    let (delay_millis, torn) = (random.below(50), random.chance(0.5));
+    let delay_millis = random.below(50);
+    let torn = random.chance(0.5);
     let forgets =
         DiskFaultPolicy { lose_unsynced: true, torn, delay_millis, ..DiskFaultPolicy::default() };
     node_fault(NodeSelector::All, NodeFault::Disk(forgets))
@@ -349,7 +353,8 @@ mod tests {
                     let under = kind.under.map(|under| under(&mut random));
                     let spec = (kind.draw)(&mut random, &nodes);
                     for spec in under.into_iter().chain([spec]) {
-                        let (flap, duration_millis) = (None, Some(1));
+                        let flap = None;
+                        let duration_millis = Some(1);
                         let by = "a test".to_owned();
                         let injection =
                             Injection { wish: spec, flap, duration_millis, by, blind: false };

@@ -82,7 +82,8 @@ impl Accounts {
 
     async fn add_all(&self, operator: &Client) -> Result<(), Error> {
         for login in self.users.iter().chain([&self.admin]) {
-            let (name, password) = (login.user(), &self.record.password);
+            let name = login.user();
+            let password = &self.record.password;
             ensure(AuthError::UserNotFound, async || operator.user_delete(name).await).await?;
             ensure(AuthError::UserExists, async || operator.user_add(name, Some(password)).await)
                 .await?;
@@ -113,7 +114,8 @@ impl Accounts {
     }
 
     async fn try_remove(&self) -> Result<(), Error> {
-        let (admin, own) = (&self.admin_client, format!("{NAME}-"));
+        let admin = &self.admin_client;
+        let own = format!("{NAME}-");
         // The request of an aborted task may add a role after the first listing.
         for _ in 0..2 {
             for role in admin.role_list().await?.iter().filter(|name| name.starts_with(&own)) {

@@ -110,13 +110,15 @@ impl UserTrial {
             failed_login: RefCell::default(),
             ended_watches: Cell::default(),
         });
-        let (mut tasks, mut random) = (JoinSet::new(), Random::from_seed(!seed));
+        let mut tasks = JoinSet::new();
+        let mut random = Random::from_seed(!seed);
         for (user, login) in (0..).zip(&accounts.users) {
             let credentials =
                 ClientCredentials { login: Some(login.clone()), ..credentials.clone() };
             let mut tenant = || {
-                let (credentials, nodes, ledger) =
-                    (credentials.clone(), nodes.clone(), Rc::clone(&ledger));
+                let credentials = credentials.clone();
+                let nodes = nodes.clone();
+                let ledger = Rc::clone(&ledger);
                 Tenant {
                     user,
                     credentials,
@@ -127,7 +129,8 @@ impl UserTrial {
             };
             tasks.spawn_local(tenant().send_requests());
             tasks.spawn_local(tenant().watch());
-            let (admin, random) = (accounts.admin_client.clone(), Random::from_seed(random.bits()));
+            let admin = accounts.admin_client.clone();
+            let random = Random::from_seed(random.bits());
             let name = login.user().to_owned();
             tasks.spawn_local(role_changes::run(admin, (user, name), Rc::clone(&ledger), random));
         }
@@ -167,14 +170,16 @@ fn is_allowed(observation: &Observation) -> bool {
 }
 
 fn judge(ledger: &Ledger) -> Result<String, Unmet> {
-    let (grants, observations) = (ledger.grants.borrow(), ledger.observations.borrow());
+    let grants = ledger.grants.borrow();
+    let observations = ledger.observations.borrow();
     let mut wrong = violations(&grants, &observations);
     wrong.extend(ledger.failed_login.take());
     if let Some(first) = wrong.first() {
         return Err(Unmet::Broken(format!("{} wrong decisions; the first: {first}", wrong.len())));
     }
     let allowed = observations.iter().filter(|it| is_allowed(it)).count();
-    let (refused, ended) = (observations.len() - allowed, ledger.ended_watches.get());
+    let refused = observations.len() - allowed;
+    let ended = ledger.ended_watches.get();
     let counts = format!(
         "{allowed} answers and {refused} refusals match {} grants; {ended} watches were ended",
         grants.len()

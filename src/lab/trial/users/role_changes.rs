@@ -34,7 +34,8 @@ struct HeldRole {
 
 /// Grants and revokes roles until it is aborted.
 pub async fn run(admin: Client, user: (u8, String), ledger: Rc<Ledger>, mut random: Random) {
-    let (changer, mut held) = (Changer { admin, user, ledger }, Vec::new());
+    let changer = Changer { admin, user, ledger };
+    let mut held = Vec::new();
     for number in 0_u64.. {
         held.push(changer.grant(number, &mut random).await);
         if held.len() >= ROLES {
@@ -62,7 +63,8 @@ impl Changer {
             _ => (PermissionType::Readwrite, &[false, true]),
         };
         let name = format!("{user_name}-{number}");
-        let (key, range_end) = (ledger.area(area), ledger.area(area + 1));
+        let key = ledger.area(area);
+        let range_end = ledger.area(area + 1);
         let permission = Permission { perm_type: kind.into(), key, range_end };
         let mut is_settled =
             repeat(Some(AuthError::RoleExists), async || admin.role_add(&name).await).await;
@@ -85,7 +87,8 @@ impl Changer {
 
     /// Takes the role's rights away, in one of three ways.
     async fn revoke(&self, role: HeldRole, way: u64) {
-        let (admin, name) = (&self.admin, &role.name);
+        let admin = &self.admin;
+        let name = &role.name;
         let delete =
             || repeat(Some(AuthError::RoleNotFound), async || admin.role_delete(name).await);
         self.update(&role, |grant| grant.certain.end = self.ledger.now());

@@ -68,9 +68,12 @@ impl Tenant {
         etcd: &etcd_client::Client,
     ) -> bool {
         let area = self.random.below(AREAS.into()) as u8;
-        let (read, write) = (self.right(area, false), self.right(area, true));
-        let (key, end) = (self.ledger.area(area), self.ledger.area(area + 1));
-        let (kind, called) = (self.random.below(8), self.ledger.now());
+        let read = self.right(area, false);
+        let write = self.right(area, true);
+        let key = self.ledger.area(area);
+        let end = self.ledger.area(area + 1);
+        let kind = self.random.below(8);
+        let called = self.ledger.now();
         let (request, needs, reply) = match kind {
             0 => ("native get", vec![read], get(native, key, end, Consistency::Linearizable).await),
             1 => ("stale get", vec![read], get(native, key, end, Consistency::Stale).await),
@@ -79,8 +82,8 @@ impl Tenant {
             4 => ("range", vec![read], range(etcd, key, end, 0).await),
             5 => ("nested transaction", vec![read], range(etcd, key, end, 2).await),
             6 => {
-                let (needs, end) =
-                    (vec![read, self.right(area + 1, false)], self.ledger.area(area + 2));
+                let needs = vec![read, self.right(area + 1, false)];
+                let end = self.ledger.area(area + 2);
                 ("range of two areas", needs, range(etcd, key, end, 0).await)
             }
             _ => {
@@ -123,7 +126,8 @@ impl Tenant {
     }
 
     async fn watch_area(&self, client: &etcd_client::Client, node: u64, area: u8) {
-        let (key, range_end) = (self.ledger.area(area), self.ledger.area(area + 1));
+        let key = self.ledger.area(area);
+        let range_end = self.ledger.area(area + 1);
         let mut watcher = client.watch(WatchOptions { key, range_end, ..WatchOptions::default() });
         let mut was_created = false;
         loop {

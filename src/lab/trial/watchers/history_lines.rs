@@ -117,7 +117,8 @@ impl WatchLineWriter {
             false => json!({ "from": from.0 }),
         };
         self.history_handle.note(self.event(Type::Invoke, value));
-        let (events, began) = (Vec::new(), Instant::now());
+        let events = Vec::new();
+        let began = Instant::now();
         self.line = Some(OpenLine { from, last: Revision(0), events, bytes: 0, began });
     }
 
