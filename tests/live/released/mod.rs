@@ -3,6 +3,7 @@
 //! release.
 
 mod command_line;
+mod converted;
 mod fixed_to_raft;
 mod json_fields;
 mod restored_items;
