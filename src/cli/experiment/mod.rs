@@ -1,5 +1,5 @@
-//! What the commands share that run an [experiment](kvraft_trial::experiment): its cluster, its
-//! files and its progress on the terminal.
+//! Shared parts of the commands that run an [experiment](kvraft_trial::experiment): its cluster,
+//! its files and its progress on the terminal.
 
 pub mod output_files;
 pub mod start;
