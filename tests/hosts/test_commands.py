@@ -91,7 +91,7 @@ class Commands(HostsTest):
         self.assertEqual(self.json("chaos", "status")["faults"], [])
 
     def test_verify_injects_faults_through_ssh(self):
-        verify = self.spawn_kvctl("verify", "--duration", "20s", "--yes", "-o", "json", *SSH)
+        verify = self.spawn_kvctl("verify", "--duration", "45s", "--yes", "-o", "json", *SSH)
 
         def has_ended():
             # A disk fault may stop a node, which systemd would start again.

@@ -17,6 +17,8 @@ pub struct Condition {
     /// Members that make no progress: this one and, if it leads, its followers.
     pub stalled: BTreeMap<NodeId, Stall>,
     pub state: Option<StateSummary>,
+    /// Longest time for which the member waits for a leader before it starts an election.
+    pub election_timeout_max_millis: Option<u64>,
 }
 
 /// Kind of alarm. Both engines have the same ones.

@@ -56,6 +56,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             alarms: self.alarms(),
             stalled: self.stalled(status),
             state: self.view.replica.borrow().with_state(summary).flatten(),
+            election_timeout_max_millis: Some(self.view.config.election_timeout_max_millis),
         }
     }
 

@@ -29,7 +29,9 @@ use super::state::StateFile;
 use super::status::SupervisorProbe;
 use super::throughput::sample_throughput;
 use cluster::RemoteCluster;
-use kvraft_config::{ClusterConfig, ClusterDirectory, Endpoint, HostPort, Transport, create_file};
+use kvraft_config::{
+    ClusterConfig, ClusterDirectory, Endpoint, HostPort, Timings, Transport, create_file,
+};
 use kvraft_console::{Console, Token};
 use kvraft_control::{ControlError, NodeClient, NodeStatus};
 use kvraft_observe::{HttpLimits, HttpServer, Registry, TlsMetrics};
@@ -41,6 +43,9 @@ use poll::RemotePoller;
 
 pub use client_access::ClientAccess;
 pub use place::RemoteOptions;
+
+/// Longest election timeout of a node that is too old to report it: the default of a host.
+const ASSUMED_ELECTION_TIMEOUT_MILLIS: u64 = 2_000;
 
 /// Reason why a cluster cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -54,6 +59,19 @@ pub enum AttachError {
 
 fn failed(error: impl ToString) -> AttachError {
     AttachError::Failed(error.to_string())
+}
+
+/// Returns timings with the nodes' longest election timeout, which random faults must outlast.
+fn timings_of(answers: &[Option<Answer>]) -> Timings {
+    let timeout = |answer: &Answer| {
+        let reported = answer.condition.as_ref().and_then(|it| it.election_timeout_max_millis);
+        reported.unwrap_or(ASSUMED_ELECTION_TIMEOUT_MILLIS)
+    };
+    let default = Timings::default();
+    // A shorter timeout could contradict the other defaults, and would not shorten the faults.
+    let shortest = default.election_timeout_max_millis;
+    let longest = answers.iter().flatten().map(timeout).fold(shortest, u64::max);
+    Timings { election_timeout_max_millis: longest, ..default }
 }
 
 /// Supervisor of a cluster on other machines. It must be used and dropped on a `LocalSet`.
@@ -94,7 +112,7 @@ impl Attachment {
             let (first, other) = (&first.endpoint, &other.endpoint);
             return Err(failed(format!("{first} and {other} belong to different clusters")));
         }
-        let mut attachment = Attachment::serve(cluster.clone(), report)?;
+        let mut attachment = Attachment::serve(cluster.clone(), report, timings_of(&answers))?;
         let Supervisor { nodes, leadership, faults, .. } = &*attachment.supervisor;
         let poller = Rc::new(RemotePoller {
             cluster: nodes.cluster.clone(),
@@ -116,7 +134,11 @@ impl Attachment {
     }
 
     /// Starts a supervisor without nodes for the cluster of `report`.
-    fn serve(cluster: Rc<RemoteCluster>, report: &NodeStatus) -> Result<Attachment, AttachError> {
+    fn serve(
+        cluster: Rc<RemoteCluster>,
+        report: &NodeStatus,
+        timings: Timings,
+    ) -> Result<Attachment, AttachError> {
         let temporary = tempfile::Builder::new().prefix("kvctl-").tempdir().map_err(failed)?;
         let directory = ClusterDirectory::at(temporary.path().join("remote")).map_err(failed)?;
         directory.create().map_err(failed)?;
@@ -124,6 +146,7 @@ impl Attachment {
             id: report.cluster,
             transport: Transport::Tcp,
             durability: report.durability,
+            timings,
             // Other people may depend on such a cluster.
             protected: true,
             ..ClusterConfig::new("remote".parse().map_err(failed)?, 1)
