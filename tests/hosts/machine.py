@@ -1,6 +1,7 @@
 """A host that boots this machine's systemd, in a copy of its files that is kept in memory."""
 
 import contextlib
+import os
 import shutil
 import tempfile
 from pathlib import Path
@@ -62,10 +63,14 @@ class Machine:
         unshare = "unshare --mount --pid --ipc --cgroup --fork --kill-child sh -ec".split()
         self.process = Process(self.name, [*join, *unshare, BOOT, self.root], self.log)
         pid = self.process.child.pid
-        self.pid = wait_until(
-            "the boot", Path(f"/proc/{pid}/task/{pid}/children").read_text
-        ).strip()
-        wait_until("systemd runs", Path(f"/proc/{self.pid}/root/run/systemd/private").exists)
+
+        def find_systemd():
+            # The commands that prepare the host are children too, for a moment.
+            children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+            runs = lambda child: os.path.exists(f"/proc/{child}/root/run/systemd/private")
+            return next(filter(runs, children), None)
+
+        self.pid = wait_until("systemd runs", find_systemd)
 
     def cut_power(self):
         self.process.kill()
