@@ -1,18 +1,19 @@
 //! `kvctl doctor`: checks whether this machine is fit for a cluster, and finds leftovers.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+mod disk;
+mod host;
+pub mod report;
+
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::sys::resource::{Resource, getrlimit};
-use nix::sys::statvfs::statvfs;
-use serde::Serialize;
 
+use self::report::DoctorCheck;
 use super::Global;
-use super::failure::{CommandResult, Exit, Failure};
-use super::output::{self, Format, Progress};
-use super::units::{short_duration, short_size, unix_millis};
+use super::failure::CommandResult;
+use super::output::{self, Progress};
+use super::units::{short_duration, unix_millis};
 use kvraft_ca as certificates;
 use kvraft_config::{ClusterDirectory, Home};
 use kvraft_control::SupervisorClient;
@@ -21,24 +22,20 @@ use kvraft_process::kernel;
 use kvraft_process::spawn::program;
 use kvraft_supervisor::leak_check;
 
+pub use host::DATA_VARIABLE;
+
 /// Number of open files that a node with many clients may need.
 const MIN_OPEN_FILES: u64 = 1_024;
-/// Free space for the first segments of five nodes, twice. With less, a new cluster may fill the
-/// disk at once.
-const FREE_WARN: u64 = 1 << 30;
-const FREE_FAIL: u64 = 350 << 20;
-/// Number of synced writes to measure.
-const SYNC_SAMPLES: usize = 20;
-/// Median sync time above which every write of the cluster is slow.
-const SYNC_WARN: Duration = Duration::from_millis(20);
 /// Remaining validity below which a certificate is reported, as in the alert.
 const EXPIRY_WARN: Duration = Duration::from_hours(14 * 24);
 /// Maximum length of a Unix socket's path in the kernel.
 const MAX_SOCKET_PATH_BYTES: usize = 107;
-/// Magic numbers of `tmpfs` and `ramfs` in statfs.
-const MEMORY_FILE_SYSTEMS: [i64; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// Check this machine: limits, disk, fsync, sockets, kernel, programs, certificates, leftovers
+///
+/// On the host of a standalone node, the command checks that node and its disk. Run it there as
+/// root, with KVRAFT_DATA if the node has another directory than the package's. With --endpoints,
+/// it checks the cluster's health, voters and versions; with --ssh or --exec, also each host.
 ///
 /// Exits with 1 if a check fails, but not for warnings.
 #[derive(Debug, clap::Args)]
@@ -46,67 +43,40 @@ const MEMORY_FILE_SYSTEMS: [i64; 2] = [0x0102_1994, 0x8584_58f6];
 Examples:
   kvctl doctor
   kvctl doctor -o json | jq '.checks[] | select(.verdict != \"ok\")'
+  kvctl doctor --ssh h1,h2,h3           a standalone cluster and its hosts
 
-JSON fields: schema_version, checks: name, verdict (ok, warn, fail), finding, advice (null if ok)")]
+JSON fields: schema_version, checks: name, verdict (ok, warn, fail), finding, advice (null if ok),
+host (only for the checks of another host)")]
 pub struct Doctor {}
 
-/// Result of a check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-enum CheckStatus {
-    Ok,
-    Warn,
-    Fail,
-}
-
-/// Finding of a check.
-#[derive(Debug, Serialize)]
-struct DoctorCheck {
-    name: &'static str,
-    verdict: CheckStatus,
-    finding: String,
-    advice: Option<String>,
-}
-
-impl DoctorCheck {
-    fn ok(name: &'static str, finding: impl Into<String>) -> DoctorCheck {
-        DoctorCheck { name, verdict: CheckStatus::Ok, finding: finding.into(), advice: None }
-    }
-
-    fn warn(
-        name: &'static str,
-        finding: impl Into<String>,
-        advice: impl Into<String>,
-    ) -> DoctorCheck {
-        let advice = Some(advice.into());
-        DoctorCheck { name, verdict: CheckStatus::Warn, finding: finding.into(), advice }
-    }
-
-    fn fail(
-        name: &'static str,
-        finding: impl Into<String>,
-        advice: impl Into<String>,
-    ) -> DoctorCheck {
-        DoctorCheck { verdict: CheckStatus::Fail, ..DoctorCheck::warn(name, finding, advice) }
-    }
-}
-
-/// JSON output of the command.
-#[derive(Serialize)]
-struct DoctorOutput {
-    checks: Vec<DoctorCheck>,
-}
-
 pub async fn run(global: &Global, _: &Doctor) -> CommandResult {
-    let home = Home::from_environment()?;
     let progress = Progress::spinner("running checks");
+    let home = Home::from_environment();
+    let data = host::data_directory();
+    let mut checks = Vec::new();
+    if let Some(data) = &data {
+        checks.extend(host::check(data).await);
+    }
+    // A host needs neither a supervisor nor a home, unless it has local clusters too.
+    let has_clusters = |home: &Home| home.list().is_ok_and(|clusters| !clusters.is_empty());
+    match data.is_none() || home.as_ref().is_ok_and(has_clusters) {
+        true => checks.extend(check_machine(global, &home?).await),
+        false => checks.push(check_sandbox()),
+    }
+    drop(progress);
+    if data.is_none() && global.remote.replaces_local_cluster() {
+        output::note("these checks are of this machine; --ssh or --exec checks the endpoints");
+    }
+    report::print(global, checks)
+}
+
+/// Checks what the clusters of `kvctl cluster up` need.
+async fn check_machine(global: &Global, home: &Home) -> Vec<DoctorCheck> {
+    const MOVE: &str = "set KVRAFT_HOME to a directory on another disk";
     let mut checks = vec![check_programs(), check_open_files(), check_pidfd(), check_sandbox()];
-    checks.push(check_home(&home));
+    checks.push(check_home(home));
     match existing_ancestor(home.path()) {
-        Some(dir) => {
-            checks.push(check_free_space(&dir));
-            checks.push(check_fsync(&dir));
-        }
+        Some(dir) => checks.extend(disk::check(&dir, MOVE)),
         None => checks.push(DoctorCheck::fail(
             "disk",
             format!("no part of {} exists", home.path().display()),
@@ -115,37 +85,8 @@ pub async fn run(global: &Global, _: &Doctor) -> CommandResult {
     }
     checks.push(check_socket_path(&home.cluster(&global.name)));
     checks.extend(check_certificates(global, &home.cluster(&global.name)));
-    checks.extend(check_leftovers(&home).await);
-    drop(progress);
-    let failed = checks.iter().filter(|check| check.verdict == CheckStatus::Fail).count();
-    match global.output {
-        Format::Json => output::json(&DoctorOutput { checks })?,
-        Format::Name => checks
-            .iter()
-            .filter(|check| check.verdict != CheckStatus::Ok)
-            .try_for_each(|check| output::line(check.name))?,
-        Format::Table => checks.iter().try_for_each(print)?,
-    }
-    match failed {
-        0 => Ok(0),
-        _ => Err(Failure::new(Exit::Failed, format!("{failed} checks failed"))),
-    }
-}
-
-fn print(check: &DoctorCheck) -> Result<(), Failure> {
-    use anstyle::{AnsiColor, Style};
-    let (word, colour) = match check.verdict {
-        CheckStatus::Ok => ("ok  ", AnsiColor::Green),
-        CheckStatus::Warn => ("warn", AnsiColor::Yellow),
-        CheckStatus::Fail => ("FAIL", AnsiColor::Red),
-    };
-    let style = Style::new().fg_color(Some(colour.into()));
-    let finding = output::escaped(&check.finding);
-    output::styled_line(format!("{style}{word}{style:#}  {:<12} {finding}", check.name))?;
-    match &check.advice {
-        Some(advice) => output::line(format!("                    → {advice}")),
-        None => Ok(()),
-    }
+    checks.extend(check_leftovers(home).await);
+    checks
 }
 
 fn check_programs() -> DoctorCheck {
@@ -255,74 +196,6 @@ fn existing_ancestor(path: &Path) -> Option<PathBuf> {
     path.ancestors().find(|part| part.is_dir()).map(Path::to_owned)
 }
 
-fn check_free_space(dir: &Path) -> DoctorCheck {
-    const NAME: &str = "disk";
-    let free = match statvfs(dir) {
-        Ok(disk) => disk.blocks_available() * disk.fragment_size(),
-        Err(error) => {
-            let advice = "set KVRAFT_HOME to a readable directory";
-            return DoctorCheck::fail(NAME, format!("{}: {error}", dir.display()), advice);
-        }
-    };
-    let finding = format!("{} free at {}", short_size(free), dir.display());
-    let advice = "free up space, or set KVRAFT_HOME to another disk: each node preallocates 64 MiB";
-    match free {
-        FREE_WARN.. => DoctorCheck::ok(NAME, finding),
-        FREE_FAIL..FREE_WARN => DoctorCheck::warn(NAME, finding, advice),
-        _ => DoctorCheck::fail(NAME, finding, advice),
-    }
-}
-
-fn check_fsync(dir: &Path) -> DoctorCheck {
-    const NAME: &str = "fsync";
-    let in_memory = nix::sys::statfs::statfs(dir)
-        .is_ok_and(|disk| MEMORY_FILE_SYSTEMS.contains(&disk.filesystem_type().0));
-    match time_syncs(dir) {
-        Err(error) => DoctorCheck::fail(
-            NAME,
-            format!("cannot write in {}: {error}", dir.display()),
-            "set KVRAFT_HOME to a writable directory",
-        ),
-        Ok(times) if in_memory => DoctorCheck::warn(
-            NAME,
-            format!("{}, but {} is in memory", describe(&times), dir.display()),
-            "a power cut loses everything there: set KVRAFT_HOME to a directory on a disk",
-        ),
-        Ok(times) if times[times.len() / 2] > SYNC_WARN => DoctorCheck::warn(
-            NAME,
-            describe(&times),
-            "every write waits for this: a faster disk makes a faster cluster",
-        ),
-        Ok(times) => DoctorCheck::ok(NAME, describe(&times)),
-    }
-}
-
-fn describe(times: &[Duration]) -> String {
-    let (median, worst) = (times[times.len() / 2], times[times.len() - 1]);
-    format!("syncing 4 KiB takes {} (worst {})", short_duration(median), short_duration(worst))
-}
-
-/// Measures synced writes, and returns their times in ascending order.
-fn time_syncs(dir: &Path) -> io::Result<Vec<Duration>> {
-    let path = dir.join(format!(".kvraft-doctor-{}", std::process::id()));
-    let file = OpenOptions::new().write(true).create_new(true).open(&path)?;
-    let times = time_syncs_of(&file);
-    fs::remove_file(&path)?;
-    times
-}
-
-fn time_syncs_of(mut file: &File) -> io::Result<Vec<Duration>> {
-    let mut times = Vec::with_capacity(SYNC_SAMPLES);
-    for _ in 0..SYNC_SAMPLES {
-        let began = Instant::now();
-        file.write_all(&[0x5a; 4096])?;
-        file.sync_data()?;
-        times.push(began.elapsed());
-    }
-    times.sort_unstable();
-    Ok(times)
-}
-
 fn check_socket_path(directory: &ClusterDirectory) -> DoctorCheck {
     const NAME: &str = "sockets";
     let longest = directory.path().join("nodes/31/control.sock");
@@ -379,15 +252,8 @@ async fn check_leftovers(home: &Home) -> Vec<DoctorCheck> {
 
 #[cfg(test)]
 mod tests {
+    use super::report::CheckStatus;
     use super::*;
-
-    #[test]
-    fn a_directory_that_can_be_written_passes_and_is_left_clean() {
-        let dir = tempfile::tempdir().unwrap();
-        assert_ne!(check_fsync(dir.path()).verdict, CheckStatus::Fail);
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
-        assert_eq!(check_fsync(&dir.path().join("missing")).verdict, CheckStatus::Fail);
-    }
 
     #[test]
     fn a_long_path_passes_if_proc_is_mounted() {

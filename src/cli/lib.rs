@@ -57,6 +57,7 @@ mod revision_bump;
 mod scan;
 mod sim;
 mod snapshot;
+mod standalone;
 mod subprocess;
 mod tls_options;
 mod top;

@@ -27,6 +27,16 @@ pub enum Log {
     Verify(Verify),
 }
 
+impl Log {
+    /// Returns the argument that selects the log.
+    pub(crate) fn what(&self) -> &str {
+        match self {
+            Log::Inspect(command) => &command.what,
+            Log::Verify(command) => &command.what,
+        }
+    }
+}
+
 /// Show the contents of a node's log: segments, snapshots, damage; with --records every record
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -34,6 +44,7 @@ Examples:
   kvctl log inspect 3                            node 3 of the cluster, running or not
   kvctl log inspect 3 --records --from 100 --to 120
   kvctl log inspect /backup/nodes/3/log -o json
+  kvctl log inspect 3 --ssh h1,h2,h3             on the host of a standalone node
 
 Nothing is changed, and no lock is taken. Exit code 4 if something is damaged.
 
@@ -43,7 +54,8 @@ refused (why a node would refuse to start from this log), segments: file, sequen
 first_index, length, end, groups, entries; snapshots: file, index, term, bytes, damage; damage:
 index, term, file, offset; records: file, offset, kind, term, index, bytes")]
 pub struct Inspect {
-    /// ID of a node, or a directory: that of a node or of its log
+    /// ID of a node, or a directory: that of a node or of its log. With --ssh or --exec: an ID, or
+    /// one of the hosts, which also works while all nodes are down
     #[arg(value_name = "NODE|DIR")]
     pub what: String,
     /// Show the records, including entries that were truncated
@@ -64,10 +76,12 @@ pub struct Inspect {
 Examples:
   kvctl log verify 3
   for n in 1 2 3; do kvctl log verify $n || echo \"node $n is damaged\"; done
+  kvctl log verify h3 --ssh h1,h2,h3             on the host of a standalone node
 
 Exit code 4 if something is damaged. JSON fields: same as `kvctl log inspect`")]
 pub struct Verify {
-    /// ID of a node, or a directory: that of a node or of its log
+    /// ID of a node, or a directory: that of a node or of its log. With --ssh or --exec: an ID, or
+    /// one of the hosts, which also works while all nodes are down
     #[arg(value_name = "NODE|DIR")]
     pub what: String,
 }

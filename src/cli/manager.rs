@@ -12,6 +12,7 @@ use super::failure::{CommandResult, Failure};
 use super::leader::{self, Leader};
 use super::member::{self, Member};
 use super::snapshot::save::{self, Save};
+use super::standalone::refusal;
 use super::verify::{self, Verify};
 use super::{Command, Global};
 use crate::cluster::Cluster;
@@ -38,7 +39,7 @@ impl Manager {
             Connected::Etcd(client) => {
                 let etcd = EtcdCluster::new(global, &client)?;
                 if global.remote.exec()?.is_some() {
-                    return Err(unsupported("injecting faults through --ssh or --exec"));
+                    return Err(unsupported("reaching the hosts through --ssh or --exec"));
                 }
                 Ok(Manager::EtcdApi(etcd))
             }
@@ -50,6 +51,12 @@ impl Manager {
         match (self, required_feature(command)) {
             (Manager::EtcdApi(_), _) if !works_without_supervisor(command) => {
                 Err(unsupported("this command"))
+            }
+            (Manager::Supervisor, _)
+                if global.remote.attachment.is_some()
+                    && matches!(command, Command::Member(Member::Add(_))) =>
+            {
+                Err(refusal::of_addition(global))
             }
             (Manager::Supervisor, Some((feature, name))) => {
                 Ok(connection::engine(global).require(feature, &format!("`kvctl {name}`"))?)

@@ -1,5 +1,6 @@
 //! Clusters that are named by their endpoints instead of by a directory on this machine.
 
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,9 +12,10 @@ use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::manager::Manager;
 use super::member::Member;
-use super::output::Progress;
+use super::output::{self, Progress};
 use super::snapshot::Snapshot;
-use super::{Command, Global, dispatch};
+use super::standalone::{self, refusal};
+use super::{Command, Global, connection, dispatch};
 use kvraft_config::{CLIENT_PORT, Endpoint, HostPort};
 use kvraft_net::tls::Credentials;
 use kvraft_store_client::probe::{self, Connected};
@@ -37,12 +39,12 @@ pub struct RemoteArguments {
     #[arg(long, global = true, value_delimiter = ',', value_name = "HOST,…",
           help_heading = HEADING)]
     pub endpoints: Vec<Endpoint>,
-    /// Inject faults through `ssh HOST kvnode control`. The hosts are the default endpoints
+    /// Reach the hosts through ssh, for faults, logs and files. They are the default endpoints
     #[arg(long, global = true, value_delimiter = ',', value_name = "HOST,…", help_heading = HEADING,
           hide_short_help = true, value_parser = |text: &str| HostPort::parse(text, CLIENT_PORT))]
     pub ssh: Vec<HostPort>,
-    /// Inject faults through this command, which must run `kvnode control` on {host}, or on {name}:
-    /// the host without its domain
+    /// Reach the hosts through this command, which must run `kvnode control` on {host}, or on
+    /// {name}: the host without its domain
     #[arg(long, global = true, value_name = "COMMAND", help_heading = HEADING,
           hide_short_help = true, conflicts_with = "ssh")]
     pub exec: Option<String>,
@@ -73,6 +75,15 @@ impl Remote {
 
     pub(crate) fn is_on_command_line(&self) -> bool {
         !self.arguments.endpoints.is_empty() || !self.arguments.ssh.is_empty()
+    }
+
+    /// True if the command line shows that the command is meant for the endpoints.
+    fn is_explicit(&self) -> bool {
+        self.is_on_command_line() || self.arguments.exec.is_some()
+    }
+
+    pub(crate) fn is_ssh(&self) -> bool {
+        !self.arguments.ssh.is_empty()
     }
 
     /// True if the endpoints apply to every command. `cluster run` and existing scripts put native
@@ -116,7 +127,7 @@ impl Remote {
     }
 
     pub(crate) fn exec(&self) -> Result<Option<Vec<String>>, Failure> {
-        let ssh = (!self.arguments.ssh.is_empty()).then_some(SSH);
+        let ssh = self.is_ssh().then_some(SSH);
         let split = |command| {
             let words = shlex::split(command).filter(|words| !words.is_empty());
             words.ok_or_else(|| Failure::usage("--exec: the command is empty, or a quote is open"))
@@ -126,79 +137,135 @@ impl Remote {
 }
 
 /// Use that a command makes of endpoints.
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Use {
-    /// Connects to them as a client.
+    /// Connects to them as a client, or ignores those in the environment.
     Client,
     /// Needs a supervisor, which waits this long for a first node. Ctrl-C simply ends the command.
     Supervisor(Duration),
     /// Needs a supervisor, and handles Ctrl-C itself.
     Session,
-    /// Works only with files or processes of this machine.
-    Local,
+    /// Needs the nodes' files or processes. A supervisor names their hosts, if a node answers.
+    Hosts,
+    /// Cannot work with them.
+    Refused,
 }
 
-fn use_of(command: &Command) -> Use {
+fn use_of(global: &Global, command: &Command) -> Use {
     use Command as C;
+    let remote = &global.remote;
+    // The command needs no existing cluster, so endpoints in the environment do not disturb it.
+    let local = if remote.is_on_command_line() { Use::Refused } else { Use::Client };
+    let is_explicit = remote.is_explicit();
+    let unless_local = |usage| if is_explicit || !prefers_local(global) { usage } else { local };
+    let is_node = |what: &str| connection::parse_node(what).is_ok();
+    let is_host = |what: &str| {
+        standalone::names_a_host(global, what) && (is_explicit || !Path::new(what).is_dir())
+    };
     match command {
         C::Cluster(Cluster::Wait(wait)) => Use::Supervisor(wait.timeout),
-        C::Chaos(Chaos::Run(run)) if run.up => Use::Local,
-        C::Chaos(Chaos::Lint(_) | Chaos::Drill(_) | Chaos::Test(_)) => Use::Local,
+        C::Chaos(Chaos::Run(run)) if run.up => local,
+        C::Chaos(Chaos::Lint(_) | Chaos::Drill(_) | Chaos::Test(_)) => local,
         C::Top(_) | C::Verify(_) | C::Console(_) | C::Chaos(Chaos::Run(_)) => Use::Session,
-        C::Snapshot(Snapshot::Save(save)) if save.data.is_some() => Use::Local,
+        C::Snapshot(Snapshot::Save(save)) if save.data.is_some() => local,
         C::Cluster(Cluster::Status(_) | Cluster::Events(_))
         | C::Snapshot(Snapshot::Now(_) | Snapshot::Save(_))
         | C::Chaos(_)
-        | C::Node(_)
         | C::Member(_)
         | C::Leader(_) => Use::Supervisor(Duration::ZERO),
-        C::Cluster(_) | C::Snapshot(_) | C::Certs(_) | C::Audit(_) | C::Log(_) | C::Sim(_) => {
-            Use::Local
-        }
-        C::Replay(_) | C::Check(_) | C::Ops(_) | C::Doctor(_) | C::Completions(_) => Use::Local,
+        C::Node(_) => Use::Hosts,
+        C::Doctor(_) if is_explicit => Use::Hosts,
+        C::Cluster(Cluster::Logs(_)) => unless_local(Use::Hosts),
+        C::Log(log) if is_node(log.what()) => unless_local(Use::Hosts),
+        C::Log(log) if is_host(log.what()) => Use::Hosts,
+        C::Audit(audit) if audit.data.is_none() => unless_local(Use::Hosts),
+        C::Cluster(Cluster::Recover(recover)) if recover.data.is_some() => local,
+        C::Cluster(Cluster::Up(_) | Cluster::Run(_) | Cluster::List(_)) => local,
+        C::Cluster(_) | C::Ops(_) => unless_local(Use::Refused),
+        C::Certs(certs) if certs.dir.is_none() => unless_local(Use::Refused),
+        C::Replay(replay) if is_node(&replay.what) => unless_local(Use::Refused),
+        C::Snapshot(_) | C::Certs(_) | C::Audit(_) | C::Log(_) | C::Sim(_) => local,
+        C::Replay(_) | C::Check(_) | C::Doctor(_) | C::Completions(_) => local,
         _ => Use::Client,
     }
+}
+
+/// True if the selected cluster exists on this machine. Commands that need a cluster's files then
+/// ignore the endpoints in the environment, as they did in every release, and say so.
+fn prefers_local(global: &Global) -> bool {
+    let exists = connection::directory(global).is_ok_and(|it| it.path().exists());
+    if exists {
+        output::note(format!(
+            "this command ignores KVRAFT_ENDPOINTS, and uses the cluster `{}` of this machine",
+            global.name
+        ));
+    }
+    exists
 }
 
 /// Runs a command, with a supervisor of its own if it needs one for its endpoints.
 pub async fn run(global: &Global, command: Command) -> CommandResult {
     let remote = &global.remote;
-    if remote.arguments.exec.is_some() && !remote.replaces_local_cluster() {
-        return Err(Failure::usage("--exec needs --endpoints"));
-    }
-    let usage = use_of(&command);
-    let timeout = match usage {
-        Use::Local if remote.is_on_command_line() => {
-            return Err(Failure::usage(
-                "this command works only on this machine: omit the endpoints",
-            )
-            .next("for clusters on other machines, see docs/deploy.md"));
+    let usage = match remote.replaces_local_cluster() {
+        true => use_of(global, &command),
+        false if remote.arguments.exec.is_some() => {
+            return Err(Failure::usage("--exec needs --endpoints"));
         }
-        Use::Supervisor(timeout) if remote.replaces_local_cluster() => timeout,
-        Use::Session if remote.replaces_local_cluster() => Duration::ZERO,
-        _ => return dispatch(global, &Manager::Supervisor, command).await,
+        false => Use::Client,
+    };
+    // A command line that is valid for a local cluster is no usage error.
+    let exit = if remote.is_explicit() { Exit::Usage } else { Exit::Failed };
+    let refuse = |failure| Failure { exit, ..failure };
+    let timeout = match usage {
+        Use::Client => return dispatch(global, &Manager::Supervisor, command).await,
+        Use::Refused => return Err(refuse(refusal::of_local_command(global, &command))),
+        Use::Supervisor(timeout) => timeout,
+        Use::Session => Duration::ZERO,
+        Use::Hosts => {
+            standalone::check_access(global, &command).map_err(refuse)?;
+            Duration::ZERO
+        }
     };
     // A signal must not kill the process, because the supervisor has a temporary directory.
     let mut interrupt = Interrupt::new()?;
     let interrupted = || Failure::new(Exit::Interrupted, "interrupted");
     let store = tokio::select! {
-        store = attach(global, timeout) => store?,
+        store = attach(global, timeout) => store,
         () = interrupt.signalled() => return Err(interrupted()),
     };
     let is_change = matches!(&command, Command::Member(it) if !matches!(it, Member::List(_)))
         || matches!(command, Command::Leader(_));
-    let work = async {
-        let mut global = global.clone();
-        let manager = Manager::of(&mut global, store)?;
-        dispatch(&global, &manager, command).await
-    };
     tokio::select! {
         biased;
-        outcome = work => outcome,
-        () = interrupt.signalled(), if !matches!(usage, Use::Session) => Err(match is_change {
+        outcome = run_attached(global.clone(), store, usage, command) => outcome,
+        () = interrupt.signalled(), if usage != Use::Session => Err(match is_change {
             true => interrupted()
                 .next(format!("the change may still happen: kvctl{} member list", global.flag())),
             false => interrupted(),
         }),
+    }
+}
+
+async fn run_attached(
+    mut global: Global,
+    store: Result<Connected<Attachment>, Failure>,
+    usage: Use,
+    command: Command,
+) -> CommandResult {
+    let store = match store {
+        Err(failure) if usage == Use::Hosts && failure.exit != Exit::Usage => {
+            return standalone::run(&global, command, Some(failure)).await;
+        }
+        store => store?,
+    };
+    let manager = Manager::of(&mut global, store)?;
+    manager.check(&global, &command)?;
+    if matches!(&command, Command::Cluster(Cluster::Events(events)) if !events.follow) {
+        output::note("events begin with this command; `kvctl cluster logs` shows earlier ones");
+    }
+    match usage {
+        Use::Hosts => standalone::run(&global, command, None).await,
+        _ => dispatch(&global, &manager, command).await,
     }
 }
 

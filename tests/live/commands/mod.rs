@@ -10,6 +10,7 @@ mod dashboards;
 mod drill;
 mod endpoints;
 mod fork;
+mod host_commands;
 mod hostile_text;
 mod hosts;
 mod killed;

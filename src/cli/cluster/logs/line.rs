@@ -25,6 +25,9 @@ pub struct LogLine {
     /// Fields of the line, if it was written as JSON.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fields: Option<Map<String, Value>>,
+    /// Host of a standalone node, inherited like the time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
 }
 
 impl LogLine {
@@ -36,6 +39,7 @@ impl LogLine {
             level: last.level.clone(),
             text: text.to_owned(),
             fields: None,
+            host: last.host.clone(),
         };
         if text.starts_with('{')
             && let Ok(fields) = serde_json::from_str::<Map<String, Value>>(text)
@@ -63,10 +67,16 @@ impl LogLine {
 
     /// Formats the line for people, with colours.
     pub fn render(&self) -> String {
-        let source = self.node.map_or_else(|| "s".to_owned(), |node| node.to_string());
+        let source = match (&self.host, self.node) {
+            (Some(host), _) => host.clone(),
+            (None, Some(node)) => node.to_string(),
+            (None, None) => "s".to_owned(),
+        };
         let message = match (&self.fields, split_text_line(&self.text)) {
             (Some(fields), _) => format_fields(fields),
             (None, Some((_, _, message))) => message.to_owned(),
+            // On a host, such a line has the time of its arrival in the journal.
+            (None, None) if self.host.is_some() => self.text.clone(),
             (None, None) => return format!("{source} │ {}", escaped(&self.text)),
         };
         let colour = match &self.level[..] {

@@ -4,8 +4,8 @@
 //! and begins with the time. This module reads the files, merges them by time and marks each line
 //! with its source. It reads them from their directories, so it also works if nothing runs.
 
-mod line;
-mod merge;
+pub mod line;
+pub mod merge;
 mod tail;
 
 use std::time::Duration;
@@ -23,7 +23,7 @@ use kvraft_config::ClusterDirectory;
 use kvraft_types::NodeId;
 
 /// Interval between reads of the files with `-f`.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Number of reads between searches for the files of new members.
 const POLLS_PER_RESCAN: u32 = 10;
@@ -32,6 +32,9 @@ const POLLS_PER_RESCAN: u32 = 10;
 ///
 /// Each line names its source (`s` is the supervisor). A line of a node also contains the node's
 /// term and commit index. The output has the same form for text and JSON logs.
+///
+/// For a standalone cluster, --ssh reads the journal of the unit kvraft on each host, and --exec
+/// with kubectl the log of each pod. Each line then names its host. Nodes may be down.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -40,9 +43,11 @@ Examples:
   kvctl cluster logs -f                 follow new lines until Ctrl-C
   kvctl cluster logs -f --level warn    only warnings and errors
   kvctl cluster up --log-format json    log one JSON object per line, for other programs
+  kvctl cluster logs --ssh h1,h2,h3     a standalone cluster
 
 JSON fields, one line each: schema_version, node (null: the supervisor), time, level, line (the
-original text), fields (the parsed fields, if the line was written as JSON)")]
+original text), fields (the parsed fields, if the line was written as JSON), host (only for a
+standalone cluster; node is then null if the host's member is unknown)")]
 pub struct Logs {
     /// Continue with new lines until Ctrl-C
     #[arg(short, long)]
@@ -126,7 +131,7 @@ impl LogFiles {
     }
 }
 
-fn print(global: &Global, line: &LogLine) -> Result<(), Failure> {
+pub fn print(global: &Global, line: &LogLine) -> Result<(), Failure> {
     match global.output {
         Format::Json => output::json_line(line),
         Format::Table | Format::Name => output::styled_line(line.render()),
