@@ -24,6 +24,7 @@ mod operations;
 mod ops;
 mod real_machines;
 mod replay;
+mod runbooks;
 mod scenario;
 mod scenario_lint;
 mod sim;

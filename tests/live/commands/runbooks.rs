@@ -1,0 +1,230 @@
+//! Every step of a runbook has a form that works on a standalone cluster.
+//!
+//! A paragraph marked **Standalone** replaces the commands above it in its step. These tests give
+//! the remaining commands to a real node, and fail if kvctl refuses one. `tests/hosts` follows the
+//! same reading of the pages on hosts with systemd, and checks that the commands succeed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::sync::LazyLock;
+
+use clap::error::ErrorKind;
+use regex::Regex;
+
+use crate::support::kvctl_home::{Home, decode_output};
+use crate::support::standalone_node::{CLIENT_PORT, PEER_PORT, StandaloneNode, new_host};
+
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/ops/runbooks");
+
+const MARK: &str = "**Standalone.**";
+
+/// Beginning of the paragraph that exempts a whole page.
+const EXEMPTION: &str = "**Standalone.** This page does not apply";
+
+/// Commands that need no cluster.
+const FILE_COMMANDS: [&str; 4] = ["check", "sim", "snapshot inspect", "snapshot convert"];
+
+/// Commands that are accepted with endpoints, but show nothing of use there.
+const USELESS: [&str; 3] = ["cluster events", ".nodes[].http", "supervisor_pid"];
+
+/// Paragraph or block of commands.
+struct Passage {
+    page: String,
+    text: String,
+    /// True if an operator of a standalone cluster follows it.
+    applies: bool,
+}
+
+impl Passage {
+    fn is_block(&self) -> bool {
+        self.text.starts_with("    ")
+    }
+
+    /// Returns the lines of a block, or the code within a paragraph.
+    fn code(&self) -> Vec<String> {
+        if self.is_block() {
+            return self.text.replace("\\\n", " ").lines().map(str::to_owned).collect();
+        }
+        self.text.replace('\n', " ").split('`').skip(1).step_by(2).map(str::to_owned).collect()
+    }
+}
+
+fn passages() -> Vec<Passage> {
+    let mut all = Vec::new();
+    for entry in fs::read_dir(DIRECTORY).unwrap() {
+        let path = entry.unwrap().path();
+        let page = path.file_name().unwrap().to_string_lossy();
+        all.extend(passages_of(&page, &fs::read_to_string(&path).unwrap()));
+    }
+    all
+}
+
+fn passages_of(page: &str, text: &str) -> Vec<Passage> {
+    let is_exempt = text.contains(EXEMPTION);
+    let mut passages: Vec<Passage> = Vec::new();
+    let mut replaceable = 0;
+    let mut is_in_step = false;
+    for text in text.split("\n\n") {
+        if text.starts_with(MARK) {
+            passages[replaceable..].iter_mut().for_each(|passage| passage.applies = false);
+        }
+        is_in_step |= text.starts_with("## ");
+        // Before the first step, prose describes and does not instruct.
+        let applies = !is_exempt && (is_in_step || text.starts_with("    "));
+        let follows_mark = passages.last().is_some_and(|last| last.text.starts_with(MARK));
+        passages.push(Passage { page: page.to_owned(), text: text.to_owned(), applies });
+        if text.starts_with('#') || text.starts_with(MARK) || follows_mark {
+            replaceable = passages.len();
+        }
+    }
+    passages
+}
+
+/// Returns the arguments of each call of kvctl in a line of shell code.
+fn calls(line: &str) -> Vec<Vec<String>> {
+    static CALL: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"(?:^|[ (])kvctl ([^|;<>)#&]*)").unwrap());
+    static WORD: LazyLock<Regex> = LazyLock::new(|| Regex::new(r#""[^"]*"|'[^']*'|\S+"#).unwrap());
+    let line = line.replace("$n", "1").replace("$h", "h1");
+    let split = |text: &str| {
+        WORD.find_iter(text).map(|it| it.as_str().trim_matches(['"', '\'']).to_owned()).collect()
+    };
+    CALL.captures_iter(&line).map(|found| split(&found[1])).collect()
+}
+
+/// Cluster of one standalone node, which no command of the runbooks can harm.
+struct LoneNode {
+    _node: StandaloneNode,
+    home: Home,
+    host: String,
+}
+
+impl LoneNode {
+    fn start() -> LoneNode {
+        let home = Home::new();
+        let host = new_host();
+        let node =
+            StandaloneNode::start(&home, &host, &["--peers", &format!("{host}:{PEER_PORT}")]);
+        home.ok(&["cluster", "wait", "--endpoints", &format!("{host}:{CLIENT_PORT}")]);
+        LoneNode { _node: node, home, host }
+    }
+
+    /// Runs a command on this cluster instead of the example's. Returns the refusal, if any.
+    fn refusal(&self, call: &[String]) -> Option<String> {
+        let endpoint = format!("{}:{CLIENT_PORT}", self.host);
+        let mut arguments = vec!["--endpoints", &endpoint];
+        let mut words = call.iter().map(String::as_str);
+        while let Some(word) = words.next() {
+            let replacement: &[&str] = match word {
+                "--endpoints" => &[],
+                "--ssh" => &["--exec", "false kvnode control"],
+                "--duration" => &["--duration", "100ms"],
+                _ => {
+                    arguments.push(if matches!(word, "h1" | "h2" | "h3") {
+                        &self.host
+                    } else {
+                        word
+                    });
+                    continue;
+                }
+            };
+            arguments.extend(replacement);
+            words.next();
+        }
+        let mut command = self.home.command(&arguments);
+        command.current_dir(self.home.path()).env("KVRAFT_PASSWORD", "none");
+        let ended = decode_output(command.output().unwrap());
+        let has_shell = arguments.contains(&"--exec");
+        let is_refused =
+            ended.err.contains("docs/deploy.md") || (!has_shell && ended.err.contains("--ssh"));
+        (ended.code != 0 && is_refused).then_some(ended.err)
+    }
+
+    /// Returns the commands that apply to a standalone cluster but do not work there.
+    fn mistakes(&self, passages: &[Passage]) -> Vec<String> {
+        let mut mistakes = Vec::new();
+        let mut pages_by_call = BTreeMap::new();
+        for passage in passages.iter().filter(|passage| passage.applies) {
+            for line in passage.code() {
+                if USELESS.iter().any(|text| line.contains(text)) {
+                    mistakes.push(format!("{}: {} shows nothing", passage.page, line.trim()));
+                }
+                pages_by_call.extend(calls(&line).into_iter().map(|call| (call, &passage.page)));
+            }
+        }
+        for (call, page) in pages_by_call {
+            let line = call.join(" ");
+            let uses_files = FILE_COMMANDS.iter().any(|command| line.starts_with(command))
+                || call.iter().any(|word| word == "--data" || word == "--dir");
+            if !uses_files && let Some(refusal) = self.refusal(&call) {
+                mistakes.push(format!("{page}: kvctl {line}\n{refusal}"));
+            }
+        }
+        mistakes
+    }
+}
+
+#[test]
+fn every_command_parses() {
+    let mut parser = kvraft_cli::command_line();
+    let mut count = 0;
+    for passage in passages() {
+        for call in passage.code().iter().flat_map(|line| calls(line)) {
+            count += 1;
+            let words = ["kvctl".to_owned()].into_iter().chain(call.clone());
+            let words = words.map(|word| if word == "ID" { "1".to_owned() } else { word });
+            let Err(error) = parser.try_get_matches_from_mut(words) else {
+                continue;
+            };
+            // Prose may name a command without its arguments.
+            let is_incomplete = matches!(
+                error.kind(),
+                ErrorKind::MissingRequiredArgument
+                    | ErrorKind::MissingSubcommand
+                    | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
+            );
+            assert!(is_incomplete && !passage.is_block(), "{}: {call:?}: {error}", passage.page);
+        }
+    }
+    assert!(count > 300, "only {count} commands were found");
+}
+
+#[test]
+fn every_step_has_a_form_that_standalone_nodes_accept() {
+    let mistakes = LoneNode::start().mistakes(&passages());
+    assert!(mistakes.is_empty(), "add a paragraph `{MARK}` to:\n{}", mistakes.join("\n"));
+}
+
+#[test]
+fn a_step_without_a_standalone_form_is_found() {
+    let node = LoneNode::start();
+    let count = |text: &str| node.mistakes(&passages_of("page", text)).len();
+    for command in [
+        "cluster down",
+        "cluster logs",
+        "cluster events",
+        "chaos heal",
+        "node stop 1",
+        "member add",
+    ] {
+        assert_eq!(count(&format!("## 1.\n\n    kvctl {command}")), 1, "{command}");
+    }
+    assert_eq!(count("## 1.\n\nRun `kvctl log verify 1`."), 1);
+    assert_eq!(count(&format!("## 1.\n\n    kvctl cluster up\n\n{MARK} Start the unit.")), 0);
+    assert_eq!(count(&format!("## 1.\n\n    kvctl cluster up\n\n## 2.\n\n{MARK} Wait.")), 1);
+    assert_eq!(count(&format!("## 1.\n\n{MARK}\n\n    kvctl cluster up\n\n{MARK} Wait.")), 1);
+}
+
+#[test]
+fn every_command_on_a_host_has_a_form_for_kubernetes() {
+    let table = fs::read_to_string(format!("{DIRECTORY}/standalone.md")).unwrap();
+    let on_host = Regex::new(r"ssh (?:h\d|\$h) '?(systemctl [\w-]+|[\w-]+)").unwrap();
+    let mut programs = BTreeSet::new();
+    // The procedures of that page have their own forms.
+    for passage in passages().iter().filter(|passage| passage.page != "standalone.md") {
+        programs.extend(on_host.captures_iter(&passage.text).map(|found| found[1].to_owned()));
+    }
+    assert!(programs.len() > 10, "{programs:?}");
+    programs.retain(|program| !table.contains(&format!("`ssh h3 {program}")));
+    assert!(programs.is_empty(), "standalone.md does not translate {programs:?}");
+}
