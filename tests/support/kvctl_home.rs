@@ -46,6 +46,34 @@ impl Home {
         home
     }
 
+    /// Creates a home with a running cluster of `nodes` members of a real etcd.
+    pub fn etcd(nodes: u32) -> Home {
+        let home = Home::new();
+        let etcd = std::env::var("ETCD").unwrap_or("etcd".into());
+        home.ok(&[
+            "cluster",
+            "up",
+            "-n",
+            &nodes.to_string(),
+            "--engine",
+            "etcd",
+            "--binary",
+            &etcd,
+        ]);
+        home
+    }
+
+    /// Enables authentication. The user alice, with the password wonderland, may use `app/`.
+    pub fn enable_users(&self) {
+        self.ok(&["user", "add", "root", "--no-password"]);
+        let added = self.run_with(&["user", "add", "alice"], b"wonderland\n");
+        assert_eq!(added.code, 0, "{}", added.err);
+        self.ok(&["role", "add", "app"]);
+        self.ok(&["role", "grant-permission", "app", "readwrite", "app/", "--prefix"]);
+        self.ok(&["user", "grant-role", "alice", "app"]);
+        self.ok(&["auth", "enable"]);
+    }
+
     /// Makes `node` contradict its votes, and writes until the cluster has the evidence.
     pub fn convict(&self, node: u64) {
         self.ok(&["chaos", "liar", &node.to_string(), "--equivocate", "--forget-votes"]);
@@ -177,8 +205,9 @@ pub fn decode_output(output: Output) -> CommandOutput {
     }
 }
 
+/// Polls `condition`. The limit only ends a test that fails anyway, so it suits a busy machine.
 pub fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    let end = Instant::now() + Duration::from_secs(20);
+    let end = Instant::now() + Duration::from_secs(60);
     while !condition() {
         assert!(Instant::now() < end, "{what}");
         std::thread::sleep(Duration::from_millis(20));

@@ -207,9 +207,9 @@ fn every_variable_has_values_and_every_annotation_is_valid() {
             let query = query["query"].as_str().or(query.as_str()).unwrap();
             let inner = query.strip_prefix("label_values(").unwrap().strip_suffix(')').unwrap();
             let (series, label) = inner.rsplit_once(',').unwrap();
-            let found = prometheus.query(&substitute_variables(series));
+            let found = || prometheus.query(&substitute_variables(series));
             let has = |it: &Value| it["metric"][label.trim()].is_string();
-            assert!(found.as_array().unwrap().iter().any(has), "{file}: {query}");
+            wait_until(&format!("{file}: {query}"), || found().as_array().unwrap().iter().any(has));
         }
         let annotations = dashboard["annotations"]["list"].as_array().unwrap();
         let annotations = annotations.iter().filter_map(|it| it["target"]["expr"].as_str());
@@ -223,7 +223,15 @@ fn every_variable_has_values_and_every_annotation_is_valid() {
 fn every_rule_and_alert_evaluates_without_an_error() {
     let (home, prometheus) = monitored_cluster();
     generate_activity(&home);
-    let rules = prometheus.get("/api/v1/rules");
+    // Prometheus spreads the first evaluations of the groups over their interval.
+    let rules = || prometheus.get("/api/v1/rules");
+    let has_run = |group: &Value| {
+        group["rules"].as_array().unwrap().iter().all(|rule| rule["health"] != "unknown")
+    };
+    wait_until("a rule is never evaluated", || {
+        rules()["groups"].as_array().unwrap().iter().all(has_run)
+    });
+    let rules = rules();
     let groups = rules["groups"].as_array().unwrap();
     let rules: Vec<_> = groups.iter().flat_map(|it| it["rules"].as_array().unwrap()).collect();
     assert!(rules.len() > 25, "{}", rules.len());
@@ -231,8 +239,8 @@ fn every_rule_and_alert_evaluates_without_an_error() {
         let name = text(&rule["name"], "a rule");
         assert_eq!(rule["health"], "ok", "{name}: {}", rule["lastError"]);
         if rule["type"] == "recording" {
-            let found = prometheus.query(name);
-            assert!(found.as_array().is_some_and(|it| !it.is_empty()), "{name} has no data");
+            // A rule has no value while the scrapes of its nodes fail, as on a busy machine.
+            wait_until(&format!("{name} has no data"), || has_data(&prometheus, name));
         }
     }
 }
