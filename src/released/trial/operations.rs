@@ -95,7 +95,9 @@ impl Generator {
     pub fn next(&mut self, keys: &mut KeyPool) -> PlannedOperation {
         let planned_operation::PlannedOperation { kind, keys, lease, call } =
             self.0.next(&mut keys.0);
-        PlannedOperation { kind: WorkloadKind::from_current(kind), keys, lease, call }
+        let kind = WorkloadKind::from_current(kind)
+            .expect("a generator draws only the kinds of its workload, which are released");
+        PlannedOperation { kind, keys, lease, call }
     }
 
     pub fn ended(&mut self, keys: &mut KeyPool, planned: &PlannedOperation, ended: &OperationEnd) {

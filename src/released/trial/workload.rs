@@ -80,11 +80,9 @@ impl WorkloadKind {
         }
     }
 
-    /// # Panics
-    /// Panics for a newer kind, which only a workload of the current shape can bring about.
-    pub(super) fn from_current(kind: current::WorkloadKind) -> WorkloadKind {
-        let released = WorkloadKind::ALL.into_iter().find(|it| it.to_current() == kind);
-        released.unwrap_or_else(|| panic!("the workload {kind} is newer than this interface"))
+    /// Returns `None` for a kind that is newer than the release.
+    pub(super) fn from_current(kind: current::WorkloadKind) -> Option<WorkloadKind> {
+        WorkloadKind::ALL.into_iter().find(|it| it.to_current() == kind)
     }
 }
 
@@ -165,9 +163,10 @@ impl Workload {
         }
     }
 
+    /// Omits newer kinds. Only a built-in workload can have them, and it had none in the release.
     pub(super) fn from_current(workload: current::Workload) -> Workload {
         Workload {
-            kinds: workload.kinds.into_iter().map(WorkloadKind::from_current).collect(),
+            kinds: workload.kinds.into_iter().filter_map(WorkloadKind::from_current).collect(),
             clients: workload.clients,
             rate: workload.rate,
             keys: workload.keys,
