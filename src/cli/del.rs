@@ -4,12 +4,12 @@ use std::ffi::OsString;
 
 use serde::Serialize;
 
-use super::Global;
 use super::connection::{self, ClusterConnection, ConnectOptions};
 use super::failure::{CommandResult, Failure};
 use super::key_encoding::{Encoding, JsonKey};
 use super::key_range::{RangeEnd, SelectedKeys};
 use super::output::{self, Format};
+use super::{Global, command_line};
 use kvraft_kv::{
     DeleteRangeRequest, Operation, OperationResult, RequestOp, ResponseOp, Transaction,
 };
@@ -80,6 +80,11 @@ pub async fn run(global: &Global, command: Del) -> CommandResult {
     let keys = command.keys.iter().map(|key| command.encoding.parse_key(key));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
     let cluster = connection::connect(global, &command.reach, None).await?;
+    if let [start, end] = &keys[..]
+        && start < end
+    {
+        output::note(explain_two_keys(global, &command));
+    }
     let mut printed = Vec::new();
     for key in &keys {
         let shown = command.encoding.show(key);
@@ -119,6 +124,16 @@ pub async fn run(global: &Global, command: Del) -> CommandResult {
         (0, keys) => Err(Failure::failed(format!("none of the {} keys exists", keys.len()))),
         _ => Ok(0),
     }
+}
+
+/// Says that two arguments are two keys, where etcdctl reads them as a range.
+fn explain_two_keys(global: &Global, command: &Del) -> String {
+    let mut words = command.keys.clone();
+    words.insert(1, "--range".into());
+    words.extend(command.encoding.hex.then(|| "--hex".into()));
+    words.extend(command.encoding.base64.then(|| "--base64".into()));
+    let range = format!("kvctl{} del {}", global.flag(), command_line::quote(&words));
+    format!("note: these are two keys, not a range as in etcdctl; for the range: {range}")
 }
 
 async fn delete_range(

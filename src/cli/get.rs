@@ -46,6 +46,9 @@ pub struct Get {
         "end", "prefix", "from_key", "sort_by", "order", "limit", "keys_only", "count_only",
     ])]
     pub raw: bool,
+    /// Print a range without its keys, as etcdctl does
+    #[arg(long, conflicts_with_all = ["keys_only", "count_only"])]
+    pub print_value_only: bool,
     #[command(flatten)]
     pub freshness: ReadOptions,
     #[command(flatten)]
@@ -146,6 +149,7 @@ async fn get_range(
     request.keys_only |= global.output == Format::Name;
     let ReadOptions { stale, .. } = command.freshness;
     let mut listing = Listing::new(global.output, command.encoding, command.want.keys_only, stale);
+    listing.values_only = command.print_value_only;
     // Print nothing before the first response has arrived.
     let (mut answer, _) = run_query(cluster, &Query::Range(request.clone()), consistency).await?;
     let (revision, count) = (answer.revision, answer.count);

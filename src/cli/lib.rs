@@ -16,6 +16,7 @@ mod certs;
 mod chaos;
 mod check;
 mod cluster;
+mod command_line;
 mod compact;
 mod completions;
 mod connection;
@@ -30,6 +31,7 @@ mod etcd_connection;
 mod experiment;
 mod export;
 mod failure;
+mod follower;
 mod get;
 mod held_lease;
 mod host_data;
@@ -67,6 +69,7 @@ mod units;
 mod unresponsive_supervisor;
 mod variables;
 mod verify;
+mod version;
 mod watch;
 
 #[cfg(test)]
@@ -75,10 +78,11 @@ mod tests;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand};
 use tokio::task::LocalSet;
 
 use cluster::Cluster;
+use command_line::Parsed;
 use failure::{CommandResult, Failure};
 use kvraft_config::ClusterName;
 use login_options::LoginOptions;
@@ -88,7 +92,7 @@ use remote::{Remote, RemoteArguments};
 use snapshot::Snapshot;
 use tls_options::TlsOptions;
 
-/// Run a replicated key-value store, use it, and inject faults
+/// Run a replicated key-value store, break it on purpose, and verify what held
 #[derive(Debug, Parser)]
 #[command(
     name = "kvctl",
@@ -99,19 +103,9 @@ use tls_options::TlsOptions;
     arg_required_else_help = true,
     after_help = "\
 Examples:
-  kvctl cluster up -n 5                start five nodes
-  kvctl put greeting hello
-  kvctl node kill leader               and see what happens:
-  kvctl get greeting
-  kvctl cluster status
-  kvctl cluster down                   stop the cluster and keep its data
-  kvctl --endpoints h1,h2,h3 top       a cluster on other machines
-  kvctl --endpoints etcd1 verify       a real etcd; see docs/real-etcd.md
-  kvctl learn                          step through Raft in the browser
-
-Exit codes: 0 done, 1 failed, 2 usage error, 3 no quorum or timed out, 4 an expectation was
-violated, 5 a check could not decide, 130 interrupted. A command that wraps another returns that
-command's exit code."
+  kvctl up -n 5
+  kvctl chaos partition 1,2/3,4,5 --for 10s
+  kvctl verify --duration 20s"
 )]
 pub struct Arguments {
     #[command(flatten)]
@@ -252,6 +246,7 @@ pub enum Command {
     Env(env::Env),
     Completions(completions::Completions),
     Learn(learn::Learn),
+    Version(version::Version),
 }
 
 /// Arguments of the commands, for the released copy of [`Command`].
@@ -298,7 +293,16 @@ pub mod arguments {
 
 /// Entry point of kvctl: parses the command line, runs the command and returns its exit code.
 pub fn main() -> ExitCode {
-    match run(Arguments::parse()) {
+    let words: Vec<OsString> = std::env::args_os().skip(1).collect();
+    let outcome = match command_line::parse(&words) {
+        Parsed::Run(arguments) => {
+            run(*arguments).map_err(|failure| command_line::add_other_meaning(&words, failure))
+        }
+        Parsed::Topic(page) => output::line(page).map(|()| 0),
+        Parsed::Message(message) => message.exit(),
+        Parsed::Mistake { error, meant } => Err(command_line::mistake(&error, &meant)),
+    };
+    match outcome {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
             failure.print();
@@ -309,7 +313,7 @@ pub fn main() -> ExitCode {
 
 /// Returns the definition of all commands and options.
 pub fn command_line() -> clap::Command {
-    Arguments::command()
+    command_line::with_help()
 }
 
 fn run(Arguments { global, command }: Arguments) -> CommandResult {
@@ -393,5 +397,6 @@ async fn dispatch(global: &Global, manager: &Manager, command: Command) -> Comma
         Command::Env(command) => env::run(global, command).await,
         Command::Completions(command) => completions::run(&command),
         Command::Learn(command) => learn::run(global, command).await,
+        Command::Version(_) => version::run(global),
     }
 }

@@ -12,6 +12,8 @@ pub struct Listing {
     pub encoding: Encoding,
     /// True to omit the values.
     pub keys_only: bool,
+    /// True to print only the values of a table, unchanged.
+    pub values_only: bool,
     pub stale: bool,
     printed: u64,
     /// Formatted items of the current page.
@@ -20,7 +22,8 @@ pub struct Listing {
 
 impl Listing {
     pub fn new(format: Format, encoding: Encoding, keys_only: bool, stale: bool) -> Listing {
-        Listing { format, encoding, keys_only, stale, printed: 0, buffer: Vec::new() }
+        let values_only = false;
+        Listing { format, encoding, keys_only, values_only, stale, printed: 0, buffer: Vec::new() }
     }
 
     pub fn begin(&self) -> Result<(), Failure> {
@@ -40,6 +43,10 @@ impl Listing {
                 let json = JsonItem { item, key_only: self.keys_only };
                 serde_json::to_writer(&mut *text, &json)
                     .map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))?;
+            }
+            Format::Table if self.values_only => {
+                text.extend_from_slice(&item.value);
+                text.push(b'\n');
             }
             Format::Table | Format::Name => {
                 let with_value = self.format == Format::Table && !self.keys_only;

@@ -6,9 +6,9 @@ use serde::Serialize;
 
 use super::failure::{CommandResult, Failure};
 use super::output::{self, Format, Progress};
-use super::{Global, cluster, connection};
+use super::{Global, cluster, connection, follower};
 use kvraft_chaos as chaos;
-use kvraft_control::{Action, ControlError, SupervisorClient};
+use kvraft_control::{Action, ControlError, State, SupervisorClient};
 use kvraft_supervisor::launch::{self, Until};
 use kvraft_types::NodeId;
 
@@ -26,7 +26,7 @@ Examples:
   kvctl node pause 3                    it stays alive but paused until:
   kvctl node resume 3
 
-Nodes are named as for kvctl chaos: by id, or leader, followers, majority, minority, all.
+Nodes are named as for kvctl chaos: by ID, or leader, follower, followers, majority, minority, all.
 
 JSON fields: schema_version, action, nodes (IDs of the affected nodes)")]
 pub enum Node {
@@ -37,6 +37,8 @@ pub enum Node {
     #[command(after_help = "Examples:\n  kvctl node stop 2\n  kvctl node stop leader")]
     Stop(Targets),
     /// Kill a node (SIGKILL); the supervisor restarts it
+    ///
+    /// `kvctl chaos kill` keeps the node down until `kvctl heal`.
     #[command(after_help = "Examples:\n  kvctl node kill leader\n  kvctl node kill 4")]
     Kill(Targets),
     /// Pause a node (SIGSTOP); it is alive but silent until `node resume`
@@ -66,7 +68,8 @@ pub struct Targets {
 pub struct Nodes(pub Vec<chaos::NodeSelector>);
 
 fn parse_nodes(text: &str) -> Result<Nodes, String> {
-    let nodes = chaos::nodes(text).map_err(|error| error.why)?;
+    let text = follower::replace_in_groups(text, follower::PLACEHOLDER);
+    let nodes = chaos::nodes(&text).map_err(|error| follower::without_placeholder(&error.why))?;
     Ok(Nodes(nodes.into_iter().map(|named| named.who).collect()))
 }
 
@@ -103,8 +106,9 @@ pub async fn run(global: &Global, command: Node) -> CommandResult {
         Node::Restart(targets) => (Action::Restart, targets, "restarted"),
     };
     let supervisor = cluster::supervisor(global).await?;
-    let selectors =
+    let mut selectors =
         targets.targets.into_iter().flat_map(|Nodes(selectors)| selectors).collect::<Vec<_>>();
+    resolve_follower(&supervisor, action, &mut selectors).await?;
     if let Some(unknown) = find_unknown_node(&supervisor, &selectors).await? {
         // An unknown ID stops the whole command before any action. The supervisor words the error,
         // because it knows which nodes were removed.
@@ -127,10 +131,42 @@ pub async fn run(global: &Global, command: Node) -> CommandResult {
             Format::Table => output::line(format!("node {node}{was} {done}"))?,
         }
     }
+    if global.output == Format::Table && action == Action::Kill {
+        output::note(explain_restart(global, &nodes));
+    }
     if global.output == Format::Json {
         output::json(&NodeOutput { action, nodes })?;
     }
     Ok(0)
+}
+
+/// Says that killed nodes come back, which users of `docker kill` do not expect.
+fn explain_restart(global: &Global, nodes: &[NodeId]) -> String {
+    let manager = match global.remote.attachment {
+        Some(_) => "the host",
+        None => "the supervisor",
+    };
+    let ids: Vec<_> = nodes.iter().map(NodeId::to_string).collect();
+    let them = if ids.len() == 1 { "it" } else { "them" };
+    let command = format!("kvctl{} chaos kill {}", global.flag(), ids.join(","));
+    format!("{manager} restarts {them}; to keep {them} down until `heal`: {command}")
+}
+
+async fn resolve_follower(
+    supervisor: &SupervisorClient,
+    action: Action,
+    selectors: &mut [chaos::NodeSelector],
+) -> Result<(), Failure> {
+    let preferred = match action {
+        Action::Start => State::Stopped,
+        Action::Resume => State::Paused,
+        _ => State::Running,
+    };
+    let placeholder = chaos::NodeSelector::Node(follower::PLACEHOLDER);
+    for selector in selectors.iter_mut().filter(|it| **it == placeholder) {
+        *selector = chaos::NodeSelector::Node(follower::pick(supervisor, preferred).await?);
+    }
+    Ok(())
 }
 
 /// Returns the first ID that belongs to no node.

@@ -16,7 +16,7 @@ use kvraft_kv::limits::MAX_REQUEST_BYTES;
 use kvraft_kv::{
     KeyValue, Operation, OperationResult, PutRequest, RequestOp, ResponseOp, Transaction,
 };
-use kvraft_types::{LeaseId, Revision};
+use kvraft_types::{LeaseId, NodeId, Revision};
 
 /// Set a key to a value
 ///
@@ -30,6 +30,7 @@ Examples:
   kvctl put node/7 up --lease 694d77aa9e38260f
   kvctl put node/7 --ignore-value --lease 694d77aa9e38260f
   kvctl put greeting hi --prev-kv           also print the previous value
+  kvctl put greeting hi --node 1            only through node 1, which may be cut off
   kvctl put greeting hello -o json
 
 JSON fields: schema_version, key (or key_b64), revision, existed; with --prev-kv also prev (null, or
@@ -46,6 +47,9 @@ pub struct Put {
     pub value: Option<OsString>,
     #[command(flatten)]
     pub how: PutOptions,
+    /// Node to contact, instead of any node
+    #[arg(long, value_name = "ID", value_parser = connection::parse_node)]
+    pub node: Option<NodeId>,
     #[command(flatten)]
     pub encoding: Encoding,
     #[command(flatten)]
@@ -99,7 +103,7 @@ pub async fn run(global: &Global, command: Put) -> CommandResult {
     let key = command.encoding.parse_key(&command.key)?;
     let value = command.value.as_ref().map(read_value).transpose()?.unwrap_or_default();
     let shown = command.encoding.show(&key);
-    let cluster = connection::connect(global, &command.reach, None).await?;
+    let cluster = connection::connect(global, &command.reach, command.node).await?;
     let operation = match command.how == PutOptions::default() {
         true => Operation::Put { key: key.clone(), value },
         false => {

@@ -1,6 +1,6 @@
 //! Tests of the command line as a contract: parsing, help texts and rejection of invalid input.
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 
 use super::cluster::Cluster;
 use super::node::{Node, Nodes};
@@ -29,7 +29,7 @@ fn commands(command: &clap::Command, words: &str, found: &mut Vec<(String, clap:
 #[test]
 fn every_command_has_a_description_and_examples() {
     let mut all = Vec::new();
-    commands(&command_line(), "kvctl", &mut all);
+    commands(&Arguments::command(), "kvctl", &mut all);
     assert!(all.len() >= 27, "{}", all.len());
     for (words, command) in all {
         assert!(command.get_about().is_some(), "{words} has no description");
@@ -49,8 +49,8 @@ fn every_command_has_a_description_and_examples() {
 
 #[test]
 fn examples_in_the_help_parse() {
-    let mut all = vec![("kvctl".to_owned(), command_line())];
-    commands(&command_line(), "kvctl", &mut all);
+    let mut all = vec![("kvctl".to_owned(), Arguments::command())];
+    commands(&Arguments::command(), "kvctl", &mut all);
     let mut seen = 0;
     for (_, command) in all {
         let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
@@ -59,9 +59,9 @@ fn examples_in_the_help_parse() {
             let line = line.trim_start();
             let end = ["   ", " | ", " > ", " < "].iter().filter_map(|s| line.find(s)).min();
             let line = line[..end.unwrap_or(line.len())].replace(['\'', '"'], "");
-            if let Err(error) = command_line().try_get_matches_from(line.split_whitespace()) {
-                panic!("{line}: {error}");
-            }
+            let words: Vec<_> = line.split_whitespace().skip(1).map(Into::into).collect();
+            let parsed = command_line::parse(&words);
+            assert!(matches!(parsed, command_line::Parsed::Run(_)), "{line}: {parsed:?}");
             seen += 1;
         }
     }
@@ -188,13 +188,13 @@ fn arguments_after_two_dashes_are_passed_through() {
 /// change, run `UPDATE_GOLDENFILES=1 cargo test -p kvraft-cli tests::help`.
 #[test]
 fn help_matches_the_golden_file() {
-    let mut text = command_line().term_width(100).render_long_help().to_string();
+    let mut text = command_line().term_width(100).render_help().to_string();
     let mut root = command_line().term_width(100);
     root.build();
     let mut built = Vec::new();
     commands(&root, "kvctl", &mut built);
     for (words, mut command) in built {
-        let help = command.render_long_help();
+        let help = command.render_help();
         text.push_str(&format!("\n──── {words} ────\n\n{help}"));
     }
     let text: String = text.lines().map(|line| format!("{}\n", line.trim_end())).collect();

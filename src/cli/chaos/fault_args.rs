@@ -6,11 +6,13 @@ use std::time::Duration;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
 
+use crate::follower;
 use crate::units::parse_positive_duration;
 use kvraft_chaos::{Flap, NodeSelector, ParseError, SpannedSelector};
 use kvraft_scenario::fault_commands::{
     self, Argument, Body, Build, FaultCommand, ParsedFault, SpannedText, Values,
 };
+use kvraft_types::NodeId;
 
 /// Duration and origin of a fault.
 #[derive(Clone, Debug, clap::Args)]
@@ -35,6 +37,17 @@ pub struct FaultArgs {
     pub options: FaultOptions,
     /// Nodes that must be members, each with the argument that names it.
     pub mentions: Vec<(SpannedSelector, String)>,
+    /// True if an argument selects `follower`, for which `spec` has a placeholder.
+    pub selects_follower: bool,
+    matches: ArgMatches,
+}
+
+impl FaultArgs {
+    /// Parses the arguments again, with `follower` as this node. Without a node, `follower` is the
+    /// name of a client.
+    pub fn with_follower(&self, node: Option<NodeId>) -> Result<FaultArgs, clap::Error> {
+        parse(&self.matches, node)
+    }
 }
 
 fn command(fault: &FaultCommand) -> Command {
@@ -78,10 +91,27 @@ fn arg(fault: &str, argument: Argument) -> Arg {
     }
 }
 
-fn parse(
+fn parse(matches: &ArgMatches, follower: Option<NodeId>) -> Result<FaultArgs, clap::Error> {
+    let parsed = parse_below("kvctl chaos", &mut fault_commands::all(), matches, follower)?;
+    Ok(FaultArgs { matches: matches.clone(), ..parsed })
+}
+
+/// Returns the value of an argument, with `follower` as this node if the argument selects nodes.
+fn with_follower(argument: Argument, text: &str, node: Option<NodeId>) -> String {
+    match (argument.value_name(), node) {
+        (Some("LINKS"), Some(node)) => follower::replace_in_links(text, node),
+        (Some("GROUPS" | "NODES" | "NODE" | "FROM" | "TO"), Some(node)) => {
+            follower::replace_in_groups(text, node)
+        }
+        _ => text.to_owned(),
+    }
+}
+
+fn parse_below(
     path: &str,
     faults: &mut dyn Iterator<Item = &FaultCommand>,
     matches: &ArgMatches,
+    follower: Option<NodeId>,
 ) -> Result<FaultArgs, clap::Error> {
     let mut found = faults.filter_map(|it| Some((it, matches.subcommand_matches(it.name)?)));
     let (fault, matches) = found.next().ok_or(clap::Error::new(ErrorKind::MissingSubcommand))?;
@@ -89,14 +119,18 @@ fn parse(
     let build: Build<'_> = match fault.body {
         Body::Fault(build) => &move |values| build(values).map(ParsedFault::Nodes),
         Body::Clients(ref build) => build,
-        Body::Group(faults) => return parse(&path, &mut faults.iter(), matches),
+        Body::Group(faults) => return parse_below(&path, &mut faults.iter(), matches, follower),
     };
     // Positions count as if the values were on one line.
     let mut values = Vec::new();
     let mut end = 0;
-    for name in fault.arguments.iter().map(|it| it.name()) {
+    let mut selects_follower = false;
+    for argument in fault.arguments {
+        let name = argument.name();
         let Some(words) = matches.get_many::<String>(name) else { continue };
-        let text = words.cloned().collect::<Vec<_>>().join(" ");
+        let typed = words.cloned().collect::<Vec<_>>().join(" ");
+        let text = with_follower(*argument, &typed, follower);
+        selects_follower |= text != typed;
         let at = end;
         end += text.len() + 1;
         values.push((name, text, at));
@@ -110,7 +144,7 @@ fn parse(
     let spec = build(&mut values).map_err(|error| {
         let (name, text, at) = locate(error.at.start);
         let why = format!("invalid value for '{name}': {}", error.what);
-        let error = ParseError { text, at, why };
+        let error = follower::without_placeholder(&ParseError { text, at, why }.to_string());
         command(fault).bin_name(path).error(ErrorKind::ValueValidation, error)
     })?;
     let mentions = values.selectors.mentions.iter().filter_map(|(id, span)| {
@@ -119,12 +153,13 @@ fn parse(
         (name != "NODE").then_some((SpannedSelector { who: NodeSelector::Node(*id), at }, text))
     });
     let options = FaultOptions::from_arg_matches(matches)?;
-    Ok(FaultArgs { spec, options, mentions: mentions.collect() })
+    let mentions = mentions.collect();
+    Ok(FaultArgs { spec, options, mentions, selects_follower, matches: ArgMatches::default() })
 }
 
 impl FromArgMatches for FaultArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        parse("kvctl chaos", &mut fault_commands::all(), matches)
+        parse(matches, Some(follower::PLACEHOLDER))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

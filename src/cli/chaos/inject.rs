@@ -3,15 +3,17 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
+use rustix::fs::FileType;
+
 use super::fault_args::{FaultArgs, FaultOptions};
 use crate::etcd_connection::{self, EtcdConnectOptions};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
-use crate::{Global, cluster};
+use crate::{Global, cluster, command_line, follower};
 use kvraft_chaos::client::{ClientFaultKind, ClientInjection};
-use kvraft_chaos::{FaultSpec, Injection};
+use kvraft_chaos::{FaultId, FaultSpec, Injection};
 use kvraft_control::named_clients::{self, check_known};
-use kvraft_control::{InjectionResult, SupervisorClient};
+use kvraft_control::{InjectionResult, State, SupervisorClient};
 use kvraft_scenario::fault_commands::ParsedFault;
 use kvraft_supervisor::launch::with_leader;
 use kvraft_types::NodeId;
@@ -20,9 +22,10 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub async fn run(global: &Global, command: FaultArgs) -> CommandResult {
     let supervisor = cluster::supervisor(global).await?;
+    let command = resolve_follower(&supervisor, command).await?;
     let status = supervisor.status().await?;
     let members = status.nodes.iter().map(|node| node.node).collect();
-    let FaultArgs { spec, options, mentions } = command;
+    let FaultArgs { spec, options, mentions, .. } = command;
     let known = mentions.iter().try_for_each(|(node, text)| node.check(text, &members));
     known.map_err(|error| Failure::usage(error.to_string()))?;
     let FaultOptions { lasts, flap, by, yes } = options;
@@ -44,6 +47,27 @@ pub async fn run(global: &Global, command: FaultArgs) -> CommandResult {
     Ok(0)
 }
 
+async fn resolve_follower(
+    supervisor: &SupervisorClient,
+    command: FaultArgs,
+) -> Result<FaultArgs, Failure> {
+    if !command.selects_follower {
+        return Ok(command);
+    }
+    // A client may have had this name before it became a selector.
+    let clients = named_clients::status(supervisor).await;
+    if clients.is_ok_and(|known| known.clients.contains_key(follower::WORD))
+        && let Ok(command) = command.with_follower(None)
+    {
+        return Ok(command);
+    }
+    let node = follower::pick(supervisor, State::Running).await?;
+    command.with_follower(Some(node)).map_err(|error| {
+        Failure::usage(command_line::first_paragraph(&error))
+            .with_context(format!("`follower` is node {node}"))
+    })
+}
+
 async fn inject_into_clients(
     global: &Global,
     supervisor: &SupervisorClient,
@@ -53,7 +77,8 @@ async fn inject_into_clients(
     let known = named_clients::status(supervisor).await?.clients;
     check_known(injection.clients.iter().map(|spec| &spec.client), &known).map_err(|why| {
         let mut failure = Failure::usage(why);
-        let roles = "select a node by number, or as leader, followers, majority, minority or all";
+        let roles =
+            "select a node by number, or as leader, follower, followers, majority, minority or all";
         failure.hints.extend((!injection.partition.is_empty()).then(|| roles.to_owned()));
         failure
     })?;
@@ -76,12 +101,14 @@ async fn inject_into_clients(
         }
         millis => describe_span(millis),
     };
+    let summary = format!("fault {}: {}, {span}", injected.id, injected.describe());
+    if injection.partition.len() == 1 {
+        report_single_group(global, &summary, injected.id);
+    }
     match global.output {
         Format::Json => output::json(&injected),
         Format::Name => output::line(injected.id.to_string()),
-        Format::Table => {
-            output::line(format!("fault {}: {}, {span}", injected.id, injected.describe()))
-        }
+        Format::Table => output::line(summary),
     }
 }
 
@@ -104,17 +131,42 @@ fn report(global: &Global, injected: &InjectionResult) -> Result<(), Failure> {
     let span = describe_span(span);
     let summary = format!("fault {}: {fault}, {span}", fault.id);
     warn(&injected.warning, &injected.unheard);
-    // Without quotes, the shell treats the `|` in `partition 1,2|3,4,5` as a pipe, which hides the
-    // output. The partition is the intended one, so report it on standard error as well.
-    let alone = matches!(&fault.wish, FaultSpec::Partition { groups } if groups.len() == 1);
-    if alone && !std::io::stdout().is_terminal() {
-        output::note(&summary);
+    if matches!(&fault.wish, FaultSpec::Partition { groups } if groups.len() == 1) {
+        report_single_group(global, &summary, fault.id);
     }
     match global.output {
         Format::Json => output::json(injected),
         Format::Name => output::line(fault.id.to_string()),
         Format::Table => output::line(summary),
     }
+}
+
+/// Reports a partition with one group on standard error, if the output is hidden.
+///
+/// Without quotes, the shell treats the `|` in `partition 1|2|3 --for 2s --name a` as a pipe. kvctl
+/// then sees neither the other groups nor the options, and may even reach another cluster.
+fn report_single_group(global: &Global, summary: &str, id: FaultId) {
+    let stdout = std::io::stdout();
+    if stdout.is_terminal() {
+        return;
+    }
+    output::note(summary);
+    let is_pipe = rustix::fs::fstat(&stdout)
+        .is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::Fifo);
+    if !is_pipe {
+        return;
+    }
+    let cluster = match global.remote.replaces_local_cluster() {
+        true => "the cluster at the endpoints".to_owned(),
+        false => format!("cluster `{}`", global.name),
+    };
+    let flag = global.flag();
+    output::note(format!(
+        "note: this fault is in {cluster}. kvctl got one group, and its output goes to a pipe.\n\
+         If you wrote `|` without quotes, the shell took the rest of the line, with its options.\n\
+         To undo: kvctl{flag} chaos heal {id}\n\
+         `/` needs no quotes, as in: kvctl{flag} chaos partition 1/2/3 --for 2s"
+    ));
 }
 
 fn warn(warning: &Option<String>, unheard: &[NodeId]) {

@@ -22,22 +22,14 @@ use kvraft_chaos::FaultId;
 #[derive(Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
-  kvctl chaos partition '1,2|3,4,5'           two sides (also: 1,2 3,4,5 or 1,2/3,4,5)
+  kvctl chaos partition 1,2/3,4,5             two sides; '1,2|3,4,5' needs its quotes
   kvctl chaos isolate leader --for 10s        cut the leader off for ten seconds
   kvctl chaos delay 100ms --jitter 20ms       on all links
-  kvctl chaos loss 5% --links leader-2,3:4    both ways between the leader and 2; from 3 to 4
-  kvctl chaos pause leader --for 5s           SIGSTOP, then SIGCONT after five seconds
-  kvctl chaos kill all --for 1s               all nodes at once
-  kvctl chaos clock drift 2 1.5               the clock of node 2 runs 50% faster
-  kvctl chaos disk full leader --for 10s      no space left
-  kvctl chaos liar 3 --equivocate             node 3 tells different nodes different things
-  kvctl chaos client cut worker-a --for 10s   your own program loses its connections
+  kvctl chaos kill follower                   it stays down until `heal`
   kvctl chaos test -- ./my-test.sh            find the faults that break your own test
-  kvctl chaos status                          active faults, their start and their origin
   kvctl chaos heal                            end all faults
-  kvctl chaos drill                           practise finding and repairing a failure
 
-Select nodes by ID or by their role when the fault begins: leader, followers, majority,
+Select nodes by ID or by their role when the fault begins: leader, follower, followers, majority,
 minority, all. Faults can be combined. A fault without --for lasts until `heal`, across restarts of
 nodes and of the supervisor; no fault outlives its cluster.")]
 pub enum Chaos {
