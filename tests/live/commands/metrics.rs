@@ -1,12 +1,13 @@
 //! Prometheus metrics of a running cluster's nodes and supervisor.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::support::kvctl_home::{Home, wait_until};
+use regex::Regex;
 
 /// Returns the name and metrics address of each node and of the supervisor.
 fn scrape_targets(home: &Home) -> Vec<(String, String)> {
@@ -82,6 +83,65 @@ fn every_series_exists_before_its_first_event() {
         assert!(new.is_empty(), "{target} exports new metrics: {new:#?}");
         let gone: Vec<_> = before.difference(&after).collect();
         assert!(gone.is_empty(), "{target} no longer exports {gone:#?}");
+    }
+}
+
+/// Returns the row that `docs/metrics.md` must have for each metric of a scrape.
+fn manual_rows(text: &str) -> BTreeSet<String> {
+    #[derive(Default)]
+    struct Metric<'a> {
+        kind: &'a str,
+        labels: BTreeSet<String>,
+        help: &'a str,
+    }
+    let label = Regex::new(r#"(\w+)="[^"]*""#).unwrap();
+    let mut metrics = BTreeMap::<&str, Metric<'_>>::new();
+    let mut current = "";
+    for line in text.lines() {
+        match line.splitn(4, ' ').collect::<Vec<_>>()[..] {
+            ["#", "HELP", name, help] => {
+                current = name;
+                metrics.entry(name).or_default().help = help;
+            }
+            ["#", "TYPE", name, kind] => metrics.entry(name).or_default().kind = kind,
+            _ => {
+                let labels = label.captures_iter(line).filter(|it| &it[1] != "le");
+                let labels = labels.map(|it| format!("`{}`", &it[1]));
+                metrics.entry(current).or_default().labels.extend(labels);
+            }
+        }
+    }
+    let row = |(name, Metric { kind, labels, help })| {
+        let labels = Vec::from_iter(labels).join(", ");
+        format!("| `{name}` | {kind} | {labels} | {help} |").replace("|  |", "| |")
+    };
+    metrics.into_iter().map(row).collect()
+}
+
+/// Returns the rows of all tables in the section of `docs/metrics.md` with this heading.
+fn documented_rows(heading: &str) -> BTreeSet<String> {
+    let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/metrics.md");
+    let manual = std::fs::read_to_string(manual).unwrap();
+    let section = manual.split("\n## ").find(|it| it.lines().next() == Some(heading));
+    let section = section.unwrap_or_else(|| panic!("no section `{heading}`"));
+    section.lines().filter(|line| line.starts_with("| `")).map(String::from).collect()
+}
+
+#[test]
+fn the_manual_lists_every_metric() {
+    let home = Home::with(3);
+    // This mode adds the metrics of TLS, and still accepts a scrape in plain text.
+    home.ok(&["cluster", "tls", "allow"]);
+    let targets = scrape_targets(&home);
+    for ((target, address), heading) in [(&targets[0], "Nodes"), (&targets[3], "The supervisor")] {
+        let exported = manual_rows(&scrape(address));
+        let documented = &documented_rows(heading) | &documented_rows("Nodes and the supervisor");
+        let missing: Vec<_> = exported.difference(&documented).collect();
+        let outdated: Vec<_> = documented.difference(&exported).collect();
+        assert!(
+            missing.is_empty() && outdated.is_empty(),
+            "for {target}, docs/metrics.md must add {missing:#?} and remove {outdated:#?}"
+        );
     }
 }
 
