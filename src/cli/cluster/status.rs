@@ -116,7 +116,7 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
         if tls == TlsMode::Off { String::new() } else { format!(", TLS {tls}") },
         durability(status.durability),
         slow(status.slow),
-        engine_versions(status),
+        foreign_engine(status),
     ))?;
 
     let head = [
@@ -179,9 +179,9 @@ fn durability(durability: Durability) -> String {
     }
 }
 
-fn engine_versions(status: &ClusterStatus) -> String {
-    let versions = engine::of_status(status).versions(status);
-    versions.iter().map(|version| format!(", {version}")).collect()
+fn foreign_engine(status: &ClusterStatus) -> String {
+    let label = engine::of_status(status).foreign_label(status);
+    label.map_or_else(String::new, |label| format!(", {label}"))
 }
 
 fn slow(slow: SlowMotion) -> String {

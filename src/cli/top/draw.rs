@@ -106,6 +106,7 @@ fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState, problems: Vec<Lin
     let total = view.total();
     let mut first = vec![
         Span::styled(status.name.to_string(), BOLD),
+        Span::styled(view.foreign_engine.map_or_else(String::new, |it| format!(" ({it})")), BOLD),
         Span::raw(match capabilities(view).stable_leader {
             false => format!(" BFT, view {}  ", status.term),
             true => format!(" {leader} leads, term {}  ", status.term),

@@ -10,6 +10,7 @@ use kvraft_chaos::client::ClientFault;
 use kvraft_control::health::{ClusterReport, known_match};
 use kvraft_control::{ClusterStatus, Event, NodeState, State, Throughput};
 use kvraft_health::HealthReport;
+use kvraft_supervisor::engine;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
@@ -54,6 +55,8 @@ pub enum Panel {
 pub struct ViewState {
     pub ascii: bool,
     pub status: Option<ClusterStatus>,
+    /// Name of the store that the nodes run, unless it is kvraft.
+    pub foreign_engine: Option<&'static str>,
     pub health: Option<HealthReport>,
     pub faults: Vec<Fault>,
     pub client_faults: Vec<ClientFault>,
@@ -82,6 +85,7 @@ impl ViewState {
         ViewState {
             ascii,
             status: None,
+            foreign_engine: None,
             health: None,
             faults: Vec::new(),
             client_faults: Vec::new(),
@@ -103,6 +107,9 @@ impl ViewState {
     pub fn update(&mut self, report: ClusterReport, faults: Vec<Fault>, events: Vec<Event>) {
         let ClusterReport { status, health } = report;
         self.health = Some(health);
+        let engine = engine::of_status(&status);
+        // The header has no room for the version.
+        self.foreign_engine = engine.foreign_label(&status).map(|_| engine.name());
         status.nodes.iter().for_each(|node| self.rates.update(node));
         if self.scroll_back > 0 {
             // Keep the position of a user who reads older events.

@@ -56,6 +56,14 @@ fn the_leader_is_paused_by_a_key_and_another_one_leads() {
 }
 
 #[test]
+#[ignore = "needs tmux and etcd"]
+fn the_header_names_the_engine_etcd() {
+    let home = Home::etcd(1);
+    let terminal = Terminal::run(&home, "top", "");
+    terminal.until("the engine is not named", |it| it.starts_with("default (etcd) node 1 leads"));
+}
+
+#[test]
 #[ignore = "needs tmux"]
 fn the_last_two_minutes_are_shown_from_the_start() {
     let home = Home::with(1);

@@ -100,6 +100,14 @@ impl dyn Engine {
         !self.missing_features().contains(&feature)
     }
 
+    /// Returns the engine for a headline, such as `etcd 3.5.30`, or `None` for kvraft. The versions
+    /// are known only while nodes run.
+    pub fn foreign_label(&self, status: &ClusterStatus) -> Option<String> {
+        let versions = self.versions(status);
+        let label = if versions.is_empty() { self.name().to_owned() } else { versions.join(", ") };
+        (self.name() != Kvraft.name()).then_some(label)
+    }
+
     /// Fails if the feature is missing. `what` is the user's way to ask for it.
     pub fn require(&self, feature: Feature, what: &str) -> Result<(), Unsupported> {
         match self.supports(feature) {
