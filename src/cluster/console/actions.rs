@@ -80,7 +80,9 @@ impl<T: std::fmt::Display> From<T> for WithText<T> {
 }
 
 /// Parses the body of a request, or returns the response for an invalid one.
-async fn read<T: DeserializeOwned>(request: Request<Incoming>) -> Result<T, Response<RouteBody>> {
+pub async fn read_body<T: DeserializeOwned>(
+    request: Request<Incoming>,
+) -> Result<T, Response<RouteBody>> {
     let body = Limited::new(request.into_body(), MAX_BODY).collect().await;
     let bytes: Bytes = match body {
         Ok(body) => body.to_bytes(),
@@ -111,7 +113,7 @@ async fn run_detached<T: 'static>(
 }
 
 pub async fn act(supervisor: Rc<dyn Backend>, request: Request<Incoming>) -> Response<RouteBody> {
-    let ActRequest { node, action, yes } = match read(request).await {
+    let ActRequest { node, action, yes } = match read_body(request).await {
         Ok(parsed) => parsed,
         Err(refusal) => return refusal,
     };
@@ -123,7 +125,7 @@ pub async fn inject(
     supervisor: Rc<dyn Backend>,
     request: Request<Incoming>,
 ) -> Response<RouteBody> {
-    let InjectRequest { injection, yes } = match read(request).await {
+    let InjectRequest { injection, yes } = match read_body(request).await {
         Ok(parsed) => parsed,
         Err(refusal) => return refusal,
     };
@@ -137,7 +139,7 @@ pub async fn inject(
 }
 
 pub async fn heal(supervisor: Rc<dyn Backend>, request: Request<Incoming>) -> Response<RouteBody> {
-    let HealRequest { faults } = match read(request).await {
+    let HealRequest { faults } = match read_body(request).await {
         Ok(parsed) => parsed,
         Err(refusal) => return refusal,
     };

@@ -3,11 +3,14 @@
 use futures::future::LocalBoxFuture;
 use tokio::sync::watch;
 
+use super::node_client::ClientPort;
 use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::ClusterConfig;
 use kvraft_control::health::ClusterReport;
-use kvraft_control::{Action, EndedFault, Event, HealResult, InjectionResult, Refused, Throughput};
+use kvraft_control::{
+    Action, ClusterStatus, EndedFault, Event, HealResult, InjectionResult, Refused, Throughput,
+};
 use kvraft_types::NodeId;
 
 pub type Reply<'a, T> = LocalBoxFuture<'a, Result<T, Refused>>;
@@ -15,6 +18,9 @@ pub type Reply<'a, T> = LocalBoxFuture<'a, Result<T, Refused>>;
 pub trait Backend {
     fn config(&self) -> &ClusterConfig;
     fn report(&self) -> ClusterReport;
+    /// Returns the name and version of the store that the nodes run, unless it is kvraft.
+    fn foreign_engine(&self, status: &ClusterStatus) -> Option<String>;
+    fn client_port(&self, node: NodeId) -> Result<ClientPort, Refused>;
     /// Returns the active faults, and those that ended recently.
     fn faults(&self) -> (Vec<Fault>, Vec<EndedFault>);
     /// Returns the active faults of named clients.

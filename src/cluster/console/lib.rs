@@ -1,4 +1,4 @@
-//! Web console on the supervisor's port, to watch the cluster and to inject faults.
+//! Web console on the supervisor's port, to watch the cluster, inject faults and use a key.
 //!
 //! # Access control
 //!
@@ -23,12 +23,15 @@
 //!
 //! Actions use the same code and safety checks as the command line (`actions`). Updates are pushed
 //! as they happen (`stream`). A page that does not read them is disconnected after a while, and
-//! until then it costs only a few buffered frames.
+//! until then it costs only a few buffered frames. Writes and reads go to one node, with the
+//! rights of the user that the page names (`data`).
 
 mod actions;
 mod auth;
 mod backend;
 mod chapter;
+mod data;
+mod node_client;
 mod page;
 mod response;
 pub mod site;
@@ -49,6 +52,7 @@ use response::{error_response, json, not_allowed};
 
 pub use auth::{Token, TokenError};
 pub use backend::{Backend, Reply};
+pub use node_client::ClientPort;
 
 const LOG_TARGET: &str = "kvraft::supervisor::console";
 
@@ -108,8 +112,10 @@ impl Console {
             ("/act", Method::POST) => actions::act(supervisor, request).await,
             ("/fault", Method::POST) => actions::inject(supervisor, request).await,
             ("/heal", Method::POST) => actions::heal(supervisor, request).await,
+            ("/put", Method::POST) => data::put(&*supervisor, request).await,
+            ("/get", Method::POST) => data::get(&*supervisor, request).await,
             ("/stream" | "/history" | "/throughput", _) => not_allowed("GET"),
-            ("/act" | "/fault" | "/heal", _) => not_allowed("POST"),
+            ("/act" | "/fault" | "/heal" | "/put" | "/get", _) => not_allowed("POST"),
             _ => error_response(StatusCode::NOT_FOUND, "the console has no such path"),
         }
     }

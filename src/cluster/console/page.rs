@@ -20,10 +20,11 @@ pub fn file(path: &str) -> Option<(&'static str, &'static str)> {
         return Some((HTML, include_str!("page/index.html")));
     }
     files! { path,
-        STYLE: "console.css";
-        SCRIPT: "console.js" "actions.js" "captions.js" "charts.js" "dom.js" "links.js"
-                "messages.js" "model.js" "net.js" "panels.js" "quorum.js" "ring.js"
-                "state_diff.js" "steps.js" "theme.js" "timeline.js";
+        STYLE: "console.css" "controls.css";
+        SCRIPT: "console.js" "actions.js" "captions.js" "charts.js" "data.js" "dom.js"
+                "failure.js" "links.js" "messages.js" "model.js" "net.js" "outcomes.js" "panels.js"
+                "quorum.js" "ring.js" "split.js" "state_diff.js" "steps.js" "theme.js"
+                "timeline.js";
     }
 }
 

@@ -59,6 +59,8 @@ struct StateUpdate {
     /// Problems that the picture of the nodes does not show.
     problems: Vec<String>,
     consensus: Algorithm,
+    /// Name and version of the store that the nodes run, unless it is kvraft.
+    foreign_engine: Option<String>,
     /// Nodes that have provably lied.
     convicted: Vec<NodeId>,
     /// Size of a quorum, by number of voters.
@@ -168,6 +170,7 @@ fn state(supervisor: &dyn Backend) -> StateUpdate {
     let (consensus, convicted) = (supervisor.config().consensus, cluster.convicted());
     let quorums = (0..=most).map(|voters| model.quorum(voters)).collect();
     let client_faults = supervisor.client_faults().into_iter().map(WithText::from).collect();
+    let foreign_engine = supervisor.foreign_engine(&cluster);
     let now = unix_millis();
     StateUpdate {
         now,
@@ -175,6 +178,7 @@ fn state(supervisor: &dyn Backend) -> StateUpdate {
         health: health.to_string(),
         problems,
         consensus,
+        foreign_engine,
         convicted,
         quorums,
         faults,

@@ -4,17 +4,19 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::daemon::Supervisor;
+use super::engine::Feature;
 use super::nodes::SupervisedNode;
 use super::state::StateFile;
 use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
-use kvraft_config::{Address, ClusterConfig};
-use kvraft_console::Reply;
+use kvraft_config::{Address, ClusterConfig, PeerEndpoint};
+use kvraft_console::{ClientPort, Reply};
 use kvraft_control::health::{ClusterReport, judge};
 use kvraft_control::{
-    Action, ClusterStatus, EndedFault, Event, HealResult, InjectionResult, NodeState, Retired,
-    State, Throughput,
+    Action, ClusterStatus, EndedFault, Event, HealResult, InjectionResult, NodeState, Refused,
+    Retired, State, Throughput,
 };
+use kvraft_net::tls::cluster_credentials;
 use kvraft_observe::{ProbeSource, TlsMetrics, VERSION};
 use kvraft_types::NodeId;
 
@@ -128,6 +130,33 @@ impl kvraft_console::Backend for Supervisor {
 
     fn report(&self) -> ClusterReport {
         Supervisor::report(self)
+    }
+
+    fn foreign_engine(&self, status: &ClusterStatus) -> Option<String> {
+        self.cluster.engine.foreign_label(status)
+    }
+
+    fn client_port(&self, node: NodeId) -> Result<ClientPort, Refused> {
+        let status = self.status_before_judgement();
+        let state = status.node(node).ok_or_else(|| format!("there is no node {node}"))?;
+        if let Some(remote) = &self.cluster.remote {
+            let place = remote.place(node)?.endpoint.place();
+            return Ok(ClientPort::Native { place, tls: remote.options.tls.clone() });
+        }
+        // Another program may have taken the port of a node that is down.
+        if state.pid.is_none() {
+            return Err(format!("node {node} is not running").into());
+        }
+        if !self.cluster.engine.supports(Feature::NativeApi) {
+            let address = state.grpc.ok_or_else(|| format!("node {node} serves no clients"))?;
+            return Ok(ClientPort::Grpc(address));
+        }
+        let tls = match state.client {
+            Address::Tcp(_) => cluster_credentials(&self.cluster.directory),
+            Address::Unix(_) => Ok(None),
+        };
+        let place = PeerEndpoint::Address(state.client.clone());
+        Ok(ClientPort::Native { place, tls: tls.map_err(|error| error.to_string())? })
     }
 
     fn faults(&self) -> (Vec<Fault>, Vec<EndedFault>) {

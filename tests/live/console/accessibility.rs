@@ -58,6 +58,10 @@ fn a_screen_reader_gets_roles_states_and_the_leader() {
     for (role, name) in [
         ("region", "the cluster"),
         ("region", "active faults"),
+        ("region", "write and read a key"),
+        ("combobox", "Through"),
+        ("textbox", "Key"),
+        ("textbox", "Value"),
         ("group", "event filters"),
         ("main", ""),
         ("heading", "What happened"),
@@ -116,11 +120,19 @@ fn the_keyboard_reaches_everything_with_visible_focus() {
     }
     let wanted = [
         "Skip to the ring of nodes",
+        "split-open",
         "heal-all",
         "theme",
         "keys",
         "✕",
         "node-1",
+        "data-node",
+        "data-key",
+        "data-value",
+        "data-write",
+        "data-read",
+        "data-stale",
+        "outcomes-box",
         "all",
         "elections",
         "members",
@@ -148,6 +160,19 @@ fn the_keyboard_reaches_everything_with_visible_focus() {
     assert!(items.iter().any(|name| name.starts_with("Cut")), "{items:?}");
     press(&mut page, "Escape", 27);
     assert_eq!(focused(&mut page), ("link-2-3".to_owned(), true));
+
+    // In the dialog for a split, arrow keys move a node to another group.
+    press(&mut page, "s", 83);
+    page.until("document.querySelector('#split').open");
+    assert!(focused(&mut page).1);
+    assert_eq!(accessible_names(&mut page, "radiogroup"), ["node 1", "node 2", "node 3"]);
+    press(&mut page, "Tab", 9);
+    press(&mut page, "ArrowRight", 39);
+    page.until("document.querySelector('#split-summary').textContent.startsWith('1 | 3 | 2')");
+    press(&mut page, "Escape", 27);
+    page.until("document.activeElement.id === 'link-2-3'");
+    press(&mut page, "w", 87);
+    assert_eq!(focused(&mut page), ("data-key".to_owned(), true));
 }
 
 /// Finds text smaller than 12 px, and touch targets smaller than 40 px.
@@ -162,7 +187,8 @@ const TOO_SMALL: &str = "(() => { \
       if (text === '' || it.closest('.unseen, noscript') || !it.getClientRects().length) continue; \
       if (parseFloat(style.fontSize) * scale < 11.99) found.push(`${text}: ${style.fontSize}`); \
     } \
-    for (const it of document.querySelectorAll('button, .node')) { \
+    for (const it of document.querySelectorAll( \
+        'button, .node, select, .fields input, #split-nodes label')) { \
       const box = it.getBoundingClientRect(); \
       if (box.width && Math.min(box.width, box.height) < 39.9) \
         found.push(`${it.id || it.textContent}: ${box.width} x ${box.height}`); \
@@ -192,6 +218,14 @@ fn on_a_phone_nothing_is_too_small_to_read_or_to_touch() {
     page.click("#heal-all");
     page.until("!document.querySelector('#receipt').hidden");
     assert_eq!(page.evaluate(TOO_SMALL), json!([]));
+    page.click("#data-write");
+    page.until("document.querySelector('#outcomes .result b')");
+    page.click("#split-open");
+    page.until("document.querySelector('#split').open");
+    assert_eq!(page.evaluate(TOO_SMALL), json!([]));
+    let right_edge = "document.querySelector('#split').getBoundingClientRect().right";
+    assert_eq!(page.evaluate(&format!("{right_edge} <= 390")), true);
+    page.click("#split-no");
     page.click("#keys");
     page.until("document.querySelector('#help').open");
     assert_eq!(page.evaluate(TOO_SMALL), json!([]));

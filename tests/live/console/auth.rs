@@ -39,7 +39,8 @@ fn the_console_requires_its_own_origin_and_token() {
         ),
     ];
     for (status, who, headers) in cases {
-        for line in [act, "GET /console/stream", "GET /console/history?before=9"] {
+        let reads = ["GET /console/stream", "GET /console/history?before=9", "POST /console/get"];
+        for line in [act, "POST /console/put"].into_iter().chain(reads) {
             let (got, body) = console.request(line, headers, pause);
             // HTTP/1.1 requires a Host header, so a request without one may also be malformed.
             assert!(got == *status || (got == 400 && *who == "no name"), "{who}: {got} {body}");

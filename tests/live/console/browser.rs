@@ -101,6 +101,24 @@ impl Browser {
         }
     }
 
+    /// Returns the text of the element that a selector matches.
+    pub fn text(&mut self, selector: &str) -> String {
+        let text = self.evaluate(&format!("document.querySelector({selector:?}).textContent"));
+        text.as_str().unwrap().to_owned()
+    }
+
+    /// Replaces the text of a field, key by key. `\r` is Enter.
+    pub fn type_into(&mut self, selector: &str, text: &str) {
+        self.click(selector);
+        self.evaluate("document.activeElement.select()");
+        for letter in text.chars().map(String::from) {
+            let key = if letter == "\r" { "Enter" } else { &letter };
+            let down = json!({ "type": "keyDown", "key": key, "text": letter });
+            self.command("Input.dispatchKeyEvent", down);
+            self.command("Input.dispatchKeyEvent", json!({ "type": "keyUp", "key": key }));
+        }
+    }
+
     /// Opens the target of a link. After a click, the next command could still reach the old page.
     pub fn follow(&mut self, selector: &str) {
         let url = self.evaluate(&format!("document.querySelector({selector:?}).href"));

@@ -20,7 +20,10 @@ pub type HttpResponse = (u16, String);
 
 impl Console {
     pub fn of(home: &Home) -> Console {
-        let url = home.json(&["console"])["url"].as_str().unwrap().to_owned();
+        Console::at(home.json(&["console"])["url"].as_str().unwrap())
+    }
+
+    pub fn at(url: &str) -> Console {
         let (rest, token) = url.split_once("/console#token=").unwrap();
         let address = rest.strip_prefix("http://").unwrap().to_owned();
         Console { address, token: token.to_owned() }

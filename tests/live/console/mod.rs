@@ -7,8 +7,11 @@ mod page;
 
 mod api;
 mod auth;
+mod controls;
+mod data;
 mod learn;
 mod open_browser;
 mod performance;
 mod pictures;
+mod script_failure;
 mod slow_motion;

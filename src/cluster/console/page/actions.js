@@ -34,7 +34,9 @@ const oneWay = (a, b) => ({ these: [{ from: String(a), to: String(b), both: fals
 const onLink = (links, policy) => ({ kind: "link", links, policy });
 
 export class Actions {
-  constructor() {
+  // `useKey(node)` is called when the user wants to write or read through a node.
+  constructor(useKey) {
+    this.useKey = useKey;
     this.menu = byId("menu");
     this.duration = null;
     this.view = null;
@@ -91,6 +93,7 @@ export class Actions {
     return [
       title(`node ${id}`, node.leads ? "Without this leader, the others elect a new one." : ""),
       ...acts,
+      this.item("Write or read", "a key", { "data-use": "key" }, () => this.useKey(id)),
       title("Inject a fault"),
       this.item("Isolate", "cuts all its links", { "data-fault": "isolate" }, () =>
         this.inject(isolate)),
@@ -173,9 +176,9 @@ export class Actions {
     if (answer) notice(`node ${node}: ${action} is under way`, "done");
   }
 
-  async inject(wish) {
+  async inject(wish, duration = this.duration) {
     const injection = { wish, by: "console" };
-    if (this.duration !== null) injection.duration_millis = this.duration;
+    if (duration !== null) injection.duration_millis = duration;
     const answer = await this.ask("/console/fault", { injection, yes: false });
     if (!answer) return;
     if (answer.warning) notice(answer.warning, "warning");

@@ -2,12 +2,14 @@
 
 import { Actions } from "./actions.js";
 import { Charts } from "./charts.js";
+import { DataPanel } from "./data.js";
 import { byId, clock, setHidden, setText } from "./dom.js";
 import { Rates, isSlow, phaseOf, viewOf } from "./model.js";
 import { follow, takeToken, throughput } from "./net.js";
 import { Panels } from "./panels.js";
 import { setQuorums } from "./quorum.js";
 import { Ring } from "./ring.js";
+import { SplitDialog } from "./split.js";
 import { Steps } from "./steps.js";
 import { otherTheme, startTheme } from "./theme.js";
 import { Timeline } from "./timeline.js";
@@ -18,7 +20,9 @@ const TICK = 1000;
 class Page {
   constructor() {
     this.rates = new Rates();
-    this.actions = new Actions();
+    this.data = new DataPanel();
+    this.actions = new Actions((node) => this.data.choose(node));
+    this.split = new SplitDialog((wish, duration) => this.actions.inject(wish, duration));
     this.ring = new Ring((about, at) => this.actions.open(about, at));
     this.panels = new Panels((ids) => this.actions.heal(ids));
     this.charts = new Charts();
@@ -59,12 +63,11 @@ class Page {
   }
 
   async connected() {
-    try {
-      this.charts.remember(await throughput());
-      this.draw();
-    } catch {
-      // Without earlier samples, the charts start when the page opened.
-    }
+    // Without earlier samples, the charts start when the page opened.
+    const samples = await throughput().catch(() => null);
+    if (samples === null) return;
+    this.charts.remember(samples);
+    this.draw();
   }
 
   up() {
@@ -98,6 +101,8 @@ class Page {
     if (this.fresh && !this.offline) this.charts.sample(view, this.rates);
     this.fresh = false;
     this.actions.update(view);
+    this.data.update(view);
+    this.split.update(view);
     this.ring.update(view, this.rates);
     this.panels.update(view);
     this.charts.update(view);
@@ -117,12 +122,19 @@ function listenToKeys(page) {
     "?": () => byId("help").showModal(),
     t: otherTheme,
     h: () => byId("heal-all").click(),
+    s: () => byId("split-open").click(),
+    w: () => byId("data-key").focus(),
   };
   document.addEventListener("keydown", (event) => {
     if (event.ctrlKey || event.altKey || event.metaKey) return;
     if (document.querySelector("dialog[open]") || !byId("menu").hidden) return;
+    if (event.target.matches?.("input, select")) return;
     if (/^[1-9]$/.test(event.key)) page.ring.focus(Number(event.key));
-    else keys[event.key]?.();
+    else if (event.key in keys) {
+      // Otherwise the letter would be typed into a field that gets the focus.
+      event.preventDefault();
+      keys[event.key]();
+    }
   });
   byId("keys").addEventListener("click", keys["?"]);
   byId("help-close").addEventListener("click", () => byId("help").close());
@@ -133,6 +145,7 @@ function lock() {
 }
 
 function begin() {
+  byId("starting")?.remove();
   startTheme();
   if (!takeToken()) return lock();
   const page = new Page();

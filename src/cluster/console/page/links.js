@@ -3,7 +3,8 @@
 import { Keyed, draw, millis, percent, rate, setAttribute, setAttributes, setText } from "./dom.js";
 import { combineFaults, linkKey } from "./model.js";
 
-// Up to this number of nodes, all links show their figures at once.
+// Up to this number of nodes, all links show their figures at once. On a narrow screen they would
+// cover the cards.
 const FEW = 3;
 
 // Labels use a monospace font, so their size is known without a layout.
@@ -27,7 +28,8 @@ export class Links {
     this.labels.keep([...this.ends.keys()]);
   }
 
-  place(places) {
+  place(places, narrow) {
+    this.narrow = narrow;
     for (const [key, [a, b]] of this.ends) {
       const [from, to] = [places.get(a), places.get(b)];
       const line = { x1: from.x, y1: from.y, x2: to.x, y2: to.y };
@@ -80,7 +82,7 @@ export class Links {
   }
 
   updateLabel(element, key, [a, b], found, flows) {
-    const looked = this.many <= FEW || this.looksAt(key);
+    const looked = (this.many <= FEW && !this.narrow) || this.looksAt(key);
     const lines = found.label === "" ? [] : [found.label];
     if (looked) lines.push(flowText(a, b, flows.there), flowText(b, a, flows.back));
     const { texts, box } = element.parts;

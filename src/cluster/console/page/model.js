@@ -35,6 +35,7 @@ export function viewOf(state, now, offline) {
     offline,
     slow: isSlow(cluster),
     byzantine: isByzantine(state),
+    engine: state.foreign_engine ?? null,
     cluster,
     health: state.health,
     problems: offline ? [] : state.problems,

@@ -115,7 +115,13 @@ async function listen(on, heard) {
     const frames = new Frames((kind, data) => {
       heard();
       on.up();
-      on[kind]?.(JSON.parse(data));
+      const parsed = JSON.parse(data);
+      try {
+        on[kind]?.(parsed);
+      } catch (error) {
+        // The page has failed, not the stream, and must not blame the supervisor.
+        reportError(error);
+      }
     });
     await pump(response.body.getReader(), frames, watch);
     return response.status;

@@ -36,6 +36,8 @@ export class Panels {
   head(view) {
     const { cluster } = view;
     setText(byId("name"), cluster.name);
+    setHidden(byId("engine"), view.engine === null);
+    setText(byId("engine"), view.engine === null ? "" : `engine ${view.engine}`);
     setHidden(byId("slow"), !view.slow);
     setText(byId("slow"), `slow motion ${cluster.slow}x`);
     if (view.byzantine) useByzantineLabels();

@@ -92,7 +92,7 @@ export class Ring {
       const [left, top] = [x - (CARD.width / 2) * scale, y - (CARD.height / 2) * scale];
       setAttribute(this.cards.get(id), "transform", `translate(${left} ${top}) scale(${scale})`);
     });
-    this.links.place(this.places);
+    this.links.place(this.places, narrow);
   }
 
   updateCard(element, node, view) {

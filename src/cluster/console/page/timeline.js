@@ -139,16 +139,13 @@ export class Timeline {
     const room = MOST - this.list.childElementCount;
     if (this.loading || room <= 0 || this.first === Infinity) return;
     this.loading = true;
-    try {
-      const events = await olderEvents(this.first);
-      this.steady(() => this.list.prepend(...events.slice(-room).map(line)));
-      if (events.length > 0) this.first = events.slice(-room)[0].sequence;
-      setHidden(this.older, events.length === 0);
-    } catch {
-      // The user can retry with the button, and the banner shows the problem.
-    } finally {
-      this.loading = false;
-    }
+    // After a failure the user can retry with the button, and the banner shows the problem.
+    const events = await olderEvents(this.first).catch(() => null);
+    this.loading = false;
+    if (events === null) return;
+    this.steady(() => this.list.prepend(...events.slice(-room).map(line)));
+    if (events.length > 0) this.first = events.slice(-room)[0].sequence;
+    setHidden(this.older, events.length === 0);
   }
 }
 

@@ -1,0 +1,99 @@
+//! Client that sends a page's write or read to exactly one node.
+//!
+//! # What can go wrong
+//!
+//! - An ordinary client moves to the leader, so a write "through" a node of the minority would
+//!   succeed on the other side. This client knows only one address.
+//! - With TLS, a node takes the name in the certificate as the user, and the supervisor's
+//!   certificate for clients is that of `root`. The console's token would then open all keys. So
+//!   this client always sends a login token with a certificate, which makes the node ignore the
+//!   name.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use kvraft_client::{Client, ClientError, EndpointState, Options};
+use kvraft_config::{ClusterConfig, PeerEndpoint};
+use kvraft_net::login::{Login, PLACEHOLDER_TOKEN, token_or_log_in};
+use kvraft_net::tls::Credentials;
+use kvraft_store_client::{EtcdStore, StoreClient};
+use kvraft_types::NodeId;
+
+/// Time limit for a request. A node without a quorum uses all of it before it refuses.
+const TIMEOUT_MILLIS: u64 = 3000;
+
+/// Upper bound of the time limit, which grows in slow motion.
+const MAX_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Place at which one node serves clients.
+pub enum ClientPort {
+    /// The native API.
+    Native { place: PeerEndpoint, tls: Option<Credentials> },
+    /// etcd's API, for a node that has no other.
+    Grpc(SocketAddr),
+}
+
+/// Reason why nothing was sent to a node.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    #[error("cannot reach node {node}: {why}")]
+    Unreachable { node: NodeId, why: String },
+    #[error("another node answers at the address of node {0}")]
+    OtherNode(NodeId),
+}
+
+/// Connects to `node`. The client acts as the user of `login`, or else as nobody.
+pub async fn connect(
+    config: &ClusterConfig,
+    node: NodeId,
+    port: ClientPort,
+    login: Option<Login>,
+) -> Result<StoreClient, ConnectError> {
+    let timeout = Duration::from_millis(config.timings.slow.stretch(TIMEOUT_MILLIS));
+    let timeout = timeout.min(MAX_TIMEOUT);
+    let unreachable = |why| ConnectError::Unreachable { node, why };
+    match port {
+        ClientPort::Native { place, tls } => {
+            let login = match login {
+                None if tls.is_some() => {
+                    Some(with_token(Login::new("", ""), PLACEHOLDER_TOKEN).await)
+                }
+                login => login,
+            };
+            let options = Options { timeout, ..Options::default() };
+            let client = Client::connect_to_cluster(Some(config.id), &[place], options, tls).await;
+            let client = client.map_err(|error| unreachable(connect_problem(&error)))?;
+            if client.place_of(node).await.is_none() {
+                return Err(ConnectError::OtherNode(node));
+            }
+            client.set_login(login);
+            Ok(StoreClient::Kvraft(client))
+        }
+        ClientPort::Grpc(address) => {
+            let options = kvraft_etcd_client::Options { timeout, ..Default::default() };
+            let client = kvraft_etcd_client::Client::new([address.to_string()], options);
+            Ok(StoreClient::Etcd(EtcdStore::new(client.map_err(unreachable)?.with_login(login))))
+        }
+    }
+}
+
+/// Makes a new `login` try `token` before its password.
+pub async fn with_token(login: Login, token: Bytes) -> Login {
+    let Ok(_) = token_or_log_in(&login, async || Ok::<_, std::convert::Infallible>(token)).await;
+    login
+}
+
+/// Returns the token of `login`, if it has one.
+pub async fn token_of(login: &Login) -> Option<Bytes> {
+    token_or_log_in(login, async || Err(())).await.ok()
+}
+
+fn connect_problem(error: &ClientError) -> String {
+    let endpoint = error.details().and_then(|details| details.endpoints.first());
+    match endpoint.map(|endpoint| &endpoint.state) {
+        Some(EndpointState::Down(why)) if !why.is_empty() => why.clone(),
+        _ => "it does not answer".to_owned(),
+    }
+}
