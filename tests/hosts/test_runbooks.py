@@ -55,8 +55,8 @@ def steps(page):
             if last.startswith(MARK):
                 kept = len(found[-1][1])
         last = passage
-    is_skipped = lambda heading: any(page == at and heading.startswith(it) for at, it in SKIPPED)
-    return [(name, "\n".join(blocks)) for name, blocks in found if blocks and not is_skipped(name)]
+    skipped = tuple(heading for at, heading in SKIPPED if at == page)
+    return [(name, "\n".join(it)) for name, it in found if it and not name.startswith(skipped)]
 
 
 @unittest.skipUnless(IS_ROOT, "booting systemd needs root")

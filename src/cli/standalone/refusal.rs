@@ -1,5 +1,7 @@
 //! Refusals of commands that cannot work with endpoints. Each names what does work there.
 
+use tracing::Level;
+
 use super::files::{audit_arguments, log_arguments};
 use super::hosts::{Host, Hosts};
 use super::service::Services;
@@ -9,9 +11,9 @@ use crate::cluster::{self, Cluster};
 use crate::failure::Failure;
 use crate::node::Node;
 use crate::snapshot::Snapshot;
-use crate::{Command, Global};
-use kvraft_control::Action;
-use tracing::Level;
+use crate::{Command, Global, connection, follower};
+use kvraft_chaos::NodeSelector;
+use kvraft_control::{Action, State};
 
 const MANUAL: &str = "for clusters on other machines, see docs/deploy.md";
 
@@ -114,7 +116,7 @@ pub fn of_local_command(global: &Global, command: &Command) -> Failure {
         Command::Certs(certs) if certs.dir.is_none() => {
             vec!["name the directory of `kvctl certs hosts` instead: --dir pki".to_owned()]
         }
-        Command::Replay(replay) if crate::connection::parse_node(&replay.what).is_ok() => {
+        Command::Replay(replay) if connection::parse_node(&replay.what).is_ok() => {
             services.run_kvctl("its host", &["replay", data])
         }
         Command::Ops(_) => {
@@ -145,7 +147,7 @@ pub async fn of_node_command(global: &Global, hosts: &Hosts, command: &Node) -> 
         Node::Resume(_) => Action::Resume,
         Node::Restart(_) => Action::Restart,
     };
-    let selected = match selected_hosts(global, hosts, command).await {
+    let selected = match selected_hosts(global, hosts, command, action).await {
         Ok(selected) => selected,
         Err(failure) => return failure,
     };
@@ -165,6 +167,7 @@ async fn selected_hosts<'a>(
     global: &Global,
     hosts: &'a Hosts,
     command: &Node,
+    action: Action,
 ) -> Result<Vec<&'a Host>, Failure> {
     if !hosts.knows_members() {
         return Ok(hosts.all().iter().collect());
@@ -175,11 +178,18 @@ async fn selected_hosts<'a>(
     | Node::Pause(targets)
     | Node::Resume(targets)
     | Node::Restart(targets)) = command;
-    let status = cluster::status(global).await?;
+    let supervisor = cluster::supervisor(global).await?;
+    let status = supervisor.status().await?;
+    // From here, a node that is stopped or paused only looks silent.
+    let brings_back = matches!(action, Action::Start | Action::Resume);
+    let preferred = if brings_back { State::Unresponsive } else { State::Running };
     let mut selected = Vec::new();
     for selector in targets.targets.iter().flat_map(|nodes| &nodes.0) {
         let nodes = match selector {
-            kvraft_chaos::NodeSelector::Node(node) => [*node].into(),
+            NodeSelector::Node(follower::PLACEHOLDER) => {
+                [follower::pick(&supervisor, preferred).await?].into()
+            }
+            NodeSelector::Node(node) => [*node].into(),
             role => {
                 status.view().select(&[*role], status.fault_model()).map_err(Failure::failed)?
             }

@@ -219,7 +219,8 @@ fn the_doctor_checks_the_cluster_and_each_host() {
     assert_says(&hosts.run("doctor"), 0, "these checks are of this machine");
 
     hosts.nodes.pop();
-    assert_eq!(verdicts(&hosts, "doctor SSH", "cluster"), "warn");
+    // That node may have been the leader.
+    wait_until("the cluster is degraded", || verdicts(&hosts, "doctor SSH", "cluster") == "warn");
     assert_says(&hosts.run("doctor -o name SSH"), 1, &format!("{}/node\n", hosts.names[2]));
     hosts.nodes.clear();
     fs::write(hosts.file(0, ".dead"), "").unwrap();
@@ -256,6 +257,7 @@ fn each_refusal_names_the_command_that_works() {
         ("audit --denied", 1, format!("kvctl audit --denied --lines=50 --ssh {name}\n")),
         ("node restart leader", 1, format!("ssh {name} systemctl restart kvraft\n")),
         ("node kill 1", 1, format!("kubectl delete pod {name} --now\n")),
+        ("node kill follower", 1, "this cluster has no follower".to_owned()),
         ("node kill 2", 2, "there is no node 2".to_owned()),
         ("member add", 1, "--set replicas=3\n".to_owned()),
         ("cluster down", 1, format!("ssh {name} systemctl stop kvraft\n")),
