@@ -17,7 +17,12 @@ pub struct Completions {
 
 pub fn run(command: &Completions) -> CommandResult {
     let mut text = Vec::new();
-    clap_complete::generate(command.shell, &mut command_line::with_short_forms(), "kvctl", &mut text);
+    clap_complete::generate(
+        command.shell,
+        &mut command_line::with_short_forms(),
+        "kvctl",
+        &mut text,
+    );
     output::write(&text)?;
     Ok(0)
 }
