@@ -13,9 +13,10 @@ use kvraft_net::tls::{TlsFiles, cluster_mode};
 /// Open the live console in the browser
 ///
 /// The supervisor serves the console only on this machine. It shows the nodes in a ring, their
-/// replication, active faults and their effects, and past events. Nodes and links can be broken and
-/// healed from the picture. The address contains the access token for these actions: anyone who has
-/// it can do everything you can. The token changes every seven days.
+/// replication, active faults and their effects, and past events. It can break and heal nodes and
+/// links, split the nodes into groups, and write and read a key through a chosen node. The address
+/// contains the access token for these actions: anyone who has it can do everything you can. The
+/// token changes every seven days.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

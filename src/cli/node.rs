@@ -142,14 +142,10 @@ pub async fn run(global: &Global, command: Node) -> CommandResult {
 
 /// Says that killed nodes come back, which users of `docker kill` do not expect.
 fn explain_restart(global: &Global, nodes: &[NodeId]) -> String {
-    let manager = match global.remote.attachment {
-        Some(_) => "the host",
-        None => "the supervisor",
-    };
     let ids: Vec<_> = nodes.iter().map(NodeId::to_string).collect();
     let them = if ids.len() == 1 { "it" } else { "them" };
     let command = format!("kvctl{} chaos kill {}", global.flag(), ids.join(","));
-    format!("{manager} restarts {them}; to keep {them} down until `heal`: {command}")
+    format!("the supervisor restarts {them}; to keep {them} down until `heal`: {command}")
 }
 
 async fn resolve_follower(

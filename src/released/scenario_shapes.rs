@@ -170,6 +170,7 @@ pub fn to_current(scenario: &Scenario) -> current::Scenario {
         at: step.at,
         line: step.line,
         trigger: step.moment,
+        calls: None,
         text: step.text,
         lasts: step.lasts,
         flap: step.flap,

@@ -19,7 +19,7 @@ def chaos_test(*arguments):
 )
 def test_example(name, finding):
     program = ["--", sys.executable, Path(__file__).parent / "examples" / f"{name}.py"]
-    found = chaos_test("--seed", "1", "--runs", "60", *program)
+    found = chaos_test("--seed", "1", *program)
     assert found["verdict"] == "failed", found
     assert finding in [it["kind"] for it in found["findings"]], found
     corrected = chaos_test("--scenario", found["scenario"], *program, "--fixed")

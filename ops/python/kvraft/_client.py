@@ -96,6 +96,14 @@ class Client:
         """Holds renewals back until the client's leases have expired."""
         return self._inject("expire-leases", {})
 
+    def revoke_leases(self) -> Fault:
+        """Revokes the client's leases at once, as an operator could."""
+        return self._inject("revoke-leases", {})
+
+    def half_open(self, **options: Unpack[Counted]) -> Fault:
+        """Silences the one connection that carries the next event of a watch."""
+        return self._inject("half-open", options)
+
     def _inject(self, kind: str, options: Mapping[str, Any], *values: object) -> Fault:
         flags = [f"--{name}={value}" for name, value in options.items() if name != "seconds"]
         arguments = ["client", kind, self.name, *values, *flags]

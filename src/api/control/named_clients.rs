@@ -23,6 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub enum ClientsRequest {
     Status,
     Add(String),
+    AddAt { name: String, first_port: u16 },
     Record(Recording),
     Inject { injection: ClientInjection, yes: bool, token: Option<String> },
 }
@@ -101,6 +102,17 @@ pub async fn add(
 /// Same as [`add`], but with the node of each address.
 pub async fn add_by_node(supervisor: &SupervisorClient, name: &str) -> Result<Ports, ControlError> {
     call(supervisor, ClientsRequest::Add(name.to_owned())).await
+}
+
+/// Creates a client whose port for the first node is `first_port`. The other nodes count up from
+/// it.
+pub async fn add_at(
+    supervisor: &SupervisorClient,
+    name: &str,
+    first_port: u16,
+) -> Result<Vec<SocketAddr>, ControlError> {
+    let request = ClientsRequest::AddAt { name: name.to_owned(), first_port };
+    Ok(call::<Ports>(supervisor, request).await?.into_values().collect())
 }
 
 /// Records the calls of all named clients from now on. [`status`] flushes the file.

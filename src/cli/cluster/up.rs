@@ -54,8 +54,8 @@ pub struct Up {
     /// Transport between nodes, and from clients to nodes (for a new cluster; default: unix)
     #[arg(long, value_name = "unix|tcp")]
     pub transport: Option<Transport>,
-    /// Durability of writes (for a new cluster); with anything but fsync, acknowledged writes can
-    /// be lost
+    /// Durability of writes (for a new cluster); with `none`, a power failure loses acknowledged
+    /// writes
     #[arg(long, value_name = "fsync|fsync-drop-unsynced|none")]
     pub durability: Option<Durability>,
     /// Require TLS and client certificates on every TCP port (for a new cluster)

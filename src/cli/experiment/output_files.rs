@@ -116,9 +116,15 @@ pub(crate) fn create_run_directory(all: &Path, seed: u64) -> Result<PathBuf, Fai
             fs::remove_dir_all(old).map_err(failed)?;
         }
     }
-    let new = all.join(format!("{}-seed-{seed}", unix_millis()));
-    fs::create_dir(&new).map_err(failed)?;
-    Ok(new)
+    // Another command with the same seed may start in the same millisecond.
+    let mut millis = unix_millis();
+    loop {
+        let new = all.join(format!("{millis}-seed-{seed}"));
+        match fs::create_dir(&new) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => millis += 1,
+            created => return created.map(|()| new).map_err(failed),
+        }
+    }
 }
 
 /// Creates a file before the run, so that an unwritable path is detected early.

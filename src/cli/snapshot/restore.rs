@@ -81,7 +81,7 @@ pub struct Restore {
         default_value_if("engine", "etcd", "tcp")
     )]
     pub transport: Transport,
-    /// Durability of writes; with anything but fsync, acknowledged writes can be lost
+    /// Durability of writes; with `none`, a power failure loses acknowledged writes
     #[arg(long, value_name = "fsync|fsync-drop-unsynced|none", default_value = "fsync")]
     pub durability: Durability,
     /// Require TLS and client certificates on every TCP port

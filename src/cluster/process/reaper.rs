@@ -41,6 +41,8 @@ pub async fn run(program: &OsString, arguments: &[OsString]) -> io::Result<u8> {
         }
     }
     signal_descendants(Signal::SIGTERM)?;
+    // A paused process handles no signal.
+    signal_descendants(Signal::SIGCONT)?;
     let start = Instant::now();
     // A process of another user cannot be killed.
     while reap(child, &mut code) && start.elapsed() < 2 * GRACE {
@@ -65,8 +67,27 @@ fn reap(child: Pid, code: &mut Option<u8>) -> bool {
     }
 }
 
+/// Sends a signal to all processes of the command that `reaper` runs.
+pub fn signal_command(reaper: &crate::Process, signal: crate::Signal) -> io::Result<()> {
+    let signal = match signal {
+        crate::Signal::Terminate => Signal::SIGTERM,
+        crate::Signal::Kill => Signal::SIGKILL,
+        crate::Signal::Pause => Signal::SIGSTOP,
+        crate::Signal::Continue => Signal::SIGCONT,
+    };
+    // The pid of a reaper that has been collected may belong to another process.
+    match reaper.identity.is_alive()? {
+        true => signal_below(reaper.pid() as i32, signal),
+        false => Ok(()),
+    }
+}
+
 fn signal_descendants(signal: Signal) -> io::Result<()> {
-    for pid in crate::descendants::of(Pid::this().as_raw())? {
+    signal_below(Pid::this().as_raw(), signal)
+}
+
+fn signal_below(ancestor: i32, signal: Signal) -> io::Result<()> {
+    for pid in crate::descendants::of(ancestor)? {
         // The process may have just exited.
         let _ = kill(Pid::from_raw(pid), signal);
     }

@@ -1,12 +1,12 @@
 //! State of a named client and of its connections.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use tokio::sync::{Notify, Semaphore};
 
-use crate::faults::Faults;
+use crate::faults::{Claim, Faults};
 use crate::leases::Leases;
 use crate::recorder::Recorder;
 use crate::tls::RelayTls;
@@ -73,8 +73,16 @@ pub struct Connection {
     pub client: Rc<Client>,
     pub node: NodeId,
     pub upstream: Upstream,
+    pub control: Rc<LinkControl>,
+}
+
+/// Faults that a call can bring on its whole connection.
+#[derive(Default)]
+pub struct LinkControl {
     /// Resets the connection when notified.
-    pub reset: Rc<Notify>,
+    pub reset: Notify,
+    /// Fault that keeps the connection silent.
+    pub silenced_by: Cell<Option<FaultId>>,
 }
 
 impl Connection {
@@ -92,6 +100,22 @@ impl Connection {
     /// Returns the fault that keeps responses from reaching the client, if there is one.
     pub fn response_cut(&self) -> Option<FaultId> {
         let faults = self.client.faults.on_link(self.node, Direction::Responses);
-        faults.iter().find(|it| it.kind() == ClientFaultKind::Cut).map(|it| it.fault.id)
+        let cut = faults.iter().find(|it| it.kind() == ClientFaultKind::Cut);
+        cut.map(|it| it.fault.id).or(self.control.silenced_by.get())
+    }
+
+    /// Holds the bytes of this connection until the claimed fault ends.
+    pub fn silence(&self, mut claim: Claim) {
+        claim.fire();
+        self.control.silenced_by.set(Some(claim.active.fault.id));
+        let control = self.control.clone();
+        let client = self.client.clone();
+        tokio::task::spawn_local(async move {
+            claim.active.until_off().await;
+            control.silenced_by.set(None);
+            client.faults.changes.notify();
+            // The fault counts as active for as long as its claim exists.
+            drop(claim);
+        });
     }
 }

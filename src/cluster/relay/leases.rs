@@ -1,7 +1,8 @@
-//! The leases of a client, and the fault that lets them expire.
+//! The leases of a client, and the faults that end them.
 //!
-//! The relay never revokes a lease. etcd guarantees its whole time, and a correct program may rely
-//! on that. The relay holds the renewals back instead, until the node reports the lease as gone.
+//! etcd guarantees the whole time of a lease, and a correct program may rely on that. For an
+//! expiry, the relay therefore holds the renewals back until the node reports the lease as gone. A
+//! revocation is a fault with a name of its own.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ use tonic::Status;
 use crate::faults::ActiveFault;
 use crate::upstream::{POLL_INTERVAL, Target, unavailable};
 use kvraft_chaos::FaultId;
+use kvraft_chaos::client::ClientFaultKind;
 use kvraft_process::Notifier;
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_text::unix_millis;
@@ -77,6 +79,11 @@ impl Leases {
                 .await?;
             if lease.granted_ttl == 0 {
                 leases.remove(&id);
+            } else if fault.kind() == ClientFaultKind::RevokeLeases {
+                let request = pb::LeaseRevokeRequest { id };
+                let path = "/etcdserverpb.Lease/LeaseRevoke";
+                upstream.call::<()>(path, token.clone(), request).await?;
+                leases.remove(&id);
             } else {
                 fault.note.replace(Some(format!("lease {id:x} has {} s left", lease.ttl)));
                 sleep(POLL_INTERVAL).await;
@@ -86,8 +93,8 @@ impl Leases {
     }
 }
 
-/// Lets the client's current leases expire, or its next one if it has none.
-pub async fn expire(leases: Rc<Leases>, fault: Rc<ActiveFault>) {
+/// Ends the client's current leases, or its next one if it has none.
+pub async fn end(leases: Rc<Leases>, fault: Rc<ActiveFault>) {
     let run = async {
         loop {
             fault.note.replace(Some("the client has no lease".to_owned()));

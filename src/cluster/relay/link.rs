@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout_at};
 
-use crate::client::Client;
+use crate::client::{Client, LinkControl};
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFaultKind, Direction};
 use kvraft_net::carry::{PIECES_PER_SECOND, carry};
@@ -23,6 +23,7 @@ pub struct Link {
     pub node: NodeId,
     /// Faults that have counted this connection.
     pub fired: RefCell<BTreeSet<FaultId>>,
+    pub control: Rc<LinkControl>,
 }
 
 impl Link {
@@ -41,7 +42,8 @@ impl Link {
     pub async fn admit(&self, direction: Direction, arrived: Instant, bytes: usize) -> usize {
         let (mut changes, start) = (self.client.faults.changes.subscribe(), Instant::now());
         loop {
-            let mut is_cut = self.client.shared.config.borrow().paused.contains(&self.node);
+            let mut is_cut = self.client.shared.config.borrow().paused.contains(&self.node)
+                || self.control.silenced_by.get().is_some();
             let (mut due, mut rate) = (arrived, u64::MAX);
             for active in self.client.faults.on_link(self.node, direction) {
                 match active.kind() {

@@ -10,11 +10,10 @@ use futures::FutureExt;
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, DuplexStream};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::Notify;
 use tokio::task::{JoinHandle, JoinSet, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::client::{Client, Connection};
+use crate::client::{Client, Connection, LinkControl};
 use crate::link::{Link, is_refused};
 use crate::upstream::Target;
 use crate::{LOG_TARGET, calls};
@@ -63,7 +62,12 @@ async fn accept(client: &Rc<Client>, node: NodeId, listener: TcpListener) {
             continue;
         };
         client.traffic.borrow_mut().connections += 1;
-        let link = Link { client: client.clone(), node, fired: RefCell::default() };
+        let link = Link {
+            client: client.clone(),
+            node,
+            fired: RefCell::default(),
+            control: Rc::default(),
+        };
         spawn_local(async move {
             if let Err(error) = serve_until_reset(&link, stream).await {
                 tracing::debug!(target: LOG_TARGET, %error, "a connection ended");
@@ -75,17 +79,17 @@ async fn accept(client: &Rc<Client>, node: NodeId, listener: TcpListener) {
 async fn serve_until_reset(link: &Link, stream: TcpStream) -> io::Result<()> {
     let _permit = link.client.connections.try_acquire().map_err(io::Error::other)?;
     stream.set_nodelay(true)?;
-    let (socket, reset) = (SockRef::from(&stream).try_clone()?, Rc::new(Notify::new()));
+    let socket = SockRef::from(&stream).try_clone()?;
     tokio::select! {
         biased;
         () = link.until_reset() => {}
-        () = reset.notified() => {}
-        ended = serve(link, stream, reset.clone()) => return ended,
+        () = link.control.reset.notified() => {}
+        ended = serve(link, stream) => return ended,
     }
     socket.set_linger(Some(Duration::ZERO))
 }
 
-async fn serve(link: &Link, stream: TcpStream, reset: Rc<Notify>) -> io::Result<()> {
+async fn serve(link: &Link, stream: TcpStream) -> io::Result<()> {
     // A cut must also stop the TLS handshake, which takes place outside of the link.
     link.admit(Direction::Requests, Instant::now(), 1).await;
     let (client, node) = (link.client.clone(), link.node);
@@ -101,7 +105,7 @@ async fn serve(link: &Link, stream: TcpStream, reset: Rc<Notify>) -> io::Result<
     };
     let (outer, inner) = tokio::io::duplex(4 * CHUNK_BYTES);
     let mut task = JoinSet::new();
-    task.spawn_local(forward(inner, protocol, target, (client, node), reset));
+    task.spawn_local(forward(inner, protocol, target, (client, node), link.control.clone()));
 
     let certificate = stream.remote();
     let (from_client, to_client) = tokio::io::split(stream);
@@ -123,7 +127,7 @@ async fn forward(
     protocol: Protocol,
     target: Target,
     (client, node): (Rc<Client>, NodeId),
-    reset: Rc<Notify>,
+    control: Rc<LinkControl>,
 ) -> io::Result<()> {
     if protocol == Protocol::CapnProto {
         let mut upstream = target.dial(protocol).await?;
@@ -131,7 +135,7 @@ async fn forward(
     }
     let policy = OriginPolicy::new(&client.shared.config.borrow().access);
     let (upstream, mut driver) = target.connect().await?;
-    let connection = Rc::new(Connection { client, node, upstream, reset });
+    let connection = Rc::new(Connection { client, node, upstream, control });
     let calls = Rc::new(move |request| calls::answer(connection.clone(), request).boxed_local());
     let scheme = target.scheme();
     let pages = Rc::new(move |request| target.clone().fetch(request).boxed_local());

@@ -73,8 +73,9 @@ impl Relay {
             faults.extend(client.faults.all());
             let own = config.faults.iter().filter(|it| it.spec.client == *name).collect();
             for fault in client.faults.replace(own) {
-                if fault.kind() == ClientFaultKind::ExpireLeases {
-                    spawn_local(leases::expire(client.leases.clone(), fault.clone()));
+                let kind = fault.kind();
+                if matches!(kind, ClientFaultKind::ExpireLeases | ClientFaultKind::RevokeLeases) {
+                    spawn_local(leases::end(client.leases.clone(), fault.clone()));
                 }
                 faults.push(fault);
             }

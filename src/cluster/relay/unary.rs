@@ -114,7 +114,7 @@ async fn hold(
 
 async fn lose(connection: &Connection, reset: bool) -> Answer {
     if reset {
-        connection.reset.notify_one();
+        connection.control.reset.notify_one();
     }
     sleep(REQUEST_TIMEOUT).await;
     Err(timed_out())

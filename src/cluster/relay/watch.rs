@@ -28,7 +28,7 @@ use crate::client::{Connection, cost};
 use crate::faults::Claim;
 use crate::upstream::{Head, POLL_INTERVAL, Responses, token};
 use kvraft_chaos::FaultId;
-use kvraft_chaos::client::ClientFaultKind::{CompactWatch, StallWatch};
+use kvraft_chaos::client::ClientFaultKind::{CompactWatch, HalfOpen, StallWatch};
 use kvraft_control::call_record::{WATCH, WATCH_CANCEL, WATCH_EVENTS, recorded_text};
 use kvraft_grpc::proxy::framed;
 use kvraft_schema::pb::etcdserverpb::{self as pb, watch_request::RequestUnion};
@@ -134,11 +134,18 @@ impl WatchStream {
             return None;
         }
         let events = || response.events.iter().filter_map(|event| event.kv.as_ref());
-        let claim = client.faults.claim(self.connection.node, |spec| {
-            (spec.kind == StallWatch || (spec.kind == CompactWatch && !watch.is_fragmented))
-                && !is_held
-                && events().any(|it| selects_range(spec, &it.key, &[]))
+        let mut claim = client.faults.claim(self.connection.node, |spec| {
+            let applies = match spec.kind {
+                StallWatch => true,
+                CompactWatch => !watch.is_fragmented,
+                HalfOpen => self.connection.control.silenced_by.get().is_none(),
+                _ => false,
+            };
+            applies && !is_held && events().any(|it| selects_range(spec, &it.key, &[]))
         });
+        if let Some(claim) = claim.take_if(|claim| claim.active.kind() == HalfOpen) {
+            self.connection.silence(claim);
+        }
         if is_held || claim.is_some() {
             let permit = client.shared.held_bytes.clone().try_acquire_many_owned(cost(&bytes)).ok();
             self.overflow = self.overflow.or(permit.is_none().then_some(id));

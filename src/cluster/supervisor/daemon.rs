@@ -154,6 +154,9 @@ impl Supervisor {
             }
             _ if let Err(why) = self.cluster.check_up() => return Err(why.into()),
             ClientsRequest::Add(name) => json!(clients.add(&name).await?),
+            ClientsRequest::AddAt { name, first_port } => {
+                json!(clients.add_at(&name, first_port).await?)
+            }
             ClientsRequest::Record(recording) => {
                 self.cluster.state_mut().clients.recording = recording;
                 json!(clients.sync().await.map(drop)?)

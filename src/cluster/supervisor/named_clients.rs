@@ -6,6 +6,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -60,6 +61,32 @@ impl NamedClients {
         self.sync().await?;
         self.cluster.wait_until_saved().await;
         Ok(self.cluster.state().clients.ports.get(name).cloned().unwrap_or_default())
+    }
+
+    /// Gives a client consecutive ports. Fails if another process has one of them.
+    pub async fn add_at(&self, name: &str, first_port: u16) -> Result<Ports, String> {
+        let nodes = self.add(name).await?;
+        let mut wanted = Ports::new();
+        for (index, id) in nodes.into_keys().enumerate() {
+            let port = u16::try_from(usize::from(first_port) + index)
+                .map_err(|_| format!("the ports from {first_port} on exceed 65535"))?;
+            wanted.insert(id, (Ipv4Addr::LOCALHOST, port).into());
+        }
+        let is_used = |address: &&SocketAddr| {
+            let ports = &self.cluster.state().clients.ports;
+            ports.iter().any(|(other, it)| other != name && it.values().any(|it| it == *address))
+        };
+        if let Some(address) = wanted.values().find(is_used) {
+            return Err(format!("{address} already belongs to another client"));
+        }
+        self.cluster.state_mut().clients.ports.insert(name.to_owned(), wanted.clone());
+        self.cluster.mark_dirty();
+        // The relay gets another port for each one that it cannot open.
+        let opened = self.add(name).await?;
+        match wanted.iter().find(|(id, address)| opened.get(id) != Some(address)) {
+            Some((_, address)) => Err(format!("{address} is taken by another process")),
+            None => Ok(opened),
+        }
     }
 
     pub async fn status(&self) -> Result<ClientsStatus, String> {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::command_line::{CommandLine, SelectorParser};
 use super::diagnostic::Diagnostic;
 use super::fault_commands::{self, Body, Build, FaultCommand, ParsedFault, Values};
+use super::program::ServiceFault;
 use super::spanned::SpannedText;
 use kvraft_chaos::client::ClientInjection;
 use kvraft_chaos::{FaultSpec, NodeSelector};
@@ -19,6 +20,8 @@ pub enum StepAction {
     Fault(FaultSpec),
     /// Injects a fault into named clients.
     ClientFault(ClientInjection),
+    /// Injects a fault into a service of the program under test.
+    ServiceFault(ServiceFault),
     /// Ends all faults.
     Heal,
     Admin(AdminStep),
@@ -26,7 +29,7 @@ pub enum StepAction {
 
 impl StepAction {
     pub(crate) fn is_fault(&self) -> bool {
-        matches!(self, StepAction::Fault(_) | StepAction::ClientFault(_))
+        matches!(self, Self::Fault(_) | Self::ClientFault(_) | Self::ServiceFault(_))
     }
 }
 
@@ -79,6 +82,7 @@ pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepA
     let admin = |request| Ok(StepAction::Admin(request));
     match verb.text {
         "heal" => line.finish().map(|()| StepAction::Heal),
+        "service" => ServiceFault::parse(line).map(StepAction::ServiceFault),
         "node" => admin(node(line, reader)?),
         "leader" => admin(leader(line, reader)?),
         "member" => admin(member(line, reader)?),
@@ -92,7 +96,8 @@ pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepA
             })
         }
         unknown => {
-            let others = ["heal", "node", "leader", "member", "snapshot", "compact", "defrag"];
+            let others =
+                ["heal", "node", "leader", "member", "snapshot", "compact", "defrag", "service"];
             let all: Vec<_> = fault_commands::all().map(|it| it.name).chain(others).collect();
             let error = verb.error(format!("`{unknown}` is not a valid action"));
             let mut guess = error.near(unknown, all.iter().copied());

@@ -36,6 +36,7 @@ pub mod fault_commands;
 pub mod lint;
 pub mod model;
 mod parse;
+pub mod program;
 pub mod scheduler;
 pub mod spanned;
 mod table_reader;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::action::{AdminStep, StepAction};
 use super::command_line::Mentions;
 use super::expectation::Expectation;
+use super::program::CallCondition;
 use super::trigger::Trigger;
 use super::workload_kind::WorkloadKind;
 use kvraft_chaos::Flap;
@@ -61,6 +62,8 @@ pub struct Step {
     /// Line number, from 1.
     pub line: usize,
     pub trigger: Trigger,
+    /// Calls that take the place of the trigger's condition.
+    pub calls: Option<CallCondition>,
     pub action: StepAction,
     /// Text of the action in the file.
     pub text: String,
@@ -74,6 +77,11 @@ pub struct Step {
 }
 
 impl Step {
+    /// Returns true if only `kvctl chaos test` can run the step.
+    pub fn needs_program(&self) -> bool {
+        self.calls.is_some() || matches!(self.action, StepAction::ServiceFault(_))
+    }
+
     pub(crate) fn is_fault(&self) -> bool {
         self.action.is_fault()
     }

@@ -9,6 +9,7 @@ use super::action::{self, StepAction};
 use super::command_line::SelectorParser;
 use super::diagnostic::{Diagnostic, Source};
 use super::model::{Expected, Scenario, Step, Workload};
+use super::program::CallCondition;
 use super::table_reader::{TableReader, TomlString, WithSpan};
 use super::trigger::{self, Condition, Trigger};
 use super::workload_kind::WorkloadKind;
@@ -179,7 +180,7 @@ fn step<'t>(
 ) -> Step {
     let mut nested = Vec::new();
     let mut fields = TableReader::new(source.text, "step", table, at.clone(), diagnostics);
-    let trigger = parse_trigger(&mut fields);
+    let (trigger, calls) = parse_trigger(&mut fields);
     let text = fields.text("do");
     let step_action = text.as_ref().map(|text| {
         action::parse(text.word(), reader).unwrap_or_else(|diagnostic| {
@@ -207,6 +208,7 @@ fn step<'t>(
         line: source.place(at.start).line,
         at: text.as_ref().map_or(at, TomlString::span),
         trigger,
+        calls,
         action: step_action,
         text: text.map_or_else(String::new, |text| text.text),
         lasts: lasts.map(|(lasts, _)| lasts),
@@ -234,7 +236,7 @@ fn check_fault_only_keys(
     }
 }
 
-fn parse_trigger(fields: &mut TableReader<'_, '_>) -> Trigger {
+fn parse_trigger(fields: &mut TableReader<'_, '_>) -> (Trigger, Option<CallCondition>) {
     let at = fields.any_time("at");
     let when = fields.text("when");
     let wait = fields.any_time("wait");
@@ -242,15 +244,19 @@ fn parse_trigger(fields: &mut TableReader<'_, '_>) -> Trigger {
         let diagnostic = Diagnostic::new(span.clone(), "a step has `at` or `when`, not both");
         fields.report(diagnostic.help("`wait` is added to either"));
     }
-    let condition = match (at, when) {
-        (Some((at, _)), _) => Condition::At(at),
-        (None, Some(text)) => trigger::parse(text.word()).unwrap_or_else(|diagnostic| {
-            fields.report(text.locate_error(diagnostic));
-            Condition::Next
-        }),
-        (None, None) => Condition::Next,
+    let parse_when = |word| match CallCondition::parse(word) {
+        Some(calls) => Ok((Condition::Next, Some(calls?))),
+        None => Ok((trigger::parse(word)?, None)),
     };
-    Trigger { condition, wait: wait.map_or(Duration::ZERO, |(wait, _)| wait) }
+    let (condition, calls) = match (at, &when) {
+        (Some((at, _)), _) => (Condition::At(at), None),
+        (None, Some(text)) => parse_when(text.word()).unwrap_or_else(|diagnostic| {
+            fields.report(text.locate_error(diagnostic));
+            (Condition::Next, None)
+        }),
+        (None, None) => (Condition::Next, None),
+    };
+    (Trigger { condition, wait: wait.map_or(Duration::ZERO, |(wait, _)| wait) }, calls)
 }
 
 fn expected(

@@ -42,10 +42,11 @@ impl StepScheduler {
 
     /// Returns the index of the step that must begin now.
     pub fn due(&mut self, scenario: &Scenario, observation: &ClusterObservation) -> Option<usize> {
-        let trigger = scenario.steps.get(self.next)?.trigger;
+        let step = scenario.steps.get(self.next)?;
+        let trigger = step.trigger;
         let since = |seen: u64, before: u64| seen.saturating_sub(before);
         let is_met = match trigger.condition {
-            Condition::Next => true,
+            Condition::Next => step.calls.is_none(),
             Condition::At(at) => observation.now >= at,
             Condition::Ready => observation.ready,
             Condition::LeaderChanges => since(observation.elections, self.before.elections) > 0,
@@ -64,6 +65,11 @@ impl StepScheduler {
         is_due.then_some(self.next)
     }
 
+    /// Records that the calls for which the next step waits have been made.
+    pub fn calls_made(&mut self, now: Duration) {
+        self.met.get_or_insert(now);
+    }
+
     /// Records that the step that was due has begun.
     pub fn begun(&mut self, observation: &ClusterObservation) {
         *self =
@@ -78,9 +84,10 @@ impl StepScheduler {
     /// Returns the index of the next step, with the reason why it has not begun.
     pub fn waits_for(&self, scenario: &Scenario) -> Option<(usize, String)> {
         let step = scenario.steps.get(self.next)?;
-        let why = match &self.refused {
-            Some(why) => why.clone(),
-            None => format!("it waits for {}", step.trigger.condition),
+        let why = match (&self.refused, &step.calls) {
+            (Some(why), _) => why.clone(),
+            (None, Some(calls)) => format!("it waits for {calls}"),
+            (None, None) => format!("it waits for {}", step.trigger.condition),
         };
         Some((self.next, why))
     }

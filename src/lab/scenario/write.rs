@@ -26,6 +26,7 @@ pub fn steps_to_toml(scenario: &Scenario) -> String {
     ]);
     for step in &scenario.steps {
         let condition = match step.trigger.condition {
+            _ if let Some(calls) = &step.calls => ("when", Some(calls.to_string().into())),
             Condition::At(at) => ("at", Some(time(at))),
             Condition::Writes(count) => ("when", Some(format!("{count} writes").into())),
             other => ("when", PHRASES.iter().find(|it| it.1 == other).map(|it| it.0.into())),

@@ -76,6 +76,7 @@ pub mod nemesis;
 pub mod node_endpoints;
 mod partial_recovery;
 pub mod planned_operation;
+pub mod program_link;
 pub mod properties;
 mod recovery;
 pub mod report;

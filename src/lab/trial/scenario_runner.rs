@@ -9,6 +9,7 @@
 //!   in the background, and its result is reported as soon as it is known.
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use super::check::{TrialCheck, Unmet};
 use super::history_handle::HistoryHandle;
 use super::maintenance;
 use super::nemesis::InjectedFault;
+use super::program_link::ProgramLink;
 use kvraft_chaos::client::ClientInjection;
 use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection};
 use kvraft_checker::history::{Call, History, Operation, Outcome};
@@ -43,7 +45,8 @@ pub type TimedMessage = (Duration, String);
 /// Active fault of the scenario.
 struct ActiveStepFault {
     step: usize,
-    id: FaultId,
+    /// `None` for the fault of a service, which the supervisor does not know.
+    id: Option<FaultId>,
     ends: Duration,
     what: String,
 }
@@ -77,6 +80,9 @@ pub struct LiveScenarioRunner {
     stopped: BTreeSet<NodeId>,
     admin_tasks: Vec<JoinHandle<()>>,
     messages: (mpsc::UnboundedSender<String>, mpsc::UnboundedReceiver<String>),
+    program: Option<Rc<ProgramLink>>,
+    /// Calls for which the next step waits that were made before the previous step began.
+    earlier_calls: u64,
 }
 
 impl LiveScenarioRunner {
@@ -120,7 +126,21 @@ impl LiveScenarioRunner {
             stopped: BTreeSet::new(),
             admin_tasks: Vec::new(),
             messages: mpsc::unbounded_channel(),
+            program: None,
+            earlier_calls: 0,
         })
+    }
+
+    /// Lets the steps refer to a program under test.
+    pub(crate) fn link(&mut self, program: Rc<ProgramLink>) {
+        self.program = Some(program);
+    }
+
+    /// Returns the calls so far for which the next step waits, and their required number.
+    fn awaited_calls(&self) -> Option<(u64, u64)> {
+        let (next, _) = self.scheduler.waits_for(&self.scenario)?;
+        let condition = self.scenario.steps[next].calls.as_ref()?;
+        Some((self.program.as_ref()?.count(condition), condition.count))
     }
 
     /// Returns the time since the start.
@@ -160,7 +180,7 @@ impl LiveScenarioRunner {
         let now = self.elapsed();
         // A fault with a count ends before its time.
         for ended in named.client_faults.iter().filter(|it| it.ended_millis.is_some()) {
-            for fault in self.faults.iter_mut().filter(|it| it.id == ended.id) {
+            for fault in self.faults.iter_mut().filter(|it| it.id == Some(ended.id)) {
                 fault.ends = fault.ends.min(now);
                 let injected = self.injected_faults.iter_mut().filter(|it| it.id == Some(ended.id));
                 injected.for_each(|it| it.ended = it.ended.min(self.history_handle.now()));
@@ -168,11 +188,16 @@ impl LiveScenarioRunner {
         }
         self.observe(&status, now, messages);
         self.end_faults(now, messages);
+        if self.awaited_calls().is_some_and(|(made, count)| made >= self.earlier_calls + count) {
+            self.scheduler.calls_made(now);
+        }
+        // The relay sees only named clients, and the revisions omit writes that change nothing.
+        let revisions = self.program.as_ref().map_or(0, |program| program.revisions.get());
         let observation = ClusterObservation {
             now,
             ready: self.is_ready(&status, now),
             elections: self.elections,
-            writes: self.history_handle.progress().writes + named.writes(),
+            writes: self.history_handle.progress().writes + named.writes().max(revisions),
             faults: self.faults.len(),
         };
         let scenario = Arc::clone(&self.scenario);
@@ -183,6 +208,7 @@ impl LiveScenarioRunner {
                     self.timeline.is_ready(self.last_change, false);
                     self.timeline.begun(index, self.last_change);
                     self.scheduler.begun(&observation);
+                    self.earlier_calls = self.awaited_calls().map_or(0, |(made, _)| made);
                 }
                 Err(ControlError::Refused(it)) => self.scheduler.refused(it.why),
                 Err(error) => return Err(error),
@@ -244,6 +270,16 @@ impl LiveScenarioRunner {
             StepAction::ClientFault(injection) => {
                 self.inject_into_clients(index, step, injection.clone(), messages).await?;
             }
+            StepAction::ServiceFault(fault) => {
+                let millis = self.millis_of(step);
+                let until = Instant::now() + Duration::from_millis(millis);
+                if !self.program.as_ref().is_some_and(|program| program.inject(fault, until)) {
+                    let why = format!("service {} is not running", fault.service);
+                    return Err(ControlError::Refused(why.into()));
+                }
+                let until_millis = Some(self.unix_millis() + millis);
+                self.track(index, (None, until_millis), fault.to_string(), &[], messages);
+            }
             StepAction::Heal => {
                 self.heal().await?;
                 messages.push((self.elapsed(), "all faults are healed".to_owned()));
@@ -295,7 +331,13 @@ impl LiveScenarioRunner {
                 (injected.fault, injected.unheard)
             }
         };
-        self.track(index, (fault.id, fault.until_millis), fault.to_string(), &unheard, messages);
+        self.track(
+            index,
+            (Some(fault.id), fault.until_millis),
+            fault.to_string(),
+            &unheard,
+            messages,
+        );
         Ok(())
     }
 
@@ -316,7 +358,13 @@ impl LiveScenarioRunner {
         }
         let begun = named_clients::inject(client, &injection, self.yes, None).await?;
         let until_millis = begun.client_faults.first().and_then(|fault| fault.until_millis);
-        self.track(index, (begun.id, until_millis), begun.describe(), &begun.unheard, messages);
+        self.track(
+            index,
+            (Some(begun.id), until_millis),
+            begun.describe(),
+            &begun.unheard,
+            messages,
+        );
         Ok(())
     }
 
@@ -326,11 +374,15 @@ impl LiveScenarioRunner {
         (step.lasts.map_or(left, |lasts| lasts.min(left)).as_millis() as u64).max(1)
     }
 
+    fn unix_millis(&self) -> u64 {
+        self.history_handle.began_unix_millis() + self.history_handle.now() / 1_000_000
+    }
+
     /// Records the fault that step `index` has injected.
     fn track(
         &mut self,
         index: usize,
-        (id, until_millis): (FaultId, Option<u64>),
+        (id, until_millis): (Option<FaultId>, Option<u64>),
         what: String,
         unheard: &[NodeId],
         messages: &mut Vec<TimedMessage>,
@@ -341,14 +393,12 @@ impl LiveScenarioRunner {
         messages.extend(unheard.map(|message| (self.elapsed(), message)));
         // The nodes end the fault at a fixed Unix time, so its remaining duration is computed from
         // that.
-        let unix_millis =
-            self.history_handle.began_unix_millis() + self.history_handle.now() / 1_000_000;
-        let left = until_millis.map_or(0, |until| until.saturating_sub(unix_millis));
+        let left = until_millis.map_or(0, |until| until.saturating_sub(self.unix_millis()));
         let ends = self.elapsed() + Duration::from_millis(left);
         self.injected_faults.push(InjectedFault {
             kind: step.text.split(' ').next().unwrap_or_default().to_owned(),
             what: what.clone(),
-            id: Some(id),
+            id,
             begun: self.history_handle.now(),
             ended: self.history_handle.now() + left * 1_000_000,
             refused: None,
@@ -400,14 +450,19 @@ impl LiveScenarioRunner {
     async fn heal(&mut self) -> Result<(), ControlError> {
         let now = self.elapsed();
         let Some(client) = &self.client else { return Ok(()) };
+        self.program.iter().for_each(|program| program.heal());
         while let Some(fault) = self.faults.last() {
-            match client.heal(&[fault.id]).await {
+            let healed = match fault.id {
+                Some(id) => client.heal(&[id]).await.map(drop),
+                None => Ok(()),
+            };
+            match healed {
                 // The fault has ended by itself meanwhile.
-                Ok(_) | Err(ControlError::Refused(_)) => {
+                Ok(()) | Err(ControlError::Refused(_)) => {
                     self.timeline.ended(fault.step, now);
                     let trial_nanos = self.history_handle.now();
                     for injected_fault in
-                        self.injected_faults.iter_mut().filter(|it| it.id == Some(fault.id))
+                        self.injected_faults.iter_mut().filter(|it| it.id == fault.id)
                     {
                         injected_fault.ended = injected_fault.ended.min(trial_nanos);
                     }

@@ -94,6 +94,21 @@ fn a_renewed_lease_expires_but_not_before_its_time() {
 }
 
 #[test]
+fn a_long_lease_is_revoked_at_once() {
+    Fixture::new(1).run(async |it, app| {
+        let grant = pb::LeaseGrantRequest { ttl: 3600, id: 7 };
+        app.call::<_, pb::LeaseGrantResponse>("/etcdserverpb.Lease/LeaseGrant", grant)
+            .await
+            .unwrap();
+        it.ok("lease grant 3600 --id 8");
+        it.ok("chaos client revoke-leases app");
+        it.ok("chaos wait 1 --ended");
+        let left = it.ok("lease list -o name");
+        assert!(left.lines().count() == 1 && left.trim().ends_with('8'), "{left}");
+    });
+}
+
+#[test]
 fn held_writes_are_bounded() {
     Fixture::new(1).run(async |it, app| {
         it.ok("chaos client hold-write app --count all --late 1h");

@@ -84,6 +84,108 @@ fn values_are_recorded_only_on_request() {
 }
 
 #[test]
+fn a_fault_is_not_blamed_for_what_an_earlier_run_has_left() {
+    let home = Home::new();
+    let script = format!("until {WRITE}; do :; done; mkdir results");
+    let result = test(&home, 1, "-n 1 --faults error", &script);
+    assert_eq!(result["verdict"], "fails-without-faults");
+    assert!(result["summary"].as_str().unwrap().contains("no fault is to blame"), "{result}");
+}
+
+#[test]
+fn giving_up_at_an_error_does_not_end_the_search() {
+    let home = Home::new();
+    let options = "-n 1 --runs 2 --jobs 2 --faults lose-request";
+    let script = "kvctl lease grant 60 --timeout 3s";
+    let result = test(&home, 4, options, script);
+    assert_eq!(result["failure"], "gave-up", "{result}");
+    assert_eq!(result["failures"][0]["runs"], 2, "{result}");
+    let allowed = test(&home, 0, &format!("{options} --allow-giving-up"), script);
+    assert_eq!(allowed["coverage"]["phases"][0]["tried"], 2, "{allowed}");
+}
+
+#[test]
+#[ignore = "needs curl"]
+fn a_finding_is_reported_if_the_command_passes_and_can_fail_it() {
+    let home = Home::new();
+    let script = r#"until curl -s $ETCDCTL_ENDPOINTS/v3/kv/put -fd '{"key":"aw=="}'; do :; done"#;
+    let passed = test(&home, 0, "-n 1 --runs 1", script);
+    assert_eq!(passed["suspicious"][0]["kind"], "applied-twice", "{passed}");
+    let failed = test(&home, 4, "-n 1 --runs 1 --fail-on-findings", script);
+    assert!(read(&failed, "junit").contains("<failure"));
+    assert!(read(&failed, "scenario").contains("lose-response"));
+}
+
+#[test]
+fn a_call_triggers_the_fault_of_a_service_which_ends_before_the_final_check() {
+    let home = Home::new();
+    let step = "[[step]]\nwhen = '1 LeaseGrant call by app'\ndo = 'service kill a'\nfor = '1m'";
+    fs::write(home.path().join("s.toml"), format!("{HEAD}{step}")).unwrap();
+    // Each run has its own home. The first one finds no file `second`, and expects no fault.
+    let service =
+        "a=echo $$ >$KVRAFT_HOME/new; mv $KVRAFT_HOME/new $KVRAFT_HOME/pid; exec sleep 300";
+    let script = "until pid=$(cat $KVRAFT_HOME/pid); do sleep 0.05; done; kvctl lease grant 60
+        if [ -e second ]; then while kill -0 $pid; do sleep 0.05; done; fi; touch second";
+    let check = "until kill -0 $(cat $KVRAFT_HOME/pid); do sleep 0.05; done; echo converged";
+    let mut command = home.command(&words("chaos test -o json --scenario s.toml --timeout 30s"));
+    command.args(["--service", service, "--final-check", check, "--", "sh", "-c", script]);
+    let output = decode_output(command.current_dir(home.path()).output().unwrap());
+    assert_eq!(output.code, 0, "{}{}", output.out, output.err);
+    let result: Value = serde_json::from_str(&output.out).unwrap();
+    assert_eq!(result["runs"][1]["faults"], json!([{ "what": "service kill a", "fired": true }]));
+    assert!(read(&result, "report").contains("<td>converged"));
+
+    let file = home.path().join("s.toml");
+    let file = file.to_str().unwrap();
+    for line in ["chaos run --up", "sim --scenario"] {
+        let error = home.fails(2, &[&words(line)[..], &[file]].concat());
+        assert!(error.contains("kvctl chaos test --scenario"), "{error}");
+    }
+    let error = home.fails(2, &["chaos", "test", "--scenario", file, "--", "true"]);
+    assert!(error.contains("there is no service `a`"), "{error}");
+}
+
+#[test]
+fn a_service_that_exits_and_a_taken_port_are_reported_as_that() {
+    let home = Home::new();
+    let result = test(&home, 1, "-n 1 --service a=false", "sleep 300");
+    assert!(
+        result["summary"].as_str().unwrap().contains("service a exited with code 1"),
+        "{result}"
+    );
+
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let line = format!("chaos test -n 1 --client-port {port} -- true");
+    let error = home.fails(1, &words(&line));
+    assert!(error.contains(&format!("127.0.0.1:{port} is taken")), "{error}");
+}
+
+#[test]
+fn no_service_stays_paused_after_an_interrupted_or_killed_test() {
+    for signal in [Signal::SIGINT, Signal::SIGKILL] {
+        let home = Home::new();
+        let step = "[[step]]\nwhen = '1 LeaseGrant call by a'\ndo = 'service pause a'\nfor = '1m'";
+        fs::write(home.path().join("s.toml"), format!("{HEAD}{step}")).unwrap();
+        let service = "a=echo $$ >new; mv new pid; kvctl lease grant 60; exec sleep 300";
+        let script = "if [ -e second ]; then sleep 300; fi; kvctl lease grant 60; touch second";
+        let mut command = home.command(&words("chaos test --scenario s.toml --junit out.xml"));
+        command.args(["--service", service, "--", "sh", "-c", script]).current_dir(home.path());
+        let mut child = command.spawn().unwrap();
+        let service = || {
+            let pid = fs::read_to_string(home.path().join("pid")).ok()?;
+            Identity::of(pid.trim().parse().unwrap()).unwrap()
+        };
+        wait_until("the service is not paused", || service().is_some_and(|it| it.is_stopped()));
+        kill(Pid::from_raw(child.id() as i32), signal).unwrap();
+        child.wait().unwrap();
+        wait_until("the service is left", || service().is_none());
+        let junit = fs::read_to_string(home.path().join("out.xml")).unwrap();
+        assert_eq!(junit.contains("without faults"), signal == Signal::SIGINT);
+    }
+}
+
+#[test]
 fn no_descendant_outlives_an_interrupted_or_killed_test() {
     for signal in [Signal::SIGINT, Signal::SIGKILL] {
         let home = Home::new();

@@ -6,7 +6,7 @@ use tonic::Code;
 
 use super::Fixture;
 use crate::support::etcd_client::watch_stream::key;
-use crate::support::etcd_client::{assert_error, get};
+use crate::support::etcd_client::{Client, assert_error, get};
 
 #[test]
 fn a_stalled_watch_keeps_its_order_and_stops_no_other() {
@@ -24,6 +24,22 @@ fn a_stalled_watch_keeps_its_order_and_stops_no_other() {
         );
         it.ok("chaos heal");
         assert_eq!(stream.revisions(2).await, held);
+    });
+}
+
+#[test]
+fn only_the_connection_of_a_watch_is_half_open() {
+    Fixture::new(1).run(async |it, app| {
+        let mut stream = app.watch(false).await.unwrap();
+        stream.create_and_wait(key("a")).await;
+        let other = Client::connect(&it.endpoints[0]).await;
+        it.ok("chaos client half-open app");
+        let held = other.set("a", "1").await;
+        it.ok("chaos wait 1");
+        it.unanswered(app.range(get("a"))).await;
+        assert_eq!(other.range(get("a")).await.unwrap().kvs[0].mod_revision, held);
+        it.ok("chaos heal");
+        assert_eq!(stream.revisions(1).await, [held]);
     });
 }
 

@@ -13,7 +13,7 @@ const MAX_NAME_BYTES: usize = 40;
 const MAX_KEY_BYTES: usize = 1024;
 
 /// Names of the kinds, as in `kvctl chaos client`.
-pub const CLIENT_KINDS: [&str; 12] = [
+pub const CLIENT_KINDS: [&str; 14] = [
     "cut",
     "reset",
     "refuse",
@@ -26,6 +26,8 @@ pub const CLIENT_KINDS: [&str; 12] = [
     "stall-watch",
     "compact-watch",
     "expire-leases",
+    "half-open",
+    "revoke-leases",
 ];
 
 /// Effect of a fault. `kvctl chaos client KIND --help` has the details.
@@ -67,6 +69,10 @@ pub enum ClientFaultKind {
     CompactWatch,
     /// Renewals are held back until the client's leases have expired.
     ExpireLeases,
+    /// The connection that carries the next event of a watch goes silent. Others still work.
+    HalfOpen,
+    /// The client's leases are revoked, as by an operator.
+    RevokeLeases,
 }
 
 impl ClientFaultKind {
@@ -84,11 +90,17 @@ impl ClientFaultKind {
             Self::StallWatch => "stall-watch",
             Self::CompactWatch => "compact-watch",
             Self::ExpireLeases => "expire-leases",
+            Self::HalfOpen => "half-open",
+            Self::RevokeLeases => "revoke-leases",
         }
     }
 
     fn is_countable(self) -> bool {
-        default_method(self).is_some() || self == Self::CompactWatch
+        default_method(self).is_some() || matches!(self, Self::CompactWatch | Self::HalfOpen)
+    }
+
+    fn ends_leases(self) -> bool {
+        matches!(self, Self::ExpireLeases | Self::RevokeLeases)
     }
 }
 
@@ -156,7 +168,7 @@ impl ClientFaultSpec {
     /// Returns the fault with the defaults of `kvctl chaos client`. A fault of calls fires once.
     pub fn new(client: impl Into<String>, kind: ClientFaultKind) -> ClientFaultSpec {
         let (nodes, except, method, key, prefix, skip) = Default::default();
-        let count = (kind.is_countable() || kind == ClientFaultKind::ExpireLeases).then_some(1);
+        let count = (kind.is_countable() || kind.ends_leases()).then_some(1);
         let (client, direction) = (client.into(), Direction::Both);
         ClientFaultSpec { client, kind, nodes, except, direction, method, key, prefix, skip, count }
     }
@@ -220,7 +232,7 @@ pub fn validate(spec: &mut ClientFaultSpec) -> Result<(), String> {
         ("skip", spec.skip > 0, is_selective),
         ("count", spec.count != ClientFaultSpec::new("", kind).count, kind.is_countable()),
         ("direction", spec.direction != Direction::Both, is_directed),
-        ("nodes", spec.nodes.len() + spec.except.len() > 0, kind != ExpireLeases),
+        ("nodes", spec.nodes.len() + spec.except.len() > 0, !kind.ends_leases()),
     ] {
         if is_set && !is_allowed {
             return Err(format!("`{}` takes no {field}", kind.name()));

@@ -31,6 +31,7 @@ use kvraft_trial::engine_fit::check_engine;
 use kvraft_trial::experiment::Experiment;
 use kvraft_trial::experiment::cluster::RunningCluster;
 use kvraft_trial::experiment::watchdog::SupervisorWatchdog;
+use kvraft_trial::program_link::check_without_program;
 use kvraft_trial::scenario_faults::{self, ScenarioFaults, ScenarioResult};
 use kvraft_trial::{Trial, TrialCheck, TrialOptions, TrialVerdict, maintenance};
 use kvraft_types::NodeId;
@@ -100,6 +101,7 @@ pub async fn run(global: &Global, mut command: Run) -> CommandResult {
     let engine = if command.up { command.engine.engine() } else { connection::engine(global) };
     let fits_core = |scenario: &Scenario, algorithms: &[Algorithm]| {
         let mut errors = check_engine(scenario, engine);
+        errors.extend(check_without_program(scenario));
         if algorithms.iter().any(|it| !it.capabilities().stable_leader) {
             errors.extend(check_leaderless(scenario));
         }

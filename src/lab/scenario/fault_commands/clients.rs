@@ -169,6 +169,24 @@ const FAULTS: &[FaultCommand] = &[
         arguments: &[CLIENT],
         body: Clients(|it| fault(ExpireLeases, it)),
     },
+    FaultCommand {
+        name: "revoke-leases",
+        about: "Revoke the client's leases at once, as an operator could\n\n\
+                This stands for an expiry when a lease is too long to wait for. etcd itself never \
+                ends a lease early. If the client has no lease, the fault waits for one.",
+        examples: "kvctl chaos client revoke-leases worker-a",
+        arguments: &[CLIENT],
+        body: Clients(|it| fault(RevokeLeases, it)),
+    },
+    FaultCommand {
+        name: "half-open",
+        about: "Silence the one connection that carries a watch; other connections work\n\n\
+                The connection stops at its next event, without a reset, as when a firewall \
+                forgets it. Only a client with keepalives notices that.",
+        examples: "kvctl chaos client half-open worker-a --prefix jobs/",
+        arguments: &[CLIENT, KEY, PREFIX, SKIP, COUNT, NODES],
+        body: Clients(|it| fault(HalfOpen, it)),
+    },
 ];
 
 fn fault(kind: ClientFaultKind, values: &mut Values<'_>) -> Result<ParsedFault, Diagnostic> {

@@ -28,6 +28,7 @@ const PERIOD: u64 = 100;
 /// Returns an error for each step that the simulator does not support.
 pub fn unsupported_steps(scenario: &Scenario) -> Vec<Diagnostic> {
     let why = |step: &Step| match &step.action {
+        _ if step.needs_program() => Some("it runs no program of yours"),
         StepAction::Fault(FaultSpec::Node { fault, .. }) => unsupported_reason(fault),
         StepAction::Admin(AdminStep::Compact | AdminStep::Defragment { .. }) => {
             Some("its nodes do not serve etcd's API")
@@ -40,7 +41,10 @@ pub fn unsupported_steps(scenario: &Scenario) -> Vec<Diagnostic> {
             step.at.clone(),
             format!("not supported in the simulator: {}", why(step)?),
         );
-        Some(error.help("run it on a real cluster: kvctl chaos run FILE"))
+        Some(error.help(match step.needs_program() {
+            true => "run it with your program: kvctl chaos test --scenario FILE -- COMMAND",
+            false => "run it on a real cluster: kvctl chaos run FILE",
+        }))
     };
     scenario.steps.iter().filter_map(refusal).collect()
 }

@@ -152,6 +152,7 @@ impl<C: SimulatedCore> Simulation<C> {
         match &step.action {
             // `unsupported_steps` reports these.
             StepAction::ClientFault(_)
+            | StepAction::ServiceFault(_)
             | StepAction::Admin(AdminStep::Compact | AdminStep::Defragment { .. }) => {}
             StepAction::Nothing => {}
             StepAction::Heal => {

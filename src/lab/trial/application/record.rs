@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use kvraft_control::call_record::CallRecord;
+use kvraft_chaos::client::{ClientFaultKind, ClientFaultSpec};
+use kvraft_control::call_record::{CallRecord, unix_micros};
 use kvraft_text::units::short_duration;
 
-#[derive(Default)]
+const MAX_LINES: usize = 5_000;
+
+#[derive(Clone, Default)]
 pub struct RunRecord {
     pub began_micros: u64,
     pub lasted: Duration,
@@ -21,8 +24,13 @@ pub struct RunRecord {
     pub calls: Vec<CallRecord>,
     /// Changes by any client, in the order of their revisions.
     pub changes: Vec<Change>,
+    /// True if some changes are missing.
+    pub lacks_changes: bool,
     /// Last lines of both output streams.
-    pub output: VecDeque<(u64, String)>,
+    pub output: VecDeque<OutputLine>,
+    pub dropped_lines: u64,
+    /// Exits of services that no fault of their processes has caused.
+    pub service_exits: Vec<ServiceExit>,
     /// Steps, ends of faults, and elections.
     pub events: Vec<(u64, String)>,
     pub faults: Vec<FaultRecord>,
@@ -30,22 +38,56 @@ pub struct RunRecord {
     pub omissions: Vec<String>,
 }
 
-#[derive(Default)]
+#[derive(Clone)]
+pub struct OutputLine {
+    pub micros: u64,
+    /// `None` for the command and the final check.
+    pub service: Option<String>,
+    pub text: String,
+}
+
+impl fmt::Display for OutputLine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.service {
+            Some(service) => write!(f, "[{service}] {}", self.text),
+            None => f.write_str(&self.text),
+        }
+    }
+}
+
+#[derive(Clone)]
+pub struct ServiceExit {
+    pub service: String,
+    pub code: i32,
+    pub micros: u64,
+}
+
+impl fmt::Display for ServiceExit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "service {} exited with code {}", self.service, self.code)
+    }
+}
+
+#[derive(Clone, Default)]
 pub struct Change {
     pub micros: u64,
     pub revision: i64,
     pub key: String,
+    pub value_hash: u64,
     pub lease: i64,
     pub is_delete: bool,
 }
 
-#[derive(Clone, Serialize)]
+#[derive(Clone, Default, Serialize)]
 pub struct FaultRecord {
     pub what: String,
     pub fired: bool,
     /// Start and end, if the fault began.
     #[serde(skip)]
     pub span: Option<(u64, u64)>,
+    /// `None` for a fault of nodes or of a service.
+    #[serde(skip)]
+    pub of_client: Option<ClientFaultSpec>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -76,6 +118,60 @@ impl RunRecord {
         }
     }
 
+    pub fn add_line(&mut self, service: Option<String>, text: String) {
+        self.output.push_back(OutputLine { micros: unix_micros(), service, text });
+        if self.output.len() > MAX_LINES {
+            self.output.pop_front();
+            self.dropped_lines += 1;
+        }
+    }
+
+    pub(super) fn note_dropped_lines(&mut self) {
+        if self.dropped_lines > 0 {
+            self.omissions.push(format!("the first {} lines of output", self.dropped_lines));
+        }
+    }
+
+    /// Returns the last `count` lines of a service, or else of the command.
+    pub fn last_lines(&self, service: Option<&str>, count: usize) -> Vec<String> {
+        let lines = self.output.iter().filter(|line| line.service.as_deref() == service);
+        let mut last: Vec<_> = lines.rev().take(count).map(ToString::to_string).collect();
+        last.reverse();
+        last
+    }
+
+    pub fn ended_micros(&self) -> u64 {
+        self.began_micros + self.lasted.as_micros() as u64
+    }
+
+    /// Returns the time at which a fault first affected the program.
+    pub fn first_hit(&self) -> Option<u64> {
+        let hit = |fault: &FaultRecord| {
+            let (began, _) = fault.span.filter(|_| fault.fired)?;
+            // A fault with a count waits for its call.
+            let counted = fault.of_client.as_ref().filter(|spec| spec.count.is_some());
+            let mut calls = self.calls.iter().filter(|call| call.fault.is_some());
+            let call = counted.and_then(|spec| calls.find(|call| call.client == spec.client));
+            Some(call.map_or(began, |call| call.began_micros))
+        };
+        self.faults.iter().filter_map(hit).min()
+    }
+
+    /// Returns true if a fault may have affected `client`.
+    pub fn is_faulty(&self, client: &str) -> bool {
+        self.faults.iter().any(|it| it.of_client.as_ref().is_none_or(|spec| spec.client == client))
+    }
+
+    /// Returns the time from which no fault has kept a client from working.
+    pub fn undisturbed_since(&self) -> u64 {
+        // A new connection gets past a half-open one.
+        let can_be_avoided = |fault: &&FaultRecord| {
+            fault.of_client.as_ref().is_some_and(|spec| spec.kind == ClientFaultKind::HalfOpen)
+        };
+        let blocking = self.faults.iter().filter(|fault| !can_be_avoided(fault));
+        blocking.filter_map(|fault| Some(fault.span?.1)).max().unwrap_or_default()
+    }
+
     /// Returns the time from the program's start until `micros`.
     pub fn offset(&self, micros: u64) -> Duration {
         Duration::from_micros(micros.saturating_sub(self.began_micros))
@@ -95,4 +191,53 @@ impl fmt::Display for RunRecord {
             Outcome::NotFired => write!(f, "ended after {time}, but a fault never fired"),
         }
     }
+}
+
+/// Returns a passed run with one call each second. A call has a client or `store`, a method, a key,
+/// a revision and a lease. A `!` after the method marks a lost response.
+#[cfg(test)]
+pub(super) fn sample(calls: &str) -> RunRecord {
+    let mut run = RunRecord { exit_code: Some(0), ..RunRecord::default() };
+    for line in calls.split(';') {
+        run.lasted += Duration::from_secs(1);
+        let micros = run.ended_micros();
+        let words: Vec<_> = line.split_whitespace().collect();
+        let number = |at: usize| words.get(at).map_or(0, |it| it.parse::<i64>().unwrap());
+        let method = words[1].replace('!', "");
+        let key = words[2].to_owned();
+        let revision = number(3);
+        let lease = number(4);
+        let is_delete = method.contains("Delete");
+        let is_write = is_delete || matches!(&*method, "Put" | "Txn");
+        if is_write {
+            let value_hash = revision.unsigned_abs();
+            let key = key.clone();
+            run.changes.push(Change { micros, revision, key, value_hash, lease, is_delete });
+        }
+        if words[0] == "store" {
+            continue;
+        }
+        let client = words[0].to_owned();
+        if !run.clients.contains(&client) {
+            run.clients.push(client.clone());
+        }
+        let is_lost = words[1].ends_with('!');
+        run.calls.push(CallRecord {
+            ttl: (method == "LeaseGrant").into(),
+            fault: is_lost.then_some(kvraft_chaos::FaultId(1)),
+            is_applied: is_write,
+            keys: Vec::from_iter((key != "-").then_some(key)),
+            began_micros: micros,
+            ended_micros: micros,
+            client,
+            is_lost,
+            method,
+            is_write,
+            revision,
+            lease,
+            ..CallRecord::default()
+        });
+    }
+    run.lasted += Duration::from_millis(100);
+    run
 }

@@ -23,6 +23,8 @@ pub struct Report<'r> {
     pub scenario: &'r str,
     pub run: &'r RunRecord,
     pub findings: &'r [Finding],
+    /// Labels and texts of the first screen, such as the faults, the cause and the last output.
+    pub facts: &'r [(&'static str, String)],
 }
 
 impl Report<'_> {
@@ -38,6 +40,9 @@ impl Report<'_> {
             let text = escape(&it.text);
             format!("<p class=story><a href=#finding-{index}>At {time:.3} s</a>, {text}.</p>\n")
         };
+        let fact = |(label, text): &(&str, String)| {
+            format!("<dt>{label}<dd><pre>{}</pre></dd>\n", escape(text))
+        };
         let mut omissions = run.omissions.clone();
         if run.calls.len() > MAX_CALLS {
             let count = run.calls.len() - MAX_CALLS;
@@ -50,6 +55,7 @@ impl Report<'_> {
             badge = badge,
             command = escape(self.command),
             summary = escape(self.summary),
+            facts = String::from_iter(self.facts.iter().map(fact)),
             scenario = escape(self.scenario),
             stories = String::from_iter(findings.iter().enumerate().map(story)),
             lanes = lanes(run),
@@ -120,7 +126,7 @@ fn rows(run: &RunRecord, findings: &[Finding]) -> String {
         add(call.ended_micros, &format!("class={}", colour(call).1), 1, &describe(call));
     }
     run.events.iter().for_each(|(micros, text)| add(*micros, "class=fault", 0, text));
-    run.output.iter().for_each(|(micros, text)| add(*micros, "", 2, text));
+    run.output.iter().for_each(|line| add(line.micros, "", 2, &line.to_string()));
     for (index, it) in findings.iter().enumerate() {
         add(it.micros, &format!("class=finding id=finding-{index}"), 0, &it.text);
     }

@@ -1,22 +1,20 @@
 //! One run of a program on a fresh cluster.
 
-use std::collections::VecDeque;
-use std::ffi::OsString;
-use std::io;
-use std::os::unix::process::CommandExt;
-use std::pin::pin;
-use std::process::{Command, Stdio};
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
-use tokio::net::unix::pipe;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+use xxhash_rust::xxh3::xxh3_64;
 
+use super::program::{Program, RunningProgram};
 use super::record::{Change, FaultRecord, RunRecord};
+use super::services::{Service, Services};
 use crate::experiment::cluster::RunningCluster;
 use crate::experiment::{Experiment, ExperimentError, FaultLog, Faults, Frontend, Load, Observed};
+use crate::program_link::ProgramLink;
 use crate::scenario_faults::ScenarioFaults;
 use crate::scenario_runner::TimedMessage;
 use crate::{HistoryHandle, LiveScenarioRunner, TrialError};
@@ -26,46 +24,42 @@ use kvraft_control::call_record::{MAX_RECORDING_BYTES, recorded_text, unix_micro
 use kvraft_control::named_clients;
 use kvraft_control::relay::calls_file;
 use kvraft_etcd_client::{Client, Options, WatchError, WatchOptions, WatchResponse, is_delete};
-use kvraft_process::spawn::program;
-use kvraft_process::{Exit, Process, Signal};
 use kvraft_scenario::Scenario;
 use kvraft_scenario::action::StepAction;
 use kvraft_supervisor::launch::{self, StartOptions};
 use kvraft_types::Revision;
 
-/// Time for the last output to arrive after the program has ended.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
-
-const MAX_LINES: usize = 5_000;
-const MAX_LINE_BYTES: u64 = 2_000;
 const MAX_CHANGES: usize = 200_000;
 
-/// Returns the command that runs `words` under a [reaper](kvraft_process::reaper).
-pub fn reaped(words: &[OsString]) -> io::Result<Command> {
-    let mut command = Command::new(program("kvsupd").map_err(io::Error::other)?);
-    command.arg("--reap").args(words).stdin(Stdio::null()).process_group(0);
-    Ok(command)
+/// Everything that a run starts.
+pub struct Application {
+    pub services: Vec<Service>,
+    pub command: Program,
+    /// Runs after the command has passed and the faults have ended, while the services still run.
+    pub final_check: Option<Program>,
+    /// Time limit of the command, and of the final check.
+    pub timeout: Duration,
 }
 
 /// Program under test, as the workload of an experiment.
-struct Application<'a> {
+struct ApplicationLoad<'a> {
+    application: &'a Application,
     directory: &'a ClusterDirectory,
     start_options: &'a StartOptions,
-    timeout: Duration,
-    store: Client,
-    process: Process,
-    output: Option<pipe::Receiver>,
-    has_exited: bool,
-    record: RunRecord,
+    command: Option<RunningProgram>,
+    began: Instant,
+    /// Without faults, a service has no reason to exit, and doing so ends the run.
+    has_faults: bool,
+    link: Rc<ProgramLink>,
+    record: Rc<RefCell<RunRecord>>,
 }
 
-/// Runs a [`reaped`] command until it exits or `timeout` is over. The relay must be recording.
+/// Runs the application until its command exits or its time is over. The relay must be recording.
 pub async fn run(
     directory: &ClusterDirectory,
     start_options: &StartOptions,
     scenario: &Arc<Scenario>,
-    command: Command,
-    timeout: Duration,
+    application: &Application,
     frontend: &impl Frontend,
     interrupt: impl AsyncFnMut(),
 ) -> Result<RunRecord, ExperimentError> {
@@ -76,26 +70,41 @@ pub async fn run(
     let clock = HistoryHandle::start(1, None);
     let mut faults =
         ScenarioFaults::start(scenario, &cluster.supervisor, true, None, &clock).await?;
+    let names = application.services.iter().map(|(name, _)| name.clone());
+    let link = Rc::new(ProgramLink::new(calls_file(directory), names));
+    faults.runner.link(link.clone());
     let scenario_micros = unix_micros();
     begin_due_steps(&mut faults).await?;
 
-    let (process, output) = spawn(command)?;
-    let load = Application {
+    let began = Instant::now();
+    let record = RunRecord { began_micros: unix_micros(), ..RunRecord::default() };
+    let record = Rc::new(RefCell::new(record));
+    let mut watcher = JoinSet::new();
+    watcher.spawn_local(watch_store(store, link.clone(), record.clone()));
+    let services = Services::start(&application.services, &link, &record)?;
+    let command = Some(application.command.start(None, &record)?);
+    let load = ApplicationLoad {
+        application,
         directory,
         start_options,
-        timeout,
-        store,
-        process,
-        output: Some(output),
-        has_exited: false,
-        record: RunRecord { began_micros: unix_micros(), ..RunRecord::default() },
+        command,
+        began,
+        has_faults: !scenario.steps.is_empty(),
+        link,
+        record: record.clone(),
     };
-    let experiment = Experiment { load, faults, watchdog: None };
-    let Observed { observations, faults, .. } = experiment.run(frontend, interrupt).await?;
-    let (mut record, of_clients) = observations;
+    let observed = Experiment { load, faults, watchdog: None }.run(frontend, interrupt).await;
+    // What the services do while they stop is no part of the run.
+    watcher.shutdown().await;
+    let mut record = record.take();
+    services.stop().await?;
+
+    let Observed { observations: of_clients, faults, .. } = observed?;
     record.faults = fault_records(scenario, &faults.runner, clock.began_unix_millis(), &of_clients);
     let timed = |(at, text): TimedMessage| (scenario_micros + at.as_micros() as u64, text);
     record.events = faults.messages.into_iter().map(timed).collect();
+    record.events.extend(record.service_exits.iter().map(|it| (it.micros, it.to_string())));
+    record.note_dropped_lines();
     Ok(record)
 }
 
@@ -111,66 +120,47 @@ async fn begin_due_steps(faults: &mut ScenarioFaults) -> Result<(), ExperimentEr
     }
 }
 
-/// Starts the command, and returns its output. That ends only after the command is dropped.
-fn spawn(mut command: Command) -> io::Result<(Process, pipe::Receiver)> {
-    let (reader, writer) = io::pipe()?;
-    let process = Process::of_child(command.stdout(writer.try_clone()?).stderr(writer).spawn()?)?;
-    Ok((process, pipe::Receiver::from_owned_fd(reader.into())?))
-}
-
-impl Load for Application<'_> {
-    /// The record without its faults, and all faults of clients.
-    type Observations = (RunRecord, Vec<ClientFault>);
+impl Load for ApplicationLoad<'_> {
+    /// All faults of clients. Everything else is in the record.
+    type Observations = Vec<ClientFault>;
 
     const POLL_INTERVAL: Duration = Duration::from_millis(20);
     const ENDS_WITH_FAULTS: bool = false;
 
     async fn run(&mut self) -> Result<(), ExperimentError> {
-        let Some(output) = self.output.take() else { return Ok(()) };
-        let Application { store, process, record, .. } = self;
-        let began = Instant::now();
-        let mut dropped_lines = 0;
-        {
-            let output = read_lines(output, &mut record.output, &mut dropped_lines).shared();
-            let changes = watch_store(store, &mut record.changes, &mut record.omissions);
-            let observe = async {
-                tokio::join!(output.clone(), changes);
-                std::future::pending().await
-            };
-            let mut ended = pin!(process.ended().fuse());
-            record.exit_code = tokio::select! {
-                exit = &mut ended => Some(if let Exit::Code(code) = exit? { code } else { 1 }),
-                () = sleep(self.timeout) => None,
-                never = observe => never,
-            };
-            record.lasted = began.elapsed();
-            if record.exit_code.is_none() {
-                process.send(Signal::Terminate)?;
-                ended.await?;
-            }
-            self.has_exited = true;
-            let _ = timeout(DRAIN_TIMEOUT, output).await;
-        }
-        if dropped_lines > 0 {
-            record.omissions.push(format!("the first {dropped_lines} lines of output"));
-        }
+        let Some(command) = &mut self.command else { return Ok(()) };
+        let has_service_exited = || !self.record.borrow().service_exits.is_empty();
+        let exit_code = tokio::select! {
+            ended = timeout(self.application.timeout, command.ended()) => ended.ok().transpose()?,
+            () = self.link.changes.wait_for(has_service_exited), if !self.has_faults => Some(1),
+        };
+        let mut record = self.record.borrow_mut();
+        record.exit_code = exit_code;
+        record.lasted = self.began.elapsed();
         Ok(())
     }
 
     async fn stop(&mut self) {
-        if !self.has_exited && self.process.send(Signal::Terminate).is_ok() {
-            // The reaper ends all of the program's processes.
-            let _ = self.process.ended().await;
+        if let Some(command) = self.command.take() {
+            // An error leaves the processes to the reaper, which ends with this process.
+            let _ = command.stop().await;
         }
     }
 
-    async fn observe(self, _: FaultLog) -> Result<Self::Observations, ExperimentError> {
-        let mut record = self.record;
+    async fn observe(mut self, _: FaultLog) -> Result<Self::Observations, ExperimentError> {
         // The program may have restarted the supervisor, which has then ended with it.
         let supervisor = launch::start(self.directory, self.start_options).await?;
         // A fault of the nodes that cannot be healed does not change what the program did.
         let _ = supervisor.heal(&[]).await;
+        let has_passed = self.record.borrow().exit_code == Some(0);
+        if let Some(check) = self.application.final_check.as_ref().filter(|_| has_passed) {
+            self.command = Some(check.start(None, &self.record)?);
+            self.run().await?;
+            self.stop().await;
+        }
+
         let named = named_clients::status(&supervisor).await?;
+        let mut record = self.record.borrow_mut();
         let connected = named.clients.into_iter().filter(|(_, traffic)| traffic.connections > 0);
         record.clients = connected.map(|(name, _)| name).collect();
         let lines = std::fs::read(calls_file(self.directory)).unwrap_or_default();
@@ -179,57 +169,48 @@ impl Load for Application<'_> {
         }
         record.calls =
             lines.split(|byte| *byte == b'\n').flat_map(serde_json::from_slice).collect();
-        Ok((record, named.client_faults))
-    }
-}
-
-async fn read_lines(pipe: pipe::Receiver, lines: &mut VecDeque<(u64, String)>, dropped: &mut u64) {
-    let mut pipe = BufReader::new(pipe);
-    let mut line = Vec::new();
-    while let Ok(1..) = (&mut pipe).take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await {
-        let text =
-            anstream::adapter::strip_str(String::from_utf8_lossy(&line).trim_end()).to_string();
-        lines.push_back((unix_micros(), text));
-        line.clear();
-        if lines.len() > MAX_LINES {
-            lines.pop_front();
-            *dropped += 1;
-        }
-        // A flood of output must not delay the steps or the time limit.
-        tokio::task::coop::consume_budget().await;
+        Ok(named.client_faults)
     }
 }
 
 /// Collects all changes. No call shows an expiry, or the write of a client without a name.
-async fn watch_store(store: &Client, changes: &mut Vec<Change>, omissions: &mut Vec<String>) {
+async fn watch_store(store: Client, link: Rc<ProgramLink>, record: Rc<RefCell<RunRecord>>) {
     let all = WatchOptions { key: "\0".into(), range_end: "\0".into(), ..WatchOptions::default() };
     let watch = |start| store.watch(WatchOptions { start: Some(start), ..all.clone() });
     let mut watcher = watch(Revision(1));
-    while changes.len() < MAX_CHANGES {
+    let omission = loop {
         match watcher.next().await {
             Ok(WatchResponse::Events { events, .. }) => {
-                changes.extend(events.iter().filter_map(|event| {
-                    let item = event.kv.as_ref()?;
-                    let micros = unix_micros();
-                    let key = recorded_text(&item.key);
-                    let is_delete = is_delete(event);
-                    Some(Change {
-                        micros,
+                let changes = &mut record.borrow_mut().changes;
+                for event in &events {
+                    let Some(item) = &event.kv else { continue };
+                    if changes.last().is_none_or(|last| last.revision != item.mod_revision) {
+                        link.revisions.update(|count| count + 1);
+                    }
+                    changes.push(Change {
+                        micros: unix_micros(),
                         revision: item.mod_revision,
-                        key,
+                        key: recorded_text(&item.key),
+                        value_hash: xxh3_64(&item.value),
                         lease: item.lease,
-                        is_delete,
-                    })
-                }));
+                        is_delete: is_delete(event),
+                    });
+                }
+                if changes.len() >= MAX_CHANGES {
+                    break format!("findings about leases and watches after {MAX_CHANGES} changes");
+                }
             }
             Ok(_) => {}
-            Err(WatchError::Compacted { compacted, .. }) => watcher = watch(compacted),
-            Err(error) => {
-                return omissions.push(format!("findings about leases and watches: {error}"));
+            Err(WatchError::Compacted { compacted, .. }) => {
+                record.borrow_mut().lacks_changes = true;
+                watcher = watch(compacted);
             }
+            Err(error) => break format!("findings about leases and watches: {error}"),
         }
-    }
-    omissions.push(format!("findings about leases and watches after {MAX_CHANGES} changes"));
+    };
+    let mut record = record.borrow_mut();
+    record.lacks_changes = true;
+    record.omissions.push(omission);
 }
 
 /// Returns the scenario's faults, and those that the program has injected into clients itself.
@@ -240,19 +221,22 @@ fn fault_records(
     of_clients: &[ClientFault],
 ) -> Vec<FaultRecord> {
     let micros = |nanos: u64| began_millis * 1000 + nanos / 1000;
-    let of_nodes = runner.injected_faults().into_iter().filter(|it| it.kind != "client");
-    let mut faults: Vec<_> = of_nodes
+    let of_processes = runner.injected_faults().into_iter().filter(|it| it.kind != "client");
+    let mut faults: Vec<_> = of_processes
         .map(|it| FaultRecord {
             what: it.what,
             fired: true,
             span: Some((micros(it.begun), micros(it.ended))),
+            of_client: None,
         })
         .collect();
     faults.extend(of_clients.iter().map(|it| FaultRecord {
         what: it.to_string(),
         fired: it.fired > 0,
         span: it.ended_millis.map(|end| (it.since_millis * 1000, end * 1000)),
+        of_client: Some(it.spec.clone()),
     }));
+    faults.sort_by_key(|fault| fault.span);
     let (next, why) = runner.waits_for().unwrap_or((usize::MAX, String::new()));
     for (index, step) in scenario.steps.iter().enumerate() {
         let what = match step.action {
@@ -263,7 +247,7 @@ fn fault_records(
             _ if index == next => format!("{} (never began: {why})", step.text),
             _ => format!("{} (never began)", step.text),
         };
-        faults.push(FaultRecord { what, fired: index < next, span: None });
+        faults.push(FaultRecord { what, fired: index < next, span: None, of_client: None });
     }
     faults
 }

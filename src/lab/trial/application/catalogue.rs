@@ -1,0 +1,389 @@
+//! All plans for a program: each kind of fault alone, for each client and phase, and then
+//! sequences.
+//!
+//! A plan exists only if the run without faults shows traffic that its fault would meet. Its rank
+//! says how often such a fault exposes a bug. A fault that changes what the client may believe
+//! comes first: its lease has ended, its watch is broken, or its write has an unknown outcome. One
+//! that mere retrying copes with comes last.
+
+use std::time::Duration;
+
+use super::phases::{CallGroup, ClientProfile, Hold, Keys, Phase};
+use super::plan::{Fault, Plan, PlannedFault, Start, StoreFault};
+use super::record::RunRecord;
+use kvraft_chaos::NodeSelector;
+use kvraft_chaos::client::{
+    ClientFaultKind as Kind, ClientFaultSpec, Direction, TransientError, method,
+};
+use kvraft_control::call_record::{WATCH, WATCH_EVENTS};
+use kvraft_scenario::program::{ServiceFault, ServiceFaultKind};
+use kvraft_types::Random;
+
+pub const FIRST: u8 = 0;
+pub const EARLY: u8 = 2;
+pub const LATER: u8 = 4;
+pub const LAST: u8 = 6;
+
+/// Duration of a fault that ends before usual timeouts do.
+pub const BRIEF: Duration = Duration::from_millis(500);
+
+/// Longest lease that a fault outlasts. A longer one is revoked instead.
+const MAX_TTL: Duration = Duration::from_secs(10);
+
+/// Time from a call until a fault that it triggers is in place, on a busy machine.
+const TRIGGER_DELAY: Duration = Duration::from_millis(150);
+
+/// Number of groups of calls per client and phase that get faults.
+const MAX_GROUPS: usize = 4;
+
+/// Facts about the cluster and the program that the calls do not show.
+pub struct Setting {
+    pub nodes: u32,
+    /// Time that outlasts an election. `None` if the store has no leader to select.
+    pub election: Option<Duration>,
+    pub services: Vec<String>,
+}
+
+/// Returns a duration that outlasts the program's leases, and the time that a client library may
+/// need to notice that.
+pub fn long_duration(reference: &RunRecord) -> Duration {
+    let ttls = reference.calls.iter().map(|call| Duration::from_secs(call.ttl.unsigned_abs()));
+    let second = Duration::from_secs(1);
+    ttls.filter(|ttl| *ttl <= MAX_TTL).fold(second, Duration::max) * 2 + second
+}
+
+pub fn plans(reference: &RunRecord, setting: &Setting, random: &mut Random) -> Vec<Plan> {
+    let mut profiles: Vec<_> =
+        reference.clients.iter().map(|name| ClientProfile::new(reference, name)).collect();
+    profiles.sort_by_key(|it| it.hold.as_ref().map_or(Duration::MAX, |hold| it.time_of(hold.call)));
+    let long = long_duration(reference);
+    let mut plans = Vec::new();
+    for (index, profile) in profiles.iter().enumerate() {
+        let mut builder = Builder { reference, setting, profile, long, random, plans: &mut plans };
+        builder.add_connecting();
+        builder.add_groups();
+        if let Some(hold) = &profile.hold {
+            // Later holders often only wait for the first one.
+            builder.add_holding(hold, u8::from(index > 0));
+            builder.add_holders_in_turn(hold, &profiles);
+        }
+    }
+    plans
+}
+
+/// Adds the plans for one client.
+struct Builder<'a> {
+    reference: &'a RunRecord,
+    setting: &'a Setting,
+    profile: &'a ClientProfile<'a>,
+    long: Duration,
+    random: &'a mut Random,
+    plans: &'a mut Vec<Plan>,
+}
+
+impl Builder<'_> {
+    fn spec(&self, kind: Kind) -> ClientFaultSpec {
+        ClientFaultSpec::new(self.profile.name, kind)
+    }
+
+    fn add(&mut self, phase: Phase, rank: u8, faults: Vec<PlannedFault>) {
+        if self.plans.iter().all(|plan| plan.faults != faults) {
+            self.plans.push(Plan { client: self.profile.name.to_owned(), phase, rank, faults });
+        }
+    }
+
+    /// Adds a fault that is in place from the start, and selects its call by counting.
+    fn add_counted(&mut self, phase: Phase, rank: u8, spec: ClientFaultSpec) {
+        let fault =
+            PlannedFault { start: Start::default(), fault: Fault::Client(spec), lasts: None };
+        self.add(phase, rank, vec![fault]);
+    }
+
+    /// Returns the faults of whole connections.
+    fn connection_faults(&self) -> Vec<Fault> {
+        let mut one_way = self.spec(Kind::Cut);
+        one_way.direction = Direction::Responses;
+        let kinds = [
+            Kind::Cut,
+            Kind::Reset,
+            Kind::Refuse,
+            Kind::Delay { millis: 300 },
+            Kind::Rate { bytes_per_second: 2048 },
+        ];
+        kinds.map(|kind| self.spec(kind)).into_iter().chain([one_way]).map(Fault::Client).collect()
+    }
+
+    /// Returns the faults of the leader, of the followers and of the quorum.
+    fn store_faults(&self) -> Vec<Fault> {
+        use NodeSelector::{All, Leader, Majority, Minority};
+        use StoreFault::{Isolate, Kill, Pause};
+        let faults: &[_] = match (self.setting.election, self.setting.nodes) {
+            (None, _) => &[(Kill, All), (Pause, All)],
+            (_, 1) => &[(Kill, Leader), (Pause, Leader)],
+            (_, 2) => &[(Kill, Leader), (Pause, Leader), (Isolate, Leader)],
+            _ => &[
+                (Kill, Leader),
+                (Pause, Leader),
+                (Isolate, Leader),
+                (Kill, Minority),
+                (Isolate, Minority),
+                (Kill, Majority),
+            ],
+        };
+        faults.iter().map(|(fault, nodes)| Fault::Store(*fault, *nodes)).collect()
+    }
+
+    fn service_faults(&self) -> Vec<Fault> {
+        use ServiceFaultKind::{Kill, Pause, Terminate};
+        let service = self.setting.services.iter().find(|name| *name == self.profile.name);
+        let fault = |kind| Some(Fault::Service(ServiceFault { kind, service: service?.clone() }));
+        [Pause, Kill, Terminate].into_iter().filter_map(fault).collect()
+    }
+
+    fn durations(&self, fault: &Fault) -> [Duration; 2] {
+        let election = self.setting.election.filter(|_| matches!(fault, Fault::Store(..)));
+        [BRIEF, self.long].map(|time| time.max(election.unwrap_or_default()))
+    }
+
+    /// Adds faults that are in place before the first call, which nothing can trigger.
+    fn add_connecting(&mut self) {
+        let is_native = self.profile.calls.is_empty();
+        let until_connected =
+            if is_native { self.reference.lasted / 2 } else { self.profile.time_of(0) };
+        let mut faults = self.connection_faults();
+        faults.extend(self.store_faults());
+        for fault in faults {
+            for time in self.durations(&fault) {
+                let lasts = Some(until_connected + time);
+                let planned = PlannedFault { start: Start::default(), fault: fault.clone(), lasts };
+                self.add(Phase::Connecting, LAST, vec![planned.clone()]);
+                if is_native && self.reference.lasted > TRIGGER_DELAY * 6 {
+                    let start = Start { calls: None, wait: self.reference.lasted / 3 };
+                    let planned = PlannedFault { start, lasts: Some(time), ..planned };
+                    self.add(Phase::Running, LATER, vec![planned]);
+                }
+            }
+        }
+    }
+
+    /// Returns the start after call `index` at which a fault of this duration meets the client.
+    fn start_after(&self, index: usize, fault: &Fault, lasts: Duration) -> Option<Start> {
+        let profile = self.profile;
+        let time = profile.time_of(index);
+        let later =
+            (index + 1..profile.calls.len()).map(|it| profile.time_of(it).saturating_sub(time));
+        let next = later.into_iter().find(|gap| *gap > TRIGGER_DELAY);
+        let needs_traffic = matches!(fault, Fault::Client(spec) if spec.kind != Kind::Refuse);
+        let wait = match next {
+            Some(gap) if gap + TRIGGER_DELAY > lasts => gap.saturating_sub(lasts / 2),
+            Some(_) => Duration::ZERO,
+            None if needs_traffic || time + TRIGGER_DELAY * 2 > self.reference.lasted => {
+                return None;
+            }
+            None => Duration::ZERO,
+        };
+        Some(Start { calls: Some(profile.condition_after(index)), wait })
+    }
+
+    /// Adds each fault with a duration, briefly and for long, after call `index`.
+    fn add_timed(&mut self, phase: Phase, index: usize, rank: impl Fn(&Fault, bool) -> u8) {
+        let mut faults = self.connection_faults();
+        faults.extend(self.store_faults());
+        faults.extend(self.service_faults());
+        for fault in faults {
+            for (lasts, is_long) in self.durations(&fault).into_iter().zip([false, true]) {
+                let Some(start) = self.start_after(index, &fault, lasts) else { continue };
+                let rank = rank(&fault, is_long);
+                let planned = PlannedFault { start, fault: fault.clone(), lasts: Some(lasts) };
+                self.add(phase, rank, vec![planned]);
+            }
+        }
+    }
+
+    fn add_groups(&mut self) {
+        let groups = &self.profile.groups;
+        for (position, group) in groups.iter().enumerate() {
+            let is_alike = |other: &&CallGroup| {
+                other.phase == group.phase && (other.method == WATCH) == (group.method == WATCH)
+            };
+            let larger = groups[..position].iter().filter(is_alike).count();
+            if larger >= MAX_GROUPS {
+                continue;
+            }
+            // An early call leaves time for the consequences, and also occurs in a shorter run.
+            let choice = self.random.below(group.calls.len().div_ceil(2) as u64) as usize;
+            let index = group.calls[choice];
+            let penalty = u8::from(larger > 0);
+            match (group.phase, &*group.method) {
+                (Phase::Watching, WATCH_EVENTS) => self.add_watch_events(group, choice, penalty),
+                (Phase::Watching, _) if larger == 0 => self.add_watching(index),
+                (Phase::Watching, _) => {}
+                _ => self.add_call_faults(group, index, penalty),
+            }
+            if larger == 0 && !matches!(group.phase, Phase::Watching | Phase::Holding) {
+                let phase = group.phase;
+                self.add_timed(phase, index, |fault, is_long| match fault {
+                    Fault::Store(StoreFault::Kill, NodeSelector::Leader) if !is_long => LATER,
+                    Fault::Service(_) if phase == Phase::Writing => LATER,
+                    _ => LAST,
+                });
+            }
+        }
+    }
+
+    fn selecting(&self, kind: Kind, keys: &Keys, skip: usize) -> ClientFaultSpec {
+        let mut spec = self.spec(kind);
+        match keys {
+            Keys::Any => {}
+            Keys::Key(key) => spec.key = Some(key.clone()),
+            Keys::Prefix(prefix) => spec.prefix = Some(prefix.clone()),
+        }
+        spec.skip = skip as u64;
+        spec
+    }
+
+    /// Adds the faults of the single call `index`.
+    fn add_call_faults(&mut self, group: &CallGroup, index: usize, penalty: u8) {
+        use TransientError::{LeaderChanged, NoLeader, Timeout};
+        if method::parse(&group.method).is_err() {
+            return;
+        }
+        let mut kinds = vec![
+            (Kind::Error { error: NoLeader }, LATER),
+            (Kind::Error { error: LeaderChanged }, LAST),
+            (Kind::Error { error: Timeout }, LAST),
+            (Kind::LoseRequest { reset: false }, LAST),
+            (Kind::LoseRequest { reset: true }, LAST),
+        ];
+        if matches!(group.phase, Phase::Acquiring | Phase::Writing | Phase::Releasing)
+            && method::PROPOSALS.contains(&&*group.method)
+        {
+            let rank = if group.phase == Phase::Writing { FIRST } else { EARLY };
+            let late = |time: Duration| Kind::HoldWrite { late_millis: time.as_millis() as u64 };
+            kinds.extend([
+                (Kind::LoseResponse { reset: true }, rank),
+                (Kind::LoseResponse { reset: false }, rank + EARLY),
+                (late(BRIEF), rank + EARLY),
+                (late(self.long), LATER),
+            ]);
+        }
+        let earlier = self.profile.calls[..index].iter();
+        let skip = earlier.filter(|it| it.method == group.method && group.keys.selects(it)).count();
+        for (kind, rank) in kinds {
+            let mut spec = self.selecting(kind, &group.keys, skip);
+            spec.method = Some(group.method.clone());
+            self.add_counted(group.phase, rank + penalty, spec);
+        }
+    }
+
+    /// Adds the faults that break a watch's connection, after it has been created by call `index`.
+    fn add_watching(&mut self, index: usize) {
+        self.add_timed(Phase::Watching, index, |fault, is_long| match (fault, is_long) {
+            (Fault::Client(spec), false) if spec.kind == Kind::Reset => FIRST,
+            (Fault::Client(spec), true) if spec.kind == Kind::Refuse => EARLY,
+            (Fault::Store(StoreFault::Kill, NodeSelector::Majority), true) => EARLY,
+            (Fault::Store(..), _) | (_, true) => LATER,
+            _ => LAST,
+        });
+    }
+
+    /// Adds the faults of the group's event number `choice`.
+    fn add_watch_events(&mut self, group: &CallGroup, choice: usize, penalty: u8) {
+        let index = group.calls[choice];
+        let event = self.profile.calls[index];
+        let keys = match &group.keys {
+            Keys::Key(key) if !event.range_end.is_empty() => Keys::Prefix(key.clone()),
+            keys => keys.clone(),
+        };
+        // A compaction needs one more write, and these faults wait for it.
+        let is_written_later = self.reference.changes.iter().any(|it| it.revision > event.revision);
+        let lasts = Some(self.profile.time_of(index) + self.long);
+        // A client with one endpoint has nowhere else to go, so its connection comes back.
+        let silence = lasts.filter(|_| !self.profile.uses_several_nodes());
+        for (kind, lasts, rank) in [
+            // This one usually ends when it fires, so it can allow for a slow start.
+            (Kind::CompactWatch, lasts.map(|time| time * 2), FIRST),
+            (Kind::HalfOpen, silence, if silence.is_none() { FIRST } else { LATER }),
+            (Kind::StallWatch, lasts, EARLY),
+        ] {
+            if kind != Kind::CompactWatch || is_written_later {
+                let fault = Fault::Client(self.selecting(kind, &keys, choice));
+                let planned = PlannedFault { start: Start::default(), fault, lasts };
+                self.add(Phase::Watching, rank + penalty, vec![planned]);
+            }
+        }
+    }
+
+    fn add_holding(&mut self, hold: &Hold, penalty: u8) {
+        let start =
+            Start { calls: Some(self.profile.condition_after(hold.call)), ..Start::default() };
+        let kind = match hold.ttl > MAX_TTL {
+            true => Some(Kind::RevokeLeases).filter(|_| hold.lasted > TRIGGER_DELAY * 2),
+            false => Some(Kind::ExpireLeases).filter(|_| hold.lasted > hold.ttl + BRIEF),
+        };
+        if let Some(kind) = kind {
+            let fault = Fault::Client(self.spec(kind));
+            self.add(
+                Phase::Holding,
+                FIRST + penalty,
+                vec![PlannedFault { start, fault, lasts: None }],
+            );
+        }
+        // A pause does harm between a check and the call that relies on it.
+        if let Some(fault) = self.service_faults().into_iter().next() {
+            for start in self.starts_before_calls(hold) {
+                let planned = PlannedFault { start, fault: fault.clone(), lasts: Some(self.long) };
+                self.add(Phase::Holding, FIRST + penalty, vec![planned]);
+            }
+        }
+        self.add_timed(Phase::Holding, hold.call, |fault, is_long| {
+            let rank = match (fault, is_long) {
+                (Fault::Client(spec), true) if spec.kind == Kind::Cut => match spec.direction {
+                    Direction::Both => FIRST,
+                    _ => LATER,
+                },
+                (Fault::Client(spec), true) if spec.kind == Kind::Refuse => EARLY,
+                (Fault::Store(StoreFault::Kill, NodeSelector::Majority), true) => EARLY,
+                (Fault::Service(_), _) => EARLY,
+                (Fault::Store(..), _) | (_, true) => LATER,
+                _ => LAST,
+            };
+            rank + penalty
+        });
+    }
+
+    /// Returns moments shortly before the holder's next requests, at which it is otherwise idle.
+    fn starts_before_calls(&self, hold: &Hold) -> Vec<Start> {
+        const MOMENTS: usize = 2;
+        let profile = self.profile;
+        let is_request = |index: &usize| profile.calls[*index].method != WATCH_EVENTS;
+        let requests: Vec<_> = (hold.call..profile.calls.len()).filter(is_request).collect();
+        let start = |pair: &[usize]| {
+            let next = self.reference.offset(profile.calls[pair[1]].began_micros);
+            let gap = next.saturating_sub(profile.time_of(pair[0]));
+            let calls = Some(profile.condition_after(pair[0]));
+            (gap > TRIGGER_DELAY / 2).then(|| Start { calls, wait: gap * 2 / 3 })
+        };
+        requests.windows(2).filter_map(start).take(MOMENTS).collect()
+    }
+
+    /// Adds plans that cut off the holder, and then the client that takes over.
+    fn add_holders_in_turn(&mut self, hold: &Hold, profiles: &[ClientProfile<'_>]) {
+        let cut = |name: &str| Fault::Client(ClientFaultSpec::new(name, Kind::Cut));
+        let own_cut = cut(self.profile.name);
+        let Some(start) = self.start_after(hold.call, &own_cut, self.long) else { return };
+        let takeover = hold.ttl + Duration::from_secs(1);
+        if hold.ttl > MAX_TTL || hold.lasted < takeover + BRIEF {
+            return;
+        }
+        let lasts = Some(self.long);
+        let first = PlannedFault { start, fault: own_cut, lasts };
+        for other in
+            profiles.iter().filter(|it| it.name != self.profile.name && !it.calls.is_empty())
+        {
+            let start = Start { calls: None, wait: takeover };
+            let second = PlannedFault { start, fault: cut(other.name), lasts };
+            self.add(Phase::Holding, LATER + 1, vec![first.clone(), second]);
+        }
+    }
+}

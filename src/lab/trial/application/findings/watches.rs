@@ -1,0 +1,92 @@
+//! Watches that have missed changes.
+
+use std::collections::BTreeSet;
+
+use super::super::record::{Change, RunRecord};
+use super::{
+    ClientRange, Finding, MAX_EXAMINED, MAX_FINDINGS, contains, had_time_to_recover, range_of,
+};
+use crate::program_link::is_successful;
+use kvraft_control::call_record::{WATCH, WATCH_CANCEL, WATCH_EVENTS};
+
+fn watched_ranges(run: &RunRecord) -> impl Iterator<Item = ClientRange<'_>> {
+    let watches = run.calls.iter().filter(|call| call.method == WATCH);
+    watches.map(range_of).collect::<BTreeSet<_>>().into_iter().take(MAX_EXAMINED)
+}
+
+pub fn gaps(run: &RunRecord) -> Vec<Finding> {
+    watched_ranges(run).filter_map(|range| gap(run, range)).take(MAX_FINDINGS).collect()
+}
+
+/// Finds a watch that began after changes which the client had neither received nor read.
+fn gap(run: &RunRecord, range @ (client, key, _): ClientRange<'_>) -> Option<Finding> {
+    let mut seen: Option<i64> = None;
+    // A client may also open its watch first, and then read what it has missed.
+    let mut open_gap: Option<(i64, Finding)> = None;
+    for call in run.calls.iter().filter(|it| it.client == client && contains(range_of(it), key)) {
+        let is_same = range_of(call) == range;
+        match &*call.method {
+            WATCH if is_same && !call.is_lost => {
+                let Some(seen) = seen.replace(call.revision) else { continue };
+                let later =
+                    run.changes[run.changes.partition_point(|it| it.revision <= seen)..].iter();
+                let mut missed = later.take_while(|it| it.revision <= call.revision);
+                if let Some(first) = missed.find(|it| contains(range, &it.key)) {
+                    let text = format!(
+                        "{client} resumed its watch of `{key}` with a gap from revision {} to {}, \
+                         and missed a change of `{}`",
+                        first.revision, call.revision, first.key
+                    );
+                    let micros = call.ended_micros;
+                    let finding = Finding { kind: "watch-gap", text, suspicious: true, micros };
+                    open_gap.get_or_insert((call.revision, finding));
+                }
+            }
+            WATCH_EVENTS if is_same => seen = seen.max(Some(call.revision)),
+            WATCH_CANCEL if is_same && call.error.is_none() => seen = None,
+            "Range" | "Txn" if !call.is_write && is_successful(call) => {
+                seen = seen.map(|seen| seen.max(call.revision));
+                open_gap.take_if(|(until, _)| call.revision >= *until);
+            }
+            _ => {}
+        }
+    }
+    open_gap.map(|(_, finding)| finding)
+}
+
+/// Finds watches that stay behind until the end, although they keep up in the run without faults.
+pub fn never_resumed(run: &RunRecord, reference: &RunRecord) -> Vec<Finding> {
+    let is_followed = |range: &ClientRange<'_>| {
+        // The reference may end before its last change has arrived.
+        let last = reference.changes.last().map(|it| it.revision);
+        reference.calls.iter().any(|it| it.method == WATCH_EVENTS && range_of(it) == *range)
+            && first_unseen(reference, *range).is_none_or(|it| Some(it.revision) == last)
+    };
+    let finding = |range @ (client, key, _): ClientRange<'_>| {
+        let unseen = first_unseen(run, range).filter(|it| had_time_to_recover(run, it.micros))?;
+        let text = format!(
+            "the watch of {client} on `{key}` never resumed: {client} neither received nor read \
+             the change at revision {}, or any later one",
+            unseen.revision
+        );
+        Some(Finding { kind: "watch-never-resumed", text, suspicious: true, micros: unseen.micros })
+    };
+    watched_ranges(run).filter(is_followed).filter_map(finding).take(MAX_FINDINGS).collect()
+}
+
+/// Returns the first change in the range that the client has not learned of, unless it has ended
+/// its watch.
+fn first_unseen<'r>(run: &'r RunRecord, range: ClientRange<'_>) -> Option<&'r Change> {
+    let (client, key, _) = range;
+    let mut seen = None;
+    for call in run.calls.iter().filter(|it| it.client == client && contains(range_of(it), key)) {
+        match &*call.method {
+            _ if !is_successful(call) => {}
+            WATCH => seen = seen.max(Some(call.revision)),
+            WATCH_CANCEL => seen = None,
+            _ => seen = seen.map(|seen: i64| seen.max(call.revision)),
+        }
+    }
+    let seen = seen?;
+    run.changes.iter().find(|it| it.revision > seen && contains(range, &it.key))
+}

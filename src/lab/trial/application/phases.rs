@@ -1,0 +1,173 @@
+//! Phases of a client, as its calls in a run without faults show them.
+//!
+//! A fault means something else in each phase. A cut that only delays a client while it connects
+//! takes its lock away while it holds one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::record::RunRecord;
+use crate::program_link::is_successful;
+use kvraft_control::call_record::{CallRecord, WATCH, WATCH_CANCEL, WATCH_EVENTS};
+use kvraft_scenario::program::CallCondition;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Phase {
+    /// Until the first response.
+    Connecting,
+    /// The client gets a lease, a lock or a leased key.
+    Acquiring,
+    /// It has a key with a lease that it means to keep.
+    Holding,
+    Watching,
+    Writing,
+    Reading,
+    Releasing,
+    /// It uses the native protocol, whose calls the relay does not read.
+    Running,
+}
+
+kvraft_text::impl_words!(Phase: Connecting = "connecting", Acquiring = "acquiring",
+    Holding = "holding", Watching = "watching", Writing = "writing", Reading = "reading",
+    Releasing = "releasing", Running = "running");
+
+/// Part of a key that the next run probably shares. Numbers and ids tend to differ.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Keys {
+    Any,
+    Key(String),
+    Prefix(String),
+}
+
+impl Keys {
+    pub fn of_call(call: &CallRecord) -> Keys {
+        Keys::of(call.keys.first().map_or("", String::as_str))
+    }
+
+    pub fn of(key: &str) -> Keys {
+        match key.find(|c: char| !c.is_ascii_alphabetic() && !"/_.:-".contains(c)) {
+            _ if key.is_empty() || key.starts_with('-') => Keys::Any,
+            None => Keys::Key(key.to_owned()),
+            Some(end) => {
+                key[..end].rfind('/').map_or(Keys::Any, |it| Keys::Prefix(key[..=it].into()))
+            }
+        }
+    }
+
+    pub fn selects(&self, call: &CallRecord) -> bool {
+        match self {
+            Keys::Any => true,
+            Keys::Key(key) => call.keys.contains(key),
+            Keys::Prefix(prefix) => call.keys.iter().any(|key| key.starts_with(prefix)),
+        }
+    }
+}
+
+/// Calls of one method on similar keys, within one phase.
+pub struct CallGroup {
+    pub phase: Phase,
+    pub method: String,
+    pub keys: Keys,
+    /// Positions in [`ClientProfile::calls`].
+    pub calls: Vec<usize>,
+}
+
+/// Behaviour of one client in a run.
+pub struct ClientProfile<'r> {
+    pub name: &'r str,
+    /// Successful calls in the order of their end.
+    pub calls: Vec<&'r CallRecord>,
+    /// The largest groups come first.
+    pub groups: Vec<CallGroup>,
+    pub hold: Option<Hold>,
+    run: &'r RunRecord,
+}
+
+/// First time that a client has a lock or a leased key.
+pub struct Hold {
+    /// Position of the call that acquires it.
+    pub call: usize,
+    /// Time until the client revokes its lease, or the run ends.
+    pub lasted: Duration,
+    pub ttl: Duration,
+}
+
+impl<'r> ClientProfile<'r> {
+    pub fn new(run: &'r RunRecord, name: &'r str) -> ClientProfile<'r> {
+        let is_own = |call: &&CallRecord| call.client == name && is_successful(call);
+        let calls: Vec<_> = run.calls.iter().filter(is_own).collect();
+        let hold = find_hold(run, &calls);
+        let mut groups: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+        for (index, call) in calls.iter().enumerate() {
+            if let Some(phase) = phase_of(call, index, hold.as_ref()) {
+                let group = (phase, call.method.clone(), Keys::of_call(call));
+                groups.entry(group).or_default().push(index);
+            }
+        }
+        let group = |((phase, method, keys), calls)| CallGroup { phase, method, keys, calls };
+        let mut groups: Vec<_> = groups.into_iter().map(group).collect();
+        groups.sort_by_key(|group| std::cmp::Reverse(group.calls.len()));
+        ClientProfile { name, calls, groups, hold, run }
+    }
+
+    /// Returns the time from the start of the run until the end of a call.
+    pub fn time_of(&self, index: usize) -> Duration {
+        self.run.offset(self.calls[index].ended_micros)
+    }
+
+    /// Returns the condition that is met when this call has ended.
+    pub fn condition_after(&self, index: usize) -> CallCondition {
+        condition_for(self.calls[index], &self.calls[..=index])
+    }
+
+    /// Returns true if the client has shown that it can use another node.
+    pub fn uses_several_nodes(&self) -> bool {
+        self.calls.iter().map(|call| call.node).collect::<BTreeSet<_>>().len() > 1
+    }
+}
+
+/// Returns the condition that `last` meets, where `calls` are all that its client has made.
+pub fn condition_for(last: &CallRecord, calls: &[&CallRecord]) -> CallCondition {
+    let method = Some(last.method.clone()).filter(|method| CallCondition::can_count(method));
+    let counts = |call: &&&CallRecord| method.as_ref().is_none_or(|it| *it == call.method);
+    let count = calls.iter().filter(counts).count() as u64;
+    CallCondition { count, method, client: last.client.clone() }
+}
+
+/// Returns the leases that are meant to last. A key that is only put with a lease is a cache entry,
+/// which is meant to expire.
+pub fn held_leases<'c>(calls: impl IntoIterator<Item = &'c CallRecord>) -> BTreeSet<i64> {
+    let holds = |call: &&CallRecord| {
+        call.lease != 0 && matches!(&*call.method, "LeaseKeepAlive" | "Txn" | "Lock" | "Campaign")
+    };
+    calls.into_iter().filter(holds).map(|call| call.lease).collect()
+}
+
+fn find_hold(run: &RunRecord, calls: &[&CallRecord]) -> Option<Hold> {
+    let held = held_leases(calls.iter().copied());
+    let index = calls.iter().position(|call| call.is_applied && held.contains(&call.lease))?;
+    let acquired = calls[index];
+    let of_lease = || calls.iter().filter(|call| call.lease == acquired.lease);
+    let ttl = of_lease().map(|call| call.ttl).max().filter(|ttl| *ttl > 0)?;
+    let revoked = of_lease().find(|call| call.method == "LeaseRevoke");
+    let end = revoked.map_or(run.lasted, |call| run.offset(call.began_micros));
+    let lasted = end.saturating_sub(run.offset(acquired.ended_micros));
+    Some(Hold { call: index, lasted, ttl: Duration::from_secs(ttl.unsigned_abs()) })
+}
+
+fn phase_of(call: &CallRecord, index: usize, hold: Option<&Hold>) -> Option<Phase> {
+    Some(match &*call.method {
+        WATCH | WATCH_EVENTS => Phase::Watching,
+        WATCH_CANCEL => return None,
+        "LeaseGrant" | "Lock" | "Campaign" => Phase::Acquiring,
+        _ if hold.is_some_and(|hold| hold.call == index) => Phase::Acquiring,
+        "LeaseKeepAlive" => Phase::Holding,
+        "LeaseRevoke" | "Unlock" | "Resign" => Phase::Releasing,
+        _ if call.is_applied => Phase::Writing,
+        _ if call.keys.is_empty() => Phase::Connecting,
+        _ => Phase::Reading,
+    })
+}
