@@ -27,6 +27,12 @@ pub const LAST: u8 = 6;
 /// Duration of a fault that ends before usual timeouts do.
 pub const BRIEF: Duration = Duration::from_millis(500);
 
+/// Shortest duration of a long fault, which outlasts usual timeouts.
+const MIN_LONG: Duration = Duration::from_secs(3);
+
+/// Time that a run should still last after a fault.
+const RECOVERY: Duration = Duration::from_secs(2);
+
 /// Longest lease that a fault outlasts. A longer one is revoked instead.
 const MAX_TTL: Duration = Duration::from_secs(10);
 
@@ -140,9 +146,18 @@ impl Builder<'_> {
         [Pause, Kill, Terminate].into_iter().filter_map(fault).collect()
     }
 
-    fn durations(&self, fault: &Fault) -> [Duration; 2] {
+    /// Returns the shortest duration after which the leases have certainly ended.
+    fn beyond_leases(&self) -> Duration {
+        (self.long / 2 + Duration::from_secs(1)).max(MIN_LONG)
+    }
+
+    /// Returns the brief and the long duration of a fault that begins at `start`. If the leases
+    /// allow it, the long one leaves the program time to recover before its run ends.
+    fn durations(&self, fault: &Fault, start: Duration) -> [Duration; 2] {
         let election = self.setting.election.filter(|_| matches!(fault, Fault::Store(..)));
-        [BRIEF, self.long].map(|time| time.max(election.unwrap_or_default()))
+        let available = self.reference.lasted.saturating_sub(start + RECOVERY);
+        let long = self.long.min(available.max(self.beyond_leases()));
+        [BRIEF, long].map(|time| time.max(election.unwrap_or_default()))
     }
 
     /// Adds faults that are in place before the first call, which nothing can trigger.
@@ -153,7 +168,7 @@ impl Builder<'_> {
         let mut faults = self.connection_faults();
         faults.extend(self.store_faults());
         for fault in faults {
-            for time in self.durations(&fault) {
+            for time in self.durations(&fault, until_connected) {
                 let lasts = Some(until_connected + time);
                 let planned = PlannedFault { start: Start::default(), fault: fault.clone(), lasts };
                 self.add(Phase::Connecting, LAST, vec![planned.clone()]);
@@ -191,7 +206,8 @@ impl Builder<'_> {
         faults.extend(self.store_faults());
         faults.extend(self.service_faults());
         for fault in faults {
-            for (lasts, is_long) in self.durations(&fault).into_iter().zip([false, true]) {
+            let durations = self.durations(&fault, self.profile.time_of(index));
+            for (lasts, is_long) in durations.into_iter().zip([false, true]) {
                 let Some(start) = self.start_after(index, &fault, lasts) else { continue };
                 let rank = rank(&fault, is_long);
                 let planned = PlannedFault { start, fault: fault.clone(), lasts: Some(lasts) };
@@ -332,7 +348,8 @@ impl Builder<'_> {
         // A pause does harm between a check and the call that relies on it.
         if let Some(fault) = self.service_faults().into_iter().next() {
             for start in self.starts_before_calls(hold) {
-                let planned = PlannedFault { start, fault: fault.clone(), lasts: Some(self.long) };
+                let lasts = Some(self.beyond_leases());
+                let planned = PlannedFault { start, fault: fault.clone(), lasts };
                 self.add(Phase::Holding, FIRST + penalty, vec![planned]);
             }
         }
