@@ -69,6 +69,7 @@ fn setting(session: &Session<'_>) -> Setting {
         nodes: config.nodes,
         election: config.consensus.capabilities().stable_leader.then_some(election),
         services: session.setup.test.services.iter().map(|it| it.name.clone()).collect(),
+        with_failover: Default::default(),
     }
 }
 

@@ -6,6 +6,7 @@
 //! comes first: its lease has ended, its watch is broken, or its write has an unknown outcome. One
 //! that mere retrying copes with comes last.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::phases::{CallGroup, ClientProfile, Hold, Keys, Phase};
@@ -48,6 +49,8 @@ pub struct Setting {
     /// Time that outlasts an election. `None` if the store has no leader to select.
     pub election: Option<Duration>,
     pub services: Vec<String>,
+    /// Clients that have used another node than the first in some run, and so know several.
+    pub with_failover: BTreeSet<String>,
 }
 
 /// Returns a duration that outlasts the program's leases, and the time that a client library may
@@ -315,7 +318,7 @@ impl Builder<'_> {
         let is_written_later = self.reference.changes.iter().any(|it| it.revision > event.revision);
         let lasts = Some(self.profile.time_of(index) + self.long);
         // A client with one endpoint has nowhere else to go, so its connection comes back.
-        let silence = lasts.filter(|_| !self.profile.uses_several_nodes());
+        let silence = lasts.filter(|_| !self.setting.with_failover.contains(self.profile.name));
         for (kind, lasts, rank) in [
             // This one usually ends when it fires, so it can allow for a slow start.
             (Kind::CompactWatch, lasts.map(|time| time * 2), FIRST),

@@ -122,11 +122,6 @@ impl<'r> ClientProfile<'r> {
     pub fn condition_after(&self, index: usize) -> CallCondition {
         condition_for(self.calls[index], &self.calls[..=index])
     }
-
-    /// Returns true if the client has shown that it can use another node.
-    pub fn uses_several_nodes(&self) -> bool {
-        self.calls.iter().map(|call| call.node).collect::<BTreeSet<_>>().len() > 1
-    }
 }
 
 /// Returns the condition that `last` meets, where `calls` are all that its client has made.

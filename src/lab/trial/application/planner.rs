@@ -78,6 +78,7 @@ impl Planner {
             done: Vec::new(),
             seen: reference.calls.iter().map(signature).collect(),
         };
+        planner.note_failover(reference);
         planner.refill();
         planner
     }
@@ -127,15 +128,26 @@ impl Planner {
         }
         self.seen.extend(run.calls.iter().map(signature));
         self.done.push((plan, has_fired));
-        if run.outcome() == Outcome::NotFired && run.faults.iter().all(|fault| !fault.fired) {
-            self.plan_again(run);
+        // The reference may have been untypical: with cold caches, another client wins the lock.
+        let is_missed = run.outcome() == Outcome::NotFired && run.faults.iter().all(|it| !it.fired);
+        if is_missed {
+            self.reference = run.clone();
+        }
+        if self.note_failover(run) || is_missed {
+            self.plan_again();
         }
     }
 
-    /// Aims the remaining plans at a run that its fault has missed. The reference may have been
-    /// untypical: with cold caches, for example, another client wins the lock.
-    fn plan_again(&mut self, run: &RunRecord) {
-        self.reference = run.clone();
+    /// Returns true if `run` is the first to show that some client knows several nodes.
+    fn note_failover(&mut self, run: &RunRecord) -> bool {
+        let known = self.setting.with_failover.len();
+        let elsewhere = run.calls.iter().filter(|call| call.node > 1);
+        self.setting.with_failover.extend(elsewhere.map(|call| call.client.clone()));
+        self.setting.with_failover.len() > known
+    }
+
+    /// Replaces the remaining plans with those that follow from what is known now.
+    fn plan_again(&mut self) {
         self.refill();
         for (done, _) in &self.done {
             if let Some(position) = self.queue.iter().position(|plan| plan.is_like(done)) {
@@ -208,7 +220,12 @@ mod tests {
 
     fn planner(reference: &RunRecord, seed: u64, allowed: &[&str]) -> Planner {
         let election = Some(BRIEF);
-        let setting = Setting { nodes: 3, election, services: vec!["a".to_owned()] };
+        let setting = Setting {
+            nodes: 3,
+            election,
+            services: vec!["a".to_owned()],
+            with_failover: BTreeSet::new(),
+        };
         Planner::new(
             reference,
             setting,

@@ -1,7 +1,8 @@
 //! Each finding, and the nearest behaviour of a correct program.
 
-use super::super::record::sample;
+use super::super::record::{FaultRecord, sample};
 use super::*;
+use kvraft_chaos::client::{ClientFaultKind, ClientFaultSpec};
 
 /// Makes a run last for longer than a recovery may take.
 const IDLE: &str = "; x Range - 0; x Range - 0; x Range - 0; x Range - 0; x Range - 0; x Range - 0";
@@ -93,8 +94,17 @@ fn a_watch_must_resume_unless_the_client_reads_or_cancels() {
     let reference = "a Watch k 1; store Put k 2; a WatchEvents k 2";
     let after = |rest| suspicious(&format!("a Watch k 1; store Put k 2{rest}{IDLE}"), reference);
     assert_eq!(after(""), ["watch-never-resumed"]);
-    assert_eq!(after("; a WatchEvents! k 2"), ["watch-never-resumed"]);
-    for rest in ["; a WatchEvents k 2", "; a Range k 2", "; a WatchCancel k 0"] {
+    let mut silenced = sample(&format!("a Watch k 1; store Put k 2; a WatchEvents! k 2{IDLE}"));
+    let of_client = Some(ClientFaultSpec::new("a", ClientFaultKind::HalfOpen));
+    silenced.faults.push(FaultRecord {
+        span: Some((0, u64::MAX)),
+        of_client,
+        ..Default::default()
+    });
+    assert_eq!(find(&silenced, &sample(reference))[0].kind, "watch-never-resumed");
+    for rest in
+        ["; a WatchEvents k 2", "; a WatchEvents! k 2", "; a Range k 2", "; a WatchCancel k 0"]
+    {
         assert_eq!(after(rest), NONE, "{rest}");
     }
     assert_eq!(suspicious("a Watch k 1; store Put k 2", reference), NONE);

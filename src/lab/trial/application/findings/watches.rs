@@ -78,10 +78,13 @@ pub fn never_resumed(run: &RunRecord, reference: &RunRecord) -> Vec<Finding> {
 /// its watch.
 fn first_unseen<'r>(run: &'r RunRecord, range: ClientRange<'_>) -> Option<&'r Change> {
     let (client, key, _) = range;
+    let has_faults_ended =
+        run.faults.iter().all(|fault| fault.span.is_some_and(|(_, end)| end < run.ended_micros()));
     let mut seen = None;
     for call in run.calls.iter().filter(|it| it.client == client && contains(range_of(it), key)) {
         match &*call.method {
-            _ if !is_successful(call) => {}
+            // A fault only holds events back, and delivers them when it ends.
+            _ if !is_successful(call) && !(call.method == WATCH_EVENTS && has_faults_ended) => {}
             WATCH => seen = seen.max(Some(call.revision)),
             WATCH_CANCEL => seen = None,
             _ => seen = seen.map(|seen: i64| seen.max(call.revision)),
