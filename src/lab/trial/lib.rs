@@ -82,6 +82,7 @@ mod recovery;
 pub mod report;
 pub mod run;
 pub mod scenario_faults;
+mod scenario_observation;
 pub mod scenario_runner;
 pub mod statistics;
 pub mod users;

@@ -18,26 +18,21 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::admin_action::{AdminTask, ResolvedAdminAction, execute, resolve};
-use super::check::{TrialCheck, Unmet};
+use super::check::TrialCheck;
 use super::history_handle::HistoryHandle;
 use super::maintenance;
 use super::nemesis::InjectedFault;
 use super::program_link::ProgramLink;
+use super::scenario_observation::{answered, check_fired, fault_owner, is_ready, leader_of};
 use kvraft_chaos::client::ClientInjection;
 use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection};
-use kvraft_checker::history::{Call, History, Operation, Outcome};
+use kvraft_checker::history::History;
 use kvraft_config::Address;
-use kvraft_control::{
-    Action, ClusterStatus, ControlError, NodeStatus, State, SupervisorClient, named_clients,
-};
+use kvraft_control::{Action, ClusterStatus, ControlError, SupervisorClient, named_clients};
 use kvraft_net::login::Login;
 use kvraft_scenario::action::StepAction;
-use kvraft_scenario::expectation::OperationKind;
-use kvraft_scenario::{Answered, ClusterObservation, Scenario, Step, StepScheduler, Timeline};
+use kvraft_scenario::{ClusterObservation, Scenario, Step, StepScheduler, Timeline};
 use kvraft_types::{NodeId, Term};
-
-/// Maximum age of a node's status.
-const MAX_STATUS_AGE: Duration = Duration::from_millis(300);
 
 /// Message for the user, with the time since the start.
 pub type TimedMessage = (Duration, String);
@@ -195,7 +190,7 @@ impl LiveScenarioRunner {
         let revisions = self.program.as_ref().map_or(0, |program| program.revisions.get());
         let observation = ClusterObservation {
             now,
-            ready: self.is_ready(&status, now),
+            ready: is_ready(&status, now, self.last_change),
             elections: self.elections,
             writes: self.history_handle.progress().writes + named.writes().max(revisions),
             faults: self.faults.len(),
@@ -217,19 +212,6 @@ impl LiveScenarioRunner {
         Ok(())
     }
 
-    /// Returns true if there is a leader and every member follows it closely. That includes stopped
-    /// members, for which the supervisor does not wait.
-    fn is_ready(&self, status: &ClusterStatus, now: Duration) -> bool {
-        let runs = |id: &NodeId| {
-            status.nodes.iter().any(|it| it.node == *id && it.state == State::Running)
-        };
-        let leader = leader_of(status);
-        let members = leader.into_iter().flat_map(|it| it.voters.iter().chain(&it.learners));
-        status.ready
-            && now >= self.last_change + MAX_STATUS_AGE
-            && members.copied().all(|id| runs(&id))
-    }
-
     fn observe(&mut self, status: &ClusterStatus, now: Duration, messages: &mut Vec<TimedMessage>) {
         if let Some(leader) = status.leader
             && status.term > self.term
@@ -241,7 +223,7 @@ impl LiveScenarioRunner {
             messages.push((now, format!("node {leader} leads in term {}", status.term)));
         }
         self.timeline.leads(now, status.leader);
-        self.timeline.is_ready(now, self.is_ready(status, now));
+        self.timeline.is_ready(now, is_ready(status, now, self.last_change));
         if let Some(report) = leader_of(status)
             && report.outgoing.is_empty()
         {
@@ -506,41 +488,13 @@ impl LiveScenarioRunner {
 
     /// Returns an undecided check if one of the scenario's faults never met its named client.
     pub(crate) async fn check_fired(&self) -> Option<TrialCheck> {
-        let faults = named_clients::status(self.client.as_ref()?).await.ok()?.client_faults;
-        let is_own = |id| self.injected_faults.iter().any(|it| it.id == Some(id));
-        let missed = faults.iter().find(|fault| fault.fired == 0 && is_own(fault.id))?;
-        Some(TrialCheck::new("faults of clients", Err(Unmet::Unseen(missed.to_string()))))
+        check_fired(self.client.as_ref()?, &self.injected_faults).await
     }
 
     /// Returns the timeline with the responses of the clients. If a step never began, also returns
     /// its index and the reason.
     pub fn timeline(mut self, history: &History) -> (Timeline, Option<(usize, String)>) {
-        let began = self.began_nanos;
-        let since = |nanos: u64| nanos.checked_sub(began).map(Duration::from_nanos);
-        let is_watch = |it: &&Operation| matches!(it.call, Call::Watch { .. });
-        let invocation = history.operations.iter().filter(|it| !is_watch(it));
-        let answered = invocation.filter_map(|operation| {
-            let is_ok = matches!(operation.outcome, Outcome::Ok { .. } | Outcome::Mismatch);
-            let called = operation.called.time?;
-            let answered = operation.ended?.time?;
-            let only_looks = operation.call.only_looks();
-            let calls = if only_looks { OperationKind::Reads } else { OperationKind::Writes };
-            let called = since(called)?;
-            let answered = since(answered)?;
-            is_ok.then_some(Answered { calls, called, answered })
-        });
-        self.timeline.answered = answered.collect();
+        self.timeline.answered = answered(history, self.began_nanos);
         (self.timeline, self.scheduler.waits_for(&self.scenario))
     }
-}
-
-/// Returns the owner of the faults, which every status shows.
-pub(crate) fn fault_owner(scenario: &Scenario) -> String {
-    format!("scenario {}", scenario.name)
-}
-
-/// Returns the leader's status.
-fn leader_of(status: &ClusterStatus) -> Option<&NodeStatus> {
-    let leader = status.nodes.iter().find(|state| Some(state.node) == status.leader)?;
-    leader.report.as_ref()
 }

@@ -134,8 +134,9 @@ pub fn node_toml(home: &Home, id: u64, ports: [u16; 3]) -> PathBuf {
     path
 }
 
+/// Returns a port that no other test gets before a node listens on it.
 pub fn free_port() -> u16 {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    kvraft_process::port_reservation::choose_port().unwrap().port()
 }
 
 pub fn kvnode(arguments: &[&str], config: &std::path::Path) -> Command {

@@ -127,7 +127,7 @@ fn wrong_requests_are_explained() {
     let it = Fixture::new(1);
     for (code, line, text) in [
         (2, "chaos client cut ap", "no client `ap`; the known clients are: app"),
-        (2, "chaos partition 1,leadr", "leader, followers"),
+        (2, "chaos partition 1,leadr", "leader, follower, followers"),
         (2, "chaos partition app|app", "listed twice"),
         (2, "chaos partition 1,,app", "missing"),
         (1, "chaos partition 1,app", "would affect no connection"),

@@ -1,0 +1,66 @@
+//! What a scenario's conditions and expectations read from a live cluster and its history.
+
+use std::time::Duration;
+
+use super::check::{TrialCheck, Unmet};
+use super::nemesis::InjectedFault;
+use kvraft_checker::history::{Call, History, Operation, Outcome};
+use kvraft_control::{ClusterStatus, NodeStatus, State, SupervisorClient, named_clients};
+use kvraft_scenario::expectation::OperationKind;
+use kvraft_scenario::{Answered, Scenario};
+use kvraft_types::NodeId;
+
+/// Maximum age of a node's status.
+const MAX_STATUS_AGE: Duration = Duration::from_millis(300);
+
+/// Returns true if there is a leader and every member follows it closely. That includes stopped
+/// members, for which the supervisor does not wait. `last_change` is the time of the latest step or
+/// end of a fault.
+pub(crate) fn is_ready(status: &ClusterStatus, now: Duration, last_change: Duration) -> bool {
+    let runs =
+        |id: &NodeId| status.nodes.iter().any(|it| it.node == *id && it.state == State::Running);
+    let leader = leader_of(status);
+    let members = leader.into_iter().flat_map(|it| it.voters.iter().chain(&it.learners));
+    status.ready && now >= last_change + MAX_STATUS_AGE && members.copied().all(|id| runs(&id))
+}
+
+/// Returns the leader's status.
+pub(crate) fn leader_of(status: &ClusterStatus) -> Option<&NodeStatus> {
+    let leader = status.nodes.iter().find(|state| Some(state.node) == status.leader)?;
+    leader.report.as_ref()
+}
+
+/// Returns the reads and writes that got a response. `began` is the scenario's start in nanoseconds
+/// of the trial.
+pub(crate) fn answered(history: &History, began: u64) -> Vec<Answered> {
+    let since = |nanos: u64| nanos.checked_sub(began).map(Duration::from_nanos);
+    let is_watch = |it: &&Operation| matches!(it.call, Call::Watch { .. });
+    let invocation = history.operations.iter().filter(|it| !is_watch(it));
+    let answered = invocation.filter_map(|operation| {
+        let is_ok = matches!(operation.outcome, Outcome::Ok { .. } | Outcome::Mismatch);
+        let called = operation.called.time?;
+        let answered = operation.ended?.time?;
+        let only_looks = operation.call.only_looks();
+        let calls = if only_looks { OperationKind::Reads } else { OperationKind::Writes };
+        let called = since(called)?;
+        let answered = since(answered)?;
+        is_ok.then_some(Answered { calls, called, answered })
+    });
+    answered.collect()
+}
+
+/// Returns the name by which every status shows the scenario's faults.
+pub(crate) fn fault_owner(scenario: &Scenario) -> String {
+    format!("scenario {}", scenario.name)
+}
+
+/// Returns an undecided check if one of the `injected` faults never met its named client.
+pub(crate) async fn check_fired(
+    supervisor: &SupervisorClient,
+    injected: &[InjectedFault],
+) -> Option<TrialCheck> {
+    let faults = named_clients::status(supervisor).await.ok()?.client_faults;
+    let is_own = |id| injected.iter().any(|it| it.id == Some(id));
+    let missed = faults.iter().find(|fault| fault.fired == 0 && is_own(fault.id))?;
+    Some(TrialCheck::new("faults of clients", Err(Unmet::Unseen(missed.to_string()))))
+}
