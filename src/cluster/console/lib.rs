@@ -131,3 +131,12 @@ impl ExtraRoutes for Console {
         Console::handle(supervisor, states, self.token.borrow().clone(), request).boxed_local()
     }
 }
+
+/// Returns the limits of a server for the console.
+///
+/// A browser opens its connections early. On a busy machine it may send a request seconds later,
+/// and does not repeat one for a script if the connection was closed meanwhile.
+pub fn http_limits() -> kvraft_observe::HttpLimits {
+    let limits = kvraft_observe::HttpLimits::default();
+    kvraft_observe::HttpLimits { request: limits.conversation, ..limits }
+}

@@ -45,7 +45,7 @@ use super::{health_events, launch};
 use kvraft_config::{ClusterConfig, ClusterDirectory, ConfigError, TlsMode, create_file};
 use kvraft_console::{Console, Token};
 use kvraft_observe::origin_policy::OriginPolicy;
-use kvraft_observe::{HttpAccess, HttpLimits, HttpServer, MetricsToken, Registry, TlsMetrics};
+use kvraft_observe::{HttpAccess, HttpServer, MetricsToken, Registry, TlsMetrics};
 use kvraft_process::port_holder::is_taken;
 use kvraft_process::port_reservation::PortClaims;
 use kvraft_process::spawn::program;
@@ -126,7 +126,7 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     let console = Rc::new(Console::new(supervisor.clone(), token));
     let http = HttpServer::start_with(
         http,
-        HttpLimits::default(),
+        kvraft_console::http_limits(),
         registry,
         Rc::new(SupervisorProbe(supervisor.clone(), tls_metrics)),
         Some(console.clone()),

@@ -46,7 +46,9 @@ fn data_commands_print_the_same_for_etcd_and_kvraft() {
     ] {
         let theirs = etcd.run_with(&words(line), txn);
         let ours = kvraft.run_with(&words(line), txn.as_bytes());
-        assert_eq!((theirs.out, theirs.err), (ours.out, ours.err), "{line}");
+        // A suggested command repeats the endpoints.
+        let notes = theirs.err.replace(&format!(" --endpoints {}", etcd.addresses[0]), "");
+        assert_eq!((theirs.out, notes), (ours.out, ours.err), "{line}");
         assert_eq!((theirs.code, ours.code), (code, code), "{line}");
     }
     let diverging = etcd.run_with(&["txn"], "\nput d 1\nget a --rev 72\n\n");

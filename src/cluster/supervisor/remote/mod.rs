@@ -34,7 +34,7 @@ use kvraft_config::{
 };
 use kvraft_console::{Console, Token};
 use kvraft_control::{ControlError, NodeClient, NodeStatus};
-use kvraft_observe::{HttpLimits, HttpServer, Registry, TlsMetrics};
+use kvraft_observe::{HttpServer, Registry, TlsMetrics};
 use kvraft_rpc::{Limits, Server, ServerOptions, listen};
 use kvraft_schema::control_capnp::supervisor;
 use kvraft_types::NodeId;
@@ -166,7 +166,7 @@ impl Attachment {
         let tls_metrics = TlsMetrics::new(&registry, Vec::new()).map_err(failed)?;
         let http = HttpServer::start(
             SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
-            HttpLimits::default(),
+            kvraft_console::http_limits(),
             registry,
             Rc::new(SupervisorProbe(supervisor.clone(), tls_metrics)),
             Some(Rc::new(Console::new(supervisor.clone(), token))),
