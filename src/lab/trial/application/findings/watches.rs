@@ -82,9 +82,10 @@ fn first_unseen<'r>(run: &'r RunRecord, range: ClientRange<'_>) -> Option<&'r Ch
         run.faults.iter().all(|fault| fault.span.is_some_and(|(_, end)| end < run.ended_micros()));
     let mut seen = None;
     for call in run.calls.iter().filter(|it| it.client == client && contains(range_of(it), key)) {
+        // A fault only holds events back, and delivers them when it ends.
+        let is_delivered = is_successful(call) || (call.method == WATCH_EVENTS && has_faults_ended);
         match &*call.method {
-            // A fault only holds events back, and delivers them when it ends.
-            _ if !is_successful(call) && !(call.method == WATCH_EVENTS && has_faults_ended) => {}
+            _ if !is_delivered => {}
             WATCH => seen = seen.max(Some(call.revision)),
             WATCH_CANCEL => seen = None,
             _ => seen = seen.map(|seen: i64| seen.max(call.revision)),
