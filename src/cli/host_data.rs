@@ -1,6 +1,7 @@
 //! Commands that replace the data of a standalone node on this machine: exclusive access to its
 //! directory, and the answers of the other hosts.
 
+use std::fs::{File, TryLockError};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
@@ -139,6 +140,9 @@ impl HostData {
             (Progress::spinner("waiting for the node"), Instant::now() + TIMEOUT);
         loop {
             match DirectoryLock::take(directory.path()) {
+                Ok(_) if is_log_open(&directory) && Instant::now() < deadline => {
+                    sleep(POLL_INTERVAL).await
+                }
                 Ok(_lock) => return Ok(HostData { directory, _lock, _maintenance }),
                 Err(LockError::Held { .. }) if Instant::now() < deadline => {
                     sleep(POLL_INTERVAL).await
@@ -147,4 +151,11 @@ impl HostData {
             }
         }
     }
+}
+
+/// Returns true if a process has the log open. A node that stops may release its directory before
+/// the thread that writes its log has ended.
+fn is_log_open(directory: &DataDirectory) -> bool {
+    File::open(directory.log())
+        .is_ok_and(|log| matches!(log.try_lock(), Err(TryLockError::WouldBlock)))
 }
