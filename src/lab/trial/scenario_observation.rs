@@ -1,4 +1,4 @@
-//! What a scenario's conditions and expectations read from a live cluster and its history.
+//! Observations of a live cluster and its history, for a scenario's conditions and expectations.
 
 use std::time::Duration;
 

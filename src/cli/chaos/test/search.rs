@@ -89,7 +89,7 @@ struct Search<'a, 's, 'r> {
     runs: u32,
 }
 
-/// What the search does after a run.
+/// Next step of the search after a run.
 #[derive(PartialEq, Eq)]
 enum Next {
     Continue,

@@ -34,7 +34,7 @@ pub struct Session<'t> {
     interrupts: Vec<Interrupt>,
 }
 
-/// What all runs share.
+/// Settings that all runs share.
 pub struct Setup<'t> {
     global: &'t Global,
     pub test: &'t Test,
