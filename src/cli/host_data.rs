@@ -121,36 +121,46 @@ impl HostData {
             return Err(Failure::failed(why).next(format!("run this with: sudo -u '#{owner}'")));
         }
         let node = directory.identity()?.map_or(NodeId(0), |identity| identity.node);
-        let running = NodeClient::connect(node, &directory.control_socket()).await.ok();
-        if let Some(running) = &running
-            && !replacement.force
-            && running.status(TIMEOUT).await?.ready
-        {
-            let why = format!("the node in {shown} is ready, so its cluster has a quorum");
-            let hint = "hosts that have lost their data join by themselves";
-            return Err(Failure::failed(why).next(hint).next(FORCE_HINT));
-        }
         let _maintenance = directory.begin_maintenance()?;
-        if let Some(running) = running {
-            output::note(format!("node {node} is suspended until this command ends"));
-            // The node may close the connection before it answers.
-            let _ = running.shutdown(TIMEOUT).await;
-        }
         let (_progress, deadline) =
             (Progress::spinner("waiting for the node"), Instant::now() + TIMEOUT);
+        let mut is_suspended = false;
         loop {
+            let is_late = Instant::now() >= deadline;
             match DirectoryLock::take(directory.path()) {
-                Ok(_) if is_log_open(&directory) && Instant::now() < deadline => {
-                    sleep(POLL_INTERVAL).await
-                }
+                Ok(_) if is_log_open(&directory) && !is_late => {}
                 Ok(_lock) => return Ok(HostData { directory, _lock, _maintenance }),
-                Err(LockError::Held { .. }) if Instant::now() < deadline => {
-                    sleep(POLL_INTERVAL).await
+                // A node that is starting has the directory some time before it has a socket.
+                Err(LockError::Held { .. }) if !is_late => {
+                    is_suspended = is_suspended || suspend(&directory, node, replacement).await?;
                 }
                 Err(error) => return Err(Failure::failed(error.to_string())),
             }
+            sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+/// Asks the node in `directory` to stop. Returns false if no node answers there.
+async fn suspend(
+    directory: &DataDirectory,
+    node: NodeId,
+    replacement: &Replacement,
+) -> Result<bool, Failure> {
+    let Ok(running) = NodeClient::connect(node, &directory.control_socket()).await else {
+        return Ok(false);
+    };
+    let Ok(status) = running.status(TIMEOUT).await else { return Ok(false) };
+    if status.ready && !replacement.force {
+        let shown = directory.path().display();
+        let why = format!("the node in {shown} is ready, so its cluster has a quorum");
+        let hint = "hosts that have lost their data join by themselves";
+        return Err(Failure::failed(why).next(hint).next(FORCE_HINT));
+    }
+    output::note(format!("node {node} is suspended until this command ends"));
+    // The node may close the connection before it answers.
+    let _ = running.shutdown(TIMEOUT).await;
+    Ok(true)
 }
 
 /// Returns true if a process has the log open. A node that stops may release its directory before

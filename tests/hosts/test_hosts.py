@@ -76,6 +76,19 @@ class Hosts(HostsTest):
         self.assertEqual(sorted(self.members().values()), [3, 4, 5])
         self.assertEqual(self.get("greeting"), "hello")
 
+    def test_a_recovery_suspends_a_node_that_opens_its_socket_late(self):
+        self.start_cluster()
+        self.stop("h1", "h2")
+        self.assert_waits("h3", "no answer from h1")
+        control, hidden = self.data("h3") / "control.sock", self.data("h3") / "hidden.sock"
+        control.rename(hidden)
+        recover = self.spawn_kvctl("cluster", "recover", "--data", self.data("h3"), "--dry-run")
+        wait_until("the command waits", (self.data("h3") / "maintenance.lock").exists)
+        hidden.rename(control)
+        _, errors = recover.communicate(timeout=120)
+        self.assertEqual(recover.returncode, 0, errors)
+        self.assertIn("node 3 is suspended", errors)
+
     def test_no_cluster_appears_while_no_volume_is_mounted(self):
         self.start_cluster()
         self.stop(*self.NAMES)

@@ -9,10 +9,10 @@ use tokio::time::{Instant, sleep};
 use super::data_directory::Membership;
 use super::host::{Host, Removal};
 use super::{HostError, LOG_TARGET, description};
-use crate::NodeError;
 use crate::host_metrics::HostMetrics;
 use crate::servers::{AbortOnDrop, bind_native, bind_peers, serve_http, spawn};
 use crate::tls::NodeSecurity;
+use crate::{DirectoryLock, LockError, NodeError};
 use kvraft_config::new_cluster_id;
 use kvraft_hosts::description::Generation;
 use kvraft_hosts::enrolment::{Step, decide};
@@ -75,12 +75,18 @@ impl Lobby {
         }
     }
 
-    /// Waits while another program works on the data.
-    pub async fn wait_for_maintenance(&mut self) -> Result<(), HostError> {
-        while self.host.data.is_in_maintenance() {
-            self.wait("another program is working on the data".to_owned()).await?;
+    /// Locks the directory, after waiting while another program works on the data.
+    pub async fn take_directory(&mut self) -> Result<DirectoryLock, HostError> {
+        loop {
+            while self.host.data.is_in_maintenance() {
+                self.wait("another program is working on the data".to_owned()).await?;
+            }
+            match DirectoryLock::take(self.host.data.path()) {
+                // Such a program has begun since the check above.
+                Err(LockError::Held { .. }) if self.host.data.is_in_maintenance() => {}
+                taken => return Ok(taken.map_err(NodeError::from)?),
+            }
         }
-        Ok(())
     }
 
     /// Waits until this empty host has an id, and creates its log. Returns `None` if another

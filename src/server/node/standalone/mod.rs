@@ -25,7 +25,7 @@ use tokio::task::LocalSet;
 
 use super::entry::install_log;
 use super::run::Launch;
-use super::{DirectoryLock, core_choice, sandbox};
+use super::{core_choice, sandbox};
 use host::Host;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::review::Verdict;
@@ -98,8 +98,7 @@ async fn run_once(
 ) -> Result<bool, HostError> {
     let enrolled = async {
         let mut lobby = Lobby::new(host.clone());
-        lobby.wait_for_maintenance().await?;
-        let lock = DirectoryLock::take(host.data.path()).map_err(super::NodeError::from)?;
+        let lock = lobby.take_directory().await?;
         let (membership, is_new) = match (host.resume()?, host.removal.take()) {
             (Some(membership), Some(removal)) => {
                 lobby.stay_out(&membership, removal).await?;
