@@ -12,6 +12,7 @@ if [ -z "${WHEEL:-}" ]; then
     bash ops/wheel.sh "$bin" "$place"
     WHEEL=$(echo "$place"/*.whl)
 fi
+need_etcd
 npm_install "$target/clients/node" tests/clients/node
 pip_install "$place/venv" tests/application/requirements.txt
 "$place/venv/bin/pip" install --quiet --disable-pip-version-check --no-index "$WHEEL"

@@ -31,6 +31,27 @@ def test_a_json_client_gets_a_transient_error(kvraft):
     fault.heal()
 
 
+def test_an_option_or_a_marker_selects_a_real_etcd(pytester):
+    pytester.makepyfile("""
+        import os, etcd3, grpc, pytest
+
+        @pytest.mark.kvraft(nodes=1, binary=os.environ["ETCD"], etcd_flags=["--max-txn-ops=1"])
+        def test_the_option(kvraft):
+            app = kvraft.client()
+            etcd = etcd3.client(app.host, app.port, timeout=30)
+            with pytest.raises(grpc.RpcError, match="too many operations"):
+                etcd.transaction([], [etcd.transactions.put(key, "") for key in "ab"], [])
+            app.error("no-leader", method="put")
+            with pytest.raises(etcd3.exceptions.ConnectionFailedError):
+                etcd.put("a", "1")
+
+        @pytest.mark.kvraft(nodes=1, engine="kvraft")
+        def test_the_marker(kvraft):
+            assert not os.path.exists(f"{kvraft.env['KVRAFT_HOME']}/default/etcd.toml")
+    """)
+    pytester.runpytest_subprocess("--kvraft-engine=etcd").assert_outcomes(passed=2)
+
+
 def test_each_method_injects_its_fault():
     with Cluster(1) as cluster:
         app = cluster.client()

@@ -1,9 +1,10 @@
 """A temporary cluster."""
 
 import json
+import os
 import subprocess
-from collections.abc import Mapping
-from typing import Self
+from collections.abc import Mapping, Sequence
+from typing import Literal, Self
 
 from ._client import Client
 from ._fault import Fault
@@ -18,15 +19,28 @@ class Cluster:
 
     `settings` are those of cluster.toml, such as `{"timings.heartbeat_millis": 20}`. `env` is the
     environment of kvctl: set KVRAFT_USER in it after enabling authentication.
+
+    With `engine="etcd"`, the nodes are the `etcd` on PATH or the program `binary`, and each gets
+    the `etcd_flags`, such as `["--max-txn-ops=16"]`.
     """
 
     def __init__(
-        self, nodes: int = 3, *, tls: bool = False, settings: Mapping[str, object] | None = None
+        self,
+        nodes: int = 3,
+        *,
+        tls: bool = False,
+        settings: Mapping[str, object] | None = None,
+        engine: Literal["kvraft", "etcd"] = "kvraft",
+        binary: str | os.PathLike[str] | None = None,
+        etcd_flags: Sequence[str] = (),
     ) -> None:
         self._kvctl = Kvctl()
         self.env = self._kvctl.env
         options = [f"--set={key}={json.dumps(value)}" for key, value in (settings or {}).items()]
-        options += [f"--nodes={nodes}", *["--tls"] * tls]
+        options += [f"--nodes={nodes}", f"--engine={engine}", *["--tls"] * tls]
+        options += [f"--etcd-flag={flag}" for flag in etcd_flags]
+        if binary is not None:
+            options.append(f"--binary={os.fspath(binary)}")
         command = [self._kvctl.program, "cluster", "run", *options, "--", "sh", "-c", HOLDER]
         pipe = subprocess.PIPE
         self._process = subprocess.Popen(

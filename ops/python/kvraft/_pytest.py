@@ -9,15 +9,26 @@ from ._cluster import Cluster
 CLUSTER = pytest.StashKey[Cluster]()
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.getgroup("kvraft").addoption(
+        "--kvraft-engine",
+        choices=["kvraft", "etcd"],
+        default="kvraft",
+        help="the store behind the fixture kvraft, unless a test's marker names one",
+    )
+
+
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "kvraft(nodes, tls, settings): the test's cluster")
+    arguments = "nodes, tls, settings, engine, binary, etcd_flags"
+    config.addinivalue_line("markers", f"kvraft({arguments}): the test's cluster")
 
 
 @pytest.fixture
 def kvraft(request: pytest.FixtureRequest) -> Generator[Cluster]:
     """A new cluster for this test. `@pytest.mark.kvraft(nodes=5)` changes it."""
-    marker = request.node.get_closest_marker("kvraft")
-    with Cluster(*marker.args, **marker.kwargs) if marker else Cluster() as cluster:
+    marker = request.node.get_closest_marker("kvraft", pytest.mark.kvraft.mark)
+    options = {"engine": request.config.getoption("kvraft_engine"), **marker.kwargs}
+    with Cluster(*marker.args, **options) as cluster:
         request.node.stash[CLUSTER] = cluster
         yield cluster
 
