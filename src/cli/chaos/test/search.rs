@@ -89,6 +89,13 @@ struct Search<'a, 's, 'r> {
     runs: u32,
 }
 
+struct PlannedRun {
+    /// `None` if the user has given the faults.
+    plan: Option<Plan>,
+    name: String,
+    scenario: Scenario,
+}
+
 /// Next step of the search after a run.
 #[derive(PartialEq, Eq)]
 enum Next {
@@ -103,18 +110,19 @@ impl Search<'_, '_, '_> {
     async fn run(&mut self) -> Result<(), Failure> {
         let mut next = Next::Continue;
         while next == Next::Continue {
-            let (plans, batch): (Vec<_>, Vec<_>) = self.next_batch()?.into_iter().unzip();
+            let batch = self.next_batch()?;
             if batch.is_empty() {
                 break;
             }
-            let records = self.session.run_all(&batch).await;
-            for ((plan, (name, scenario)), record) in plans.into_iter().zip(&batch).zip(records) {
+            let runs = batch.iter().map(|run| (run.name.as_str(), &run.scenario));
+            let records = self.session.run_all(&Vec::from_iter(runs)).await;
+            for (PlannedRun { plan, name, scenario }, record) in batch.into_iter().zip(records) {
                 let record = record?;
                 if let (Some(planner), Some(plan)) = (&mut self.planner, plan) {
                     planner.learn(plan, &record);
                     self.results.coverage = Some(planner.coverage());
                 }
-                match self.examine(name, scenario, record).await? {
+                match self.examine(&name, &scenario, record).await? {
                     Next::Abandon => return Ok(()),
                     Next::Confirm => next = Next::Confirm,
                     Next::Continue => {}
@@ -128,9 +136,8 @@ impl Search<'_, '_, '_> {
         }
     }
 
-    /// Returns the plan, the name and the scenario of each run that begins next.
-    #[expect(clippy::type_complexity, reason = "the caller unzips the two halves")]
-    fn next_batch(&mut self) -> Result<Vec<(Option<Plan>, (String, Scenario))>, Failure> {
+    /// Returns the runs that begin next.
+    fn next_batch(&mut self) -> Result<Vec<PlannedRun>, Failure> {
         let test = self.session.setup.test;
         let mut batch = Vec::new();
         // Even a short time allows one run.
@@ -155,7 +162,8 @@ impl Search<'_, '_, '_> {
                     .map_err(|error| Failure::failed(format!("a plan is invalid: {error}")))?,
                 None => self.given.clone(),
             };
-            batch.push((plan, (format!("run {} of {total}", self.runs), scenario)));
+            let name = format!("run {} of {total}", self.runs);
+            batch.push(PlannedRun { plan, name, scenario });
         }
         Ok(batch)
     }

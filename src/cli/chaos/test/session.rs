@@ -66,11 +66,8 @@ impl<'t> Session<'t> {
     }
 
     /// Runs up to `--jobs` scenarios at the same time.
-    pub async fn run_all(
-        &mut self,
-        runs: &[(String, Scenario)],
-    ) -> Vec<Result<RunRecord, Failure>> {
-        let names: Vec<_> = runs.iter().map(|(name, _)| name.as_str()).collect();
+    pub async fn run_all(&mut self, runs: &[(&str, &Scenario)]) -> Vec<Result<RunRecord, Failure>> {
+        let names: Vec<_> = runs.iter().map(|(name, _)| *name).collect();
         let _progress = Progress::spinner(names.join(", "));
         let runs = runs.iter().zip(&mut self.interrupts);
         join_all(

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::phases::{CallGroup, ClientProfile, Hold, Keys, Phase};
+use super::phases::{CallGroup, ClientProfile, Hold, IdleTime, Keys, Phase};
 use super::plan::{Fault, Plan, PlannedFault, Start, StoreFault};
 use super::record::RunRecord;
 use kvraft_chaos::NodeSelector;
@@ -64,16 +64,22 @@ pub fn long_duration(reference: &RunRecord) -> Duration {
 pub fn plans(reference: &RunRecord, setting: &Setting, random: &mut Random) -> Vec<Plan> {
     let mut profiles: Vec<_> =
         reference.clients.iter().map(|name| ClientProfile::new(reference, name)).collect();
-    profiles.sort_by_key(|it| it.hold.as_ref().map_or(Duration::MAX, |hold| it.time_of(hold.call)));
+    profiles.sort_by_key(|it| match &it.hold {
+        Some(hold) => (!hold.is_lock, it.time_of(hold.call)),
+        None => (true, Duration::MAX),
+    });
     let long = long_duration(reference);
     let mut plans = Vec::new();
     for (index, profile) in profiles.iter().enumerate() {
-        let mut builder = Builder { reference, setting, profile, long, random, plans: &mut plans };
+        let (earlier, plans) = (&profiles[..index], &mut plans);
+        let mut builder = Builder { reference, setting, profile, earlier, long, random, plans };
         builder.add_connecting();
         builder.add_groups();
         if let Some(hold) = &profile.hold {
-            // Later holders often only wait for the first one.
-            builder.add_holding(hold, u8::from(index > 0));
+            // A later holder often only waits for an earlier one, or only registers beside it.
+            let is_ahead = |other: &Hold| other.is_lock || other.keys == hold.keys;
+            let is_behind = earlier.iter().filter_map(|it| it.hold.as_ref()).any(is_ahead);
+            builder.add_holding(hold, u8::from(is_behind));
             builder.add_holders_in_turn(hold, &profiles);
         }
     }
@@ -85,6 +91,8 @@ struct Builder<'a> {
     reference: &'a RunRecord,
     setting: &'a Setting,
     profile: &'a ClientProfile<'a>,
+    /// Clients whose plans have already been added.
+    earlier: &'a [ClientProfile<'a>],
     long: Duration,
     random: &'a mut Random,
     plans: &'a mut Vec<Plan>,
@@ -232,10 +240,12 @@ impl Builder<'_> {
             // An early call leaves time for the consequences, and also occurs in a shorter run.
             let choice = self.random.below(group.calls.len().div_ceil(2) as u64) as usize;
             let index = group.calls[choice];
-            let penalty = u8::from(larger > 0);
+            // Clients that make the same calls probably run the same code.
+            let mut of_others = self.earlier.iter().flat_map(|it| &it.groups);
+            let penalty = u8::from(larger > 0 || of_others.any(|other| other.is_like(group)));
             match (group.phase, &*group.method) {
                 (Phase::Watching, WATCH_EVENTS) => self.add_watch_events(group, choice, penalty),
-                (Phase::Watching, _) if larger == 0 => self.add_watching(index),
+                (Phase::Watching, _) if larger == 0 => self.add_watching(index, penalty),
                 (Phase::Watching, _) => {}
                 _ => self.add_call_faults(group, index, penalty),
             }
@@ -296,13 +306,16 @@ impl Builder<'_> {
     }
 
     /// Adds the faults that break a watch's connection, after it has been created by call `index`.
-    fn add_watching(&mut self, index: usize) {
-        self.add_timed(Phase::Watching, index, |fault, is_long| match (fault, is_long) {
-            (Fault::Client(spec), false) if spec.kind == Kind::Reset => FIRST,
-            (Fault::Client(spec), true) if spec.kind == Kind::Refuse => EARLY,
-            (Fault::Store(StoreFault::Kill, NodeSelector::Majority), true) => EARLY,
-            (Fault::Store(..), _) | (_, true) => LATER,
-            _ => LAST,
+    fn add_watching(&mut self, index: usize, penalty: u8) {
+        self.add_timed(Phase::Watching, index, |fault, is_long| {
+            let rank = match (fault, is_long) {
+                (Fault::Client(spec), false) if spec.kind == Kind::Reset => FIRST,
+                (Fault::Client(spec), true) if spec.kind == Kind::Refuse => EARLY,
+                (Fault::Store(StoreFault::Kill, NodeSelector::Majority), true) => EARLY,
+                (Fault::Store(..), _) | (_, true) => LATER,
+                _ => LAST,
+            };
+            rank + penalty
         });
     }
 
@@ -314,8 +327,11 @@ impl Builder<'_> {
             Keys::Key(key) if !event.range_end.is_empty() => Keys::Prefix(key.clone()),
             keys => keys.clone(),
         };
-        // A compaction needs one more write, and these faults wait for it.
-        let is_written_later = self.reference.changes.iter().any(|it| it.revision > event.revision);
+        // A compaction needs one more write. The client's own may be its reaction to the event.
+        let own = self.profile.calls[index..].iter().filter(|call| call.is_applied);
+        let own = BTreeSet::from_iter(own.map(|call| call.revision));
+        let mut later = self.reference.changes.iter().filter(|it| it.revision > event.revision);
+        let is_written_later = later.any(|change| !own.contains(&change.revision));
         let lasts = Some(self.profile.time_of(index) + self.long);
         // A client with one endpoint has nowhere else to go, so its connection comes back.
         let silence = lasts.filter(|_| !self.setting.with_failover.contains(self.profile.name));
@@ -372,19 +388,16 @@ impl Builder<'_> {
         });
     }
 
-    /// Returns moments shortly before the holder's next requests, at which it is otherwise idle.
+    /// Returns moments in the second half of the holder's idle times. It has then probably made the
+    /// check for its next request.
     fn starts_before_calls(&self, hold: &Hold) -> Vec<Start> {
-        const MOMENTS: usize = 2;
         let profile = self.profile;
-        let is_request = |index: &usize| profile.calls[*index].method != WATCH_EVENTS;
-        let requests: Vec<_> = (hold.call..profile.calls.len()).filter(is_request).collect();
-        let start = |pair: &[usize]| {
-            let next = self.reference.offset(profile.calls[pair[1]].began_micros);
-            let gap = next.saturating_sub(profile.time_of(pair[0]));
-            let calls = Some(profile.condition_after(pair[0]));
-            (gap > TRIGGER_DELAY / 2).then(|| Start { calls, wait: gap * 2 / 3 })
+        let idle_times = profile.idle_times(hold.call, TRIGGER_DELAY / 2);
+        let start = |(idle, fraction): (&IdleTime, u32)| Start {
+            calls: Some(profile.condition_after(idle.after)),
+            wait: idle.usual - (idle.usual / fraction).min(TRIGGER_DELAY * 4 / fraction),
         };
-        requests.windows(2).filter_map(start).take(MOMENTS).collect()
+        idle_times.iter().zip([2, 4, 3]).map(start).collect()
     }
 
     /// Adds plans that cut off the holder, and then the client that takes over.

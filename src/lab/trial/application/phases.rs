@@ -75,6 +75,20 @@ pub struct CallGroup {
     pub calls: Vec<usize>,
 }
 
+impl CallGroup {
+    pub fn is_like(&self, other: &CallGroup) -> bool {
+        (self.phase, &self.method, &self.keys) == (other.phase, &other.method, &other.keys)
+    }
+}
+
+/// Time in which a client sends no request.
+pub struct IdleTime {
+    /// Position of the call before it.
+    pub after: usize,
+    /// Median of the times before requests of the same method. A single one varies with the load.
+    pub usual: Duration,
+}
+
 /// Behaviour of one client in a run.
 pub struct ClientProfile<'r> {
     pub name: &'r str,
@@ -90,6 +104,9 @@ pub struct ClientProfile<'r> {
 pub struct Hold {
     /// Position of the call that acquires it.
     pub call: usize,
+    pub keys: Keys,
+    /// False for a plain put, which registers the client and excludes nobody.
+    pub is_lock: bool,
     /// Time until the client revokes its lease, or the run ends.
     pub lasted: Duration,
     pub ttl: Duration,
@@ -111,6 +128,28 @@ impl<'r> ClientProfile<'r> {
         let mut groups: Vec<_> = groups.into_iter().map(group).collect();
         groups.sort_by_key(|group| std::cmp::Reverse(group.calls.len()));
         ClientProfile { name, calls, groups, hold, run }
+    }
+
+    /// Returns the times of more than `shortest` between two requests, from call `first` on.
+    pub fn idle_times(&self, first: usize, shortest: Duration) -> Vec<IdleTime> {
+        let is_request = |index: &usize| self.calls[*index].method != WATCH_EVENTS;
+        let requests = Vec::from_iter((first..self.calls.len()).filter(is_request));
+        let mut by_next_method: BTreeMap<&str, Vec<(Duration, usize)>> = BTreeMap::new();
+        for pair in requests.windows(2) {
+            let (after, next) = (pair[0], self.calls[pair[1]]);
+            let time = self.run.offset(next.began_micros).saturating_sub(self.time_of(after));
+            if time > shortest {
+                by_next_method.entry(&next.method).or_default().push((time, after));
+            }
+        }
+        let mut all = Vec::new();
+        for mut times in by_next_method.into_values() {
+            times.sort();
+            let (usual, _) = times[(times.len() - 1) / 2];
+            all.extend(times.into_iter().map(|(_, after)| IdleTime { after, usual }));
+        }
+        all.sort_by_key(|idle| idle.after);
+        all
     }
 
     /// Returns the time from the start of the run until the end of a call.
@@ -150,7 +189,13 @@ fn find_hold(run: &RunRecord, calls: &[&CallRecord]) -> Option<Hold> {
     let revoked = of_lease().find(|call| call.method == "LeaseRevoke");
     let end = revoked.map_or(run.lasted, |call| run.offset(call.began_micros));
     let lasted = end.saturating_sub(run.offset(acquired.ended_micros));
-    Some(Hold { call: index, lasted, ttl: Duration::from_secs(ttl.unsigned_abs()) })
+    Some(Hold {
+        call: index,
+        keys: Keys::of_call(acquired),
+        is_lock: acquired.method != "Put",
+        lasted,
+        ttl: Duration::from_secs(ttl.unsigned_abs()),
+    })
 }
 
 fn phase_of(call: &CallRecord, index: usize, hold: Option<&Hold>) -> Option<Phase> {

@@ -210,6 +210,8 @@ impl Planner {
 
 #[cfg(test)]
 mod tests {
+    use std::cmp::Ordering;
+
     use super::super::plan::{describe, empty_scenario, with_steps};
     use super::super::record::sample;
     use super::*;
@@ -260,6 +262,22 @@ mod tests {
             for fault in ["expire-leases a", "cut a --for 3.0s, after 1 Txn call by a", "pause a"] {
                 assert!(first.iter().any(|it| it.contains(fault)), "{fault}: {first:#?}");
             }
+        }
+    }
+
+    #[test]
+    fn only_holders_that_are_independent_of_each_other_have_the_same_rank() {
+        for (first, second, expected) in [
+            ("Txn lock", "Txn lock", Ordering::Less),
+            ("Put member", "Txn lock", Ordering::Greater),
+            ("Put member", "Put member", Ordering::Less),
+            ("Put member", "Put other", Ordering::Equal),
+        ] {
+            let calls = format!("{first} 2 7; b LeaseGrant - 2 8; b {second} 3 8");
+            let calls = HOLDER.replacen("Txn lock 2 7", &calls, 1) + "; b LeaseKeepAlive - 5 8";
+            let planner = planner(&sample(&calls), 1, &["expire-leases"]);
+            let rank = |client| planner.queue.iter().find(|it| it.client == client).unwrap().rank;
+            assert_eq!(rank("a").cmp(&rank("b")), expected, "{first}, {second}");
         }
     }
 
