@@ -3,14 +3,35 @@
 use bytes::Bytes;
 use prost::Message;
 
+use crate::wire::Codec;
 use kvraft_chaos::client::{ClientFaultSpec, default_method, method};
 use kvraft_control::call_record::{CallRecord, range_contains};
 use kvraft_schema::pb::etcdserverpb::{self as pb, request_op::Request, response_op::Response};
 use kvraft_schema::pb::{v3electionpb as election, v3lockpb as lock};
 
+/// Way in which a member of etcd gets the answer to a call.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Route {
+    /// From its own state. The changes of members count as this too, because a member checks them
+    /// against its own view of its peers, and then refuses them with errors of their own.
+    #[default]
+    Local,
+    /// From its own state, after the leader has confirmed that it is current.
+    Read,
+    /// Through the log.
+    Proposal,
+    /// From the leader, which alone knows the remaining time of leases.
+    Leader,
+}
+
 #[derive(Default)]
 pub struct Call {
-    method: &'static str,
+    pub method: &'static str,
+    pub route: Route,
+    /// True for locks and elections, whose errors are those of inner calls, without their codes.
+    pub is_built_on_others: bool,
+    /// True if the client has asked for an error whenever there is no leader.
+    pub requires_leader: bool,
     /// Ranges in etcd's notation.
     pub writes: Vec<(Bytes, Bytes)>,
     pub reads: Vec<(Bytes, Bytes)>,
@@ -26,13 +47,24 @@ pub fn decode<M: Message + Default>(bytes: &Bytes) -> M {
 }
 
 impl Call {
-    pub fn parse(method: &'static str, bytes: &Bytes) -> Call {
-        let mut call = Call { method, ..Call::default() };
+    pub fn parse(codec: Codec, bytes: &Bytes) -> Call {
+        let (method, path) = (codec.name(), &codec.method.path);
+        let route = match method {
+            "Leader" | "Authenticate" => Route::Read,
+            "MemberList" if decode::<pb::MemberListRequest>(bytes).linearizable => Route::Read,
+            "LeaseKeepAlive" | "LeaseTimeToLive" => Route::Leader,
+            "Alarm" => Route::Proposal,
+            _ if method::PROPOSALS.contains(&method) => Route::Proposal,
+            _ if path.starts_with("/etcdserverpb.Auth/") => Route::Proposal,
+            _ => Route::Local,
+        };
+        let is_built_on_others = path.starts_with("/v3");
+        let mut call = Call { method, route, is_built_on_others, ..Call::default() };
         match method {
-            "Range" => call.add(Request::RequestRange(decode(bytes))),
-            "Put" => call.add(Request::RequestPut(decode(bytes))),
-            "DeleteRange" => call.add(Request::RequestDeleteRange(decode(bytes))),
-            "Txn" => call.add(Request::RequestTxn(decode(bytes))),
+            "Range" => call.set_operation(Request::RequestRange(decode(bytes))),
+            "Put" => call.set_operation(Request::RequestPut(decode(bytes))),
+            "DeleteRange" => call.set_operation(Request::RequestDeleteRange(decode(bytes))),
+            "Txn" => call.set_operation(Request::RequestTxn(decode(bytes))),
             // The requests of each group begin with the same fields.
             "LeaseRevoke" | "LeaseKeepAlive" | "LeaseTimeToLive" => {
                 call.lease = decode::<pb::LeaseRevokeRequest>(bytes).id;
@@ -51,6 +83,15 @@ impl Call {
             _ => {}
         }
         call
+    }
+
+    fn set_operation(&mut self, request: Request) {
+        self.route = route_of(&request);
+        self.add(request);
+        // A node refuses an empty key before it involves another.
+        if self.writes.iter().chain(&self.reads).any(|(key, _)| key.is_empty()) {
+            self.route = Route::Local;
+        }
     }
 
     fn add(&mut self, request: Request) {
@@ -82,6 +123,26 @@ impl Call {
             name if name != method::ANY && name != self.method => false,
             _ if spec.key.is_none() && spec.prefix.is_none() => true,
             _ => touches(&self.writes) || touches(&self.reads),
+        }
+    }
+}
+
+/// A transaction of nothing but ranges is served as one range. A nested one counts as a write.
+fn route_of(request: &Request) -> Route {
+    match request {
+        Request::RequestRange(range) if range.serializable => Route::Local,
+        Request::RequestRange(_) => Route::Read,
+        Request::RequestPut(_) | Request::RequestDeleteRange(_) => Route::Proposal,
+        Request::RequestTxn(txn) => {
+            let mut route = Route::Local;
+            for operation in txn.success.iter().chain(&txn.failure) {
+                match &operation.request {
+                    Some(Request::RequestRange(range)) if range.serializable => {}
+                    Some(Request::RequestRange(_)) => route = Route::Read,
+                    _ => return Route::Proposal,
+                }
+            }
+            route
         }
     }
 }

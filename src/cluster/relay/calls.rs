@@ -1,109 +1,123 @@
-//! Dispatch of a client's gRPC calls.
+//! Dispatch of a client's requests.
 
 use std::rc::Rc;
 
 use bytes::Bytes;
 use futures::stream;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
-use http::{HeaderMap, Request, Response};
+use http::header::CONTENT_LENGTH;
+use http::request::Parts as Head;
+use http::{Request, Response};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use prost::Message;
 use tokio::sync::mpsc;
+use tonic::Status;
 use tonic::body::Body;
-use tonic::codec::CompressionEncoding;
-use tonic::{Status, Streaming};
 
 use crate::call::decode;
-use crate::client::{Client, Connection};
-use crate::upstream::{GRPC, Head};
-use crate::{unary, watch};
+use crate::client::{Client, Connection, cost};
+use crate::errors::{self, Failure};
+use crate::pending_call::PendingCall;
+use crate::wire::{Codec, Format, Piece, Reply};
+use crate::{keep_alive, watch};
 use kvraft_config::{CLIENT_PORT, HostPort};
-use kvraft_grpc::proxy::{RawDecoder, descriptors, framed};
+use kvraft_grpc::proxy::too_many_requests;
 use kvraft_schema::pb::etcdserverpb as pb;
 
-/// Maximum size of a request. The node's limit is lower, so clients get its error.
-const MAX_REQUEST_BYTES: usize = 16 << 20;
+/// Sender of the frames of a body. An error breaks the body.
+pub type Output = mpsc::Sender<Result<Frame<Bytes>, Status>>;
 
-pub async fn answer(connection: Rc<Connection>, request: Request<Body>) -> Response<Body> {
-    connection.client.traffic.borrow_mut().calls += 1;
-    dispatch(connection, request).await.unwrap_or_else(Status::into_http)
-}
-
-async fn dispatch(
+/// Returns an error if the call's stream or connection has broken.
+pub async fn answer(
     connection: Rc<Connection>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
-    let (parts, body) = request.into_parts();
-    let path = parts.uri.path_and_query().ok_or_else(|| Status::unimplemented("no method"))?;
-    let mut head = Head { path: path.clone(), headers: parts.headers };
-    let method = descriptors().method(path.path()).and_then(|method| {
-        let name = method.path.rsplit('/').next()?;
-        let is_intercepted = matches!(name, "Watch" | "LeaseKeepAlive") || !method.server_streaming;
-        (is_intercepted && !method.path.starts_with("/grpc.")).then_some(name)
-    });
-    let Some(method) = method else { return connection.upstream.send(head, body).await };
-
-    // Messages travel on without compression.
-    let encoding = head.headers.remove("grpc-encoding").filter(|it| it == "gzip");
-    let encoding = encoding.map(|_| CompressionEncoding::Gzip);
-    head.headers.remove("grpc-accept-encoding");
-    head.headers.remove(CONTENT_LENGTH);
-    let mut requests = Streaming::new_request(RawDecoder, body, encoding, Some(MAX_REQUEST_BYTES));
-    Ok(match method {
-        "Watch" => {
-            let stream = watch::WatchStream::open(connection, head, requests).await?;
-            streaming(async |out| stream.run(out).await)
-        }
-        // Each renewal is a call of its own, so that a fault can select it.
-        "LeaseKeepAlive" => streaming(async move |out| {
-            while let Some(request) = requests.message().await? {
-                let response = unary::call(&connection, method, head.clone(), request).await?;
-                let _ = out.send(Ok(response.into_body())).await;
-            }
-            Ok(())
-        }),
-        _ => {
-            let request = requests.message().await?;
-            let request = request.ok_or_else(|| Status::internal("the request has no message"))?;
-            let response = unary::call(&connection, method, head, request).await?;
-            let (mut parts, message) = response.into_parts();
-            parts.headers.remove(CONTENT_LENGTH);
-            let message = rewrite_members(&connection.client, method, message);
-            let frames = stream::iter([frame(Ok(message)), frame(Err(Status::ok("")))]);
-            Response::from_parts(parts, Body::new(StreamBody::new(frames)))
-        }
-    })
-}
-
-/// Encodes a message, or the status that ends a response.
-fn frame(item: Result<Bytes, Status>) -> Result<Frame<Bytes>, Status> {
-    let mut trailers = HeaderMap::new();
-    match item {
-        Ok(message) => framed(&message).map(Frame::data),
-        Err(status) => status.add_header(&mut trailers).map(|()| Frame::trailers(trailers)),
+    let (head, body) = request.into_parts();
+    let upstream = &connection.upstream;
+    let codec = Codec::of(upstream.format(), &head);
+    let is_call = codec.is_some() || upstream.format() == Format::Grpc;
+    connection.client.traffic.borrow_mut().calls += u64::from(is_call);
+    let Some(codec) = codec else { return upstream.send(head, body).await };
+    let answered = match codec.name() {
+        "Watch" => return watch::forward(connection, codec, head, body).await,
+        "LeaseKeepAlive" => keep_alive::forward(&connection, codec, head, body).await,
+        _ if codec.method.server_streaming => return upstream.send(head, body).await,
+        _ => forward_unary(&connection, codec, head, body).await,
+    };
+    match answered {
+        Ok(response) => Ok(response),
+        Err(Failure::Injected(status)) => errors::response(&upstream.target, codec, status).await,
+        Err(Failure::Broken(status)) => Err(status),
     }
 }
 
-/// Returns a response with the messages that `produce` sends. It runs until the client leaves.
-fn streaming(
-    produce: impl AsyncFnOnce(&watch::Output) -> Result<(), Status> + 'static,
-) -> Response<Body> {
-    let (out, mut messages) = mpsc::channel(1);
+async fn forward_unary(
+    connection: &Rc<Connection>,
+    codec: Codec,
+    head: Head,
+    body: Body,
+) -> Result<Response<Body>, Failure> {
+    let Connection { client, upstream, .. } = &**connection;
+    let mut requests = codec.requests(body);
+    let first = requests.next().await?;
+    // The gateway takes an empty body for an empty message.
+    let wire = first.as_ref().map_or(Some(Bytes::new()), |it| Piece::message(it).cloned());
+    let message = wire.as_ref().and_then(|wire| codec.decode_request(wire));
+    let body = requests.restore(first);
+    let Some((wire, message)) = wire.zip(message) else {
+        return Ok(upstream.send(head, body).await?);
+    };
+    let permit = client.shared.request_bytes.try_acquire_many(cost(&wire));
+    let _permit = permit.map_err(|_| Failure::Injected(too_many_requests()))?;
+
+    let call = PendingCall::begin(connection, codec, &head, wire, message).await?;
+    let reply = async { Reply::collect(upstream.send(head, body).await?).await };
+    let mut reply = match reply.await {
+        Ok(reply) => reply,
+        Err(broken) => {
+            call.fail(&broken);
+            return Err(Failure::Broken(broken));
+        }
+    };
+    match reply.decode(codec) {
+        Ok(response) => {
+            call.succeed(&response).await?;
+            if let Some(data) = rewrite_members(client, codec, &response) {
+                reply.data = data?;
+                reply.head.headers.remove(CONTENT_LENGTH);
+            }
+        }
+        Err(refusal) => call.fail(&refusal),
+    }
+    Ok(reply.into_response())
+}
+
+/// Returns a body, and the sender of its frames.
+pub fn channel() -> (Output, Body) {
+    let (out, mut frames) = mpsc::channel(1);
+    (out, Body::new(StreamBody::new(stream::poll_fn(move |cx| frames.poll_recv(cx)))))
+}
+
+/// Returns a body with the frames that `produce` sends. It runs until the body is dropped.
+pub fn streaming(produce: impl AsyncFnOnce(&Output) -> Result<(), Status> + 'static) -> Body {
+    let (out, body) = channel();
     tokio::task::spawn_local(async move {
         tokio::select! {
-            ended = produce(&out) => drop(out.send(ended.and(Err(Status::ok("")))).await),
+            ended = produce(&out) => if let Err(broken) = ended {
+                let _ = out.send(Err(broken)).await;
+            },
             () = out.closed() => {}
         }
     });
-    let frames = stream::poll_fn(move |cx| messages.poll_recv(cx).map(|it| it.map(frame)));
-    let mut response = Response::new(Body::new(StreamBody::new(frames)));
-    response.headers_mut().insert(CONTENT_TYPE, GRPC);
-    response
+    body
 }
 
 /// Replaces the nodes' URLs by the client's own, so that discovery does not lead past the relay.
-fn rewrite_members(client: &Client, method: &str, response: Bytes) -> Bytes {
+/// Returns `None` for a response without members.
+fn rewrite_members(
+    client: &Client,
+    codec: Codec,
+    response: &Bytes,
+) -> Option<Result<Bytes, Status>> {
     let config = client.shared.config.borrow();
     let own_url = |url: &String| {
         let port = HostPort::parse(url, CLIENT_PORT).ok()?.port();
@@ -114,17 +128,17 @@ fn rewrite_members(client: &Client, method: &str, response: Bytes) -> Bytes {
     let rewrite = |member: &mut pb::Member| {
         member.client_ur_ls = member.client_ur_ls.iter().filter_map(own_url).collect();
     };
-    match method {
+    match codec.name() {
         "MemberAdd" => {
-            let mut response: pb::MemberAddResponse = decode(&response);
+            let mut response: pb::MemberAddResponse = decode(response);
             response.members.iter_mut().for_each(rewrite);
-            response.encode_to_vec().into()
+            Some(codec.encode_response(&response))
         }
         "MemberList" | "MemberRemove" | "MemberUpdate" | "MemberPromote" => {
-            let mut response: pb::MemberListResponse = decode(&response);
+            let mut response: pb::MemberListResponse = decode(response);
             response.members.iter_mut().for_each(rewrite);
-            response.encode_to_vec().into()
+            Some(codec.encode_response(&response))
         }
-        _ => response,
+        _ => None,
     }
 }

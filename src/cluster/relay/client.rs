@@ -4,8 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, OnceCell, Semaphore};
 
+use crate::errors::Engine;
 use crate::faults::{Claim, Faults};
 use crate::leases::Leases;
 use crate::recorder::Recorder;
@@ -14,6 +15,7 @@ use crate::upstream::Upstream;
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFaultKind, Direction};
 use kvraft_config::ClusterDirectory;
+use kvraft_config::etcd::settings_file;
 use kvraft_control::call_record::{CallRecord, unix_micros};
 use kvraft_control::relay::{ClientTraffic, RelayConfig, calls_file};
 use kvraft_types::NodeId;
@@ -27,6 +29,8 @@ const MAX_BYTES: usize = 128 << 20;
 /// State that all clients share.
 pub struct Shared {
     pub config: RefCell<RelayConfig>,
+    /// True if the nodes are members of a real etcd.
+    runs_etcd: bool,
     pub tls: RelayTls,
     pub recorder: Recorder,
     pub request_bytes: Semaphore,
@@ -37,6 +41,7 @@ impl Shared {
     pub fn new(directory: &ClusterDirectory) -> Shared {
         Shared {
             config: RefCell::default(),
+            runs_etcd: settings_file(directory.path()).exists(),
             tls: RelayTls::new(directory.tls()),
             recorder: Recorder::new(calls_file(directory)),
             request_bytes: Semaphore::new(MAX_BYTES),
@@ -74,6 +79,7 @@ pub struct Connection {
     pub node: NodeId,
     pub upstream: Upstream,
     pub control: Rc<LinkControl>,
+    engine: OnceCell<Engine>,
 }
 
 /// Faults that a call can bring on its whole connection.
@@ -86,6 +92,23 @@ pub struct LinkControl {
 }
 
 impl Connection {
+    pub fn new(
+        client: Rc<Client>,
+        node: NodeId,
+        upstream: Upstream,
+        control: Rc<LinkControl>,
+    ) -> Rc<Connection> {
+        Rc::new(Connection { client, node, upstream, control, engine: OnceCell::new() })
+    }
+
+    /// Asks once for each connection, because a node can restart with another version.
+    pub async fn engine(&self) -> Engine {
+        if !self.client.shared.runs_etcd {
+            return Engine::Kvraft;
+        }
+        *self.engine.get_or_init(|| Box::pin(Engine::of_etcd(&self.upstream.target))).await
+    }
+
     /// Begins the record of a call, if calls are recorded.
     pub fn new_record(&self, method: &str) -> Option<CallRecord> {
         self.client.shared.recorder.is_on().then(|| CallRecord {

@@ -47,6 +47,10 @@ impl Faults {
         self.list.borrow().clone()
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.list.borrow().is_empty()
+    }
+
     /// Keeps the counters of the faults that remain, and returns the new ones.
     pub fn replace(&self, mut faults: Vec<&ClientFault>) -> Vec<Rc<ActiveFault>> {
         let mut list = self.list.borrow_mut();
@@ -79,12 +83,30 @@ impl Faults {
 
     /// Counts a call for each fault that `selects` it, and claims the oldest one that is due.
     pub fn claim(&self, node: NodeId, selects: impl Fn(&ClientFaultSpec) -> bool) -> Option<Claim> {
+        self.claim_unless(node, selects, |_| None)
+    }
+
+    /// Like [`claim`](Self::claim), but passes over a fault for which `obstacle` gives a reason.
+    /// The call still counts as selected, so `--skip` means the same for all kinds of faults.
+    pub fn claim_unless(
+        &self,
+        node: NodeId,
+        selects: impl Fn(&ClientFaultSpec) -> bool,
+        obstacle: impl Fn(ClientFaultKind) -> Option<String>,
+    ) -> Option<Claim> {
         let mut faults = self.on_link(node, Direction::Both);
         faults.retain(|it| selects(&it.fault.spec));
         faults.iter().for_each(|it| it.selected.update(|count| count + 1));
-        let fault = faults.into_iter().find(|it| {
+        faults.retain(|it| {
             let ClientFaultSpec { skip, count, .. } = it.fault.spec;
             it.selected.get() > skip && count.is_none_or(|count| it.claimed.get() < count)
+        });
+        let fault = faults.into_iter().find(|it| {
+            let Some(why) = obstacle(it.kind()) else { return true };
+            if it.fired.get() == 0 {
+                it.note.replace(Some(why));
+            }
+            false
         })?;
         fault.claimed.update(|count| count + 1);
         fault.busy.update(|count| count + 1);

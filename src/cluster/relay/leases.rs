@@ -13,7 +13,8 @@ use tokio::time::sleep;
 use tonic::Status;
 
 use crate::faults::ActiveFault;
-use crate::upstream::{POLL_INTERVAL, Target, unavailable};
+use crate::upstream::{POLL_INTERVAL, Target};
+use crate::wire::Format;
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::ClientFaultKind;
 use kvraft_process::Notifier;
@@ -71,7 +72,7 @@ impl Leases {
         fault: &ActiveFault,
     ) -> Result<(), Status> {
         let Some((target, token)) = self.access.borrow().clone() else { return Ok(()) };
-        let (upstream, _driver) = target.connect().await.map_err(unavailable)?;
+        let upstream = target.connect(Format::Grpc).await?;
         while let Some(&id) = leases.first() {
             let request = pb::LeaseTimeToLiveRequest { id, keys: false };
             let lease: pb::LeaseTimeToLiveResponse = upstream

@@ -8,13 +8,14 @@
 //!
 //! # The rule
 //!
-//! Each client has one port for each node. The relay decodes the calls on it, and forwards them as
-//! an ordinary gRPC client, so any server of etcd's API can be behind it.
+//! Each client has one port for each node. The relay forwards requests and responses as they are,
+//! in the client's protocol, and decodes a copy to find the moment. It makes up nothing but the
+//! effect of a fault, and only one that the node could cause (`errors.rs`). So a client cannot tell
+//! the relay from the node, whether that is kvraft or etcd.
 //!
 //! ```text
-//!   client ─► port ─► link ──┬─ gRPC, JSON ─► calls ─┬─► unary ─┬─► upstream ─► node
-//!                            │                       └─► watch ─┘       ▲
-//!                            └─ native protocol, as bytes ──────────────┘
+//!   client ─► port ─► link ─► downstream ─► calls, keep_alive, watch ─► upstream ─► node
+//!                                 └─ native protocol, as bytes ────────────┘
 //! ```
 //!
 //! The relay is a process of its own, so connections and faults outlive the supervisor.
@@ -22,16 +23,22 @@
 mod call;
 mod calls;
 mod client;
+mod downstream;
+mod errors;
 mod faults;
+mod keep_alive;
 mod leases;
 mod link;
+mod pending_call;
 mod port;
 mod recorder;
 mod server;
+mod shutdown;
 mod tls;
-mod unary;
 mod upstream;
 mod watch;
+mod websocket;
+mod wire;
 
 pub use server::run;
 

@@ -8,21 +8,20 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use socket2::SockRef;
-use tokio::io::{AsyncReadExt, DuplexStream};
+use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::{JoinHandle, JoinSet, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::client::{Client, Connection, LinkControl};
+use crate::client::Client;
 use crate::link::{Link, is_refused};
 use crate::upstream::Target;
-use crate::{LOG_TARGET, calls};
+use crate::{LOG_TARGET, downstream};
 use kvraft_chaos::client::Direction;
 use kvraft_grpc::GrpcLimits;
-use kvraft_grpc::proxy::{serve_grpc, serve_json, speaks_http2};
+use kvraft_grpc::proxy::speaks_http2;
 use kvraft_net::carry::CHUNK_BYTES;
 use kvraft_net::tls::{Protocol, is_native, until_rejected};
-use kvraft_observe::origin_policy::OriginPolicy;
 use kvraft_types::NodeId;
 
 pub const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -105,7 +104,8 @@ async fn serve(link: &Link, stream: TcpStream) -> io::Result<()> {
     };
     let (outer, inner) = tokio::io::duplex(4 * CHUNK_BYTES);
     let mut task = JoinSet::new();
-    task.spawn_local(forward(inner, protocol, target, (client, node), link.control.clone()));
+    let control = link.control.clone();
+    task.spawn_local(downstream::serve(inner, protocol, target, (client, node), control));
 
     let certificate = stream.remote();
     let (from_client, to_client) = tokio::io::split(stream);
@@ -118,34 +118,5 @@ async fn serve(link: &Link, stream: TcpStream) -> io::Result<()> {
         never = requests.then(|_| std::future::pending()) => never,
         ended = link.carry(Direction::Responses, from_node, to_client) => ended,
         why = until_rejected(certificate) => Err(io::Error::other(why)),
-    }
-}
-
-/// Serves `stream` through one connection to the node, so that the client notices the node's end.
-async fn forward(
-    mut stream: DuplexStream,
-    protocol: Protocol,
-    target: Target,
-    (client, node): (Rc<Client>, NodeId),
-    control: Rc<LinkControl>,
-) -> io::Result<()> {
-    if protocol == Protocol::CapnProto {
-        let mut upstream = target.dial(protocol).await?;
-        return tokio::io::copy_bidirectional(&mut stream, &mut upstream).await.map(drop);
-    }
-    let policy = OriginPolicy::new(&client.shared.config.borrow().access);
-    let (upstream, mut driver) = target.connect().await?;
-    let connection = Rc::new(Connection { client, node, upstream, control });
-    let calls = Rc::new(move |request| calls::answer(connection.clone(), request).boxed_local());
-    let scheme = target.scheme();
-    let pages = Rc::new(move |request| target.clone().fetch(request).boxed_local());
-    let served = match protocol {
-        Protocol::Grpc => serve_grpc(stream, calls).boxed_local(),
-        _ => serve_json(stream, scheme, policy, calls, pages).boxed_local(),
-    };
-    tokio::select! {
-        biased;
-        () = served => Ok(()),
-        _ = driver.join_next() => Ok(()),
     }
 }

@@ -1,28 +1,31 @@
 //! The relay as a client of a node.
 
-use std::error::Error;
+use std::cell::Cell;
 use std::io;
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, TE};
-use http::uri::{Parts, PathAndQuery};
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, TE};
+use http::request::Parts as Head;
+use http::{HeaderMap, HeaderValue, Method, Request, Response, Uri};
 use http_body_util::Full;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::TokioIo;
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::task::{JoinSet, spawn_local};
+use tokio::sync::Mutex;
+use tokio::task::spawn_local;
+use tokio::time::timeout;
+use tonic::Status;
 use tonic::body::Body;
-use tonic::{Code, Status, Streaming};
 
+use crate::shutdown::{Event, LenientWriter, Shutdown};
+use crate::websocket::{self, WebSocket};
+use crate::wire::{Codec, Format, Reply};
 use kvraft_grpc::Unvectored;
-use kvraft_grpc::proxy::{
-    CONNECTION_WINDOW, LocalExecutor, RawDecoder, STREAM_WINDOW, framed, timed_out,
-};
+use kvraft_grpc::proxy::{CONNECTION_WINDOW, LocalExecutor, STREAM_WINDOW, framed, timed_out};
 use kvraft_net::tls::{Credentials, Protocol};
 
 /// Time after which etcd, with its default settings, answers that a request has timed out.
@@ -30,8 +33,6 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Interval at which a fault asks the node whether its moment has come.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(25);
-
-pub const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 
 pub trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket for S {}
@@ -55,109 +56,143 @@ impl Target {
         Ok(Box::new(tls.connect(socket, &self.address.ip().to_string(), protocol).await?))
     }
 
-    /// Opens a connection for gRPC. The returned task ends with it.
-    pub async fn connect(&self) -> io::Result<(Upstream, JoinSet<hyper::Result<()>>)> {
-        let socket = TokioIo::new(Unvectored(self.dial(Protocol::Grpc).await?));
+    /// Opens a connection for the relay's own calls.
+    pub async fn connect(&self, format: Format) -> Result<Upstream, Status> {
+        let shutdown = Rc::new(Shutdown::default());
+        // There is no client to wait for.
+        shutdown.report(Event::Acknowledged);
+        self.connect_for(format, &shutdown).await.map_err(unavailable)
+    }
+
+    /// Opens a connection that reports its end to `shutdown`. It closes when the result is dropped
+    /// and its calls have ended.
+    pub async fn connect_for(
+        &self,
+        format: Format,
+        shutdown: &Rc<Shutdown>,
+    ) -> io::Result<Upstream> {
+        let sender = match format {
+            Format::Grpc => self.open_http2(shutdown).await?,
+            Format::Json => self.open_http1(shutdown.clone()).await?,
+        };
+        Ok(Upstream { target: self.clone(), sender })
+    }
+
+    async fn open_http2(&self, shutdown: &Rc<Shutdown>) -> io::Result<Sender> {
+        let (reader, writer) = tokio::io::split(self.dial(Protocol::Grpc).await?);
+        let socket = Unvectored(tokio::io::join(shutdown.of_node(reader), LenientWriter(writer)));
         let (sender, connection) = http2::Builder::new(LocalExecutor)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
-            .handshake(socket)
+            .handshake(TokioIo::new(socket))
             .await
             .map_err(io::Error::other)?;
-        let mut driver = JoinSet::new();
-        driver.spawn_local(connection);
+        spawn_local(connection);
         let base = format!("{}://{}", self.scheme(), self.address).parse();
-        Ok((
-            Upstream { target: self.clone(), base: base.map_err(io::Error::other)?, sender },
-            driver,
-        ))
+        Ok(Sender::Http2 { sender, base: base.map_err(io::Error::other)? })
     }
 
-    /// Forwards a request for a page such as `/health`.
-    pub async fn fetch(self, request: Request<Body>) -> Response<Body> {
-        let fetch = async {
-            let socket = TokioIo::new(self.dial(Protocol::Http1).await?);
-            let (mut sender, connection) = http1::handshake(socket).await?;
-            spawn_local(connection);
-            Ok::<_, Box<dyn Error>>(sender.send_request(request).await?.map(Body::new))
-        };
-        fetch.await.unwrap_or_else(|error| {
-            let mut response = Response::new(Body::new(Full::from(format!("{error}\n"))));
-            *response.status_mut() = StatusCode::BAD_GATEWAY;
-            response
-        })
+    async fn open_http1(&self, shutdown: Rc<Shutdown>) -> io::Result<Sender> {
+        let (reader, writer) = tokio::io::split(self.dial(Protocol::Http1).await?);
+        let socket = TokioIo::new(tokio::io::join(reader, LenientWriter(writer)));
+        let handshake = http1::Builder::new().preserve_header_case(true).handshake(socket);
+        let (sender, connection) = handshake.await.map_err(io::Error::other)?;
+        spawn_local(async move {
+            let _ = connection.with_upgrades().await;
+            shutdown.report(Event::Closed);
+        });
+        Ok(Sender::Http1(Mutex::new(sender)))
+    }
+
+    /// Makes a request of the relay's own over HTTP/1.1.
+    pub async fn fetch(
+        &self,
+        method: Method,
+        path: &'static str,
+        text: &'static str,
+    ) -> Result<Reply, Status> {
+        let request = Request::builder().method(method).uri(path);
+        let request = request.header(HOST, self.address.to_string()).body(());
+        let (head, ()) = request.map_err(unavailable)?.into_parts();
+        let upstream = self.connect(Format::Json).await?;
+        Reply::collect(upstream.send(head, Body::new(Full::from(text))).await?).await
     }
 }
 
+enum Sender {
+    Http2 {
+        sender: http2::SendRequest<Body>,
+        base: Uri,
+    },
+    Http1(Mutex<http1::SendRequest<Body>>),
+    /// It carries a single call.
+    WebSocket(Cell<Option<Box<WebSocket>>>),
+}
+
+/// Connection to a node.
 pub struct Upstream {
     pub target: Target,
-    base: Uri,
-    sender: http2::SendRequest<Body>,
-}
-
-/// Path and metadata of a call.
-#[derive(Clone)]
-pub struct Head {
-    pub path: PathAndQuery,
-    pub headers: HeaderMap,
+    sender: Sender,
 }
 
 impl Upstream {
-    /// Forwards a call without reading its messages.
-    pub async fn send(&self, head: Head, body: Body) -> Result<Response<Body>, Status> {
-        let (mut request, mut uri) = (Request::new(body), Parts::from(self.base.clone()));
-        uri.path_and_query = Some(head.path);
-        *request.uri_mut() = Uri::from_parts(uri).map_err(unavailable)?;
-        (*request.method_mut(), *request.headers_mut()) = (Method::POST, head.headers);
-        Ok(self.sender.clone().send_request(request).await.map_err(unavailable)?.map(Body::new))
+    pub fn of_web_socket(target: Target, socket: WebSocket) -> Upstream {
+        Upstream { target, sender: Sender::WebSocket(Cell::new(Some(Box::new(socket)))) }
     }
 
-    pub async fn open(&self, head: Head, body: Body) -> Result<Response<Responses>, Status> {
-        let response = self.send(head, body).await?;
-        let (code, max_bytes) = (response.status(), Some(usize::MAX));
-        match Status::from_header_map(response.headers()) {
-            Some(status) if status.code() != Code::Ok => Err(status),
-            _ => Ok(response.map(|it| {
-                Responses(Streaming::new_response(RawDecoder, it, code, None, max_bytes))
-            })),
-        }
+    pub fn format(&self) -> Format {
+        if matches!(self.sender, Sender::Http2 { .. }) { Format::Grpc } else { Format::Json }
     }
 
-    pub async fn unary(&self, head: Head, message: &[u8]) -> Result<Response<Bytes>, Status> {
-        let body = Body::new(Full::new(framed(message)?));
-        let (parts, mut responses) = self.open(head, body).await?.into_parts();
-        let message = responses.next().await?.ok_or_else(|| unavailable("no response"))?;
-        responses.next().await?;
-        Ok(Response::from_parts(parts, message))
+    /// Forwards a request. An error keeps its cause as its source.
+    pub async fn send(&self, mut head: Head, body: Body) -> Result<Response<Body>, Status> {
+        let response = match &self.sender {
+            Sender::Http2 { sender, base } => {
+                let mut uri = base.clone().into_parts();
+                uri.path_and_query = head.uri.path_and_query().cloned();
+                head.uri = Uri::from_parts(uri).map_err(unavailable)?;
+                sender.clone().send_request(Request::from_parts(head, body)).await
+            }
+            Sender::Http1(sender) => {
+                let mut sender = sender.lock().await;
+                sender.ready().await.map_err(unavailable)?;
+                sender.send_request(Request::from_parts(head, body)).await
+            }
+            Sender::WebSocket(socket) => {
+                let socket = socket.take().ok_or_else(|| unavailable("the socket is in use"))?;
+                return Ok(Response::new(websocket::exchange(*socket, body)));
+            }
+        };
+        response.map(|it| it.map(Body::new)).map_err(|error| {
+            let mut status = unavailable(&error);
+            status.set_source(std::sync::Arc::new(error));
+            status
+        })
     }
 
-    /// Makes a call of the relay's own, with the [`token`] of a client.
+    /// Makes a gRPC call of the relay's own, with the [`token`] of a client.
     pub async fn call<R: Message + Default>(
         &self,
         path: &'static str,
         token: Option<HeaderValue>,
         request: impl Message,
     ) -> Result<R, Status> {
-        let mut headers = HeaderMap::from_iter(token.map(|token| (AUTHORIZATION, token)));
-        headers.extend([(CONTENT_TYPE, GRPC), (TE, HeaderValue::from_static("trailers"))]);
-        let (path, request) = (PathAndQuery::from_static(path), request.encode_to_vec());
-        let response =
-            tokio::time::timeout(REQUEST_TIMEOUT, self.unary(Head { path, headers }, &request));
-        R::decode(response.await.map_err(|_| timed_out())??.into_body()).map_err(unavailable)
-    }
-}
-
-pub struct Responses(Streaming<Bytes>);
-
-impl Responses {
-    /// A broken connection has the code that the client's own library would give it.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        self.0.message().await.map_err(|status| status.source().map(unavailable).unwrap_or(status))
+        let head = Request::post(path).header(CONTENT_TYPE, "application/grpc");
+        let (mut head, ()) =
+            head.header(TE, "trailers").body(()).map_err(unavailable)?.into_parts();
+        head.headers.extend(token.map(|token| (AUTHORIZATION, token)));
+        let codec = Codec::of(Format::Grpc, &head).ok_or_else(|| Status::unimplemented(path))?;
+        let body = Body::new(Full::new(framed(&request.encode_to_vec())?));
+        let reply = async { Reply::collect(self.send(head, body).await?).await };
+        let reply = timeout(REQUEST_TIMEOUT, reply).await.map_err(|_| timed_out())?;
+        let reply = reply.map_err(|broken| Status::unavailable(broken.message()))?;
+        R::decode(reply.decode(codec)?).map_err(unavailable)
     }
 }
 
 pub fn token(headers: &HeaderMap) -> Option<HeaderValue> {
-    headers.get("token").or(headers.get(AUTHORIZATION)).cloned()
+    let names = ["token", "grpc-metadata-token", "authorization"];
+    names.into_iter().find_map(|name| headers.get(name)).cloned()
 }
 
 pub fn unavailable(why: impl std::fmt::Display) -> Status {

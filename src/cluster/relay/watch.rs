@@ -13,24 +13,24 @@ use std::rc::Rc;
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt, TryStreamExt};
-use http::HeaderValue;
-use http_body_util::StreamBody;
-use hyper::body::Frame;
-use prost::Message;
+use futures::{FutureExt, StreamExt};
+use http::request::Parts as Head;
+use http::{HeaderValue, Response};
+use hyper::body::{Body as _, Frame};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::sleep;
 use tonic::body::Body;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 use crate::call::{decode, selects_range};
+use crate::calls::{Output, streaming};
 use crate::client::{Connection, cost};
 use crate::faults::Claim;
-use crate::upstream::{Head, POLL_INTERVAL, Responses, token};
+use crate::upstream::{POLL_INTERVAL, token};
+use crate::wire::{Codec, Format, Piece, Reader};
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::ClientFaultKind::{CompactWatch, HalfOpen, StallWatch};
 use kvraft_control::call_record::{WATCH, WATCH_CANCEL, WATCH_EVENTS, recorded_text};
-use kvraft_grpc::proxy::framed;
 use kvraft_schema::pb::etcdserverpb::{self as pb, watch_request::RequestUnion};
 
 /// Number of requests for watches that may wait for the node's confirmation.
@@ -38,9 +38,6 @@ const MAX_UNCONFIRMED: usize = 1024;
 
 /// Id of a progress notification for all watches of a stream.
 const ALL_WATCHES: i64 = -1;
-
-/// Messages for the client, and then the final status.
-pub type Output = mpsc::Sender<Result<Bytes, Status>>;
 
 #[derive(Default)]
 struct Watch {
@@ -61,10 +58,11 @@ struct Release {
     compact_revision: Option<i64>,
 }
 
-pub struct WatchStream {
+struct WatchStream {
     connection: Rc<Connection>,
+    codec: Codec,
     token: Option<HeaderValue>,
-    responses: Responses,
+    responses: Reader,
     /// The node confirms watches in the order of their requests.
     unconfirmed: mpsc::Receiver<Watch>,
     watches: BTreeMap<i64, Watch>,
@@ -73,50 +71,77 @@ pub struct WatchStream {
     overflow: Option<i64>,
 }
 
-impl WatchStream {
-    pub async fn open(
-        connection: Rc<Connection>,
-        head: Head,
-        requests: Streaming<Bytes>,
-    ) -> Result<WatchStream, Status> {
-        let (requested, unconfirmed) = mpsc::channel(MAX_UNCONFIRMED);
-        let frames = requests.and_then(move |bytes| {
-            let (requested, request) = (requested.clone(), decode::<pb::WatchRequest>(&bytes));
-            async move {
-                if let Some(RequestUnion::CreateRequest(it)) = request.request_union {
-                    let (key, range_end) = (recorded_text(&it.key), recorded_text(&it.range_end));
-                    let start_revision = it.start_revision;
-                    let watch = Watch { key, range_end, start_revision, ..Watch::default() };
-                    let _ = requested.send(watch).await;
-                }
-                framed(&bytes).map(Frame::data)
-            }
-        });
-        let (token, body) = (token(&head.headers), Body::new(StreamBody::new(frames)));
-        let responses = connection.upstream.open(head, body).await?.into_body();
-        let (watches, releases, overflow) = Default::default();
-        Ok(WatchStream { connection, token, responses, unconfirmed, watches, releases, overflow })
+pub async fn forward(
+    connection: Rc<Connection>,
+    codec: Codec,
+    head: Head,
+    body: Body,
+) -> Result<Response<Body>, Status> {
+    let (requested, unconfirmed) = mpsc::channel(MAX_UNCONFIRMED);
+    let token = token(&head.headers);
+    let requests = forward_requests(codec, body, requested);
+    let response = connection.upstream.send(head, requests).await?;
+    if response.body().is_end_stream() {
+        return Ok(response);
     }
+    Ok(response.map(|body| {
+        let stream = WatchStream {
+            connection,
+            codec,
+            token,
+            responses: codec.responses(body),
+            unconfirmed,
+            watches: BTreeMap::new(),
+            releases: FuturesUnordered::new(),
+            overflow: None,
+        };
+        streaming(async |out| stream.run(out).await)
+    }))
+}
 
-    pub async fn run(mut self, out: &Output) -> Result<(), Status> {
+fn forward_requests(codec: Codec, body: Body, requested: mpsc::Sender<Watch>) -> Body {
+    let mut requests = codec.requests(body);
+    streaming(async move |out| {
+        while let Some(piece) = requests.next().await? {
+            let message = piece.message().and_then(|wire| codec.decode_request(wire));
+            let request = message.and_then(|it| decode::<pb::WatchRequest>(&it).request_union);
+            if let Some(RequestUnion::CreateRequest(it)) = request {
+                let (key, range_end) = (recorded_text(&it.key), recorded_text(&it.range_end));
+                let start_revision = it.start_revision;
+                let watch = Watch { key, range_end, start_revision, ..Watch::default() };
+                let _ = requested.send(watch).await;
+            }
+            let _ = out.send(Ok(piece.into_frame())).await;
+        }
+        Ok(())
+    })
+}
+
+impl WatchStream {
+    async fn run(mut self, out: &Output) -> Result<(), Status> {
         loop {
             let messages = tokio::select! {
                 biased;
-                Some(release) = self.releases.next() => self.release(release),
-                message = self.responses.next(), if self.overflow.is_none() => match message? {
-                    Some(message) => Vec::from_iter(self.receive(message, None)),
+                Some(release) = self.releases.next() => self.release(release)?,
+                piece = self.responses.next(), if self.overflow.is_none() => match piece? {
+                    Some(Piece::Message(wire)) => Vec::from_iter(self.receive(wire, None)),
+                    Some(Piece::Other(frame)) => {
+                        let _ = out.send(Ok(frame)).await;
+                        continue;
+                    }
                     None => return Ok(()),
                 },
             };
             for message in messages {
-                let _ = out.send(Ok(message)).await;
+                let _ = out.send(Ok(Frame::data(message))).await;
             }
         }
     }
 
     /// Returns the message if the client is to get it now. `released_by` has held it before.
     fn receive(&mut self, bytes: Bytes, released_by: Option<FaultId>) -> Option<Bytes> {
-        let response: pb::WatchResponse = decode(&bytes);
+        let Ok(message) = self.codec.decode_response(&bytes) else { return Some(bytes) };
+        let response: pb::WatchResponse = decode(&message);
         let (id, client) = (response.watch_id, &self.connection.client);
         let is_held = self.watches.get(&id).is_some_and(|watch| !watch.held.is_empty());
         if response.created && !is_held {
@@ -164,18 +189,19 @@ impl WatchStream {
         Some(bytes)
     }
 
-    fn release(&mut self, Release { watch_id, fault, compact_revision }: Release) -> Vec<Bytes> {
+    fn release(&mut self, release: Release) -> Result<Vec<Bytes>, Status> {
+        let Release { watch_id, fault, compact_revision } = release;
         self.overflow.take_if(|id| *id == watch_id);
         let held = self.watches.get_mut(&watch_id).map(|watch| std::mem::take(&mut watch.held));
         let mut messages: Vec<Bytes> = held.into_iter().flatten().map(|it| it.0).collect();
         if let (Some(compact_revision), Some(first)) = (compact_revision, messages.first_mut()) {
-            let header = decode::<pb::WatchResponse>(first).header;
+            let header = decode::<pb::WatchResponse>(&self.codec.decode_response(first)?).header;
             let header = header.map(|header| pb::ResponseHeader { revision: 0, ..header });
             let (canceled, rest) = (true, pb::WatchResponse::default());
             let end = pb::WatchResponse { header, watch_id, canceled, compact_revision, ..rest };
-            *first = end.encode_to_vec().into();
+            *first = self.codec.encode_response(&end)?;
         }
-        messages.into_iter().filter_map(|it| self.receive(it, Some(fault))).collect()
+        Ok(messages.into_iter().filter_map(|it| self.receive(it, Some(fault))).collect())
     }
 }
 
@@ -211,24 +237,27 @@ async fn compact_beyond(
     missed: i64,
 ) -> Result<i64, String> {
     let operator = connection.client.shared.config.borrow().token.clone();
-    let (token, node) = (operator.and_then(|it| it.parse().ok()).or(token), &connection.upstream);
+    let token = operator.and_then(|it| it.parse().ok()).or(token);
     let attempt = async || {
-        let status: pb::StatusResponse =
-            node.call("/etcdserverpb.Maintenance/Status", token.clone(), ()).await?;
-        let revision = status.header.map_or(0, |it| it.revision);
-        if revision <= missed {
-            return Ok(None);
-        }
+        let node = connection.upstream.target.connect(Format::Grpc).await?;
+        let revision = loop {
+            let status: pb::StatusResponse =
+                node.call("/etcdserverpb.Maintenance/Status", token.clone(), ()).await?;
+            match status.header.filter(|it| it.revision > missed) {
+                Some(header) => break header.revision,
+                None => sleep(POLL_INTERVAL).await,
+            }
+        };
         let request = pb::CompactionRequest { revision, physical: false };
         match node.call::<()>("/etcdserverpb.KV/Compact", token.clone(), request).await {
             // This code means that another compaction has come first.
             Err(status) if status.code() != Code::OutOfRange => Err(status),
-            _ => Ok(Some(revision)),
+            _ => Ok(revision),
         }
     };
     loop {
         match attempt().await {
-            Ok(Some(revision)) => return Ok(revision),
+            Ok(revision) => return Ok(revision),
             Err(status) if status.code() != Code::Unavailable => {
                 let why = status.message();
                 return Err(format!("cannot compact: {why}; inject the fault with --user root"));

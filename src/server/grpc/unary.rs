@@ -148,7 +148,7 @@ impl Prefix {
 }
 
 /// Decompresses a gzip message. Stops if the result exceeds the size limit.
-fn decompress(bytes: &[u8]) -> Result<Bytes, Status> {
+pub fn decompress(bytes: &[u8]) -> Result<Bytes, Status> {
     let mut message = Vec::new();
     let read = GzDecoder::new(bytes).take(MAX_MESSAGE_BYTES as u64 + 1).read_to_end(&mut message);
     read.map_err(|error| {

@@ -62,7 +62,7 @@ impl JsonStream {
 
 /// Search for the end of the first value in a growing text.
 #[derive(Default)]
-struct BoundaryScanner {
+pub struct BoundaryScanner {
     /// Number of bytes examined.
     position: usize,
     depth: usize,
@@ -75,7 +75,7 @@ struct BoundaryScanner {
 impl BoundaryScanner {
     /// Returns the end of the value. `text` must be the text of the previous call, with more
     /// appended.
-    fn find(&mut self, text: &[u8]) -> Option<usize> {
+    pub fn find(&mut self, text: &[u8]) -> Option<usize> {
         while let Some(&byte) = text.get(self.position) {
             if self.in_word && matches!(byte, b' ' | b'\t' | b'\r' | b'\n' | b'{' | b'[' | b'"') {
                 return Some(self.position);

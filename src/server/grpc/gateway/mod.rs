@@ -44,10 +44,15 @@ use tonic::body::Body;
 use super::admission::{AdmissionControl, CallPermit};
 use health_checks::HealthCheck;
 
-pub use call::{RawDecoder, framed};
-pub use descriptors::descriptors;
+pub use call::{framed, internal};
+pub use descriptors::{MessageIndex, Method as ApiMethod, descriptors};
+pub use errors::{http_status, stream_json};
 pub use http_endpoints::MetricsPage;
-pub use websocket::UpgradeTask;
+pub use json_decoder::read as read_json;
+pub use json_encoder::JsonEncoder;
+pub use json_stream::{BoundaryScanner, MAX_VALUE_BYTES};
+pub use paths::method as method_at;
+pub use websocket::{UpgradeTask, is_upgrade_request};
 
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain; charset=utf-8";
