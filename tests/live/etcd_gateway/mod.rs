@@ -3,7 +3,7 @@
 // Other test binaries use more of this module.
 
 mod against_etcd;
-mod cases;
+pub mod cases;
 pub mod client;
 mod origins;
 mod websocket;

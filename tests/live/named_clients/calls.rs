@@ -145,3 +145,29 @@ fn wrong_requests_are_explained() {
     it.ok("chaos client cut app --for 1ms");
     it.fails(4, "chaos wait 1", "(never fired); app has never connected");
 }
+
+#[test]
+fn an_error_waits_for_a_call_that_could_get_it() {
+    Fixture::new(1).run(async |it, app| {
+        it.ok("chaos client error app leader-changed");
+        app.range(pb::RangeRequest { serializable: true, ..get("k") }).await.unwrap();
+        it.fails(3, "chaos wait 1 --timeout 0s", "etcd never fails such a Range");
+        assert_error(app.range(get("k")).await, Code::Unavailable, "etcdserver: leader changed");
+    });
+}
+
+#[test]
+fn a_failed_renewal_ends_its_stream_after_the_earlier_responses() {
+    Fixture::new(1).run(async |it, app| {
+        it.ok("chaos client error app no-leader --method LeaseKeepAlive --skip 2");
+        let renewals =
+            futures::stream::iter([7, 8, 9, 10].map(|id| pb::LeaseKeepAliveRequest { id }));
+        let path = "/etcdserverpb.Lease/LeaseKeepAlive";
+        let mut answers = app.stream(path, Request::new(renewals)).await.unwrap();
+        for id in [7, 8] {
+            let answer: pb::LeaseKeepAliveResponse = answers.message().await.unwrap().unwrap();
+            assert_eq!(answer.id, id);
+        }
+        assert_error(answers.message().await, Code::Unavailable, "etcdserver: no leader");
+    });
+}

@@ -2,6 +2,7 @@
 
 use std::net::TcpListener;
 
+use kvraft::grpc::pb::etcdserverpb as pb;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -103,4 +104,25 @@ fn cluster_run_takes_settings_and_keeps_only_a_failed_run() {
     };
     assert_eq!([run("0"), run("1")], [0, 1]);
     assert!(home.fails(2, &words("cluster run --set nodes.a=1 -- true")).contains("not a table"));
+}
+
+#[test]
+fn an_oversized_transaction_costs_the_relay_little() {
+    Fixture::new(1).run(async |it, app| {
+        let process = format!("/proc/{}/status", relays(&it.home)[0].pid);
+        let peak_kib = || -> u64 {
+            let status = std::fs::read_to_string(&process).unwrap();
+            let (_, rest) = status.split_once("VmHWM:").unwrap();
+            rest.split_whitespace().next().unwrap().parse().unwrap()
+        };
+        app.set("k", "v").await;
+        let before = peak_kib();
+        // Each operation takes two bytes. Only the first request is within the limit of a message.
+        for (count, text) in [(1_000_000, "too many operations"), (1_100_000, "larger than max")] {
+            let success = vec![pb::RequestOp::default(); count];
+            let refusal = app.txn(pb::TxnRequest { success, ..Default::default() }).await;
+            assert!(refusal.unwrap_err().message().contains(text));
+        }
+        assert!(peak_kib() - before < 32 << 10, "from {before} to {} KiB", peak_kib());
+    });
 }

@@ -3,6 +3,7 @@
 mod calls;
 mod chaos_test;
 mod connections;
+mod differential;
 mod life_cycle;
 mod watches;
 
