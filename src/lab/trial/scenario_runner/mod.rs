@@ -8,6 +8,8 @@
 //! - *An operator's request takes long*, for example because a new member has to catch up. It runs
 //!   in the background, and its result is reported as soon as it is known.
 
+mod program;
+
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -78,6 +80,8 @@ pub struct LiveScenarioRunner {
     program: Option<Rc<ProgramLink>>,
     /// Calls for which the next step waits that were made before the previous step began.
     earlier_calls: u64,
+    /// Time of the latest look at the cluster.
+    last_poll: Duration,
 }
 
 impl LiveScenarioRunner {
@@ -123,19 +127,8 @@ impl LiveScenarioRunner {
             messages: mpsc::unbounded_channel(),
             program: None,
             earlier_calls: 0,
+            last_poll: Duration::ZERO,
         })
-    }
-
-    /// Lets the steps refer to a program under test.
-    pub(crate) fn link(&mut self, program: Rc<ProgramLink>) {
-        self.program = Some(program);
-    }
-
-    /// Returns the calls so far for which the next step waits, and their required number.
-    fn awaited_calls(&self) -> Option<(u64, u64)> {
-        let (next, _) = self.scheduler.waits_for(&self.scenario)?;
-        let condition = self.scenario.steps[next].calls.as_ref()?;
-        Some((self.program.as_ref()?.count(condition), condition.count))
     }
 
     /// Returns the time since the start.
@@ -150,6 +143,10 @@ impl LiveScenarioRunner {
     /// Observes the cluster and begins the step that is due. Returns messages for the user.
     pub async fn poll(&mut self) -> Vec<TimedMessage> {
         let mut messages = Vec::new();
+        if self.poll_program() {
+            return messages;
+        }
+        self.last_poll = self.elapsed();
         if let Err(error) = self.try_poll(&mut messages).await {
             // The next poll connects again.
             self.client = None;
@@ -183,9 +180,6 @@ impl LiveScenarioRunner {
         }
         self.observe(&status, now, messages);
         self.end_faults(now, messages);
-        if self.awaited_calls().is_some_and(|(made, count)| made >= self.earlier_calls + count) {
-            self.scheduler.calls_made(now);
-        }
         // The relay sees only named clients, and the revisions omit writes that change nothing.
         let revisions = self.program.as_ref().map_or(0, |program| program.revisions.get());
         let observation = ClusterObservation {
