@@ -192,6 +192,11 @@ impl Builder<'_> {
         }
     }
 
+    /// Returns the start at the end of call `index`.
+    fn start_at(&self, index: usize) -> Start {
+        Start { calls: Some(self.profile.condition_after(index)), wait: Duration::ZERO }
+    }
+
     /// Returns the start after call `index` at which a fault of this duration meets the client.
     fn start_after(&self, index: usize, fault: &Fault, lasts: Duration) -> Option<Start> {
         let profile = self.profile;
@@ -208,7 +213,7 @@ impl Builder<'_> {
             }
             None => Duration::ZERO,
         };
-        Some(Start { calls: Some(profile.condition_after(index)), wait })
+        Some(Start { wait, ..self.start_at(index) })
     }
 
     /// Adds each fault with a duration, briefly and for long, after call `index`.
@@ -332,7 +337,13 @@ impl Builder<'_> {
         let own = BTreeSet::from_iter(own.map(|call| call.revision));
         let mut later = self.reference.changes.iter().filter(|it| it.revision > event.revision);
         let is_written_later = later.any(|change| !own.contains(&change.revision));
-        let lasts = Some(self.profile.time_of(index) + self.long);
+        // An earlier call triggers the fault, so that a slow start does not change its duration.
+        let lead = |call| self.profile.time_of(index).saturating_sub(self.profile.time_of(call));
+        let (start, skip, lead) = match (0..index).rfind(|call| lead(*call) > TRIGGER_DELAY) {
+            Some(call) => (self.start_at(call), 0, lead(call)),
+            None => (Start::default(), choice, self.profile.time_of(index)),
+        };
+        let lasts = Some(lead + self.long);
         // A client with one endpoint has nowhere else to go, so its connection comes back.
         let silence = lasts.filter(|_| !self.setting.with_failover.contains(self.profile.name));
         for (kind, lasts, rank) in [
@@ -342,16 +353,15 @@ impl Builder<'_> {
             (Kind::StallWatch, lasts, EARLY),
         ] {
             if kind != Kind::CompactWatch || is_written_later {
-                let fault = Fault::Client(self.selecting(kind, &keys, choice));
-                let planned = PlannedFault { start: Start::default(), fault, lasts };
+                let fault = Fault::Client(self.selecting(kind, &keys, skip));
+                let planned = PlannedFault { start: start.clone(), fault, lasts };
                 self.add(Phase::Watching, rank + penalty, vec![planned]);
             }
         }
     }
 
     fn add_holding(&mut self, hold: &Hold, penalty: u8) {
-        let start =
-            Start { calls: Some(self.profile.condition_after(hold.call)), ..Start::default() };
+        let start = self.start_at(hold.call);
         let kind = match hold.ttl > MAX_TTL {
             true => Some(Kind::RevokeLeases).filter(|_| hold.lasted > TRIGGER_DELAY * 2),
             false => Some(Kind::ExpireLeases).filter(|_| hold.lasted > hold.ttl + BRIEF),
