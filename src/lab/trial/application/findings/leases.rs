@@ -101,7 +101,9 @@ fn takeover<'r>(
         "Lock" | "Campaign" => lost.iter().any(|key| key.starts_with(range_of(it).1)),
         // The waiter for a lock of etcd's own libraries watches the key of its predecessor.
         "WatchEvents" => {
-            it.range_end.is_empty() && lost.contains(range_of(it).1) && has_leased_sibling(run, it)
+            let key = range_of(it).1;
+            let next = || owners.get(&next_in_queue(run, key, loss)?).copied();
+            it.range_end.is_empty() && lost.contains(key) && next() == Some(&it.client)
         }
         _ => false,
     };
@@ -118,15 +120,23 @@ fn takeover<'r>(
         .then_some((other, Finding { kind: "takeover", text, suspicious: false, micros }))
 }
 
-/// Returns true if the client of a watch has queued a key of its own beside the watched one.
-fn has_leased_sibling(run: &RunRecord, watch: &CallRecord) -> bool {
-    let Some((directory, _)) = range_of(watch).1.rsplit_once('/') else { return false };
-    run.calls.iter().any(|it| {
-        it.client == watch.client
-            && it.method == "Txn"
-            && it.lease != 0
-            && range_of(it).1.rsplit_once('/').is_some_and(|(other, _)| other == directory)
-    })
+/// Returns the lease of the second oldest key in a lock's directory, if `key` was the oldest until
+/// `loss`. A client further back in the queue only goes on waiting.
+fn next_in_queue(run: &RunRecord, key: &str, loss: &Change) -> Option<i64> {
+    let directory = &key[..=key.rfind('/')?];
+    let mut queue: Vec<&Change> = Vec::new();
+    let earlier = run.changes.iter().take_while(|it| it.revision < loss.revision);
+    for change in earlier.filter(|it| it.key.starts_with(directory)) {
+        if change.is_delete {
+            queue.retain(|it| it.key != change.key);
+        } else if change.lease != 0 && queue.iter().all(|it| it.key != change.key) {
+            queue.push(change);
+        }
+    }
+    match queue[..] {
+        [holder, next, ..] if holder.key == key => Some(next.lease),
+        _ => None,
+    }
 }
 
 /// Finds a write of the former holder after one of its successor, to keys that only a holder

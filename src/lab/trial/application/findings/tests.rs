@@ -39,6 +39,16 @@ fn a_lease_is_lost_unless_its_owner_gives_it_up() {
 }
 
 #[test]
+fn only_the_waiter_behind_the_holder_takes_a_lock_over() {
+    let queue = "a LeaseGrant - 1 7; a Txn l/a 2 7; b LeaseGrant - 2 8; b Txn l/b 3 8; \
+        c LeaseGrant - 3 9; c Txn l/c 4 9";
+    let after = |rest| kinds(&format!("{queue}; {rest}"));
+    assert_eq!(after("store Delete l/a 5; b WatchEvents l/a 5"), ["lease-lost", "takeover"]);
+    assert_eq!(after("store Delete l/a 5; c WatchEvents l/a 5"), ["lease-lost"]);
+    assert_eq!(after("store Delete l/b 5; c WatchEvents l/b 5"), ["lease-lost"]);
+}
+
+#[test]
 fn two_holders_write_what_only_one_writes_without_faults() {
     let held = "a LeaseGrant - 1 7; a Txn lock 2 7; a Put k 3";
     let taken = format!("{held}; store Delete lock 4; b LeaseGrant - 4 8; b Txn lock 5 8");
