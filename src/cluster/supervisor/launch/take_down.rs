@@ -18,7 +18,8 @@ use kvraft_process::{Process, Signal};
 /// Maximum wait for a supervisor to exit after it took the cluster down, or after SIGKILL.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time for the supervisor of a temporary cluster to remove its files, which may hold gigabytes.
+/// Time for a supervisor that has closed its sockets to end. That of a temporary cluster first
+/// removes its files, which may hold gigabytes.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout within which a supervisor responds unless it is suspended.
@@ -82,8 +83,11 @@ pub async fn wait_until_clean(directory: &ClusterDirectory) -> Result<LeakReport
     let began = Instant::now();
     loop {
         let left = leak_check::find_leaks(directory).map_err(failed("check for leftovers"))?;
-        let is_purging = left.sockets.is_empty() && left.locks == [directory.path()];
-        let limit = if is_purging { PURGE_TIMEOUT } else { EXIT_TIMEOUT };
+        let supervisor = leak_check::supervisor_of(directory).ok().flatten();
+        let is_only_supervisor = supervisor.is_some_and(|it| left.processes == [it.pid]);
+        let is_ending =
+            left.sockets.is_empty() && (left.locks == [directory.path()] || is_only_supervisor);
+        let limit = if is_ending { PURGE_TIMEOUT } else { EXIT_TIMEOUT };
         if left.is_clean() || began.elapsed() >= limit {
             return Ok(left);
         }
