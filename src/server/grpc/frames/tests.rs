@@ -1,15 +1,16 @@
 //! Header blocks lose their authority, and mean the same otherwise.
 
-use std::rc::Rc;
+use std::convert::Infallible;
 
-use futures::FutureExt;
 use http::{HeaderMap, HeaderName, Request, Response};
+use hyper::body::Incoming;
+use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::task::{LocalSet, spawn_local};
 use tonic::body::Body;
 
 use super::parser::*;
-use crate::proxy::{Handler, LocalExecutor, serve_grpc};
+use crate::proxy::{FrameFilter, LocalExecutor, http2_builder};
 use kvraft_types::Random;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -111,15 +112,16 @@ fn random_bytes_never_panic() {
 /// evicts them. The server sends back the fields that it has decoded.
 #[tokio::test]
 async fn all_other_fields_arrive_while_the_table_of_the_client_changes() {
-    let echo: Handler = Rc::new(|request| {
+    let echo = service_fn(|request: Request<Incoming>| {
         assert_eq!(request.uri().authority(), None);
         let mut response = Response::new(Body::empty());
         *response.headers_mut() = request.into_parts().0.headers;
-        std::future::ready(response).boxed_local()
+        std::future::ready(Ok::<_, Infallible>(response))
     });
     let calls = async {
         let (near, far) = tokio::io::duplex(100);
-        spawn_local(serve_grpc(far, echo));
+        let far = TokioIo::new(FrameFilter::new(far));
+        spawn_local(http2_builder().serve_connection(far, echo));
         let handshake = hyper::client::conn::http2::handshake(LocalExecutor, TokioIo::new(near));
         let (mut client, connection) = handshake.await.unwrap();
         spawn_local(connection);
