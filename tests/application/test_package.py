@@ -61,6 +61,7 @@ def test_each_method_injects_its_fault():
         app.rate(100)
         app.lose_request(reset=True, count="all")
         app.hold_write(late=2, key="-k")
+        app.delay_watch(1.5, key="k")
         app.stall_watch(prefix="p")
         status = cluster.kvctl("chaos", "status")
     for text in [
@@ -70,6 +71,7 @@ def test_each_method_injects_its_fault():
         "rate app 100B",
         "lose-request app --reset --count all",
         "hold-write app --late 2s --key -k",
+        "delay-watch app 1.5s --key k",
         "stall-watch app --prefix p",
     ]:
         assert text in status

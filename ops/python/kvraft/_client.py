@@ -84,6 +84,10 @@ class Client:
         """Answers the next call with a transient error."""
         return self._inject("error", options, error)
 
+    def delay_watch(self, by: float, **options: Unpack[Counted]) -> Fault:
+        """Delays the request that creates the next watch `by` this many seconds."""
+        return self._inject("delay-watch", options, millis(by))
+
     def stall_watch(self, **options: Unpack[Events]) -> Fault:
         """Holds events back until the fault ends."""
         return self._inject("stall-watch", options)

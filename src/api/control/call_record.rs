@@ -38,6 +38,9 @@ pub struct CallRecord {
     pub error: Option<String>,
     /// Revision that was read or written. For a watch, the last one that the client has seen.
     pub revision: i64,
+    /// True if a watch has asked for the events since a revision, and not only for future ones.
+    #[serde(default)]
+    pub has_start_revision: bool,
     pub lease: i64,
     /// Seconds for which the call has granted or renewed the lease.
     pub ttl: i64,

@@ -131,6 +131,7 @@ impl Connection {
     pub fn silence(&self, mut claim: Claim) {
         claim.fire();
         self.control.silenced_by.set(Some(claim.active.fault.id));
+        self.client.faults.changes.notify();
         let control = self.control.clone();
         let client = self.client.clone();
         tokio::task::spawn_local(async move {

@@ -5,13 +5,16 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use socket2::Socket;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout_at};
 
+use crate::LOG_TARGET;
 use crate::client::{Client, LinkControl};
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFaultKind, Direction};
@@ -36,6 +39,20 @@ impl Link {
             resets.inspect(|it| it.fire()).count() > 0 || is_refused(&self.client, self.node)
         };
         faults.changes.wait_for(is_reset).await;
+    }
+
+    /// Keeps the kernel from answering for a connection that is half-open. The client's TCP
+    /// keepalives would otherwise succeed, which they do not if its peer is really gone.
+    pub async fn drop_packets_while_silenced(&self, socket: &Socket) -> Infallible {
+        let mut is_dropping = false;
+        loop {
+            let has_changed = || self.control.silenced_by.get().is_some() != is_dropping;
+            self.client.faults.changes.wait_for(has_changed).await;
+            is_dropping = !is_dropping;
+            if let Err(error) = drop_packets(socket, is_dropping) {
+                tracing::warn!(target: LOG_TARGET, %error, "cannot filter a half-open connection");
+            }
+        }
     }
 
     /// Waits until some of the `bytes` that `arrived` may pass, and returns their number.
@@ -75,6 +92,21 @@ impl Link {
     ) -> io::Result<()> {
         carry(from, to, async |arrived, bytes| self.admit(direction, arrived, bytes).await).await
     }
+}
+
+#[cfg(target_os = "linux")]
+fn drop_packets(socket: &Socket, is_dropping: bool) -> io::Result<()> {
+    /// Instruction of a classic BPF program that returns the number of bytes to accept.
+    const RETURN: u16 = 0x06;
+    match is_dropping {
+        true => socket.attach_filter(&[socket2::SockFilter::new(RETURN, 0, 0, 0)]),
+        false => socket.detach_filter(),
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn drop_packets(_: &Socket, _: bool) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 pub fn is_refused(client: &Client, node: NodeId) -> bool {

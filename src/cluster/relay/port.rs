@@ -83,6 +83,7 @@ async fn serve_until_reset(link: &Link, stream: TcpStream) -> io::Result<()> {
         biased;
         () = link.until_reset() => {}
         () = link.control.reset.notified() => {}
+        never = link.drop_packets_while_silenced(&socket) => match never {},
         ended = serve(link, stream) => return ended,
     }
     socket.set_linger(Some(Duration::ZERO))

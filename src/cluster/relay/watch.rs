@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
@@ -18,7 +19,7 @@ use http::request::Parts as Head;
 use http::{HeaderValue, Response};
 use hyper::body::{Body as _, Frame};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -29,7 +30,7 @@ use crate::faults::Claim;
 use crate::upstream::{POLL_INTERVAL, token};
 use crate::wire::{Codec, Format, Piece, Reader};
 use kvraft_chaos::FaultId;
-use kvraft_chaos::client::ClientFaultKind::{CompactWatch, HalfOpen, StallWatch};
+use kvraft_chaos::client::ClientFaultKind::{CompactWatch, DelayWatch, HalfOpen, StallWatch};
 use kvraft_control::call_record::{WATCH, WATCH_CANCEL, WATCH_EVENTS, recorded_text};
 use kvraft_schema::pb::etcdserverpb::{self as pb, watch_request::RequestUnion};
 
@@ -44,6 +45,8 @@ struct Watch {
     key: String,
     range_end: String,
     start_revision: i64,
+    /// Fault that has delayed its creation.
+    delayed_by: Option<FaultId>,
     /// True between two fragments of a response.
     is_fragmented: bool,
     is_compacted: bool,
@@ -79,7 +82,7 @@ pub async fn forward(
 ) -> Result<Response<Body>, Status> {
     let (requested, unconfirmed) = mpsc::channel(MAX_UNCONFIRMED);
     let token = token(&head.headers);
-    let requests = forward_requests(codec, body, requested);
+    let requests = forward_requests(connection.clone(), codec, body, requested);
     let response = connection.upstream.send(head, requests).await?;
     if response.body().is_end_stream() {
         return Ok(response);
@@ -99,7 +102,12 @@ pub async fn forward(
     }))
 }
 
-fn forward_requests(codec: Codec, body: Body, requested: mpsc::Sender<Watch>) -> Body {
+fn forward_requests(
+    connection: Rc<Connection>,
+    codec: Codec,
+    body: Body,
+    requested: mpsc::Sender<Watch>,
+) -> Body {
     let mut requests = codec.requests(body);
     streaming(async move |out| {
         while let Some(piece) = requests.next().await? {
@@ -108,13 +116,31 @@ fn forward_requests(codec: Codec, body: Body, requested: mpsc::Sender<Watch>) ->
             if let Some(RequestUnion::CreateRequest(it)) = request {
                 let (key, range_end) = (recorded_text(&it.key), recorded_text(&it.range_end));
                 let start_revision = it.start_revision;
-                let watch = Watch { key, range_end, start_revision, ..Watch::default() };
+                let delayed_by = delay_creation(&connection, &it).await;
+                let watch =
+                    Watch { key, range_end, start_revision, delayed_by, ..Watch::default() };
                 let _ = requested.send(watch).await;
             }
             let _ = out.send(Ok(piece.into_frame())).await;
         }
         Ok(())
     })
+}
+
+/// Waits if a fault delays this request, and returns that fault. Later requests of the stream wait
+/// too, because a network keeps their order.
+async fn delay_creation(
+    connection: &Connection,
+    request: &pb::WatchCreateRequest,
+) -> Option<FaultId> {
+    let mut claim = connection.client.faults.claim(connection.node, |spec| {
+        matches!(spec.kind, DelayWatch { .. })
+            && selects_range(spec, &request.key, &request.range_end)
+    })?;
+    let DelayWatch { millis } = claim.active.kind() else { return None };
+    claim.fire();
+    let _ = timeout(Duration::from_millis(millis), claim.active.until_off()).await;
+    Some(claim.active.fault.id)
 }
 
 impl WatchStream {
@@ -283,7 +309,9 @@ fn record(
     };
     let Some(mut record) = connection.new_record(method) else { return };
     (record.keys, record.range_end) = (vec![watch.key.clone()], watch.range_end.clone());
+    record.has_start_revision = watch.start_revision > 0;
     let cut = connection.response_cut();
+    let fault = fault.or(watch.delayed_by.filter(|_| response.created));
     (record.revision, record.fault, record.is_lost) = (revision, cut.or(fault), cut.is_some());
     record.error = match response.compact_revision {
         0 => Some(response.cancel_reason.clone()).filter(|reason| !reason.is_empty()),

@@ -28,6 +28,47 @@ fn a_stalled_watch_keeps_its_order_and_stops_no_other() {
 }
 
 #[test]
+fn a_delayed_watch_begins_after_the_writes_of_the_meantime() {
+    Fixture::new(1).run(async |it, app| {
+        it.ok("chaos client delay-watch app 1h --key a");
+        let mut stream = app.watch(false).await.unwrap();
+        stream.create_and_wait(key("b")).await;
+        stream.create(key("a"));
+        it.unanswered(stream.next()).await;
+        app.set("a", "missed").await;
+        it.ok("chaos heal");
+        assert!(stream.next().await.unwrap().created);
+        let seen = app.set("a", "seen").await;
+        assert_eq!(stream.revisions(1).await, [seen]);
+    });
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn tcp_keepalives_notice_a_half_open_connection() {
+    use std::io::{ErrorKind, Read, Write};
+    use std::time::Duration;
+
+    use socket2::{SockRef, TcpKeepalive};
+
+    let it = Fixture::new(1);
+    let mut stream = std::net::TcpStream::connect(&it.endpoints[0]).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    let second = Duration::from_secs(1);
+    let keepalive = TcpKeepalive::new().with_time(second).with_interval(second).with_retries(2);
+    SockRef::from(&stream).set_tcp_keepalive(&keepalive).unwrap();
+    let body = r#"{"create_request":{"key":"YQ==","start_revision":1}}"#;
+    it.ok("chaos client half-open app");
+    let (host, length) = (&it.endpoints[0], body.len());
+    let head = format!("POST /v3/watch HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}");
+    stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).unwrap();
+    it.ok("put a 1");
+    let mut response = String::new();
+    let end = stream.read_to_string(&mut response).map_err(|error| error.kind());
+    assert_eq!(end, Err(ErrorKind::TimedOut), "{response}");
+}
+
+#[test]
 fn only_the_connection_of_a_watch_is_half_open() {
     Fixture::new(1).run(async |it, app| {
         let mut stream = app.watch(false).await.unwrap();

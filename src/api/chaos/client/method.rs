@@ -38,7 +38,7 @@ pub fn parse(text: &str) -> Result<&'static str, String> {
     match text.replace(['-', '_'], "").to_lowercase().as_str() {
         "get" => Ok("Range"),
         "del" | "delete" => Ok("DeleteRange"),
-        "watch" => Err("watches have their own faults: stall-watch and compact-watch".to_owned()),
+        "watch" => Err("watches have their own faults, such as stall-watch".to_owned()),
         name => all().find(|it| it.eq_ignore_ascii_case(name)).ok_or_else(|| {
             format!("`{text}` is not a method; there are {}", Vec::from_iter(all()).join(", "))
         }),

@@ -13,7 +13,7 @@ const MAX_NAME_BYTES: usize = 40;
 const MAX_KEY_BYTES: usize = 1024;
 
 /// Names of the kinds, as in `kvctl chaos client`.
-pub const CLIENT_KINDS: [&str; 14] = [
+pub const CLIENT_KINDS: [&str; 15] = [
     "cut",
     "reset",
     "refuse",
@@ -28,6 +28,7 @@ pub const CLIENT_KINDS: [&str; 14] = [
     "expire-leases",
     "half-open",
     "revoke-leases",
+    "delay-watch",
 ];
 
 /// Effect of a fault. `kvctl chaos client KIND --help` has the details.
@@ -73,6 +74,10 @@ pub enum ClientFaultKind {
     HalfOpen,
     /// The client's leases are revoked, as by an operator.
     RevokeLeases,
+    /// The request that creates a watch reaches the node this much later.
+    DelayWatch {
+        millis: u64,
+    },
 }
 
 impl ClientFaultKind {
@@ -92,11 +97,13 @@ impl ClientFaultKind {
             Self::ExpireLeases => "expire-leases",
             Self::HalfOpen => "half-open",
             Self::RevokeLeases => "revoke-leases",
+            Self::DelayWatch { .. } => "delay-watch",
         }
     }
 
     fn is_countable(self) -> bool {
-        default_method(self).is_some() || matches!(self, Self::CompactWatch | Self::HalfOpen)
+        default_method(self).is_some()
+            || matches!(self, Self::CompactWatch | Self::HalfOpen | Self::DelayWatch { .. })
     }
 
     fn ends_leases(self) -> bool {
@@ -180,7 +187,9 @@ impl fmt::Display for ClientFaultSpec {
         use ClientFaultKind::*;
         write!(f, "client {} {}", self.kind.name(), self.client)?;
         match self.kind {
-            Delay { millis } => write!(f, " {:?}", Duration::from_millis(millis))?,
+            Delay { millis } | DelayWatch { millis } => {
+                write!(f, " {:?}", Duration::from_millis(millis))?
+            }
             Rate { bytes_per_second } => write!(f, " {bytes_per_second}B")?,
             LoseRequest { reset: true } | LoseResponse { reset: true } => write!(f, " --reset")?,
             HoldWrite { late_millis } => {
@@ -250,7 +259,7 @@ pub fn validate(spec: &mut ClientFaultSpec) -> Result<(), String> {
         HoldWrite { .. } | Error { error: TransientError::TooManyRequests } if !is_write => {
             format!("this can only happen to a write: {}", method::PROPOSALS.join(", "))
         }
-        Delay { millis } | HoldWrite { late_millis: millis }
+        Delay { millis } | DelayWatch { millis } | HoldWrite { late_millis: millis }
             if Duration::from_millis(millis) > MAX_DELAY =>
         {
             "the time can be an hour at most".to_owned()

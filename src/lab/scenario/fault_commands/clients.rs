@@ -144,6 +144,23 @@ const FAULTS: &[FaultCommand] = &[
         body: Clients(|it| fault(Error { error: it.get("ERROR", str::parse)? }, it)),
     },
     FaultCommand {
+        name: "delay-watch",
+        about: "Delay the request that creates the next watch\n\n\
+                A watch without a start revision misses what is written in the meantime. This \
+                tests a program that reads first, and then watches.",
+        examples: "kvctl chaos client delay-watch worker-a 2s --prefix jobs/",
+        arguments: &[
+            CLIENT,
+            Argument("DELAY", "Time until the node gets the request, such as 500ms"),
+            KEY,
+            PREFIX,
+            SKIP,
+            COUNT,
+            NODES,
+        ],
+        body: Clients(|it| fault(DelayWatch { millis: it.millis("DELAY")? }, it)),
+    },
+    FaultCommand {
         name: "stall-watch",
         about: "Hold the events of a watch back until the fault ends",
         examples: "kvctl chaos client stall-watch worker-a --prefix jobs/ --for 5s",
@@ -182,7 +199,7 @@ const FAULTS: &[FaultCommand] = &[
         name: "half-open",
         about: "Silence the one connection that carries a watch; other connections work\n\n\
                 The connection stops at its next event, without a reset, as when a firewall \
-                forgets it. Only a client with keepalives notices that.",
+                forgets it. Only a client with keepalives of gRPC or TCP notices that.",
         examples: "kvctl chaos client half-open worker-a --prefix jobs/",
         arguments: &[CLIENT, KEY, PREFIX, SKIP, COUNT, NODES],
         body: Clients(|it| fault(HalfOpen, it)),

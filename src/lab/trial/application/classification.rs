@@ -94,8 +94,8 @@ fn has_given_up(run: &RunRecord) -> bool {
 
 /// Returns true if no call fails because of this fault.
 fn is_silent(kind: ClientFaultKind) -> bool {
-    use ClientFaultKind::{ExpireLeases, HalfOpen, RevokeLeases, StallWatch};
-    matches!(kind, ExpireLeases | RevokeLeases | StallWatch | HalfOpen)
+    use ClientFaultKind::{DelayWatch, ExpireLeases, HalfOpen, RevokeLeases, StallWatch};
+    matches!(kind, ExpireLeases | RevokeLeases | StallWatch | HalfOpen | DelayWatch { .. })
 }
 
 #[cfg(test)]

@@ -13,6 +13,9 @@ use crate::program_link::is_successful;
 use kvraft_control::call_record::{CallRecord, WATCH, WATCH_CANCEL, WATCH_EVENTS};
 use kvraft_scenario::program::CallCondition;
 
+/// Longest lease that a fault outlasts. A longer one is revoked instead.
+pub const MAX_TTL: Duration = Duration::from_secs(10);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Phase {
@@ -100,7 +103,7 @@ pub struct ClientProfile<'r> {
     run: &'r RunRecord,
 }
 
-/// First time that a client has a lock or a leased key.
+/// First time that a client has a lock or a leased key. One with a short lease takes precedence.
 pub struct Hold {
     /// Position of the call that acquires it.
     pub call: usize,
@@ -110,6 +113,8 @@ pub struct Hold {
     /// Time until the client revokes its lease, or the run ends.
     pub lasted: Duration,
     pub ttl: Duration,
+    /// True if any lease that the client keeps is longer than [`MAX_TTL`].
+    pub has_long_lease: bool,
 }
 
 impl<'r> ClientProfile<'r> {
@@ -180,13 +185,21 @@ pub fn held_leases<'c>(calls: impl IntoIterator<Item = &'c CallRecord>) -> BTree
     calls.into_iter().filter(holds).map(|call| call.lease).collect()
 }
 
+/// Returns the time to live of each lease that a call has granted or renewed.
+pub fn lease_ttls(run: &RunRecord) -> BTreeMap<i64, Duration> {
+    let calls = run.calls.iter().filter(|call| call.ttl > 0 && call.method != "LeaseTimeToLive");
+    calls.map(|call| (call.lease, Duration::from_secs(call.ttl.unsigned_abs()))).collect()
+}
+
 fn find_hold(run: &RunRecord, calls: &[&CallRecord]) -> Option<Hold> {
     let held = held_leases(calls.iter().copied());
-    let index = calls.iter().position(|call| call.is_applied && held.contains(&call.lease))?;
-    let acquired = calls[index];
-    let of_lease = || calls.iter().filter(|call| call.lease == acquired.lease);
-    let ttl = of_lease().map(|call| call.ttl).max().filter(|ttl| *ttl > 0)?;
-    let revoked = of_lease().find(|call| call.method == "LeaseRevoke");
+    let mut ttls = lease_ttls(run);
+    ttls.retain(|lease, _| held.contains(lease));
+    let acquisitions = calls.iter().enumerate().filter(|(_, call)| call.is_applied);
+    let (index, acquired, ttl) = acquisitions
+        .filter_map(|(index, call)| Some((index, *call, *ttls.get(&call.lease)?)))
+        .min_by_key(|(_, _, ttl)| *ttl > MAX_TTL)?;
+    let revoked = calls.iter().find(|it| it.lease == acquired.lease && it.method == "LeaseRevoke");
     let end = revoked.map_or(run.lasted, |call| run.offset(call.began_micros));
     let lasted = end.saturating_sub(run.offset(acquired.ended_micros));
     Some(Hold {
@@ -194,7 +207,8 @@ fn find_hold(run: &RunRecord, calls: &[&CallRecord]) -> Option<Hold> {
         keys: Keys::of_call(acquired),
         is_lock: acquired.method != "Put",
         lasted,
-        ttl: Duration::from_secs(ttl.unsigned_abs()),
+        ttl,
+        has_long_lease: ttls.values().any(|ttl| *ttl > MAX_TTL),
     })
 }
 

@@ -218,7 +218,8 @@ mod tests {
 
     const HOLDER: &str = "a LeaseGrant - 1 7; a Txn lock 2 7; a Watch config/ 2; \
         store Put config/x 3; a WatchEvents config/ 3; a LeaseKeepAlive - 3 7; a Put data 4; \
-        b Range lock 4; a LeaseKeepAlive - 4 7; b Range lock 4; a LeaseRevoke - 5 7";
+        b Range lock 4; a LeaseKeepAlive - 4 7; b Range lock 4; a LeaseRevoke - 5 7; \
+        store Put other 6";
 
     fn planner(reference: &RunRecord, seed: u64, allowed: &[&str]) -> Planner {
         let election = Some(BRIEF);
@@ -240,6 +241,8 @@ mod tests {
     fn every_plan_is_a_valid_scenario_and_every_kind_runs_alone() {
         let reference = sample(HOLDER);
         let mut planner = planner(&reference, 1, &[]);
+        planner.setting.with_failover.insert("a".to_owned());
+        planner.refill();
         let mut alone = BTreeSet::new();
         while let Some(plan) = planner.take_next() {
             let scenario = with_steps(&empty_scenario(3).unwrap(), plan.steps()).unwrap();
@@ -257,7 +260,7 @@ mod tests {
         let reference = sample(HOLDER);
         for seed in 0..20 {
             let mut planner = planner(&reference, seed, &[]);
-            let first = (0..7).map(|_| describe(&planner.take_next().unwrap().steps()[0]));
+            let first = (0..8).map(|_| describe(&planner.take_next().unwrap().steps()[0]));
             let first: Vec<_> = first.collect();
             for fault in ["expire-leases a", "cut a --for 3.0s, after 1 Txn call by a", "pause a"] {
                 assert!(first.iter().any(|it| it.contains(fault)), "{fault}: {first:#?}");
@@ -284,10 +287,19 @@ mod tests {
     #[test]
     fn a_long_lease_is_revoked_in_place_of_its_expiry() {
         let mut reference = sample(HOLDER);
-        reference.calls[0].ttl = 60;
+        reference.calls.iter_mut().filter(|call| call.ttl > 0).for_each(|call| call.ttl = 60);
         let mut planner = planner(&reference, 1, &["expire-leases"]);
         assert_eq!(planner.take_next().unwrap().faults[0].fault.kind(), "revoke-leases");
         assert_eq!(planner.remaining(), 0);
+    }
+
+    #[test]
+    fn a_client_that_also_has_a_short_lease_loses_that_one() {
+        let mut reference = sample(&format!("a LeaseGrant - 1 9; a Txn info 1 9; {HOLDER}"));
+        reference.calls[0].ttl = 60;
+        assert_eq!(planner(&reference, 1, &["expire-leases"]).remaining(), 0);
+        let first = planner(&reference, 1, &["cut"]).take_next().unwrap();
+        assert!(describe(&first.steps()[0]).contains("after 2 Txn calls by a"));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::super::phases::{Keys, held_leases};
+use super::super::phases::{Keys, MAX_TTL, held_leases, lease_ttls};
 use super::super::record::{Change, RunRecord};
 use super::{Finding, MAX_FINDINGS, had_time_to_recover, range_of};
 use kvraft_control::call_record::CallRecord;
@@ -18,7 +18,7 @@ fn owners(run: &RunRecord) -> BTreeMap<i64, &str> {
 }
 
 pub fn losses(run: &RunRecord, reference: &RunRecord) -> Vec<Finding> {
-    let owners = owners(run);
+    let (owners, ttls) = (owners(run), lease_ttls(run));
     let mut all = Vec::new();
     for (lease, loss) in lost_keys(run).take(MAX_FINDINGS) {
         let Some(client) = owners.get(&lease) else { continue };
@@ -39,7 +39,12 @@ pub fn losses(run: &RunRecord, reference: &RunRecord) -> Vec<Finding> {
             all.push(finding);
             all.extend(two_holders(run, reference, client, successor, loss));
         }
-        all.extend(never_returned(run, reference, client, loss));
+        // A client learns that its long lease was revoked only at its next renewal.
+        let unnoticed =
+            ttls.get(&lease).filter(|ttl| **ttl > MAX_TTL).map_or(0, |ttl| ttl.as_micros() / 2);
+        if had_time_to_recover(run, micros.saturating_add(unnoticed as u64)) {
+            all.extend(never_returned(run, reference, client, loss));
+        }
     }
     all
 }
@@ -192,7 +197,7 @@ fn never_returned(
     );
     let finding =
         Finding { kind: "key-never-returned", text, suspicious: true, micros: loss.micros };
-    (!run.lacks_changes && had_time_to_recover(run, loss.micros)).then_some(finding)
+    (!run.lacks_changes).then_some(finding)
 }
 
 /// Finds keys that one client has written while they had the lease of another.

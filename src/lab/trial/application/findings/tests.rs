@@ -2,6 +2,7 @@
 
 use super::super::record::{FaultRecord, sample};
 use super::*;
+use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFaultKind, ClientFaultSpec};
 
 /// Makes a run last for longer than a recovery may take.
@@ -64,6 +65,9 @@ fn a_lost_key_must_come_back_if_there_is_time() {
     let lost = format!("{held}; store Delete node 3");
     assert_eq!(suspicious(&format!("{lost}{IDLE}"), held), ["key-never-returned"]);
     assert_eq!(suspicious(&lost, held), NONE);
+    let mut revoked = sample(&format!("{lost}{IDLE}"));
+    revoked.calls[0].ttl = 60;
+    assert!(find(&revoked, &sample(held)).iter().all(|it| !it.suspicious));
     assert_eq!(
         suspicious(&format!("{lost}; a LeaseGrant - 3 8; a Txn node 4 8{IDLE}"), held),
         NONE
@@ -97,6 +101,22 @@ fn a_watch_has_a_gap_unless_the_client_has_seen_the_change() {
     ] {
         assert_eq!(after(rest), NONE, "{rest}");
     }
+}
+
+#[test]
+fn a_delayed_watch_has_a_gap_unless_it_starts_at_the_revision_of_the_read() {
+    let delayed = |calls: &str| {
+        let mut run = sample(calls);
+        let watch = run.calls.iter_mut().find(|call| call.method == "Watch").unwrap();
+        watch.fault = Some(FaultId(1));
+        Vec::from_iter(find(&run, &RunRecord::default()).iter().map(|it| it.kind))
+    };
+    let late = "a Range k 1; store Put k 2; a Watch k 2";
+    assert_eq!(delayed(late), ["watch-gap"]);
+    assert_eq!(kinds(late), NONE);
+    assert_eq!(delayed("a Range k 1; store Put k 2; a Watch k 1"), NONE);
+    assert_eq!(delayed("store Put k 2; a Watch k 2"), NONE);
+    assert_eq!(delayed(&format!("{late}; a Range k 2")), NONE);
 }
 
 #[test]

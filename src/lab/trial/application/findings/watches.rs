@@ -20,20 +20,25 @@ pub fn gaps(run: &RunRecord) -> Vec<Finding> {
 
 /// Finds a watch that began after changes which the client had neither received nor read.
 fn gap(run: &RunRecord, range @ (client, key, _): ClientRange<'_>) -> Option<Finding> {
-    let mut seen: Option<i64> = None;
+    let (mut seen, mut read): (Option<i64>, Option<i64>) = (None, None);
     // A client may also open its watch first, and then read what it has missed.
     let mut open_gap: Option<(i64, Finding)> = None;
     for call in run.calls.iter().filter(|it| it.client == client && contains(range_of(it), key)) {
         let is_same = range_of(call) == range;
         match &*call.method {
             WATCH if is_same && !call.is_lost => {
-                let Some(seen) = seen.replace(call.revision) else { continue };
+                // A first watch follows up on a read only if a fault has come between them.
+                let (verb, before) = match seen.replace(call.revision) {
+                    None => ("began", read.filter(|_| call.fault.is_some())),
+                    seen => ("resumed", seen),
+                };
+                let Some(seen) = before else { continue };
                 let later =
                     run.changes[run.changes.partition_point(|it| it.revision <= seen)..].iter();
                 let mut missed = later.take_while(|it| it.revision <= call.revision);
                 if let Some(first) = missed.find(|it| contains(range, &it.key)) {
                     let text = format!(
-                        "{client} resumed its watch of `{key}` with a gap from revision {} to {}, \
+                        "{client} {verb} its watch of `{key}` with a gap from revision {} to {}, \
                          and missed a change of `{}`",
                         first.revision, call.revision, first.key
                     );
@@ -44,7 +49,8 @@ fn gap(run: &RunRecord, range @ (client, key, _): ClientRange<'_>) -> Option<Fin
             }
             WATCH_EVENTS if is_same => seen = seen.max(Some(call.revision)),
             WATCH_CANCEL if is_same && call.error.is_none() => seen = None,
-            "Range" | "Txn" if !call.is_write && is_successful(call) => {
+            "Range" | "Txn" if !call.is_applied && is_successful(call) => {
+                read = Some(call.revision);
                 seen = seen.map(|seen| seen.max(call.revision));
                 open_gap.take_if(|(until, _)| call.revision >= *until);
             }

@@ -6,10 +6,13 @@
 //! comes first: its lease has ended, its watch is broken, or its write has an unknown outcome. One
 //! that mere retrying copes with comes last.
 
+mod holding;
+mod watches;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::phases::{CallGroup, ClientProfile, Hold, IdleTime, Keys, Phase};
+use super::phases::{CallGroup, ClientProfile, Hold, Keys, MAX_TTL, Phase};
 use super::plan::{Fault, Plan, PlannedFault, Start, StoreFault};
 use super::record::RunRecord;
 use kvraft_chaos::NodeSelector;
@@ -18,7 +21,7 @@ use kvraft_chaos::client::{
 };
 use kvraft_control::call_record::{WATCH, WATCH_EVENTS};
 use kvraft_scenario::program::{ServiceFault, ServiceFaultKind};
-use kvraft_types::Random;
+use kvraft_types::{NodeId, Random};
 
 pub const FIRST: u8 = 0;
 pub const EARLY: u8 = 2;
@@ -34,8 +37,8 @@ const MIN_LONG: Duration = Duration::from_secs(3);
 /// Time that a run should still last after a fault.
 const RECOVERY: Duration = Duration::from_secs(2);
 
-/// Longest lease that a fault outlasts. A longer one is revoked instead.
-const MAX_TTL: Duration = Duration::from_secs(10);
+/// Duration of a fault that is not meant to end, but needs one in a scenario.
+const UNTIL_THE_END: Duration = Duration::from_secs(1800);
 
 /// Time from a call until a fault that it triggers is in place, on a busy machine.
 const TRIGGER_DELAY: Duration = Duration::from_millis(150);
@@ -74,6 +77,7 @@ pub fn plans(reference: &RunRecord, setting: &Setting, random: &mut Random) -> V
         let (earlier, plans) = (&profiles[..index], &mut plans);
         let mut builder = Builder { reference, setting, profile, earlier, long, random, plans };
         builder.add_connecting();
+        builder.add_failing_node();
         builder.add_groups();
         if let Some(hold) = &profile.hold {
             // A later holder often only waits for an earlier one, or only registers beside it.
@@ -192,6 +196,20 @@ impl Builder<'_> {
         }
     }
 
+    /// Adds a node that fails every call until the end, for a client that could use another.
+    fn add_failing_node(&mut self) {
+        let Some(call) = self.profile.calls.first() else { return };
+        if !self.setting.with_failover.contains(self.profile.name) {
+            return;
+        }
+        let mut spec = self.spec(Kind::Error { error: TransientError::Timeout });
+        (spec.nodes, spec.count) = (vec![NodeSelector::Node(NodeId(call.node))], None);
+        let fault = Fault::Client(spec);
+        let Some(start) = self.start_after(0, &fault, self.long) else { return };
+        let planned = PlannedFault { start, fault, lasts: Some(UNTIL_THE_END) };
+        self.add(Phase::Connecting, FIRST + 1, vec![planned]);
+    }
+
     /// Returns the start at the end of call `index`.
     fn start_at(&self, index: usize) -> Start {
         Start { calls: Some(self.profile.condition_after(index)), wait: Duration::ZERO }
@@ -250,7 +268,10 @@ impl Builder<'_> {
             let penalty = u8::from(larger > 0 || of_others.any(|other| other.is_like(group)));
             match (group.phase, &*group.method) {
                 (Phase::Watching, WATCH_EVENTS) => self.add_watch_events(group, choice, penalty),
-                (Phase::Watching, _) if larger == 0 => self.add_watching(index, penalty),
+                (Phase::Watching, _) if larger == 0 => {
+                    self.add_watching(index, penalty);
+                    self.add_late_watch(group, penalty);
+                }
                 (Phase::Watching, _) => {}
                 _ => self.add_call_faults(group, index, penalty),
             }
@@ -307,126 +328,6 @@ impl Builder<'_> {
             let mut spec = self.selecting(kind, &group.keys, skip);
             spec.method = Some(group.method.clone());
             self.add_counted(group.phase, rank + penalty, spec);
-        }
-    }
-
-    /// Adds the faults that break a watch's connection, after it has been created by call `index`.
-    fn add_watching(&mut self, index: usize, penalty: u8) {
-        self.add_timed(Phase::Watching, index, |fault, is_long| {
-            let rank = match (fault, is_long) {
-                (Fault::Client(spec), false) if spec.kind == Kind::Reset => FIRST,
-                (Fault::Client(spec), true) if spec.kind == Kind::Refuse => EARLY,
-                (Fault::Store(StoreFault::Kill, NodeSelector::Majority), true) => EARLY,
-                (Fault::Store(..), _) | (_, true) => LATER,
-                _ => LAST,
-            };
-            rank + penalty
-        });
-    }
-
-    /// Adds the faults of the group's event number `choice`.
-    fn add_watch_events(&mut self, group: &CallGroup, choice: usize, penalty: u8) {
-        let index = group.calls[choice];
-        let event = self.profile.calls[index];
-        let keys = match &group.keys {
-            Keys::Key(key) if !event.range_end.is_empty() => Keys::Prefix(key.clone()),
-            keys => keys.clone(),
-        };
-        // A compaction needs one more write. The client's own may be its reaction to the event.
-        let own = self.profile.calls[index..].iter().filter(|call| call.is_applied);
-        let own = BTreeSet::from_iter(own.map(|call| call.revision));
-        let mut later = self.reference.changes.iter().filter(|it| it.revision > event.revision);
-        let is_written_later = later.any(|change| !own.contains(&change.revision));
-        // An earlier call triggers the fault, so that a slow start does not change its duration.
-        let lead = |call| self.profile.time_of(index).saturating_sub(self.profile.time_of(call));
-        let (start, skip, lead) = match (0..index).rfind(|call| lead(*call) > TRIGGER_DELAY) {
-            Some(call) => (self.start_at(call), 0, lead(call)),
-            None => (Start::default(), choice, self.profile.time_of(index)),
-        };
-        let lasts = Some(lead + self.long);
-        // A client with one endpoint has nowhere else to go, so its connection comes back.
-        let silence = lasts.filter(|_| !self.setting.with_failover.contains(self.profile.name));
-        for (kind, lasts, rank) in [
-            // This one usually ends when it fires, so it can allow for a slow start.
-            (Kind::CompactWatch, lasts.map(|time| time * 2), FIRST),
-            (Kind::HalfOpen, silence, if silence.is_none() { FIRST } else { LATER }),
-            (Kind::StallWatch, lasts, EARLY),
-        ] {
-            if kind != Kind::CompactWatch || is_written_later {
-                let fault = Fault::Client(self.selecting(kind, &keys, skip));
-                let planned = PlannedFault { start: start.clone(), fault, lasts };
-                self.add(Phase::Watching, rank + penalty, vec![planned]);
-            }
-        }
-    }
-
-    fn add_holding(&mut self, hold: &Hold, penalty: u8) {
-        let start = self.start_at(hold.call);
-        let kind = match hold.ttl > MAX_TTL {
-            true => Some(Kind::RevokeLeases).filter(|_| hold.lasted > TRIGGER_DELAY * 2),
-            false => Some(Kind::ExpireLeases).filter(|_| hold.lasted > hold.ttl + BRIEF),
-        };
-        if let Some(kind) = kind {
-            let fault = Fault::Client(self.spec(kind));
-            self.add(
-                Phase::Holding,
-                FIRST + penalty,
-                vec![PlannedFault { start, fault, lasts: None }],
-            );
-        }
-        // A pause does harm between a check and the call that relies on it.
-        if let Some(fault) = self.service_faults().into_iter().next() {
-            for start in self.starts_before_calls(hold) {
-                let lasts = Some(self.beyond_leases());
-                let planned = PlannedFault { start, fault: fault.clone(), lasts };
-                self.add(Phase::Holding, FIRST + penalty, vec![planned]);
-            }
-        }
-        self.add_timed(Phase::Holding, hold.call, |fault, is_long| {
-            let rank = match (fault, is_long) {
-                (Fault::Client(spec), true) if spec.kind == Kind::Cut => match spec.direction {
-                    Direction::Both => FIRST,
-                    _ => LATER,
-                },
-                (Fault::Client(spec), true) if spec.kind == Kind::Refuse => EARLY,
-                (Fault::Store(StoreFault::Kill, NodeSelector::Majority), true) => EARLY,
-                (Fault::Service(_), _) => EARLY,
-                (Fault::Store(..), _) | (_, true) => LATER,
-                _ => LAST,
-            };
-            rank + penalty
-        });
-    }
-
-    /// Returns moments in the second half of the holder's idle times. It has then probably made the
-    /// check for its next request.
-    fn starts_before_calls(&self, hold: &Hold) -> Vec<Start> {
-        let profile = self.profile;
-        let idle_times = profile.idle_times(hold.call, TRIGGER_DELAY / 2);
-        let start = |(idle, fraction): (&IdleTime, u32)| Start {
-            calls: Some(profile.condition_after(idle.after)),
-            wait: idle.usual - (idle.usual / fraction).min(TRIGGER_DELAY * 4 / fraction),
-        };
-        idle_times.iter().zip([2, 4, 3]).map(start).collect()
-    }
-
-    /// Adds plans that cut off the holder, and then the client that takes over.
-    fn add_holders_in_turn(&mut self, hold: &Hold, profiles: &[ClientProfile<'_>]) {
-        let cut = |name: &str| Fault::Client(ClientFaultSpec::new(name, Kind::Cut));
-        let own_cut = cut(self.profile.name);
-        let Some(start) = self.start_after(hold.call, &own_cut, self.long) else { return };
-        let takeover = hold.ttl + Duration::from_secs(1);
-        if hold.ttl > MAX_TTL || hold.lasted < takeover + BRIEF {
-            return;
-        }
-        let lasts = Some(self.long);
-        let first = PlannedFault { start, fault: own_cut, lasts };
-        for other in
-            profiles.iter().filter(|it| it.name != self.profile.name && !it.calls.is_empty())
-        {
-            let start = Start { calls: None, wait: takeover };
-            let second = PlannedFault { start, fault: cut(other.name), lasts };
-            self.add(Phase::Holding, LATER + 1, vec![first.clone(), second]);
         }
     }
 }
