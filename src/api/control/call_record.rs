@@ -31,6 +31,9 @@ pub struct CallRecord {
     pub fingerprint: u64,
     /// True if the call may change keys.
     pub is_write: bool,
+    /// True if a node answers it alone, so that no trouble with the leader makes it fail.
+    #[serde(default)]
+    pub is_local: bool,
     /// True if the node has confirmed a change.
     pub is_applied: bool,
     /// True if a fault has kept the node's response from the client.

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use socket2::Socket;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::LOG_TARGET;
 use crate::client::{Client, LinkControl};
@@ -20,6 +20,10 @@ use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFaultKind, Direction};
 use kvraft_net::carry::{PIECES_PER_SECOND, carry};
 use kvraft_types::NodeId;
+
+/// Time for a client to acknowledge the last bytes. The kernel would otherwise send them again and
+/// again, and so give signs of life.
+const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_millis(250);
 
 pub struct Link {
     pub client: Rc<Client>,
@@ -49,6 +53,9 @@ impl Link {
             let has_changed = || self.control.silenced_by.get().is_some() != is_dropping;
             self.client.faults.changes.wait_for(has_changed).await;
             is_dropping = !is_dropping;
+            if is_dropping {
+                sleep(ACKNOWLEDGEMENT_DELAY).await;
+            }
             if let Err(error) = drop_packets(socket, is_dropping) {
                 tracing::warn!(target: LOG_TARGET, %error, "cannot filter a half-open connection");
             }

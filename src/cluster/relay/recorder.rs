@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use crate::LOG_TARGET;
-use crate::call::Call;
+use crate::call::{Call, Route};
 use kvraft_control::call_record::{CallRecord, MAX_RECORDING_BYTES, recorded_text, unix_micros};
 use kvraft_control::relay::Recording;
 
@@ -49,6 +49,7 @@ impl Recorder {
         }
         (record.lease, record.revision) = (call.lease, call.revision);
         record.is_write = !call.writes.is_empty();
+        record.is_local = call.route == Route::Local;
         record.fingerprint = self.hasher.hash_one(request);
     }
 

@@ -90,6 +90,12 @@ pub struct FaultRecord {
     pub of_client: Option<ClientFaultSpec>,
 }
 
+impl FaultRecord {
+    pub(super) fn is_half_open(&self) -> bool {
+        self.of_client.as_ref().is_some_and(|spec| spec.kind == ClientFaultKind::HalfOpen)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
@@ -165,10 +171,7 @@ impl RunRecord {
     /// Returns the time from which no fault has kept a client from working.
     pub fn undisturbed_since(&self) -> u64 {
         // A new connection gets past a half-open one.
-        let can_be_avoided = |fault: &&FaultRecord| {
-            fault.of_client.as_ref().is_some_and(|spec| spec.kind == ClientFaultKind::HalfOpen)
-        };
-        let blocking = self.faults.iter().filter(|fault| !can_be_avoided(fault));
+        let blocking = self.faults.iter().filter(|fault| !fault.is_half_open());
         blocking.filter_map(|fault| Some(fault.span?.1)).max().unwrap_or_default()
     }
 

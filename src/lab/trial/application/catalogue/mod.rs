@@ -304,12 +304,16 @@ impl Builder<'_> {
             return;
         }
         let mut kinds = vec![
-            (Kind::Error { error: NoLeader }, LATER),
-            (Kind::Error { error: LeaderChanged }, LAST),
-            (Kind::Error { error: Timeout }, LAST),
             (Kind::LoseRequest { reset: false }, LAST),
             (Kind::LoseRequest { reset: true }, LAST),
         ];
+        let errors: &[_] = match &*group.method {
+            _ if self.profile.calls[index].is_local => &[],
+            // A node passes these on to the next leader.
+            "LeaseKeepAlive" | "LeaseTimeToLive" => &[(NoLeader, LATER), (Timeout, LAST)],
+            _ => &[(NoLeader, LATER), (LeaderChanged, LAST), (Timeout, LAST)],
+        };
+        kinds.extend(errors.iter().map(|(error, rank)| (Kind::Error { error: *error }, *rank)));
         if matches!(group.phase, Phase::Acquiring | Phase::Writing | Phase::Releasing)
             && method::PROPOSALS.contains(&&*group.method)
         {

@@ -14,7 +14,7 @@ mod tests;
 
 use serde::Serialize;
 
-use super::record::RunRecord;
+use super::record::{FaultRecord, RunRecord};
 pub use end_state::EndState;
 use kvraft_control::call_record::{CallRecord, range_contains};
 
@@ -27,6 +27,9 @@ const MAX_EXAMINED: usize = 200;
 
 /// Microseconds without a fault in which a client should have recovered.
 const RECOVERY_MICROS: u64 = 5_000_000;
+
+/// The same after a connection has become half-open, which only a keepalive can notice.
+const KEEPALIVE_MICROS: u64 = 10_000_000;
 
 #[derive(Clone, Serialize)]
 pub struct Finding {
@@ -68,5 +71,7 @@ fn contains((_, start, end): ClientRange<'_>, key: &str) -> bool {
 
 /// Returns true if the run went on for long enough after `micros` and after its faults.
 fn had_time_to_recover(run: &RunRecord, micros: u64) -> bool {
-    micros.max(run.undisturbed_since()) + RECOVERY_MICROS <= run.ended_micros()
+    let is_half_open = run.faults.iter().any(FaultRecord::is_half_open);
+    let allowed = if is_half_open { KEEPALIVE_MICROS } else { RECOVERY_MICROS };
+    micros.max(run.undisturbed_since()).saturating_add(allowed) <= run.ended_micros()
 }

@@ -124,14 +124,15 @@ fn a_watch_must_resume_unless_the_client_reads_or_cancels() {
     let reference = "a Watch k 1; store Put k 2; a WatchEvents k 2";
     let after = |rest| suspicious(&format!("a Watch k 1; store Put k 2{rest}{IDLE}"), reference);
     assert_eq!(after(""), ["watch-never-resumed"]);
-    let mut silenced = sample(&format!("a Watch k 1; store Put k 2; a WatchEvents! k 2{IDLE}"));
-    let of_client = Some(ClientFaultSpec::new("a", ClientFaultKind::HalfOpen));
-    silenced.faults.push(FaultRecord {
-        span: Some((0, u64::MAX)),
-        of_client,
-        ..Default::default()
-    });
-    assert_eq!(find(&silenced, &sample(reference))[0].kind, "watch-never-resumed");
+    for (idle, expected) in [(IDLE.repeat(2), 1), (IDLE.to_owned(), 0)] {
+        let mut silenced = sample(&format!("a Watch k 1; store Put k 2; a WatchEvents! k 2{idle}"));
+        let of_client = Some(ClientFaultSpec::new("a", ClientFaultKind::HalfOpen));
+        let span = Some((0, u64::MAX));
+        silenced.faults.push(FaultRecord { span, of_client, ..Default::default() });
+        assert_eq!(find(&silenced, &sample(reference)).len(), expected);
+    }
+    let read_first = format!("store Put k 2; a Range k 2; a Watch k 1{IDLE}");
+    assert_eq!(suspicious(&read_first, reference), NONE);
     for rest in
         ["; a WatchEvents k 2", "; a WatchEvents! k 2", "; a Range k 2", "; a WatchCancel k 0"]
     {

@@ -86,7 +86,7 @@ fn first_unseen<'r>(run: &'r RunRecord, range: ClientRange<'_>) -> Option<&'r Ch
     let (client, key, _) = range;
     let has_faults_ended =
         run.faults.iter().all(|fault| fault.span.is_some_and(|(_, end)| end < run.ended_micros()));
-    let mut seen = None;
+    let (mut seen, mut read) = (None, None);
     for call in run.calls.iter().filter(|it| it.client == client && contains(range_of(it), key)) {
         // A fault only holds events back, and delivers them when it ends.
         let is_delivered = is_successful(call) || (call.method == WATCH_EVENTS && has_faults_ended);
@@ -94,9 +94,9 @@ fn first_unseen<'r>(run: &'r RunRecord, range: ClientRange<'_>) -> Option<&'r Ch
             _ if !is_delivered => {}
             WATCH => seen = seen.max(Some(call.revision)),
             WATCH_CANCEL => seen = None,
-            _ => seen = seen.map(|seen: i64| seen.max(call.revision)),
+            _ => read = read.max(Some(call.revision)),
         }
     }
-    let seen = seen?;
+    let seen = seen?.max(read.unwrap_or_default());
     run.changes.iter().find(|it| it.revision > seen && contains(range, &it.key))
 }
