@@ -56,6 +56,8 @@ pub struct Coverage {
 pub struct Planner {
     /// Latest run that no fault has affected.
     reference: RunRecord,
+    /// Number of calls in the first reference.
+    first_calls: usize,
     setting: Setting,
     /// Empty if all kinds are allowed.
     allowed: Vec<String>,
@@ -71,6 +73,7 @@ impl Planner {
     pub fn new(reference: &RunRecord, setting: Setting, seed: u64, allowed: &[String]) -> Self {
         let mut planner = Planner {
             reference: reference.clone(),
+            first_calls: reference.calls.len(),
             setting,
             allowed: allowed.to_vec(),
             random: Random::from_seed(seed),
@@ -130,10 +133,12 @@ impl Planner {
         self.done.push((plan, has_fired));
         // The reference may have been untypical: with cold caches, another client wins the lock.
         let is_missed = run.outcome() == Outcome::NotFired && run.faults.iter().all(|it| !it.fired);
-        if is_missed {
+        // A run that a busy machine has cut short is less typical still.
+        let is_reference = is_missed && run.calls.len() * 3 >= self.first_calls * 2;
+        if is_reference {
             self.reference = run.clone();
         }
-        if self.note_failover(run) || is_missed {
+        if self.note_failover(run) || is_reference {
             self.plan_again();
         }
     }
@@ -319,13 +324,15 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_its_fault_has_missed_becomes_the_reference() {
-        let mut planner = planner(&sample("b Put k 2; a Range k 2"), 1, &["lose-response"]);
-        let plan = planner.take_next().unwrap();
-        let mut run = sample("a Put k 2; b Range k 2");
-        run.faults.push(Default::default());
-        planner.learn(plan, &run);
-        assert!(planner.remaining() > 0 && planner.queue.iter().all(|plan| plan.client == "a"));
+    fn a_run_that_its_fault_has_missed_becomes_the_reference_unless_it_was_cut_short() {
+        for (calls, writer) in [("a Put k 2; b Range k 2", "a"), ("a Put k 2", "b")] {
+            let mut planner = planner(&sample("b Put k 2; a Range k 2"), 1, &["lose-response"]);
+            let plan = planner.take_next().unwrap();
+            let mut run = sample(calls);
+            run.faults.push(Default::default());
+            planner.learn(plan, &run);
+            assert!(planner.remaining() > 0 && planner.queue.iter().all(|it| it.client == writer));
+        }
     }
 
     fn sample_fault() -> super::super::record::FaultRecord {
