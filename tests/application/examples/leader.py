@@ -29,10 +29,12 @@ def has_expired(lease):
 
 def lead(etcd, lease, term):
     txn = etcd.transactions
-    fence = [txn.create("leader") == term] if FIXED else []
     while time.monotonic() < END and not has_expired(lease):
         for _ in range(5):
-            retry(etcd.transaction, fence, [txn.put(f"ledger/{uuid.uuid4()}", str(term))], [])
+            key = f"ledger/{uuid.uuid4()}"
+            # The first condition is the fence. The second makes a retry change nothing.
+            conditions = [txn.create("leader") == term, txn.create(key) == 0] if FIXED else []
+            retry(etcd.transaction, conditions, [txn.put(key, str(term))], [])
             time.sleep(0.1)
 
 

@@ -39,10 +39,7 @@ pub fn losses(run: &RunRecord, reference: &RunRecord) -> Vec<Finding> {
             all.push(finding);
             all.extend(two_holders(run, reference, client, successor, loss));
         }
-        // A client learns that its long lease was revoked only at its next renewal.
-        let unnoticed =
-            ttls.get(&lease).filter(|ttl| **ttl > MAX_TTL).map_or(0, |ttl| ttl.as_micros() / 2);
-        if had_time_to_recover(run, micros.saturating_add(unnoticed as u64)) {
+        if should_have_returned(run, loss, ttls.get(&lease).copied().unwrap_or_default()) {
             all.extend(never_returned(run, reference, client, loss));
         }
     }
@@ -173,6 +170,18 @@ fn two_holders(
         first.revision
     );
     Some(Finding { kind: "two-holders", text, suspicious: true, micros: late.ended_micros })
+}
+
+/// Returns true if a fault has caused `loss`, and the client had time to write the key again.
+fn should_have_returned(run: &RunRecord, loss: &Change, ttl: Duration) -> bool {
+    let ttl_micros = u64::try_from(ttl.as_micros()).unwrap_or(u64::MAX);
+    // A program that is ending lets its leases expire too. A new leader starts each lease again.
+    let last_fault = run.faults.iter().filter_map(|fault| Some(fault.span?.1)).max();
+    let since_faults = last_fault.map_or(0, |end| loss.micros.saturating_sub(end));
+    // A client learns that its long lease was revoked only at its next renewal.
+    let unnoticed = if ttl > MAX_TTL { ttl_micros / 2 } else { 0 };
+    since_faults / 2 <= ttl_micros
+        && had_time_to_recover(run, loss.micros.saturating_add(unnoticed))
 }
 
 /// Finds a lost key that is missing at the end, although it stays in the run without faults.

@@ -65,6 +65,9 @@ fn a_lost_key_must_come_back_if_there_is_time() {
     let lost = format!("{held}; store Delete node 3");
     assert_eq!(suspicious(&format!("{lost}{IDLE}"), held), ["key-never-returned"]);
     assert_eq!(suspicious(&lost, held), NONE);
+    let mut ending = sample(&format!("{held}{IDLE}; store Delete node 3{IDLE}"));
+    ending.faults.push(FaultRecord { span: Some((0, 1)), ..Default::default() });
+    assert!(find(&ending, &sample(held)).iter().all(|it| !it.suspicious));
     let mut revoked = sample(&format!("{lost}{IDLE}"));
     revoked.calls[0].ttl = 60;
     assert!(find(&revoked, &sample(held)).iter().all(|it| !it.suspicious));
