@@ -28,7 +28,7 @@ use parser::FrameParser;
 /// Number of frames after which the calls get a turn. The last read may exceed it.
 const FRAMES_PER_YIELD: usize = 1024;
 
-/// Reads frames from a socket. See the [module](self).
+/// Reads frames from a socket, as the documentation of its module describes.
 pub struct FrameFilter<S> {
     socket: S,
     parser: FrameParser,
