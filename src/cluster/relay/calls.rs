@@ -3,13 +3,9 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use futures::stream;
 use http::header::CONTENT_LENGTH;
 use http::request::Parts as Head;
 use http::{Request, Response};
-use http_body_util::StreamBody;
-use hyper::body::Frame;
-use tokio::sync::mpsc;
 use tonic::Status;
 use tonic::body::Body;
 
@@ -22,9 +18,6 @@ use crate::{keep_alive, watch};
 use kvraft_config::{CLIENT_PORT, HostPort};
 use kvraft_grpc::proxy::too_many_requests;
 use kvraft_schema::pb::etcdserverpb as pb;
-
-/// Sender of the frames of a body. An error breaks the body.
-pub type Output = mpsc::Sender<Result<Frame<Bytes>, Status>>;
 
 /// Returns an error if the call's stream or connection has broken.
 pub async fn answer(
@@ -89,26 +82,6 @@ async fn forward_unary(
         Err(refusal) => call.fail(&refusal),
     }
     Ok(reply.into_response())
-}
-
-/// Returns a body, and the sender of its frames.
-pub fn channel() -> (Output, Body) {
-    let (out, mut frames) = mpsc::channel(1);
-    (out, Body::new(StreamBody::new(stream::poll_fn(move |cx| frames.poll_recv(cx)))))
-}
-
-/// Returns a body with the frames that `produce` sends. It runs until the body is dropped.
-pub fn streaming(produce: impl AsyncFnOnce(&Output) -> Result<(), Status> + 'static) -> Body {
-    let (out, body) = channel();
-    tokio::task::spawn_local(async move {
-        tokio::select! {
-            ended = produce(&out) => if let Err(broken) = ended {
-                let _ = out.send(Err(broken)).await;
-            },
-            () = out.closed() => {}
-        }
-    });
-    body
 }
 
 /// Replaces the nodes' URLs by the client's own, so that discovery does not lead past the relay.

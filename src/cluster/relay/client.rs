@@ -103,10 +103,8 @@ impl Connection {
 
     /// Asks once for each connection, because a node can restart with another version.
     pub async fn engine(&self) -> Engine {
-        if !self.client.shared.runs_etcd {
-            return Engine::Kvraft;
-        }
-        *self.engine.get_or_init(|| Box::pin(Engine::of_etcd(&self.upstream.target))).await
+        let ask = || Box::pin(Engine::of(&self.upstream.target, self.client.shared.runs_etcd));
+        *self.engine.get_or_init(ask).await
     }
 
     /// Begins the record of a call, if calls are recorded.

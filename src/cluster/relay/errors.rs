@@ -43,7 +43,10 @@ pub enum Engine {
 
 impl Engine {
     /// Asks a member of etcd for its version. One that does not say counts as the newest.
-    pub async fn of_etcd(target: &Target) -> Engine {
+    pub async fn of(target: &Target, runs_etcd: bool) -> Engine {
+        if !runs_etcd {
+            return Engine::Kvraft;
+        }
         let version = async {
             let reply = target.fetch(Verb::GET, "/version", "").await.ok()?;
             let versions: Value = serde_json::from_slice(&reply.data).ok()?;

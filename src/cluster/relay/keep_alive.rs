@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::calls::streaming;
+use crate::body::streaming;
 use crate::client::Connection;
 use crate::errors::{Failure, json_response};
 use crate::pending_call::PendingCall;

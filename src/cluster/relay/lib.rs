@@ -20,6 +20,7 @@
 //!
 //! The relay is a process of its own, so connections and faults outlive the supervisor.
 
+mod body;
 mod call;
 mod calls;
 mod client;
@@ -34,6 +35,7 @@ mod port;
 mod recorder;
 mod server;
 mod shutdown;
+mod socket_lines;
 mod tls;
 mod upstream;
 mod watch;

@@ -22,7 +22,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::shutdown::{Event, LenientWriter, Shutdown};
-use crate::websocket::{self, WebSocket};
+use crate::socket_lines::{self, WebSocket};
 use crate::wire::{Codec, Format, Reply};
 use kvraft_grpc::Unvectored;
 use kvraft_grpc::proxy::{CONNECTION_WINDOW, LocalExecutor, STREAM_WINDOW, framed, timed_out};
@@ -160,7 +160,7 @@ impl Upstream {
             }
             Sender::WebSocket(socket) => {
                 let socket = socket.take().ok_or_else(|| unavailable("the socket is in use"))?;
-                return Ok(Response::new(websocket::exchange(*socket, body)));
+                return Ok(Response::new(socket_lines::exchange(*socket, body)));
             }
         };
         response.map(|it| it.map(Body::new)).map_err(|error| {

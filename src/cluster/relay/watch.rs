@@ -23,8 +23,8 @@ use tokio::time::{sleep, timeout};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
+use crate::body::{Output, streaming};
 use crate::call::{decode, selects_range};
-use crate::calls::{Output, streaming};
 use crate::client::{Connection, cost};
 use crate::faults::Claim;
 use crate::upstream::{POLL_INTERVAL, token};

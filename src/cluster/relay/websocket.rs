@@ -3,34 +3,25 @@
 //! The node answers the handshake. After that, a socket is one call in JSON with a message for each
 //! line, so it gets the same faults as any other.
 
-use std::future::pending;
 use std::rc::Rc;
 
-use futures::stream::{SplitSink, SplitStream};
-use futures::{FutureExt, SinkExt, StreamExt};
+use futures::StreamExt;
 use http::header::{AUTHORIZATION, HOST, SEC_WEBSOCKET_EXTENSIONS, SEC_WEBSOCKET_PROTOCOL};
 use http::request::Parts as Head;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
-use http_body_util::BodyExt;
-use hyper::body::Frame;
-use hyper::upgrade::{self, OnUpgrade, Upgraded};
-use hyper_util::rt::TokioIo;
+use hyper::upgrade::{self, OnUpgrade};
 use tokio::task::spawn_local;
-use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
-use tokio_tungstenite::tungstenite::{Error, Message};
+use tokio_tungstenite::tungstenite::protocol::Role;
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::calls::{self, Output, streaming};
+use crate::body::channel;
+use crate::calls;
 use crate::client::Connection;
+use crate::socket_lines::{open, receive, send};
 use crate::upstream::Upstream;
 use crate::wire::Format;
 use kvraft_grpc::proxy::MAX_VALUE_BYTES;
-
-const BUFFER_BYTES: usize = 8 << 10;
-
-pub type WebSocket = WebSocketStream<TokioIo<Upgraded>>;
 
 /// Forwards a handshake, and serves the socket if the node accepts it.
 pub async fn upgrade(
@@ -50,15 +41,6 @@ pub async fn upgrade(
     Ok(response)
 }
 
-async fn open(side: OnUpgrade, role: Role, limit: Option<usize>) -> Option<WebSocket> {
-    let config = WebSocketConfig::default()
-        .max_message_size(limit)
-        .max_frame_size(limit)
-        .read_buffer_size(BUFFER_BYTES)
-        .write_buffer_size(BUFFER_BYTES);
-    Some(WebSocketStream::from_raw_socket(TokioIo::new(side.await.ok()?), role, Some(config)).await)
-}
-
 async fn serve(
     outer: Rc<Connection>,
     head: Head,
@@ -73,7 +55,7 @@ async fn serve(
     drop(outer);
 
     let (to_client, from_client) = client.split();
-    let (requests, body) = calls::channel();
+    let (requests, body) = channel();
     let answer = async {
         let response = calls::answer(connection, Request::from_parts(as_post(head), body)).await;
         if let Ok(response) = response {
@@ -104,38 +86,4 @@ fn as_post(handshake: Head) -> Head {
         }
     }
     head
-}
-
-/// Sends `requests` to the node, and returns its responses.
-pub fn exchange(node: WebSocket, requests: Body) -> Body {
-    let (to_node, from_node) = node.split();
-    streaming(async move |out| {
-        tokio::select! {
-            () = receive(from_node, out) => Ok(()),
-            never = send(requests, to_node).then(|_| pending()) => never,
-        }
-    })
-}
-
-/// Passes on a line for each message, until the socket closes.
-async fn receive(mut socket: SplitStream<WebSocket>, out: &Output) {
-    while let Some(Ok(message)) = socket.next().await {
-        if message.is_text() || message.is_binary() {
-            let line = [&message.into_data()[..], b"\n"].concat();
-            let _ = out.send(Ok(Frame::data(line.into()))).await;
-        }
-    }
-}
-
-/// Sends a message for each frame of `body`, and then closes the socket.
-async fn send(mut body: Body, mut socket: SplitSink<WebSocket, Message>) -> Result<(), Error> {
-    while let Some(Ok(frame)) = body.frame().await {
-        let Ok(data) = frame.into_data() else { continue };
-        let line = data.slice_ref(data.trim_ascii());
-        if !line.is_empty() {
-            let text = line.clone().try_into().map(Message::Text);
-            socket.send(text.unwrap_or(Message::Binary(line))).await?;
-        }
-    }
-    socket.close().await
 }

@@ -9,6 +9,7 @@ const CHOOSERS: &[(&str, &str)] = &[
     ("src/cli/connection.rs", "connects to whichever store answers"),
     ("src/cli/manager.rs", "manages whichever store answers"),
     ("src/cluster/console/node_client.rs", "connects to one node of either"),
+    ("src/cluster/relay/errors.rs", "imitates the errors of either"),
     ("src/cluster/store-client/lib.rs", "sends requests to either"),
     ("src/cluster/store-client/probe.rs", "finds out which store answers"),
     ("src/cluster/supervisor/engine/choice.rs", "finds the engine of a directory"),

@@ -226,6 +226,7 @@ pub(super) fn sample(calls: &str) -> RunRecord {
         }
         let is_lost = words[1].ends_with('!');
         run.calls.push(CallRecord {
+            node: 1,
             ttl: (method == "LeaseGrant").into(),
             fault: is_lost.then_some(kvraft_chaos::FaultId(1)),
             is_applied: is_write,
