@@ -41,7 +41,7 @@ def test_an_option_or_a_marker_selects_a_real_etcd(pytester):
             etcd = etcd3.client(app.host, app.port, timeout=30)
             with pytest.raises(grpc.RpcError, match="too many operations"):
                 etcd.transaction([], [etcd.transactions.put(key, "") for key in "ab"], [])
-            app.error("no-leader", method="put")
+            app.error("timeout", method="put")
             with pytest.raises(etcd3.exceptions.ConnectionFailedError):
                 etcd.put("a", "1")
 
