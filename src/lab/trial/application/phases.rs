@@ -187,7 +187,7 @@ pub fn held_leases<'c>(calls: impl IntoIterator<Item = &'c CallRecord>) -> BTree
 
 /// Returns the time to live of each lease that a call has granted or renewed.
 pub fn lease_ttls(run: &RunRecord) -> BTreeMap<i64, Duration> {
-    let calls = run.calls.iter().filter(|call| call.ttl > 0 && call.method != "LeaseTimeToLive");
+    let calls = run.calls.iter().filter(|call| call.ttl > 0);
     calls.map(|call| (call.lease, Duration::from_secs(call.ttl.unsigned_abs()))).collect()
 }
 
