@@ -112,16 +112,22 @@ fn top_names_an_alarm() {
 /// Checks that the status names exactly the nodes whose value of `key` no majority shares.
 fn assert_differing_states_are_named(home: &Home, key: &str) {
     let value = |node: u64| home.run(&words(&format!("get {key} --stale --node {node}"))).out;
-    let mut named = Value::Null;
-    for options in [endpoints_option(home), String::new()] {
-        wait_until("no state differs", || has_problem(&status(home, &options), "states-differ"));
-        let status = status(home, &options);
-        assert!(status["ready"] == false && status["health"] != "ready", "{status:#}");
-        let mut problems = status["problems"].as_array().unwrap().iter();
-        named = problems.find(|it| it["kind"] == "states-differ").unwrap()["nodes"].clone();
-    }
     let is_alone = |node: &u64| (1..=3).filter(|other| value(*other) == value(*node)).count() == 1;
-    assert_eq!(named, Value::from_iter((1..=3).filter(is_alone)));
+    for options in [endpoints_option(home), String::new()] {
+        // Until the third member has reported its state, both of the others are suspects.
+        wait_until("the status does not name the nodes that differ", || {
+            let status = status(home, &options);
+            let mut problems = status["problems"].as_array().unwrap().iter();
+            let Some(problem) = problems.find(|it| it["kind"] == "states-differ") else {
+                return false;
+            };
+            assert!(status["ready"] == false && status["health"] != "ready", "{status:#}");
+            let named = problem["nodes"].as_array().unwrap();
+            let alone = Vec::from_iter((1..=3).filter(is_alone).map(Value::from));
+            // Only the supervisor knows the numbers that `--node` takes.
+            if options.is_empty() { *named == alone } else { named.len() == alone.len() }
+        });
+    }
 }
 
 #[test]
