@@ -39,6 +39,15 @@ impl Home {
         home
     }
 
+    /// Like [`Home::with`], for a test that needs the same leader throughout. With the default
+    /// timings, a busy machine causes elections. The first election takes five seconds.
+    pub fn with_steady_leader(nodes: u32) -> Home {
+        let home = Home::new();
+        let timings = ["election_timeout_min_millis = 5000", "election_timeout_max_millis = 7000"];
+        home.up_with(nodes, &timings);
+        home
+    }
+
     /// Creates a home with a running Byzantine cluster of four nodes.
     pub fn byzantine() -> Home {
         let home = Home::new();
@@ -72,6 +81,19 @@ impl Home {
         self.ok(&["role", "grant-permission", "app", "readwrite", "app/", "--prefix"]);
         self.ok(&["user", "grant-role", "alice", "app"]);
         self.ok(&["auth", "enable"]);
+    }
+
+    /// Runs `inject`, and waits until every node enforces the new fault. The supervisor waits only
+    /// a second for that, and the console shows a fault even earlier.
+    pub fn enforce(&self, inject: impl FnOnce()) {
+        let versions = || {
+            let status = self.json(&["cluster", "status"]);
+            let nodes = status["nodes"].as_array().unwrap().iter();
+            Vec::from_iter(nodes.map(|node| node["report"]["faults_version"].as_u64()))
+        };
+        let before = versions().into_iter().max().flatten();
+        inject();
+        wait_until("a node lacks the fault", || versions().iter().all(|it| *it > before));
     }
 
     /// Makes `node` contradict its votes, and writes until the cluster has the evidence.

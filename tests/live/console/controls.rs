@@ -47,9 +47,13 @@ fn the_minority_cannot_write() {
     let home = Home::with(5);
     let mut page = open(&home);
     request_until(&mut page, 1, "#data-write", "written at revision");
+    // A follower may pass the leader's answer on before it has applied the write itself.
+    wait_until("node 1 lacks the value", || {
+        home.run(&["get", "greeting", "--stale", "--node", "1"]).out == "hello\n"
+    });
     split(&mut page, "AABBB");
     assert!(page.text("#split-summary").contains("only the group of 3, 4, 5 is large enough"));
-    page.click("#split-yes");
+    home.enforce(|| page.click("#split-yes"));
     page.until("document.querySelectorAll('.link[data-fault=cut]').length === 6");
 
     page.type_into("#data-value", "minority");

@@ -26,7 +26,7 @@ fn get(console: &Console, node: u64, stale: bool) -> Value {
 fn check_both_sides(home: &Home, console: &Console) {
     wait_until("node 1 does not write", || put(console, 1, "old")["outcome"] == "written");
     wait_until("node 1 lacks the value", || get(console, 1, true)["value"]["text"] == "old");
-    home.ok(&["chaos", "partition", "1|2,3"]);
+    home.enforce(|| drop(home.ok(&["chaos", "partition", "1|2,3"])));
     wait_until("the majority does not write", || put(console, 2, "new")["outcome"] == "written");
     wait_until("the minority does not refuse", || {
         let answer = put(console, 1, "lost");
@@ -78,13 +78,15 @@ fn a_request_goes_only_to_the_chosen_one_of_the_endpoints() {
 
 #[test]
 fn a_write_in_a_log_without_a_majority_has_an_unknown_outcome() {
-    let home = Home::with(3);
+    let home = Home::with_steady_leader(3);
     let console = Console::of(&home);
     // Acknowledgements still arrive, so the leader stays, but no follower stores the entry in time.
     let leader = home.leader();
-    home.ok(&["chaos", "disk", "slow", "followers", "5s"]);
+    home.enforce(|| drop(home.ok(&["chaos", "disk", "slow", "followers", "20s"])));
     let answer = put(&console, leader, "late");
     assert_eq!(answer["outcome"], "unknown", "{answer}");
+    // The nodes would otherwise wait for their disks when they stop.
+    home.ok(&["chaos", "heal"]);
 }
 
 #[test]
@@ -134,9 +136,11 @@ fn a_user_has_only_its_rights_and_keeps_its_login_in_the_minority() {
     let written = write("app/k", "wonderland");
     assert_eq!(written["outcome"], "written", "{written}");
 
-    home.ok(&["chaos", "isolate", "1"]);
     let login = json!({ "user": "alice", "password": "wonderland", "token": written["token"] });
     let stale = json!({ "node": 1, "key": "app/k", "stale": true, "login": login });
+    // A follower may pass the leader's answer on before it has applied the write itself.
+    wait_until("node 1 lacks the value", || call(&console, "/get", &stale)["value"]["text"] == "v");
+    home.ok(&["chaos", "isolate", "1"]);
     assert_eq!(call(&console, "/get", &stale)["value"]["text"], "v");
 }
 

@@ -1,5 +1,7 @@
 //! Blocking client of etcd's API, and helpers that start clusters for it.
 
+use std::cell::Cell;
+
 use futures::StreamExt;
 use kvraft::grpc::pb::etcdserverpb as pb;
 use kvraft::grpc::pb::etcdserverpb::alarm_request::AlarmAction;
@@ -115,6 +117,12 @@ pub fn leader_index(clients: &[Client]) -> usize {
         let status = client.status();
         status.leader == status.header.unwrap().member_id
     };
-    wait_until("a node leads", || clients.iter().filter(|it| leads(it)).count() == 1);
-    clients.iter().position(leads).unwrap()
+    let leader = Cell::new(0);
+    wait_until("a node leads", || {
+        let leaders = Vec::from_iter((0..clients.len()).filter(|at| leads(&clients[*at])));
+        let [only] = leaders[..] else { return false };
+        leader.set(only);
+        true
+    });
+    leader.get()
 }

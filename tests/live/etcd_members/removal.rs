@@ -1,11 +1,12 @@
 //! Removals that end the link over which their answer travels.
 
-use crate::etcd_members::client::{cluster, leader_index};
-use crate::support::kvctl_home::wait_until;
+use crate::etcd_members::client::{clients, leader_index};
+use crate::support::kvctl_home::{Home, wait_until};
 
 /// Removes one member through another. Both are given by their distance from the leader.
 fn check_removal(nodes: usize, removed: usize, through: usize) {
-    let (_home, clients) = cluster(nodes as u32);
+    let home = Home::with_steady_leader(nodes as u32);
+    let clients = clients(&home);
     wait_until("the member is removed", || {
         let leader = leader_index(&clients);
         let id = ((leader + removed) % nodes + 1) as u64;

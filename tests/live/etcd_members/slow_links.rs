@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::etcd_members::client::{Client, cluster, leader_index};
+use crate::etcd_members::client::{Client, clients, leader_index};
 use crate::support::etcd_client::addresses;
 use crate::support::kvctl_home::{Home, wait_until};
 
@@ -24,7 +24,8 @@ fn metric(addresses: &[String], name: &str) -> f64 {
 
 /// Runs `put_large`, which gets the addresses of both followers, and small writes beside it.
 fn check_large_write(put_large: impl FnOnce(&Home, &[String], &str) + Send) {
-    let (home, clients) = cluster(3);
+    let home = Home::with_steady_leader(3);
+    let clients = clients(&home);
     let mut followers = addresses(&home);
     followers.remove(leader_index(&clients));
     home.ok(&["chaos", "rate", "122KiB"]);
