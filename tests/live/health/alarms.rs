@@ -23,6 +23,16 @@ fn fill(home: &Home) {
     });
 }
 
+fn largest_database_bytes(home: &Home) -> i64 {
+    let size = |endpoint: &str| {
+        block_on(async {
+            let client = Client::new([endpoint], Options::default()).unwrap();
+            client.status().await.unwrap().db_size
+        })
+    };
+    ok(home, "env -o name").lines().map(size).max().unwrap()
+}
+
 fn raise_corrupt(home: &Home) {
     let endpoints = ok(home, "env -o name");
     block_on(async {
@@ -50,8 +60,12 @@ fn assert_alarm_is_shown(home: &Home, alarm: &str) {
     Console::of(home).stream().until("the console names no alarm", |it| {
         it.state["health"] == headline && it.state["problems"].to_string().contains(&name)
     });
-    let event = format!("not ready; the alarm {name}");
-    wait_until("no event names the alarm", || ok(home, "cluster events").contains(&event));
+    // If the event falls into an election, it names that problem before the alarm.
+    let is_event =
+        |line: &str| line.contains("not ready; ") && line.contains(&format!("; the alarm {name}"));
+    wait_until("no event names the alarm", || {
+        ok(home, "cluster events -n 1000").lines().any(is_event)
+    });
 
     let status = status(home, "");
     let metrics = page(&status["http_address"], "/metrics").1;
@@ -73,11 +87,18 @@ fn walk_through_alarms(home: &Home) {
     fill(home);
     assert_alarm_is_shown(home, "nospace");
     ok(home, "cluster down");
-    assert!(ok(home, "cluster up").contains("alarm NOSPACE"), "a full cluster must start");
+    // A full cluster must start. Its nodes count as started before they have applied the alarm.
+    wait_until("the start names no alarm", || ok(home, "cluster up").contains("alarm NOSPACE"));
     // These are the steps that the warning recommends.
-    for step in ["del big/ --prefix", "compact", "defrag", "alarm disarm", "cluster wait"] {
-        ok(home, step);
-    }
+    ok(home, "del big/ --prefix");
+    ok(home, "compact");
+    // etcd compacts in the background, and an earlier defragmentation frees nothing.
+    wait_until("a member stays large", || {
+        ok(home, "defrag");
+        largest_database_bytes(home) < 500_000
+    });
+    ok(home, "alarm disarm");
+    ok(home, "cluster wait");
     assert_health(home, "", "ready", "after the repair");
 
     raise_corrupt(home);
@@ -132,8 +153,8 @@ fn assert_differing_states_are_named(home: &Home, key: &str) {
 
 #[test]
 fn a_lying_leader_makes_the_states_differ() {
-    let home = Home::with(3);
-    ok(&home, "chaos liar leader --equivocate");
+    let home = Home::with_steady_leader(3);
+    home.enforce(|| drop(ok(&home, "chaos liar leader --equivocate")));
     ok(&home, "put key value");
     assert_differing_states_are_named(&home, "key");
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{assert_health, endpoints_option, etcd_cluster, ok};
+use super::{
+    assert_health, assert_health_while, endpoints_option, etcd_cluster, ok, status, words,
+};
 use crate::support::kvctl_home::Home;
 use kvraft_chaos::{LIAR, LINK_KINDS, NODE_KINDS};
 
@@ -77,12 +79,38 @@ const ETCD_FAULTS: &[(&str, &str)] = &[
     ("disk slow all 60s", NOT_READY),
 ];
 
+/// Faults that result in another health once another node leads.
+const TIED_TO_THE_LEADER: &[&str] = &[
+    "one-way minority leader",
+    "bridge leader",
+    "cut leader-minority",
+    "disk full minority",
+    "disk full leader",
+];
+
 /// Injects each fault, and compares the status with real requests. `views` are kvctl's options.
 fn walk(home: &Home, views: &[&str], faults: &[(&str, &str)]) {
     for (fault, health) in faults {
-        ok(home, &format!("chaos {fault}"));
+        let inject = || {
+            let mut injected = home.json(&words(&format!("chaos {fault}")));
+            injected["fault"]["at_begin"]["leader"].take()
+        };
+        let mut first_leader = inject();
+        // A busy machine can cause an election at any time. The fault then moves with the roles.
+        let mut follow_leader = || {
+            if !TIED_TO_THE_LEADER.contains(fault) {
+                return;
+            }
+            let leader = status(home, "")["leader"].take();
+            if !leader.is_null() && leader != first_leader {
+                ok(home, "chaos heal");
+                assert_health(home, "", READY, &format!("after an election under {fault}"));
+                first_leader = inject();
+            }
+        };
         for options in views {
-            assert_health(home, options, health, &format!("{fault} {options}"));
+            let cause = format!("{fault} {options}");
+            assert_health_while(home, options, health, &cause, &mut follow_leader);
         }
         ok(home, "chaos heal");
         assert_health(home, "", READY, &format!("after {fault}"));

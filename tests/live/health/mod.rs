@@ -49,6 +49,17 @@ fn serves(home: &Home) -> bool {
 
 /// Waits until the status says `health`, and real requests agree with it. Returns that status.
 fn assert_health(home: &Home, options: &str, health: &str, cause: &str) -> Value {
+    assert_health_while(home, options, health, cause, || ())
+}
+
+/// Same as [`assert_health`], but calls `keep_cause` after each look that disagrees.
+fn assert_health_while(
+    home: &Home,
+    options: &str,
+    health: &str,
+    cause: &str,
+    mut keep_cause: impl FnMut(),
+) -> Value {
     let end = Instant::now() + TIMEOUT;
     loop {
         let (serves, status) = (serves(home), status(home, options));
@@ -61,5 +72,6 @@ fn assert_health(home: &Home, options: &str, health: &str, cause: &str) -> Value
             Instant::now() < end,
             "{cause}: expected {health}, but the status is {said} and serves={serves}: {problems:#}"
         );
+        keep_cause();
     }
 }
