@@ -112,7 +112,10 @@ class Runbooks(HostsTest):
         chosen = [it for it in steps(page) if not headings or it[0].startswith(headings)]
         self.assertTrue(len(chosen) >= len(headings), chosen)
         scripts = [script.replace("--duration 5m", "--duration 5s") for _, script in chosen]
-        return "".join(map(self.bash, scripts))
+        # Node 3 must not lead already, and may have won an election during the earlier steps.
+        transfer = "kvctl leader transfer"
+        prepared = f"{transfer} 1 || true\n{transfer} 3"
+        return "".join(self.bash(it.replace(f"{transfer} 3", prepared)) for it in scripts)
 
     def assert_serves(self):
         self.wait_ready(*self.NAMES)
@@ -127,8 +130,6 @@ class Runbooks(HostsTest):
                 if page == "fault-left-in-force":
                     # The page heals the fault with the id 3.
                     self.bash("for _ in 1 2 3; do kvctl chaos delay 1ms --ssh h1,h2,h3; done")
-                if page in ("elections", "slow-fsync"):
-                    self.bash("kvctl leader transfer 1 || true")
                 self.follow(page)
                 self.assert_serves()
         limit = self.machines["h3"].shell("systemctl show -P LimitNOFILE kvraft")

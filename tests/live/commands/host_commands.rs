@@ -213,9 +213,17 @@ fn the_doctor_checks_the_cluster_and_each_host() {
     };
     let through_api = format!("doctor --endpoints {}", hosts.list(CLIENT_PORT));
     assert_eq!(verdicts(&hosts, &through_api, "versions"), "ok");
-    assert_says(&hosts.run(&through_api), 0, " doctor --ssh ");
+    // The doctor fails during an election, which a busy machine can cause at any time.
+    let passes_with = |line: &str, text: &str| {
+        wait_until(&format!("`{line}` fails"), || {
+            let ended = hosts.run(line);
+            assert_says(&ended, ended.code, text);
+            ended.code == 0
+        });
+    };
+    passes_with(&through_api, " doctor --ssh ");
     assert_eq!(verdicts(&hosts, "doctor SSH", "open-files"), "ok ok ok");
-    assert_says(&hosts.run("doctor SSH"), 0, &format!("free at {}", hosts.file(2, "").display()));
+    passes_with("doctor SSH", &format!("free at {}", hosts.file(2, "").display()));
     assert_says(&hosts.run("doctor"), 0, "these checks are of this machine");
 
     hosts.nodes.pop();

@@ -229,6 +229,8 @@ fn a_removed_host_ends_its_watches_and_takes_no_connections() {
 fn a_surviving_host_gives_a_backup_even_after_a_restart() {
     let mut hosts = Hosts::new();
     hosts.put(0, "new");
+    // A follower may pass the leader's answer on before it has applied the write itself.
+    wait_until("host 0 lacks the value", || hosts.on(0, &["get", "k", "--stale"]).out == "new\n");
     hosts.stop(&[1, 2]);
     let [live, logged, data] =
         ["live.snap", "logged.snap", &hosts.names[0]].map(|it| hosts.path(it));
