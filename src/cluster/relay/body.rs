@@ -1,8 +1,8 @@
-//! Bodies whose frames a task produces.
+//! Bodies as streams of frames.
 
 use bytes::Bytes;
-use futures::stream;
-use http_body_util::StreamBody;
+use futures::{Stream, TryStreamExt, future, stream};
+use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Frame;
 use tokio::sync::mpsc;
 use tonic::Status;
@@ -10,6 +10,13 @@ use tonic::body::Body;
 
 /// Sender of the frames of a body. An error breaks the body.
 pub type Output = mpsc::Sender<Result<Frame<Bytes>, Status>>;
+
+/// Returns the frames of a body, except for empty ones. A peer may end its stream with such a frame.
+/// Its copy would not end the stream, and h2 takes a hundred of those for an attack.
+pub fn frames_of(body: Body) -> impl Stream<Item = Result<Frame<Bytes>, Status>> {
+    let is_empty = |frame: &Frame<Bytes>| frame.data_ref().is_some_and(Bytes::is_empty);
+    BodyStream::new(body).try_filter(move |frame| future::ready(!is_empty(frame)))
+}
 
 /// Returns a body, and the sender of its frames.
 pub fn channel() -> (Output, Body) {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::{FutureExt, TryStreamExt};
 use h2::Reason;
 use http::{Request, Response};
-use http_body_util::{BodyStream, Either, Empty, StreamBody};
+use http_body_util::{Either, Empty, StreamBody};
 use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -21,6 +21,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tonic::body::Body;
 
+use crate::body::frames_of;
 use crate::client::{Client, Connection, LinkControl};
 use crate::shutdown::{Event, SETTLE_TIME, Shutdown};
 use crate::upstream::{REQUEST_TIMEOUT, Target};
@@ -69,7 +70,7 @@ async fn serve_http2(stream: DuplexStream, connection: Rc<Connection>, shutdown:
             if body.is_end_stream() {
                 return Ok(Response::from_parts(head, Either::Left(Empty::new())));
             }
-            let frames = BodyStream::new(body)
+            let frames = frames_of(body)
                 .or_else(move |broken| reset_for(broken, shutdown.clone()).map(Err).boxed_local());
             Ok(Response::from_parts(head, Either::Right(StreamBody::new(frames))))
         }

@@ -8,13 +8,14 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures::{StreamExt, stream};
 use http::request::Parts as Head;
 use http::{HeaderMap, Method as Verb};
-use http_body_util::{BodyExt, BodyStream, Full, StreamBody};
+use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Body as _, Frame};
 use prost::Message;
 use serde_json::Value;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
+use crate::body::frames_of;
 use kvraft_grpc::proxy::{
     ApiMethod, BoundaryScanner, MAX_MESSAGE_BYTES, MAX_VALUE_BYTES, PREFIX_BYTES,
     check_transaction_size, decompress, descriptors, framed, from_json, method_at, to_json,
@@ -242,7 +243,7 @@ impl Reader {
             }
             Some(first) => {
                 let read = [first.into_frame()].into_iter().chain(buffered).map(Ok);
-                Body::new(StreamBody::new(stream::iter(read).chain(BodyStream::new(self.body))))
+                Body::new(StreamBody::new(stream::iter(read).chain(frames_of(self.body))))
             }
         }
     }

@@ -10,6 +10,17 @@ use tonic::{Code, Request};
 use super::Fixture;
 use crate::support::etcd_client::{Client, assert_error, get, put, runtime, until};
 
+/// This client ends each request with an empty frame. A node tolerates only 100 of those that do
+/// not end their stream.
+#[test]
+fn a_connection_carries_any_number_of_calls() {
+    Fixture::new(1).run(async |_, app| {
+        for _ in 0..150 {
+            app.range(get("k")).await.unwrap();
+        }
+    });
+}
+
 #[test]
 fn a_response_is_lost_only_after_the_selected_commit() {
     Fixture::new(1).run(async |it, app| {
