@@ -62,7 +62,8 @@ def test_each_method_injects_its_fault():
         app.lose_request(reset=True, count="all")
         app.hold_write(late=2, key="-k")
         app.delay_watch(1.5, key="k")
-        app.stall_watch(prefix="p")
+        app.stall_watch(prefix="p", deletions=False)
+        app.lag_watch(1, deletions=True, count="all")
         status = cluster.kvctl("chaos", "status")
     for text in [
         "reset app",
@@ -73,6 +74,7 @@ def test_each_method_injects_its_fault():
         "hold-write app --late 2s --key -k",
         "delay-watch app 1.5s --key k",
         "stall-watch app --prefix p",
+        "lag-watch app 1s --deletions --count all",
     ]:
         assert text in status
     assert not os.path.exists(cluster.env["KVRAFT_HOME"])

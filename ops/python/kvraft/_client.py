@@ -28,6 +28,14 @@ class Counted(Events, total=False):
     count: int | Literal["all"]
 
 
+class Changes(Events, total=False):
+    deletions: bool
+
+
+class CountedChanges(Changes, Counted, total=False):
+    pass
+
+
 class Calls(Counted, total=False):
     method: str
 
@@ -88,11 +96,15 @@ class Client:
         """Delays the request that creates the next watch `by` this many seconds."""
         return self._inject("delay-watch", options, millis(by))
 
-    def stall_watch(self, **options: Unpack[Events]) -> Fault:
+    def lag_watch(self, by: float, **options: Unpack[CountedChanges]) -> Fault:
+        """Delivers the next event `by` this many seconds late, or each with `count="all"`."""
+        return self._inject("lag-watch", options, millis(by))
+
+    def stall_watch(self, **options: Unpack[Changes]) -> Fault:
         """Holds events back until the fault ends."""
         return self._inject("stall-watch", options)
 
-    def compact_watch(self, **options: Unpack[Counted]) -> Fault:
+    def compact_watch(self, **options: Unpack[CountedChanges]) -> Fault:
         """Lets a watch miss its next event, and compacts the store after one more write."""
         return self._inject("compact-watch", options)
 
@@ -104,11 +116,14 @@ class Client:
         """Revokes the client's leases at once, as an operator could."""
         return self._inject("revoke-leases", {})
 
-    def half_open(self, **options: Unpack[Counted]) -> Fault:
+    def half_open(self, **options: Unpack[CountedChanges]) -> Fault:
         """Silences the one connection that carries the next event of a watch."""
         return self._inject("half-open", options)
 
     def _inject(self, kind: str, options: Mapping[str, Any], *values: object) -> Fault:
-        flags = [f"--{name}={value}" for name, value in options.items() if name != "seconds"]
+        own = ("seconds", "deletions")
+        flags = [f"--{name}={value}" for name, value in options.items() if name not in own]
+        if options.get("deletions"):
+            flags.append("--deletions")
         arguments = ["client", kind, self.name, *values, *flags]
         return Fault(self._kvctl, *arguments, seconds=options.get("seconds"))

@@ -7,7 +7,7 @@
 //! 3. The store is compacted at its new revision, so no new watch can get the event either.
 //! 4. The watch is canceled with that revision.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use http::request::Parts as Head;
 use http::{HeaderValue, Response};
 use hyper::body::{Body as _, Frame};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -30,9 +30,13 @@ use crate::faults::Claim;
 use crate::upstream::{POLL_INTERVAL, token};
 use crate::wire::{Codec, Format, Piece, Reader};
 use kvraft_chaos::FaultId;
-use kvraft_chaos::client::ClientFaultKind::{CompactWatch, DelayWatch, HalfOpen, StallWatch};
+use kvraft_chaos::client::ClientFaultKind::{
+    CompactWatch, DelayWatch, HalfOpen, LagWatch, StallWatch,
+};
+use kvraft_chaos::client::ClientFaultSpec;
 use kvraft_control::call_record::{WATCH, WATCH_CANCEL, WATCH_EVENTS, recorded_text};
 use kvraft_schema::pb::etcdserverpb::{self as pb, watch_request::RequestUnion};
+use kvraft_schema::pb::mvccpb::{Event, event::EventType};
 
 /// Number of requests for watches that may wait for the node's confirmation.
 const MAX_UNCONFIRMED: usize = 1024;
@@ -51,7 +55,23 @@ struct Watch {
     is_fragmented: bool,
     is_compacted: bool,
     /// Messages that a fault holds. One without a permit stops the stream until its release.
-    held: Vec<(Bytes, Option<OwnedSemaphorePermit>)>,
+    held: VecDeque<(Message, Option<OwnedSemaphorePermit>)>,
+}
+
+/// Response of the node on its way to the client.
+struct Message {
+    bytes: Bytes,
+    arrived: Instant,
+    /// Fault that has held it.
+    released_by: Option<FaultId>,
+    /// True if that fault had selected this very message, and so must not select it again.
+    was_selected: bool,
+}
+
+impl Message {
+    fn new(bytes: Bytes) -> Message {
+        Message { bytes, arrived: Instant::now(), released_by: None, was_selected: false }
+    }
 }
 
 /// End of a fault's hold on a watch.
@@ -150,7 +170,7 @@ impl WatchStream {
                 biased;
                 Some(release) = self.releases.next() => self.release(release)?,
                 piece = self.responses.next(), if self.overflow.is_none() => match piece? {
-                    Some(Piece::Message(wire)) => Vec::from_iter(self.receive(wire, None)),
+                    Some(Piece::Message(wire)) => Vec::from_iter(self.receive(Message::new(wire))),
                     Some(Piece::Other(frame)) => {
                         let _ = out.send(Ok(frame)).await;
                         continue;
@@ -164,10 +184,12 @@ impl WatchStream {
         }
     }
 
-    /// Returns the message if the client is to get it now. `released_by` has held it before.
-    fn receive(&mut self, bytes: Bytes, released_by: Option<FaultId>) -> Option<Bytes> {
-        let Ok(message) = self.codec.decode_response(&bytes) else { return Some(bytes) };
-        let response: pb::WatchResponse = decode(&message);
+    /// Returns the message if the client is to get it now.
+    fn receive(&mut self, message: Message) -> Option<Bytes> {
+        let Message { arrived, released_by, was_selected, .. } = message;
+        let bytes = message.bytes.clone();
+        let Ok(decoded) = self.codec.decode_response(&bytes) else { return Some(bytes) };
+        let response: pb::WatchResponse = decode(&decoded);
         let (id, client) = (response.watch_id, &self.connection.client);
         let is_held = self.watches.get(&id).is_some_and(|watch| !watch.held.is_empty());
         if response.created && !is_held {
@@ -184,15 +206,15 @@ impl WatchStream {
         if watch.is_compacted && !response.canceled {
             return None;
         }
-        let events = || response.events.iter().filter_map(|event| event.kv.as_ref());
         let mut claim = client.faults.claim(self.connection.node, |spec| {
             let applies = match spec.kind {
                 StallWatch => true,
+                LagWatch { .. } => !was_selected,
                 CompactWatch => !watch.is_fragmented,
                 HalfOpen => self.connection.control.silenced_by.get().is_none(),
                 _ => false,
             };
-            applies && !is_held && events().any(|it| selects_range(spec, &it.key, &[]))
+            applies && !is_held && response.events.iter().any(|event| selects_event(spec, event))
         });
         if let Some(claim) = claim.take_if(|claim| claim.active.kind() == HalfOpen) {
             self.connection.silence(claim);
@@ -200,10 +222,11 @@ impl WatchStream {
         if is_held || claim.is_some() {
             let permit = client.shared.held_bytes.clone().try_acquire_many_owned(cost(&bytes)).ok();
             self.overflow = self.overflow.or(permit.is_none().then_some(id));
-            watch.held.push((bytes, permit));
-            let revision = events().next()?.mod_revision;
+            watch.held.push_back((Message { was_selected: claim.is_some(), ..message }, permit));
+            let revision = response.events.first()?.kv.as_ref()?.mod_revision;
+            let held = HeldEvent { watch_id: id, revision, arrived };
             let (connection, token) = (self.connection.clone(), self.token.clone());
-            self.releases.push(hold(connection, token, id, revision, claim?).boxed_local());
+            self.releases.push(hold(connection, token, held, claim?).boxed_local());
             return None;
         }
         watch.is_fragmented = response.fragment;
@@ -219,29 +242,61 @@ impl WatchStream {
         let Release { watch_id, fault, compact_revision } = release;
         self.overflow.take_if(|id| *id == watch_id);
         let held = self.watches.get_mut(&watch_id).map(|watch| std::mem::take(&mut watch.held));
-        let mut messages: Vec<Bytes> = held.into_iter().flatten().map(|it| it.0).collect();
-        if let (Some(compact_revision), Some(first)) = (compact_revision, messages.first_mut()) {
-            let header = decode::<pb::WatchResponse>(&self.codec.decode_response(first)?).header;
+        let mut held = held.unwrap_or_default();
+        if let (Some(compact_revision), Some((first, _))) = (compact_revision, held.front_mut()) {
+            let response = self.codec.decode_response(&first.bytes)?;
+            let header = decode::<pb::WatchResponse>(&response).header;
             let header = header.map(|header| pb::ResponseHeader { revision: 0, ..header });
             let (canceled, rest) = (true, pb::WatchResponse::default());
             let end = pb::WatchResponse { header, watch_id, canceled, compact_revision, ..rest };
-            *first = self.codec.encode_response(&end)?;
+            first.bytes = self.codec.encode_response(&end)?;
         }
-        Ok(messages.into_iter().filter_map(|it| self.receive(it, Some(fault))).collect())
+        let mut released = Vec::new();
+        while let Some((message, permit)) = held.pop_front() {
+            drop(permit);
+            released.extend(self.receive(Message { released_by: Some(fault), ..message }));
+            let Some(watch) = self.watches.get_mut(&watch_id) else { continue };
+            // The rest waits as it is. Examining it again for each event would take quadratic time.
+            if let Some(held_again) = watch.held.pop_front() {
+                held.push_front(held_again);
+                if held.back().is_some_and(|(_, permit)| permit.is_none()) {
+                    self.overflow = self.overflow.or(Some(watch_id));
+                }
+                watch.held = held;
+                break;
+            }
+        }
+        Ok(released)
     }
+}
+
+fn selects_event(spec: &ClientFaultSpec, event: &Event) -> bool {
+    let is_deletion = event.r#type() == EventType::Delete;
+    (is_deletion || !spec.only_deletions)
+        && event.kv.as_ref().is_some_and(|item| selects_range(spec, &item.key, &[]))
+}
+
+/// First event of the message that a fault has selected.
+struct HeldEvent {
+    watch_id: i64,
+    revision: i64,
+    arrived: Instant,
 }
 
 async fn hold(
     connection: Rc<Connection>,
     token: Option<HeaderValue>,
-    watch_id: i64,
-    revision: i64,
+    HeldEvent { watch_id, revision, arrived }: HeldEvent,
     mut claim: Claim,
 ) -> Release {
     let (active, mut compact_revision) = (claim.active.clone(), None);
     if active.kind() == StallWatch {
         claim.fire();
         active.until_off().await;
+    } else if let LagWatch { millis } = active.kind() {
+        claim.fire();
+        // The time that the message has waited behind others counts, so that delays do not add up.
+        let _ = timeout_at(arrived + Duration::from_millis(millis), active.until_off()).await;
     } else {
         active.note.replace(Some(format!("a compaction needs a write after revision {revision}")));
         tokio::select! {

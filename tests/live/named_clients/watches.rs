@@ -28,6 +28,39 @@ fn a_stalled_watch_keeps_its_order_and_stops_no_other() {
 }
 
 #[test]
+fn a_lagging_event_holds_back_those_after_it() {
+    Fixture::new(1).run(async |it, app| {
+        it.ok("chaos client lag-watch app 1h --deletions");
+        let mut stream = app.watch(false).await.unwrap();
+        stream.create_and_wait(key("a")).await;
+        let passed = app.set("a", "1").await;
+        assert_eq!(stream.revisions(1).await, [passed]);
+        it.ok("del a");
+        let last = app.set("a", "2").await;
+        it.unanswered(stream.next()).await;
+        it.ok("chaos heal");
+        assert_eq!(stream.revisions(2).await, [last - 1, last]);
+    });
+}
+
+#[test]
+fn the_lags_of_events_do_not_add_up() {
+    Fixture::new(1).run(async |it, app| {
+        it.ok("chaos client lag-watch app 2s --count all");
+        let mut stream = app.watch(false).await.unwrap();
+        stream.create_and_wait(key("a")).await;
+        let began = std::time::Instant::now();
+        // One after the other, these would take longer than a test may run.
+        let mut written = Vec::new();
+        for _ in 0..500 {
+            written.push(app.set("a", "").await);
+        }
+        assert_eq!(stream.revisions(written.len()).await, written);
+        assert!(began.elapsed().as_secs() >= 2);
+    });
+}
+
+#[test]
 fn a_delayed_watch_begins_after_the_writes_of_the_meantime() {
     Fixture::new(1).run(async |it, app| {
         it.ok("chaos client delay-watch app 1h --key a");

@@ -13,7 +13,7 @@ const MAX_NAME_BYTES: usize = 40;
 const MAX_KEY_BYTES: usize = 1024;
 
 /// Names of the kinds, as in `kvctl chaos client`.
-pub const CLIENT_KINDS: [&str; 15] = [
+pub const CLIENT_KINDS: [&str; 16] = [
     "cut",
     "reset",
     "refuse",
@@ -29,6 +29,7 @@ pub const CLIENT_KINDS: [&str; 15] = [
     "half-open",
     "revoke-leases",
     "delay-watch",
+    "lag-watch",
 ];
 
 /// Effect of a fault. `kvctl chaos client KIND --help` has the details.
@@ -78,6 +79,10 @@ pub enum ClientFaultKind {
     DelayWatch {
         millis: u64,
     },
+    /// An event arrives this much later. Those that follow it on its watch keep their order.
+    LagWatch {
+        millis: u64,
+    },
 }
 
 impl ClientFaultKind {
@@ -98,12 +103,19 @@ impl ClientFaultKind {
             Self::HalfOpen => "half-open",
             Self::RevokeLeases => "revoke-leases",
             Self::DelayWatch { .. } => "delay-watch",
+            Self::LagWatch { .. } => "lag-watch",
         }
     }
 
     fn is_countable(self) -> bool {
         default_method(self).is_some()
-            || matches!(self, Self::CompactWatch | Self::HalfOpen | Self::DelayWatch { .. })
+            || matches!(self, Self::DelayWatch { .. })
+            || (self.selects_events() && self != Self::StallWatch)
+    }
+
+    fn selects_events(self) -> bool {
+        use ClientFaultKind::{CompactWatch, HalfOpen, LagWatch, StallWatch};
+        matches!(self, StallWatch | CompactWatch | HalfOpen | LagWatch { .. })
     }
 
     fn ends_leases(self) -> bool {
@@ -165,6 +177,9 @@ pub struct ClientFaultSpec {
     pub key: Option<String>,
     /// Selects only the calls and events that touch a key with this prefix.
     pub prefix: Option<String>,
+    /// Selects only the events that delete a key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_deletions: bool,
     /// Number of selected calls or events that pass first.
     pub skip: u64,
     /// Number of times that the fault fires before it ends. `None` for no limit.
@@ -174,10 +189,19 @@ pub struct ClientFaultSpec {
 impl ClientFaultSpec {
     /// Returns the fault with the defaults of `kvctl chaos client`. A fault of calls fires once.
     pub fn new(client: impl Into<String>, kind: ClientFaultKind) -> ClientFaultSpec {
-        let (nodes, except, method, key, prefix, skip) = Default::default();
-        let count = (kind.is_countable() || kind.ends_leases()).then_some(1);
-        let (client, direction) = (client.into(), Direction::Both);
-        ClientFaultSpec { client, kind, nodes, except, direction, method, key, prefix, skip, count }
+        ClientFaultSpec {
+            client: client.into(),
+            kind,
+            nodes: Vec::new(),
+            except: Vec::new(),
+            direction: Direction::Both,
+            method: None,
+            key: None,
+            prefix: None,
+            only_deletions: false,
+            skip: 0,
+            count: (kind.is_countable() || kind.ends_leases()).then_some(1),
+        }
     }
 }
 
@@ -187,7 +211,7 @@ impl fmt::Display for ClientFaultSpec {
         use ClientFaultKind::*;
         write!(f, "client {} {}", self.kind.name(), self.client)?;
         match self.kind {
-            Delay { millis } | DelayWatch { millis } => {
+            Delay { millis } | DelayWatch { millis } | LagWatch { millis } => {
                 write!(f, " {:?}", Duration::from_millis(millis))?
             }
             Rate { bytes_per_second } => write!(f, " {bytes_per_second}B")?,
@@ -197,6 +221,9 @@ impl fmt::Display for ClientFaultSpec {
             }
             Error { error } => write!(f, " {error}")?,
             _ => {}
+        }
+        if self.only_deletions {
+            f.write_str(" --deletions")?;
         }
         let nodes: Vec<_> = self.nodes.iter().map(ToString::to_string).collect();
         let count = self.count.map_or("all".to_owned(), |it| it.to_string());
@@ -238,6 +265,7 @@ pub fn validate(spec: &mut ClientFaultSpec) -> Result<(), String> {
     for (field, is_set, is_allowed) in [
         ("method", spec.method.is_some(), default_method(kind).is_some()),
         ("key", keys().count() > 0, is_selective),
+        ("deletions", spec.only_deletions, kind.selects_events()),
         ("skip", spec.skip > 0, is_selective),
         ("count", spec.count != ClientFaultSpec::new("", kind).count, kind.is_countable()),
         ("direction", spec.direction != Direction::Both, is_directed),
@@ -259,7 +287,10 @@ pub fn validate(spec: &mut ClientFaultSpec) -> Result<(), String> {
         HoldWrite { .. } | Error { error: TransientError::TooManyRequests } if !is_write => {
             format!("this can only happen to a write: {}", method::PROPOSALS.join(", "))
         }
-        Delay { millis } | DelayWatch { millis } | HoldWrite { late_millis: millis }
+        Delay { millis }
+        | DelayWatch { millis }
+        | LagWatch { millis }
+        | HoldWrite { late_millis: millis }
             if Duration::from_millis(millis) > MAX_DELAY =>
         {
             "the time can be an hour at most".to_owned()

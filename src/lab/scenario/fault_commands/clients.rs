@@ -22,6 +22,7 @@ const METHOD: Argument = Argument(
 );
 const KEY: Argument = Argument("[--key KEY]", "Select only what touches this key");
 const PREFIX: Argument = Argument("[--prefix TEXT]", "Select only what touches such a key");
+const DELETIONS: Argument = Argument("[--deletions]", "Select only the events that delete a key");
 const SKIP: Argument = Argument("[--skip N=0]", "Let this many selected messages pass first");
 const COUNT: Argument = Argument("[--count N=1]", "End after firing this many times, or `all`");
 const RESET: Argument = Argument("[--reset]", "Reset the connection at once, instead of waiting");
@@ -161,10 +162,28 @@ const FAULTS: &[FaultCommand] = &[
         body: Clients(|it| fault(DelayWatch { millis: it.millis("DELAY")? }, it)),
     },
     FaultCommand {
+        name: "lag-watch",
+        about: "Deliver the next event of a watch late\n\n\
+                Later events of that watch wait behind it. With --count all, each event is late, \
+                so a cache that the watch fills is always behind by that time.",
+        examples: "kvctl chaos client lag-watch worker-a 1s --prefix jobs/ --count all --for 1m",
+        arguments: &[
+            CLIENT,
+            Argument("DELAY", "Time until the client gets the event, such as 500ms"),
+            KEY,
+            PREFIX,
+            DELETIONS,
+            SKIP,
+            COUNT,
+            NODES,
+        ],
+        body: Clients(|it| fault(LagWatch { millis: it.millis("DELAY")? }, it)),
+    },
+    FaultCommand {
         name: "stall-watch",
         about: "Hold the events of a watch back until the fault ends",
         examples: "kvctl chaos client stall-watch worker-a --prefix jobs/ --for 5s",
-        arguments: &[CLIENT, KEY, PREFIX, SKIP, NODES],
+        arguments: &[CLIENT, KEY, PREFIX, DELETIONS, SKIP, NODES],
         body: Clients(|it| fault(StallWatch, it)),
     },
     FaultCommand {
@@ -174,7 +193,7 @@ const FAULTS: &[FaultCommand] = &[
                 the whole store is compacted, and the watch ends with etcd's error. With \
                 authentication, pass --user root, because only root may compact.",
         examples: "kvctl chaos client compact-watch worker-a --prefix jobs/",
-        arguments: &[CLIENT, KEY, PREFIX, SKIP, COUNT, NODES],
+        arguments: &[CLIENT, KEY, PREFIX, DELETIONS, SKIP, COUNT, NODES],
         body: Clients(|it| fault(CompactWatch, it)),
     },
     FaultCommand {
@@ -201,7 +220,7 @@ const FAULTS: &[FaultCommand] = &[
                 The connection stops at its next event, without a reset, as when a firewall \
                 forgets it. Only a client with keepalives of gRPC or TCP notices that.",
         examples: "kvctl chaos client half-open worker-a --prefix jobs/",
-        arguments: &[CLIENT, KEY, PREFIX, SKIP, COUNT, NODES],
+        arguments: &[CLIENT, KEY, PREFIX, DELETIONS, SKIP, COUNT, NODES],
         body: Clients(|it| fault(HalfOpen, it)),
     },
 ];
@@ -209,6 +228,7 @@ const FAULTS: &[FaultCommand] = &[
 fn fault(kind: ClientFaultKind, values: &mut Values<'_>) -> Result<ParsedFault, Diagnostic> {
     let client = values.texts["CLIENT"];
     let mut spec = ClientFaultSpec::new(client.parse(check_client_name)?, kind);
+    spec.only_deletions = values.has("--deletions");
     values.selectors.clients.push((spec.client.clone(), client.span()));
     for (name, word) in values.texts.clone() {
         match name {
