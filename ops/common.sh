@@ -213,6 +213,16 @@ run_tests() {
     fi
 }
 
+# need_kubernetes: the programs of Kubernetes, and Helm.
+need_kubernetes() {
+    local place=$target/kubernetes/programs
+    PATH="$place/bin:$PATH"
+    [ ! -x "$place/bin/kubelet" ] || return 0
+    have micromamba || die "please install micromamba: Debian packages neither Kubernetes nor Helm"
+    micromamba create --quiet --yes --prefix "$place" --channel conda-forge \
+        kubernetes-{server,node,client}=1.34.3 kubernetes-helm
+}
+
 # has_namespaces: true if this user may create network namespaces.
 has_namespaces() { unshare --map-root-user --net --mount true 2>/dev/null; }
 

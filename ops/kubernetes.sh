@@ -7,12 +7,8 @@
 [ "$(id -u)" = 0 ] || die "the kubelet needs root"
 need_namespaces
 place=$target/kubernetes
-PATH="$place/python/bin:$place/programs/bin:$place/debian/usr/bin:$place/debian/usr/sbin:$PATH"
-if [ ! -x "$place/programs/bin/kubelet" ]; then
-    have micromamba || die "please install micromamba: Debian packages neither Kubernetes nor Helm"
-    micromamba create --quiet --yes --prefix "$place/programs" --channel conda-forge \
-        kubernetes-{server,node,client}=1.34.3 kubernetes-helm
-fi
+PATH="$place/python/bin:$place/debian/usr/bin:$place/debian/usr/sbin:$PATH"
+need_kubernetes
 [ -x "$place/debian/usr/sbin/runc" ] ||
     unpack "$place/debian" containerd runc containernetworking-plugins busybox-static
 have iptables-legacy || apt_install iptables
@@ -20,6 +16,8 @@ have dnsmasq || apt_install dnsmasq-base
 pip_install "$place/python" tests/hosts/requirements.txt
 need_etcd
 build_debug
+
+[ -n "${TESTS:-}" ] || TESTS="-k example" step "controllers" bash ops/controllers.sh
 
 say "images"
 umask 022

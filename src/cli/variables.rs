@@ -88,7 +88,7 @@ pub fn file_variables(tls: Option<&TlsFiles>, names: [&'static str; 3]) -> Vec<V
     names.into_iter().zip(paths).map(|(name, value)| Variable { name, value }).collect()
 }
 
-pub(super) fn endpoints(status: &ClusterStatus, has_tls: bool) -> Vec<String> {
+pub fn endpoints(status: &ClusterStatus, has_tls: bool) -> Vec<String> {
     urls(voters(status).filter_map(|node| node.grpc), has_tls)
 }
 
@@ -105,10 +105,7 @@ pub(super) fn voters(status: &ClusterStatus) -> impl Iterator<Item = &NodeState>
     })
 }
 
-pub(super) fn urls(
-    addresses: impl Iterator<Item = impl std::fmt::Display>,
-    has_tls: bool,
-) -> Vec<String> {
+pub fn urls(addresses: impl Iterator<Item = impl std::fmt::Display>, has_tls: bool) -> Vec<String> {
     let scheme = if has_tls { "https://" } else { "" };
     addresses.map(|address| format!("{scheme}{address}")).collect()
 }

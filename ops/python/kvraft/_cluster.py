@@ -11,7 +11,7 @@ from ._fault import Fault
 from ._kvctl import Kvctl, KvctlError
 
 # The cluster lasts as long as this script. Its input ends even if Python is killed.
-HOLDER = 'echo "$KVRAFT_HOME"; read -r _; true'
+HOLDER = 'printf "%s\\n" "$KVRAFT_HOME" "$KUBECONFIG"; read -r _; true'
 
 
 class Cluster:
@@ -22,6 +22,10 @@ class Cluster:
 
     With `engine="etcd"`, the nodes are the `etcd` on PATH or the program `binary`, and each gets
     the `etcd_flags`, such as `["--max-txn-ops=16"]`.
+
+    With `kubernetes=True`, an API server runs on the cluster as the client `kube-apiserver`.
+    `kubeconfig` is then the path of its kubeconfig, and `kubernetes_env` has the variables that
+    point a program to it.
     """
 
     def __init__(
@@ -33,6 +37,7 @@ class Cluster:
         engine: Literal["kvraft", "etcd"] = "kvraft",
         binary: str | os.PathLike[str] | None = None,
         etcd_flags: Sequence[str] = (),
+        kubernetes: bool = False,
     ) -> None:
         self._kvctl = Kvctl()
         self.env = self._kvctl.env
@@ -41,6 +46,8 @@ class Cluster:
         options += [f"--etcd-flag={flag}" for flag in etcd_flags]
         if binary is not None:
             options.append(f"--binary={os.fspath(binary)}")
+        if kubernetes:
+            options.append("--kubernetes")
         command = [self._kvctl.program, "cluster", "run", *options, "--", "sh", "-c", HOLDER]
         pipe = subprocess.PIPE
         self._process = subprocess.Popen(
@@ -48,8 +55,13 @@ class Cluster:
         )
         assert self._process.stdout is not None
         self.env["KVRAFT_HOME"] = self._process.stdout.readline().removesuffix("\n")
+        kubeconfig = self._process.stdout.readline().removesuffix("\n")
         if not self.env["KVRAFT_HOME"]:
             self.close()
+        self.kubeconfig = kubeconfig if kubernetes else None
+        # Inside a pod, clients would prefer the cluster that runs the pod.
+        variables = {"KUBECONFIG": kubeconfig, "KUBERNETES_SERVICE_HOST": ""}
+        self.kubernetes_env = variables if kubernetes else {}
 
     @property
     def endpoints(self) -> list[str]:

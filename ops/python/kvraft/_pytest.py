@@ -19,17 +19,19 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    arguments = "nodes, tls, settings, engine, binary, etcd_flags"
+    arguments = "nodes, tls, settings, engine, binary, etcd_flags, kubernetes"
     config.addinivalue_line("markers", f"kvraft({arguments}): the test's cluster")
 
 
 @pytest.fixture
-def kvraft(request: pytest.FixtureRequest) -> Generator[Cluster]:
+def kvraft(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Generator[Cluster]:
     """A new cluster for this test. `@pytest.mark.kvraft(nodes=5)` changes it."""
     marker = request.node.get_closest_marker("kvraft", pytest.mark.kvraft.mark)
     options = {"engine": request.config.getoption("kvraft_engine"), **marker.kwargs}
     with Cluster(*marker.args, **options) as cluster:
         request.node.stash[CLUSTER] = cluster
+        for name, value in cluster.kubernetes_env.items():
+            monkeypatch.setenv(name, value)
         yield cluster
 
 

@@ -7,6 +7,7 @@ pub mod etcd;
 pub mod events;
 pub mod fork;
 pub mod health;
+pub mod kubernetes;
 pub mod list;
 pub mod logs;
 pub mod options;

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::engine_options::EngineOptions;
+use super::kubernetes;
 use super::up::initial_nodes;
 use crate::Global;
 use crate::failure::Failure;
@@ -26,6 +27,9 @@ pub struct ClusterOptions {
     /// Require TLS and client certificates on every TCP port
     #[arg(long)]
     pub tls: bool,
+    /// Start kube-apiserver on the cluster, and name it in KUBECONFIG; see docs/controllers.md
+    #[arg(long)]
+    pub kubernetes: bool,
     /// Setting of cluster.toml, such as `timings.heartbeat_millis=20`; can be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub settings: Vec<String>,
@@ -43,6 +47,9 @@ impl ClusterOptions {
         if sets_timings && !self.engine.engine().supports(Feature::NodeSettings) {
             return Err(Failure::usage("etcd takes its timings from flags")
                 .next("for example: --etcd-flag=--election-timeout=500"));
+        }
+        if self.kubernetes && self.engine.engine().supports(Feature::NodeSettings) {
+            kubernetes::adapt(&mut config);
         }
         for setting in &self.settings {
             config = set(&config, setting)

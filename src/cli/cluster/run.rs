@@ -14,6 +14,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::engine_options;
+use super::kubernetes::{self, Launcher};
 use super::options::ClusterOptions;
 use super::up::warn_about_size;
 use crate::experiment::output_files::redirect_runs;
@@ -28,18 +29,25 @@ use kvraft_control::ClusterStatus;
 use kvraft_supervisor::engine::EngineSettings;
 use kvraft_supervisor::launch::{self, LaunchError, RequestedSettings, StartOptions, Until};
 
+/// User of the API server.
+const ADMIN: &str = "admin";
+
 /// Run a command with a temporary cluster
 ///
 /// The command finds the cluster through KVRAFT_ENDPOINTS (or KVRAFT_HOME and KVRAFT_NAME, which
 /// kvctl itself reads). Programs for etcd find it through ETCDCTL_ENDPOINTS. When the command ends,
 /// the cluster is removed with all its data, and kvctl returns the exit code of the command. If
 /// kvctl is killed, the command and the cluster end too.
+///
+/// With --kubernetes, an API server uses the cluster as the client kube-apiserver. If it exits
+/// before the command, the exit code is 5.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   kvctl cluster run -- kvctl put a 1
   kvctl cluster run -n 5 -- sh -c 'kvctl import data.jsonl && kvctl bench'
   kvctl cluster run --set timings.heartbeat_millis=20 --keep-failed -- pytest
+  kvctl cluster run --kubernetes -- kubectl get namespaces
   kvctl cluster run -- cargo test")]
 pub struct Run {
     #[command(flatten)]
@@ -60,6 +68,7 @@ pub struct Run {
 pub async fn run(global: &Global, command: Run) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     let mut config = command.cluster.config(global)?;
+    let launcher = command.cluster.kubernetes.then(Launcher::without_audit).transpose()?;
     let engine = command.cluster.engine.resolve(&mut config).await?;
     warn_about_size(config.nodes as usize, config.fault_model());
     let mut cluster = TemporaryCluster::new(&config, &engine)?;
@@ -71,13 +80,22 @@ pub async fn run(global: &Global, command: Run) -> CommandResult {
         })?;
     }
     let outcome = async {
-        let status = tokio::select! {
-            started = cluster.start(config.nodes, command.timeout) => started?,
+        let start = async {
+            let status = cluster.start(config.nodes, command.timeout).await?;
+            let Some(launcher) = &launcher else { return Ok((status, None)) };
+            let _progress = Progress::spinner("starting the API server");
+            let started = launcher.start(&cluster.directory, &status, &[ADMIN]).await?;
+            Ok::<_, Failure>((status, Some(started.server)))
+        };
+        let (status, server) = tokio::select! {
+            started = start => started?,
             () = interrupt.wait() => return Err(Failure::new(Exit::Interrupted, "interrupted")),
         };
         let mut child = subprocess::command(&command.command)?;
         child.env("KVRAFT_HOME", cluster.home.path()).envs(variables(&status, None)?);
-        subprocess::wait(&mut subprocess::spawn(child)?).await
+        child.envs(server.iter().flat_map(|server| server.variables(ADMIN)));
+        let code = subprocess::wait(&mut subprocess::spawn(child)?).await?;
+        kubernetes::stop(server).await.map(|()| code)
     };
     let outcome = outcome.await;
     cluster.is_kept &= !matches!(outcome, Ok(0));

@@ -19,6 +19,7 @@ mod install;
 pub mod ledger;
 mod listing;
 mod signing;
+mod temporary;
 
 use std::fs;
 
@@ -30,6 +31,7 @@ pub use authority::{Authority, maintain};
 pub use ledger::{CertificateName, Subject};
 pub use listing::{CertificateRow, list};
 pub use signing::CaFiles;
+pub use temporary::TemporaryCertificate;
 
 /// Name of the supervisor's certificate.
 pub const SUPERVISOR: &str = "supervisor";

@@ -33,6 +33,7 @@ struct CallCounts {
     file: Option<BufReader<File>>,
     /// Beginning of a line whose end has not been written yet.
     line: Vec<u8>,
+    is_relevant: fn(&CallRecord) -> bool,
     /// Successful calls by client and method.
     counts: BTreeMap<(String, String), u64>,
 }
@@ -46,6 +47,7 @@ impl CallCounts {
         while file.read_until(b'\n', &mut self.line).is_ok() && self.line.ends_with(b"\n") {
             if let Ok(call) = serde_json::from_slice::<CallRecord>(&self.line)
                 && is_successful(&call)
+                && (self.is_relevant)(&call)
             {
                 *self.counts.entry((call.client, call.method)).or_default() += 1;
             }
@@ -60,10 +62,19 @@ pub fn is_successful(call: &CallRecord) -> bool {
 }
 
 impl ProgramLink {
-    /// `calls_file` is the relay's recording.
-    pub fn new(calls_file: PathBuf, services: impl Iterator<Item = String>) -> ProgramLink {
-        let counts =
-            CallCounts { path: calls_file, file: None, line: Vec::new(), counts: BTreeMap::new() };
+    /// `calls_file` is the relay's recording, of which only the relevant calls count.
+    pub fn new(
+        calls_file: PathBuf,
+        is_relevant: fn(&CallRecord) -> bool,
+        services: impl Iterator<Item = String>,
+    ) -> ProgramLink {
+        let counts = CallCounts {
+            path: calls_file,
+            file: None,
+            line: Vec::new(),
+            is_relevant,
+            counts: BTreeMap::new(),
+        };
         ProgramLink {
             calls: RefCell::new(counts),
             revisions: Cell::new(0),

@@ -12,6 +12,7 @@ pub use options::Test;
 use super::lint::load;
 use super::run::CLOCK_ERROR_MILLIS;
 use crate::Global;
+use crate::cluster::kubernetes::Launcher;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output;
 use kvraft_scenario::action::StepAction;
@@ -52,9 +53,17 @@ pub async fn run(global: &Global, mut test: Test) -> CommandResult {
     config.validate().map_err(Failure::usage)?;
 
     let engine = test.cluster.engine.resolve(&mut config).await?;
+    let launcher = test.cluster.kubernetes.then(Launcher::with_audit).transpose()?;
     let mut results = Results::new(global.output, &test)?;
-    let mut session = Session::new(global, &test, config, engine, interrupts);
-    let searched = search::run(&mut session, &scenario, &mut results).await;
+    let mut session = Session::new(global, &test, config, engine, launcher, interrupts);
+    let searched = match search::run(&mut session, &scenario, &mut results).await {
+        // The API server has ended. A failure of the command that came earlier still stands.
+        Err(failure) if failure.exit == Exit::Undecided => {
+            results.conclude_without_server(&failure);
+            Ok(())
+        }
+        searched => searched,
+    };
     // The runs so far are worth keeping, even if the search is interrupted.
     if searched.is_ok() || results.has_runs() {
         results.publish(searched.as_ref().err())?;

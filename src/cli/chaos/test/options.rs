@@ -27,6 +27,9 @@ const VERDICT: &str = "Verdict and files";
 /// without faults, saves the needed faults as a scenario, and repeats it.
 ///
 /// To tell several programs apart, start each as a --service, or with `kvctl env --client NAME`.
+///
+/// With --kubernetes, the programs use a real API server through KUBECONFIG. The faults then make
+/// the watches of their resources lag or miss events, and their writes fail after taking effect.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -34,20 +37,22 @@ Examples:
   kvctl chaos test --service a=./worker --service b=./worker --time 5m -- ./check.sh
   kvctl chaos test --runs 20 --faults lose-response,cut --junit junit.xml -- pytest
   kvctl chaos test --engine etcd -- ./my-test.sh
+  kvctl chaos test --kubernetes --service operator=./operator -- pytest
   kvctl chaos test --scenario failure.toml -- ./my-test.sh
 
 By default, the files go to .verify/… next to the clusters, which keeps the last five tests. The
 report shows the reduced failure, or else the first run with a finding, or else the last run.
 
 Exit codes: 0 passed; 4 the command failed or hung under faults; 1 it failed or hung without faults;
-5 nothing was tested, because it never connected or the faults never fired.
+5 nothing was tested, because it never connected, the faults never fired, or the API server exited.
 
 JSON fields: schema_version, verdict (passed, failed, fails-without-faults, not-tested), summary,
 seed, runs (each: name, outcome: passed, failed, hung, never-connected or not-fired; failure,
 exit_code, seconds, faults: what, fired), failure (wrong-result, hang or gave-up), cause, faults (of
 the saved scenario), reproduced (failures, runs), findings (of the report's run; each: kind, text,
 suspicious), failures and suspicious (of all runs, grouped; each: kind, text, runs, faults),
-coverage (phases: client, phase, planned, tried; untried_kinds), scenario, report, junit")]
+coverage (phases: client, phase, resource with --kubernetes, planned, tried; untried_kinds),
+scenario, report, junit")]
 pub struct Test {
     /// Run this shell command beside COMMAND, as the client NAME; can be repeated
     #[arg(long = "service", value_name = "NAME=COMMAND", value_parser = parse_service,
@@ -65,7 +70,7 @@ pub struct Test {
 
     /// Fixed port of that client, or of the client NAME, for node 1; the other nodes count up
     #[arg(long = "client-port", value_name = "[NAME=]PORT", value_parser = parse_port,
-          help_heading = PROGRAM)]
+          conflicts_with = "kubernetes", help_heading = PROGRAM)]
     pub client_ports: Vec<PortOption>,
 
     /// Time after which a run counts as hung [default: 5m; in a search, 30s plus three times the
@@ -220,6 +225,7 @@ impl Test {
         cluster.settings.iter().for_each(|setting| option("--set", setting.into()));
         cluster.engine.etcd_flag.iter().for_each(|flag| option("--etcd-flag", flag.into()));
         words.extend(cluster.tls.then(|| "--tls".into()));
+        words.extend(cluster.kubernetes.then(|| "--kubernetes".into()));
         words.extend(self.fail_on_findings.then(|| "--fail-on-findings".into()));
         let engine = cluster.engine.flag().unwrap_or_default();
         format!("kvctl chaos test {}{engine} -- {}", quote(&words), quote(&self.command))

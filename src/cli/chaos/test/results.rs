@@ -96,6 +96,8 @@ pub struct Results<'t> {
     pub coverage: Option<Coverage>,
     /// Empty until the search has come to a conclusion.
     summary: String,
+    /// Last lines of an API server that has ended.
+    server_log: String,
     shown: ShownRun,
     counts: Counts,
     failures: Groups,
@@ -116,6 +118,7 @@ impl<'t> Results<'t> {
             reproduced: None,
             coverage: None,
             summary: String::new(),
+            server_log: String::new(),
             shown: ShownRun::default(),
             counts: Counts::default(),
             failures: Groups::default(),
@@ -219,7 +222,11 @@ impl<'t> Results<'t> {
                  what an earlier run has left."
             ),
             None if run.clients.is_empty() => format!(
-                "{when}, the command {run}. It did not use the endpoints in ETCDCTL_ENDPOINTS."
+                "{when}, the command {run}. It did not use {}.",
+                match run.kubernetes {
+                    Some(_) => "the API server in KUBECONFIG",
+                    None => "the endpoints in ETCDCTL_ENDPOINTS",
+                }
             ),
             None => format!("{when}, the command {run}."),
         };
@@ -230,6 +237,17 @@ impl<'t> Results<'t> {
         );
         self.shown = ShownRun { scenario: calm.clone(), run, ..ShownRun::default() };
         self.failures = Groups::default();
+    }
+
+    /// Concludes a search that has lost its API server.
+    pub fn conclude_without_server(&mut self, failure: &Failure) {
+        self.server_log = failure.hints.join("\n");
+        if self.verdict == Verdict::Failed {
+            self.summary += &format!(" The test did not finish: {}.", failure.message);
+            return;
+        }
+        self.conclude(Verdict::NotTested, format!("The test stopped: {}.", failure.message));
+        self.shown = ShownRun::default();
     }
 
     /// Concludes from the runs so far.
@@ -299,6 +317,9 @@ impl<'t> Results<'t> {
             let exited = exited.filter(|_| self.verdict == Verdict::FailsWithoutFaults);
             let lines = shown.run.last_lines(exited, SHOWN_LINES);
             facts.extend((!lines.is_empty()).then(|| ("output", lines.join("\n"))));
+        }
+        if !self.server_log.is_empty() {
+            facts.push(("server", self.server_log.clone()));
         }
         if self.failures.runs() > 1 {
             facts.extend(self.failures.describe().map(|group| ("failure", group)));
@@ -415,7 +436,10 @@ fn test_case(name: &str, run: &RunRecord, faults: &str, is_allowed: bool) -> Tes
 fn describe_coverage(coverage: &Coverage) -> Vec<(&'static str, String)> {
     let mut facts = Vec::new();
     for phases in coverage.phases.chunk_by(|a, b| a.client == b.client) {
-        let counts = phases.iter().map(|it| format!("{} {} of {}", it.phase, it.tried, it.planned));
+        let counts = phases.iter().map(|it| {
+            let resource = it.resource.as_ref().map_or(String::new(), |name| format!(" {name}"));
+            format!("{}{resource} {} of {}", it.phase, it.tried, it.planned)
+        });
         facts.push((
             "tried",
             format!("{}: {}", phases[0].client, Vec::from_iter(counts).join(", ")),

@@ -2,6 +2,7 @@
 
 use std::env;
 use std::ffi::OsString;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,11 +11,11 @@ use futures::future::join_all;
 use super::options::{PortOption, Test};
 use crate::Global;
 use crate::cluster::TemporaryCluster;
+use crate::cluster::kubernetes::{self, Launcher, Started};
 use crate::experiment::{Terminal, Wording, on_new_cluster};
 use crate::failure::{Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::Progress;
-use crate::variables::variables;
 use kvraft_config::ClusterConfig;
 use kvraft_control::relay::Recording;
 use kvraft_control::{ClusterStatus, named_clients};
@@ -23,7 +24,7 @@ use kvraft_supervisor::engine::EngineSettings;
 use kvraft_supervisor::launch;
 use kvraft_trial::application::program::Program;
 use kvraft_trial::application::record::RunRecord;
-use kvraft_trial::application::run::{Application, run};
+use kvraft_trial::application::run::{Application, Kubernetes, run};
 
 /// Time limit of the first run.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(300);
@@ -40,6 +41,7 @@ pub struct Setup<'t> {
     pub test: &'t Test,
     pub config: ClusterConfig,
     engine: EngineSettings,
+    launcher: Option<Launcher>,
     pub timeout: Duration,
 }
 
@@ -54,10 +56,11 @@ impl<'t> Session<'t> {
         test: &'t Test,
         config: ClusterConfig,
         engine: EngineSettings,
+        launcher: Option<Launcher>,
         interrupts: Vec<Interrupt>,
     ) -> Session<'t> {
         let timeout = test.timeout.unwrap_or(FIRST_TIMEOUT);
-        Session { setup: Setup { global, test, config, engine, timeout }, interrupts }
+        Session { setup: Setup { global, test, config, engine, launcher, timeout }, interrupts }
     }
 
     pub async fn run(&mut self, name: &str, scenario: &Scenario) -> Result<RunRecord, Failure> {
@@ -85,7 +88,16 @@ impl Setup<'_> {
         interrupt: &mut Interrupt,
     ) -> Result<RunRecord, Failure> {
         on_new_cluster(&self.config, &self.engine, interrupt, async |cluster, status, interrupt| {
-            let application = self.prepare(cluster, &status).await?;
+            let started = tokio::select! {
+                started = self.start_api_server(cluster, &status) => started?,
+                () = interrupt.wait() => return Err(Failure::new(Exit::Interrupted, "interrupted")),
+            };
+            let application = self.prepare(cluster, &status, started.as_ref()).await?;
+            let server = started.map(|started| started.server);
+            let server_exit = async || match &server {
+                Some(server) => drop(server.exited().await),
+                None => pending().await,
+            };
             let terminal = Terminal::new(self.global, Wording::default(), None);
             let record = run(
                 &cluster.directory,
@@ -93,10 +105,12 @@ impl Setup<'_> {
                 &Arc::new(scenario.clone()),
                 &application,
                 &terminal,
-                async || interrupt.wait().await,
+                async || tokio::select! { () = interrupt.wait() => {}, () = server_exit() => {} },
             )
             .await;
-            terminal.end_stage(record).map_err(|failure| match failure.exit {
+            let record = terminal.end_stage(record);
+            kubernetes::stop(server).await.map_err(|failure| failure.with_context(name))?;
+            record.map_err(|failure| match failure.exit {
                 Exit::Interrupted => failure,
                 _ => Failure::failed(format!("{name}: {}", failure.message)),
             })
@@ -104,11 +118,25 @@ impl Setup<'_> {
         .await
     }
 
-    /// Gives the command and each service a named client whose calls are recorded.
+    /// Starts the API server, if the test needs one. The command and each service are its users.
+    async fn start_api_server(
+        &self,
+        cluster: &TemporaryCluster,
+        status: &ClusterStatus,
+    ) -> Result<Option<Started>, Failure> {
+        let Some(launcher) = &self.launcher else { return Ok(None) };
+        let services = self.test.services.iter().map(|service| service.name.as_str());
+        let users = Vec::from_iter(services.chain([self.test.client.as_str()]));
+        launcher.start(&cluster.directory, status, &users).await.map(Some)
+    }
+
+    /// Gives the command and each service a named client whose calls are recorded, or else a user
+    /// of the API server.
     async fn prepare(
         &self,
         cluster: &TemporaryCluster,
         status: &ClusterStatus,
+        started: Option<&Started>,
     ) -> Result<Application, Failure> {
         let test = self.test;
         let supervisor = launch::connect(&cluster.directory).await?;
@@ -120,10 +148,15 @@ impl Setup<'_> {
             added.map_err(|error| Failure::from(error).with_context("--client-port"))?;
         }
         let program = async |client: &str, words: Vec<OsString>| {
-            let ports = named_clients::add(&supervisor, client).await?;
-            let of_cluster = variables(status, Some((client, &ports)))?;
-            let mut variables =
-                Vec::from_iter(of_cluster.into_iter().map(|it| (it.0, it.1.into())));
+            let mut variables = Vec::new();
+            let of_cluster = if let Some(started) = started {
+                variables.extend(started.server.variables(client));
+                crate::variables::variables(status, None)?
+            } else {
+                let ports = named_clients::add(&supervisor, client).await?;
+                crate::variables::variables(status, Some((client, &ports)))?
+            };
+            variables.extend(of_cluster.into_iter().map(|(name, value)| (name, value.into())));
             variables.push(("KVRAFT_HOME", cluster.home.path().into()));
             variables.extend(path_with_kvctl().map(|path| ("PATH", path)));
             // Python would buffer its output, which would then appear at the end of the timeline.
@@ -139,7 +172,12 @@ impl Setup<'_> {
             let name = &service.name;
             services.push((name.clone(), program(name, in_shell(&service.command)).await?));
         }
-        Ok(Application { services, command, final_check, timeout: self.timeout })
+        let kubernetes = started.map(|started| Kubernetes {
+            command_user: test.client.clone(),
+            audit_log: started.server.audit_log(),
+            first_revision: started.first_revision,
+        });
+        Ok(Application { services, command, final_check, timeout: self.timeout, kubernetes })
     }
 }
 

@@ -5,12 +5,16 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::kubernetes::record::KubernetesRecord;
 use super::record::RunRecord;
 use crate::program_link::is_successful;
 use kvraft_chaos::client::ClientFaultKind;
 
 /// Time in which calls that were already under way still succeed after a fault has begun.
 const SLACK: Duration = Duration::from_millis(200);
+
+/// Time from a failed request until a test that gives up at it has cleaned up and ended.
+const EXIT_TIME: Duration = Duration::from_secs(2);
 
 /// Phrases with which etcd, gRPC and operating systems report that a call has failed.
 const CALL_ERRORS: [&str; 14] = [
@@ -71,6 +75,9 @@ fn has_given_up(run: &RunRecord) -> bool {
     if mentions(&last, &ASSERTIONS) && !last.contains("unexpected") {
         return false;
     }
+    if let Some(kubernetes) = &run.kubernetes {
+        return has_ended_at_failed_request(run, kubernetes);
+    }
     if mentions(&last, &CALL_ERRORS) {
         return true;
     }
@@ -92,10 +99,26 @@ fn has_given_up(run: &RunRecord) -> bool {
     !has_recovered && final_lines.any(|line| mentions(&line.text.to_lowercase(), &CALL_ERRORS))
 }
 
+/// Returns true if the command has ended soon after a failed request, without repeating it.
+fn has_ended_at_failed_request(run: &RunRecord, kubernetes: &KubernetesRecord) -> bool {
+    let mut own = kubernetes.requests.iter().filter(|it| it.user == kubernetes.command_user);
+    let Some(failed) = own.clone().rfind(|request| request.has_server_failed()) else {
+        return false;
+    };
+    let is_repeated = own.any(|request| {
+        (&request.verb, &request.target) == (&failed.verb, &failed.target)
+            && request.began_micros > failed.began_micros
+    });
+    !is_repeated && run.offset(failed.ended_micros) + EXIT_TIME > run.lasted
+}
+
 /// Returns true if no call fails because of this fault.
 fn is_silent(kind: ClientFaultKind) -> bool {
-    use ClientFaultKind::{DelayWatch, ExpireLeases, HalfOpen, RevokeLeases, StallWatch};
-    matches!(kind, ExpireLeases | RevokeLeases | StallWatch | HalfOpen | DelayWatch { .. })
+    use ClientFaultKind::{DelayWatch, ExpireLeases, HalfOpen, LagWatch, RevokeLeases, StallWatch};
+    matches!(
+        kind,
+        ExpireLeases | RevokeLeases | StallWatch | HalfOpen | DelayWatch { .. } | LagWatch { .. }
+    )
 }
 
 #[cfg(test)]

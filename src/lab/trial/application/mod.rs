@@ -7,10 +7,14 @@
 //!
 //! The exit code is the verdict, because only the program knows what it must guarantee. A
 //! [`classification`], a [`reduction`], [`findings`] and the [`report`] help to explain it.
+//!
+//! A [`kubernetes`] controller reaches the store through an API server, which then is the only
+//! client. Its plans and findings refer to resources and requests instead of keys and calls.
 
 pub mod catalogue;
 pub mod classification;
 pub mod findings;
+pub mod kubernetes;
 pub mod phases;
 pub mod plan;
 pub mod planner;
@@ -20,3 +24,5 @@ pub mod reduction;
 pub mod report;
 pub mod run;
 pub mod services;
+mod store_changes;
+mod timeline;

@@ -16,6 +16,8 @@ use kvraft_text::units::short_duration;
 pub struct Plan {
     pub client: String,
     pub phase: Phase,
+    /// Resource of Kubernetes that the faults aim at.
+    pub resource: Option<String>,
     /// Plans with a lower rank run first.
     pub rank: u8,
     pub faults: Vec<PlannedFault>,
@@ -26,6 +28,7 @@ impl Plan {
     pub(super) fn is_like(&self, other: &Plan) -> bool {
         let kinds = |plan: &Plan| Vec::from_iter(plan.faults.iter().map(|it| it.fault.kind()));
         (&self.client, self.phase, self.rank) == (&other.client, other.phase, other.rank)
+            && self.resource == other.resource
             && kinds(self) == kinds(other)
     }
 

@@ -42,6 +42,8 @@ fn signature(call: &CallRecord) -> Signature {
 pub struct PhaseCoverage {
     pub client: String,
     pub phase: Phase,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resource: Option<String>,
     pub planned: usize,
     pub tried: usize,
 }
@@ -155,7 +157,9 @@ impl Planner {
     fn plan_again(&mut self) {
         self.refill();
         for (done, _) in &self.done {
-            if let Some(position) = self.queue.iter().position(|plan| plan.is_like(done)) {
+            let same = self.queue.iter().position(|plan| plan.faults == done.faults);
+            let similar = || self.queue.iter().position(|plan| plan.is_like(done));
+            if let Some(position) = same.or_else(similar) {
                 self.queue.remove(position);
             }
         }
@@ -163,6 +167,10 @@ impl Planner {
 
     fn during_recovery(&self, plan: &Plan, run: &RunRecord) -> Option<Plan> {
         let [first] = &plan.faults[..] else { return None };
+        // The calls after the fault are the API server's own recovery, and not the controller's.
+        if run.kubernetes.is_some() {
+            return None;
+        }
         let (began, _) = run.faults.first()?.span?;
         let hit = run.first_hit()?;
         let since_start =
@@ -197,13 +205,20 @@ impl Planner {
         let mut phases = BTreeMap::new();
         let mut kinds: BTreeMap<String, bool> = BTreeMap::new();
         for (plan, is_tried) in all {
-            let Plan { client, phase, .. } = plan;
-            let empty =
-                PhaseCoverage { client: client.clone(), phase: *phase, planned: 0, tried: 0 };
-            let coverage = phases.entry((client, phase)).or_insert(empty);
+            let Plan { client, phase, resource, .. } = plan;
+            let empty = PhaseCoverage {
+                client: client.clone(),
+                phase: *phase,
+                resource: resource.clone(),
+                planned: 0,
+                tried: 0,
+            };
+            let coverage = phases.entry((client, phase, resource)).or_insert(empty);
             coverage.planned += 1;
             coverage.tried += usize::from(is_tried);
-            *kinds.entry(plan.faults[0].fault.kind()).or_default() |= is_tried;
+            for planned in &plan.faults {
+                *kinds.entry(planned.fault.kind()).or_default() |= is_tried;
+            }
         }
         kinds.retain(|_, is_tried| !*is_tried);
         Coverage {

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::kubernetes::record::KubernetesRecord;
+use super::kubernetes::resource::Resource;
 use kvraft_chaos::client::{ClientFaultKind, ClientFaultSpec};
 use kvraft_control::call_record::{CallRecord, unix_micros};
 use kvraft_text::units::short_duration;
@@ -18,7 +20,7 @@ pub struct RunRecord {
     pub lasted: Duration,
     /// `None` if the program was stopped at the time limit.
     pub exit_code: Option<i32>,
-    /// Named clients that have connected.
+    /// Named clients that have connected, or else the users of the API server.
     pub clients: Vec<String>,
     /// Calls in the order of their end.
     pub calls: Vec<CallRecord>,
@@ -36,6 +38,8 @@ pub struct RunRecord {
     pub faults: Vec<FaultRecord>,
     /// Descriptions of what the record lacks.
     pub omissions: Vec<String>,
+    /// Set if the program has used an API server. The calls and changes then lack its housekeeping.
+    pub kubernetes: Option<KubernetesRecord>,
 }
 
 #[derive(Clone)]
@@ -75,7 +79,24 @@ pub struct Change {
     pub key: String,
     pub value_hash: u64,
     pub lease: i64,
+    pub is_create: bool,
     pub is_delete: bool,
+}
+
+impl Change {
+    pub(super) fn age_at(&self, micros: u64) -> Duration {
+        Duration::from_micros(micros.saturating_sub(self.micros))
+    }
+
+    /// Describes the change of an object, as in "the deletion of default/web".
+    pub(super) fn describe(&self, resource: &Resource) -> String {
+        let what = match self {
+            Change { is_create: true, .. } => "the creation",
+            Change { is_delete: true, .. } => "the deletion",
+            _ => "an update",
+        };
+        format!("{what} of {}", resource.object_of(&self.key))
+    }
 }
 
 #[derive(Clone, Default, Serialize)]
@@ -215,7 +236,10 @@ pub(super) fn sample(calls: &str) -> RunRecord {
         if is_write {
             let value_hash = revision.unsigned_abs();
             let key = key.clone();
-            run.changes.push(Change { micros, revision, key, value_hash, lease, is_delete });
+            let last = run.changes.iter().rfind(|change| change.key == key);
+            let is_create = !is_delete && last.is_none_or(|change| change.is_delete);
+            let change = Change { micros, revision, key, value_hash, lease, is_create, is_delete };
+            run.changes.push(change);
         }
         if words[0] == "store" {
             continue;

@@ -1,12 +1,11 @@
 //! Report of one run: an HTML page without scripts, on which all of the program's text is escaped.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::findings::Finding;
 use super::record::{Outcome, RunRecord};
+use super::timeline::{self, Entry, EntryKind};
 use crate::report::STYLE;
-use kvraft_control::call_record::{CallRecord, WATCH};
 use kvraft_text::units::short_duration;
 
 /// Maximum number of calls in the table.
@@ -44,8 +43,9 @@ impl Report<'_> {
             format!("<dt>{label}<dd><pre>{}</pre></dd>\n", escape(text))
         };
         let mut omissions = run.omissions.clone();
-        if run.calls.len() > MAX_CALLS {
-            let count = run.calls.len() - MAX_CALLS;
+        let calls = timeline::entries(run);
+        if calls.len() > MAX_CALLS {
+            let count = calls.len() - MAX_CALLS;
             omissions.push(format!("the {count} calls that are furthest from faults and findings"));
         }
         format!(
@@ -58,11 +58,11 @@ impl Report<'_> {
             facts = String::from_iter(self.facts.iter().map(fact)),
             scenario = escape(self.scenario),
             stories = String::from_iter(findings.iter().enumerate().map(story)),
-            lanes = lanes(run),
+            lanes = lanes(run, &calls),
             lasted = short_duration(run.lasted),
             omissions =
                 String::from_iter(omissions.iter().map(|it| format!("Omitted: {}. ", escape(it)))),
-            rows = rows(run, findings),
+            rows = rows(run, &calls, findings),
         )
     }
 }
@@ -71,21 +71,11 @@ fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('\0', "\\0")
 }
 
-/// Returns the colour of a call, after the order in which it is drawn.
-fn colour(call: &CallRecord) -> (u8, &'static str) {
-    match call {
-        CallRecord { fault: Some(_), .. } => (3, "fault"),
-        CallRecord { error: Some(_), .. } => (2, "fail"),
-        CallRecord { is_applied: true, .. } => (1, "write"),
-        _ => (0, "read"),
-    }
-}
-
-fn lanes(run: &RunRecord) -> String {
+fn lanes(run: &RunRecord, calls: &[Entry<'_>]) -> String {
     let x = |micros| (run.offset(micros).div_duration_f64(run.lasted).min(1.0) * RESOLUTION) as u32;
-    let lane = |name: &str, marks: BTreeSet<((u8, &str), u32, u32)>| {
+    let lane = |name: &str, marks: BTreeSet<(EntryKind, u32, u32)>| {
         let percent = |x: u32| f64::from(x) * 100.0 / RESOLUTION;
-        let marks = marks.into_iter().map(|((_, colour), from, to)| {
+        let marks = marks.into_iter().map(|(colour, from, to)| {
             let x = percent(from);
             let width = percent(to.saturating_sub(from).max(1));
             format!("<rect x={x}% width={width}% style='color:var(--{colour})'/>")
@@ -93,21 +83,23 @@ fn lanes(run: &RunRecord) -> String {
         format!("<dt>{}<dd><svg>{}</svg></dd>\n", escape(name), String::from_iter(marks))
     };
     let faults = run.faults.iter().map(|fault| {
-        lane(&fault.what, fault.span.iter().map(|it| ((0, "fault"), x(it.0), x(it.1))).collect())
+        let marks = fault.span.iter().map(|it| (EntryKind::Fault, x(it.0), x(it.1)));
+        lane(&fault.what, marks.collect())
     });
     let clients = run.clients.iter().map(|name| {
-        let calls = run.calls.iter().filter(|call| call.client == *name);
-        lane(name, calls.map(|it| (colour(it), x(it.began_micros), x(it.ended_micros))).collect())
+        let calls = calls.iter().filter(|call| call.client == name);
+        lane(name, calls.map(|it| (it.kind, x(it.began_micros), x(it.ended_micros))).collect())
     });
     faults.chain(clients).collect()
 }
 
-fn rows(run: &RunRecord, findings: &[Finding]) -> String {
-    let hit = run.calls.iter().filter(|call| call.fault.is_some()).map(|call| call.ended_micros);
+fn rows(run: &RunRecord, calls: &[Entry<'_>], findings: &[Finding]) -> String {
+    let hit =
+        calls.iter().filter(|call| call.kind == EntryKind::Fault).map(|call| call.ended_micros);
     let notable = findings.iter().map(|it| it.micros).chain(run.events.iter().map(|it| it.0));
     let notable: BTreeSet<u64> = notable.chain(hit).collect();
-    let mut calls: Vec<_> = run.calls.iter().collect();
-    calls.sort_by_cached_key(|&&CallRecord { ended_micros: at, .. }| {
+    let mut calls: Vec<_> = calls.iter().collect();
+    calls.sort_by_cached_key(|&&Entry { ended_micros: at, .. }| {
         let neighbours =
             notable.range(..at).next_back().into_iter().chain(notable.range(at..).next());
         neighbours.map(|it| it.abs_diff(at)).min()
@@ -123,7 +115,7 @@ fn rows(run: &RunRecord, findings: &[Finding]) -> String {
         ));
     };
     for call in calls.into_iter().take(MAX_CALLS) {
-        add(call.ended_micros, &format!("class={}", colour(call).1), 1, &describe(call));
+        add(call.ended_micros, &format!("class={}", call.kind), 1, &call.text);
     }
     run.events.iter().for_each(|(micros, text)| add(*micros, "class=fault", 0, text));
     run.output.iter().for_each(|line| add(line.micros, "", 2, &line.to_string()));
@@ -132,30 +124,4 @@ fn rows(run: &RunRecord, findings: &[Finding]) -> String {
     }
     rows.sort_by_key(|row| row.0);
     rows.into_iter().map(|row| row.1).collect()
-}
-
-fn describe(call: &CallRecord) -> String {
-    let CallRecord { client, method, node, revision, .. } = call;
-    let mut text = format!("{client}: {method} {}", call.keys.join(", "));
-    if !call.range_end.is_empty() {
-        text += "…";
-    }
-    if !call.values.is_empty() {
-        text += &format!(" = {}", call.values.join(", "));
-    }
-    if call.lease != 0 {
-        text += &format!(" lease {:x}", call.lease);
-    }
-    let result = match &call.error {
-        Some(error) => error.clone(),
-        None if call.ttl > 0 => format!("{} s to live", call.ttl),
-        None if method == "LeaseKeepAlive" => "expired".to_owned(),
-        None if method == WATCH => format!("after revision {revision}"),
-        None if call.is_write && !call.is_applied => "no change".to_owned(),
-        None if *revision > 0 => format!("revision {revision}"),
-        None => "ok".to_owned(),
-    };
-    let lost = if call.is_lost { ", response withheld" } else { "" };
-    let took = Duration::from_micros(call.ended_micros.saturating_sub(call.began_micros));
-    format!("{text} → {result}{lost} (node {node}, {})", short_duration(took))
 }

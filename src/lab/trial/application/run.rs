@@ -1,35 +1,37 @@
 //! One run of a program on a fresh cluster.
 
 use std::cell::RefCell;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
-use xxhash_rust::xxh3::xxh3_64;
 
+use super::kubernetes::record::KubernetesRecord;
+use super::kubernetes::resource::concerns_tested_object;
 use super::program::{Program, RunningProgram};
-use super::record::{Change, FaultRecord, RunRecord};
+use super::record::{FaultRecord, RunRecord};
 use super::services::{Service, Services};
+use super::store_changes;
 use crate::experiment::cluster::RunningCluster;
 use crate::experiment::{Experiment, ExperimentError, FaultLog, Faults, Frontend, Load, Observed};
 use crate::program_link::ProgramLink;
 use crate::scenario_faults::ScenarioFaults;
 use crate::scenario_runner::TimedMessage;
 use crate::{HistoryHandle, LiveScenarioRunner, TrialError};
-use kvraft_chaos::client::ClientFault;
+use kvraft_chaos::client::{ClientFault, ClientFaultKind};
 use kvraft_config::ClusterDirectory;
-use kvraft_control::call_record::{MAX_RECORDING_BYTES, recorded_text, unix_micros};
+use kvraft_control::call_record::{CallRecord, MAX_RECORDING_BYTES, unix_micros};
 use kvraft_control::named_clients;
 use kvraft_control::relay::calls_file;
-use kvraft_etcd_client::{Client, Options, WatchError, WatchOptions, WatchResponse, is_delete};
+use kvraft_etcd_client::{Client, Options};
+use kvraft_kube_apiserver::audit;
 use kvraft_scenario::Scenario;
 use kvraft_scenario::action::StepAction;
 use kvraft_supervisor::launch::{self, StartOptions};
 use kvraft_types::Revision;
-
-const MAX_CHANGES: usize = 200_000;
 
 /// Everything that a run starts.
 pub struct Application {
@@ -39,6 +41,23 @@ pub struct Application {
     pub final_check: Option<Program>,
     /// Time limit of the command, and of the final check.
     pub timeout: Duration,
+    /// Set if the programs use an API server that is already running.
+    pub kubernetes: Option<Kubernetes>,
+}
+
+pub struct Kubernetes {
+    /// User of the command and of the final check.
+    pub command_user: String,
+    pub audit_log: PathBuf,
+    /// First revision after the writes of the server's start.
+    pub first_revision: Revision,
+}
+
+impl Application {
+    /// Returns the test for the calls that belong to the program.
+    fn call_filter(&self) -> fn(&CallRecord) -> bool {
+        if self.kubernetes.is_some() { concerns_tested_object } else { |_| true }
+    }
 }
 
 /// Program under test, as the workload of an experiment.
@@ -71,16 +90,29 @@ pub async fn run(
     let mut faults =
         ScenarioFaults::start(scenario, &cluster.supervisor, true, None, &clock).await?;
     let names = application.services.iter().map(|(name, _)| name.clone());
-    let link = Rc::new(ProgramLink::new(calls_file(directory), names));
+    let link = Rc::new(ProgramLink::new(calls_file(directory), application.call_filter(), names));
     faults.runner.link(link.clone());
     let scenario_micros = unix_micros();
     begin_due_steps(&mut faults).await?;
 
     let began = Instant::now();
-    let record = RunRecord { began_micros: unix_micros(), ..RunRecord::default() };
-    let record = Rc::new(RefCell::new(record));
+    let mut record = RunRecord { began_micros: unix_micros(), ..RunRecord::default() };
     let mut watcher = JoinSet::new();
-    watcher.spawn_local(watch_store(store, link.clone(), record.clone()));
+    let mut first_revision = Revision(1);
+    if let Some(kubernetes) = &application.kubernetes {
+        record.kubernetes = Some(KubernetesRecord::new(&kubernetes.command_user));
+        first_revision = kubernetes.first_revision;
+        if compacts_a_watch(scenario) {
+            watcher.spawn_local(store_changes::keep_writing(store.clone()));
+        }
+    }
+    let record = Rc::new(RefCell::new(record));
+    watcher.spawn_local(store_changes::collect(
+        store,
+        first_revision,
+        link.clone(),
+        record.clone(),
+    ));
     let services = Services::start(&application.services, &link, &record)?;
     let command = Some(application.command.start(None, &record)?);
     let load = ApplicationLoad {
@@ -106,6 +138,15 @@ pub async fn run(
     record.events.extend(record.service_exits.iter().map(|it| (it.micros, it.to_string())));
     record.note_dropped_lines();
     Ok(record)
+}
+
+fn compacts_a_watch(scenario: &Scenario) -> bool {
+    scenario.steps.iter().any(|step| match &step.action {
+        StepAction::ClientFault(injection) => {
+            injection.clients.iter().any(|spec| spec.kind == ClientFaultKind::CompactWatch)
+        }
+        _ => false,
+    })
 }
 
 /// Steps that are due at the start must be in place before the first call.
@@ -158,6 +199,9 @@ impl Load for ApplicationLoad<'_> {
             self.run().await?;
             self.stop().await;
         }
+        if self.application.kubernetes.is_some() {
+            store_changes::settle(&self.link).await;
+        }
 
         let named = named_clients::status(&supervisor).await?;
         let mut record = self.record.borrow_mut();
@@ -167,50 +211,17 @@ impl Load for ApplicationLoad<'_> {
         if lines.len() as u64 >= MAX_RECORDING_BYTES {
             record.omissions.push("the calls after the recording was full".to_owned());
         }
-        record.calls =
-            lines.split(|byte| *byte == b'\n').flat_map(serde_json::from_slice).collect();
+        let calls = lines.split(|byte| *byte == b'\n').flat_map(serde_json::from_slice);
+        record.calls = calls.filter(self.application.call_filter()).collect();
+        let record = &mut *record;
+        if let Some((setup, seen)) =
+            self.application.kubernetes.as_ref().zip(record.kubernetes.as_mut())
+        {
+            seen.requests = audit::read(&setup.audit_log)?;
+            record.clients = seen.users();
+        }
         Ok(named.client_faults)
     }
-}
-
-/// Collects all changes. No call shows an expiry, or the write of a client without a name.
-async fn watch_store(store: Client, link: Rc<ProgramLink>, record: Rc<RefCell<RunRecord>>) {
-    let all = WatchOptions { key: "\0".into(), range_end: "\0".into(), ..WatchOptions::default() };
-    let watch = |start| store.watch(WatchOptions { start: Some(start), ..all.clone() });
-    let mut watcher = watch(Revision(1));
-    let omission = loop {
-        match watcher.next().await {
-            Ok(WatchResponse::Events { events, .. }) => {
-                let changes = &mut record.borrow_mut().changes;
-                for event in &events {
-                    let Some(item) = &event.kv else { continue };
-                    if changes.last().is_none_or(|last| last.revision != item.mod_revision) {
-                        link.revisions.update(|count| count + 1);
-                    }
-                    changes.push(Change {
-                        micros: unix_micros(),
-                        revision: item.mod_revision,
-                        key: recorded_text(&item.key),
-                        value_hash: xxh3_64(&item.value),
-                        lease: item.lease,
-                        is_delete: is_delete(event),
-                    });
-                }
-                if changes.len() >= MAX_CHANGES {
-                    break format!("findings about leases and watches after {MAX_CHANGES} changes");
-                }
-            }
-            Ok(_) => {}
-            Err(WatchError::Compacted { compacted, .. }) => {
-                record.borrow_mut().lacks_changes = true;
-                watcher = watch(compacted);
-            }
-            Err(error) => break format!("findings about leases and watches: {error}"),
-        }
-    };
-    let mut record = record.borrow_mut();
-    record.lacks_changes = true;
-    record.omissions.push(omission);
 }
 
 /// Returns the scenario's faults, and those that the program has injected into clients itself.

@@ -6,6 +6,7 @@
 //! comes first: its lease has ended, its watch is broken, or its write has an unknown outcome. One
 //! that mere retrying copes with comes last.
 
+mod controllers;
 mod holding;
 mod watches;
 
@@ -65,6 +66,9 @@ pub fn long_duration(reference: &RunRecord) -> Duration {
 }
 
 pub fn plans(reference: &RunRecord, setting: &Setting, random: &mut Random) -> Vec<Plan> {
+    if let Some(kubernetes) = &reference.kubernetes {
+        return controllers::plans(reference, kubernetes, &setting.services);
+    }
     let mut profiles: Vec<_> =
         reference.clients.iter().map(|name| ClientProfile::new(reference, name)).collect();
     profiles.sort_by_key(|it| match &it.hold {
@@ -109,7 +113,8 @@ impl Builder<'_> {
 
     fn add(&mut self, phase: Phase, rank: u8, faults: Vec<PlannedFault>) {
         if self.plans.iter().all(|plan| plan.faults != faults) {
-            self.plans.push(Plan { client: self.profile.name.to_owned(), phase, rank, faults });
+            let client = self.profile.name.to_owned();
+            self.plans.push(Plan { client, phase, resource: None, rank, faults });
         }
     }
 

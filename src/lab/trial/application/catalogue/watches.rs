@@ -68,6 +68,7 @@ impl Builder<'_> {
             (Kind::CompactWatch, lasts.map(|time| time * 2), FIRST),
             (Kind::HalfOpen, silence, if silence.is_none() { FIRST } else { LATER }),
             (Kind::StallWatch, lasts, EARLY),
+            (Kind::LagWatch { millis: BRIEF.as_millis() as u64 }, lasts, LAST),
         ] {
             if kind != Kind::CompactWatch || is_written_later {
                 let fault = Fault::Client(self.selecting(kind, &keys, skip));

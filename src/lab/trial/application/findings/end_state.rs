@@ -7,12 +7,47 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::record::{Change, RunRecord};
 use super::Finding;
+use super::end_objects::EndObjects;
 
-/// Hash of each key's last value, or `None` if the key was deleted.
-pub struct EndState(BTreeMap<String, Option<u64>>);
+pub struct EndState(State);
+
+enum State {
+    Keys(EndKeys),
+    Objects(EndObjects),
+}
 
 impl EndState {
     pub fn of(run: &RunRecord) -> EndState {
+        EndState(match run.kubernetes {
+            Some(_) => State::Objects(EndObjects::of(run)),
+            None => State::Keys(EndKeys::of(run)),
+        })
+    }
+
+    /// Forgets what ends differently in another run without faults.
+    pub fn keep_common(&mut self, control: &RunRecord) {
+        match &mut self.0 {
+            State::Keys(keys) => keys.keep_common(control),
+            State::Objects(objects) => objects.keep_common(control),
+        }
+    }
+
+    /// Returns a finding if `run` ends otherwise.
+    pub fn compare(&self, run: &RunRecord) -> Option<Finding> {
+        let text = match &self.0 {
+            State::Keys(keys) => keys.difference(run),
+            State::Objects(objects) => objects.difference(run),
+        }?;
+        let micros = run.ended_micros();
+        Some(Finding { kind: "end-state-differs", text, suspicious: true, micros })
+    }
+}
+
+/// Hash of each key's last value, or `None` if the key was deleted.
+struct EndKeys(BTreeMap<String, Option<u64>>);
+
+impl EndKeys {
+    fn of(run: &RunRecord) -> EndKeys {
         let mut values = BTreeMap::new();
         let mut leased = BTreeSet::new();
         for change in run.changes.iter().filter(|_| !run.lacks_changes) {
@@ -21,19 +56,18 @@ impl EndState {
             leased.extend((change.lease != 0).then_some(key));
         }
         values.retain(|key, _| !leased.contains(key));
-        EndState(values)
+        EndKeys(values)
     }
 
-    /// Forgets the keys that end differently in another run without faults.
-    pub fn keep_common(&mut self, control: &RunRecord) {
-        let other = EndState::of(control);
+    fn keep_common(&mut self, control: &RunRecord) {
+        let other = EndKeys::of(control);
         self.0.retain(|key, value| other.0.get(key) == Some(value));
     }
 
-    /// Returns a finding if `run` ends with other values. A key that it never wrote does not count,
-    /// because a program that works for a fixed time gets less far under faults.
-    pub fn compare(&self, run: &RunRecord) -> Option<Finding> {
-        let actual = EndState::of(run);
+    /// Describes the keys that end with other values in `run`. A key that it never wrote does not
+    /// count, because a program that works for a fixed time gets less far under faults.
+    fn difference(&self, run: &RunRecord) -> Option<String> {
+        let actual = EndKeys::of(run);
         let differs = |(key, value): &(&String, &Option<u64>)| {
             actual.0.get(*key).is_some_and(|it| it != *value)
         };
@@ -43,12 +77,6 @@ impl EndState {
             0 => String::new(),
             count => format!(" and {count} more"),
         };
-        let text = format!("`{key}`{others} ended otherwise than in the runs without faults");
-        Some(Finding {
-            kind: "end-state-differs",
-            text,
-            suspicious: true,
-            micros: run.ended_micros(),
-        })
+        Some(format!("`{key}`{others} ended otherwise than in the runs without faults"))
     }
 }

@@ -4,6 +4,8 @@
 //! the command passes. The others are usual effects of a fault, such as a lost lease. They only
 //! help to explain a failure.
 
+mod controllers;
+mod end_objects;
 mod end_state;
 mod leases;
 mod watches;
@@ -43,11 +45,16 @@ pub struct Finding {
 
 /// Returns the findings in the order of their times. `reference` is a run without faults.
 pub fn find(run: &RunRecord, reference: &RunRecord) -> Vec<Finding> {
-    let mut all = writes::repetitions(run);
-    all.extend(leases::losses(run, reference));
-    all.extend(leases::overwritten_keys(run));
-    all.extend(watches::gaps(run));
-    all.extend(watches::never_resumed(run, reference));
+    let mut all = Vec::new();
+    if let Some(kubernetes) = &run.kubernetes {
+        all.extend(controllers::find(run, kubernetes, reference));
+    } else {
+        all.extend(writes::repetitions(run));
+        all.extend(leases::losses(run, reference));
+        all.extend(leases::overwritten_keys(run));
+        all.extend(watches::gaps(run));
+        all.extend(watches::never_resumed(run, reference));
+    }
     all.sort_by_key(|finding| finding.micros);
     all
 }

@@ -1,0 +1,208 @@
+//! The server's process.
+
+use std::ffi::OsString;
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use tokio::sync::OnceCell;
+use tokio::time::{sleep, timeout};
+
+use crate::files::{AUDIT_POLICY, Files, TOKENS};
+use crate::probe::Probe;
+use kvraft_net::tls::{Credentials, TlsFiles};
+use kvraft_process::port_reservation::choose_port;
+use kvraft_process::{Exit, Process, Signal, reaper, spawn};
+
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Time for a server that no longer answers to exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Number of the log's last lines in an error.
+const SHOWN_LINES: usize = 3;
+
+/// The last of the objects that the server creates for itself, after it has reported to be ready.
+const LAST_OBJECT: &str = "/api/v1/namespaces/default/services/kubernetes";
+
+const FIXED_FLAGS: [&str; 8] = [
+    "--anonymous-auth=false",
+    "--authorization-mode=RBAC",
+    // No controller creates the service account of a namespace, which each pod would need.
+    "--disable-admission-plugins=ServiceAccount",
+    // Kubernetes refuses a loopback address as the endpoint of a service.
+    "--endpoint-reconciler-type=none",
+    "--service-account-issuer=https://kubernetes.default.svc",
+    "--service-cluster-ip-range=10.96.0.0/16",
+    // kvctl compares the stored objects, and has no schemas for Kubernetes' protobuf.
+    "--storage-media-type=application/json",
+    "--allow-privileged=true",
+];
+
+pub struct ServerOptions<'a> {
+    pub program: &'a Path,
+    /// New directory for the server's files.
+    pub directory: PathBuf,
+    pub store_urls: &'a [String],
+    pub store_tls: Option<&'a TlsFiles>,
+    /// Names of the users, who all have every right.
+    pub users: &'a [&'a str],
+    pub has_audit_log: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ServerError {
+    #[error("cannot start the API server: {0}")]
+    Start(#[from] io::Error),
+    #[error("the API server ended with {exit}")]
+    Exited { exit: Exit, log: String },
+    #[error("the API server was not ready after {} s", START_TIMEOUT.as_secs())]
+    NotReady { log: String },
+    #[error("the API server stopped answering")]
+    Unresponsive { log: String },
+}
+
+impl ServerError {
+    /// Returns the last lines that the server has written.
+    pub fn log(&self) -> &str {
+        match self {
+            ServerError::Start(_) => "",
+            ServerError::Exited { log, .. }
+            | ServerError::NotReady { log }
+            | ServerError::Unresponsive { log } => log,
+        }
+    }
+}
+
+/// Running server. It ends when this value is dropped, or when this process exits.
+pub struct ApiServer {
+    reaper: Process,
+    exit: OnceCell<Exit>,
+    files: Files,
+    probe: Probe,
+}
+
+impl ApiServer {
+    pub fn spawn(options: ServerOptions<'_>) -> Result<ApiServer, ServerError> {
+        let address = choose_port()?;
+        let files = Files::create(options.directory.clone(), address, options.users)?;
+        let authority = TlsFiles { ca: files.path(TlsFiles::CA), identity: None };
+        let authority = Credentials::load(authority).map_err(io::Error::other)?;
+        let probe = Probe { address, authority, token: files.own_token.clone() };
+
+        let mut command = Command::new(spawn::program("kvsupd").map_err(io::Error::other)?);
+        command.arg("--reap").arg(options.program).args(flags(&options, &files, address));
+        // Collecting garbage less often saves a fifth of the start's CPU time.
+        command.env("GOGC", "400");
+        let reaper = Process::of_child(spawn::detached_with_stdout(command, &files.log())?)?;
+        Ok(ApiServer { reaper, exit: OnceCell::new(), files, probe })
+    }
+
+    /// Waits until the server has finished its own writes. Must run on a `LocalSet`.
+    pub async fn wait_until_ready(&self) -> Result<(), ServerError> {
+        let ready = async {
+            for path in ["/readyz", LAST_OBJECT] {
+                while !self.probe.succeeds(path).await {
+                    sleep(POLL_INTERVAL).await;
+                }
+            }
+        };
+        tokio::select! {
+            ready = timeout(START_TIMEOUT, ready) => {
+                ready.map_err(|_| ServerError::NotReady { log: self.last_lines() })
+            }
+            exited = self.exited() => Err(exited),
+        }
+    }
+
+    /// Waits until the server exits.
+    pub async fn exited(&self) -> ServerError {
+        let wait = async || self.reaper.ended().await.unwrap_or(Exit::Unknown);
+        let exit = *self.exit.get_or_init(wait).await;
+        ServerError::Exited { exit, log: self.last_lines() }
+    }
+
+    /// Fails if the server has exited, or is about to.
+    pub async fn check(&self) -> Result<(), ServerError> {
+        // The other checks of `/readyz` depend on the store, which may have a fault.
+        if self.probe.succeeds("/readyz/shutdown").await {
+            return Ok(());
+        }
+        let exited = timeout(EXIT_TIMEOUT, self.exited()).await;
+        Err(exited.unwrap_or_else(|_| ServerError::Unresponsive { log: self.last_lines() }))
+    }
+
+    /// Returns the environment in which a program reaches this server as `user`, and no other.
+    pub fn variables(&self, user: &str) -> Vec<(&'static str, OsString)> {
+        vec![
+            ("KUBECONFIG", self.files.kubeconfig(user).into()),
+            // kubectl would write below the user's home directory.
+            ("KUBECACHEDIR", self.files.path("cache").into()),
+            // envtest would start a server of its own.
+            ("USE_EXISTING_CLUSTER", "true".into()),
+            // Inside a pod, clients would prefer the cluster that runs the pod.
+            ("KUBERNETES_SERVICE_HOST", OsString::new()),
+            ("KUBERNETES_MASTER", OsString::new()),
+        ]
+    }
+
+    pub fn audit_log(&self) -> PathBuf {
+        self.files.audit_log()
+    }
+
+    /// Returns when the server's process is gone.
+    pub async fn stop(self) {
+        self.kill();
+        self.exited().await;
+    }
+
+    /// Skips the orderly shutdown, which takes seconds and saves nothing that is needed later.
+    fn kill(&self) {
+        // Both fail only if the processes have already ended.
+        let _ = reaper::signal_command(&self.reaper, Signal::Kill);
+        let _ = self.reaper.send(Signal::Terminate);
+    }
+
+    fn last_lines(&self) -> String {
+        spawn::last_lines(&self.files.log(), SHOWN_LINES)
+    }
+}
+
+impl Drop for ApiServer {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+fn flags(options: &ServerOptions<'_>, files: &Files, address: SocketAddr) -> Vec<OsString> {
+    let mut flags = Vec::from(FIXED_FLAGS.map(OsString::from));
+    let mut add = |name: &str, value: OsString| flags.extend([name.into(), value]);
+    add("--bind-address", address.ip().to_string().into());
+    add("--advertise-address", address.ip().to_string().into());
+    add("--secure-port", address.port().to_string().into());
+    add("--cert-dir", files.directory.clone().into());
+    add("--tls-cert-file", files.path(TlsFiles::CERTIFICATE).into());
+    add("--tls-private-key-file", files.path(TlsFiles::KEY).into());
+    add("--service-account-key-file", files.path(TlsFiles::CERTIFICATE).into());
+    add("--service-account-signing-key-file", files.path(TlsFiles::KEY).into());
+    add("--token-auth-file", files.path(TOKENS).into());
+    add("--etcd-servers", options.store_urls.join(",").into());
+    if let Some(TlsFiles { ca, identity }) = options.store_tls {
+        add("--etcd-cafile", ca.into());
+        if let Some((certificate, key)) = identity {
+            add("--etcd-certfile", certificate.into());
+            add("--etcd-keyfile", key.into());
+        }
+    }
+    if options.has_audit_log {
+        add("--audit-policy-file", files.path(AUDIT_POLICY).into());
+        add("--audit-log-path", files.audit_log().into());
+        add("--audit-log-maxsize", crate::audit::MAX_MEGABYTES.to_string().into());
+        add("--audit-log-maxbackup", "1".into());
+    }
+    flags
+}

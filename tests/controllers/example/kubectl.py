@@ -1,0 +1,34 @@
+"""What the tests need of kubectl."""
+
+import json
+import subprocess
+import time
+from pathlib import Path
+
+
+def kubectl(*arguments, stdin=None):
+    command = ["kubectl", *arguments]
+    return subprocess.run(
+        command, input=stdin, stdout=subprocess.PIPE, text=True, check=True
+    ).stdout
+
+
+def apply(version, kind, name, **fields):
+    manifest = {"apiVersion": version, "kind": kind, "metadata": {"name": name}, **fields}
+    kubectl("apply", "--server-side", "--validate=false", "-f", "-", stdin=json.dumps(manifest))
+
+
+def define_websites():
+    kubectl("create", "--validate=false", "-f", Path(__file__).with_name("websites.yaml"))
+    eventually(lambda: "Established" in kubectl("get", "crd", "-o", "json"))
+
+
+def objects(resource):
+    return json.loads(kubectl("get", resource, "-o", "json"))["items"]
+
+
+def eventually(condition, seconds=20):
+    deadline = time.monotonic() + seconds
+    while not condition():
+        assert time.monotonic() < deadline, f"not true after {seconds} s"
+        time.sleep(0.2)
