@@ -14,8 +14,8 @@ REPLICA_SET = (
 
 
 def chaos_test(controller, test, *options):
-    service = f"--service=operator={controller}"
-    command = ["kvctl", "chaos", "test", "--kubernetes", "-o", "json", service, *options]
+    options = [f"--service=operator={controller}", "--setup=example/define-websites.sh", *options]
+    command = ["kvctl", "chaos", "test", "--kubernetes", "-o", "json", *options]
     return json.loads(subprocess.run([*command, "--", *test], stdout=subprocess.PIPE).stdout)
 
 
@@ -29,7 +29,7 @@ def test_example_has_a_duplicate_that_its_correction_avoids():
 
 
 def test_a_duplicate_is_a_finding_even_if_the_test_does_not_look():
-    steps = "import test_websites as t; t.define_websites(); t.create_and_update()"
+    steps = "import test_websites as t; t.create_and_update()"
     found = chaos_test(
         f"{KOPF} example/websites.py",
         ["python", "-c", steps],

@@ -8,13 +8,12 @@ use crate::variables::{endpoints, tls_files, urls};
 use kvraft_config::retention::Retention;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_control::{ClusterStatus, named_clients};
-use kvraft_etcd_client::{Client, Options, pb};
+use kvraft_etcd_client::{Client, Options};
 use kvraft_kube_apiserver::{
-    ApiServer, BootstrapObjects, CLIENT, REGISTRY, ServerError, ServerOptions, find_program,
+    ApiServer, BootstrapObjects, CLIENT, ServerError, ServerOptions, find_program,
 };
 use kvraft_net::tls::cluster_credentials;
 use kvraft_supervisor::launch;
-use kvraft_types::Revision;
 
 const HOW_TO_GET: [&str; 3] = [
     "install it with conda: conda install -c conda-forge kubernetes-server",
@@ -36,13 +35,6 @@ pub struct Launcher {
     bootstrap: OnceCell<BootstrapObjects>,
 }
 
-/// Server that is ready.
-pub struct Started {
-    pub server: ApiServer,
-    /// First revision after the writes of its start.
-    pub first_revision: Revision,
-}
-
 impl Launcher {
     pub fn without_audit() -> Result<Launcher, Failure> {
         let program = find_program().map_err(|error| {
@@ -61,7 +53,7 @@ impl Launcher {
         directory: &ClusterDirectory,
         status: &ClusterStatus,
         users: &[&str],
-    ) -> Result<Started, Failure> {
+    ) -> Result<ApiServer, Failure> {
         let tls = tls_files(status)?;
         let credentials = cluster_credentials(directory)?;
         let store_urls = endpoints(status, tls.is_some());
@@ -86,9 +78,7 @@ impl Launcher {
             let objects = BootstrapObjects::read(&store).await?;
             self.bootstrap.get_or_init(|| objects);
         }
-        let any_read = pb::RangeRequest { key: REGISTRY.into(), ..Default::default() };
-        let revision = store.range(any_read).await?.header.map_or(0, |header| header.revision);
-        Ok(Started { server, first_revision: Revision(revision.unsigned_abs() + 1) })
+        Ok(server)
     }
 }
 

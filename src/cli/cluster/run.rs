@@ -84,8 +84,8 @@ pub async fn run(global: &Global, command: Run) -> CommandResult {
             let status = cluster.start(config.nodes, command.timeout).await?;
             let Some(launcher) = &launcher else { return Ok((status, None)) };
             let _progress = Progress::spinner("starting the API server");
-            let started = launcher.start(&cluster.directory, &status, &[ADMIN]).await?;
-            Ok::<_, Failure>((status, Some(started.server)))
+            let server = launcher.start(&cluster.directory, &status, &[ADMIN]).await?;
+            Ok::<_, Failure>((status, Some(server)))
         };
         let (status, server) = tokio::select! {
             started = start => started?,

@@ -11,7 +11,7 @@ use tonic::body::Body;
 /// Sender of the frames of a body. An error breaks the body.
 pub type Output = mpsc::Sender<Result<Frame<Bytes>, Status>>;
 
-/// Returns the frames of a body, except for empty ones. A peer may end its stream with such a frame.
+/// Returns the frames of a body, except for empty ones. A peer may end its stream with one of them.
 /// Its copy would not end the stream, and h2 takes a hundred of those for an attack.
 pub fn frames_of(body: Body) -> impl Stream<Item = Result<Frame<Bytes>, Status>> {
     let is_empty = |frame: &Frame<Bytes>| frame.data_ref().is_some_and(Bytes::is_empty);

@@ -3,7 +3,6 @@
 import json
 import subprocess
 import time
-from pathlib import Path
 
 
 def kubectl(*arguments, stdin=None):
@@ -16,11 +15,6 @@ def kubectl(*arguments, stdin=None):
 def apply(version, kind, name, **fields):
     manifest = {"apiVersion": version, "kind": kind, "metadata": {"name": name}, **fields}
     kubectl("apply", "--server-side", "--validate=false", "-f", "-", stdin=json.dumps(manifest))
-
-
-def define_websites():
-    kubectl("create", "--validate=false", "-f", Path(__file__).with_name("websites.yaml"))
-    eventually(lambda: "Established" in kubectl("get", "crd", "-o", "json"))
 
 
 def objects(resource):

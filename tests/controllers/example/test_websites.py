@@ -1,6 +1,6 @@
 """An ordinary test of the operator. It knows nothing about faults."""
 
-from kubectl import apply, define_websites, eventually, objects
+from kubectl import apply, eventually, objects
 
 
 def is_reconciled():
@@ -16,6 +16,5 @@ def create_and_update():
 
 
 def test_a_website_has_one_secret():
-    define_websites()
     create_and_update()
     assert len(objects("secrets")) == 1

@@ -3,13 +3,12 @@
 import os
 from pathlib import Path
 
-from kubectl import apply, define_websites, eventually
+from kubectl import apply, eventually
 
 HANDLERS = Path(os.environ["KVRAFT_HOME"], "handlers")
 
 
 def test_one_creation_and_one_update():
-    define_websites()
     apply("example.com/v1", "Website", "web", spec={"image": "nginx:1"})
     eventually(HANDLERS.exists)
     apply("example.com/v1", "Website", "web", spec={"image": "nginx:2"})

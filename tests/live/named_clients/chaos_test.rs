@@ -49,6 +49,16 @@ fn a_failure_is_reduced_saved_and_reported() {
 }
 
 #[test]
+fn the_setup_comes_first_and_its_failure_is_shown() {
+    let home = Home::new();
+    let arguments = |setup| ["chaos", "test", "-n", "1", "--setup", setup, "--", "false"];
+    let error = home.fails(1, &arguments("kvctl put a 1 && kvctl get a -o json && exit 3"));
+    assert!(error.contains("--setup failed with exit code 3") && error.contains('}'), "{error}");
+    let output = home.run(&arguments("true"));
+    assert!(output.out.contains("Without any fault, the command failed"), "{}", output.out);
+}
+
+#[test]
 fn a_run_that_tests_nothing_is_no_pass() {
     let home = Home::new();
     let step = "[[step]]\ndo = 'client lose-response app --key typo'";

@@ -59,6 +59,10 @@ pub struct Test {
           help_heading = PROGRAM)]
     pub services: Vec<ServiceOption>,
 
+    /// Shell command to run first, before the services and without faults
+    #[arg(long, value_name = "COMMAND", help_heading = PROGRAM)]
+    pub setup: Option<String>,
+
     /// Shell command to run last, when the faults have ended and the services still run
     #[arg(long, value_name = "COMMAND", help_heading = PROGRAM)]
     pub final_check: Option<String>,
@@ -194,6 +198,12 @@ impl Test {
         Ok(())
     }
 
+    /// Returns true if a command that stops at an injected error does not fail the test. Beneath an
+    /// API server, a fault for a service can hit the command, which is not the program under test.
+    pub fn allows_giving_up(&self) -> bool {
+        self.allow_giving_up || (self.cluster.kubernetes && !self.services.is_empty())
+    }
+
     /// Returns the command that runs the saved scenario with the same program and cluster.
     pub fn repeat_command(&self, scenario: PathBuf) -> String {
         let mut words: Vec<OsString> = vec!["--scenario".into(), scenario.into()];
@@ -207,6 +217,7 @@ impl Test {
                 format!("{}={port}", client.as_ref().unwrap_or(&self.client)).into(),
             );
         }
+        self.setup.iter().for_each(|command| option("--setup", command.into()));
         self.final_check.iter().for_each(|command| option("--final-check", command.into()));
         if self.client != "app" {
             option("--client", (&self.client).into());

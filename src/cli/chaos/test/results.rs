@@ -164,7 +164,7 @@ impl<'t> Results<'t> {
     ) -> Result<(), Failure> {
         let has_faults = !scenario.steps.is_empty();
         let kind = classify(&run).filter(|_| has_faults);
-        let is_allowed = kind == Some(FailureKind::GaveUp) && self.test.allow_giving_up;
+        let is_allowed = kind == Some(FailureKind::GaveUp) && self.test.allows_giving_up();
         let outcome = run.outcome();
         self.runs.push(json!({
             "name": name, "outcome": outcome, "failure": kind, "exit_code": run.exit_code,

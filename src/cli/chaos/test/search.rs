@@ -175,7 +175,8 @@ impl Search<'_, '_, '_> {
         run: RunRecord,
     ) -> Result<Next, Failure> {
         let test = self.session.setup.test;
-        let kind = classify(&run).filter(|it| *it != FailureKind::GaveUp || !test.allow_giving_up);
+        let kind =
+            classify(&run).filter(|it| *it != FailureKind::GaveUp || !test.allows_giving_up());
         let is_most_serious = kind > self.results.failure();
         let differs = run.exit_code == Some(0) && self.end_state.compare(&run).is_some();
         if differs && !self.has_control && !self.control().await? {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::unix::pipe;
 use tokio::task::{JoinHandle, spawn_local};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::record::RunRecord;
 use kvraft_process::spawn::program;
@@ -30,6 +30,18 @@ pub struct Program {
 }
 
 impl Program {
+    /// Runs the program alone, for at most `limit`. Returns its exit code and its output. Must run
+    /// on a `LocalSet`.
+    pub async fn run(&self, limit: Duration) -> io::Result<RunRecord> {
+        let record = Rc::new(RefCell::new(RunRecord::default()));
+        let began = Instant::now();
+        let mut running = self.start(None, &record)?;
+        let exit_code = timeout(limit, running.ended()).await.ok().transpose()?;
+        let lasted = began.elapsed();
+        running.stop().await?;
+        Ok(RunRecord { exit_code, lasted, ..record.take() })
+    }
+
     /// Starts the program under a [reaper]. Its lines go to `record`, with the name of the service
     /// if it is one. Must run on a `LocalSet`.
     pub(super) fn start(

@@ -1,6 +1,7 @@
 //! One run of a program on a fresh cluster.
 
 use std::cell::RefCell;
+use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -49,8 +50,6 @@ pub struct Kubernetes {
     /// User of the command and of the final check.
     pub command_user: String,
     pub audit_log: PathBuf,
-    /// First revision after the writes of the server's start.
-    pub first_revision: Revision,
 }
 
 impl Application {
@@ -86,6 +85,11 @@ pub async fn run(
     let endpoints = cluster.status.nodes.iter().filter_map(|node| Some(node.grpc?.to_string()));
     let store = Client::with_tls(endpoints, Options::default(), cluster.credentials.tls.as_ref());
     let store = store.map_err(TrialError::NotNow)?;
+    // The writes of an API server's start, and of the setup, are no part of the run.
+    let first_revision = match application.kubernetes {
+        Some(_) => store_changes::next_revision(&store).await.map_err(io::Error::other)?,
+        None => Revision(1),
+    };
     let clock = HistoryHandle::start(1, None);
     let mut faults =
         ScenarioFaults::start(scenario, &cluster.supervisor, true, None, &clock).await?;
@@ -98,10 +102,8 @@ pub async fn run(
     let began = Instant::now();
     let mut record = RunRecord { began_micros: unix_micros(), ..RunRecord::default() };
     let mut watcher = JoinSet::new();
-    let mut first_revision = Revision(1);
     if let Some(kubernetes) = &application.kubernetes {
         record.kubernetes = Some(KubernetesRecord::new(&kubernetes.command_user));
-        first_revision = kubernetes.first_revision;
         if compacts_a_watch(scenario) {
             watcher.spawn_local(store_changes::keep_writing(store.clone()));
         }
@@ -218,6 +220,7 @@ impl Load for ApplicationLoad<'_> {
             self.application.kubernetes.as_ref().zip(record.kubernetes.as_mut())
         {
             seen.requests = audit::read(&setup.audit_log)?;
+            seen.requests.retain(|request| request.began_micros >= record.began_micros);
             record.clients = seen.users();
         }
         Ok(named.client_faults)

@@ -12,7 +12,9 @@ use super::kubernetes::resource::Resource;
 use super::record::{Change, RunRecord};
 use crate::program_link::ProgramLink;
 use kvraft_control::call_record::{recorded_text, unix_micros};
-use kvraft_etcd_client::{Client, Event, WatchError, WatchOptions, WatchResponse, is_delete, pb};
+use kvraft_etcd_client::{
+    Client, Error, Event, WatchError, WatchOptions, WatchResponse, is_delete, pb,
+};
 use kvraft_types::Revision;
 
 const MAX_CHANGES: usize = 200_000;
@@ -23,6 +25,13 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 const BACKGROUND_KEY: &str = "/kvraft/background-write";
 const BACKGROUND_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Returns the revision of the next write.
+pub async fn next_revision(store: &Client) -> Result<Revision, Error> {
+    let any_read = pb::RangeRequest { key: BACKGROUND_KEY.into(), ..Default::default() };
+    let revision = store.range(any_read).await?.header.map_or(0, |header| header.revision);
+    Ok(Revision(revision.unsigned_abs() + 1))
+}
 
 /// Adds all changes from revision `first` on to the record.
 pub async fn collect(
