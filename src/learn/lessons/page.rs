@@ -9,8 +9,8 @@ macro_rules! files {
 }
 
 const MODULES: &[(&str, &str)] = files! {
-    "learn.js" "backend.js" "catalog.js" "cluster.js" "editor.js" "elements.js" "moves.js"
-    "player.js" "run.js" "sequence.js" "story.js"
+    "learn.js" "backend.js" "catalog.js" "clients.js" "cluster.js" "editor.js" "elements.js"
+    "moves.js" "player.js" "run.js" "saved_moves.js" "sequence.js" "story.js"
 };
 
 const MODULES_OF_THE_CONSOLE: [&str; 3] = ["dom.js", "net.js", "theme.js"];

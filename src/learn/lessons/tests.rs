@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::{env, fs};
 
-use kvraft_stepper::{Frame, Run};
+use kvraft_stepper::{Frame, Interpreter, Run};
+use kvraft_types::Random;
 
 use crate::source::run_script;
 use crate::{Source, catalog, export, page, transcript};
@@ -57,6 +58,79 @@ fn every_step_of_every_script_is_explained_and_can_be_repeated() {
     }
     for chapter in chapters {
         assert!(page::file(&format!("chapters/{chapter}")).is_some(), "{chapter}");
+    }
+}
+
+fn random_move(random: &mut Random, nodes: u64) -> String {
+    let [a, b] = [(); 2].map(|()| 1 + random.below(nodes));
+    match random.below(16) {
+        0..5 => format!("deliver {a} {b}"),
+        5 | 6 => format!("campaign {a}"),
+        7 | 8 => format!("propose {a} x+=1"),
+        9 => format!("read {a}"),
+        10 => format!("retry {a}"),
+        11 => format!("timeout {a}"),
+        12 => format!("restart {a}"),
+        13 => format!("drop {a} {b}"),
+        14 => "heal".to_owned(),
+        _ => "deliver".to_owned(),
+    }
+}
+
+/// Returns the first of the random moves from this state that breaks a property.
+fn break_from(start: &Interpreter, random: &mut Random, nodes: u64) -> Option<String> {
+    let mut interpreter = start.clone();
+    (0..25).find_map(|_| {
+        let line = format!("quietly {}", random_move(random, nodes));
+        let outcome = interpreter.execute(&line).ok()?;
+        outcome.has_unexpected_violation.then_some(outcome.trace)
+    })
+}
+
+#[test]
+fn no_moves_from_any_step_break_a_property_while_all_rules_are_on() {
+    let mut random = Random::from_seed(1);
+    for (name, run) in runs(&["lesson"]) {
+        let mut interpreter = Interpreter::default();
+        let (mut is_correct, mut nodes) = (true, 0);
+        for (step, frame) in run.frames.iter().enumerate() {
+            interpreter.execute(&frame.command).unwrap();
+            if let Some(cluster) = &frame.cluster {
+                (is_correct, nodes) = (cluster.rule_off.is_none(), frame.nodes.len() as u64);
+            }
+            is_correct &= !frame.command.starts_with("lie");
+            // Only a given start can be a state that Raft does not reach.
+            let attempts = if frame.command.contains("logs=") { 200 } else { 1 };
+            for _ in (0..attempts).filter(|_| is_correct) {
+                let broken = break_from(&interpreter, &mut random, nodes);
+                assert_eq!(broken, None, "{name}, step {step}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_challenge_that_asks_for_a_lost_write_is_not_solved_without_one() {
+    let opening = catalog::text("two-majorities").unwrap().split("\n# Find").next().unwrap();
+    let moves = "partition 1,2\nmember 3 promote 4 promote 5\nquietly deliver; campaign 1\n\
+                 quietly deliver\nquietly deliver\nquietly run 100";
+    let run = run_script("", format!("{opening}\n{moves}").as_bytes()).unwrap();
+    assert!(run.unexpected_violation.is_some() && run.comparison.is_none());
+}
+
+#[test]
+fn each_lesson_introduces_the_properties_that_it_is_the_first_to_show() {
+    let mut known = BTreeSet::new();
+    for (name, run) in runs(&["lesson"]) {
+        let notes = run.frames.iter().flat_map(|frame| &frame.note).chain(&run.conclusion);
+        let text = String::from_iter(notes.cloned());
+        let clusters = run.frames.iter().filter_map(|frame| frame.cluster.as_ref());
+        for (property, _) in clusters.flat_map(|cluster| &cluster.properties) {
+            let is_new = known.insert(property.name());
+            assert!(!is_new || text.contains(property.name()), "{name}: {}", property.name());
+        }
+        let mut sentences = run.frames.iter().flat_map(|frame| &frame.sentences);
+        assert_eq!(sentences.any(|it| it.text.contains("would vote")), name == "pre-vote");
     }
 }
 

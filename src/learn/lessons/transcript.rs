@@ -55,7 +55,7 @@ fn node(node: &NodeView) -> String {
     let snapshot = (discarded.0 > 0).then(|| format!("(snapshot of {discarded})"));
     let terms = node.log.iter().map(|(term, _)| term.to_string());
     let log = snapshot.into_iter().chain(terms).collect::<Vec<_>>().join(" ");
-    format!(
-        "{INDENT}node {id}  {role:13}  term {term}  vote {vote}  commit {commit}  log [{log}]\n"
-    )
+    let values = String::from_iter(node.values.iter().map(|value| format!("  {value}")));
+    let state = format!("term {term}  vote {vote}  commit {commit}  log [{log}]{values}");
+    format!("{INDENT}node {id}  {role:13}  {state}\n")
 }

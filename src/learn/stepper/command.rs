@@ -7,15 +7,18 @@ use kvraft_consensus::MembershipChange;
 use kvraft_known_bugs::Bug;
 use kvraft_types::{NodeId, Term};
 
-use crate::group::{Setup, TICK_MILLIS};
+use crate::group::TICK_MILLIS;
 use crate::limits;
+use crate::machine::is_assignment;
 use crate::network::Selection;
 use crate::properties::Property;
+use crate::setup::Setup;
 
 /// Form and effect of each command.
 pub const COMMANDS: &[(&str, &str)] = &[
     ("cluster SIZE [OPTION=VALUE...]", "starts a new cluster"),
-    ("propose NODE WRITE...", "sends a client's writes, such as x=1"),
+    ("propose NODE WRITE...", "sends a client's writes, such as x=1 or x+=1"),
+    ("retry NODE [CLIENT]", "sends the write of that client again, or of the latest one"),
     ("read NODE", "sends a client's read"),
     ("deliver [FROM TO [nth=N]]", "delivers a link's messages, or all until none is left"),
     ("drop [FROM TO [nth=N]]", "loses messages"),
@@ -49,16 +52,20 @@ pub const COMMANDS: &[(&str, &str)] = &[
 ];
 
 const CLUSTER_OPTIONS: &str = "bug=NAME, logs=2,2|2|3, disks=by-hand, reads=by-lease, \
-    keep=ENTRIES, chunk=BYTES, core=simplex";
+    pre-vote=off, keep=ENTRIES, chunk=BYTES, show=PROPERTY,..., core=simplex";
 
 /// Highest term and other number in an option.
 const MAX_OPTION: u64 = 1000;
 
+/// Words of one command. They are parsed when it runs, because a word such as `leader` depends on
+/// the commands before it.
+pub type Words = Vec<String>;
+
 pub enum Line {
     Cluster(Cluster),
     Challenge(Property),
-    Quietly(Vec<Command>),
-    Command(Command),
+    Quietly(Vec<Words>),
+    Command(Words),
 }
 
 #[derive(Default)]
@@ -68,6 +75,8 @@ pub struct Cluster {
     pub logs: Vec<Vec<Term>>,
     pub bug: Option<Bug>,
     pub is_simplex: bool,
+    /// Properties that the page lists. `None` for all.
+    pub shown: Option<Vec<Property>>,
 }
 
 pub enum Command {
@@ -88,6 +97,7 @@ pub enum Command {
 
 pub enum NodeAction {
     Propose(Vec<String>),
+    Retry(Option<String>),
     Read,
     Timeout,
     Campaign,
@@ -110,20 +120,66 @@ pub enum Tampering {
 
 impl Line {
     pub fn parse(text: &str) -> Result<Line, String> {
-        let words = shlex::split(text).ok_or("a quote is not closed")?;
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        Ok(match &words[..] {
+        let split = |text| shlex::split(text).ok_or("a quote is not closed");
+        let mut commands = split_at_semicolons(text).map(split).collect::<Result<Vec<_>, _>>()?;
+        commands.retain(|words| !words.is_empty());
+        let first = commands.first().ok_or("a command is missing")?;
+        Ok(match &Vec::from_iter(first.iter().map(String::as_str))[..] {
+            ["quietly", _, ..] => {
+                commands[0].remove(0);
+                Line::Quietly(commands)
+            }
+            _ if commands.len() > 1 => {
+                return Err("a line has one command; begin it with `quietly` to run several".into());
+            }
             ["cluster", size, options @ ..] => Line::Cluster(cluster(size, options)?),
             ["challenge", name] => Line::Challenge(property(name)?),
-            ["quietly", rest @ ..] if !rest.is_empty() => {
-                let commands = rest.split_inclusive(|word| word.ends_with(';')).map(|words| {
-                    let words = words.iter().map(|word| word.trim_end_matches(';'));
-                    command(&words.filter(|word| !word.is_empty()).collect::<Vec<_>>())
-                });
-                Line::Quietly(commands.collect::<Result<_, _>>()?)
-            }
-            words => Line::Command(command(words)?),
+            _ => Line::Command(commands.remove(0)),
         })
+    }
+
+    pub fn commands(&self) -> &[Words] {
+        match self {
+            Line::Quietly(commands) => commands,
+            Line::Command(words) => std::slice::from_ref(words),
+            Line::Cluster(_) | Line::Challenge(_) => &[],
+        }
+    }
+
+    /// Refuses a write that is probably a typing error. A file may still contain one.
+    pub fn check_typed(&self) -> Result<(), String> {
+        let proposals = self.commands().iter().filter(|words| words[0] == "propose");
+        match proposals.flat_map(|words| words.iter().skip(2)).find(|it| !is_assignment(it)) {
+            Some(word) => Err(format!("`{word:.40}` is not a write; type one like x=1 or x+=1")),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Splits a line at each semicolon that is neither quoted nor part of a comment.
+fn split_at_semicolons(line: &str) -> impl Iterator<Item = &str> {
+    let mut quote = None;
+    let mut previous = ' ';
+    let mut is_escaped = false;
+    let mut is_comment = false;
+    line.split(move |character: char| {
+        let is_plain = quote.is_none() && !is_escaped && !is_comment;
+        let was_escaped = std::mem::take(&mut is_escaped);
+        match character {
+            '\\' if !was_escaped && quote != Some('\'') => is_escaped = true,
+            '\'' | '"' if is_plain => quote = Some(character),
+            '#' if is_plain && (previous.is_whitespace() || previous == ';') => is_comment = true,
+            _ if !was_escaped && quote == Some(character) => quote = None,
+            _ => {}
+        }
+        previous = character;
+        is_plain && character == ';'
+    })
+}
+
+impl Command {
+    pub fn parse(words: &[String]) -> Result<Command, String> {
+        command(&Vec::from_iter(words.iter().map(String::as_str)))
     }
 }
 
@@ -178,6 +234,7 @@ fn node_action(name: &str, arguments: &[&str]) -> Result<NodeAction, String> {
         ("propose", [_, ..]) => {
             NodeAction::Propose(arguments.iter().map(|it| write(it)).collect::<Result<_, _>>()?)
         }
+        ("retry", [] | [_]) => NodeAction::Retry(arguments.first().map(ToString::to_string)),
         ("read", []) => NodeAction::Read,
         ("timeout", []) => NodeAction::Timeout,
         ("campaign", []) => NodeAction::Campaign,
@@ -259,6 +316,11 @@ fn cluster(size: &str, options: &[&str]) -> Result<Cluster, String> {
             ("logs", all) => cluster.logs = all.split('|').map(terms).collect::<Result<_, _>>()?,
             ("disks", "by-hand") => setup.manual_disks = true,
             ("reads", "by-lease") => setup.leases = true,
+            ("pre-vote", "off") => setup.skips_pre_vote = true,
+            ("show", "none") => cluster.shown = Some(Vec::new()),
+            ("show", names) => {
+                cluster.shown = Some(names.split(',').map(property).collect::<Result<_, _>>()?);
+            }
             ("keep", count) => setup.keep_entries = number(count, "a number", 0..=MAX_OPTION)?,
             ("chunk", size) => setup.chunk = Some(number(size, "a size", 1..=MAX_OPTION)? as usize),
             ("core", name @ ("raft" | "simplex")) => cluster.is_simplex = name == "simplex",
@@ -268,8 +330,11 @@ fn cluster(size: &str, options: &[&str]) -> Result<Cluster, String> {
     if cluster.logs.len() as u64 > size {
         return Err(format!("{size} nodes have at most {size} logs"));
     }
-    if cluster.is_simplex && (options.len() > 1 || size < 4) {
-        return Err("core=simplex needs at least 4 nodes, and takes no other option".to_owned());
+    let of_cores = options.iter().filter(|option| !option.starts_with("show=")).count();
+    if cluster.is_simplex && (of_cores > 1 || size < 4) {
+        return Err(
+            "core=simplex needs at least 4 nodes, and takes only the option show".to_owned()
+        );
     }
     Ok(cluster)
 }

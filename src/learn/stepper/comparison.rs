@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kvraft_types::{LogIndex, NodeId};
 use serde::Serialize;
 
-use crate::frame::{Frame, NodeView};
+use crate::frame::{ClientView, Frame, NodeView};
 use crate::interpreter::Interpreter;
 
 #[derive(Debug, Serialize)]
@@ -20,6 +20,7 @@ pub struct Comparison {
 #[derive(Default, PartialEq)]
 struct Picture {
     nodes: BTreeMap<NodeId, NodeView>,
+    clients: BTreeMap<String, ClientView>,
     in_flight: usize,
     /// Highest commit index so far. A crash hides it, but clients have relied on it.
     commit: LogIndex,
@@ -32,6 +33,8 @@ impl Picture {
             self.commit = self.commit.max(node.commit);
             self.nodes.insert(node.id, NodeView { timer: None, is_writing: false, ..node.clone() });
         }
+        self.clients
+            .extend(frame.clients.iter().map(|client| (client.name.clone(), client.clone())));
         self.in_flight = frame.in_flight.len();
         self.is_broken |= !frame.violations.is_empty();
     }

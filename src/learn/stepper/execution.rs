@@ -6,11 +6,12 @@ use bytes::Bytes;
 use kvraft_consensus::FaultModel;
 use kvraft_types::NodeId;
 
-use crate::command::{Command, NodeAction, Tampering};
+use crate::command::{Command, NodeAction, Tampering, Words};
 use crate::frame::{Frame, Sentence, node_list};
 use crate::group::{Group, TICK_MILLIS};
 use crate::limits;
 use crate::network::{Envelope, Selection};
+use crate::shorthand::expand;
 use crate::stepped_core::SteppedCore;
 
 /// Longest time that `next` waits for a timer.
@@ -29,29 +30,43 @@ pub struct Usage {
 pub struct Execution<'a, C: SteppedCore> {
     group: &'a mut Group<C>,
     usage: &'a mut Usage,
-    line: &'a str,
+    /// Line that repeats this one, whichever nodes lead by then.
+    line: String,
     frames: Vec<Frame>,
     is_quiet: bool,
     old_violations: usize,
 }
 
 impl<'a, C: SteppedCore> Execution<'a, C> {
-    pub fn new(group: &'a mut Group<C>, usage: &'a mut Usage, line: &'a str) -> Self {
+    pub fn new(group: &'a mut Group<C>, usage: &'a mut Usage, line: &str) -> Self {
+        let line = line.to_owned();
         let old_violations = group.checks.violations.len();
         Execution { group, usage, line, frames: Vec::new(), is_quiet: false, old_violations }
     }
 
     /// Returns a frame for each step of the command.
-    pub fn step_by_step(mut self, command: &Command) -> Result<Vec<Frame>, String> {
-        self.execute(command)?;
+    pub fn step_by_step(mut self, words: &Words) -> Result<Vec<Frame>, String> {
+        let expanded = expand(words, self.group.roles())?;
+        if expanded != *words {
+            self.line = join(&expanded);
+        }
+        self.execute(&Command::parse(&expanded)?)?;
         Ok(self.frames)
     }
 
     /// Returns one frame for all commands.
-    pub fn at_once(mut self, commands: &[Command]) -> Result<Frame, String> {
+    pub fn at_once(mut self, commands: &[Words]) -> Result<Frame, String> {
         self.is_quiet = true;
-        commands.iter().try_for_each(|command| self.execute(command))?;
-        let mut frame = self.take_frame(self.line.to_owned())?;
+        let mut expanded = Vec::new();
+        for words in commands {
+            let words = expand(words, self.group.roles())?;
+            self.execute(&Command::parse(&words)?)?;
+            expanded.push(words);
+        }
+        if expanded != commands {
+            self.line = format!("quietly {}", Vec::from_iter(expanded.iter().map(join)).join("; "));
+        }
+        let mut frame = self.take_frame(self.line.clone())?;
         let highest = frame.sentences.iter().map(|it| it.weight).max();
         frame.sentences.retain(|it| Some(it.weight) == highest);
         let omitted = frame.sentences.len().saturating_sub(SUMMARY_SENTENCES);
@@ -103,7 +118,8 @@ impl<'a, C: SteppedCore> Execution<'a, C> {
 
     /// True if this line has broken a property. It then delivers no more, to show that moment.
     fn is_broken(&self) -> bool {
-        self.group.checks.violations.len() > self.old_violations
+        let new = &self.group.checks.violations[self.old_violations..];
+        new.iter().any(|violation| !violation.property.is_consequence())
     }
 
     fn say(&mut self, text: impl Into<String>) {
@@ -113,10 +129,13 @@ impl<'a, C: SteppedCore> Execution<'a, C> {
     fn check_nodes(&self, command: &Command) -> Result<(), String> {
         let known = self.group.node_ids();
         let named = match command {
-            Command::Join(_) | Command::Node(_, NodeAction::Snapshot)
+            Command::Join(_) | Command::Node(_, NodeAction::Snapshot | NodeAction::Retry(_))
                 if C::FAULT_MODEL != FaultModel::Crash =>
             {
-                return Err(format!("scripts for {} have no snapshots or new nodes", C::NAME));
+                return Err(format!(
+                    "scripts for {} have no snapshots, retries or new nodes",
+                    C::NAME
+                ));
             }
             Command::Join(id) if known.contains(id) => {
                 return Err(format!("node {id} exists already; choose another number"));
@@ -165,8 +184,8 @@ impl<'a, C: SteppedCore> Execution<'a, C> {
             }
             Command::Forge(from, to, words) => {
                 let envelope = network.register(*from, *to, C::forge(words)?);
-                let text = C::text(&envelope.message);
-                self.say(format!("A forged message arrives in the name of node {from}: {text}."));
+                let text = C::label(&envelope.message);
+                self.say(format!("A forged message arrives in the name of node {from}: “{text}”."));
                 self.group.receive(envelope);
             }
             Command::Release => {
@@ -187,7 +206,7 @@ impl<'a, C: SteppedCore> Execution<'a, C> {
                 self.say("All links work again.");
             }
         }
-        self.end_step(self.line.to_owned())
+        self.end_step(self.line.clone())
     }
 
     fn act(&mut self, id: NodeId, action: &NodeAction) -> Result<(), String> {
@@ -201,6 +220,7 @@ impl<'a, C: SteppedCore> Execution<'a, C> {
                     self.count_move()?;
                 }
             }
+            NodeAction::Retry(client) => group.retry(id, client.as_deref())?,
             NodeAction::Read => group.read(id),
             NodeAction::Timeout => group.time_out(id),
             NodeAction::Campaign => group.campaign(id),
@@ -208,6 +228,9 @@ impl<'a, C: SteppedCore> Execution<'a, C> {
             NodeAction::Snapshot => group.snapshot(id),
             NodeAction::Change(changes) => group.change(id, changes.clone()),
             NodeAction::Transfer(to) => group.transfer(id, *to),
+            NodeAction::Crash | NodeAction::Persist if group.core(id).is_none() => {
+                group.say(Sentence::detail(None, format!("Node {id} is down already.")));
+            }
             NodeAction::Crash => {
                 group
                     .say(about_disk(&format!("crashes. Its disk keeps {}", group.saved_state(id))));
@@ -338,4 +361,14 @@ impl<'a, C: SteppedCore> Execution<'a, C> {
         self.usage.moves += ticks.unwrap_or(NEXT_TICKS) as usize;
         self.end_wait(ticks.unwrap_or(NEXT_TICKS), ticks.is_some())
     }
+}
+
+/// Returns the words as a line, with quotes only around those that need them.
+fn join(words: &Words) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || "=+-_.,|".contains(c);
+    let quoted = words.iter().map(|word| match word.chars().all(is_plain) && !word.is_empty() {
+        true => word.clone(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    });
+    Vec::from_iter(quoted).join(" ")
 }

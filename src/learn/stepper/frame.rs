@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvraft_consensus::{Entry, Payload};
-use kvraft_sim::format;
 use kvraft_types::{LogIndex, NodeId, Term};
 use serde::Serialize;
 
@@ -24,6 +22,8 @@ pub struct Frame {
     pub sentences: Vec<Sentence>,
     /// Nodes that took part in the step.
     pub nodes: Vec<NodeView>,
+    /// Clients that have sent a request or got an answer in this step.
+    pub clients: Vec<ClientView>,
     pub sent: Vec<MessageView>,
     /// Numbers of the messages that arrived in this step.
     pub delivered: Vec<u64>,
@@ -40,7 +40,7 @@ pub struct ClusterView {
     pub core: &'static str,
     /// The core's word for a term.
     pub term_name: &'static str,
-    /// Each checked property, with its meaning.
+    /// Each property that the lesson has introduced, with its meaning. All others are checked too.
     pub properties: Vec<(Property, &'static str)>,
     /// Rule that a known bug switches off.
     pub rule_off: Option<&'static str>,
@@ -92,11 +92,25 @@ pub struct NodeView {
     /// Term and content of each entry after `discarded`.
     pub log: Vec<(Term, String)>,
     pub commit: LogIndex,
+    /// Values of its state machine, such as `x=1`.
+    pub values: Vec<String>,
     pub durable: LogIndex,
     pub is_writing: bool,
     pub members: String,
     /// A leader's match index and next index for each other member.
     pub progress: BTreeMap<NodeId, (LogIndex, LogIndex)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct ClientView {
+    pub name: String,
+    /// Node that has its latest request.
+    pub node: NodeId,
+    /// `None` for a read.
+    pub write: Option<String>,
+    /// `waiting`, `done`, `failed` or `unknown`.
+    pub state: &'static str,
+    pub answer: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -106,7 +120,7 @@ pub struct MessageView {
     pub to: NodeId,
     /// Short name, for an arrow in a diagram.
     pub label: String,
-    /// Description with all fields.
+    /// What the sender says.
     pub text: String,
     /// True if it has a client's write, about which the sender could lie.
     pub has_write: bool,
@@ -125,12 +139,4 @@ pub fn node_list(ids: impl IntoIterator<Item = NodeId>) -> String {
 /// Formats indexes as "entry 3" or "entries 3–5".
 pub fn entry_range(first: LogIndex, last: LogIndex) -> String {
     if first == last { format!("entry {last}") } else { format!("entries {first}–{last}") }
-}
-
-/// Describes the content of an entry.
-pub fn content(entry: &Entry) -> String {
-    match &entry.payload {
-        Payload::Command(write) => String::from_utf8_lossy(write).into_owned(),
-        other => format::payload(other),
-    }
 }

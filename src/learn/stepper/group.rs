@@ -4,6 +4,7 @@
 //! all cores. It continues after a violation, so that the damage can be seen.
 
 mod effects;
+mod requests;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -12,51 +13,42 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kvraft_consensus::{
-    Config, Configuration, Consensus, Entry, Input, Lease, MembershipChange, Payload, Proposal,
-    SnapshotMetadata, Status,
+    Config, Configuration, Consensus, Entry, Input, Lease, MembershipChange, Payload, Role,
+    SnapshotMetadata, Status, TermAndVote,
 };
-use kvraft_known_bugs::EnabledBug;
 use kvraft_record::panic_message;
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
+use crate::clients::Clients;
 use crate::disk::Disk;
 use crate::frame::Sentence;
 use crate::log::Log;
+use crate::machine::Machine;
 use crate::network::{Envelope, Network};
 use crate::properties::{Checks, Property};
+use crate::setup::Setup;
 use crate::stepped_core::SteppedCore;
 
 pub const TICK_MILLIS: u64 = 10;
 
-/// Settings for the cores of a group.
-#[derive(Clone, Copy, Default)]
-pub struct Setup {
-    /// True if writes are pending until the script completes them.
-    pub manual_disks: bool,
-    /// True if leaders use leases for reads.
-    pub leases: bool,
-    /// Number of entries kept in the log although a snapshot covers them.
-    pub keep_entries: u64,
-    /// Bytes of a snapshot per message; ten by default.
-    pub chunk: Option<usize>,
-    pub bugs: EnabledBug,
-    /// True if the cores' steps are explained. Random tests save that time.
-    pub explains: bool,
-}
-
 /// Cores, their disks, and the messages between them.
 #[derive(Clone)]
-pub struct Group<C: Consensus> {
+pub struct Group<C: SteppedCore> {
     now: Instant,
     setup: Setup,
     nodes: BTreeMap<NodeId, Node<C>>,
     pub network: Network<C::Message>,
     pub checks: Checks,
     /// All snapshots so far, of any node.
-    snapshots: BTreeMap<LogIndex, SnapshotMetadata>,
+    snapshots: BTreeMap<LogIndex, (SnapshotMetadata, Machine)>,
+    clients: Clients,
+    /// Index and term of the entries that the logs had at the start. They set no value.
+    old_entries: BTreeSet<(LogIndex, Term)>,
     last_request: u64,
     trace: String,
     journal: Journal,
+    /// Reasons since the last frame, each with its node.
+    reasons: Vec<(NodeId, C::Reason)>,
 }
 
 #[derive(Clone)]
@@ -64,6 +56,7 @@ struct Node<C: Consensus> {
     /// `None` if the node has crashed.
     core: Option<C>,
     disk: Disk<C::HardState>,
+    machine: Machine,
     /// Messages that wait for a disk write.
     held: Vec<(WriteId, NodeId, C::Message)>,
     /// The core's own votes, which it receives once the effects of its step are carried out.
@@ -85,10 +78,21 @@ impl<C: SteppedCore> Group<C> {
     /// Creates a group of `size` nodes. `logs` gives them existing entries: for each node the terms
     /// of the entries after the first.
     pub fn new(size: u64, setup: Setup, logs: &[Vec<Term>]) -> Group<C> {
-        let (now, nodes, snapshots, last_request, trace, journal) = Default::default();
-        let (network, checks) = (Network::new(), Checks::of(C::PROPERTIES));
-        let mut group =
-            Group { now, setup, nodes, network, checks, snapshots, last_request, trace, journal };
+        let mut group = Group {
+            now: Instant::default(),
+            setup,
+            nodes: BTreeMap::new(),
+            network: Network::new(),
+            checks: Checks::of(C::PROPERTIES),
+            snapshots: BTreeMap::new(),
+            clients: Clients::default(),
+            old_entries: BTreeSet::new(),
+            last_request: 0,
+            trace: String::new(),
+            journal: Journal::default(),
+            reasons: Vec::new(),
+        };
+        let last_election = last_election(size, logs);
         let voters = (1..=size).map(NodeId).collect();
         let members = Payload::Configuration(Configuration { voters, ..Configuration::default() });
         let first = Entry { term: Term(1), index: LogIndex(1), payload: members };
@@ -97,30 +101,36 @@ impl<C: SteppedCore> Group<C> {
             for (&term, index) in logs.get(id as usize - 1).into_iter().flatten().zip(2..) {
                 let payload = Payload::Command(Bytes::from(format!("old{index}-t{term}")));
                 entries.push(Entry { term, index: LogIndex(index), payload });
+                group.old_entries.insert((LogIndex(index), term));
             }
-            group.add(NodeId(id), Log { entries, ..Log::default() });
+            let vote = last_election.get(&NodeId(id)).cloned().unwrap_or_default();
+            let log = Log { entries, ..Log::default() };
+            group.add(
+                NodeId(id),
+                Disk { log, hard_state: C::hard_state_with(vote), ..Disk::default() },
+            );
         }
         // The greetings of a new group tell nothing.
         group.network = Network::new();
         group
     }
 
-    fn add(&mut self, id: NodeId, log: Log) {
-        let (core, held, signed, restarts) = Default::default();
-        let disk = Disk { log, ..Disk::default() };
-        self.nodes.insert(id, Node { core, disk, held, signed, restarts });
+    fn add(&mut self, id: NodeId, disk: Disk<C::HardState>) {
+        let (core, machine, held, signed, restarts) = Default::default();
+        self.nodes.insert(id, Node { core, disk, machine, held, signed, restarts });
         self.check_log_matching(id);
         self.start(id);
     }
 
     /// Adds a node with an empty disk, which waits for messages from a leader.
     pub fn join(&mut self, id: NodeId) {
-        self.add(id, Log::default());
+        self.add(id, Disk::default());
     }
 
     fn start(&mut self, id: NodeId) {
         let (now, Setup { leases, keep_entries, chunk, bugs, .. }) = (self.now, self.setup);
         self.guarded(id, |group| {
+            group.load_snapshot(id, group.nodes[&id].disk.log.snapshot.index);
             let Node { core, disk, restarts, .. } = group.node(id);
             let config = Config {
                 lease: leases.then_some(Lease { clock_error: Duration::from_millis(10) }),
@@ -135,6 +145,12 @@ impl<C: SteppedCore> Group<C> {
                 group.step(id, Input::Elapsed);
             }
         });
+    }
+
+    /// Replaces the state machine of a node with the snapshot of `index`.
+    fn load_snapshot(&mut self, id: NodeId, index: LogIndex) {
+        let machine = self.snapshots.get(&index).map(|(_, machine)| machine.clone());
+        self.node(id).machine = machine.unwrap_or_default();
     }
 
     fn node(&mut self, id: NodeId) -> &mut Node<C> {
@@ -156,7 +172,9 @@ impl<C: SteppedCore> Group<C> {
     }
 
     pub(crate) fn say(&mut self, sentence: Sentence) {
-        self.journal.sentences.push(sentence);
+        if self.setup.explains {
+            self.journal.sentences.push(sentence);
+        }
     }
 
     /// Lets a node work. A failed assertion stops it, as it stops a real node.
@@ -186,17 +204,6 @@ impl<C: SteppedCore> Group<C> {
     fn next_request(&mut self) -> RequestId {
         self.last_request += 1;
         RequestId(self.last_request)
-    }
-
-    pub fn propose(&mut self, id: NodeId, write: &str) {
-        let (ticket, command) = (self.next_request(), Bytes::from(write.to_owned()));
-        self.input(id, Input::Propose(vec![Proposal { ticket, command }]));
-    }
-
-    pub fn read(&mut self, id: NodeId) {
-        let ticket = self.next_request();
-        self.checks.begin_read(ticket);
-        self.input(id, Input::Read { ticket });
     }
 
     pub fn transfer(&mut self, id: NodeId, to: Option<NodeId>) {
@@ -236,7 +243,8 @@ impl<C: SteppedCore> Group<C> {
                 return group.say(Sentence::detail("snapshot", text));
             };
             let mark = SnapshotMetadata { index, term, configuration: log.members_at(index) };
-            let known = group.snapshots.entry(index).or_insert_with(|| mark.clone());
+            let machine = group.nodes[&id].machine.at(index);
+            let (known, _) = group.snapshots.entry(index).or_insert((mark.clone(), machine));
             assert_eq!(*known, mark, "all nodes take the same snapshot");
             group.node(id).disk.snapshots.insert(index, mark);
             group.trace_line(format!("{id} takes a snapshot of {index}/{term}"));
@@ -252,7 +260,8 @@ impl<C: SteppedCore> Group<C> {
 
     pub(crate) fn receive(&mut self, Envelope { number, from, to, message }: Envelope<C::Message>) {
         if self.core(to).is_none() {
-            let text = format!("The message from node {from} is lost: node {to} is down.");
+            let state = if self.nodes.contains_key(&to) { "is down" } else { "has not started" };
+            let text = format!("The message from node {from} is lost: node {to} {state}.");
             return self.say(Sentence::routine(None, text));
         }
         self.journal.delivered.push(number);
@@ -264,7 +273,7 @@ impl<C: SteppedCore> Group<C> {
         self.now = self.now + Duration::from_millis(TICK_MILLIS);
         let mut due = self.node_ids();
         due.retain(|id| self.core(*id).and_then(C::next_deadline).is_some_and(|at| at <= self.now));
-        due.iter().for_each(|id| self.input(*id, Input::Elapsed));
+        due.iter().for_each(|id| self.wake(*id));
         !due.is_empty()
     }
 
@@ -274,6 +283,23 @@ impl<C: SteppedCore> Group<C> {
             return self.say(Sentence::detail(None, format!("Node {id} has no timer running.")));
         };
         self.now = self.now.max(deadline);
+        self.wake(id);
+    }
+
+    /// Tells a node that its deadline has come.
+    fn wake(&mut self, id: NodeId) {
+        let has_timed_out = |core: &C| {
+            let is_due = core.timer().is_some_and(|(_, deadline)| deadline <= self.now);
+            is_due && matches!(core.checkpoint().role, Role::Follower | Role::Candidate)
+        };
+        let term = |group: &Self| group.core(id).map(|core| core.checkpoint().term);
+        if self.setup.skips_pre_vote && self.core(id).is_some_and(has_timed_out) {
+            let old_term = term(self);
+            self.input(id, Input::Campaign);
+            if term(self) != old_term {
+                return;
+            }
+        }
         self.input(id, Input::Elapsed);
     }
 
@@ -294,6 +320,8 @@ impl<C: SteppedCore> Group<C> {
         node.held.clear();
         node.signed.clear();
         node.disk.crash();
+        node.machine = Machine::default();
+        self.abandon_clients(id);
     }
 
     pub fn restart(&mut self, id: NodeId) {
@@ -301,4 +329,27 @@ impl<C: SteppedCore> Group<C> {
         self.node(id).restarts += 1;
         self.start(id);
     }
+}
+
+/// Returns the votes that have elected the leader of the newest entry in `logs`.
+///
+/// No entry of a term exists before a majority has voted in that term. Without those votes, a node
+/// with an older log could win the term again, and create other entries in it.
+fn last_election(size: u64, logs: &[Vec<Term>]) -> BTreeMap<NodeId, TermAndVote> {
+    let last_entry = |id: &NodeId| {
+        let log = logs.get(id.0 as usize - 1).map_or(&[][..], Vec::as_slice);
+        (log.last().copied().unwrap_or(Term(1)), log.len())
+    };
+    let mut nodes = Vec::from_iter((1..=size).rev().map(NodeId));
+    nodes.sort_by_key(last_entry);
+    let Some(&leader) = nodes.last().filter(|id| last_entry(id).0 > Term(1)) else {
+        return BTreeMap::new();
+    };
+    let term = last_entry(&leader).0;
+    // The nodes with the oldest logs had the least reason to refuse.
+    let (followers, others): (Vec<_>, Vec<_>) =
+        nodes.into_iter().partition(|id| last_entry(id).0 == term);
+    let missing = (size as usize / 2 + 1).saturating_sub(followers.len());
+    let voters = followers.into_iter().chain(others.into_iter().take(missing));
+    voters.map(|id| (id, TermAndVote { term, voted_for: Some(leader) })).collect()
 }

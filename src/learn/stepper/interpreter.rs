@@ -4,11 +4,12 @@ use kvraft_consensus::raft::Raft;
 use kvraft_known_bugs::{EnabledBug, describe};
 use kvraft_simplex::Simplex;
 
-use crate::command::{Cluster, Command, Line, Tampering};
+use crate::command::{Cluster, Line};
 use crate::execution::{Execution, Usage};
 use crate::frame::{ClusterView, Frame, Sentence, node_list};
-use crate::group::{Group, Setup};
+use crate::group::Group;
 use crate::properties::Property;
+use crate::setup::Setup;
 use crate::stepped_core::SteppedCore;
 
 #[derive(Clone, Default)]
@@ -64,7 +65,8 @@ impl Interpreter {
             return Err("no property broke; remove `expect-break`, or change the moves".to_owned());
         }
         trace.extend(violations.iter().map(|violation| format!("BROKEN: {violation}\n")));
-        let has_unexpected_violation = !expects_break && !violations.is_empty();
+        let has_unexpected_violation =
+            !expects_break && violations.iter().any(|it| !it.property.is_consequence());
         Ok(Outcome { frames, trace, has_unexpected_violation })
     }
 
@@ -74,7 +76,7 @@ impl Interpreter {
             return Err("a challenge allows no `lie`, `forge`, `cluster` or `challenge`".to_owned());
         }
         match line {
-            Line::Cluster(Cluster { size, setup, logs, bug, is_simplex }) => {
+            Line::Cluster(Cluster { size, setup, logs, bug, is_simplex, .. }) => {
                 self.has_bug = bug.is_some();
                 bug.take_if(|_| self.keeps_all_rules);
                 let bugs = bug.map_or(EnabledBug::none(), EnabledBug::only);
@@ -96,13 +98,8 @@ impl Interpreter {
 
 /// Lies break Raft with all its rules, so they would solve any challenge.
 fn is_allowed_in_challenge(line: &Line) -> bool {
-    let is_honest =
-        |it: &Command| !matches!(it, Command::Forge(..) | Command::Tamper(_, Tampering::Lie(_)));
-    match line {
-        Line::Cluster(_) | Line::Challenge(_) => false,
-        Line::Quietly(commands) => commands.iter().all(is_honest),
-        Line::Command(command) => is_honest(command),
-    }
+    let is_honest = |words: &Vec<String>| !matches!(words[0].as_str(), "forge" | "lie");
+    !matches!(line, Line::Cluster(_) | Line::Challenge(_)) && line.commands().iter().all(is_honest)
 }
 
 /// Returns the frames and the trace of a line.
@@ -122,11 +119,13 @@ fn run<C: SteppedCore>(
             let sentences = vec![Sentence::notable(None, task)];
             vec![Frame { goal: Some(*goal), sentences, ..execution.at_once(&[])? }]
         }
-        Line::Cluster(Cluster { bug, .. }) => {
+        Line::Cluster(Cluster { bug, shown, .. }) => {
+            let is_shown = |it: &&Property| shown.as_ref().is_none_or(|shown| shown.contains(it));
+            let properties = C::PROPERTIES.iter().filter(is_shown);
             let cluster = Some(ClusterView {
                 core: C::NAME,
                 term_name: C::TERM_NAME,
-                properties: C::PROPERTIES.iter().map(|it| (*it, it.meaning())).collect(),
+                properties: properties.map(|it| (*it, it.meaning())).collect(),
                 rule_off: bug.map(|bug| describe(bug).rule),
             });
             let (core, nodes) = (C::NAME, node_list(nodes));

@@ -7,23 +7,28 @@
 //! continue.
 //!
 //! ```text
-//!   script ──► Interpreter ──► Group: cores, disks, network, checks ──► frames
+//!   script ──► Interpreter ──► Group: cores, disks, network, clients, checks ──► frames
 //! ```
 
+mod clients;
 mod command;
 mod comparison;
 mod disk;
+mod entry_text;
 mod execution;
 mod frame;
 mod group;
 mod interpreter;
 pub mod limits;
 pub mod log;
+mod machine;
 mod network;
 mod properties;
 mod raft;
 mod replayer;
 mod script;
+mod setup;
+mod shorthand;
 mod simplex;
 mod stepped_core;
 
@@ -31,9 +36,10 @@ mod stepped_core;
 mod tests;
 
 pub use command::COMMANDS;
-pub use frame::{Frame, NodeView};
-pub use group::{Group, Setup};
+pub use frame::{ClientView, Frame, NodeView};
+pub use group::Group;
 pub use interpreter::{Interpreter, Outcome};
 pub use network::Selection;
 pub use replayer::{Continuation, Replayer};
 pub use script::{Run, Script, ScriptError};
+pub use setup::Setup;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use kvraft_consensus::Entry;
-use kvraft_sim::raft::RaftPrinter;
 use kvraft_types::{LogIndex, NodeId, RequestId, Term};
 use serde::{Serialize, Serializer};
 
+use crate::entry_text::describe;
 use crate::log::Log;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +18,8 @@ pub enum Property {
     LeaderCompleteness,
     StateMachineSafety,
     FreshReads,
+    DurableWrites,
+    AtMostOnce,
     Invariants,
 }
 
@@ -29,6 +31,8 @@ impl Property {
         Property::LeaderCompleteness,
         Property::StateMachineSafety,
         Property::FreshReads,
+        Property::DurableWrites,
+        Property::AtMostOnce,
         Property::Invariants,
     ];
 
@@ -40,6 +44,8 @@ impl Property {
             Property::LeaderCompleteness => "Leader Completeness",
             Property::StateMachineSafety => "State Machine Safety",
             Property::FreshReads => "Fresh Reads",
+            Property::DurableWrites => "Durable Writes",
+            Property::AtMostOnce => "At Most Once",
             Property::Invariants => "Node Invariants",
         }
     }
@@ -51,9 +57,17 @@ impl Property {
             Property::LogMatching => "Logs with the same term at an index are equal up to there.",
             Property::LeaderCompleteness => "Every later leader has every committed entry.",
             Property::StateMachineSafety => "All nodes apply the same entry at an index.",
-            Property::FreshReads => "A read sees every write that was committed before it began.",
+            Property::FreshReads => "A read includes every write that a client had seen before.",
+            Property::DurableWrites => "A write that a client has seen succeed is never replaced.",
+            Property::AtMostOnce => "A write takes effect once, even if its client retries.",
             Property::Invariants => "No node fails the checks of its own state.",
         }
+    }
+
+    /// Returns true if another property always breaks no later than this one. A script that expects
+    /// that break need not expect this one too.
+    pub fn is_consequence(self) -> bool {
+        self == Property::DurableWrites
     }
 
     /// Returns its name in scripts.
@@ -119,8 +133,8 @@ impl Checks {
         let mut applied = self.applied.range(log.start.0.next()..).map(|(_, it)| it);
         let missing = applied.find(|(it, since)| *since <= term && log.get(it.index) != Some(it));
         if let Some((entry, _)) = missing {
-            let entry = RaftPrinter::CORE.entry(entry);
-            let text = format!("node {id} leads term {term} without the committed entry {entry}");
+            let entry = describe(entry);
+            let text = format!("node {id} leads term {term} without the committed {entry}");
             self.report(Property::LeaderCompleteness, text);
         }
     }
@@ -129,7 +143,7 @@ impl Checks {
     pub fn check_committed(&mut self, id: NodeId, term: Term, entry: &Entry) {
         let (known, _) = self.applied.entry(entry.index).or_insert_with(|| (entry.clone(), term));
         if known != entry {
-            let [ours, known] = [entry, known].map(|it| RaftPrinter::CORE.entry(it));
+            let [ours, known] = [entry, known].map(describe);
             let text = format!("node {id} commits {ours}, but {known} was committed before");
             self.report(Property::StateMachineSafety, text);
         }
@@ -139,7 +153,7 @@ impl Checks {
         let pairs = ours.entries.iter().rev().filter_map(|it| Some((it, theirs.get(it.index)?)));
         let mut shared = pairs.skip_while(|(ours, theirs)| ours.term != theirs.term);
         if let Some((ours, theirs)) = shared.find(|(ours, theirs)| ours != theirs) {
-            let [ours, theirs] = [ours, theirs].map(|it| RaftPrinter::CORE.entry(it));
+            let [ours, theirs] = [ours, theirs].map(describe);
             let text = format!("node {a} has {ours} where node {b} has {theirs}");
             self.report(Property::LogMatching, text);
         }

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use crate::command::Line;
 use crate::comparison::Comparison;
 use crate::frame::Frame;
 use crate::interpreter::Interpreter;
@@ -24,8 +25,9 @@ pub struct Continuation {
 }
 
 impl Replayer {
-    /// Runs `line` after `steps`, which are the commands of the frames so far.
+    /// Runs a `line` that a student has typed after `steps`, the commands of the frames so far.
     pub fn continue_after(&mut self, steps: &[String], line: &str) -> Result<Continuation, String> {
+        Line::parse(line.trim().trim_start_matches("expect-break"))?.check_typed()?;
         let mut interpreter = self.replay(steps)?;
         let frames = interpreter.execute(line)?.frames;
         let all = steps.iter().chain(frames.iter().map(|frame| &frame.command));

@@ -6,7 +6,8 @@ use kvraft_sim::SimulatedCore;
 use kvraft_simplex::{Block, Kind, Message, Signature, Simplex, Statement, Vote, Voters};
 use kvraft_types::{Instant, NodeId};
 
-use crate::frame::{Sentence, content, node_list};
+use crate::entry_text::content;
+use crate::frame::{Sentence, node_list};
 use crate::properties::Property;
 use crate::stepped_core::{SteppedCore, Transition};
 
@@ -19,7 +20,10 @@ impl SteppedCore for Simplex {
         &[Property::StateMachineSafety, Property::FreshReads, Property::Invariants];
     const RESTART_CHAPTER: &'static str = "restart";
 
-    fn explain(step: &Step) -> Vec<Sentence> {
+    /// Each one repeats a message or an effect of the core, so there are no further facts to check.
+    type Reason = Sentence;
+
+    fn reasons(step: &Step) -> Vec<Sentence> {
         let view = (step.after.term > step.before.term).then(|| {
             let text = format!("enters view {}: a quorum has ended the last one", step.after.term);
             Sentence::detail("certificates", text)
@@ -27,7 +31,11 @@ impl SteppedCore for Simplex {
         let proofs = step.core.evidence().filter(|it| step.old_core.evidence().all(|o| o != *it));
         let proofs = proofs.map(|it| Sentence::notable("evidence", format!("proves a lie: {it}")));
         let effects = step.effects.iter().filter_map(effect);
-        step.with_subject(input(step).into_iter().chain(view).chain(proofs).chain(effects))
+        input(step).into_iter().chain(view).chain(proofs).chain(effects).collect()
+    }
+
+    fn sentence(reason: &Sentence) -> Sentence {
+        reason.clone()
     }
 
     fn role_name(status: &Status) -> String {
@@ -136,7 +144,7 @@ fn effect(effect: &Effect<Simplex>) -> Option<Sentence> {
             ("finalization", format!("applies {writes}: a quorum has signed Finalize"))
         }
         Effect::ServeRead { at, .. } => {
-            ("requests", format!("answers the read as of entry {at}: its block is final"))
+            ("requests", format!("may answer the read once it has applied entry {at}: it is final"))
         }
         Effect::Refuse { why: Refusal::Invalid(why), .. } => {
             ("requests", format!("refuses the request: {why}"))

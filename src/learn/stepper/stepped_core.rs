@@ -1,17 +1,19 @@
 //! Interface of a core for the stepper, in addition to that for the simulator.
 
 use bytes::Bytes;
-use kvraft_consensus::{Consensus, Effect, Entry, Input, Status};
+use kvraft_consensus::{Consensus, Effect, Entry, Input, Status, TermAndVote};
 use kvraft_sim::SimulatedCore;
 use kvraft_types::{Instant, NodeId};
 
 use crate::frame::Sentence;
 use crate::log::Log;
 use crate::properties::Property;
+use crate::setup::Setup;
 
 /// One call of [`Consensus::step`].
 pub struct Transition<'a, C: Consensus> {
     pub now: Instant,
+    pub setup: &'a Setup,
     pub input: &'a Input<C>,
     pub effects: &'a [Effect<C>],
     pub old_core: &'a C,
@@ -22,11 +24,9 @@ pub struct Transition<'a, C: Consensus> {
     pub log: &'a Log,
 }
 
-impl<C: Consensus> Transition<'_, C> {
-    /// Completes sentences that begin with their verb, and whose subject is this node.
-    pub fn with_subject(&self, sentences: impl Iterator<Item = Sentence>) -> Vec<Sentence> {
-        let id = self.after.id;
-        sentences.map(|it| Sentence { text: format!("Node {id} {}.", it.text), ..it }).collect()
+impl<C: SteppedCore> Transition<'_, C> {
+    pub fn has_timer_expired(&self) -> bool {
+        self.old_core.timer().is_some_and(|(_, deadline)| deadline <= self.now)
     }
 
     pub fn sent(&self) -> impl Iterator<Item = (NodeId, &C::Message)> {
@@ -44,8 +44,18 @@ pub trait SteppedCore: SimulatedCore {
     /// Chapter on crashes and restarts.
     const RESTART_CHAPTER: &'static str;
 
-    /// Says what the core did, and why.
-    fn explain(transition: &Transition<'_, Self>) -> Vec<Sentence>;
+    /// Something that the core did, with the facts that explain it.
+    type Reason: Clone;
+
+    fn reasons(transition: &Transition<'_, Self>) -> Vec<Self::Reason>;
+
+    /// Returns a sentence that begins with its verb. Its subject is the node.
+    fn sentence(reason: &Self::Reason) -> Sentence;
+
+    /// Returns the state on the disk of a node that starts with older entries.
+    fn hard_state_with(_: TermAndVote) -> Self::HardState {
+        Self::HardState::default()
+    }
 
     fn role_name(status: &Status) -> String;
 
@@ -58,6 +68,11 @@ pub trait SteppedCore: SimulatedCore {
     fn label(message: &Self::Message) -> String;
 
     fn text(message: &Self::Message) -> String;
+
+    /// Describes a message with all of its fields, for a golden script.
+    fn trace(message: &Self::Message) -> String {
+        Self::text(message)
+    }
 
     /// Returns the message with `write` in place of its last write; `None` if it has none.
     fn with_write(message: &Self::Message, write: &Bytes) -> Option<Self::Message>;

@@ -27,8 +27,12 @@ fn an_error_names_its_line_and_what_is_possible() {
         ("cluster 10", "a number of nodes from 1 to 9"),
         ("cluster 3 disk=slow", "disks=by-hand"),
         ("cluster 3 logs=3,2", "never decrease"),
-        ("cluster 3 bug=no-sessions", "choose one of figure-8"),
+        ("cluster 3 bug=sync-retried", "choose one of figure-8"),
         ("challenge fresh-reads", "needs a cluster with `bug=NAME`"),
+        ("propose 1 x=1; deliver", "begin it with `quietly`"),
+        ("crash leader", "there is no leader now"),
+        ("retry 1", "no client has sent a write"),
+        ("run 5x", "5x"),
         ("expect-break heal", "no property broke"),
     ] {
         let error = run(&format!("# A note.\r\ncluster 3\r\n\r\n{line}\r\n")).unwrap_err();
@@ -78,6 +82,66 @@ fn a_run_continues_from_any_step_as_a_script_would() {
         let continued = replayer.continue_after(&steps, "run 100").unwrap().frames;
         assert_eq!(continued, run(&(steps.join("\n") + "\nrun 100")).unwrap().frames[length..]);
     }
+}
+
+#[test]
+fn words_of_kvctl_are_accepted_and_recorded_as_numbers() {
+    let start = "cluster 3\nquietly campaign 2; deliver\n";
+    for (line, recorded) in [
+        ("kill leader", "crash 2"),
+        ("isolate follower,3", "partition 1,3"),
+        ("elapse 0.01s", "elapse 10"),
+        ("put x 'a b'", "propose 2 'x=a b'"),
+        ("propose leader leader 'a;b' # c;d", "propose 2 leader 'a;b'"),
+        ("quietly crash leader;run 1s; get", "quietly crash 2; run 1000; read 1"),
+    ] {
+        assert_eq!(run(&format!("{start}{line}")).unwrap().frames[2].command, recorded);
+    }
+}
+
+#[test]
+fn a_typing_error_never_becomes_a_write() {
+    let steps = ["cluster 1".to_owned()];
+    for line in ["propose 1 x=1 deliver", "quietly propose 1 x = 1", "propose 1 x+=a"] {
+        let error = Replayer::default().continue_after(&steps, line).unwrap_err();
+        assert!(error.contains("is not a write"), "{line}: {error}");
+    }
+}
+
+#[test]
+fn a_read_is_stale_only_if_it_misses_a_value_that_a_client_has_seen() {
+    let start = "cluster 3 bug=unconfirmed-reads\nquietly campaign 1; deliver; propose 1 x=1; \
+                 deliver; partition 1; campaign 2; deliver";
+    for (between, is_stale) in [
+        ("deliver", false),
+        ("propose 2 x=2; deliver", true),
+        ("propose 2 x=1; deliver", false),
+        // The next leader commits the write, but its client has had no answer.
+        ("propose 2 x=2; deliver 2 3; restart 2; drop; campaign 3; run 50", false),
+        ("propose 2 x=2; deliver 2 3; restart 2; drop; campaign 3; run 50; read 3", true),
+    ] {
+        let run = run(&format!("{start}; {between}\nread 1")).unwrap();
+        assert_eq!(run.frames[2].clients[0].answer, "x=1", "{between}");
+        assert_eq!(run.unexpected_violation.is_some(), is_stale, "{between}");
+    }
+}
+
+#[test]
+fn a_follower_answers_a_read_only_when_it_has_applied_the_read_index() {
+    let script = "cluster 3\nquietly campaign 1; run 50; propose 1 x=1; drop 1 3; deliver\n\
+                  quietly read 3; deliver 3 1; deliver 1 3\nquietly run 500";
+    let frames = run(script).unwrap().frames;
+    assert_eq!([&*frames[2].clients[0].answer, &*frames[3].clients[0].answer], ["waits", "x=1"]);
+}
+
+#[test]
+fn a_session_survives_a_snapshot_and_a_restart() {
+    let script = "cluster 3\nquietly campaign 1; run 50; propose 1 x+=1; deliver 1 2; restart 1\n\
+                  quietly drop; campaign 2; run 50; snapshot 2; restart 2; campaign 2; run 50\n\
+                  quietly retry 2; run 50";
+    let last = run(script).unwrap().frames.pop().unwrap();
+    assert_eq!(last.clients[0].state, "done");
+    assert!(last.nodes.iter().all(|node| node.values == ["x=1"]), "{:?}", last.nodes);
 }
 
 /// A student must not see a broken property while all rules are on.

@@ -102,6 +102,7 @@ stories! {
     museum_lease_from_answer
     museum_no_check_quorum
     museum_no_pre_vote
+    museum_no_sessions
     museum_old_snapshot_installed
     museum_pre_vote_raises_term
     museum_read_before_noop

@@ -31,6 +31,7 @@ impl RandomRun {
             leases: random.chance(0.5),
             keep_entries: random.below(4),
             bugs,
+            checks_read_index: true,
             ..Setup::default()
         };
         let group = Group::new(size, setup, &[]);

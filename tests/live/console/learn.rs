@@ -84,7 +84,7 @@ fn figure_8_runs_both_ways_and_can_be_left_saved_and_opened() {
     }
 
     (0..22).for_each(|_| press(page, "ArrowRight"));
-    wait_for(page, "why", "does not commit entry 3, although nodes 1, 2 and 3 have it");
+    wait_for(page, "why", "does not commit entry 3, although a majority (nodes 1, 2 and 3) has it");
     page.click("#why li:last-child .chapter");
     wait_for(page, "chapter", "The rule for committing entries");
     page.click("#chapter .close button");
@@ -132,6 +132,30 @@ fn a_challenge_is_solved_by_clicks_and_fails_with_the_rule_on() {
     assert_eq!(text(page, "play"), "Play");
     press(page, "End");
     wait_for(page, "properties", "✓ Election Safety");
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn clients_and_values_are_drawn_and_a_reload_keeps_the_moves() {
+    let lessons = Lessons::start(&["retries"]);
+    let page = &mut lessons.open();
+    (0..6).for_each(|_| press(page, "ArrowRight"));
+    wait_for(page, "clients", "Client A writes x+=1 to node 1: no answer");
+    wait_for(page, "node-2", "x=1");
+    page.click("#node-2");
+    make_move(page, "retry 2 A");
+    make_move(page, "deliver 2 3 nth=1");
+    make_move(page, "deliver 3 2 nth=1");
+    wait_for(page, "clients", "Client A writes x+=1 to node 2: done");
+    wait_for(page, "node-2", "x=2");
+    wait_for(page, "properties", "✗ At Most Once");
+
+    page.evaluate("document.getElementById('position').textContent = ''");
+    page.command("Page.reload", json!({}));
+    page.until("document.getElementById('position')?.textContent.includes('step 9 of 9')");
+    wait_for(page, "node-2", "x=2");
+    page.click("#return");
+    wait_for(page, "position", "step 6 of 17");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 // @ts-check
 // The nodes with their logs, and the messages in flight.
 
+import { drawClients } from "./clients.js";
 import { make } from "./dom.js";
 import { button, element, fill } from "./elements.js";
 import { messageMoves, openNodeMoves } from "./moves.js";
@@ -40,6 +41,7 @@ export function drawCluster(player) {
   box.style.setProperty("--columns", `${columns}`);
   fill("members", members(nodes));
   element("term-name").textContent = cluster.term_name;
+  drawClients(player);
   drawMessages(player);
   if (hasGrown) box.scrollLeft = box.scrollWidth;
 }
@@ -127,7 +129,7 @@ function entryState({ discarded, log, commit, durable }, index) {
 function entry(state, index, term, content = "") {
   if (state === "gap") return make("span", { class: state });
   if (term === undefined) return make("span", { class: state, title: "in the snapshot" }, "snap");
-  const made = make("span", { class: state, title: `${index}/${term} ${content}` },
+  const made = make("span", { class: state, title: `entry ${index}: ${content}` },
     make("b", {}, `${term}`), make("small", {}, content));
   made.style.setProperty("--hue", `${term * HUE_PER_TERM}`);
   return made;
@@ -138,7 +140,7 @@ function entry(state, index, term, content = "") {
  * @param {NodeView} node
  * @returns {HTMLElement[]}
  */
-function facts({ cluster, frame }, { id, role, term, vote, commit, timer }) {
+function facts({ cluster, frame }, { id, role, term, vote, commit, timer, values }) {
   const countdown = make("span", { class: "timer" }, "no timer");
   if (timer) {
     const [left, bar] = [Math.max(0, timer[1] - frame.millis), make("i")];
@@ -153,6 +155,7 @@ function facts({ cluster, frame }, { id, role, term, vote, commit, timer }) {
     make("b", { class: "number" }, `${id}`),
     make("span", {}, tag, make("b", {}, role), ` · ${cluster.term_name} ${term}`),
     make("span", {}, voted.concat(role === "down" ? [] : `commit ${commit}`).join(" · ")),
+    make("span", { class: "values", title: "its state machine" }, values.join(", ") || "no values"),
     countdown,
   ];
 }

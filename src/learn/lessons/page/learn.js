@@ -9,6 +9,7 @@ import { startEditor } from "./editor.js";
 import { dialog, element, field, fill, reporting } from "./elements.js";
 import { openNetworkMoves, openNodeMoves } from "./moves.js";
 import { Player } from "./player.js";
+import * as savedMoves from "./saved_moves.js";
 import { drawSequence } from "./sequence.js";
 import { drawStory } from "./story.js";
 import { otherTheme, startTheme } from "./theme.js";
@@ -17,6 +18,7 @@ import { otherTheme, startTheme } from "./theme.js";
 
 /** @type {Player | undefined} */
 let player;
+let isFromEditor = false;
 
 const forward = () => player?.seek(player.at + 1);
 const back = () => player?.seek(player.at - 1);
@@ -103,12 +105,24 @@ async function load() {
   if (exported) return open(exported[0]);
   const name = chosenLesson();
   await loadCatalog();
-  if (name) await open(await (await post("lesson", name)).json());
-  else element("catalog").hidden = false;
+  const saved = savedMoves.load();
+  const own = await savedMoves.savedLesson(saved);
+  isFromEditor = own !== null;
+  const data = own ?? (name ? await (await post("lesson", name)).json() : null);
+  element("catalog").hidden = data !== null;
+  if (data) await open(data);
+  if (player && saved) await savedMoves.restore(player, saved);
+}
+
+/** @param {RunData} data */
+function openFromEditor(data) {
+  isFromEditor = true;
+  return open(data);
 }
 
 document.body.classList.toggle("offline", exported !== null);
 startTheme();
 connectControls();
-startEditor(() => player?.comparing?.ruleOff ?? player?.run, open);
+startEditor(() => player?.comparing?.ruleOff ?? player?.run, openFromEditor);
+addEventListener("pagehide", () => player && savedMoves.save(player, isFromEditor));
 reporting("banner", load);

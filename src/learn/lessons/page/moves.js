@@ -6,6 +6,8 @@ import { button, dialog, element, fill } from "./elements.js";
 
 /** @import { Player } from "./player.js" */
 
+const RETRY_BUTTONS = 3;
+
 /**
  * @param {Player} player
  * @param {string} label
@@ -65,7 +67,7 @@ export function openNodeMoves(player, id) {
       simple(node.role === "leader" ? "Send heartbeats" : "Time out", "timeout"),
       simple(isRaft ? "Become a candidate now" : "Give up this view", "campaign"),
     ],
-    Client: [...writeControls(player, id), simple("Read", "read")],
+    Client: [...writeControls(player, id), simple("Read", "read"), ...retries(player, id)],
     Process: [
       simple("Crash", "crash"),
       simple("Restart", "restart"),
@@ -94,6 +96,18 @@ function writeControls(player, id) {
     write.click();
   });
   return [text, write];
+}
+
+/**
+ * Returns a button for each of the latest clients whose write has not succeeded.
+ * @param {Player} player
+ * @param {number} id
+ */
+function retries(player, id) {
+  const { clients, cluster } = player.step;
+  const open = clients.filter(({ write, state }) => write !== null && state !== "done");
+  return (cluster.core === "Raft" ? open.slice(-RETRY_BUTTONS) : []).map(({ name, write }) =>
+    move(player, `Client ${name} retries ${write}`, `retry ${id} ${name}`));
 }
 
 /**

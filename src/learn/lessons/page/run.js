@@ -4,8 +4,10 @@
 /**
  * @typedef {{id: number, role: string, term: number, vote: number | null,
  *   timer: [string, number] | null, discarded: number, log: [number, string][], commit: number,
- *   durable: number, is_writing: boolean, members: string,
+ *   values: string[], durable: number, is_writing: boolean, members: string,
  *   progress: Record<number, [number, number]>}} NodeView
+ * @typedef {{name: string, node: number, write: string | null, state: string,
+ *   answer: string}} ClientView
  * @typedef {{number: number, from: number, to: number, label: string, text: string,
  *   has_write: boolean}} MessageView
  * @typedef {{core: string, term_name: string, properties: [string, string][],
@@ -13,9 +15,9 @@
  * @typedef {{property: string, text: string}} Violation
  * @typedef {{text: string, chapter: string | null}} Sentence
  * @typedef {{command: string, note: string[], cluster: ClusterView | null, goal: string | null,
- *   millis: number, sentences: Sentence[], nodes: NodeView[], sent: MessageView[],
- *   delivered: number[], in_flight: number[], held: number[], partition: number[][],
- *   cuts: [number, number][], violations: Violation[]}} Frame
+ *   millis: number, sentences: Sentence[], nodes: NodeView[], clients: ClientView[],
+ *   sent: MessageView[], delivered: number[], in_flight: number[], held: number[],
+ *   partition: number[][], cuts: [number, number][], violations: Violation[]}} Frame
  * @typedef {{frames: Frame[], helps_at: number}} Comparison
  * @typedef {{title: string, frames: Frame[], conclusion: string[],
  *   comparison: Comparison | null}} RunData
@@ -27,10 +29,13 @@
  * @property {ClusterView} cluster
  * @property {number} start step at which the cluster started
  * @property {NodeView[]} nodes
+ * @property {ClientView[]} clients in the order of their first requests
  * @property {(MessageView & {sentAt: number})[]} messages of the whole cluster, by number
  * @property {Violation[]} violations so far
  * @property {string[]} note the latest one
  */
+
+const NEW_CLUSTER = { nodes: [], clients: [], violations: [], note: [] };
 
 export class Run {
   /** @param {RunData} data */
@@ -44,14 +49,16 @@ export class Run {
     for (const [at, frame] of data.frames.entries()) {
       /** @type {Omit<Step, "frame">} */
       const before = frame.cluster
-        ? { cluster: frame.cluster, start: at, nodes: [], messages: [], violations: [], note: [] }
+        ? { ...NEW_CLUSTER, cluster: frame.cluster, start: at, messages: [] }
         : this.steps[at - 1];
       for (const sent of frame.sent) before.messages[sent.number] = { ...sent, sentAt: at };
       const unchanged = before.nodes.filter(({ id }) => frame.nodes.every((it) => it.id !== id));
+      const clients = new Map([...before.clients, ...frame.clients].map((it) => [it.name, it]));
       this.steps.push({
         ...before,
         frame,
         nodes: [...unchanged, ...frame.nodes].sort((a, b) => a.id - b.id),
+        clients: [...clients.values()],
         violations: [...before.violations, ...frame.violations],
         note: frame.note.length > 0 ? frame.note : before.note,
       });

@@ -23,7 +23,9 @@ export function drawStory(player) {
   const broken = frame.violations.map(({ property, text }) =>
     make("li", { class: "broken" }, `${property} is broken: ${text}.`));
   fill("why", [...broken, ...frame.sentences.map(sentence)]);
-  fill("properties", properties(player.step));
+  const listed = properties(player.step);
+  element("safety").hidden = listed.length === 0;
+  fill("properties", listed);
 }
 
 /** @param {Player} player */
@@ -110,12 +112,17 @@ async function openChapter(name) {
   dialog("chapter").scrollTop = 0;
 }
 
-/** @param {Step} step */
+/**
+ * Lists the properties that the lesson has introduced, and any other one that is broken.
+ * @param {Step} step
+ */
 function properties({ cluster, violations }) {
-  return cluster.properties.map(([name, meaning]) => {
+  const meanings = new Map(cluster.properties);
+  const names = new Set([...meanings.keys(), ...violations.map(({ property }) => property)]);
+  return [...names].map((name) => {
     const violation = violations.find(({ property }) => property === name);
     return violation
       ? make("li", { class: "broken", title: violation.text }, `✗ ${name}`)
-      : make("li", { title: meaning }, `✓ ${name}`);
+      : make("li", { title: meanings.get(name) ?? "" }, `✓ ${name}`);
   });
 }

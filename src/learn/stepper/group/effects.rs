@@ -28,10 +28,23 @@ impl<C: SteppedCore> Group<C> {
             disk.writing.push_back(write.clone());
         }
         if self.setup.explains {
-            let (input, effects, before, after) = (&input, &effects[..], &before, &after);
-            let (old_core, log) = (&twin, &*disk.effective_log());
-            let transition = Transition { now, input, effects, old_core, core, before, after, log };
-            self.journal.sentences.extend(C::explain(&transition));
+            let transition = Transition {
+                now,
+                setup: &self.setup,
+                input: &input,
+                effects: &effects,
+                old_core: &twin,
+                core,
+                before: &before,
+                after: &after,
+                log: &disk.effective_log(),
+            };
+            for reason in C::reasons(&transition) {
+                let sentence = C::sentence(&reason);
+                let text = format!("Node {id} {}.", sentence.text);
+                self.journal.sentences.push(Sentence { text, ..sentence });
+                self.reasons.push((id, reason));
+            }
         }
         assert!(twin.step(now, input) == effects && twin == *core, "a core is deterministic");
         if (before.role, before.term) != (after.role, after.term) {
@@ -51,6 +64,7 @@ impl<C: SteppedCore> Group<C> {
         for effect in effects {
             self.execute(id, after.term, effect);
         }
+        self.answer_clients(id);
     }
 
     fn check_leaders(&mut self) {
@@ -107,6 +121,7 @@ impl<C: SteppedCore> Group<C> {
         let words: Vec<_> = entries.iter().map(|entry| RaftPrinter::CORE.entry(entry)).collect();
         self.trace_line(format!("{id} applies {}", words.join(", ")));
         entries.iter().for_each(|entry| self.checks.check_committed(id, term, entry));
+        entries.iter().for_each(|entry| self.apply_entry(id, entry));
         self.check_leaders();
         let index = entries.last().expect("a core applies at least one entry").index;
         self.step(id, Input::Applied { index });
@@ -130,13 +145,18 @@ impl<C: SteppedCore> Group<C> {
                 self.step(id, Input::LogRead { from, entries });
             }
             Effect::Accepted { ticket, index, term } => {
+                self.clients.accepted(ticket, index, term);
                 self.trace_line(format!("{id} takes request {ticket} as entry {index}/{term}"));
             }
             Effect::ServeRead { ticket, at } => {
-                self.checks.check_read(id, ticket, at);
+                if self.setup.checks_read_index {
+                    self.checks.check_read(id, ticket, at);
+                }
+                self.order_read(ticket, at);
                 self.trace_line(format!("{id} serves read {ticket} at {at}"));
             }
             Effect::Refuse { ticket, why } => {
+                self.refuse_client(ticket);
                 self.trace_line(format!("{id} refuses request {ticket}: {why:?}"));
             }
             Effect::ReadSnapshot { to, index, offset, max_bytes } => {
@@ -144,7 +164,7 @@ impl<C: SteppedCore> Group<C> {
                 self.step(id, Input::SnapshotRead { to, index, offset, chunk });
             }
             Effect::WriteSnapshot { index, term, offset, chunk } => {
-                let mark = self.snapshots[&index].clone();
+                let mark = self.snapshots[&index].0.clone();
                 assert_eq!(mark.term, term);
                 let answer = match node.disk.receive(mark.clone(), offset, chunk) {
                     Received::Part { bytes } => Input::SnapshotWritten { index, bytes },
@@ -155,6 +175,7 @@ impl<C: SteppedCore> Group<C> {
             }
             Effect::InstallSnapshot { index } => {
                 assert!(node.disk.snapshots.contains_key(&index));
+                self.load_snapshot(id, index);
                 self.trace_line(format!("{id} installs the snapshot of {index}"));
             }
             Effect::Compact { to } => {

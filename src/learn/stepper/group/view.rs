@@ -3,13 +3,14 @@
 use std::mem;
 
 use bytes::Bytes;
-use kvraft_consensus::{Consensus, TermAndVote};
+use kvraft_consensus::{Consensus, Role, TermAndVote};
 use kvraft_sim::format;
 use kvraft_types::{Instant, LogIndex, NodeId};
 
 use super::{Group, Journal, Node};
 use crate::frame::{Frame, MessageView, NodeView};
 use crate::network::Envelope;
+use crate::shorthand::Roles;
 use crate::stepped_core::SteppedCore;
 
 impl<C: SteppedCore> Group<C> {
@@ -17,12 +18,14 @@ impl<C: SteppedCore> Group<C> {
     pub(crate) fn take_frame(&mut self, command: String) -> Frame {
         let next = Journal { old_violations: self.checks.violations.len(), ..Journal::default() };
         let journal = mem::replace(&mut self.journal, next);
+        self.reasons.clear();
         let numbers = |all: &[Envelope<_>]| all.iter().map(|it| it.number).collect();
         Frame {
             command,
             millis: millis(self.now),
             sentences: journal.sentences,
             nodes: journal.nodes.iter().map(|id| node_view(*id, &self.nodes[id])).collect(),
+            clients: self.clients.take_views(),
             sent: self.network.sent.drain(..).map(message_view::<C>).collect(),
             delivered: journal.delivered,
             in_flight: numbers(&self.network.in_flight),
@@ -32,6 +35,37 @@ impl<C: SteppedCore> Group<C> {
             violations: self.checks.violations[journal.old_violations..].to_vec(),
             ..Frame::default()
         }
+    }
+
+    /// Returns the reasons since the last frame, each with its node.
+    #[cfg(test)]
+    pub(crate) fn reasons(&self) -> &[(NodeId, C::Reason)] {
+        &self.reasons
+    }
+
+    /// Returns a node's log, including what is not on its disk yet.
+    #[cfg(test)]
+    pub(crate) fn log(&self, id: NodeId) -> crate::log::Log {
+        self.nodes[&id].disk.effective_log().into_owned()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn now(&self) -> Instant {
+        self.now
+    }
+
+    #[cfg(test)]
+    pub(crate) fn restarts(&self, id: NodeId) -> u64 {
+        self.nodes[&id].restarts
+    }
+
+    /// Returns the leader of the latest term, and the first follower that is up.
+    pub(crate) fn roles(&self) -> Roles {
+        let all = || self.nodes.values().filter_map(|node| node.core.as_ref()).map(C::status);
+        let leaders = all().filter(|status| status.leader == Some(status.id));
+        let leader = leaders.max_by_key(|status| status.term).map(|status| status.id);
+        let follower = all().find(|it| it.role == Role::Follower && Some(it.id) != leader);
+        Roles { leader, follower: follower.map(|status| status.id) }
     }
 
     /// Describes what a node would have after a restart.
@@ -59,7 +93,7 @@ impl<C: SteppedCore> Group<C> {
 
     pub(crate) fn trace_messages(&mut self) {
         for Envelope { from, to, message, .. } in &self.network.in_flight {
-            self.trace += &format!("{from} → {to}: {}\n", C::text(message));
+            self.trace += &format!("{from} → {to}: {}\n", C::trace(message));
         }
     }
 }
@@ -74,7 +108,7 @@ fn message_view<C: SteppedCore>(envelope: Envelope<C::Message>) -> MessageView {
     MessageView { number, from, to, label: C::label(&message), text: C::text(&message), has_write }
 }
 
-fn node_view<C: SteppedCore>(id: NodeId, Node { core, disk, .. }: &Node<C>) -> NodeView {
+fn node_view<C: SteppedCore>(id: NodeId, Node { core, disk, machine, .. }: &Node<C>) -> NodeView {
     let log = disk.effective_log();
     let TermAndVote { term, voted_for } = C::term_and_vote(&disk.hard_state);
     let on_disk = NodeView {
@@ -96,6 +130,7 @@ fn node_view<C: SteppedCore>(id: NodeId, Node { core, disk, .. }: &Node<C>) -> N
         vote: status.voted_for,
         timer: core.timer().map(|(name, deadline)| (name, millis(deadline))),
         commit: status.commit_index,
+        values: machine.values().texts(),
         durable: status.durable_index,
         is_writing: !disk.writing.is_empty(),
         members: format::configuration(&status.configuration),

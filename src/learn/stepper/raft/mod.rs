@@ -2,16 +2,23 @@
 
 mod explain;
 mod forge;
+mod messages;
+mod reason;
+mod wording;
+
+#[cfg(test)]
+mod tests;
 
 use bytes::Bytes;
 use kvraft_consensus::raft::state::RoleState;
-use kvraft_consensus::raft::{AppendResult, Message, Raft};
-use kvraft_consensus::{Consensus, Entry, Payload, Role, Status};
+use kvraft_consensus::raft::{HardState, Message, Raft};
+use kvraft_consensus::{Consensus, Entry, Payload, Role, Status, TermAndVote};
 use kvraft_known_bugs::Bug;
 use kvraft_sim::raft::RaftPrinter;
 use kvraft_types::Instant;
 
-use crate::frame::{Sentence, content, entry_range};
+use crate::entry_text::content;
+use crate::frame::Sentence;
 use crate::properties::Property;
 use crate::stepped_core::{SteppedCore, Transition};
 
@@ -23,7 +30,6 @@ const OUTSIDE_THE_CORE: &[Bug] = &[
     Bug::SnapshotAheadOfState,
     Bug::CompactionGap,
     Bug::WipedNodeReturns,
-    Bug::NoSessions,
     Bug::DivergentApply,
 ];
 
@@ -41,8 +47,18 @@ impl SteppedCore for Raft {
     const PROPERTIES: &'static [Property] = Property::ALL;
     const RESTART_CHAPTER: &'static str = "state";
 
-    fn explain(transition: &Transition<'_, Raft>) -> Vec<Sentence> {
-        explain::explain(transition)
+    type Reason = reason::Reason;
+
+    fn reasons(transition: &Transition<'_, Raft>) -> Vec<Self::Reason> {
+        explain::reasons(transition)
+    }
+
+    fn sentence(reason: &Self::Reason) -> Sentence {
+        wording::sentence(reason)
+    }
+
+    fn hard_state_with(term_and_vote: TermAndVote) -> HardState {
+        term_and_vote
     }
 
     fn role_name(status: &Status) -> String {
@@ -64,32 +80,14 @@ impl SteppedCore for Raft {
     }
 
     fn label(message: &Message) -> String {
-        let name = match message {
-            Message::PreVote { .. } => "PreVote",
-            Message::PreVoteReply { granted: true, .. } => "would vote",
-            Message::PreVoteReply { .. } => "would not vote",
-            Message::RequestVote { .. } => "RequestVote",
-            Message::RequestVoteReply { granted: true, .. } => "vote granted",
-            Message::RequestVoteReply { .. } => "vote denied",
-            Message::AppendEntries { entries, .. } => match entries.first().zip(entries.last()) {
-                Some((first, last)) => return entry_range(first.index, last.index),
-                None => "heartbeat",
-            },
-            Message::AppendEntriesReply { result, .. } => match result {
-                AppendResult::Matched(index) => return format!("matched {index}"),
-                AppendResult::Stale => "stale term",
-                AppendResult::Conflict { .. } => "conflict",
-            },
-            Message::InstallSnapshot { .. } => "snapshot",
-            Message::InstallSnapshotReply { .. } => "received",
-            Message::TimeoutNow { .. } => "TimeoutNow",
-            Message::ReadIndex { .. } => "ReadIndex",
-            Message::ReadIndexReply { at, .. } => return format!("read at {at}"),
-        };
-        name.to_owned()
+        messages::label(message)
     }
 
     fn text(message: &Message) -> String {
+        messages::text(message)
+    }
+
+    fn trace(message: &Message) -> String {
         RaftPrinter::CORE.message(message)
     }
 

@@ -1,0 +1,69 @@
+// @ts-check
+// The student's own run, which the tab keeps across a reload.
+
+import { exported, post } from "./backend.js";
+import { Run } from "./run.js";
+
+/** @import { Player } from "./player.js" */
+/** @import { RunData } from "./run.js" */
+
+/**
+ * @typedef {object} Saved
+ * @property {string | null} lesson its script, if it came from the editor
+ * @property {string | null} run its script, if the student has taken over
+ * @property {number | null} leftAt
+ * @property {number} at
+ */
+
+const KEY = `learn${location.search}`;
+
+/** @param {string} script */
+async function runScript(script) {
+  return /** @type {RunData} */ (await (await post("script", script)).json());
+}
+
+/**
+ * @param {Player} player
+ * @param {boolean} isFromEditor
+ */
+export function save({ lesson, run, comparing, leftAt, at }, isFromEditor) {
+  const hasMoved = leftAt < Infinity;
+  /** @type {Saved} */
+  const saved = {
+    lesson: isFromEditor ? lesson.script() : null,
+    run: hasMoved ? (comparing?.ruleOff ?? run).script() : null,
+    leftAt: hasMoved ? leftAt : null,
+    at,
+  };
+  if (!exported) sessionStorage.setItem(KEY, JSON.stringify(saved));
+}
+
+/** @returns {Saved | null} what the page had before it was reloaded */
+export function load() {
+  const [navigation] = performance.getEntriesByType("navigation");
+  const type = navigation instanceof PerformanceNavigationTiming ? navigation.type : "";
+  if (exported || type !== "reload") return null;
+  return JSON.parse(sessionStorage.getItem(KEY) ?? "null");
+}
+
+/** @param {Saved | null} saved */
+export const savedLesson = (saved) => (saved?.lesson ? runScript(saved.lesson) : null);
+
+/**
+ * Repeats the saved moves, unless the lesson's file has changed before them.
+ * @param {Player} player
+ * @param {Saved} saved
+ */
+export async function restore(player, { run, leftAt, at }) {
+  if (run !== null && leftAt !== null) {
+    const { frames, comparison } = await runScript(run);
+    const shared = frames.slice(0, leftAt + 1);
+    const { data } = player.lesson;
+    if (shared.some(({ command }, step) => command !== data.frames[step]?.command)) return;
+    const own = frames.slice(leftAt + 1);
+    const all = [...data.frames.slice(0, leftAt + 1), ...own];
+    player.run = new Run({ title: data.title, frames: all, conclusion: [], comparison });
+    player.leftAt = leftAt;
+  }
+  player.seek(at);
+}

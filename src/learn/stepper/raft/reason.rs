@@ -1,0 +1,256 @@
+//! Reasons for what a Raft core does.
+//!
+//! A reason holds every fact that its sentence mentions. So a test can compare the facts with the
+//! state of the nodes, and with the rule in the paper.
+
+use std::collections::BTreeSet;
+
+use kvraft_consensus::{Configuration, Refusal};
+use kvraft_types::{LogIndex, NodeId, Term};
+
+pub type Nodes = BTreeSet<NodeId>;
+
+/// Last entry of a log. The order is that of section 5.4.1: a greater one is more up-to-date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LastEntry {
+    pub term: Term,
+    pub index: LogIndex,
+}
+
+/// Consecutive entries, including both ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Entries {
+    pub first: LogIndex,
+    pub last: LogIndex,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ballot {
+    PreVote,
+    Vote,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Reason {
+    Election(Election),
+    Replication(Replication),
+    Commit(Commit),
+    Read(Read),
+    Snapshot(Snapshot),
+    Other(Other),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Election {
+    /// The election timer has expired, in the round of this ballot or else as a follower.
+    TimesOut {
+        round: Option<Ballot>,
+    },
+    RepeatsRequests {
+        to: Nodes,
+    },
+    ShortensTimeout,
+    AlreadyLeads,
+    IsNoVoter,
+    RespectsLease,
+    AsksForPreVotes {
+        term: Term,
+    },
+    BecomesCandidate {
+        term: Term,
+        is_alone: bool,
+    },
+    Leads {
+        term: Term,
+        no_op: LogIndex,
+    },
+    Grants {
+        ballot: Ballot,
+        candidate: NodeId,
+        theirs: LastEntry,
+        own: LastEntry,
+    },
+    /// The candidate already has this node's vote in this term.
+    RepeatsVote {
+        candidate: NodeId,
+        term: Term,
+    },
+    Refuses {
+        ballot: Ballot,
+        candidate: NodeId,
+        objection: Objection,
+    },
+    IgnoresCandidate {
+        candidate: NodeId,
+        loyalty: Loyalty,
+    },
+    Counts {
+        ballot: Ballot,
+        from: NodeId,
+        is_granted: bool,
+        tally: Tally,
+    },
+    IgnoresLateAnswer {
+        ballot: Ballot,
+        from: NodeId,
+    },
+    GivesUp {
+        leader: NodeId,
+    },
+    LosesQuorum,
+    /// The leader has committed members among which it has no vote.
+    Leaves,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Objection {
+    OlderTerm { theirs: Term, own: Term },
+    HasVoted { node: NodeId, term: Term },
+    OlderLog { theirs: LastEntry, own: LastEntry },
+    Loyal(Loyalty),
+    IsNoVoter,
+}
+
+/// Reason why a node helps no candidate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loyalty {
+    Leads,
+    HeardLeader,
+    /// With leases, a node that has just started assumes that it had heard one.
+    HeardLeaderOrStarted,
+}
+
+/// Voters that agree, and the members among which they must be a majority.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Tally {
+    pub agreeing: Nodes,
+    pub members: Configuration,
+    pub is_majority: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Replication {
+    Heartbeats { to: Nodes },
+    AnswersHeartbeat { leader: NodeId, restarts_timer: bool },
+    Accepts { index: LogIndex, content: String },
+    LogTooShort { previous: LogIndex, last: LogIndex },
+    TermsDiffer { previous: LogIndex, own: Term, leaders: Term },
+    Appends { added: Entries, previous: LogIndex },
+    Replaces { removed: Entries, added: Entries },
+    RemovesWithoutConflict { removed: Entries },
+    HasEntries { entries: Entries },
+    LearnsMatch { follower: NodeId, index: LogIndex },
+    LearnsNothingNew { follower: NodeId, is_refusal: bool },
+    MovesBack { follower: NodeId, from: LogIndex, to: LogIndex },
+    NeedsSnapshot { follower: NodeId, rejected: LogIndex },
+    DoesNotLead { sender: NodeId },
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Commit {
+    /// The tally is that of the last entry, which has this term.
+    Commits {
+        entries: Entries,
+        term: Term,
+        own_term: Term,
+        tally: Tally,
+    },
+    EarlierTerm {
+        index: LogIndex,
+        term: Term,
+        own_term: Term,
+        tally: Tally,
+    },
+    LacksMajority {
+        index: LogIndex,
+        tally: Tally,
+    },
+    Announces {
+        to: Nodes,
+    },
+    Learns {
+        entries: Entries,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Read {
+    AwaitsOwnEntry,
+    AwaitsMajority,
+    AwaitsLeader { leader: NodeId },
+    AsksAgain { leader: NodeId },
+    IsAsked { follower: NodeId },
+    Tells { follower: NodeId, index: LogIndex },
+    IgnoresAnswer { from: NodeId },
+    Confirmed { index: LogIndex, by: Confirmation },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Confirmation {
+    Majority,
+    OnlyVoter,
+    Lease,
+    Leader(NodeId),
+    /// The rule is off.
+    Nobody,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Snapshot {
+    Saves { index: LogIndex },
+    Discards { to: LogIndex },
+    Sends { follower: NodeId },
+    GetsPart { index: LogIndex, offset: u64, is_stored: bool },
+    Installs { index: LogIndex },
+    LearnsProgress { follower: NodeId, bytes: u64 },
+    LearnsInstalled { follower: NodeId, index: LogIndex },
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Other {
+    NewerTerm {
+        term: Term,
+        was_leader: bool,
+    },
+    /// The node tells the sender of a request its term, and only ignores an answer.
+    OlderTerm {
+        sender: NodeId,
+        theirs: Term,
+        own: Term,
+        replies: bool,
+    },
+    Invalid {
+        sender: NodeId,
+        why: String,
+    },
+    UsesMembers {
+        members: Configuration,
+        is_leader: bool,
+    },
+    LeavesJointPhase {
+        index: LogIndex,
+    },
+    Transfers {
+        to: NodeId,
+        waits_for_log: bool,
+    },
+    HoldsWrite,
+    IsAskedToTakeOver {
+        leader: NodeId,
+    },
+    Refuses(Refusal),
+    /// The request had waited for a leader that the node no longer is or follows.
+    AbandonsRequest,
+}
+
+macro_rules! into_reason {
+    ($($group:ident)*) => {$(
+        impl From<$group> for Reason {
+            fn from(reason: $group) -> Reason {
+                Reason::$group(reason)
+            }
+        }
+    )*};
+}
+
+into_reason!(Election Replication Commit Read Snapshot Other);
