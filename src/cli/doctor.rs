@@ -1,6 +1,8 @@
 //! `kvctl doctor`: checks whether this machine is fit for a cluster, and finds leftovers.
+//! [`endpoints`] examines a running cluster instead.
 
 mod disk;
+pub mod endpoints;
 mod host;
 pub mod report;
 
@@ -31,11 +33,18 @@ const EXPIRY_WARN: Duration = Duration::from_hours(14 * 24);
 /// Maximum length of a Unix socket's path in the kernel.
 const MAX_SOCKET_PATH_BYTES: usize = 107;
 
-/// Check this machine: limits, disk, fsync, sockets, kernel, programs, certificates, leftovers
+/// Check this machine, or examine the kvraft or etcd at --endpoints
+///
+/// The checks of this machine cover limits, disk, fsync, sockets, kernel, programs, certificates
+/// and leftovers.
 ///
 /// On the host of a standalone node, the command checks that node and its disk. Run it there as
-/// root, with KVRAFT_DATA if the node has another directory than the package's. With --endpoints,
-/// it checks the cluster's health, voters and versions; with --ssh or --exec, also each host.
+/// root, with KVRAFT_DATA if the node has another directory than the package's.
+///
+/// With --endpoints, it examines a cluster without writing: health, voters, alarms, size against
+/// the quota, fragmentation, hashes at one revision, lag, slow syncs, certificates, versions, and
+/// etcd's known bugs. Each member reads its whole database for the hash. A check that lacks a right
+/// warns, and the others still run. With --ssh or --exec, it also checks each host of a kvraft.
 ///
 /// Exits with 1 if a check fails, but not for warnings.
 #[derive(Debug, clap::Args)]
@@ -43,6 +52,8 @@ const MAX_SOCKET_PATH_BYTES: usize = 107;
 Examples:
   kvctl doctor
   kvctl doctor -o json | jq '.checks[] | select(.verdict != \"ok\")'
+  kvctl doctor --endpoints etcd1        any etcd or kvraft; one member is enough
+  kvctl doctor --endpoints etcd1 --cacert ca.crt --user root -o name
   kvctl doctor --ssh h1,h2,h3           a standalone cluster and its hosts
 
 JSON fields: schema_version, checks: name, verdict (ok, warn, fail), finding, advice (null if ok),
@@ -65,7 +76,7 @@ pub async fn run(global: &Global, _: &Doctor) -> CommandResult {
     }
     drop(progress);
     if data.is_none() && global.remote.replaces_local_cluster() {
-        output::note("these checks are of this machine; --ssh or --exec checks the endpoints");
+        output::note("these checks are of this machine; --endpoints or --ssh checks the cluster");
     }
     report::print(global, checks)
 }

@@ -1,36 +1,110 @@
 //! An etcd that a command manages through its endpoints.
 
+use std::cell::Cell;
 use std::time::Duration;
 
-use super::Global;
+use tokio::time::{Instant, sleep};
+
 use super::failure::{Exit, Failure};
-use kvraft_etcd_client::survey::{Contact, Survey, SurveyedMember};
-use kvraft_etcd_client::{Client, Options};
+use super::{Global, output};
+use kvraft_etcd_client::survey::{Contact, Survey, SurveyedMember, is_list_of_proxies};
+use kvraft_etcd_client::{Client, Error, Kind, Options, pb};
 use kvraft_net::tls::Credentials;
 use kvraft_types::NodeId;
 
+/// Pause between two surveys of members that are behind.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 pub struct EtcdCluster {
-    client: Client,
+    pub client: Client,
     pub tls: Option<Credentials>,
+    has_named_proxy: Cell<bool>,
 }
 
 impl EtcdCluster {
     pub fn new(global: &Global, client: &Client) -> Result<EtcdCluster, Failure> {
         let client = client.with_options(Options::default()).with_login(global.login.get()?);
-        Ok(EtcdCluster { client, tls: global.tls.credentials(None)? })
+        let tls = global.tls.credentials(None)?;
+        Ok(EtcdCluster { client, tls, has_named_proxy: Cell::new(false) })
     }
 
     pub async fn survey(&self) -> Result<Survey, Failure> {
-        Survey::take(&self.client, self.tls.as_ref()).await.map_err(|error| {
-            let denials = ["permission denied", "user name not found"];
-            match denials.iter().any(|it| error.text.ends_with(it)) {
-                true => Failure::from(error)
-                    .with_context("this command needs the status of etcd's members")
-                    .next("log in as a user with the role root: --user NAME"),
-                false => error.into(),
-            }
-        })
+        let survey = Survey::take(&self.client, self.tls.as_ref()).await;
+        let survey = survey.map_err(|error| match lacks_role(&error) {
+            true => Failure::from(error)
+                .with_context("this command needs the status of etcd's members")
+                .next("log in as a user with the role root: --user NAME"),
+            false => error.into(),
+        })?;
+        if survey.is_proxied && !self.has_named_proxy.replace(true) {
+            output::note(format!(
+                "{} is a gRPC proxy: it chooses the member for each call, and hides those that \
+                 are down or not among its endpoints",
+                self.client.endpoint()
+            ));
+        }
+        Ok(survey)
     }
+
+    /// True if the endpoints are proxies. A refusal is left to the survey, which explains it.
+    async fn is_proxy(&self) -> Result<bool, Error> {
+        match self.client.member_list(false).await {
+            Err(error) if error.kind == Kind::Refused => Ok(false),
+            listed => Ok(is_list_of_proxies(&listed?)),
+        }
+    }
+
+    /// Refuses `what` through a proxy, because it needs the list of members or a certain member.
+    pub async fn refuse_proxy(&self, what: &str) -> Result<&EtcdCluster, Failure> {
+        match self.is_proxy().await? {
+            true => Err(behind_proxy(what)),
+            false => Ok(self),
+        }
+    }
+
+    /// Waits until every member behind a proxy has applied the writes that are acknowledged by now.
+    /// The proxy may take a backup from any of them.
+    pub async fn catch_up_behind_proxy(&self, timeout: Duration) -> Result<(), Failure> {
+        if !self.is_proxy().await? {
+            return Ok(());
+        }
+        let deadline = Instant::now() + timeout;
+        let stale = "to save what any member has, even if it is behind, add --stale";
+        let read = pb::RangeRequest { key: "\0".into(), count_only: true, ..Default::default() };
+        let answer = with_timeout(&self.client, timeout).range(read).await;
+        let answer = answer.map_err(|error| match Failure::from(error) {
+            failure if failure.exit == Exit::NoQuorum => failure.next(stale),
+            failure => failure,
+        })?;
+        let revision = answer.header.unwrap_or_default().revision;
+        loop {
+            let survey = self.survey().await?;
+            let Some(behind) = survey.voters().find(|it| it.header().revision < revision) else {
+                return Ok(());
+            };
+            if Instant::now() >= deadline {
+                let why = format!(
+                    "the proxy may choose node {}, which lacks acknowledged writes",
+                    behind.node()
+                );
+                return Err(Failure::new(Exit::NoQuorum, why).next(NAME_MEMBERS).next(stale));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// True if etcd has refused a call because of its user.
+pub fn lacks_role(error: &Error) -> bool {
+    ["permission denied", "user name not found"].iter().any(|it| error.text.ends_with(it))
+}
+
+/// Next step for what does not work through a proxy.
+pub const NAME_MEMBERS: &str = "name the members themselves in --endpoints";
+
+fn behind_proxy(what: &str) -> Failure {
+    Failure::usage(format!("{what} does not work through a gRPC proxy, which hides the members"))
+        .next(NAME_MEMBERS)
 }
 
 pub fn with_timeout(client: &Client, timeout: Duration) -> Client {
@@ -45,6 +119,9 @@ pub fn member(survey: &Survey, node: NodeId) -> Result<&SurveyedMember, Failure>
 }
 
 pub fn contact(survey: &Survey, node: NodeId) -> Result<&Contact, Failure> {
+    if survey.is_proxied {
+        return Err(behind_proxy("choosing a node"));
+    }
     let silent = |why| Failure::new(Exit::NoQuorum, format!("node {node} does not answer: {why}"));
     member(survey, node)?.contact.as_ref().map_err(silent)
 }

@@ -6,11 +6,13 @@ use serde::Serialize;
 
 use super::etcd_cluster::{self, EtcdCluster, with_timeout};
 use super::failure::{CommandResult, Failure};
+use super::member::name::{MemberName, parse_name};
 use super::output::{self, Format};
+use super::supervisor_call::with_progress;
 use super::units::parse_positive_duration;
-use super::{Global, cluster, connection, member};
+use super::{Global, cluster, etcd_token};
 use kvraft_control::LeaderTransfer;
-use kvraft_types::{NodeId, Term};
+use kvraft_types::Term;
 
 /// Subcommands of `kvctl leader`.
 #[derive(Debug, clap::Subcommand)]
@@ -37,9 +39,10 @@ Examples:
 JSON fields: schema_version, from, to, term (the new leader's), took_millis (from the request until
 the new leader reported its leadership; the time without a leader was shorter)")]
 pub struct Transfer {
-    /// Node to become leader [default: the voter with the most advanced log]
-    #[arg(value_name = "ID", value_parser = connection::parse_node)]
-    pub to: Option<NodeId>,
+    /// Node to become leader; for etcd also its name or hexadecimal ID [default: the voter with the
+    /// most advanced log]
+    #[arg(value_name = "ID", value_parser = parse_name)]
+    pub to: Option<MemberName>,
     /// Time limit for the transfer
     #[arg(long, default_value = "10s", value_name = "TIME", value_parser = parse_positive_duration)]
     pub timeout: Duration,
@@ -55,8 +58,13 @@ struct LeaderOutput {
 pub async fn run(global: &Global, command: Leader) -> CommandResult {
     let Leader::Transfer(Transfer { to, timeout }) = command;
     let supervisor = cluster::supervisor(global).await?;
+    let to = match to {
+        Some(name) => Some(name.among_nodes(global, &supervisor).await?),
+        None => None,
+    };
+    let _token = etcd_token::lend(global, &supervisor).await?;
     let call = supervisor.transfer(to, timeout);
-    let handover = member::with_progress(&supervisor, "transferring leadership", call)
+    let handover = with_progress(&supervisor, "transferring leadership", call)
         .await
         .map_err(|failure| add_hints(global, failure))?;
     print(global, handover)
@@ -68,7 +76,7 @@ pub async fn run_on_etcd(global: &Global, etcd: &EtcdCluster, command: Leader) -
     let from = etcd_cluster::leader(&survey)?;
     // A leader drops writes while it waits for the target, so the target must have answered.
     let target = match to {
-        Some(to) => etcd_cluster::contact(&survey, to)?,
+        Some(to) => etcd_cluster::contact(&survey, to.among_members(&survey)?)?,
         None => etcd_cluster::voter(&survey, Some(from))?,
     };
     let leader = with_timeout(&etcd_cluster::contact(&survey, from)?.client, timeout);

@@ -27,7 +27,10 @@ mod doctor;
 mod elect;
 mod env;
 mod etcd_cluster;
+mod etcd_commands;
 mod etcd_connection;
+mod etcd_nodes;
+mod etcd_token;
 mod experiment;
 mod export;
 mod failure;
@@ -49,6 +52,7 @@ mod login_options;
 mod manager;
 mod member;
 mod node;
+mod node_addition;
 mod node_or_directory;
 mod ops;
 mod output;
@@ -61,6 +65,7 @@ mod sim;
 mod snapshot;
 mod standalone;
 mod subprocess;
+mod supervisor_call;
 mod tls_options;
 mod top;
 mod trace_context;
@@ -347,6 +352,7 @@ async fn dispatch(global: &Global, manager: &Manager, command: Command) -> Comma
             Cluster::Wait(command) => manager.wait(global, command).await,
             Cluster::List(command) => cluster::list::run(global, command).await,
             Cluster::Restart(command) => cluster::restart::run(global, command).await,
+            Cluster::Upgrade(command) => cluster::upgrade::run(global, command).await,
             Cluster::Tls(command) => cluster::tls::run(global, command).await,
             Cluster::Logs(command) => cluster::logs::run(global, command).await,
             Cluster::Events(command) => cluster::events::run(global, command).await,
@@ -391,7 +397,7 @@ async fn dispatch(global: &Global, manager: &Manager, command: Command) -> Comma
         Command::Ops(command) => ops::run(global, command).await,
         Command::Console(command) => console::run(global, command).await,
         Command::Top(command) => top::run(global, command).await,
-        Command::Doctor(command) => doctor::run(global, &command).await,
+        Command::Doctor(command) => manager.doctor(global, &command).await,
         Command::Defrag(command) => defrag::run(global, command).await,
         Command::Alarm(command) => alarm::run(global, command).await,
         Command::Env(command) => env::run(global, command).await,

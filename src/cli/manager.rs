@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use super::cluster::{self, wait::Wait};
 use super::connection::{self, local_etcd};
+use super::doctor::{self, Doctor};
 use super::etcd_cluster::{EtcdCluster, unsupported};
 use super::failure::{CommandResult, Failure};
 use super::leader::{self, Leader};
@@ -82,14 +83,20 @@ impl Manager {
     pub async fn member(&self, global: &Global, command: Member) -> CommandResult {
         match self {
             Manager::Supervisor => member::run(global, command).await,
-            Manager::EtcdApi(etcd) => member::etcd::run(global, etcd, command).await,
+            Manager::EtcdApi(etcd) => {
+                let etcd = etcd.refuse_proxy("`kvctl member`").await?;
+                member::etcd::run(global, etcd, command).await
+            }
         }
     }
 
     pub async fn leader(&self, global: &Global, command: Leader) -> CommandResult {
         match self {
             Manager::Supervisor => leader::run(global, command).await,
-            Manager::EtcdApi(etcd) => leader::run_on_etcd(global, etcd, command).await,
+            Manager::EtcdApi(etcd) => {
+                let etcd = etcd.refuse_proxy("`kvctl leader`").await?;
+                leader::run_on_etcd(global, etcd, command).await
+            }
         }
     }
 
@@ -105,14 +112,29 @@ impl Manager {
                 save::run(global, Some(&EtcdCluster::new(global, &client)?), command).await
             }
             Manager::Supervisor => save::run(global, None, command).await,
-            Manager::EtcdApi(etcd) => save::run(global, Some(etcd), command).await,
+            Manager::EtcdApi(etcd) => {
+                if !command.may_be_behind() {
+                    etcd.catch_up_behind_proxy(command.timeout).await?;
+                }
+                save::run(global, Some(etcd), command).await
+            }
         }
     }
 
     pub async fn verify(&self, global: &Global, command: Verify) -> CommandResult {
         match self {
             Manager::Supervisor => verify::run(global, command).await,
-            Manager::EtcdApi(etcd) => verify::etcd::run(global, etcd, command).await,
+            Manager::EtcdApi(etcd) => {
+                let etcd = etcd.refuse_proxy("`kvctl verify`").await?;
+                verify::etcd::run(global, etcd, command).await
+            }
+        }
+    }
+
+    pub async fn doctor(&self, global: &Global, command: &Doctor) -> CommandResult {
+        match self {
+            Manager::Supervisor => doctor::run(global, command).await,
+            Manager::EtcdApi(etcd) => doctor::endpoints::run_on_etcd(global, etcd).await,
         }
     }
 }
@@ -121,7 +143,6 @@ impl Manager {
 fn required_feature(command: &Command) -> Option<(Feature, &'static str)> {
     Some(match command {
         Command::Cluster(Cluster::Fork(_)) => (Feature::Fork, "cluster fork"),
-        Command::Cluster(Cluster::Recover(_)) => (Feature::Recover, "cluster recover"),
         Command::Cluster(Cluster::Tls(_)) => (Feature::Tls, "cluster tls"),
         Command::Audit(audit) if audit.data.is_none() => (Feature::ReadableFiles, "audit"),
         Command::Member(Member::Retain(_)) => (Feature::MemberRetain, "member retain"),
@@ -138,5 +159,6 @@ fn works_without_supervisor(command: &Command) -> bool {
             | Command::Leader(_)
             | Command::Snapshot(Snapshot::Save(_))
             | Command::Verify(_)
+            | Command::Doctor(_)
     )
 }

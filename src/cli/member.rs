@@ -1,28 +1,25 @@
 //! `kvctl member`: shows and changes the members of a running cluster.
 
 pub mod etcd;
+mod local_etcd;
+pub mod name;
 mod retain;
 
-use std::future::Future;
 use std::time::Duration;
 
 use serde::Serialize;
 use tokio::time::Instant;
 
 use super::failure::{CommandResult, Exit, Failure};
-use super::interrupt::Interrupt;
-use super::node::{NodeTarget, parse_target};
-use super::output::{self, Format, Progress};
+use super::node_addition::add_node;
+use super::output::{self, Format};
+use super::supervisor_call::with_progress;
 use super::units::{parse_positive_duration, short_duration, since};
-use super::{Global, cluster, connection};
+use super::{Global, cluster, connection, etcd_token};
 use kvraft_config::{Address, HostPort};
-use kvraft_control::{
-    ClusterStatus, ControlError, MembershipIntent, NodeStatus, State, SupervisorClient,
-};
+use kvraft_control::{ClusterStatus, MembershipIntent, NodeStatus, State, SupervisorClient};
 use kvraft_types::{LogIndex, NodeId, Term};
-
-/// Interval between updates of the progress line.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+use name::{MemberName, parse_name};
 
 /// Subcommands of `kvctl member`.
 #[derive(Debug, clap::Subcommand)]
@@ -61,6 +58,8 @@ pub struct List {}
 /// The node gets the next ID, its own directory and its own process. It receives the log and votes
 /// once it has caught up. If the command is interrupted, run it again to continue. Until then,
 /// `member list` shows the node as joining.
+///
+/// etcd adds no member while a voter is down: remove that one first.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -93,9 +92,9 @@ Examples:
 
 JSON fields: schema_version, action, node, role, seconds")]
 pub struct Promote {
-    /// Learner to promote
-    #[arg(value_name = "ID", value_parser = connection::parse_node)]
-    pub node: NodeId,
+    /// Learner to promote; for etcd also its name or hexadecimal ID
+    #[arg(value_name = "ID", value_parser = parse_name)]
+    pub node: MemberName,
     /// Time limit for the command
     #[arg(long, default_value = "60s", value_name = "TIME", value_parser = parse_positive_duration)]
     pub timeout: Duration,
@@ -112,12 +111,16 @@ Examples:
   kvctl member remove leader
   kvctl member remove 2 --purge         also remove its data
   kvctl member remove 6                 works even if it never finished joining
+  kvctl member remove 8e9e05c52164694d --endpoints etcd1
 
 JSON fields: schema_version, action, node, role (null), seconds")]
 pub struct Remove {
-    /// Node to remove
-    #[arg(value_name = "ID|leader", value_parser = parse_target)]
-    pub node: NodeTarget,
+    /// Node to remove; for etcd also its name or hexadecimal ID
+    #[arg(value_name = "ID|leader", value_parser = parse_name)]
+    pub node: MemberName,
+    /// For an etcd at --endpoints: do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
     /// Remove the data of the node as well
     #[arg(long)]
     pub purge: bool,
@@ -153,9 +156,9 @@ async fn add(global: &Global, command: Add) -> CommandResult {
     let began = Instant::now();
     let learner = if command.learner { " --learner" } else { "" };
     let retry_command = format!("kvctl{} member add{learner}", global.flag());
-    let call = supervisor.member_add(command.id, command.learner, command.timeout);
-    let added = with_progress(&supervisor, "adding a node", call).await;
-    let node = added.map_err(|failure| add_hints(global, failure, &retry_command))?;
+    local_etcd::check_quorum(global, &supervisor).await?;
+    let added = add_node(global, &supervisor, command.id, command.learner, command.timeout).await;
+    let node = added.map_err(|failure| add_hints(global, failure, &retry_command))?.node;
     let role = if command.learner { "learner" } else { "voter" };
     print(global, ChangeOutput { action: "add", node, role: Some(role), seconds: seconds(began) })?;
     warn_about_size(&supervisor).await;
@@ -164,7 +167,10 @@ async fn add(global: &Global, command: Add) -> CommandResult {
 
 async fn promote(global: &Global, command: Promote) -> CommandResult {
     let supervisor = cluster::supervisor(global).await?;
-    let (began, node) = (Instant::now(), command.node);
+    let began = Instant::now();
+    local_etcd::check_quorum(global, &supervisor).await?;
+    let node = command.node.among_nodes(global, &supervisor).await?;
+    let _token = etcd_token::lend(global, &supervisor).await?;
     let retry_command = format!("kvctl{} member promote {node}", global.flag());
     let call = supervisor.member_promote(node, command.timeout);
     let what = format!("promoting node {node}");
@@ -185,12 +191,13 @@ async fn remove(global: &Global, command: Remove) -> CommandResult {
     }
     let supervisor = cluster::supervisor(global).await?;
     let began = Instant::now();
-    let node = match command.node {
-        NodeTarget::Node(node) => node,
-        NodeTarget::Leader => supervisor.status().await?.leader.ok_or_else(|| {
-            Failure::new(Exit::NoQuorum, "no leader is known: name a node by its ID")
-        })?,
-    };
+    let node = command.node.among_nodes(global, &supervisor).await?;
+    // The data of a removed node can be purged without a quorum.
+    let mut _token = None;
+    if supervisor.status().await?.node(node).is_some() {
+        local_etcd::check_quorum(global, &supervisor).await?;
+        _token = etcd_token::lend(global, &supervisor).await?;
+    }
     let purge = if command.purge { " --purge" } else { "" };
     let retry_command = format!("kvctl{} member remove {node}{purge}", global.flag());
     let call = supervisor.member_remove(node, command.purge, command.timeout);
@@ -229,40 +236,6 @@ fn print(global: &Global, changed: ChangeOutput) -> Result<(), Failure> {
         })?,
     }
     Ok(())
-}
-
-/// Waits for `call` and shows the progress that the supervisor reports. Ctrl-C cancels the wait and
-/// the call.
-pub async fn with_progress<T>(
-    supervisor: &SupervisorClient,
-    what: &str,
-    call: impl Future<Output = Result<T, ControlError>>,
-) -> Result<T, Failure> {
-    let mut interrupt = Interrupt::new()?;
-    let spinner = Progress::spinner(what);
-    let watch = async || -> std::convert::Infallible {
-        loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            let Ok(status) = supervisor.status().await else { continue };
-            let message = status.nodes.iter().find_map(|node| {
-                node.progress.as_ref().map(|progress| format!("node {} {progress}", node.node))
-            });
-            spinner.message(message.unwrap_or_else(|| what.to_owned()));
-        }
-    };
-    tokio::select! {
-        done = call => done.map_err(|error| match error {
-            // As in `kvctl node`, an unknown node is a usage error.
-            ControlError::Refused(it) if it.why.contains("there is no node") => {
-                Failure::usage(it.why)
-            }
-            other => other.into(),
-        }),
-        never = watch() => match never {},
-        () = interrupt.wait() => {
-            Err(Failure::new(Exit::Interrupted, format!("interrupted while {what}")))
-        }
-    }
 }
 
 /// Suggests next steps. `retry_command` is the command that continues an unfinished change.

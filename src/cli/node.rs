@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::failure::{CommandResult, Failure};
 use super::output::{self, Format, Progress};
-use super::{Global, cluster, connection, follower};
+use super::{Global, cluster, follower};
 use kvraft_chaos as chaos;
 use kvraft_control::{Action, ControlError, State, SupervisorClient};
 use kvraft_supervisor::launch::{self, Until};
@@ -71,22 +71,6 @@ fn parse_nodes(text: &str) -> Result<Nodes, String> {
     let text = follower::replace_in_groups(text, follower::PLACEHOLDER);
     let nodes = chaos::nodes(&text).map_err(|error| follower::without_placeholder(&error.why))?;
     Ok(Nodes(nodes.into_iter().map(|named| named.who).collect()))
-}
-
-/// Node given by its ID, or the current leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeTarget {
-    Leader,
-    Node(NodeId),
-}
-
-pub fn parse_target(text: &str) -> Result<NodeTarget, String> {
-    match text {
-        "leader" => Ok(NodeTarget::Leader),
-        _ => connection::parse_node(text)
-            .map(NodeTarget::Node)
-            .map_err(|_| "expected a node ID (1 or greater) or `leader`".to_owned()),
-    }
 }
 
 /// JSON output of the command.

@@ -263,8 +263,8 @@ async fn run_attached(
     if matches!(&command, Command::Cluster(Cluster::Events(events)) if !events.follow) {
         output::note("events begin with this command; `kvctl cluster logs` shows earlier ones");
     }
-    match usage {
-        Use::Hosts => standalone::run(&global, command, None).await,
+    match (usage, &manager) {
+        (Use::Hosts, Manager::Supervisor) => standalone::run(&global, command, None).await,
         _ => dispatch(&global, &manager, command).await,
     }
 }

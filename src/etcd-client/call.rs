@@ -21,7 +21,7 @@ use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::Client;
-use super::error::{self, AttemptFailure, Error, Kind, needs_login};
+use super::error::{self, AttemptFailure, Error, INVALID_TOKEN, Kind, needs_login};
 use super::pool::EndpointChannel;
 use kvraft_net::login::forget_token;
 use kvraft_protocol::etcd::CLUSTER_METADATA;
@@ -122,11 +122,15 @@ impl Client {
                     Status::deadline_exceeded("the server did not answer in time")
                 }
             };
-            if let Some(login) = self.login.as_ref().filter(|_| needs_login(status.message()))
-                && std::mem::take(&mut may_log_in_again)
-            {
-                forget_token(login, &token).await;
-                continue;
+            if let Some(login) = self.login.as_ref().filter(|_| needs_login(status.message())) {
+                // Members of 3.4 and 3.5 refuse each other's tokens, and calls to both share one.
+                // So a token that was renewed a moment ago can already be the wrong one again.
+                let is_foreign = status.message().ends_with(INVALID_TOKEN);
+                if std::mem::take(&mut may_log_in_again) || (is_foreign && retries.back_off().await)
+                {
+                    forget_token(login, &token).await;
+                    continue;
+                }
             }
             let failure = match error::classify(&status) {
                 // The server has already created a key for a call that waits, and may still be

@@ -168,9 +168,11 @@ pub(super) fn describe(status: &Status) -> String {
     }
 }
 
+pub(super) const INVALID_TOKEN: &str = "invalid auth token";
+
 /// True if a request that failed with this text may succeed after a new login.
 pub(super) fn needs_login(text: &str) -> bool {
-    let reasons = ["invalid auth token", "user name is empty", "revision of auth store is old"];
+    let reasons = [INVALID_TOKEN, "user name is empty", "revision of auth store is old"];
     text.strip_prefix("etcdserver: ").is_some_and(|reason| reasons.contains(&reason))
 }
 

@@ -18,22 +18,27 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Asks the surveyed members for their condition, and judges the cluster. Writes nothing.
 pub async fn judge(survey: &Survey) -> HealthReport {
     let leader = survey.leadership().0;
-    let members = join_all(survey.members.iter().map(|member| observe(member, leader))).await;
+    let members = join_all(survey.members.iter().map(|member| observe(survey, member))).await;
     let voters = survey.members.iter().filter(|member| !member.listed.is_learner);
     let voters = voters.map(|member| NodeId(member.listed.id)).collect();
     kvraft_health::judge(&ClusterObservation { model: FaultModel::Crash, leader, voters, members })
 }
 
-async fn observe(member: &SurveyedMember, leader: Option<NodeId>) -> MemberObservation {
+async fn observe(survey: &Survey, member: &SurveyedMember) -> MemberObservation {
+    let leader = survey.leadership().0;
     let (not_ready, condition) = match &member.contact {
         Ok(contact) => {
             let options = Options { timeout: TIMEOUT, attempt_timeout: TIMEOUT };
             let contact =
                 Contact { client: contact.client.with_options(options), ..contact.clone() };
-            let (not_ready, state) = futures::join!(
-                why_not_ready(&contact, leader),
-                idle_state(&contact.client, &contact.status)
-            );
+            // A state takes several calls, which a proxy would spread over its members.
+            let state = async {
+                match survey.is_proxied {
+                    true => None,
+                    false => idle_state(&contact.client, &contact.status).await,
+                }
+            };
+            let (not_ready, state) = futures::join!(why_not_ready(&contact, leader), state);
             let alarms = alarms_in(&contact.status.errors.concat());
             (not_ready, Some(Condition { alarms, state, ..Condition::default() }))
         }

@@ -36,12 +36,14 @@ mod error;
 pub mod health;
 mod identify;
 mod keep_alive;
+pub mod known_bugs;
 mod kv;
 mod lease;
 mod lock;
 mod maintenance;
 mod pool;
 mod raw_watch;
+pub mod scrape;
 pub mod survey;
 mod watch;
 

@@ -1,6 +1,10 @@
 //! Members of a cluster, each with its own status.
+//!
+//! `etcd grpc-proxy` lists itself instead of the members, and passes each call to the next of its
+//! endpoints. Only the header of an answer shows who gave it. Behind a proxy, a survey therefore
+//! repeats its question, and has the members that answer.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::{join_all, select_ok};
@@ -13,6 +17,8 @@ use kvraft_types::NodeId;
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for which a member that refuses connections is tried.
 const REFUSED_TIMEOUT: Duration = Duration::from_millis(100);
+/// Number of calls through a proxy that reach each of its members, even among other clients' calls.
+const PROXY_CALLS: usize = 48;
 
 /// State of a cluster, as its members report it.
 #[derive(Debug)]
@@ -20,6 +26,9 @@ pub struct Survey {
     pub cluster: u64,
     /// Sorted by name.
     pub members: Vec<SurveyedMember>,
+    /// True if the endpoints are proxies. The members then have no names and URLs, some may be
+    /// missing, and the client of a [`Contact`] reaches any of them.
+    pub is_proxied: bool,
 }
 
 #[derive(Debug)]
@@ -77,6 +86,11 @@ impl Survey {
                 waited: Duration::ZERO,
             });
         }
+        let listed = client.member_list(false).await?;
+        if is_list_of_proxies(&listed) {
+            let members = members_behind(given.iter().flatten()).await;
+            return Ok(Survey { cluster, members, is_proxied: true });
+        }
         let ask = async |url: &String, id| {
             let one = Client::with_tls([url], client.options.clone(), tls)?;
             let mut failures = given.iter().filter_map(|it| it.as_ref().err());
@@ -101,9 +115,37 @@ impl Survey {
             };
             SurveyedMember { listed, contact }
         };
-        let mut members = join_all(client.member_list(false).await?.into_iter().map(find)).await;
+        let mut members = join_all(listed.into_iter().map(find)).await;
         members.sort_by(|one, other| one.listed.name.cmp(&other.listed.name));
-        Ok(Survey { cluster, members })
+        Ok(Survey { cluster, members, is_proxied: false })
+    }
+
+    /// Returns the answers of `contacts` to `ask`, by member ID. `sender` returns the member that
+    /// gave an answer. Behind a proxy, a member that the proxy never chose is missing.
+    pub async fn ask_each<'a, T, E: Clone>(
+        &self,
+        contacts: impl Iterator<Item = &'a Contact>,
+        ask: impl AsyncFn(&Client) -> Result<T, E>,
+        sender: impl Fn(&T) -> Option<u64>,
+    ) -> BTreeMap<u64, Result<T, E>> {
+        if !self.is_proxied {
+            let ask = &ask;
+            let answers = contacts.map(|it| async move { (it.node().0, ask(&it.client).await) });
+            return join_all(answers).await.into_iter().collect();
+        }
+        let mut answers = BTreeMap::new();
+        for contact in contacts {
+            let id = contact.node().0;
+            for _ in 0..PROXY_CALLS {
+                if answers.contains_key(&id) {
+                    break;
+                }
+                let answer = ask(&contact.client).await;
+                let from = answer.as_ref().ok().and_then(&sender).unwrap_or(id);
+                answers.insert(from, answer);
+            }
+        }
+        answers
     }
 
     /// Returns the members that have answered.
@@ -125,6 +167,26 @@ impl Survey {
     pub fn leadership(&self) -> (Option<NodeId>, u64) {
         leadership(self.contacts().map(|contact| &contact.status))
     }
+}
+
+/// True if a list of members comes from a proxy, whose entries have no IDs.
+pub fn is_list_of_proxies(listed: &[pb::Member]) -> bool {
+    listed.iter().any(|member| member.id == 0)
+}
+
+/// Returns the members that answer through `proxies`, sorted by ID.
+async fn members_behind(proxies: impl Iterator<Item = &Contact>) -> Vec<SurveyedMember> {
+    let mut contacts = BTreeMap::new();
+    for proxy in proxies {
+        let calls = (0..PROXY_CALLS).map(|_| Contact::open(proxy.client.clone()));
+        let others = join_all(calls).await.into_iter().flatten();
+        contacts.extend([proxy.clone()].into_iter().chain(others).map(|it| (it.node().0, it)));
+    }
+    let member = |(id, contact): (u64, Contact)| SurveyedMember {
+        listed: pb::Member { id, is_learner: contact.status.is_learner, ..Default::default() },
+        contact: Ok(contact),
+    };
+    contacts.into_iter().map(member).collect()
 }
 
 /// Returns the newest leader that a member follows and its term, or else the highest term. An

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::symptom::Symptom;
 use crate::explanation::{Explanation, describe_position};
 use crate::history::log::{Answer, Item, Request, Response, Write};
 use crate::judge::{Property, Violation};
@@ -40,17 +41,28 @@ impl Rule {
 }
 
 #[derive(Default)]
-pub(super) struct Findings(BTreeMap<Rule, Explanation>);
+pub(super) struct Findings(BTreeMap<(Rule, Option<Symptom>), Explanation>);
 
 impl Findings {
-    /// Records a violation, unless the rule already has one.
+    /// Records a violation without a symptom, unless the rule already has one.
     pub fn add(
         &mut self,
         rule: Rule,
         evidence: impl IntoIterator<Item = impl fmt::Display>,
         why: impl fmt::Display,
     ) {
-        self.0.entry(rule).or_insert_with(|| {
+        self.add_with(rule, None, evidence, why);
+    }
+
+    /// Records a violation, unless the rule already has one with this symptom.
+    pub fn add_with(
+        &mut self,
+        rule: Rule,
+        symptom: Option<Symptom>,
+        evidence: impl IntoIterator<Item = impl fmt::Display>,
+        why: impl fmt::Display,
+    ) {
+        self.0.entry((rule, symptom)).or_insert_with(|| {
             let mut lines: Vec<String> = evidence.into_iter().map(|it| it.to_string()).collect();
             lines.dedup();
             let lines = (1..).zip(lines).map(|(number, line)| format!("{number}. {line}"));
@@ -58,9 +70,10 @@ impl Findings {
         });
     }
 
-    pub fn violations(self) -> impl Iterator<Item = Violation> {
-        let all = self.0.into_iter();
-        all.map(|(rule, story)| Violation { property: rule.property(), part: Vec::new(), story })
+    pub fn violations(self) -> impl Iterator<Item = (Violation, Option<Symptom>)> {
+        self.0.into_iter().map(|((rule, symptom), story)| {
+            (Violation { property: rule.property(), part: Vec::new(), story }, symptom)
+        })
     }
 }
 

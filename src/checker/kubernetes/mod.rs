@@ -35,10 +35,15 @@
 mod findings;
 mod order;
 mod reads;
+mod symptom;
 mod versions;
 mod watches;
 
+use std::collections::BTreeMap;
+
 use self::findings::Findings;
+#[doc(hidden)]
+pub use self::symptom::Symptom;
 use self::versions::Versions;
 use crate::history::History;
 pub use crate::history::log::Log;
@@ -48,24 +53,38 @@ impl Log {
     /// Same as [`check_history`], but also checks this log, which must come from the same reader as
     /// `history`. Each rule that the log violates adds a subject with its first violation.
     pub fn check_with(&self, history: &History, limits: Limits<'_>) -> Vec<Subject> {
-        let mut subjects = Vec::new();
-        if let Some([data, watched]) = self.subject_keys {
-            let mut findings = Findings::default();
-            let versions = Versions::of(self, &mut findings);
-            order::check(history, &versions, &mut findings);
-            reads::check(&versions, &mut findings);
-            watches::check(self, &versions, &mut findings);
-            subjects.extend(findings.violations().map(|violation| Subject {
+        check_with_symptoms(self, history, limits).0
+    }
+}
+
+/// Same as [`Log::check_with`], but also returns the symptoms, by the index of their subject.
+#[doc(hidden)]
+pub fn check_with_symptoms(
+    log: &Log,
+    history: &History,
+    limits: Limits<'_>,
+) -> (Vec<Subject>, BTreeMap<usize, Symptom>) {
+    let mut subjects = Vec::new();
+    let mut symptoms = BTreeMap::new();
+    if let Some([data, watched]) = log.subject_keys {
+        let mut findings = Findings::default();
+        let versions = Versions::of(log, &mut findings);
+        order::check(history, &versions, &mut findings);
+        reads::check(&versions, &mut findings);
+        watches::check(log, &versions, &mut findings);
+        for (violation, symptom) in findings.violations() {
+            symptoms.extend(symptom.map(|symptom| (subjects.len(), symptom)));
+            subjects.push(Subject {
                 keys: vec![if violation.property == Property::Watches { watched } else { data }],
                 verdict: SubjectVerdict::Violated(Box::new(violation)),
-            }));
-            for keys in [vec![data], vec![watched]] {
-                if subjects.iter().all(|it| it.keys != keys) {
-                    subjects.push(Subject { keys, verdict: SubjectVerdict::Valid });
-                }
+            });
+        }
+        for keys in [vec![data], vec![watched]] {
+            if subjects.iter().all(|it| it.keys != keys) {
+                subjects.push(Subject { keys, verdict: SubjectVerdict::Valid });
             }
         }
-        subjects.extend(check_history(history, limits));
-        subjects
     }
+    subjects.extend(check_history(history, limits));
+    (subjects, symptoms)
 }

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::findings::{Findings, Rule};
+use super::symptom::Symptom;
 use crate::history::log::{Answer, Item, Log, Response, Write};
 
 pub(super) struct Version<'a> {
@@ -76,7 +77,13 @@ impl<'a> Versions<'a> {
             };
             if let Response::Failed { .. } | Response::Mismatch { .. } = writer.outcome().response {
                 let why = format!("A failed transaction took effect: the response has {item}.");
-                findings.add(Rule::FailedTransaction, [writer.outcome(), answer], why);
+                let outcome = writer.outcome();
+                let read_compacted = matches!(
+                    outcome.response,
+                    Response::Failed { error } if error.ends_with("has been compacted")
+                );
+                let symptom = read_compacted.then_some(Symptom::EffectOfCompactedRead);
+                findings.add_with(Rule::FailedTransaction, symptom, [outcome, answer], why);
                 return false;
             }
             self.applied.entry(writer.id).or_insert((item.modified, answer));

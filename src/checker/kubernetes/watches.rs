@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::findings::{Findings, Rule};
+use super::symptom::Symptom;
 use super::versions::Versions;
 use crate::history::log::{Answer, Item, Log, Request, Response};
 
@@ -55,7 +56,12 @@ impl<'a> Stream<'a> {
             Response::Progress { rev } if rev.saturating_add(1) < self.start => {
                 let why = "The notification names a revision before the start of the watch. A \
                            client that resumes there receives changes that it did not ask for.";
-                findings.add(Rule::ProgressBeforeStart, [answer], why);
+                findings.add_with(
+                    Rule::ProgressBeforeStart,
+                    Some(Symptom::BeforeStart),
+                    [answer],
+                    why,
+                );
             }
             Response::Progress { rev } if self.promise(*rev).is_none() => {
                 self.progress.push((*rev, answer));
@@ -81,10 +87,16 @@ impl<'a> Stream<'a> {
         let newest = self.received.last_key_value().map(|((rev, _), by)| (*rev, *by));
         if rev < self.start || !self.keys.contains(&key) {
             let why = format!("The watch did not ask for {item}.");
-            findings.add(Rule::FalseEvent, [answer], why);
+            let symptom = self.keys.contains(&key).then_some(Symptom::BeforeStart);
+            findings.add_with(Rule::FalseEvent, symptom, [answer], why);
         } else if let Some(first) = self.received.get(&(rev, key)) {
             let why = format!("One stream delivered revision {rev} of `{key}` twice.");
-            findings.add(Rule::EventOrder, [*first, answer], why);
+            findings.add_with(
+                Rule::EventOrder,
+                Some(Symptom::RepeatedEvent),
+                [*first, answer],
+                why,
+            );
         } else if let Some((newest, by)) = newest.filter(|it| it.0 > rev) {
             let why = format!("One stream delivered revision {rev} after revision {newest}.");
             findings.add(Rule::EventOrder, [by, answer], why);
@@ -92,7 +104,13 @@ impl<'a> Stream<'a> {
             let why = format!("The changes of revision {rev} are split over two responses.");
             findings.add(Rule::SplitRevision, [by, answer], why);
         } else if let Some(promise) = self.promise(rev) {
-            findings.add(Rule::ProgressBeforeEvent, [promise, answer], early_progress(rev));
+            let symptom = Some(Symptom::EarlyProgress);
+            findings.add_with(
+                Rule::ProgressBeforeEvent,
+                symptom,
+                [promise, answer],
+                early_progress(rev),
+            );
         }
     }
 
@@ -136,21 +154,35 @@ impl<'a> Stream<'a> {
                 continue;
             }
             let next = self.received.range((*rev, "")..).next().map(|(_, by)| *by);
+            // Other clients compact without a line, so this symptom needs no known compaction.
+            let is_first_deletion = *rev == self.start && item.value.is_none();
+            let symptom = is_first_deletion.then_some(Symptom::MissingFirstDeletion);
             match (next, self.compaction.filter(|_| *rev == self.start)) {
                 (Some(next), Some(compaction)) => {
                     let why = format!(
                         "The watch began at the revision of the compaction and was not refused, \
                          but it skipped {item}."
                     );
-                    findings.add(Rule::MissingAtCompaction, [proof, compaction, next], why);
+                    findings.add_with(
+                        Rule::MissingAtCompaction,
+                        symptom,
+                        [proof, compaction, next],
+                        why,
+                    );
                 }
                 (Some(next), None) => {
                     let why = format!("The watch skipped {item}.");
-                    findings.add(Rule::MissingEvent, [proof, next], why);
+                    findings.add_with(Rule::MissingEvent, symptom, [proof, next], why);
                 }
-                (None, _) => {
+                (None, compaction) => {
+                    let symptom = compaction.and(symptom).or(Some(Symptom::EarlyProgress));
                     let evidence = [proof].into_iter().chain(self.promise(*rev));
-                    findings.add(Rule::ProgressBeforeEvent, evidence, early_progress(*rev));
+                    findings.add_with(
+                        Rule::ProgressBeforeEvent,
+                        symptom,
+                        evidence,
+                        early_progress(*rev),
+                    );
                 }
             }
         }

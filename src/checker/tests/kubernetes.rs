@@ -2,6 +2,7 @@
 
 use crate::history::{BadLine, Reader};
 use crate::judge::{Limits, SubjectVerdict};
+use crate::kubernetes::{Symptom, check_with_symptoms};
 
 /// Each line is an id, a function and its fields. The outcomes of 4, 5 and 11 are unknown.
 const CORRECT: &str = r#"0 begin "prefix":"p/"
@@ -33,7 +34,7 @@ const CORRECT: &str = r#"0 begin "prefix":"p/"
 12 range "from":"a","to":"d","at":0,"limit":2
 12 listed "rev":10,"items":[A7],"count":1,"more":false"#;
 
-fn violations(text: &str) -> Result<Vec<String>, BadLine> {
+fn read(text: &str) -> Result<Reader, BadLine> {
     let short = [
         ("PUT", r#""delete":false"#),
         ("A5", r#"["a","2",5,5,1]"#),
@@ -52,7 +53,11 @@ fn violations(text: &str) -> Result<Vec<String>, BadLine> {
         };
         reader.line(line.as_bytes())?;
     }
-    let (history, log) = reader.finish_with_log();
+    Ok(reader)
+}
+
+fn violations(text: &str) -> Result<Vec<String>, BadLine> {
+    let (history, log) = read(text)?.finish_with_log();
     let subjects = log.check_with(&history, Limits { steps: 1_000, go_on: &mut |_| true });
     let stories = subjects.into_iter().filter_map(|subject| match subject.verdict {
         SubjectVerdict::Violated(it) => Some(it.story.lines.join("\n") + "\n" + &it.story.why),
@@ -116,6 +121,36 @@ fn each_violated_rule_is_reported_with_its_lines() {
     assert_eq!(found.len(), 2, "{found:#?}");
     for part in ["line 14", "compaction at revision 8 began on line 17", "line 23", "deletion"] {
         assert!(found[0].contains(part), "{part}: {found:#?}");
+    }
+}
+
+#[test]
+fn only_the_narrow_form_of_a_violation_has_a_symptom_and_it_hides_no_other() {
+    use Symptom::*;
+    let failed = r#"4 unknown "error":"timeout""#;
+    let compacted = r#"{"process":"kubernetes","type":"info","id":4,"f":"failed","error":"TEXT"}"#;
+    let compacted = compacted.replace("TEXT", "the required revision has been compacted");
+    let repeated = "[[B5,null],[B8,B5],[A7,A5]]";
+    for (old, new, expected) in [
+        (failed, compacted.as_str(), &[Some(EffectOfCompactedRead)][..]),
+        ("4 unknown", "4 failed", &[None]),
+        // The repeated event comes first, and the same rule is then violated in another way.
+        ("[[A7,A5],[B8,B5]]", repeated, &[None, Some(RepeatedEvent)]),
+        ("[[B8,null],", "[", &[Some(MissingFirstDeletion)]),
+        ("[[A5,null],[B5,null]]", "[[B5,null]]", &[None]),
+        (r#"progress "rev":5"#, r#"progress "rev":7"#, &[Some(EarlyProgress)]),
+        (r#"progress "rev":7"#, r#"progress "rev":6"#, &[Some(BeforeStart)]),
+        (r#""from":"b""#, r#""from":"c""#, &[None]),
+    ] {
+        let (history, log) = read(&CORRECT.replace(old, new)).unwrap().finish_with_log();
+        let limits = Limits { steps: 1_000, go_on: &mut |_| true };
+        let (subjects, symptoms) = check_with_symptoms(&log, &history, limits);
+        let violated =
+            (0..subjects.len()).filter(|it| subjects[*it].verdict != SubjectVerdict::Valid);
+        let found: Vec<_> = violated.map(|index| symptoms.get(&index).copied()).collect();
+        // One wrong line may violate further rules, which have no symptoms.
+        assert!(found.starts_with(expected), "{new}: {found:?}");
+        assert!(found[expected.len()..].iter().all(Option::is_none), "{new}: {found:?}");
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
+use crate::experiment::impact::ClientImpact;
 use crate::experiment::output_files::{self, OutputFileArgs, OutputFiles};
 use crate::experiment::{Terminal, Wording};
 use crate::failure::{CommandResult, Exit, Failure};
@@ -14,17 +15,17 @@ use crate::output::{self, Format};
 use crate::units::{self, short_duration};
 use crate::{Global, connection};
 use kvraft_chaos::NodeSelector;
-use kvraft_checker::judge::SubjectVerdict;
-use kvraft_scenario::ExpectationResult;
-use kvraft_supervisor::engine::{Engine, Unsupported};
+use kvraft_config::ClusterDirectory;
+use kvraft_supervisor::engine::{Engine, Feature, Unsupported};
 use kvraft_supervisor::launch::StartOptions;
+use kvraft_trial::drill::disaster::{DISASTERS, Disaster, DisasterDrill, DisasterOptions};
 use kvraft_trial::drill::exercise::{EXERCISES, Exercise, exercise};
-use kvraft_trial::drill::{self, Drill, DrillOptions, Notice, Score, check_preconditions};
+use kvraft_trial::drill::{
+    self, Drill, DrillOptions, Notice, Score, ScoredDrill, check_preconditions,
+};
 use kvraft_trial::experiment::Experiment;
 use kvraft_trial::experiment::cluster::RunningCluster;
-use kvraft_trial::experiment::judgement::Judgement;
 use kvraft_trial::experiment::watchdog::SupervisorWatchdog;
-use kvraft_trial::statistics::Gap;
 use kvraft_trial::{Trial, TrialOptions, TrialRecording, TrialVerdict};
 use kvraft_types::Random;
 
@@ -34,12 +35,16 @@ use kvraft_types::Random;
 /// it from another terminal with the ordinary commands for the cluster; `kvctl chaos heal` repairs
 /// what lies outside the cluster (the network, a disk). Press Enter here as soon as you notice the
 /// failure.
+///
+/// A cluster of etcd also has the exercises full-quota, lost-disk and lost-quorum, which are never
+/// drawn at random. They score only the result, so you can repair them with etcd's own tools.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   kvctl chaos drill
   kvctl chaos drill --within 5m --patience 30m     while you do something else
   kvctl chaos drill --exercise lost-majority       a known failure, to learn the commands
+  kvctl chaos drill --exercise lost-disk           on etcd: ops/runbooks/etcd-disasters.md
 
 Exit codes: 0 repaired without data loss; 4 not repaired in time, or acknowledged writes were lost;
 5 the history could not be checked.
@@ -71,7 +76,8 @@ pub struct DrillCommand {
 }
 
 fn exercise_names() -> clap::builder::PossibleValuesParser {
-    EXERCISES.iter().map(|exercise| exercise.name).collect::<Vec<_>>().into()
+    let disasters = DISASTERS.iter().map(|disaster| disaster.name);
+    EXERCISES.iter().map(|exercise| exercise.name).chain(disasters).collect::<Vec<_>>().into()
 }
 
 /// JSON output of the command.
@@ -86,29 +92,67 @@ struct DrillJson<'a> {
     report: String,
 }
 
-/// Effects of the failure on clients.
-#[derive(Serialize)]
-struct ClientImpact {
-    acknowledged_writes: u64,
-    refused_writes: u64,
-    unknown_writes: u64,
-    longest_gap: Gap,
-    verdict: TrialVerdict,
-    /// Number of keys with contradictory histories: an acknowledged write is gone, or worse.
-    violated_keys: usize,
+/// Failure that a drill injects.
+#[derive(Clone, Copy)]
+enum Subject {
+    Fault(&'static Exercise),
+    Disaster(&'static Disaster),
+}
+
+/// Drill whose clients have started.
+struct Session<'a> {
+    global: &'a Global,
+    seed: u64,
+    subject: Subject,
+    trial: Trial,
+    output_files: OutputFiles,
+    interrupt: Interrupt,
 }
 
 pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
     let seed = command.seed.unwrap_or_else(|| rand::random::<u32>().into());
     let directory = connection::directory(global)?;
-    let exercise = choose_exercise(&command, seed, connection::engine(global))
+    let subject = choose_subject(&command, seed, connection::engine(global))
         .map_err(|refusal| Failure::usage(refusal.to_string()))?;
     // Start a supervisor if none runs, and check that the cluster is healthy.
     check_preconditions(&crate::cluster::supervisor(global).await?).await?;
+    let supervisor = directory.supervisor_address();
+    let cluster = RunningCluster::connect(&supervisor, global.login.get()?).await?;
+    if let Subject::Disaster(disaster) = subject {
+        disaster.check(&cluster, command.yes)?;
+    }
+    let session = start_clients(global, &command, &directory, &cluster, subject, seed).await?;
+    let DrillCommand { within, patience: timeout, yes, .. } = command;
+    let clock = session.trial.history_handle();
+    match subject {
+        Subject::Fault(exercise) => {
+            let options = DrillOptions { exercise, seed, within, timeout, supervisor, yes };
+            let drill = Drill::new(options, clock);
+            let start_options = StartOptions::default();
+            let watchdog = SupervisorWatchdog { directory: &directory, start_options };
+            conduct(session, drill, Some(watchdog)).await
+        }
+        Subject::Disaster(disaster) => {
+            let options = DisasterOptions { disaster, seed, within, timeout, directory };
+            let drill = DisasterDrill::new(options, cluster, clock);
+            // The repair may take the cluster down.
+            conduct(session, drill, None).await
+        }
+    }
+}
+
+async fn start_clients<'a>(
+    global: &'a Global,
+    command: &DrillCommand,
+    directory: &ClusterDirectory,
+    cluster: &RunningCluster,
+    subject: Subject,
+    seed: u64,
+) -> Result<Session<'a>, Failure> {
     let output_files =
-        OutputFiles::choose(&command.files, &output_files::runs_directory(&directory), seed)?;
+        OutputFiles::choose(&command.files, &output_files::runs_directory(directory), seed)?;
     let history = output_files.create_files()?;
-    let mut interrupt = Interrupt::new()?;
+    let interrupt = Interrupt::new()?;
     output::note(format!(
         "drill: something will fail within {}; find the cause and repair it from another terminal \
          within {}{}",
@@ -116,16 +160,24 @@ pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
         short_duration(command.patience),
         if std::io::stdin().is_terminal() { "; press Enter as soon as you notice" } else { "" }
     ));
-    let supervisor = directory.supervisor_address();
-    let cluster = RunningCluster::connect(&supervisor, global.login.get()?).await?;
-    let trial = Trial::start(&cluster, TrialOptions::new(seed, drill::workload(), Some(history)));
-    let trial = trial.await?;
-    let DrillCommand { within, patience: timeout, yes, .. } = command;
-    let options = DrillOptions { exercise, seed, within, timeout, supervisor, yes };
-    let faults = Drill::new(options, trial.history_handle());
+    let mut options = TrialOptions::new(seed, drill::workload(), Some(history));
+    if let Subject::Disaster(_) = subject {
+        options.joins = cluster.nodes.len() as u64;
+    }
+    let trial = Trial::start(cluster, options).await?;
+    Ok(Session { global, seed, subject, trial, output_files, interrupt })
+}
+
+/// Runs a drill to its end, and prints the score.
+async fn conduct(
+    session: Session<'_>,
+    faults: impl ScoredDrill,
+    watchdog: Option<SupervisorWatchdog<'_>>,
+) -> CommandResult {
+    let Session { global, seed, subject, trial, output_files, mut interrupt } = session;
     // The end of a closed input does not mean that the user noticed.
     if std::io::stdin().is_terminal() {
-        tokio::task::spawn_local(notice_on_enter(faults.notice.clone()));
+        tokio::task::spawn_local(notice_on_enter(faults.notice()));
     }
     let wording = Wording {
         // The text is constant, so that it does not reveal when the failure begins.
@@ -136,15 +188,14 @@ pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
         ..Wording::default()
     };
     let terminal = Terminal::new(global, wording, Some(&output_files));
-    let watchdog =
-        SupervisorWatchdog { directory: &directory, start_options: StartOptions::default() };
-    let experiment = Experiment { load: trial, faults, watchdog: Some(watchdog) };
+    let experiment = Experiment { load: trial, faults, watchdog };
     let observed = terminal.run(experiment, &mut interrupt).await?;
     let no_fault = || Failure::failed("the drill's fault never began");
-    let (score, _) = observed.faults.results().ok_or_else(no_fault)?;
-    let repaired = observed.faults.is_repaired();
+    let score = observed.faults.score().ok_or_else(no_fault)?;
+    let repaired = score.mended_seconds.is_some();
+    observed.faults.remains().into_iter().for_each(output::warn);
     let judgement = terminal.judge(observed.observations, Duration::MAX, &mut interrupt).await?;
-    let cost = measure_impact(&judgement);
+    let cost = ClientImpact::of(&judgement);
     let code = match cost.verdict {
         TrialVerdict::Valid if repaired => 0,
         TrialVerdict::Unknown if repaired => Exit::Undecided as u8,
@@ -160,7 +211,7 @@ pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
         })?,
         Format::Name => output::line(score.exercise)?,
         Format::Table => {
-            print_score(&score, &cost, &judgement.record)?;
+            print_score(&score, subject, &cost, &judgement.record)?;
             output::line(format!("\nhistory: {}", output_files.history.display()))?;
             output::line(format!("report: {}", output_files.report.display()))?;
         }
@@ -168,16 +219,21 @@ pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
     Ok(code)
 }
 
-fn choose_exercise(
+fn choose_subject(
     command: &DrillCommand,
     seed: u64,
     engine: &'static dyn Engine,
-) -> Result<&'static Exercise, Unsupported> {
+) -> Result<Subject, Unsupported> {
+    if let Some(disaster) = DISASTERS.iter().find(|it| Some(it.name) == command.exercise.as_deref())
+    {
+        engine.require(Feature::DisasterDrills, &format!("the exercise {}", disaster.name))?;
+        return Ok(Subject::Disaster(disaster));
+    }
     let check = |it: &Exercise| engine.check_fault(&(it.wish)(NodeSelector::Followers));
     let possible: Vec<_> = EXERCISES.iter().filter(|it| check(it).is_ok()).collect();
     let drawn = possible[Random::from_seed(seed).below(possible.len() as u64) as usize];
     let chosen = command.exercise.as_deref().and_then(exercise).unwrap_or(drawn);
-    check(chosen).map(|()| chosen)
+    check(chosen).map(|()| Subject::Fault(chosen))
 }
 
 async fn notice_on_enter(notice: Notice) {
@@ -187,62 +243,35 @@ async fn notice_on_enter(notice: Notice) {
     }
 }
 
-fn measure_impact(Judgement { result, statistics, .. }: &Judgement) -> ClientImpact {
-    let writes = || statistics.operations.iter().filter(|count| count.f != "read");
-    let violated = result.subjects.iter();
-    let violated = violated.filter(|it| matches!(it.verdict, SubjectVerdict::Violated(_)));
-    ClientImpact {
-        acknowledged_writes: writes().map(|count| count.ok).sum(),
-        refused_writes: writes().map(|count| count.fail).sum(),
-        unknown_writes: writes().map(|count| count.info).sum(),
-        longest_gap: statistics.longest_gap,
-        verdict: result.verdict,
-        violated_keys: violated.count(),
-    }
-}
-
-fn print_score(score: &Score, cost: &ClientImpact, record: &TrialRecording) -> Result<(), Failure> {
+fn print_score(
+    score: &Score,
+    subject: Subject,
+    cost: &ClientImpact,
+    record: &TrialRecording,
+) -> Result<(), Failure> {
     let time = |seconds: f64| short_duration(Duration::from_secs_f64(seconds));
     let or = |seconds: Option<f64>, none: &str| seconds.map_or(none.to_owned(), time);
+    // The supervisor does not see what an operator does with etcd's tools.
+    let sees_actions = matches!(subject, Subject::Fault(_));
+    let unnoticed = if sees_actions { "no action was taken" } else { "Enter was not pressed" };
     let mut rows = vec![
         ("what happened", format!("{} ({})", score.what, score.fault)),
-        ("noticed after", or(score.noticed_seconds, "no action was taken")),
+        ("noticed after", or(score.noticed_seconds, unnoticed)),
         ("repaired after", or(score.mended_seconds, "not in time")),
-        (
-            "writes",
-            format!(
-                "{} acknowledged, {} refused, {} in doubt; longest silence {}",
-                cost.acknowledged_writes,
-                cost.refused_writes,
-                cost.unknown_writes,
-                time(cost.longest_gap.seconds)
-            ),
-        ),
+        ("writes", cost.describe_writes()),
+        ("lost", cost.describe_loss(record)),
     ];
-    let lost = match (cost.verdict, cost.violated_keys) {
-        (TrialVerdict::Valid, _) => "no acknowledged writes".to_owned(),
-        (_, 0) => record
-            .checks
-            .iter()
-            .find(|it| it.held == ExpectationResult::No)
-            .map_or("could not be checked".to_owned(), |it| format!("{}: {}", it.name, it.detail)),
-        (_, keys) => format!("{keys} keys contradict the responses that clients received"),
-    };
-    rows.push(("lost", lost));
-    let needless: Vec<_> = score
-        .deeds
-        .iter()
-        .filter(|action| !action.helped)
-        .map(|action| action.what.as_str())
-        .collect();
-    rows.push((
-        "needless",
-        match needless.is_empty() {
-            true => "nothing".to_owned(),
-            false => format!("{}: {}", needless.len(), needless.join("; ")),
-        },
-    ));
+    rows.extend(sees_actions.then(|| ("needless", describe_needless(score))));
     rows.push(("remedy", score.lesson.to_owned()));
     let wide = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     rows.iter().try_for_each(|(name, words)| output::line(format!("{name:wide$}  {words}")))
+}
+
+fn describe_needless(score: &Score) -> String {
+    let needless = score.deeds.iter().filter(|action| !action.helped);
+    let needless: Vec<_> = needless.map(|action| action.what.as_str()).collect();
+    match needless.is_empty() {
+        true => "nothing".to_owned(),
+        false => format!("{}: {}", needless.len(), needless.join("; ")),
+    }
 }

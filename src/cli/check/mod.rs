@@ -25,6 +25,7 @@ use kvraft_checker::judge::{Limits, Subject, SubjectVerdict};
 use kvraft_checker::kubernetes::Log;
 use kvraft_text::TextReader;
 use kvraft_trial::evidence::why_without_evidence;
+use kvraft_trial::known_bugs::BugMatches;
 
 /// Check whether a recorded history is linearizable, or check the evidence against a liar
 ///
@@ -108,6 +109,8 @@ pub struct Check {
 pub struct CheckResult<'a> {
     pub history: &'a History,
     pub subjects: &'a [Subject],
+    /// Empty for a saved history, which does not name the version of its store.
+    pub known_bugs: &'a BugMatches,
     pub elapsed: Duration,
 }
 
@@ -150,7 +153,12 @@ pub async fn run(global: &Global, command: Check) -> CommandResult {
     if interrupted {
         return Err(Failure::new(Exit::Interrupted, "interrupted"));
     }
-    let checked = CheckResult { history: &history, subjects: &subjects, elapsed: began.elapsed() };
+    let checked = CheckResult {
+        history: &history,
+        subjects: &subjects,
+        known_bugs: &BugMatches::default(),
+        elapsed: began.elapsed(),
+    };
     if let Some(path) = &command.junit {
         render::write_junit(&render::junit("kvctl check", &checked), path)?;
     }

@@ -11,8 +11,9 @@ use crate::failure::Failure;
 use crate::output::{self, Format};
 use crate::units::short_duration;
 use kvraft_checker::history::{Count, KeyKind};
-use kvraft_checker::judge::{Property, Subject, SubjectVerdict, UnknownReason, Violation};
-use kvraft_trial::properties::{distinct_violations, tested};
+use kvraft_checker::judge::{Property, Subject, SubjectVerdict, UnknownReason};
+use kvraft_trial::known_bugs::BugMatch;
+use kvraft_trial::properties::{FoundViolation, all_violations, distinct_violations, tested};
 
 #[derive(Serialize)]
 pub struct CheckJson<'a> {
@@ -28,6 +29,9 @@ pub struct CheckJson<'a> {
     #[serde(skip)]
     distinct: Vec<ViolationJson<'a>>,
     unknown: Vec<UnknownKeyJson>,
+    /// Each known bug once, for the text.
+    #[serde(skip)]
+    known_bugs: Vec<&'a BugMatch>,
 }
 
 #[derive(Serialize)]
@@ -37,6 +41,8 @@ pub struct ViolationJson<'a> {
     story: &'a [String],
     why: &'a str,
     part: Vec<OperationJson>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    known_bug: Option<&'a BugMatch>,
 }
 
 #[derive(Serialize)]
@@ -65,12 +71,7 @@ pub fn print_verdict(global: &Global, checked: &CheckResult<'_>) -> Result<(), F
 
 pub fn to_json<'a>(checked: &CheckResult<'a>) -> CheckJson<'a> {
     let named = |subject: &Subject| subject.name(checked.history);
-    let violations = checked.subjects.iter().filter_map(|subject| match &subject.verdict {
-        SubjectVerdict::Violated(violation) => {
-            Some(violation_json(checked, named(subject), violation))
-        }
-        _ => None,
-    });
+    let json = |found: Vec<_>| found.iter().map(|it| violation_json(checked, it)).collect();
     let unknown = checked.subjects.iter().filter_map(|subject| match &subject.verdict {
         SubjectVerdict::Unknown(why) => {
             Some(UnknownKeyJson { key: named(subject), why: reason(*why) })
@@ -89,19 +90,16 @@ pub fn to_json<'a>(checked: &CheckResult<'a>) -> CheckJson<'a> {
         keys_violated: checked.violated(),
         keys_unknown: checked.unknown(),
         seconds: checked.elapsed.as_secs_f64(),
-        violations: violations.collect(),
-        distinct: distinct_violations(checked.subjects)
-            .into_iter()
-            .map(|(subject, it)| violation_json(checked, named(subject), it))
-            .collect(),
+        violations: json(all_violations(checked.subjects, checked.known_bugs)),
+        distinct: json(distinct_violations(checked.subjects, checked.known_bugs)),
         unknown: unknown.collect(),
+        known_bugs: checked.known_bugs.bugs(),
     }
 }
 
 fn violation_json<'a>(
     checked: &CheckResult<'a>,
-    key: String,
-    violation: &'a Violation,
+    &FoundViolation { subject, violation, known_bug }: &FoundViolation<'a>,
 ) -> ViolationJson<'a> {
     let part = violation.part.iter().map(|index| {
         let operation = &checked.history.operations[*index];
@@ -113,11 +111,12 @@ fn violation_json<'a>(
         }
     });
     ViolationJson {
-        key,
+        key: subject.name(checked.history),
         property: violation.property.name(),
         story: &violation.story.lines,
         why: &violation.story.why,
         part: part.collect(),
+        known_bug,
     }
 }
 
@@ -158,17 +157,41 @@ pub fn print_operations(counts: &[Count]) -> Result<(), Failure> {
     output::print_table(&mut table)
 }
 
-/// Prints one contradiction of each kind.
+/// Prints one contradiction of each kind, and the known bugs among them.
 pub fn print_violations(printed: &CheckJson<'_>) -> Result<(), Failure> {
     for found in &printed.distinct {
         output::line(format!("\n{} of `{}` is violated:", found.property, found.key))?;
         found.story.iter().try_for_each(|line| output::line(format!("  {line}")))?;
         output::line(format!("  {}", found.why))?;
+        if let Some(bug) = found.known_bug {
+            output::line(format!("  This matches the known bug {}.", bug.name))?;
+        }
     }
     if let more @ 1.. = printed.violations.len() - printed.distinct.len() {
         output::line(format!("\n… and {more} more, which `kvctl check -o json` lists"))?;
     }
+    for bug in &printed.known_bugs {
+        output::line(format!("\n{}\n  {}", bug.note, bug.summary))?;
+    }
+    let open = printed.known_bugs.iter().filter(|bug| !bug.accepted);
+    let open: Vec<_> = open.map(|bug| bug.name).collect();
+    if !open.is_empty() {
+        output::note(format!(
+            "to fail only for other violations, add: --accept {}",
+            open.join(",")
+        ));
+    }
     Ok(())
+}
+
+/// Returns the status of a violation's test case. That of an accepted bug is skipped.
+pub fn violated_status(why: &str, known_bug: Option<&BugMatch>) -> TestCaseStatus {
+    let mut status = match known_bug {
+        Some(bug) if bug.accepted => TestCaseStatus::skipped(),
+        _ => TestCaseStatus::non_success(NonSuccessKind::Failure),
+    };
+    status.set_message(known_bug.map_or(why.to_owned(), |bug| format!("{}: {why}", bug.note)));
+    status
 }
 
 /// Suggests how to check the unknown keys. `again` is the command that repeats the check.
@@ -193,7 +216,7 @@ pub fn junit(name: &str, checked: &CheckResult<'_>) -> Report {
     report.set_time(checked.elapsed);
     for property in tested(checked.history, checked.subjects) {
         let mut suite = TestSuite::new(property.name());
-        for subject in checked.subjects {
+        for (index, subject) in checked.subjects.iter().enumerate() {
             let kind = checked.history.keys[subject.keys[0]].kind;
             if (property == Property::Watches) != matches!(kind, KeyKind::Watched { .. }) {
                 continue;
@@ -201,8 +224,9 @@ pub fn junit(name: &str, checked: &CheckResult<'_>) -> Report {
             let status = match &subject.verdict {
                 SubjectVerdict::Violated(violation) if violation.property == property => {
                     let story = &violation.story;
-                    let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
-                    status.set_message(story.why.clone()).set_description(story.lines.join("\n"));
+                    let known_bug = checked.known_bugs.of_subjects.get(&index);
+                    let mut status = violated_status(&story.why, known_bug);
+                    status.set_description(story.lines.join("\n"));
                     status
                 }
                 SubjectVerdict::Unknown(why) => {

@@ -67,12 +67,12 @@ impl EngineOptions {
                 false => Err(Failure::usage("--binary and --etcd-flag need --engine etcd")),
             };
         }
-        let settings = EtcdSettings { binary: self.program()?, flags: self.etcd_flag.clone() };
+        let settings = EtcdSettings::new(self.program()?, self.etcd_flag.clone());
         settings.check_flags().map_err(Failure::usage)?;
         settings.apply_to(config);
         check_config(&Etcd, config)?;
         config.validate().map_err(Failure::usage)?;
-        check_program(&settings).await.map(|()| EngineSettings::Etcd(settings))
+        check_program(&settings).await.map(|_| EngineSettings::Etcd(settings))
     }
 
     /// Refuses options that differ from those with which the cluster was created.
@@ -87,31 +87,35 @@ impl EngineOptions {
                 .next("choose another --name, or remove it with `kvctl cluster down --purge`"));
         }
         if has_settings {
-            let EtcdSettings { binary, flags } = EtcdSettings::read(path)?;
+            let EtcdSettings { binary, flags, .. } = EtcdSettings::read(path)?;
             if (self.binary.is_some() && self.program()? != binary)
                 || (!self.etcd_flag.is_empty() && self.etcd_flag != flags)
             {
-                let file = etcd::settings_file(path);
                 return Err(Failure::usage("this cluster exists with another etcd or other flags")
-                    .next(format!("edit {}, and restart the nodes", file.display())));
+                    .next("start it without them, and change them with `kvctl cluster upgrade`"));
             }
         }
         Ok(())
     }
 
     fn program(&self) -> Result<PathBuf, Failure> {
-        let name = self.binary.as_deref().unwrap_or(Path::new("etcd"));
-        let path = env::var_os("PATH").filter(|_| name.components().count() == 1);
-        let on_path = path.iter().flat_map(env::split_paths).map(|it| it.join(name));
-        let found = on_path.chain(self.binary.clone()).find(|it| it.is_file());
-        found.and_then(|it| std::path::absolute(it).ok()).ok_or_else(|| {
-            Failure::failed(format!("cannot find the program {}", name.display())).next(HOW_TO_GET)
-        })
+        find_program(self.binary.as_deref())
     }
 }
 
-/// Checks etcd's version. etcd parses its other flags first, so this checks them too.
-async fn check_program(settings: &EtcdSettings) -> Result<(), Failure> {
+/// Returns the absolute path of the `given` etcd, or of the one on `PATH`.
+pub fn find_program(given: Option<&Path>) -> Result<PathBuf, Failure> {
+    let name = given.unwrap_or(Path::new("etcd"));
+    let path = env::var_os("PATH").filter(|_| name.components().count() == 1);
+    let on_path = path.iter().flat_map(env::split_paths).map(|it| it.join(name));
+    let found = on_path.chain(given.map(PathBuf::from)).find(|it| it.is_file());
+    found.and_then(|it| std::path::absolute(it).ok()).ok_or_else(|| {
+        Failure::failed(format!("cannot find the program {}", name.display())).next(HOW_TO_GET)
+    })
+}
+
+/// Checks and returns etcd's version. etcd parses its other flags first, so this checks them too.
+pub async fn check_program(settings: &EtcdSettings) -> Result<String, Failure> {
     let program = settings.binary.display();
     let unusable = |why: String| Failure::failed(format!("{program} {why}")).next(HOW_TO_GET);
     let mut command = tokio::process::Command::new(&settings.binary);
@@ -120,10 +124,9 @@ async fn check_program(settings: &EtcdSettings) -> Result<(), Failure> {
     let output = output.unwrap_or_else(|late| Err(late.into()));
     let output = output.map_err(|why| unusable(format!("does not run: {why}")))?;
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    let minor = |version: &str| version.strip_prefix("3.")?.split('.').next()?.parse::<u32>().ok();
     let first = text.lines().next().unwrap_or_default();
     match text.lines().find_map(|line| line.strip_prefix("etcd Version: ")) {
-        Some(version) if minor(version) >= Some(4) => Ok(()),
+        Some(version) if etcd::minor_version(version) >= Some(4) => Ok(version.to_owned()),
         Some(version) => Err(unusable(format!("is etcd {version}, which is not supported"))),
         None if text.contains("etcd [flags]") => {
             Err(Failure::usage(format!("{program} refuses its flags: {first}")))
@@ -135,6 +138,11 @@ async fn check_program(settings: &EtcdSettings) -> Result<(), Failure> {
 /// Refuses the settings that the engine's nodes cannot follow.
 pub fn check_config(engine: &dyn Engine, config: &ClusterConfig) -> Result<(), Failure> {
     engine.check_config(config).map_err(|refusal| Failure::usage(refusal.to_string()))
+}
+
+/// Replaces the program and the flags of an existing cluster's members.
+pub fn replace(directory: &ClusterDirectory, settings: EtcdSettings) -> Result<(), Failure> {
+    save(directory, &EngineSettings::Etcd(settings))
 }
 
 /// Records the engine of a new cluster.

@@ -18,6 +18,7 @@ pub mod run;
 pub mod status;
 pub mod tls;
 pub mod up;
+pub mod upgrade;
 pub mod wait;
 
 use std::rc::Rc;
@@ -48,6 +49,7 @@ pub enum Cluster {
     Wait(wait::Wait),
     List(list::List),
     Restart(restart::Restart),
+    Upgrade(upgrade::Upgrade),
     Tls(tls::Tls),
     Logs(logs::Logs),
     Events(events::Events),
@@ -88,6 +90,11 @@ async fn connect_with_status(
 /// Connects to the cluster's supervisor. Starts a new one if the old one died.
 pub async fn supervisor(global: &Global) -> Result<SupervisorClient, Failure> {
     Ok(connect_with_status(global).await?.0)
+}
+
+/// Returns the options for a command that ignores the endpoints in the environment.
+fn without_endpoints(global: &Global) -> Global {
+    Global { remote: Default::default(), ..global.clone() }
 }
 
 /// Connects to `node` for admin requests.

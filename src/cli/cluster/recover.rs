@@ -1,8 +1,11 @@
 //! `kvctl cluster recover`: recovers from the loss of a quorum with the remaining data.
 
+mod etcd;
+
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, IsTerminal};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use futures::future::join_all;
 use serde::Serialize;
@@ -11,9 +14,11 @@ use crate::failure::{CommandResult, Exit, Failure};
 use crate::host_data::{FORCE_HINT, HostData, Replacement};
 use crate::output::{self, Format, format_ids};
 use crate::revision_bump::RevisionBump;
+use crate::units::parse_positive_duration;
 use crate::{Global, connection};
 use kvraft_config::{HostPort, PEER_PORT, PeerUrls};
 use kvraft_node::peer_connector::PeerConnector;
+use kvraft_supervisor::engine;
 use kvraft_supervisor::recover::{
     self, HostChanges, Neighbours, RecoverError, RecoveryPlan, RecoveryResult, Survivor,
 };
@@ -26,6 +31,9 @@ use kvraft_types::{ClusterId, NodeId};
 /// becomes the only voter. All other nodes are retired: their data is kept, but their IDs are never
 /// used again. Add new nodes with `member add`. Everything that the command changes is backed up
 /// first. The cluster must be down.
+///
+/// A cluster of etcd is then started: the survivor with --force-new-cluster, and a new member for
+/// each other voter. The command prints etcd's command lines.
 ///
 /// With --data, the survivor is one standalone node on this machine, which may keep running. The
 /// cluster gets a new ID. The other hosts set their logs aside, and join it by themselves. The
@@ -43,7 +51,8 @@ Examples:
 JSON fields: schema_version, survivors: node, term, last_index, last_term, committed (at least),
 goes (first and last entry that only this node has, never acknowledged), problem; chosen,
 voters_before, missing, voters_after, retired, term, index (the missing nodes' entries from this
-index on are lost), acknowledged_may_be_lost, done, backup (null: dry run)")]
+index on are lost), acknowledged_may_be_lost, done, backup (null: dry run); for etcd also
+added (the new nodes), commands")]
 pub struct Recover {
     /// Survivors: nodes whose data is intact
     #[arg(long, required_unless_present = "data", value_delimiter = ',', value_name = "IDS",
@@ -70,6 +79,13 @@ pub struct Recover {
     /// Do not ask for confirmation
     #[arg(long)]
     pub yes: bool,
+    /// Leave a cluster of etcd down; `cluster up` then starts the survivor alone
+    #[arg(long, conflicts_with = "data")]
+    no_start: bool,
+    /// Time limit for each member of etcd to become ready
+    #[arg(long, default_value = "60s", value_name = "TIME", conflicts_with = "data",
+          value_parser = parse_positive_duration)]
+    timeout: Duration,
 }
 
 /// JSON output of the command.
@@ -90,6 +106,9 @@ pub async fn run(global: &Global, command: &Recover) -> CommandResult {
         return Err(connection::no_cluster(global, &directory));
     }
     let from: BTreeSet<NodeId> = command.from.iter().copied().collect();
+    if engine::of(directory.path()).forces_new_cluster() {
+        return etcd::run(&super::without_endpoints(global), command, &directory, &from).await;
+    }
     let recovery = recover::plan(&directory, &from, command.keep_voters)
         .map_err(|error| explain(global, error))?;
     let recovery = recover::with_bump(recovery, command.bump.amount());
@@ -171,17 +190,20 @@ fn explain(global: &Global, error: RecoverError) -> Failure {
     let flag = global.flag();
     let down = matches!(error, RecoverError::Running | RecoverError::NodeRuns { .. });
     let failure = Failure::failed(error.to_string());
+    let is_forced = connection::engine(global).forces_new_cluster();
     match down {
         true => failure.next(format!("take it down (no quorum needed): kvctl{flag} cluster down")),
+        false if is_forced => failure.next("see ops/runbooks/etcd-disasters.md"),
         false => failure.next("see ops/runbooks/quorum-loss.md"),
     }
 }
 
-fn print_plan(plan: &RecoveryPlan) -> Result<(), Failure> {
+/// Prints the survivors and the voters. `loss` describes the entries that a survivor loses.
+fn print_survivors(plan: &RecoveryPlan, loss: &str) -> Result<(), Failure> {
     let mut table =
         output::table(&["node", "term", "last entry", "its term", "committed", "verdict"]);
     for survivor in &plan.survivors {
-        table.add_row(row(plan, survivor));
+        table.add_row(row(plan, survivor, loss));
     }
     output::print_table(&mut table)?;
     let (all, gone) = (plan.voters_before.len(), plan.missing.len());
@@ -189,7 +211,11 @@ fn print_plan(plan: &RecoveryPlan) -> Result<(), Failure> {
         "voters: {}; missing: {} ({gone} of {all})",
         format_ids(&plan.voters_before),
         format_ids(&plan.missing)
-    ))?;
+    ))
+}
+
+fn print_plan(plan: &RecoveryPlan) -> Result<(), Failure> {
+    print_survivors(plan, "never acknowledged")?;
     let index = plan.index;
     let is_given_up = |node: &NodeId| {
         !plan.missing.contains(node) && plan.survivors.iter().all(|it| it.node != *node)
@@ -217,14 +243,14 @@ fn print_plan(plan: &RecoveryPlan) -> Result<(), Failure> {
     ))
 }
 
-fn row(plan: &RecoveryPlan, survivor: &Survivor) -> Vec<String> {
+fn row(plan: &RecoveryPlan, survivor: &Survivor, loss: &str) -> Vec<String> {
     fn figure<T: ToString>(value: Option<T>) -> String {
         value.map_or_else(|| "-".to_owned(), |value| value.to_string())
     }
     let verdict = match (&survivor.problem, survivor.goes) {
         (Some(problem), _) => problem.clone(),
         (None, Some((first, last))) => {
-            format!("loses entries {first} to {last} (never acknowledged)")
+            format!("loses entries {first} to {last} ({loss})")
         }
         (None, None) if survivor.node == plan.chosen => "most advanced: chosen".to_owned(),
         (None, None) => "has no extra entries".to_owned(),

@@ -5,10 +5,10 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use crate::units::parse_positive_duration;
+use crate::{Global, etcd_token};
 use kvraft_supervisor::rolling_restart::{self, RestartError};
 use kvraft_types::NodeId;
 
@@ -61,6 +61,8 @@ pub(super) async fn restart_all(
     let mut restarted = Vec::new();
     for node in rolling_restart::order(&supervisor.status().await?) {
         let progress = Progress::spinner(format!("restarting node {node}"));
+        // Without a token, the leader of an etcd restarts without a transfer.
+        let _token = etcd_token::lend(global, &supervisor).await;
         let note = |error| {
             output::note(format!("restarting node {node} while it is still the leader: {error}"));
         };
@@ -80,7 +82,9 @@ impl From<RestartError> for Failure {
     fn from(error: RestartError) -> Failure {
         match error {
             RestartError::Control(error) => error.into(),
-            RestartError::NotReady { .. } => Failure::new(Exit::NoQuorum, error.to_string()),
+            RestartError::NotReady { .. } | RestartError::GivenUp { .. } => {
+                Failure::new(Exit::NoQuorum, error.to_string())
+            }
         }
     }
 }

@@ -126,14 +126,19 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
     // Only a host's own service manager counts restarts.
     let is_shown = |column: &usize| remote.is_none() || head[*column] != "restarts";
     let columns = || (0..head.len()).filter(is_shown);
-    let mut table = output::table(&columns().map(|at| head[at]).collect::<Vec<_>>());
+    let engine = engine::of_status(status);
+    let has_versions = !engine.versions(status).is_empty();
+    let titles = columns().map(|at| head[at]).chain(has_versions.then_some("version"));
+    let mut table = output::table(&titles.collect::<Vec<_>>());
     for node in &status.nodes {
         let client = match remote {
             Some(remote) => remote.endpoint(node.node).map_or("-".to_owned(), |it| it.to_string()),
             None => endpoint(status, &node.client),
         };
         let cells = row(node, output::escaped(client), stable_leader);
-        table.add_row(columns().map(|at| cells[at].clone()).collect::<Vec<_>>());
+        let version = node.report.as_ref().and_then(|report| engine.version_of(report));
+        let version = has_versions.then(|| output::escaped(version.unwrap_or("-")));
+        table.add_row(columns().map(|at| cells[at].clone()).chain(version));
     }
     output::print_rows(&mut table, |row| output::styled_line(row))?;
     if let Some(remote) = remote {

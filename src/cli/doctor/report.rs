@@ -77,6 +77,7 @@ pub fn print(global: &Global, checks: Vec<DoctorCheck>) -> CommandResult {
     }
     match failed {
         0 => Ok(0),
+        1 => Err(Failure::failed("1 check failed")),
         _ => Err(Failure::failed(format!("{failed} checks failed"))),
     }
 }
@@ -91,9 +92,9 @@ fn print_check(check: &DoctorCheck) -> Result<(), Failure> {
     let style = Style::new().fg_color(Some(colour.into()));
     let name = output::escaped(&check.name);
     let finding = output::escaped(&check.finding);
-    output::styled_line(format!("{style}{word}{style:#}  {name:<12} {finding}"))?;
+    output::styled_line(format!("{style}{word}{style:#}  {name:<13} {finding}"))?;
     match &check.advice {
-        Some(advice) => output::line(format!("                    → {advice}")),
+        Some(advice) => output::line(format!("                     → {advice}")),
         None => Ok(()),
     }
 }

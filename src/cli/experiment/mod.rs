@@ -1,6 +1,8 @@
 //! Shared parts of the commands that run an [experiment](kvraft_trial::experiment): its cluster,
 //! its files and its progress on the terminal.
 
+pub mod accept;
+pub mod impact;
 pub mod output_files;
 pub mod start;
 mod terminal;

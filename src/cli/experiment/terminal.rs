@@ -13,6 +13,7 @@ use kvraft_trial::experiment::judgement::Judgement;
 use kvraft_trial::experiment::{
     Event, Experiment, ExperimentError, Faults, Frontend, Load, Observed,
 };
+use kvraft_trial::known_bugs::AcceptedBugs;
 
 /// Text of the spinner, for a summary of the faults so far.
 type RunningText<'a> = Box<dyn Fn(Option<String>) -> String + 'a>;
@@ -35,6 +36,7 @@ pub struct Terminal<'a> {
     global: &'a Global,
     wording: Wording<'a>,
     files: Option<&'a OutputFiles>,
+    accepted: AcceptedBugs,
     progress: RefCell<Option<Progress>>,
     /// Reason of an [`ExperimentError::Output`].
     failure: RefCell<Option<Failure>>,
@@ -50,9 +52,16 @@ impl<'a> Terminal<'a> {
             global,
             wording,
             files,
+            accepted: AcceptedBugs::new(),
             progress: RefCell::default(),
             failure: RefCell::default(),
         }
+    }
+
+    /// Leaves known bugs out of the verdict.
+    #[must_use]
+    pub fn accepting(self, accepted: AcceptedBugs) -> Terminal<'a> {
+        Terminal { accepted, ..self }
     }
 
     /// Runs an experiment up to its observations.
@@ -71,7 +80,9 @@ impl<'a> Terminal<'a> {
         timeout: Duration,
         interrupt: &mut Interrupt,
     ) -> Result<Judgement, Failure> {
-        let judged = Judgement::of(record, timeout, self, async || interrupt.signalled().await);
+        let accepted = self.accepted.clone();
+        let judged =
+            Judgement::of(record, accepted, timeout, self, async || interrupt.signalled().await);
         let judgement = self.end_stage(judged.await)?;
         if let Some(files) = self.files {
             let report = judgement.report(&files.history.display().to_string());

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::with_progress;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
+use crate::supervisor_call::with_progress;
 use crate::units::parse_positive_duration;
 use crate::{Global, cluster};
 use kvraft_config::{HostPort, PEER_PORT};

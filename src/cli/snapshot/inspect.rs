@@ -78,6 +78,9 @@ fn print_etcd(etcd: &EtcdFacts) -> Result<(), Failure> {
     }
     let alarms = if etcd.alarms.is_empty() { "none".to_owned() } else { etcd.alarms.join(", ") };
     output::line(format!("version     {}", etcd.version.as_deref().unwrap_or("unknown")))?;
+    if let Some(version) = &etcd.storage_version {
+        output::line(format!("storage     {version}"))?;
+    }
     output::line(format!("checksum    {}", if etcd.has_checksum { "matches" } else { "none" }))?;
     output::line(format!("alarms      {alarms}"))
 }

@@ -6,8 +6,9 @@ use serde::Serialize;
 
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
+use crate::supervisor_call::with_progress;
 use crate::units::parse_positive_duration;
-use crate::{Global, cluster, connection, member};
+use crate::{Global, cluster, connection};
 use kvraft_control::SnapshotResult;
 use kvraft_types::NodeId;
 
@@ -61,10 +62,9 @@ pub async fn run(global: &Global, command: Now) -> CommandResult {
         SnapshotTarget::Node(node) => Some(node),
     };
     let call = supervisor.take_snapshot(node, command.timeout);
-    let taken =
-        member::with_progress(&supervisor, "taking snapshots", call).await.map_err(|failure| {
-            failure.next(format!("check the nodes: kvctl{} cluster status", global.flag()))
-        })?;
+    let taken = with_progress(&supervisor, "taking snapshots", call).await.map_err(|failure| {
+        failure.next(format!("check the nodes: kvctl{} cluster status", global.flag()))
+    })?;
     let failed: Vec<String> = taken
         .iter()
         .filter(|taken| !taken.done)

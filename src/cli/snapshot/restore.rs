@@ -1,6 +1,7 @@
 //! `kvctl snapshot restore`: creates a new cluster from a saved snapshot.
 
-use std::fs::File;
+mod etcd;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,7 +11,6 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::contents::{Contents, Summary};
-use super::memory_copy::memory_file;
 use super::source::{Decryption, Source};
 use super::with_progress;
 use crate::cluster::engine_options::{EngineOptions, check_config};
@@ -20,7 +20,7 @@ use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::revision_bump::RevisionBump;
 use crate::units::{parse_positive_duration, short_size};
-use crate::{Global, cluster};
+use crate::{Global, cluster, etcd_commands};
 use kvraft_config::quota::Quota;
 use kvraft_config::retention::Retention;
 use kvraft_config::{
@@ -28,10 +28,8 @@ use kvraft_config::{
 };
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::replacement::check_command;
-use kvraft_kv::StateMachine;
 use kvraft_kv::revision_bump::bump_revision;
-use kvraft_supervisor::backup::{self, BackupError};
-use kvraft_supervisor::engine::restore::{Backup, RestoreError, Restorer, Seed};
+use kvraft_supervisor::backup::{self, BackupError, NewNode};
 use kvraft_supervisor::engine::{EngineSettings, Feature};
 use kvraft_supervisor::launch::{self, StartOptions};
 use kvraft_types::Term;
@@ -47,8 +45,11 @@ const ASSUMED_ETCD_TERM: Term = Term(1_000_000);
 /// may exist if it is empty, such as a mounted volume. The whole file is verified before anything
 /// is created.
 ///
-/// A snapshot of etcd keeps its revisions, history, leases, users and roles. --engine etcd needs
-/// etcdutl or etcdctl, and takes only the current keys and the leases from a snapshot of kvraft.
+/// A snapshot of etcd keeps its revisions, history, leases, users and roles.
+///
+/// --engine etcd rehearses etcd's own restore: it gives the unchanged file to etcdutl (before 3.5:
+/// etcdctl), and prints each command. So the file's alarms and size are restored too. From a
+/// snapshot of kvraft, it takes only the current keys and the leases.
 ///
 /// With --data, the command instead fills the empty directory of a standalone node on this machine.
 /// That node is the only voter of a new cluster, and the other hosts join it. The command asks them
@@ -62,9 +63,11 @@ Examples:
   kvctl snapshot restore backup.snap --name new --bump-revision 1000000000 --mark-compacted
   kvctl snapshot restore etcd.db --name new --quota 8GiB
   kvctl snapshot restore etcd.db --name new --engine etcd
+  kvctl snapshot restore etcd.db --name new --engine etcd --defrag
   kvctl snapshot restore backup.snap --data /var/lib/kvraft/data --host h1
 
-JSON fields: schema_version, file, name, nodes, started, snapshot (as `kvctl snapshot inspect`)")]
+JSON fields: schema_version, file, name, nodes, started, snapshot (as `kvctl snapshot inspect`;
+null: only etcd's tool could read it), commands (of etcd's programs)")]
 pub struct Restore {
     /// Snapshot of kvraft or of etcd, or - for standard input
     #[arg(value_name = "FILE")]
@@ -99,7 +102,8 @@ pub struct Restore {
     /// Directory of a standalone node to restore into
     #[arg(long, value_name = "DIR", requires = "host",
           conflicts_with_all = ["nodes", "transport", "durability", "tls", "no_start", "timeout",
-                                "quota", "engine", "binary", "etcd_flag"])]
+                                "quota", "engine", "binary", "etcd_flag", "defrag",
+                                "skip_hash_check"])]
     pub data: Option<PathBuf>,
     /// That node's entry in its --peers
     #[arg(long, value_name = "HOST", requires = "data",
@@ -113,6 +117,12 @@ pub struct Restore {
     bump: RevisionBump,
     #[command(flatten)]
     engine: EngineOptions,
+    /// With --engine etcd: defragment each member's data before it starts
+    #[arg(long)]
+    defrag: bool,
+    /// With --engine etcd: let etcd's tool restore a file whose checksum is wrong
+    #[arg(long)]
+    skip_hash_check: bool,
 }
 
 /// JSON output of the command.
@@ -122,41 +132,18 @@ struct SnapshotRestoreOutput<'a> {
     name: &'a str,
     nodes: u32,
     started: bool,
-    snapshot: &'a Summary,
+    snapshot: Option<&'a Summary>,
+    commands: &'a [String],
 }
 
-/// Snapshot that was read and verified.
-struct Loaded {
-    contents: Contents,
-    source: Source,
-}
-
-impl Backup for Loaded {
-    fn into_state(self) -> (StateMachine, Term) {
-        (self.contents.machine, last_term(&self.contents.summary))
-    }
-
-    fn into_etcd_snapshot(self) -> io::Result<File> {
-        let mut file = memory_file()?;
-        self.contents.write_for_etcd(&self.source, &mut file)?;
-        Ok(file)
-    }
-}
-
-impl From<RestoreError> for Failure {
-    fn from(error: RestoreError) -> Failure {
-        let failure = Failure::failed(error.to_string());
-        match error {
-            RestoreError::NoTool { etcd } => failure.next(format!(
-                "put it beside {} or on PATH (apt install etcd-server etcd-client)",
-                etcd.display()
-            )),
-            RestoreError::Conversion(_) => failure,
-            RestoreError::OverQuota { bytes, .. } => failure
-                .next("nothing was created")
-                .next(format!("raise it: --etcd-flag=--quota-backend-bytes={}", 2 * bytes)),
-        }
-    }
+/// Cluster that was created, and has not started yet.
+struct Restored {
+    /// `None` if only etcd's tool could read the snapshot.
+    summary: Option<Summary>,
+    /// Commands of etcd's programs that have run.
+    commands: Vec<String>,
+    /// Handler of Ctrl-C, from the moment at which the first file was created.
+    interrupt: Interrupt,
 }
 
 pub async fn run(global: &Global, command: Restore) -> CommandResult {
@@ -165,24 +152,20 @@ pub async fn run(global: &Global, command: Restore) -> CommandResult {
     }
     let home = Home::from_environment()?;
     let (mut config, settings) = configure(global, &command).await?;
-    let restorer = Restorer::new(&settings)?;
     backup::check_destination(&home, &config).map_err(|error| explain(global, error))?;
-    let loaded = load(global, &command).await?;
-    let facts = loaded.contents.summary.clone();
-    if settings.engine().supports(Feature::NodeSettings) {
-        check_for_kvraft(&command, &loaded.contents)?;
-        if facts.etcd.is_some() {
-            config.storage.history = Retention::All;
-        }
-    }
-    let seed = with_progress("converting the snapshot", move || restorer.load(loaded)).await??;
-    let mut interrupt = Interrupt::new()?;
-    create(global, &home, &config, settings, seed, &mut interrupt).await?;
+    let Restored { summary, mut commands, mut interrupt } = match &settings {
+        EngineSettings::Kvraft => restore_logs(global, &command, &home, &mut config).await?,
+        EngineSettings::Etcd(etcd) => etcd::restore(global, &command, &home, &config, etcd).await?,
+    };
     command.bump.warn_if_missing();
     cluster::warn_about_size(config.nodes as usize, config.fault_model());
     if !command.no_start {
         tokio::select! {
-            started = start(global, &home, command.timeout) => started?,
+            started = start(global, &home, command.timeout) => {
+                let directory = home.cluster(&global.name);
+                commands.extend(etcd_commands::print_starts(&directory, config.node_ids()));
+                started?
+            }
             () = interrupt.wait() => {
                 let text = "interrupted: the cluster was created, and may be running";
                 return Err(Failure::new(Exit::Interrupted, text));
@@ -196,11 +179,13 @@ pub async fn run(global: &Global, command: Restore) -> CommandResult {
             name,
             nodes: config.nodes,
             started: !command.no_start,
-            snapshot: &facts,
+            snapshot: summary.as_ref(),
+            commands: &commands,
         })?,
         Format::Name => output::line(name)?,
         Format::Table => {
             let how = if command.no_start { "created" } else { "started" };
+            let facts = summary.map_or(command.file.display().to_string(), |it| it.to_string());
             output::line(format!(
                 "{how} the cluster `{name}` of {} from {facts}",
                 output::nodes(config.nodes)
@@ -225,7 +210,30 @@ async fn configure(
     config.tls.mode = if command.tls { TlsMode::Require } else { TlsMode::Off };
     config.storage.quota = command.quota.unwrap_or_default();
     check_config(settings.engine(), &config)?;
+    if (command.defrag || command.skip_hash_check) && matches!(settings, EngineSettings::Kvraft) {
+        return Err(Failure::usage("--defrag and --skip-hash-check need --engine etcd"));
+    }
     Ok((config, settings))
+}
+
+/// Creates a cluster of kvraft.
+async fn restore_logs(
+    global: &Global,
+    command: &Restore,
+    home: &Home,
+    config: &mut ClusterConfig,
+) -> Result<Restored, Failure> {
+    let contents = load(global, command).await?;
+    check_for_kvraft(command, &contents)?;
+    let Contents { summary, machine } = contents;
+    if summary.etcd.is_some() {
+        config.storage.history = Retention::All;
+    }
+    let term = last_term(&summary);
+    let seed = move |node: &NewNode<'_>| node.write_log(&machine, term);
+    let mut interrupt = Interrupt::new()?;
+    create(global, home, config, EngineSettings::Kvraft, seed, &mut interrupt).await?;
+    Ok(Restored { summary: Some(summary), commands: Vec::new(), interrupt })
 }
 
 async fn restore_host(
@@ -234,7 +242,7 @@ async fn restore_host(
     path: &Path,
     host: &HostPort,
 ) -> CommandResult {
-    let contents = load(global, command).await?.contents;
+    let contents = load(global, command).await?;
     check_for_kvraft(command, &contents)?;
     HostData::create(path)?;
     let data = HostData::take(path, &command.replacement).await?;
@@ -258,9 +266,14 @@ async fn restore_host(
     let file = &command.file;
     let name = &host.to_string();
     match global.output {
-        Format::Json => {
-            output::json(&SnapshotRestoreOutput { file, name, nodes: 1, started: false, snapshot })?
-        }
+        Format::Json => output::json(&SnapshotRestoreOutput {
+            file,
+            name,
+            nodes: 1,
+            started: false,
+            snapshot: Some(snapshot),
+            commands: &[],
+        })?,
         Format::Name => output::line(name)?,
         Format::Table => {
             output::line(format!("created a cluster on {host} from {snapshot}"))?;
@@ -271,17 +284,16 @@ async fn restore_host(
 }
 
 /// Reads the snapshot and bumps its revision.
-async fn load(global: &Global, command: &Restore) -> Result<Loaded, Failure> {
+async fn load(global: &Global, command: &Restore) -> Result<Contents, Failure> {
     let source = Source::open(&command.file, &command.decryption)?;
-    let (loaded, source) =
-        with_progress("checking the snapshot", move || (Contents::load(&source), source)).await?;
+    let loaded = with_progress("checking the snapshot", move || Contents::load(&source)).await?;
     let mut contents = loaded.map_err(|error| explain(global, error))?;
     let bumped = bump_revision(&mut contents.machine, command.bump.amount());
     bumped.map_err(|why| refuse(command, &why))?;
     for alarm in contents.summary.etcd.iter().flat_map(|etcd| &etcd.alarms) {
         output::warn(format!("etcd had raised the alarm {alarm}, which is not restored"));
     }
-    Ok(Loaded { contents, source })
+    Ok(contents)
 }
 
 fn refuse(command: &Restore, why: &str) -> Failure {
@@ -328,7 +340,7 @@ async fn create(
     home: &Home,
     config: &ClusterConfig,
     settings: EngineSettings,
-    seed: Seed,
+    seed: impl Fn(&NewNode<'_>) -> Result<(), BackupError> + Send + 'static,
     interrupt: &mut Interrupt,
 ) -> Result<(), Failure> {
     let is_interrupted = Arc::new(AtomicBool::new(false));

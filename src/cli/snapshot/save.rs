@@ -103,7 +103,7 @@ impl Save {
         self.file == Path::new("-")
     }
 
-    fn may_be_behind(&self) -> bool {
+    pub(crate) fn may_be_behind(&self) -> bool {
         self.stale || self.data.is_some()
     }
 }

@@ -74,6 +74,12 @@ impl Source {
         self.copy.as_ref().map_or(self.given.clone(), path_of)
     }
 
+    /// Returns the path at which other processes can read the snapshot, unless it is a copy.
+    pub fn shared_path(&self) -> Option<PathBuf> {
+        // The given path may be a link that only this process can follow, such as /dev/stdin.
+        self.given.canonicalize().ok().filter(|path| self.copy.is_none() && path.is_file())
+    }
+
     /// Calls `read` with a path of the snapshot. Its errors name the file that the user gave.
     pub fn read<T>(
         &self,

@@ -7,14 +7,18 @@ use futures::future::join_all;
 use super::hosts::{Host, Hosts};
 use super::refusal::with_shell;
 use super::shell::{MissingShell, Shell};
+use crate::connection::etcd_api;
 use crate::doctor::DATA_VARIABLE;
+use crate::doctor::endpoints::{check_store, check_voters};
 use crate::doctor::report::{self, DoctorCheck, DoctorOutput};
+use crate::etcd_cluster::EtcdCluster;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::Progress;
 use crate::{Global, cluster};
 use kvraft_config::Durability;
 use kvraft_control::health::cluster_report;
 use kvraft_control::{ClusterStatus, NodeStatus};
+use kvraft_etcd_client::Options;
 use kvraft_health::{Health, HealthReport};
 use kvraft_node::standalone::DataDirectory;
 
@@ -23,7 +27,8 @@ pub async fn run(global: &Global, hosts: &Hosts, unreachable: Option<Failure>) -
     let progress = Progress::spinner("running checks");
     let mut checks = match unreachable {
         Some(failure) => {
-            let advice = "a host that waits for the others says why in its log, and at :2381/ready";
+            let advice = "check the endpoints, and --cacert if they use TLS; a host of kvraft that \
+                          waits for the others says why in its log, and at :2381/ready";
             vec![DoctorCheck::fail("cluster", failure.message, advice)]
         }
         None => check_cluster(global).await?,
@@ -48,13 +53,18 @@ pub async fn run(global: &Global, hosts: &Hosts, unreachable: Option<Failure>) -
 async fn check_cluster(global: &Global) -> Result<Vec<DoctorCheck>, Failure> {
     let report = cluster_report(&cluster::supervisor(global).await?).await?;
     let nodes: Vec<_> = report.status.nodes.iter().filter_map(|it| it.report.as_ref()).collect();
-    Ok(vec![
+    let mut checks = vec![
         check_health(global, &report.health),
-        check_voters(&report.status),
+        check_voters(report.status.view().voters.len()),
         check_versions(&nodes),
         check_durability(&nodes),
         check_faults(global, &report.status),
-    ])
+    ];
+    // The sockets of the native protocol do not serve etcd's API, which the other checks need.
+    if let Ok((client, _)) = etcd_api::client(global, Options::default().timeout) {
+        checks.extend(check_store(&EtcdCluster::new(global, &client)?).await);
+    }
+    Ok(checks)
 }
 
 fn check_health(global: &Global, health: &HealthReport) -> DoctorCheck {
@@ -65,16 +75,6 @@ fn check_health(global: &Global, health: &HealthReport) -> DoctorCheck {
         Health::Ready if problems.is_empty() => DoctorCheck::ok(NAME, "every node is ready"),
         Health::NotReady => DoctorCheck::fail(NAME, problems.join("; "), advice),
         _ => DoctorCheck::warn(NAME, problems.join("; "), advice),
-    }
-}
-
-fn check_voters(status: &ClusterStatus) -> DoctorCheck {
-    const NAME: &str = "voters";
-    let voters = status.view().voters.len();
-    let finding = format!("{voters}, of which {} may fail", voters.saturating_sub(1) / 2);
-    match voters >= 3 && !voters.is_multiple_of(2) {
-        true => DoctorCheck::ok(NAME, finding),
-        false => DoctorCheck::warn(NAME, finding, "run an odd number of hosts, at least three"),
     }
 }
 

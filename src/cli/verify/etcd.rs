@@ -52,7 +52,7 @@ pub async fn run(global: &Global, etcd: &EtcdCluster, command: Verify) -> Comman
         ending: Some("reading every key through every node"),
         ..render::progress(trial.history_handle(), command.duration)
     };
-    let terminal = Terminal::new(global, wording, Some(&files));
+    let terminal = Terminal::new(global, wording, Some(&files)).accepting(command.accept.bugs());
     let faults = NoFaults { duration: command.duration, clock: trial.history_handle().clone() };
     let experiment = Experiment { load: trial, faults, watchdog: None };
     let observed = terminal.run(experiment, &mut interrupt).await;

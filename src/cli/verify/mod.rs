@@ -16,6 +16,7 @@ use futures::future::OptionFuture;
 
 use self::faults::{Remote, Target};
 use super::check::{CheckResult, render as checked};
+use super::experiment::accept::AcceptArgs;
 use super::experiment::output_files::{self, OutputFileArgs, OutputFiles};
 use super::experiment::{Terminal, Wording, exit_code, start};
 use super::failure::{CommandResult, Failure};
@@ -62,6 +63,7 @@ Examples:
   kvctl verify --duration 5m --seed 7 --report report.html --history history.jsonl
   kvctl verify --faults partition,kill,disk --workloads cas --clients 20
   kvctl verify --faults all                     also compact, defragment and change the members
+  kvctl verify --faults all --accept all        on an etcd: fail only for what is not a known bug
   kvctl verify --faults none --rate 5000 -o json
   kvctl verify --users                          also check the rights of users while roles change
   kvctl verify --duration 10s --faults liar     breaks Raft, but not --consensus bft
@@ -85,7 +87,8 @@ joins and is removed again; it stays if this command is killed). none selects no
 outlast the cluster's election timeout, and some also a lease.
 
 A cluster with --engine etcd cannot take loss, dup, reorder, clock, corrupt, power-cut or liar. Its
-disk faults are slow, stalled and failing syncs.
+disk faults are slow, stalled and failing syncs. A violation that matches a known bug of that
+version says so. With --accept, it is still reported, but the verdict ignores it.
 
 With Raft, default and all exclude the fault liar, which damages the data for good. With --consensus
 bft, they include liar unless a node lies already, and the workloads with leases are excluded.
@@ -109,7 +112,8 @@ refused, silence_seconds, recovery_seconds: median max; leaders: leaderships, fi
 leaderless_seconds, nodes: node, seconds; casualties: leader_changes, node_starts,
 snapshots_installed (a lower bound: an install right before a crash may be missed),
 snapshots_installed_under_watches (on a node with an open watch); expectations: name,
-held (yes, no, unknown), detail; check: as in kvctl check; history: path, lines, xxh3; report,
+held (yes, no, unknown), detail; check: as in kvctl check, and known_bug in a violation that matches
+one; known_bugs: name, summary, issue, fixed_in, accepted, note; history: path, lines, xxh3; report,
 check_again")]
 pub struct Verify {
     /// Time for which clients and faults are active
@@ -140,6 +144,8 @@ pub struct Verify {
     /// Seed for faults and operations [default: a new one each time, which is printed]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
+    #[command(flatten)]
+    pub accept: AcceptArgs,
     #[command(flatten)]
     pub files: OutputFileArgs,
     /// File for the verdict as JUnit XML
@@ -216,9 +222,13 @@ impl Verify {
         output_files: &OutputFiles,
         end: End,
     ) -> Result<(), Failure> {
-        let Judgement { record, result, statistics, took } = judgement;
-        let checked =
-            CheckResult { history: record.history(), subjects: &result.subjects, elapsed: *took };
+        let Judgement { record, result, known_bugs, statistics, took } = judgement;
+        let checked = CheckResult {
+            history: record.history(),
+            subjects: &result.subjects,
+            known_bugs,
+            elapsed: *took,
+        };
         if let Some(path) = &self.junit {
             checked::write_junit(&render::junit(&checked, record, statistics), path)?;
         }
@@ -315,7 +325,8 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
             SupervisorWatchdog { directory: &directory, start_options: StartOptions::default() };
         let faults = RandomFaults::start(&cluster, fault_options, trial.history_handle());
         let experiment = Experiment { load: trial, faults, watchdog: Some(watchdog) };
-        let terminal = Terminal::new(global, wording, Some(&files));
+        let terminal =
+            Terminal::new(global, wording, Some(&files)).accepting(command.accept.bugs());
         terminal.run(experiment, &mut interrupt).await.map(|observed| (terminal, observed))
     };
     let observed = observed.await;
@@ -350,15 +361,17 @@ async fn start_users(
     Ok(users)
 }
 
-/// Converts the verdict into the form that the supervisor expects.
-fn verdict_report(Judgement { record, result, .. }: &Judgement) -> VerdictReport {
+/// Converts the verdict into the form that the supervisor expects. Its violations raise an alert,
+/// so it omits the accepted ones.
+fn verdict_report(Judgement { record, result, known_bugs, .. }: &Judgement) -> VerdictReport {
     let mut violations = BTreeMap::<String, u64>::new();
-    for subject in &result.subjects {
+    for subject in known_bugs.counted_subjects(&result.subjects) {
         if let judge::SubjectVerdict::Violated(violation) = &subject.verdict {
             *violations.entry(violation.property.name().to_owned()).or_default() += 1;
         }
     }
-    let broken = record.checks.iter().filter(|it| it.held == ExpectationResult::No).count() as u64;
+    let checks = known_bugs.counted_checks(&record.checks);
+    let broken = checks.iter().filter(|it| it.held == ExpectationResult::No).count() as u64;
     if broken > 0 {
         violations.insert("expectation".to_owned(), broken);
     }

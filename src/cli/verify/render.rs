@@ -17,6 +17,7 @@ use kvraft_observe::VERSION;
 use kvraft_scenario::ExpectationResult;
 use kvraft_trial::disruptions::DisruptionTotals;
 use kvraft_trial::history_writer::TrialProgress;
+use kvraft_trial::known_bugs::{BugMatch, BugMatches};
 use kvraft_trial::statistics::{FaultKindStatistics, Spread};
 use kvraft_trial::verdict::ClusterDescription;
 use kvraft_trial::workload::listed;
@@ -47,6 +48,7 @@ struct VerifyJson<'a> {
     statistics: &'a Statistics,
     expectations: &'a [TrialCheck],
     check: render::CheckJson<'a>,
+    known_bugs: Vec<&'a BugMatch>,
     history: HistoryFile<'a>,
     report: String,
     check_again: String,
@@ -112,6 +114,7 @@ impl TrialSummary<'_> {
             statistics: self.statistics,
             expectations: &self.record.checks,
             check: render::to_json(&self.checked),
+            known_bugs: self.checked.known_bugs.bugs(),
             history: HistoryFile {
                 path: self.output_files.history.display().to_string(),
                 lines: recording.lines,
@@ -166,10 +169,7 @@ impl TrialSummary<'_> {
             ))?;
         }
         output::line(describe_disruptions(&self.statistics.casualties))?;
-        for expectation in &self.record.checks {
-            let held = result_label(expectation.held);
-            output::line(format!("{}: {held}: {}", expectation.name, expectation.detail))?;
-        }
+        print_checks(&self.record.checks, self.checked.known_bugs)?;
         render::print_violations(&check)?;
         self.print_verdict(&check)
     }
@@ -223,7 +223,7 @@ impl TrialSummary<'_> {
         let cut = if self.interrupted { ", interrupted" } else { "" };
         output::line(format!(
             "{}: {} operations on {} keys, {} faults in {}{cut}, seed {seed}; \
-             {} keys valid, {} violated, {} unknown",
+             {} keys valid, {} violated, {} unknown{}",
             self.verdict.name(),
             self.record.history().operations.len(),
             check.keys,
@@ -232,6 +232,7 @@ impl TrialSummary<'_> {
             check.keys_valid,
             check.keys_violated,
             check.keys_unknown,
+            describe_accepted(self.checked.known_bugs),
         ))?;
         if self.verdict != TrialVerdict::Valid {
             output::line(format!("check it again: {}", self.check_again()))?;
@@ -255,6 +256,23 @@ fn describe_disruptions(disruptions: &DisruptionTotals) -> String {
         disruptions.snapshots_installed,
         disruptions.snapshots_installed_under_watches,
     )
+}
+
+/// Prints the results of the final checks.
+pub fn print_checks(checks: &[TrialCheck], known_bugs: &BugMatches) -> Result<(), Failure> {
+    for (index, TrialCheck { name, held, detail }) in checks.iter().enumerate() {
+        let bug = known_bugs.of_checks.get(&index);
+        let bug = bug.map(|bug| format!(" (known bug {})", bug.name)).unwrap_or_default();
+        output::line(format!("{name}: {}: {detail}{bug}", result_label(*held)))?;
+    }
+    Ok(())
+}
+
+/// Returns the end of a verdict's line, which names the bugs that the verdict ignores.
+pub fn describe_accepted(known_bugs: &BugMatches) -> String {
+    let accepted = known_bugs.bugs().into_iter().filter(|bug| bug.accepted);
+    let names: Vec<_> = accepted.map(|bug| bug.name).collect();
+    if names.is_empty() { String::new() } else { format!("; accepted: {}", names.join(", ")) }
 }
 
 /// Returns a word for the result of an expectation.
@@ -294,17 +312,18 @@ pub fn junit(
     ] {
         suite.add_property((format!("casualties.{name}"), count.to_string()));
     }
-    for TrialCheck { name, held, detail } in &record.checks {
-        let kind = match held {
-            ExpectationResult::Yes => None,
-            ExpectationResult::No => Some(NonSuccessKind::Failure),
-            ExpectationResult::Unknown => Some(NonSuccessKind::Error),
+    for (index, TrialCheck { name, held, detail }) in record.checks.iter().enumerate() {
+        let status = match held {
+            ExpectationResult::Yes => TestCaseStatus::success(),
+            ExpectationResult::No => {
+                render::violated_status(detail, checked.known_bugs.of_checks.get(&index))
+            }
+            ExpectationResult::Unknown => {
+                let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
+                status.set_message(detail.clone());
+                status
+            }
         };
-        let status = kind.map_or_else(TestCaseStatus::success, |kind| {
-            let mut status = TestCaseStatus::non_success(kind);
-            status.set_message(detail.clone());
-            status
-        });
         suite.add_test_case(TestCase::new(*name, status));
     }
     report.add_test_suite(suite);

@@ -5,13 +5,17 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 
-use crate::http::fetch;
+use crate::http::fetch_as;
 use crate::peers::peer_url;
 use crate::status::Member;
+use crate::token::lent_token;
 use kvraft_consensus::MembershipChange::{self, AddLearner, Promote, Remove};
 use kvraft_control::NOT_ALLOWED;
 use kvraft_protocol::AdminResult;
 use kvraft_types::NodeId;
+
+/// Endings of etcd's refusals that concern the user.
+const DENIALS: [&str; 3] = ["user name is empty", "permission denied", "invalid auth token"];
 
 pub async fn transfer(member: &Member, to: Option<NodeId>, limit: Duration) -> Result<AdminResult> {
     let status = member.status(&*member.observe().await?);
@@ -44,12 +48,13 @@ async fn id_of(member: &Member, node: NodeId) -> Result<String> {
 }
 
 async fn call(member: &Member, path: &str, request: Value, limit: Duration) -> Result<AdminResult> {
-    let answer = fetch(member.client, path, Some(request), limit).await?;
+    let token = lent_token(member.peers.directory.path());
+    let answer = fetch_as(token.as_deref(), member.client, path, Some(request), limit).await?;
     Ok(match serde_json::from_slice::<Value>(&answer)?["message"].as_str() {
         None => AdminResult::Done("done".to_owned()),
-        Some(why) if why.contains("user name is empty") => bail!(
-            "{NOT_ALLOWED}etcd requires a login, and the supervisor has none: run `kvctl auth \
-             disable` first"
+        Some(why) if DENIALS.iter().any(|denial| why.ends_with(denial)) => bail!(
+            "{NOT_ALLOWED}etcd allows this only to a user with the role root ({why}): run the \
+             command with --user NAME"
         ),
         Some(why) if why.contains("timed out") => AdminResult::Unknown(why.to_owned()),
         Some(why) => AdminResult::Refused { leader: None, message: why.to_owned() },

@@ -20,7 +20,22 @@ pub async fn fetch(
     body: Option<Value>,
     timeout: Duration,
 ) -> Result<Bytes> {
-    let request = Request::builder()
+    fetch_as(None, address, path, body, timeout).await
+}
+
+/// Same as [`fetch`], as the user to whom `token` belongs.
+pub async fn fetch_as(
+    token: Option<&str>,
+    address: SocketAddr,
+    path: &str,
+    body: Option<Value>,
+    timeout: Duration,
+) -> Result<Bytes> {
+    let mut request = Request::builder();
+    if let Some(token) = token {
+        request = request.header(header::AUTHORIZATION, token);
+    }
+    let request = request
         .method(if body.is_some() { Method::POST } else { Method::GET })
         .uri(path)
         .header(header::HOST, address.to_string())

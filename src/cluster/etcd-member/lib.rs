@@ -19,13 +19,16 @@ mod control_server;
 mod exporter;
 mod faults;
 mod http;
+mod joining;
 mod log;
+mod member_files;
 mod metrics;
 mod peers;
 mod proxy;
 mod seccomp;
 mod status;
 mod syncs;
+mod token;
 
 use std::convert::Infallible;
 use std::io::PipeReader;

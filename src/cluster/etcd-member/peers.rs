@@ -26,10 +26,12 @@ impl Peers {
 
     /// Returns the node with this peer port.
     pub fn at(&self, port: u16) -> Option<NodeId> {
-        self.nodes().find(|node| {
-            let config = NodeConfig::read(&self.directory.node(*node).node_toml());
-            config.is_ok_and(|it| tcp(&it.peer).is_ok_and(|peer| peer.port() == port))
-        })
+        self.nodes().find(|node| self.address_of(*node).is_some_and(|peer| peer.port() == port))
+    }
+
+    /// Returns the peer address of a node that was not removed.
+    pub fn address_of(&self, node: NodeId) -> Option<SocketAddr> {
+        tcp(&NodeConfig::read(&self.directory.node(node).node_toml()).ok()?.peer).ok()
     }
 }
 

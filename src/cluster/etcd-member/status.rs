@@ -16,6 +16,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use crate::condition::{self, SharedCondition};
 use crate::faults::Faults;
 use crate::http::fetch;
+use crate::member_files::MemberFiles;
 use crate::metrics::{Metrics, interpolate};
 use crate::peers::{Peers, tcp};
 use crate::proxy::Proxy;
@@ -43,8 +44,9 @@ pub struct Member {
     peer: SocketAddr,
     pid: u32,
     started: Instant,
-    peers: Rc<Peers>,
+    pub peers: Rc<Peers>,
     proxy: Rc<Proxy>,
+    files: MemberFiles,
     seen: Mutex<Observation>,
     condition: SharedCondition,
     stalls: RefCell<StallDetector>,
@@ -66,9 +68,9 @@ pub struct Observation {
 #[serde(default, rename_all = "camelCase")]
 pub struct ListedMember {
     pub id: u64,
-    name: String,
+    pub name: String,
     #[serde(rename = "peerURLs")]
-    peer_urls: Vec<String>,
+    pub peer_urls: Vec<String>,
     is_learner: bool,
 }
 
@@ -121,6 +123,7 @@ impl Member {
             started,
             peers,
             proxy,
+            files: MemberFiles::new(config.directory.clone()),
             seen,
             condition: condition::start(client)?,
             stalls: RefCell::new(StallDetector::new(election_timeout)),
@@ -165,6 +168,7 @@ impl Member {
     /// Returns the status with the condition.
     pub fn report(&self, seen: &Observation) -> NodeReport {
         let status = self.status(seen);
+        self.files.update(&status);
         let mut condition = self.condition.borrow().clone().unwrap_or_default();
         condition.stalled =
             self.stalls.borrow_mut().observe(self.started.elapsed(), &log_progress(&status));

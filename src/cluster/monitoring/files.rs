@@ -24,7 +24,8 @@ use serde::Serialize;
 
 use super::alert_windows::shortened;
 use super::grafana::GrafanaSettings;
-use super::{MonitoringSettings, Sidecar};
+use super::{MonitoringSettings, Sidecar, etcd_dashboards};
+use kvraft_config::etcd::settings_file;
 use kvraft_config::{ClusterConfig, ClusterDirectory, replace_file};
 use kvraft_control::AlertWindows;
 use kvraft_net::tls::cluster_mode;
@@ -156,7 +157,12 @@ impl MonitoringPaths {
         let token = if self.copy_token(&prometheus.join("token"))? { TOKEN_CONFIG } else { "" };
         let config = CONFIG.replace("    file_sd", &format!("{tls}{token}    file_sd"));
         replace_file(&self.config(Sidecar::Prometheus), config.as_bytes())?;
-        for (name, dashboard) in DASHBOARDS {
+        let runs_etcd = settings_file(self.cluster.path()).exists();
+        for (name, shipped) in DASHBOARDS {
+            let dashboard = match runs_etcd {
+                true => etcd_dashboards::adapt(shipped)?,
+                false => shipped.to_owned(),
+            };
             replace_file(&self.dashboards().join(name), dashboard.as_bytes())?;
         }
         self.write_grafana(ops, &provisioning)

@@ -14,12 +14,13 @@
 //!   rules it has loaded (`load_check`).
 //! - Rules, alerts and dashboards come from `ops/prometheus` and `dashboards`, and are embedded in
 //!   this program. For rehearsals, all time windows are shortened by a factor of 60
-//!   ([`alert_windows`]).
+//!   ([`alert_windows`]). A real etcd gets only the panels that it can fill (`etcd_dashboards`).
 //! - Alerts are added to the cluster's history (`alerts`).
 //! - Both programs listen on 127.0.0.1 only.
 
 pub mod alert_windows;
 mod alerts;
+mod etcd_dashboards;
 pub mod files;
 mod grafana;
 mod load_check;

@@ -9,6 +9,7 @@ use futures::future::join_all;
 use super::Servers;
 use super::messages::{self, key_value, revision};
 use kvraft_client::{CasResponse, ClientError, DeleteResponse, FailureDetails};
+use kvraft_etcd_client::known_bugs::{FAILED_TRANSACTION, Version};
 use kvraft_etcd_client::survey::Survey;
 use kvraft_etcd_client::{Client, Error, Kind, is_etcd, pb};
 use kvraft_kv::{
@@ -125,11 +126,12 @@ impl EtcdStore {
         let writes = |it: &_| matches!(it, RequestOp::Put(_) | RequestOp::DeleteRange(_));
         let reads_past = |it: &_| matches!(it, RequestOp::Range(range) if range.revision.0 != 0);
         let branches = [&transaction.success, &transaction.failure];
-        if branches.iter().any(|it| contains(it, writes) && contains(it, reads_past)) {
+        let is_risky = branches.iter().any(|it| contains(it, writes) && contains(it, reads_past));
+        if is_risky && !self.client.status().await.is_ok_and(|it| all_members_read_alike(&it)) {
             return Err(ClientError::Invalid(
                 "the transaction was not sent, because it writes and reads a given revision. If \
-                 that read fails, etcd's members can diverge (etcd-io/etcd#18667): read with \
-                 `kvctl get --rev` instead"
+                 that read fails, the members of an etcd before 3.7 can diverge \
+                 (etcd-io/etcd#18667): read with `kvctl get --rev` instead"
                     .to_owned(),
             ));
         }
@@ -230,5 +232,31 @@ fn client_error(error: Error, is_write: bool) -> ClientError {
         Kind::Unavailable if why == "no leader" => ClientError::NoQuorum(details),
         Kind::Unavailable => ClientError::NotProposed(details),
         Kind::Unknown => ClientError::Unknown(details),
+    }
+}
+
+/// True if a read that fails in a transaction fails on every member. The member that sent `status`
+/// may be the first that was upgraded, but its storage version follows the oldest member.
+fn all_members_read_alike(status: &pb::StatusResponse) -> bool {
+    let versions = [&status.version, &status.storage_version].map(|it| Version::parse(it));
+    versions.iter().all(|it| it.is_some_and(|version| !FAILED_TRANSACTION.affects(version)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_with_a_past_read_is_safe_once_all_members_run_3_7() {
+        let is_safe = |version: &str, storage: &str| {
+            let (version, storage_version) = (version.to_owned(), storage.to_owned());
+            all_members_read_alike(&pb::StatusResponse {
+                version,
+                storage_version,
+                ..Default::default()
+            })
+        };
+        assert!(is_safe("3.7.1", "3.7.0"));
+        assert!(!is_safe("3.7.1", "3.6.0") && !is_safe("3.6.9", "3.6.0") && !is_safe("3.5.30", ""));
     }
 }

@@ -25,6 +25,7 @@ use std::time::Duration;
 use tokio::time::Instant as TokioInstant;
 
 use super::cluster::Cluster;
+use super::engine::RefusedChange;
 use super::leadership::Leadership;
 use super::nodes::Nodes;
 use kvraft_config::Address;
@@ -194,6 +195,7 @@ impl AdminClient {
         on_delay: impl Fn(&str),
     ) -> Result<NodeStatus, GoalError> {
         let mut missing = "there is no leader".to_owned();
+        let mut first_refusal = None;
         loop {
             if TokioInstant::now() >= deadline {
                 return Err(GoalError::Unfinished(missing));
@@ -221,6 +223,8 @@ impl AdminClient {
             match self.send(view.node, &goal.request(), attempt_timeout(deadline)).await {
                 Ok(AdminResult::Done(_)) => {}
                 Ok(AdminResult::Refused { message, .. }) => {
+                    let lasted = first_refusal.get_or_insert_with(TokioInstant::now).elapsed();
+                    self.check_refusal(goal, &view, &message, lasted)?;
                     missing = message;
                     on_delay(&missing);
                     tokio::time::sleep(RETRY_DELAY.min(time_left(deadline))).await;
@@ -238,6 +242,30 @@ impl AdminClient {
                 }
             }
         }
+    }
+
+    /// Fails if the leader will go on refusing `goal` until an operator acts.
+    fn check_refusal(
+        &self,
+        goal: &MembershipGoal,
+        leader: &NodeStatus,
+        message: &str,
+        lasted: Duration,
+    ) -> Result<(), GoalError> {
+        let runs = |id| matches!(self.nodes.state_of(id), Some(State::Running | State::Starting));
+        let follows = |id| self.nodes.report(id).is_some_and(|it| it.leader == Some(leader.node));
+        let voters = || leader.voters.iter().copied();
+        let cut_off = voters().filter(|id| runs(*id) && !follows(*id));
+        let refused = RefusedChange {
+            message,
+            is_addition: matches!(goal, MembershipGoal::Member { .. }),
+            lasted,
+            down: voters().filter(|id| !runs(*id)).map(|id| id.to_string()).collect(),
+            cut_off: cut_off.map(|id| id.to_string()).collect(),
+            learners: leader.learners.iter().map(NodeId::to_string).collect(),
+        };
+        let advice = self.cluster.engine.explain_lasting_refusal(&refused);
+        advice.map_or(Ok(()), |advice| Err(GoalError::Refused(advice)))
     }
 
     /// Transfers leadership to `to`, or to the most up-to-date follower.

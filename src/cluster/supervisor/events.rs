@@ -39,11 +39,15 @@ pub(crate) const FAULT_FIRED: &str = "fault-fired";
 /// Kind of the event for a lasting change of the cluster's health.
 pub(crate) const HEALTH_CHANGED: &str = "health-changed";
 
+/// Kind of the event that names the version of a member of a real etcd.
+pub(crate) const NODE_VERSION: &str = "node-version";
+
 /// All kinds of events.
 pub(crate) const KINDS: &[&str] = &[
     FAULT_FIRED,
     HEALTH_CHANGED,
     LIAR_CONVICTED,
+    NODE_VERSION,
     "alert-fires",
     "alert-over",
     "cluster-down",

@@ -11,6 +11,7 @@
 //!   it out. The actual membership is in the log. The status shows both. A repeated request skips
 //!   the steps that are already done.
 //! - Ids are never reused. A node that failed to join keeps its id, and so does a removed node.
+//!   Only a node that never ran, because the cluster refused to add it, is forgotten.
 //! - A node joins as a learner with an empty log, so it does not affect the quorum. It gets a vote
 //!   once it has caught up; the core refuses to promote it earlier.
 //! - A removed node keeps running until the change is committed, because its vote may be needed for
@@ -18,7 +19,8 @@
 //! - A removal is refused if the remaining voters would have no running majority. It could never be
 //!   committed, and the cluster would be stuck.
 
-use std::fs;
+mod retirement;
+
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -27,16 +29,13 @@ use tokio::time::Instant as TokioInstant;
 use super::admin_client::{AdminClient, GoalError, MembershipGoal, time_left};
 use super::cluster::Cluster;
 use super::engine::JoinOrder;
-use super::launch::removal;
 use super::leadership::Leadership;
-use super::node_actions::{START_TIMEOUT, remove_sockets};
+use super::node_actions::START_TIMEOUT;
 use super::nodes::{Nodes, SupervisedNode};
-use super::state::Retirement;
 use super::tls::ClusterTls;
-use kvraft_config::{MAX_NODES, TlsMode, ignore_not_found};
+use kvraft_config::MAX_NODES;
 use kvraft_control::{MembershipIntent, NodeStatus, State};
 use kvraft_protocol::unsupported;
-use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::membership";
@@ -130,7 +129,11 @@ impl Membership {
         let address = address.ok_or_else(|| GoalError::Refused(self.cluster.no_such_node(id)))?;
         progress.report("is being added as a learner");
         let goal = MembershipGoal::Member { node: id, address };
-        let view = self.admin.reach_goal(&goal, deadline, |it| progress.report(it)).await?;
+        let added = self.admin.reach_goal(&goal, deadline, |it| progress.report(it)).await;
+        if self.is_refused(&added) && order == JoinOrder::AddFirst {
+            self.discard(id).await?;
+        }
+        let view = added?;
         if order == JoinOrder::AddFirst {
             self.start_joining_node(id, deadline, &progress).await?;
         }
@@ -203,6 +206,7 @@ impl Membership {
         }
         let view = self.admin.wait_for_leader(deadline).await?;
         self.check_quorum_without(id, &view)?;
+        let intent_before = self.intent(id);
         self.set_membership_intent(id, MembershipIntent::Leaving).await;
         let progress = ProgressMessage { nodes: &self.nodes, node: id };
         if view.node == id {
@@ -213,9 +217,12 @@ impl Membership {
             let _ = self.admin.transfer(None, time_limit).await;
         }
         progress.report("is being removed");
-        self.admin
-            .reach_goal(&MembershipGoal::Gone { node: id }, deadline, |it| progress.report(it))
-            .await?;
+        let goal = MembershipGoal::Gone { node: id };
+        let removed = self.admin.reach_goal(&goal, deadline, |it| progress.report(it)).await;
+        if let Some(intent) = intent_before.filter(|_| self.is_refused(&removed)) {
+            self.set_membership_intent(id, intent).await;
+        }
+        removed?;
         if self.cluster.remote.is_some() {
             return Ok(());
         }
@@ -231,6 +238,11 @@ impl Membership {
         );
         self.cluster.wait_until_saved().await;
         Ok(())
+    }
+
+    /// True if the leader has refused a change. One that ends with the cluster may have happened.
+    fn is_refused(&self, result: &Result<NodeStatus, GoalError>) -> bool {
+        matches!(result, Err(GoalError::Refused(_))) && self.cluster.check_up().is_ok()
     }
 
     /// Checks that `id` is a node that has not finished joining.
@@ -372,104 +384,6 @@ impl Membership {
     async fn set_membership_intent(&self, id: NodeId, standing: MembershipIntent) {
         self.cluster.update_record(id, |record| record.standing = standing);
         self.cluster.save().await;
-    }
-
-    /// Looks for running nodes that are not members. A client of the etcd API may have removed
-    /// them, and only the supervisor can stop them.
-    pub fn detect_removed_nodes(self: &Rc<Self>, leader: &NodeStatus) {
-        if !leader.outgoing.is_empty() {
-            return;
-        }
-        let state = self.cluster.state();
-        let removed = state.live().find(|(id, record)| {
-            record.standing == MembershipIntent::Member && !leader.is_member(*id)
-        });
-        if let Some((id, _)) = removed {
-            tokio::task::spawn_local(self.clone().retire_removed(id));
-        }
-    }
-
-    /// Stops a node that was removed from the configuration. Makes sure of the removal first: a
-    /// majority of the voters must follow the leader that reported it, and the change must be
-    /// committed.
-    async fn retire_removed(self: Rc<Self>, id: NodeId) {
-        // If another change is under way, that change handles the node.
-        let Ok(_guard) = self.lock.try_lock() else { return };
-        let Some(view) = self.admin.leader_status().await else { return };
-        let followers = view
-            .voters
-            .iter()
-            .filter_map(|id| self.nodes.report(*id))
-            .filter(|it| it.term == view.term && it.leader == Some(view.node))
-            .count();
-        let is_followed = self.cluster.config.fault_model().is_quorum(followers, view.voters.len());
-        let deadline = TokioInstant::now() + self.leader_timeout();
-        if !is_followed
-            || !view.outgoing.is_empty()
-            || view.is_member(id)
-            || self.intent(id) != Some(MembershipIntent::Member)
-            || self.admin.wait_for_commit(&view, deadline).await.is_none()
-        {
-            return;
-        }
-        self.set_membership_intent(id, MembershipIntent::Leaving).await;
-        self.cluster.record_event(Some(id), "member-removed", "by a client of etcd's API");
-        if let Err(unmet) = self.retire(id).await {
-            tracing::warn!(target: LOG_TARGET, node = %id, ?unmet, "cannot stop a removed node");
-        }
-    }
-
-    /// Stops the process of a removed node and removes the node from the state.
-    async fn retire(self: &Rc<Self>, id: NodeId) -> Result<(), GoalError> {
-        let grace = self.cluster.config.supervisor.stop_grace();
-        for stopped in self.nodes.stop_all(&[id], grace).await {
-            if self.nodes.process(id).is_some() {
-                return Err(GoalError::Unfinished(format!("node {id} is {}", stopped.how)));
-            }
-        }
-        let node_directory = self.cluster.directory.node(id);
-        remove_sockets(&node_directory);
-        // Commands that search the directory for the cluster's nodes must not find this one.
-        let retired = node_directory.path().join("retired.toml");
-        if let Err(error) = ignore_not_found(fs::rename(node_directory.node_toml(), &retired)) {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot write {}", retired.display());
-        }
-        self.nodes.table.borrow_mut().remove(&id);
-        let retired = Some(Retirement { since_millis: unix_millis(), purged: false });
-        self.cluster.update_record(id, |record| (record.process, record.retired) = (None, retired));
-        if self.tls.settings.get().mode != TlsMode::Off {
-            // This revokes the node's certificate.
-            self.tls.provide_certificates().await;
-        }
-        self.leadership.update_leader();
-        self.cluster.save().await;
-        Ok(())
-    }
-
-    /// Handles the removal of a node that was removed before. Only its data may be left.
-    async fn purge_retired(&self, id: NodeId, purge: bool) -> Result<(), GoalError> {
-        let retired = self.cluster.state().nodes.get(&id).and_then(|it| it.retired.clone());
-        match retired {
-            Some(retired) if purge && !retired.purged => {
-                self.purge_data(id)?;
-                self.cluster.wait_until_saved().await;
-                Ok(())
-            }
-            Some(_) => Ok(()),
-            None => Err(GoalError::Refused(self.cluster.no_such_node(id))),
-        }
-    }
-
-    fn purge_data(&self, id: NodeId) -> Result<(), GoalError> {
-        let path = self.cluster.directory.node(id).path().to_owned();
-        if let Err(error) = removal::remove(&path, None) {
-            let path = path.display();
-            let why = format!("node {id} was removed, but its data remains in {path}: {error}");
-            return Err(GoalError::Unfinished(why));
-        }
-        self.cluster.update_record(id, |it| it.retired.iter_mut().for_each(|it| it.purged = true));
-        self.cluster.mark_dirty();
-        Ok(())
     }
 
     /// Refuses to add or promote a member on other machines.

@@ -31,6 +31,8 @@ pub(super) struct SupervisedNode {
     pub report: Option<(NodeStatus, u64)>,
     /// Condition that came with the last report.
     pub condition: Option<Condition>,
+    /// Version that the node last reported, if its engine has versions of its own.
+    pub version: Option<String>,
     /// Time of the last response, or of the start.
     pub last_response: Instant,
     /// Unix time of the last change of state.
@@ -53,6 +55,7 @@ impl SupervisedNode {
             process: None,
             report: None,
             condition: None,
+            version: None,
             last_response: Instant::default(),
             since_millis: unix_millis(),
             adopted: false,

@@ -34,6 +34,7 @@
 //! A node that was believed lost must never be started again with its old data. The supervisor
 //! prevents that. Standalone nodes have none, so their recovery starts a new generation.
 
+pub mod etcd;
 mod standalone;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,17 +46,20 @@ use serde::Serialize;
 
 use super::core_choice::hard_state_format;
 use super::directory_lock::{SupervisorError, lock};
+use super::engine::node_processes;
 use super::events::EventLog;
 use super::offline_log::{self, LogSummary, OfflineError};
 use super::state::{Mode, Retirement, StateError, StateFile};
 use kvraft_config::{ClusterConfig, ClusterDirectory, ConfigError, LayoutError, ignore_not_found};
 use kvraft_consensus::{Configuration, FaultModel, SnapshotMetadata};
-use kvraft_process as process;
 use kvraft_storage::Identity;
 use kvraft_text::unix_millis;
 use kvraft_types::{LogIndex, NodeId, Term};
 
 pub use standalone::{HostChanges, HostRecovery, Neighbours, check_hosts, neighbours, plan_host};
+
+const QUORUM_SURVIVES: &str = "a majority of the voters is among the survivors: nothing is lost; \
+    `kvctl cluster up` starts them, and `kvctl member remove` removes the others";
 
 /// Error that prevents a recovery. Nothing was changed, unless the message says otherwise.
 #[derive(Debug, thiserror::Error)]
@@ -147,21 +151,7 @@ pub fn plan(
         let why = "recovery from some nodes: export the keys, and import them into a new cluster";
         return refused(kvraft_protocol::unsupported(why));
     }
-    let lock = lock(directory).map_err(|error| match error {
-        SupervisorError::AlreadyRunning { .. } => RecoverError::Running,
-        other => RecoverError::Daemon(other),
-    })?;
-    let state = StateFile::read_or_new(&config, directory)?;
-    if let Some(unknown) = from.iter().find(|id| !state.live().any(|(live, _)| live == **id)) {
-        return refused(format!("there is no node {unknown}: {}", state.describe_nodes()));
-    }
-    for (id, _) in state.live() {
-        let running = process::running("kvnode", &directory.node(id).node_toml());
-        let failed = |source| io_error("look for node", &directory.node(id).node_toml(), source);
-        if let Some(process) = running.map_err(failed)?.first() {
-            return Err(RecoverError::NodeRuns { node: id, pid: process.pid });
-        }
-    }
+    let (lock, state) = lock_stopped(directory, &config, from)?;
     let look = |id: NodeId| {
         let identity = Identity { cluster: config.id, node: id };
         let summary = offline_log::inspect(
@@ -176,6 +166,30 @@ pub fn plan(
         derive_plan(&logs, &addresses(&state), (keep, false), config.fault_model())?;
     let directory = directory.clone();
     Ok(Recovery { plan, directory, config, state, configuration, bump: 0, _lock: lock })
+}
+
+/// Locks a cluster of which no process runs, and checks that it has the nodes `from`.
+fn lock_stopped(
+    directory: &ClusterDirectory,
+    config: &ClusterConfig,
+    from: &BTreeSet<NodeId>,
+) -> Result<(File, StateFile), RecoverError> {
+    let lock = lock(directory).map_err(|error| match error {
+        SupervisorError::AlreadyRunning { .. } => RecoverError::Running,
+        other => RecoverError::Daemon(other),
+    })?;
+    let state = StateFile::read_or_new(config, directory)?;
+    if let Some(unknown) = from.iter().find(|id| !state.live().any(|(live, _)| live == **id)) {
+        return refused(format!("there is no node {unknown}: {}", state.describe_nodes()));
+    }
+    for (id, _) in state.live() {
+        let running = node_processes(&directory.node(id));
+        let failed = |source| io_error("look for node", &directory.node(id).node_toml(), source);
+        if let Some(process) = running.map_err(failed)?.first() {
+            return Err(RecoverError::NodeRuns { node: id, pid: process.pid });
+        }
+    }
+    Ok((lock, state))
 }
 
 /// Makes the revision of the recovered cluster jump by `bump`.
@@ -216,10 +230,7 @@ fn derive_plan(
     let quorums: Vec<(usize, usize)> =
         sets.map(|set| (set.iter().filter(|id| survive(id)).count(), set.len())).collect();
     if quorums.iter().all(|(here, all)| model.is_quorum(*here, *all)) && !is_forced {
-        return refused(
-            "a majority of the voters is among the survivors: nothing is lost; `kvctl cluster up` \
-             starts them, and `kvctl member remove` removes the others",
-        );
+        return refused(QUORUM_SURVIVES);
     }
     // An acknowledged entry is on a quorum of each set of voters. It is certain to be found only if
     // the survivors share enough witnesses with every quorum.
@@ -300,62 +311,84 @@ pub struct RecoveryResult {
 impl Recovery {
     /// Carries out the plan. Afterwards the cluster is down and can be started.
     pub fn carry_out(mut self) -> Result<RecoveryResult, RecoverError> {
-        let backup = self.back_up()?;
-        let now = unix_millis();
-        for id in &self.plan.retired {
-            let node_directory = self.directory.node(*id);
-            let retired = node_directory.path().join("retired.toml");
-            if let Err(error) = ignore_not_found(fs::rename(node_directory.node_toml(), &retired)) {
-                return Err(io_error("write", &retired, error));
-            }
-            if let Some(record) = self.state.nodes.get_mut(id) {
-                record.process = None;
-                record.retired = Some(Retirement { since_millis: now, purged: false });
-            }
-        }
-        self.state.mode = Mode::Down;
-        self.state.write(&self.directory.supervisor_json())?;
+        let log = self.directory.node(self.plan.chosen).log_directory();
+        let backup = back_up(&self.directory, &log)?;
+        retire(&self.directory, &mut self.state, &self.plan.retired)?;
         // This must be the last step: see the module's documentation.
         let identity = Identity { cluster: self.config.id, node: self.plan.chosen };
-        let log = self.directory.node(self.plan.chosen).log_directory();
         let RecoveryPlan { index, term, .. } = self.plan;
         let mark = SnapshotMetadata { index, term, configuration: self.configuration };
         offline_log::recover_in_place(&log, identity, hard_state_format(), mark, self.bump)?;
-        if let Ok(mut events) = EventLog::open(&self.directory) {
-            let voters: Vec<String> =
-                self.plan.voters_after.iter().map(NodeId::to_string).collect();
-            let detail = format!("from node {}; voters: {}", self.plan.chosen, voters.join(", "));
-            events.record(now, None, "cluster-recovered", &detail, None);
-        }
+        record_event(&self.directory, &self.plan);
         Ok(RecoveryResult { backup, index })
     }
+}
 
-    /// Copies all files that are about to change.
-    fn back_up(&self) -> Result<PathBuf, RecoverError> {
-        let backup = self.directory.path().join(format!("recovery-{}", unix_millis()));
-        let log = backup.join("nodes").join(self.plan.chosen.to_string()).join("log");
-        fs::create_dir_all(&log).map_err(|error| io_error("create", &log, error))?;
-        for file in [self.directory.supervisor_json(), self.directory.cluster_toml()] {
-            copy_into(&file, &backup)?;
-        }
-        let from = self.directory.node(self.plan.chosen).log_directory();
-        let failed = |error| io_error("read", &from, error);
-        for entry in fs::read_dir(&from).map_err(failed)? {
-            copy_into(&entry.map_err(failed)?.path(), &log)?;
-        }
-        // Sync the directories too, up to the cluster's directory, which contains the backup.
-        for directory in log.ancestors().take_while(|it| it.starts_with(self.directory.path())) {
-            let synced = File::open(directory).and_then(|directory| directory.sync_all());
-            synced.map_err(|error| io_error("sync", directory, error))?;
-        }
-        Ok(backup)
+/// Copies the cluster's files and the survivor's `data`, which are about to change.
+fn back_up(directory: &ClusterDirectory, data: &Path) -> Result<PathBuf, RecoverError> {
+    let backup = directory.path().join(format!("recovery-{}", unix_millis()));
+    let inside = data.strip_prefix(directory.path()).expect("a node's data is in its cluster");
+    let copy = backup.join(inside);
+    copy_directory(data, &copy)?;
+    for file in [directory.supervisor_json(), directory.cluster_toml()] {
+        copy_into(&file, &backup)?;
     }
+    // Sync the directories too, up to the cluster's directory, which contains the backup.
+    copy.ancestors().take_while(|it| it.starts_with(directory.path())).try_for_each(sync)?;
+    Ok(backup)
+}
+
+fn copy_directory(from: &Path, to: &Path) -> Result<(), RecoverError> {
+    fs::create_dir_all(to).map_err(|error| io_error("create", to, error))?;
+    let failed = |error| io_error("read", from, error);
+    for entry in fs::read_dir(from).map_err(failed)? {
+        let entry = entry.map_err(failed)?;
+        match entry.file_type().map_err(failed)?.is_dir() {
+            true => copy_directory(&entry.path(), &to.join(entry.file_name()))?,
+            false => copy_into(&entry.path(), to)?,
+        }
+    }
+    sync(to)
 }
 
 fn copy_into(file: &Path, directory: &Path) -> Result<(), RecoverError> {
     let to = directory.join(file.file_name().unwrap_or_default());
-    let copied = fs::copy(file, &to).and_then(|_| File::open(&to)?.sync_all());
-    copied.map_err(|error| io_error("copy to", &to, error))
+    fs::copy(file, &to).map_err(|error| io_error("copy to", &to, error))?;
+    sync(&to)
+}
+
+fn sync(path: &Path) -> Result<(), RecoverError> {
+    let synced = File::open(path).and_then(|file| file.sync_all());
+    synced.map_err(|error| io_error("sync", path, error))
+}
+
+/// Makes sure that no supervisor starts these nodes again.
+fn retire(
+    directory: &ClusterDirectory,
+    state: &mut StateFile,
+    nodes: &[NodeId],
+) -> Result<(), RecoverError> {
+    for id in nodes {
+        let node_directory = directory.node(*id);
+        let retired = node_directory.path().join("retired.toml");
+        if let Err(error) = ignore_not_found(fs::rename(node_directory.node_toml(), &retired)) {
+            return Err(io_error("write", &retired, error));
+        }
+        if let Some(record) = state.nodes.get_mut(id) {
+            record.process = None;
+            record.retired = Some(Retirement { since_millis: unix_millis(), purged: false });
+        }
+    }
+    state.mode = Mode::Down;
+    Ok(state.write(&directory.supervisor_json())?)
+}
+
+fn record_event(directory: &ClusterDirectory, plan: &RecoveryPlan) {
+    if let Ok(mut events) = EventLog::open(directory) {
+        let voters: Vec<String> = plan.voters_after.iter().map(NodeId::to_string).collect();
+        let detail = format!("from node {}; voters: {}", plan.chosen, voters.join(", "));
+        events.record(unix_millis(), None, "cluster-recovered", &detail, None);
+    }
 }
 
 #[cfg(test)]

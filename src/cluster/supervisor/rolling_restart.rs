@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use kvraft_control::{Action, ClusterStatus, ControlError, NodeState, SupervisorClient};
+use kvraft_control::{Action, ClusterStatus, ControlError, NodeState, State, SupervisorClient};
 use kvraft_text::units::short_duration;
 use kvraft_types::NodeId;
 
@@ -20,6 +20,8 @@ pub enum RestartError {
     Control(#[from] ControlError),
     #[error("node {node} was not ready again after {}", short_duration(*timeout))]
     NotReady { node: NodeId, timeout: Duration },
+    #[error("node {node} does not run again: {problem}")]
+    GivenUp { node: NodeId, problem: String },
 }
 
 /// Returns the nodes that have a process, in the order in which to restart them.
@@ -63,6 +65,10 @@ pub async fn restart(
         let status = supervisor.status().await?;
         if status.leader.is_some() && is_ready(&status, node) {
             return Ok(());
+        }
+        if let Some(state) = status.node(node).filter(|it| it.state == State::CrashLooping) {
+            let problem = state.problem.clone().unwrap_or_default();
+            return Err(RestartError::GivenUp { node, problem });
         }
         if Instant::now() >= deadline {
             return Err(RestartError::NotReady { node, timeout });

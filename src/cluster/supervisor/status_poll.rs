@@ -17,11 +17,14 @@
 //!   So while a node is paused, only responses to requests made during the pause count. Such
 //!   requests are sent only if the process is seen to run.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use tokio::task::JoinHandle;
+
 use crate::cluster::Cluster;
+use crate::events::NODE_VERSION;
 use crate::fault_distribution::FaultDistributor;
 use crate::leadership::Leadership;
 use crate::membership::Membership;
@@ -61,10 +64,14 @@ pub struct Poller {
 impl Poller {
     /// Polls each node from its first change on, until it is removed. Runs forever.
     pub async fn poll_nodes(self: Rc<Self>) {
-        let (mut changes, mut polled) = (self.nodes.changes.subscribe(), BTreeSet::new());
+        let mut changes = self.nodes.changes.subscribe();
+        let mut polls: BTreeMap<NodeId, JoinHandle<()>> = BTreeMap::new();
         loop {
-            for id in self.nodes.ids().into_iter().filter(|id| polled.insert(*id)) {
-                tokio::task::spawn_local(self.clone().poll_node(id));
+            // The id of a node that the cluster has refused is used again.
+            polls.retain(|_, poll| !poll.is_finished());
+            for id in self.nodes.ids() {
+                let start = || tokio::task::spawn_local(self.clone().poll_node(id));
+                polls.entry(id).or_insert_with(start);
             }
             let _ = changes.changed().await;
         }
@@ -156,12 +163,30 @@ impl Poller {
         };
         if is_current {
             self.nodes.transition(id, |node, _| node.answered());
+            self.record_version(id);
             self.distributor.resend_faults_if_stale(id);
             self.leadership.update_leader();
             self.cluster.updates.notify();
             if let Some(leader) = leads {
                 self.membership.detect_removed_nodes(&leader);
             }
+        }
+    }
+
+    /// Records the version that a node has just reported, if it is news.
+    fn record_version(&self, id: NodeId) {
+        let change = self.nodes.update(id, |node| {
+            let version = self.cluster.engine.version_of(&node.report.as_ref()?.0)?;
+            match node.version.replace(version.to_owned()) {
+                None => Some(format!("runs {version}")),
+                Some(before) if before != version => {
+                    Some(format!("runs {version}, after {before}"))
+                }
+                Some(_) => None,
+            }
+        });
+        if let Some(detail) = change.flatten() {
+            self.cluster.record_event(Some(id), NODE_VERSION, &detail);
         }
     }
 

@@ -95,11 +95,18 @@ pub async fn run_final_checks(
     let connector = load.connector.clone();
     let mut checks = stop_and_read(load, nodes, history_handle, can_see).await;
     checks.expectations.insert(0, recovery);
-    let compared = compare(supervisor, &connector, &cut_off);
-    let compared = match objects {
-        Some(objects) => objects.fail_on_compacted_read(compared).await,
-        None => compared.await,
-    };
+    let mut compared = compare(supervisor, &connector, &cut_off).await;
+    // The transaction below would conceal an earlier difference, or race with another client.
+    if let Some(objects) = objects.filter(|_| compared.is_ok()) {
+        let again = compare(supervisor, &connector, &cut_off);
+        compared = match objects.fail_on_compacted_read(again).await {
+            Some(Err(Unmet::Broken(how))) => {
+                Err(Unmet::Broken(format!("{AFTER_FAILED_TRANSACTION}, {how}")))
+            }
+            Some(again) => again,
+            None => compared,
+        };
+    }
     checks.expectations.push(TrialCheck::new(EQUAL_REPLICAS, compared));
     checks.expectations.push(match may_lie {
         false => monitor.one_leader_a_term(),
@@ -208,8 +215,8 @@ async fn check_leases_expire(
         for prefix in [prefixes.keys.clone(), prefixes.lock_service.clone()] {
             let key = Bytes::from(prefix);
             let range_end = prefix_end(&key);
-            let request =
-                pb::RangeRequest { key, range_end, keys_only: true, ..Default::default() };
+            // With `keys_only`, etcd 3.7 omits the leases (etcd-io/etcd#22209).
+            let request = pb::RangeRequest { key, range_end, ..Default::default() };
             let answer = client.range(request).await;
             let answer = answer.map_err(|error| Unmet::Unseen(error.to_string()))?;
             keys += answer.kvs.iter().filter(|kv| kv.lease != 0).count();
@@ -297,6 +304,8 @@ async fn read_at(
 
 /// Name of the check for equal replicas.
 pub const EQUAL_REPLICAS: &str = "equal replicas";
+/// Beginning of that check's detail, if the replicas were equal until the trial's last request.
+pub(crate) const AFTER_FAILED_TRANSACTION: &str = "after a failed transaction";
 
 /// Checks that all replicas that have applied the same log have the same state.
 async fn compare(

@@ -40,7 +40,7 @@
 //! combines these three. The faults come from a [`Nemesis`], a [`LiveScenarioRunner`] or a
 //! [`drill`]. The result is a [`TrialRecording`], judged in a [`TrialResult`]. Clients with
 //! changing rights can run beside a trial ([`users`]). An etcd that somebody else runs needs
-//! special care ([`foreign_etcd`]).
+//! special care ([`foreign_etcd`]), and any etcd has [`known_bugs`].
 //!
 //! Operations and faults are drawn from a seed, and the same seed gives the same ones. Their
 //! effects depend on the cluster and differ from run to run.
@@ -66,6 +66,7 @@ pub mod generator;
 mod healing;
 pub mod history_handle;
 pub mod history_writer;
+pub mod known_bugs;
 pub mod kubernetes;
 pub mod leader_monitor;
 pub mod lease_tracker;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
+use super::known_bugs::{BugMatch, BugMatches};
 use kvraft_checker::history::{History, KeyKind};
 use kvraft_checker::judge::{Property, Subject, SubjectVerdict, Violation};
 use kvraft_scenario::ExpectationResult;
@@ -45,18 +46,43 @@ fn violations(subjects: &[Subject]) -> impl Iterator<Item = (&Subject, &Violatio
     })
 }
 
-/// Returns the shortest violation of each kind. Violations are of one kind if they concern the same
-/// property, and their reasons differ only in numbers, keys and values.
-pub fn distinct_violations(subjects: &[Subject]) -> Vec<(&Subject, &Violation)> {
-    let mut all: Vec<_> = violations(subjects).collect();
-    all.sort_by_key(|(_, it)| it.part.len());
+/// Violation with its subject, and the known bug that it matches.
+pub struct FoundViolation<'a> {
+    pub subject: &'a Subject,
+    pub violation: &'a Violation,
+    pub known_bug: Option<&'a BugMatch>,
+}
+
+/// Returns all violations, in the order of their subjects.
+pub fn all_violations<'a>(
+    subjects: &'a [Subject],
+    known: &'a BugMatches,
+) -> Vec<FoundViolation<'a>> {
+    let found = |(index, subject): (usize, &'a Subject)| match &subject.verdict {
+        SubjectVerdict::Violated(violation) => {
+            Some(FoundViolation { subject, violation, known_bug: known.of_subjects.get(&index) })
+        }
+        _ => None,
+    };
+    subjects.iter().enumerate().filter_map(found).collect()
+}
+
+/// Returns the shortest violation of each kind, those of known bugs last. Violations are of one
+/// kind if they concern the same property and bug, and their reasons differ only in numbers, keys
+/// and values.
+pub fn distinct_violations<'a>(
+    subjects: &'a [Subject],
+    known: &'a BugMatches,
+) -> Vec<FoundViolation<'a>> {
+    let mut all = all_violations(subjects, known);
+    all.sort_by_key(|it| (it.known_bug.map(|bug| bug.accepted), it.violation.part.len()));
     let mut kinds = BTreeSet::new();
-    let mut properties = BTreeSet::new();
-    let is_new = |(_, it): &(_, &Violation)| {
-        let unquoted = it.story.why.split('`').step_by(2).flat_map(str::chars);
-        (properties.insert(it.property) || it.part.len() <= MAX_SHORT)
-            && kinds
-                .insert((it.property, unquoted.filter(|it| it.is_alphabetic()).collect::<String>()))
+    let mut topics = BTreeSet::new();
+    let is_new = |FoundViolation { violation, known_bug, .. }: &FoundViolation<'a>| {
+        let topic = (violation.property, known_bug.map(|bug| bug.name));
+        let unquoted = violation.story.why.split('`').step_by(2).flat_map(str::chars);
+        let words: String = unquoted.filter(|it| it.is_alphabetic()).collect();
+        (topics.insert(topic) || violation.part.len() <= MAX_SHORT) && kinds.insert((topic, words))
     };
     all.into_iter().filter(is_new).take(MAX_KINDS).collect()
 }
@@ -95,6 +121,7 @@ fn verdict(history: &History, subjects: &[Subject], property: Property) -> Prope
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::known_bugs::RECOGNISED;
     use kvraft_checker::explanation::Explanation;
 
     #[test]
@@ -111,6 +138,14 @@ mod tests {
             let violation = Box::new(Violation { property, part: vec![0; length], story });
             Subject { keys: vec![0], verdict: SubjectVerdict::Violated(violation) }
         });
-        assert!(distinct_violations(&subjects).iter().map(|it| it.1.part.len()).eq([2, 3, 90]));
+        let lengths = |known: &BugMatches| {
+            let distinct = distinct_violations(&subjects, known);
+            Vec::from_iter(distinct.iter().map(|it| it.violation.part.len()))
+        };
+        let mut known = BugMatches::default();
+        assert_eq!(lengths(&known), [2, 3, 90]);
+        // A known bug does not stand for a violation of the same kind that it fails to explain.
+        known.of_subjects.insert(1, BugMatch::new(RECOGNISED[0], &Default::default()));
+        assert_eq!(lengths(&known), [3, 5, 90, 2]);
     }
 }

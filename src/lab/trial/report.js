@@ -39,7 +39,9 @@ const injected = statistics.faults.reduce((total, row) => total + row.injected, 
 // A Byzantine cluster has no lasting leader.
 const hasLeaders = statistics.leaders.leaderships > 0;
 const sentence = {
-  valid: "One order of all operations explains every response, and the cluster recovered.",
+  valid: data.known_bugs.length > 0
+    ? "Every violation matches a known bug that was accepted, and the cluster recovered."
+    : "One order of all operations explains every response, and the cluster recovered.",
   violation: "A guarantee was violated: see below.",
   unknown: "No violation was found, but some checks could not be completed.",
 }[data.verdict];
@@ -51,13 +53,15 @@ function head() {
   const looks = { yes: {}, no: { class: "broken" }, unknown: { class: "unseen" } };
   const checks = [...data.properties, ...data.expectations].map((it) =>
     element("li", looks[it.held], element("b", null, it.name), `: ${it.detail}`));
+  const bugs = data.known_bugs.map((it) => element("li", looks[it.accepted ? "unknown" : "no"],
+    element("b", null, it.note), `: ${it.summary}`));
   return [
     element("div", { class: "top" }, element("h1", null, "kvctl verify"),
       element("span", null, `cluster ${data.cluster.name} · seed ${data.seed} · ${when} UTC`)),
     element("section", { class: `card ${data.verdict}` },
       element("div", { class: "verdict" }, element("span", { class: "badge" }, data.verdict),
         element("p", null, `${about} ${sentence}`)),
-      element("ul", { class: "checks" }, ...checks)),
+      element("ul", { class: "checks" }, ...checks, ...bugs)),
   ];
 }
 
@@ -82,6 +86,7 @@ function violations() {
     element("h3", null, `${it.property} of `, element("code", null, it.key), " is violated"),
     element("ol", null, ...it.story.map((line) => element("li", null, line))),
     element("p", { class: "why" }, it.why),
+    it.known_bug ? element("p", { class: "note" }, `This matches the ${it.known_bug.note}.`) : null,
     it.span
       ? element("button", { onclick: () => show(it.span) }, "show it in the timeline")
       : null);

@@ -14,12 +14,12 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::check::TrialCheck;
-use super::properties::{PropertyVerdict, distinct_violations, properties};
+use super::known_bugs::{BugMatch, BugMatches};
+use super::properties::{FoundViolation, PropertyVerdict, distinct_violations, properties};
 use super::statistics::{Curves, Statistics};
 use super::verdict::{ClusterDescription, TrialRecording, TrialResult, TrialVerdict};
 use super::workload::Workload;
 use kvraft_checker::history::{Call, FUNCTIONS, Found, History, Operation, Outcome};
-use kvraft_checker::judge::{Subject, Violation};
 use kvraft_observe::VERSION;
 
 const TEMPLATE: &str = include_str!("report.html");
@@ -54,6 +54,7 @@ struct ReportData<'a> {
     injuries: Vec<Value>,
     leaderships: Vec<Value>,
     violations: Vec<ReportedViolation<'a>>,
+    known_bugs: Vec<&'a BugMatch>,
     history: Value,
     check_again: String,
 }
@@ -80,6 +81,7 @@ struct ReportedViolation<'a> {
     why: &'a str,
     /// Period of the contradiction in seconds.
     span: Option<(f64, f64)>,
+    known_bug: Option<&'a BugMatch>,
 }
 
 /// Returns the whole page. `path` is the location of the history.
@@ -89,7 +91,18 @@ pub fn html(
     statistics: &Statistics,
     path: &str,
 ) -> String {
-    let data = data(record, judgement, statistics, path);
+    page(record, judgement, &BugMatches::default(), statistics, path)
+}
+
+/// Same as [`html`], but names the known bugs.
+pub(crate) fn page(
+    record: &TrialRecording,
+    judgement: &TrialResult,
+    known: &BugMatches,
+    statistics: &Statistics,
+    path: &str,
+) -> String {
+    let data = data(record, judgement, known, statistics, path);
     // The data contains nothing that JSON cannot represent, so this does not fail.
     let json = serde_json::to_string(&data).unwrap_or_default().replace('<', "\\u003c");
     let (before, after) = TEMPLATE.split_once("/*DATA*/").unwrap_or((TEMPLATE, ""));
@@ -100,13 +113,14 @@ pub fn html(
 fn data<'a>(
     record: &'a TrialRecording,
     judgement: &'a TrialResult,
+    known: &'a BugMatches,
     statistics: &'a Statistics,
     path: &str,
 ) -> ReportData<'a> {
     let history = record.history();
-    let violations = distinct_violations(&judgement.subjects);
+    let violations = distinct_violations(&judgement.subjects, known);
     let part: BTreeSet<usize> =
-        violations.iter().flat_map(|(_, it)| it.part.iter().copied()).collect();
+        violations.iter().flat_map(|it| it.violation.part.iter().copied()).collect();
     let injected_fault = |it: &super::InjectedFault| {
         let begun = seconds(it.begun);
         let ended = seconds(it.ended);
@@ -135,10 +149,8 @@ fn data<'a>(
         operations: drawn(record, &part),
         injuries: record.injected_faults.iter().map(injected_fault).collect(),
         leaderships: record.leaderships.iter().map(leadership).collect(),
-        violations: violations
-            .iter()
-            .map(|(subject, it)| reported_violation(history, subject, it))
-            .collect(),
+        violations: violations.iter().map(|it| reported_violation(history, it)).collect(),
+        known_bugs: known.bugs(),
         history: json!({ "path": path, "lines": record.recording.lines,
                          "xxh3": record.recording.hash }),
         check_again: format!("kvctl check {path}"),
@@ -147,8 +159,7 @@ fn data<'a>(
 
 fn reported_violation<'a>(
     history: &History,
-    subject: &Subject,
-    violation: &'a Violation,
+    &FoundViolation { subject, violation, known_bug }: &FoundViolation<'a>,
 ) -> ReportedViolation<'a> {
     let operations = || violation.part.iter().map(|index| &history.operations[*index]);
     let began = operations().filter_map(|it| it.called.time).min();
@@ -159,6 +170,7 @@ fn reported_violation<'a>(
         story: &violation.story.lines,
         why: &violation.story.why,
         span: began.zip(ended).map(|(began, ended)| (seconds(began), seconds(ended))),
+        known_bug,
     }
 }
 

@@ -7,6 +7,7 @@ use super::experiment::judgement::Judgement;
 use super::experiment::{End, ExperimentError, FaultLog, Faults};
 use super::final_checks::EQUAL_REPLICAS;
 use super::history_handle::HistoryHandle;
+use super::known_bugs::BugMatches;
 use super::scenario_observation::fault_owner;
 use super::scenario_runner::{LiveScenarioRunner, TimedMessage};
 use super::verdict::TrialVerdict;
@@ -47,21 +48,17 @@ impl ScenarioFaults {
     /// Evaluates the scenario's expectations.
     pub fn evaluate(self, judgement: Judgement) -> ScenarioResult {
         let (mut timeline, never_began) = self.runner.timeline(judgement.record.history());
-        let subjects = &judgement.result.subjects;
-        let any = |is: fn(&SubjectVerdict) -> bool| subjects.iter().any(|it| is(&it.verdict));
-        timeline.verdict = match any(|it| matches!(it, SubjectVerdict::Violated(_))) {
-            true => Some(false),
-            false if subjects.is_empty() => None,
-            false => (!any(|it| matches!(it, SubjectVerdict::Unknown(_)))).then_some(true),
-        };
-        let equal = judgement.record.checks.iter().find(|check| check.name == EQUAL_REPLICAS);
-        timeline.replicas_equal = equal.and_then(|check| match check.held {
-            ExpectationResult::Yes => Some(true),
-            ExpectationResult::No => Some(false),
-            ExpectationResult::Unknown => None,
-        });
+        add_verdicts(&mut timeline, &judgement, &BugMatches::default());
+        let strict = evaluate(&self.scenario, &timeline);
+        add_verdicts(&mut timeline, &judgement, &judgement.known_bugs);
+        let mut findings = evaluate(&self.scenario, &timeline);
+        for (finding, strict) in findings.iter_mut().zip(strict) {
+            if finding.held != strict.held {
+                finding.measured.push_str(", apart from accepted bugs");
+            }
+        }
         ScenarioResult {
-            findings: evaluate(&self.scenario, &timeline),
+            findings,
             scenario: self.scenario,
             judgement,
             timeline,
@@ -69,6 +66,25 @@ impl ScenarioFaults {
             messages: self.messages,
         }
     }
+}
+
+/// Adds the verdicts on the history and the replicas, without the bugs that `known` accepts.
+fn add_verdicts(timeline: &mut Timeline, judgement: &Judgement, known: &BugMatches) {
+    let subjects = known.counted_subjects(&judgement.result.subjects);
+    let any = |is: fn(&SubjectVerdict) -> bool| subjects.iter().any(|it| is(&it.verdict));
+    timeline.verdict = match any(|it| matches!(it, SubjectVerdict::Violated(_))) {
+        true => Some(false),
+        false if subjects.is_empty() => None,
+        false => (!any(|it| matches!(it, SubjectVerdict::Unknown(_)))).then_some(true),
+    };
+    let checks = &judgement.record.checks;
+    let equal = checks.iter().find(|check| check.name == EQUAL_REPLICAS);
+    timeline.replicas_equal = equal.and_then(|check| match check.held {
+        ExpectationResult::Yes => Some(true),
+        // An accepted bug has made them differ only after they were found equal.
+        ExpectationResult::No => Some(!known.counted_checks(checks).contains(&check)),
+        ExpectationResult::Unknown => None,
+    });
 }
 
 impl Faults for ScenarioFaults {

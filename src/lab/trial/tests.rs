@@ -40,7 +40,7 @@ fn write(value: &str, at: u64) -> [Event; 2] {
     ]
 }
 
-fn record(events: &[Event]) -> TrialRecording {
+pub(crate) fn record(events: &[Event]) -> TrialRecording {
     let mut reader = Reader::default();
     for event in events {
         reader.line(event.to_line().trim_end().as_bytes()).unwrap();

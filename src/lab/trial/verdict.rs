@@ -25,20 +25,20 @@ pub struct ClusterDescription {
     pub nodes: usize,
     pub transport: String,
     pub durability: String,
-    /// Version of the programs.
+    /// Version of the programs, or the versions of an etcd's members.
     pub build: String,
 }
 
 impl ClusterDescription {
     /// Returns the description in a supervisor's status.
     pub fn of(status: &ClusterStatus) -> ClusterDescription {
-        let newest = engine::of_status(status).versions(status).pop();
+        let versions = engine::of_status(status).versions(status);
         ClusterDescription {
             name: status.name.clone(),
             nodes: status.nodes.len(),
             transport: status.transport.as_str().to_owned(),
             durability: status.durability.as_str().to_owned(),
-            build: newest.unwrap_or_else(|| status.build.clone()),
+            build: if versions.is_empty() { status.build.clone() } else { versions.join(", ") },
         }
     }
 }
@@ -77,11 +77,16 @@ impl TrialRecording {
     /// loop.
     pub fn judge(&self, limits: Limits<'_>) -> TrialResult {
         let subjects = self.recording.kubernetes.check_with(self.history(), limits);
-        let verdict = match TrialVerdict::of(&subjects, &self.checks) {
+        let verdict = self.verdict(&subjects, &self.checks);
+        TrialResult { subjects, verdict }
+    }
+
+    /// Returns the verdict on the subjects and checks that count.
+    pub(crate) fn verdict(&self, subjects: &[Subject], checks: &[TrialCheck]) -> TrialVerdict {
+        match TrialVerdict::of(subjects, checks) {
             TrialVerdict::Valid if !has_acknowledged_write(self.history()) => TrialVerdict::Unknown,
             verdict => verdict,
-        };
-        TrialResult { subjects, verdict }
+        }
     }
 }
 

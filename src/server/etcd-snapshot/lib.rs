@@ -10,7 +10,9 @@
 
 mod bolt;
 mod read;
+pub mod wal;
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
 
@@ -29,6 +31,9 @@ pub const CHECKSUM_BYTES: usize = 32;
 
 /// Keys of the bucket `meta` that hold the revision of a compaction, in ascending order.
 const COMPACTION_MARKS: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
+
+/// Key of the bucket `meta` by which etcd 3.6 and later recognise the format of a database.
+const STORAGE_VERSION: &str = "storageVersion";
 
 /// Buckets that etcd expects, and that a new cluster fills itself.
 const CLUSTER_BUCKETS: [&str; 4] = ["alarm", "cluster", "members", "members_removed"];
@@ -85,19 +90,22 @@ pub fn copy(from: impl Read + Seek, skip_to: Option<Revision>, file: &mut File) 
     for name in CLUSTER_BUCKETS {
         database.add_bucket(name, [])?;
     }
-    for name in AUTH_BUCKETS.into_iter().chain(["key", "lease", "meta"]) {
-        if let ("meta", Some(revision)) = (name, skip_to) {
-            database.add_bucket(name, compaction_marks(revision))?;
-            continue;
-        }
+    for name in AUTH_BUCKETS.into_iter().chain(["key", "lease"]) {
         let mut result = Ok(());
         let pairs = source.bucket(name)?.map_while(|it| it.map_err(|why| result = Err(why)).ok());
-        // The rest of `meta` describes the log of the old cluster.
-        let is_mark = |key: &[u8]| COMPACTION_MARKS.iter().any(|mark| mark.as_bytes() == key);
-        let pairs = pairs.filter(|(key, _)| name != "meta" || is_mark(key));
         database.add_bucket(name, pairs.map(|(key, value)| (key.to_vec(), value.to_vec())))?;
         result?;
     }
+    let mut meta = BTreeMap::new();
+    for pair in source.bucket("meta")? {
+        let (key, value) = pair?;
+        // The rest of `meta` describes the log of the old cluster.
+        if COMPACTION_MARKS.into_iter().chain([STORAGE_VERSION]).any(|kept| key == kept) {
+            meta.insert(key.to_vec(), value.to_vec());
+        }
+    }
+    meta.extend(skip_to.into_iter().flat_map(compaction_marks));
+    database.add_bucket("meta", meta)?;
     database.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?;
     append_checksum(file)
 }
@@ -142,6 +150,34 @@ fn checksum(mut input: impl Read) -> io::Result<[u8; CHECKSUM_BYTES]> {
         match input.read(&mut buffer)? {
             0 => return Ok(sum.finalize().into()),
             count => sum.update(&buffer[..count]),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Cursor;
+
+    use super::*;
+
+    /// Returns an empty database as etcd 3.6 writes it.
+    fn database_of_3_6() -> Cursor<Vec<u8>> {
+        let mut database = Database::create(Cursor::new(Vec::new())).unwrap();
+        for name in CLUSTER_BUCKETS.into_iter().chain(AUTH_BUCKETS).chain(["key", "lease"]) {
+            database.add_bucket(name, []).unwrap();
+        }
+        database.add_bucket("meta", [(STORAGE_VERSION.into(), "3.6.0".into())]).unwrap();
+        database.finish().unwrap()
+    }
+
+    #[test]
+    fn a_copy_keeps_the_storage_version() {
+        for skip_to in [None, Some(Revision(100))] {
+            let mut file = tempfile::tempfile().unwrap();
+            copy(database_of_3_6(), skip_to, &mut file).unwrap();
+            let (machine, facts) = read(file).unwrap();
+            assert_eq!(facts.storage_version.as_deref(), Some("3.6.0"));
+            assert_eq!(machine.revision(), skip_to.unwrap_or(Revision(1)));
         }
     }
 }

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `key` | revision, `_`, number of the change, and `t` for a deletion | `KeyValue` |
 //! | `meta` | `consistent_index`, the compaction marks, and from 3.5 `term` | a number |
+//! | `meta` | from 3.6 `storageVersion` | text |
 //! | `lease` | id | [`StoredLease`] |
 //! | `auth` | `authEnabled`, `authRevision` | a flag, a number |
 //! | `authUsers`, `authRoles` | name | `User`, `Role` |
@@ -17,7 +18,7 @@ use bytes::{Buf, Bytes};
 use prost::Message;
 use serde::Serialize;
 
-use super::{COMPACTION_MARKS, StoredLease, open};
+use super::{COMPACTION_MARKS, STORAGE_VERSION, StoredLease, open};
 use crate::bolt::reader::{Pair, Reader, damaged};
 use kvraft_access::bcrypt_hash;
 use kvraft_kv::import::Import;
@@ -33,6 +34,8 @@ use kvraft_types::{LeaseId, LogIndex, Revision, Term};
 pub struct EtcdFacts {
     /// Version of the cluster, such as `3.5.0`.
     pub version: Option<String>,
+    /// Version of the database's format, which etcd stores from 3.6 on.
+    pub storage_version: Option<String>,
     /// etcd 3.4 does not store its term.
     pub term: Option<Term>,
     pub has_checksum: bool,
@@ -50,7 +53,9 @@ pub fn read(file: impl Read + Seek) -> io::Result<(StateMachine, EtcdFacts)> {
     let meta = Table::read(&mut database, "meta")?;
     let version = Table::read(&mut database, "cluster")?.text("clusterVersion");
     let term = meta.number("term")?.map(Term);
-    let mut facts = EtcdFacts { version, term, has_checksum, ..EtcdFacts::default() };
+    let storage_version = meta.text(STORAGE_VERSION);
+    let mut facts =
+        EtcdFacts { version, storage_version, term, has_checksum, ..EtcdFacts::default() };
     for pair in database.bucket("alarm")? {
         let alarm: etcdserverpb::AlarmMember = decode("an alarm", &pair?.0)?;
         facts.alarms.push(alarm.alarm().as_str_name());

@@ -1,16 +1,26 @@
 //! `etcd.toml`: marks a cluster whose members are a real etcd, and says how to run them.
 
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use serde::{Deserialize, Serialize};
 
+use crate::quota::DEFAULT_BYTES;
 use crate::{ClusterConfig, ConfigError, Transport, read_toml};
+use kvraft_types::NodeId;
 
 /// First argument of a member's process, by which the supervisor finds it.
 pub const PROCESS_NAME: &str = "kvraft-etcd";
 
 /// Beginning of a member's name, before the number of its node.
 pub const NAME_PREFIX: &str = "node";
+
+/// Beginning of the files in a cluster's directory through which commands lend their token to the
+/// sidecars. Such a file counts only while its command holds a lock on it.
+pub const TOKEN_FILE_PREFIX: &str = ".etcd-token-";
 
 /// Beginnings of the flags that would take a member out of the supervisor's reach.
 const RESERVED_FLAGS: &str = "name data-dir wal-dir listen- advertise- initial-advertise- \
@@ -25,6 +35,17 @@ pub struct EtcdSettings {
     /// Additional flags of every member, each as `--NAME` or `--NAME=VALUE`.
     #[serde(default)]
     pub flags: Vec<String>,
+    /// Members that differ from the others, by the number of their node.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    node: BTreeMap<String, MemberSettings>,
+}
+
+/// Section `[node.N]`. Each of its settings replaces the one of the whole cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct MemberSettings {
+    binary: Option<PathBuf>,
+    flags: Option<Vec<String>>,
 }
 
 pub fn settings_file(cluster_directory: &Path) -> PathBuf {
@@ -41,21 +62,110 @@ pub fn sync_filter_error_file(node_directory: &Path) -> PathBuf {
     node_directory.join("sync-filter-error")
 }
 
+/// Returns the directory of a member's write-ahead log.
+pub fn log_directory(node_directory: &Path) -> PathBuf {
+    data_directory(node_directory).join("member/wal")
+}
+
+/// True if a member has a log. Otherwise it has never run, or has lost its disk.
+pub fn has_log(node_directory: &Path) -> bool {
+    let mut files = fs::read_dir(log_directory(node_directory)).into_iter().flatten().flatten();
+    files.any(|file| file.path().extension() == Some("wal".as_ref()))
+}
+
+/// Returns the file with the command line of a member's latest start.
+pub fn command_file(node_directory: &Path) -> PathBuf {
+    node_directory.join("etcd-command")
+}
+
+/// Returns the file in which a sidecar notes the voters that its member knows, one per line.
+pub fn voters_file(node_directory: &Path) -> PathBuf {
+    node_directory.join("etcd-voters")
+}
+
+/// Returns the file that makes a member start with `--force-new-cluster`. Its sidecar removes it
+/// once the member leads alone.
+pub fn force_new_cluster_file(node_directory: &Path) -> PathBuf {
+    node_directory.join("force-new-cluster")
+}
+
+/// Returns the 5 of `3.5.30`.
+pub fn minor_version(version: &str) -> Option<u32> {
+    version.strip_prefix("3.")?.split('.').next()?.parse().ok()
+}
+
+/// Returns the name of a flag, without its dashes and its value.
+pub fn flag_name(flag: &str) -> &str {
+    flag.split('=').next().unwrap_or_default().trim_start_matches('-')
+}
+
+/// Returns a command of one of etcd's programs as a line that an operator can give to a shell.
+pub fn shell_line(command: &Command) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_=/.,:+@".contains(c);
+    let quote = |word: &OsStr| match word.to_string_lossy() {
+        word if !word.is_empty() && word.chars().all(is_plain) => word.into_owned(),
+        word => format!("'{}'", word.replace('\'', r"'\''")),
+    };
+    let words = [command.get_program()].into_iter().chain(command.get_args());
+    words.map(quote).collect::<Vec<_>>().join(" ")
+}
+
 /// Returns the URL that a member advertises to its peers. Go would bypass the proxy for 127.0.0.1.
 pub fn peer_url(port: u16) -> String {
     format!("http://0.0.0.0:{port}")
 }
 
 impl EtcdSettings {
+    pub fn new(binary: PathBuf, flags: Vec<String>) -> EtcdSettings {
+        EtcdSettings { binary, flags, node: BTreeMap::new() }
+    }
+
     pub fn read(cluster_directory: &Path) -> Result<EtcdSettings, ConfigError> {
         let path = settings_file(cluster_directory);
         let settings: EtcdSettings = read_toml(&path)?;
-        settings.check_flags().map_err(|why| ConfigError::wrong(&path, why))?;
+        let wrong = |why| ConfigError::wrong(&path, why);
+        settings.check_flags().map_err(wrong)?;
+        for name in settings.node.keys() {
+            let node = name.parse().ok().map(NodeId).filter(|node| node.to_string() == *name);
+            let node = node.ok_or_else(|| wrong(format!("[node.{name}] must name a number")))?;
+            settings.of_member(node).check_flags().map_err(wrong)?;
+        }
         Ok(settings)
     }
 
+    /// Returns the program and the flags of one member.
+    pub fn of_member(&self, node: NodeId) -> EtcdSettings {
+        let own = self.node.get(&node.to_string());
+        let binary = own.and_then(|it| it.binary.as_ref()).unwrap_or(&self.binary);
+        let flags = own.and_then(|it| it.flags.as_ref()).unwrap_or(&self.flags);
+        EtcdSettings::new(binary.clone(), flags.clone())
+    }
+
+    /// Gives one member the program and the flags of `own`. Once all `members` have them, they
+    /// become those of the cluster, so that new members get them too.
+    pub fn set_member(&mut self, node: NodeId, own: &EtcdSettings, members: &[NodeId]) {
+        let binary = Some(own.binary.clone()).filter(|it| *it != self.binary);
+        let flags = Some(own.flags.clone()).filter(|it| *it != self.flags);
+        match (&binary, &flags) {
+            (None, None) => self.node.remove(&node.to_string()),
+            _ => self.node.insert(node.to_string(), MemberSettings { binary, flags }),
+        };
+        if members.iter().all(|member| self.of_member(*member) == *own) {
+            *self = own.clone();
+        }
+    }
+
+    /// Returns the size of the database at which etcd refuses writes, or `None` without a quota.
+    pub fn quota(&self) -> Option<u64> {
+        match self.value("quota-backend-bytes") {
+            Some(value) if value.starts_with('-') => None,
+            _ => self.number("quota-backend-bytes").filter(|it| *it > 0).or(Some(DEFAULT_BYTES)),
+        }
+    }
+
     pub fn to_commented_toml(&self) -> Result<String, toml::ser::Error> {
-        let comment = "# This cluster runs etcd. Each member reads this file when it starts.";
+        let comment = "# This cluster runs etcd. Each member reads this file when it starts.\n\
+                       # A section [node.N] gives one member another `binary` or other `flags`.";
         Ok(format!("{comment}\n{}", toml::to_string(self)?))
     }
 
@@ -78,8 +188,12 @@ impl EtcdSettings {
 
     /// Returns the value of the last flag `--NAME=NUMBER`.
     pub fn number(&self, name: &str) -> Option<u64> {
+        self.value(name)?.parse().ok()
+    }
+
+    fn value(&self, name: &str) -> Option<&str> {
         let mut pairs = self.flags.iter().filter_map(|flag| flag.split_once('='));
-        pairs.rfind(|(flag, _)| flag.trim_start_matches('-') == name)?.1.parse().ok()
+        Some(pairs.rfind(|(flag, _)| flag_name(flag) == name)?.1)
     }
 
     /// Gives a new cluster etcd's transport and timings.
@@ -97,7 +211,30 @@ mod tests {
     use super::*;
 
     fn with(flags: &[&str]) -> EtcdSettings {
-        EtcdSettings { binary: "etcd".into(), flags: flags.iter().map(|&it| it.into()).collect() }
+        EtcdSettings::new("etcd".into(), flags.iter().map(|&it| it.into()).collect())
+    }
+
+    #[test]
+    fn the_settings_of_all_members_become_those_of_the_cluster() {
+        let members = [NodeId(1), NodeId(2)];
+        let old = with(&["--pre-vote"]);
+        let new = EtcdSettings::new("newer".into(), old.flags.clone());
+        let mut settings = old.clone();
+        settings.set_member(NodeId(2), &new, &members);
+        let mut settings: EtcdSettings =
+            toml::from_str(&settings.to_commented_toml().unwrap()).unwrap();
+        assert_eq!(members.map(|node| settings.of_member(node)), [old.clone(), new.clone()]);
+        assert_eq!(settings.of_member(NodeId(3)), old);
+        settings.set_member(NodeId(1), &new, &members);
+        assert_eq!(settings, new);
+    }
+
+    #[test]
+    fn a_printed_command_means_the_same_to_a_shell() {
+        let mut command = Command::new("printf");
+        command.args(["[%s]", "--a=b,c", "", "it's $HOME"]);
+        let shell = Command::new("sh").args(["-c", &shell_line(&command)]).output().unwrap();
+        assert_eq!(shell.stdout, b"[--a=b,c][][it's $HOME]");
     }
 
     #[test]

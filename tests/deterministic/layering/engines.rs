@@ -13,7 +13,6 @@ const CHOOSERS: &[(&str, &str)] = &[
     ("src/cluster/store-client/lib.rs", "sends requests to either"),
     ("src/cluster/store-client/probe.rs", "finds out which store answers"),
     ("src/cluster/supervisor/engine/choice.rs", "finds the engine of a directory"),
-    ("src/cluster/supervisor/engine/restore.rs", "restores a backup for either"),
     ("src/lab/trial/foreign_etcd.rs", "tests an etcd without a supervisor"),
 ];
 

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -10,9 +11,12 @@ use crate::support::kvctl_home::{Home, wait_until};
 use crate::support::prometheus_api::Prometheus;
 use serde_json::Value;
 
-/// Returns all dashboards by file name.
+/// Returns the shipped dashboards by file name.
 fn dashboards() -> BTreeMap<String, Value> {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards");
+    dashboards_in(concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards").as_ref())
+}
+
+fn dashboards_in(directory: &Path) -> BTreeMap<String, Value> {
     let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
     files
         .filter(|path| path.extension().is_some_and(|it| it == "json"))
@@ -152,9 +156,9 @@ fn generate_activity(home: &Home) {
 }
 
 /// Returns the location and text of every expression of every panel.
-fn expressions() -> Vec<(String, String)> {
+fn expressions(dashboards: BTreeMap<String, Value>) -> Vec<(String, String)> {
     let mut all = Vec::new();
-    for (file, dashboard) in dashboards() {
+    for (file, dashboard) in dashboards {
         for panel in panels(&dashboard) {
             for target in panel["targets"].as_array().unwrap() {
                 let expression = substitute_variables(text(&target["expr"], &file));
@@ -174,7 +178,7 @@ fn has_data(prometheus: &Prometheus, expression: &str) -> bool {
 fn every_expression_of_every_panel_finds_its_data() {
     let (home, prometheus) = monitored_cluster();
     generate_activity(&home);
-    let mut empty = expressions();
+    let mut empty = expressions(dashboards());
     assert!(empty.len() > 100, "{}", empty.len());
     empty.retain(|(_, expression)| !has_data(&prometheus, expression));
     // The remaining panels need a hidden fault or a node that is down.
@@ -191,6 +195,29 @@ fn every_expression_of_every_panel_finds_its_data() {
     while !empty.is_empty() {
         assert!(Instant::now() < deadline, "{} find nothing: {empty:#?}", empty.len());
         std::thread::sleep(Duration::from_millis(100));
+        empty.retain(|(_, expression)| !has_data(&prometheus, expression));
+    }
+}
+
+#[test]
+#[ignore = "needs Prometheus and etcd"]
+fn the_dashboards_of_an_etcd_have_no_empty_panel() {
+    let home = Home::etcd(2);
+    home.ok(&["ops", "up", "--no-grafana"]);
+    let prometheus = Prometheus::of_cluster(&home);
+    let mut empty = expressions(dashboards_in(&home.path().join("default/ops/dashboards")));
+    assert!(empty.len() > 80, "{}", empty.len());
+    // These need a drill or a node that is down. The supervisor reports both for either engine.
+    let exceptions = ["kind=\"hidden\"", "< sum(kvraft_supervisor_nodes"];
+    empty.retain(|(_, expression)| !exceptions.iter().any(|it| expression.contains(it)));
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !empty.is_empty() {
+        assert!(Instant::now() < deadline, "{} find nothing: {empty:#?}", empty.len());
+        // Rates need a request and a new fault between two scrapes.
+        home.run(&["chaos", "heal"]);
+        home.run(&["chaos", "delay", "1ms", "--links", "1-2"]);
+        home.run(&["put", "k", "v"]);
+        std::thread::sleep(Duration::from_millis(500));
         empty.retain(|(_, expression)| !has_data(&prometheus, expression));
     }
 }

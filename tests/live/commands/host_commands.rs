@@ -222,6 +222,13 @@ fn the_doctor_checks_the_cluster_and_each_host() {
         });
     };
     passes_with(&through_api, " doctor --ssh ");
+    wait_until("the checks through etcd's API have a finding", || {
+        let checks = hosts.json(&through_api)["checks"].take();
+        let is_ok = |name: &&str| {
+            checks.as_array().unwrap().iter().any(|it| it["name"] == *name && it["verdict"] == "ok")
+        };
+        ["alarms", "quota", "fragmentation", "lag", "hashes"].iter().all(is_ok)
+    });
     assert_eq!(verdicts(&hosts, "doctor SSH", "open-files"), "ok ok ok");
     passes_with("doctor SSH", &format!("free at {}", hosts.file(2, "").display()));
     assert_says(&hosts.run("doctor"), 0, "these checks are of this machine");

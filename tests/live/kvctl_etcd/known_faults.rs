@@ -63,17 +63,42 @@ fn keys_that_cannot_be_deleted_are_reported() {
 
 #[test]
 #[ignore = "needs etcd"]
-fn a_failed_transaction_takes_effect_on_etcd_and_is_repaired() {
+fn a_failed_transaction_takes_effect_on_etcd_is_repaired_and_can_be_accepted() {
     let (home, etcd) = (Home::new(), std::env::var("ETCD").unwrap_or("etcd".into()));
     home.ok(&words(&format!("cluster up -n 3 --engine etcd --binary {etcd}")));
     let history = home.path().join("history.jsonl").display().to_string();
     let verified = home.run(&words(&format!("{VERIFY} --history {history}")));
     assert!(verified.out.contains("equal replicas: BROKEN"), "{}", verified.out);
+    let note = "known bug failed-transaction (etcd-io/etcd#18667, fixed in 3.7.0)";
+    assert!(verified.out.contains(&format!("{note}, not accepted")), "{}", verified.out);
     for ended in [verified, home.run(&["check", &history])] {
         assert!(ended.out.contains("A failed transaction took effect"), "{}", ended.out);
         assert_eq!(ended.code, 4);
     }
-    home.ok(&words("verify --duration 1s --workloads register --faults none"));
+
+    // This run also shows that the first one has left the replicas equal.
+    let junit = home.path().join("junit.xml").display().to_string();
+    let result = home.json(&words(&format!("{VERIFY} --accept all --junit {junit}")));
+    assert_eq!(result["verdict"], "valid", "{result:#}");
+    let violations = result["check"]["violations"].as_array().unwrap();
+    assert!(violations.iter().any(|it| it["known_bug"]["issue"] == 18667), "{result:#}");
+    let report = std::fs::read_to_string(result["report"].as_str().unwrap()).unwrap();
+    assert!(report.contains(&format!("{note}, accepted")));
+    let junit = std::fs::read_to_string(junit).unwrap();
+    assert!(junit.contains("<skipped") && !junit.contains("<failure"), "{junit}");
+}
+
+#[test]
+fn the_manual_lists_each_known_bug_with_its_report_and_its_fixes() {
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/etcd-versions.md");
+    let page = std::fs::read_to_string(page).unwrap();
+    for bug in kvraft_etcd_client::known_bugs::ALL {
+        let row = page.lines().find(|it| it.starts_with(&format!("| `{}` |", bug.name)));
+        let row = row.expect(bug.name);
+        let fixes: Vec<_> = bug.fixed_in.iter().map(ToString::to_string).collect();
+        let issue = bug.issue.map(|it| it.to_string()).unwrap_or_default();
+        assert!(row.contains(&issue) && row.contains(&fixes.join(", ")), "{row}");
+    }
 }
 
 #[test]

@@ -6,6 +6,8 @@
 
 mod client;
 mod commands;
+mod disasters;
+mod doctor;
 mod engine;
 mod env;
 mod known_faults;

@@ -123,11 +123,9 @@ fn a_restored_cluster_answers_like_its_etcd() {
 #[ignore = "needs etcd"]
 fn a_restored_etcd_has_the_history_and_the_users() {
     let (home, options) = (Home::new(), format!("-n 1 {}", engine()));
-    for (more, code, reason) in [
-        ("--tls", 2, "does not support --tls"),
-        ("--quota 1GiB", 2, "does not support --quota"),
-        ("--etcd-flag=--quota-backend-bytes=9000", 1, "--quota-backend-bytes"),
-    ] {
+    for (more, code, reason) in
+        [("--tls", 2, "does not support --tls"), ("--quota 1GiB", 2, "does not support --quota")]
+    {
         assert!(restore(&home, NEW, &format!("{options} {more}"), code).contains(reason), "{more}");
     }
     restore(&home, without_checksum(NEW), &options, 0);

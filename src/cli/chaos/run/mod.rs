@@ -14,6 +14,7 @@ use std::time::Duration;
 use super::lint::load;
 use crate::cluster::engine_options::EngineOptions;
 use crate::cluster::{self, TemporaryCluster};
+use crate::experiment::accept::AcceptArgs;
 use crate::experiment::output_files::{self, OutputFileArgs, OutputFiles};
 use crate::experiment::{READY_TIMEOUT, Terminal, Wording, exit_code, on_new_cluster, start};
 use crate::failure::{CommandResult, Failure};
@@ -64,9 +65,9 @@ cluster.
 
 JSON fields: schema_version, scenario, seed, verdict (valid, violation, unknown), steps: line, text,
 began_seconds, ended_seconds; never_began: line, why; expectations: line, text, held (yes, no,
-unknown), measured; checks: name, held, detail (as in kvctl verify); told: seconds, what; history:
-path, lines, xxh3; report. With two algorithms: schema_version, runs: consensus and these fields;
-the exit code is that of the worse verdict.")]
+unknown), measured; checks: name, held, detail, and known_bugs (as in kvctl verify); told: seconds,
+what; history: path, lines, xxh3; report. With two algorithms: schema_version, runs: consensus and
+these fields; the exit code is that of the worse verdict.")]
 pub struct Run {
     /// Scenario to run
     #[arg(value_name = "FILE")]
@@ -82,6 +83,8 @@ pub struct Run {
     /// Seed for random decisions [default: that of the scenario]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
+    #[command(flatten)]
+    pub accept: AcceptArgs,
     #[command(flatten)]
     pub files: OutputFileArgs,
     /// Proceed even on a protected cluster
@@ -263,7 +266,8 @@ async fn run_scenario(
         has_faults: true,
         ..Wording::default()
     };
-    let terminal = Terminal::new(global, wording, Some(&output_files));
+    let terminal =
+        Terminal::new(global, wording, Some(&output_files)).accepting(command.accept.bugs());
     let experiment = Experiment { load: trial, faults, watchdog: Some(watchdog) };
     let observed = terminal.run(experiment, interrupt).await?;
     let mut record = observed.observations;

@@ -8,9 +8,10 @@ use crate::check::{CheckResult, render};
 use crate::failure::Failure;
 use crate::output::{self, Format};
 use crate::units::short_duration;
-use crate::verify::render::result_label as held_word;
+use crate::verify::render::{describe_accepted, print_checks};
 use kvraft_scenario::Finding;
 use kvraft_trial::experiment::judgement::Judgement;
+use kvraft_trial::known_bugs::BugMatch;
 use kvraft_trial::scenario_faults::ScenarioResult;
 use kvraft_trial::{TrialCheck, TrialVerdict};
 
@@ -24,6 +25,7 @@ pub struct ScenarioRunJson<'a> {
     never_began: Option<NeverBegan<'a>>,
     expectations: &'a [Finding],
     checks: &'a [TrialCheck],
+    known_bugs: Vec<&'a BugMatch>,
     told: Vec<EventJson<'a>>,
     history: serde_json::Value,
     report: String,
@@ -81,6 +83,7 @@ pub fn to_json(result: &ScenarioRunResult) -> ScenarioRunJson<'_> {
         never_began,
         expectations: findings,
         checks: &record.checks,
+        known_bugs: judgement.known_bugs.bugs(),
         told: messages
             .iter()
             .map(|(at, what)| EventJson { seconds: at.as_secs_f64(), what })
@@ -97,32 +100,32 @@ pub fn to_json(result: &ScenarioRunResult) -> ScenarioRunJson<'_> {
 pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
     let ScenarioRunResult { result, output_files } = result;
     let ScenarioResult { scenario, judgement, findings, never_began, .. } = result;
-    let Judgement { record, took, .. } = judgement;
+    let Judgement { record, known_bugs, took, .. } = judgement;
     output::line("")?;
     let mut table = output::table(&["line", "expectation", "held", "measured"]);
     for Finding { line, text, held, measured } in findings {
         table.add_row([line.to_string(), text.clone(), held.to_string(), measured.clone()]);
     }
     output::print_table(&mut table)?;
-    for TrialCheck { name, held, detail } in &record.checks {
-        output::line(format!("{name}: {}: {detail}", held_word(*held)))?;
-    }
+    print_checks(&record.checks, known_bugs)?;
     if let Some((step, why)) = never_began {
         let line = scenario.steps.get(*step).map_or(0, |step| step.line);
         output::line(format!("{}:{line}: this step never began: {why}", scenario.file))?;
     }
     let history = record.history();
-    let checked = CheckResult { history, subjects: &judgement.result.subjects, elapsed: *took };
+    let checked =
+        CheckResult { history, subjects: &judgement.result.subjects, known_bugs, elapsed: *took };
     render::print_violations(&render::to_json(&checked))?;
     output::line(format!("history: {}", output_files.history.display()))?;
     output::line(format!("report: {}", output_files.report.display()))?;
     output::line(format!(
-        "{}: {} operations on {} keys, {} elections, checked in {}; seed {}",
+        "{}: {} operations on {} keys, {} elections, checked in {}; seed {}{}",
         result.verdict().name(),
         history.operations.len(),
         history.keys.len(),
         result.timeline.elections.len(),
         short_duration(*took),
         record.seed,
+        describe_accepted(known_bugs),
     ))
 }

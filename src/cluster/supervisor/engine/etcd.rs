@@ -6,10 +6,10 @@ use std::{fs, io};
 
 use futures::future::LocalBoxFuture;
 
-use super::{Engine, Feature, JoinOrder, Unsupported};
+use super::{Engine, Feature, JoinOrder, RefusedChange, Unsupported, etcd_refusal};
 use kvraft_chaos::NodeFault;
 use kvraft_config::clients::Clients;
-use kvraft_config::etcd::{PROCESS_NAME, data_directory, sync_filter_error_file};
+use kvraft_config::etcd::{PROCESS_NAME, data_directory, has_log, sync_filter_error_file};
 use kvraft_config::{
     Address, ClusterConfig, Durability, NodeDirectory, Storage, TlsMode, Transport,
 };
@@ -51,7 +51,6 @@ const MISSING_FEATURES: &[Feature] = &[
     Feature::SnapshotOnRequest,
     Feature::UserTrials,
     Feature::Fork,
-    Feature::Recover,
     Feature::Tls,
     Feature::MemberRetain,
 ];
@@ -160,7 +159,13 @@ impl Engine for Etcd {
 
     fn versions(&self, status: &ClusterStatus) -> Vec<String> {
         let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
-        BTreeSet::from_iter(reports.map(|report| report.build.clone())).into_iter().collect()
+        let versions = BTreeSet::from_iter(reports.filter_map(|report| self.version_of(report)));
+        versions.into_iter().map(str::to_owned).collect()
+    }
+
+    /// A member shows its version only once it serves its clients.
+    fn version_of<'a>(&self, report: &'a NodeStatus) -> Option<&'a str> {
+        Some(report.build.as_str()).filter(|build| *build != self.name())
     }
 
     fn join_order(&self) -> JoinOrder {
@@ -168,6 +173,19 @@ impl Engine for Etcd {
     }
 
     fn exits_when_removed(&self) -> bool {
+        true
+    }
+
+    /// etcd's way to replace a lost disk is to remove the member, and add it at the same address.
+    fn may_rejoin(&self, node: &NodeDirectory) -> bool {
+        !has_log(node.path())
+    }
+
+    fn explain_lasting_refusal(&self, refused: &RefusedChange<'_>) -> Option<String> {
+        etcd_refusal::explain(refused)
+    }
+
+    fn forces_new_cluster(&self) -> bool {
         true
     }
 }
@@ -180,7 +198,7 @@ mod tests {
     #[test]
     fn a_setting_of_kvraft_is_refused_by_name() {
         let mut config = ClusterConfig::new(Default::default(), 3);
-        EtcdSettings { binary: "etcd".into(), flags: Vec::new() }.apply_to(&mut config);
+        EtcdSettings::new("etcd".into(), Vec::new()).apply_to(&mut config);
         assert_eq!(Etcd.check_config(&config), Ok(()));
         config.record = true;
         assert!(Etcd.check_config(&config).unwrap_err().to_string().ends_with("--record"));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 
-use super::{Engine, Feature, JoinOrder, Unsupported};
+use super::{Engine, Feature, JoinOrder, RefusedChange, Unsupported};
 use kvraft_chaos::NodeFault;
 use kvraft_config::{ClusterConfig, NodeDirectory};
 use kvraft_control::{ClusterStatus, NodeState, NodeStatus};
@@ -20,7 +20,7 @@ impl Engine for Kvraft {
     }
 
     fn missing_features(&self) -> &'static [Feature] {
-        &[]
+        &[Feature::ProgramPerNode, Feature::DisasterDrills]
     }
 
     fn fault_kinds(&self) -> Option<&'static [&'static str]> {
@@ -69,11 +69,27 @@ impl Engine for Kvraft {
         Vec::new()
     }
 
+    fn version_of<'a>(&self, _: &'a NodeStatus) -> Option<&'a str> {
+        None
+    }
+
     fn join_order(&self) -> JoinOrder {
         JoinOrder::StartFirst
     }
 
     fn exits_when_removed(&self) -> bool {
+        false
+    }
+
+    fn may_rejoin(&self, _: &NodeDirectory) -> bool {
+        false
+    }
+
+    fn explain_lasting_refusal(&self, _: &RefusedChange<'_>) -> Option<String> {
+        None
+    }
+
+    fn forces_new_cluster(&self) -> bool {
         false
     }
 }

@@ -1,14 +1,14 @@
 //! The engine of a cluster: the store that its nodes run, kvraft or a real etcd.
 //!
 //! Other code does not ask which engine it has. It asks an [`Engine`] what that supports, and how
-//! to start, watch and add a node. [`choice`] finds the engine of a cluster, and [`restore`] fills
-//! the nodes of a new one from a backup.
+//! to start, watch and add a node. [`choice`] finds the engine of a cluster, and [`etcd_restore`]
+//! fills the members of a new etcd from a backup.
 
 pub mod choice;
 mod etcd;
-mod etcd_seed;
+pub mod etcd_refusal;
+pub mod etcd_restore;
 mod kvraft;
-pub mod restore;
 mod support;
 
 use std::fmt::Debug;
@@ -25,7 +25,7 @@ use kvraft_process::{Identity, Process};
 pub use choice::{EngineSettings, node_processes, of, of_status};
 pub use etcd::Etcd;
 pub use kvraft::Kvraft;
-pub use support::{Feature, Unsupported};
+pub use support::{Feature, RefusedChange, Unsupported};
 
 /// Order of the two steps with which a node joins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,12 +87,25 @@ pub trait Engine: Debug + Sync {
     /// Returns the versions that the nodes run, if they are not those of kvraft's programs.
     fn versions(&self, status: &ClusterStatus) -> Vec<String>;
 
+    /// Returns the version of one node, under the same condition.
+    fn version_of<'a>(&self, report: &'a NodeStatus) -> Option<&'a str>;
+
     // Membership.
 
     fn join_order(&self) -> JoinOrder;
 
     /// True if a node exits by itself when it is removed.
     fn exits_when_removed(&self) -> bool;
+
+    /// True if a node that a client has removed stays, because a client may add it again.
+    fn may_rejoin(&self, node: &NodeDirectory) -> bool;
+
+    /// Returns the advice for a refusal that waiting cannot end. `None` if another attempt may
+    /// succeed.
+    fn explain_lasting_refusal(&self, refused: &RefusedChange<'_>) -> Option<String>;
+
+    /// True if a recovery starts a survivor with `--force-new-cluster` and leaves its log alone.
+    fn forces_new_cluster(&self) -> bool;
 }
 
 impl dyn Engine {

@@ -1,6 +1,8 @@
 //! Features that an engine can lack, and the refusals that follow.
 
-/// Something that kvraft offers, and another engine may not.
+use std::time::Duration;
+
+/// Something that one engine offers, and another may not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
     /// Nodes serve the native API. Otherwise clients and backups use etcd's.
@@ -18,9 +20,12 @@ pub enum Feature {
     /// `kvctl verify` can check the rights of users.
     UserTrials,
     Fork,
-    Recover,
     Tls,
     MemberRetain,
+    /// Each node can run a program and flags of its own.
+    ProgramPerNode,
+    /// Drills can take a node's disk away, and fill the quota.
+    DisasterDrills,
 }
 
 /// Reason why an engine refuses something.
@@ -36,4 +41,18 @@ pub enum Unsupported {
     Fault { engine: &'static str, kind: &'static str, supported: &'static [&'static str] },
     #[error("{what} of {engine} need {needs}, which this system refused: {why}")]
     Machine { engine: &'static str, what: &'static str, needs: &'static str, why: String },
+}
+
+/// Change of the members that the leader has refused. Members are named as `member remove` takes
+/// them.
+pub struct RefusedChange<'a> {
+    pub message: &'a str,
+    pub is_addition: bool,
+    /// Time since the first refusal.
+    pub lasted: Duration,
+    /// Voters that do not run or answer.
+    pub down: Vec<String>,
+    /// Voters that answer, but do not follow the leader.
+    pub cut_off: Vec<String>,
+    pub learners: Vec<String>,
 }

@@ -13,7 +13,10 @@
 //! - *Cost*: writes that were refused or left in doubt, and the longest gap without a success. No
 //!   acknowledged write may be lost, which a check of the history verifies.
 //! - *Needless actions*: actions that repaired nothing. Under pressure, people restart things.
+//!
+//! A [`disaster`] changes the data of a real etcd, and is scored by its result alone.
 
+pub mod disaster;
 pub mod exercise;
 mod hidden_fault;
 pub mod operator_actions;
@@ -104,17 +107,37 @@ pub struct Score {
     pub needless: usize,
 }
 
+/// Drill of either kind, as its command sees it.
+pub trait ScoredDrill: Faults {
+    /// Returns the handle through which the operator reports the fault.
+    fn notice(&self) -> Notice;
+
+    /// Returns the score of a drill that has ended, if its fault ever began.
+    fn score(&self) -> Option<Score>;
+
+    /// Describes the damage that the end of the drill could not undo.
+    fn remains(&self) -> Option<String> {
+        None
+    }
+}
+
+/// Returns the start of a drill's fault, and the generator for its other choices.
+fn draw_start(seed: u64, within: Duration) -> (Instant, Random) {
+    let mut random = Random::from_seed(seed ^ u64::from_le_bytes(*b"a drill!"));
+    let least = Duration::from_millis(100).min(within);
+    let delay = random.duration(least..within + Duration::from_millis(1));
+    (Instant::now() + delay, random)
+}
+
 impl Drill {
     /// Draws the time of the fault, which a later poll injects.
     pub fn new(options: DrillOptions, clock: &HistoryHandle) -> Drill {
-        let mut random = Random::from_seed(options.seed ^ u64::from_le_bytes(*b"a drill!"));
-        let least = Duration::from_millis(100).min(options.within);
-        let delay = random.duration(least..options.within + Duration::from_millis(1));
+        let (due, random) = draw_start(options.seed, options.within);
         Drill {
             options,
             clock: clock.clone(),
             random,
-            due: Instant::now() + delay,
+            due,
             fault: None,
             notice: Notice::default(),
             is_repaired: false,
@@ -176,6 +199,16 @@ impl Drill {
     }
 }
 
+impl ScoredDrill for Drill {
+    fn notice(&self) -> Notice {
+        self.notice.clone()
+    }
+
+    fn score(&self) -> Option<Score> {
+        self.results().map(|(score, _)| score)
+    }
+}
+
 impl Faults for Drill {
     async fn poll(&mut self) -> Result<Vec<TimedMessage>, ExperimentError> {
         self.advance().await?;
@@ -196,13 +229,7 @@ impl Faults for Drill {
     }
 
     fn check_end(&self, end: End) -> Result<(), ExperimentError> {
-        match end {
-            _ if self.has_begun() => Ok(()),
-            End::Interrupted => Err(ExperimentError::Cancelled { is_healed: true }),
-            End::Finished => {
-                Err(TrialError::NotNow("the drill ended before its fault began".to_owned()).into())
-            }
-        }
+        if self.has_begun() { Ok(()) } else { Err(early_end(end)) }
     }
 
     async fn log(&mut self) -> FaultLog {
@@ -210,6 +237,16 @@ impl Faults for Drill {
             check_healing(Ok(()), &self.options.supervisor, &self.clock).await;
         injected.extend(self.results().map(|(_, fault)| fault));
         FaultLog { injected, healing: Some(healing), ..FaultLog::default() }
+    }
+}
+
+/// Returns the error for a drill that has ended before its fault began.
+fn early_end(end: End) -> ExperimentError {
+    match end {
+        End::Interrupted => ExperimentError::Cancelled { is_healed: true },
+        End::Finished => {
+            TrialError::NotNow("the drill ended before its fault began".to_owned()).into()
+        }
     }
 }
 

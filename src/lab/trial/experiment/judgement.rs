@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use super::parts::{Event, ExperimentError, Frontend};
+use crate::known_bugs::{self, AcceptedBugs, BugMatches};
 use crate::report;
 use crate::statistics::Statistics;
 use crate::verdict::{TrialRecording, TrialResult};
@@ -17,6 +18,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Judgement {
     pub record: TrialRecording,
     pub result: TrialResult,
+    pub known_bugs: BugMatches,
     pub statistics: Statistics,
     /// Time that the check took.
     pub took: Duration,
@@ -27,6 +29,7 @@ impl Judgement {
     /// an interrupt, remain unknown.
     pub async fn of(
         record: TrialRecording,
+        accepted: AcceptedBugs,
         timeout: Duration,
         frontend: &impl Frontend,
         mut interrupt: impl AsyncFnMut(),
@@ -34,7 +37,8 @@ impl Judgement {
         let keys = record.history().keys.len();
         let progress = Arc::new(Progress::default());
         let shared = Arc::clone(&progress);
-        let mut work = tokio::task::spawn_blocking(move || judge(record, timeout, &shared));
+        let mut work =
+            tokio::task::spawn_blocking(move || judge(record, &accepted, timeout, &shared));
         let mut tick = tokio::time::interval(PROGRESS_INTERVAL);
         loop {
             tokio::select! {
@@ -50,7 +54,7 @@ impl Judgement {
 
     /// Returns the report as one HTML page. `history` is the path of the history's file.
     pub fn report(&self, history: &str) -> String {
-        report::html(&self.record, &self.result, &self.statistics, history)
+        report::page(&self.record, &self.result, &self.known_bugs, &self.statistics, history)
     }
 }
 
@@ -60,13 +64,19 @@ struct Progress {
     must_stop: AtomicBool,
 }
 
-fn judge(record: TrialRecording, timeout: Duration, progress: &Progress) -> Judgement {
+fn judge(
+    record: TrialRecording,
+    accepted: &AcceptedBugs,
+    timeout: Duration,
+    progress: &Progress,
+) -> Judgement {
     let began = Instant::now();
     let mut go_on = |keys| {
         progress.done.store(keys, Ordering::Relaxed);
         began.elapsed() < timeout && !progress.must_stop.load(Ordering::Relaxed)
     };
-    let result = record.judge(Limits { steps: DEFAULT_MAX_STEPS, go_on: &mut go_on });
+    let limits = Limits { steps: DEFAULT_MAX_STEPS, go_on: &mut go_on };
+    let (result, known_bugs) = known_bugs::judge(&record, accepted, limits);
     let took = began.elapsed();
-    Judgement { statistics: Statistics::of(&record), record, result, took }
+    Judgement { statistics: Statistics::of(&record), record, result, known_bugs, took }
 }

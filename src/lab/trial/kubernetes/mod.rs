@@ -140,12 +140,12 @@ impl Objects {
     }
 
     /// Sends a transaction that puts a key and reads a compacted revision, if that is allowed, and
-    /// then runs `compare`.
+    /// then runs `compare`. Returns `None` if it has sent nothing.
     ///
-    /// In etcd, only the member that answers refuses it (etcd-io/etcd#18667). All later revisions
-    /// would differ between the members, so this must be the last request of a trial. Afterwards,
-    /// the members that lack the key receive it too, which makes them equal again.
-    pub async fn fail_on_compacted_read<T>(&self, compare: impl Future<Output = T>) -> T {
+    /// In etcd before 3.7, only the member that answers refuses it (etcd-io/etcd#18667). All later
+    /// revisions would differ between the members, so this must be the last request of a trial.
+    /// Afterwards, the members that lack the key receive it too, which makes them equal again.
+    pub async fn fail_on_compacted_read<T>(&self, compare: impl Future<Output = T>) -> Option<T> {
         for member in self.members.iter().filter(|_| self.compaction == Compaction::Allowed) {
             let member = &member.with_default_timeout();
             if !self.list(member, ALL, 0, 0).await {
@@ -160,9 +160,9 @@ impl Objects {
             let compared = compare.await;
             // If this fails, the members differ as `compare` has reported.
             let _ = member.client.txn(repair).await;
-            return compared;
+            return Some(compared);
         }
-        compare.await
+        None
     }
 }
 

@@ -1,0 +1,124 @@
+//! Recovery of a real etcd, whose survivor starts once with `--force-new-cluster`.
+//!
+//! etcd then discards every entry that the survivor does not know to be committed, and removes all
+//! other members. A follower learns of a commit only after the leader has acknowledged the write.
+//! So unlike in kvraft, acknowledged writes may be lost even if a survivor has their entries, and
+//! the best survivor is the one with the highest commit index.
+//!
+//! The recovery only marks the survivor. Its sidecar passes the flag at each start until the member
+//! leads alone, so `cluster up` finishes a recovery that was interrupted.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+
+use super::{
+    QUORUM_SURVIVES, RecoverError, RecoveryPlan, RecoveryResult, Survivor, back_up, io_error,
+    lock_stopped, record_event, refused, retire,
+};
+use crate::state::StateFile;
+use kvraft_config::etcd::{
+    data_directory, force_new_cluster_file, has_log, log_directory, voters_file,
+};
+use kvraft_config::{ClusterConfig, ClusterDirectory, NodeDirectory, replace_file};
+use kvraft_etcd_snapshot::wal::{LogEnd, read_end};
+use kvraft_types::NodeId;
+
+/// Planned recovery. It holds the cluster's lock, so that the cluster cannot be started meanwhile.
+#[derive(Debug)]
+pub struct ForcedRecovery {
+    pub plan: RecoveryPlan,
+    directory: ClusterDirectory,
+    state: StateFile,
+    _lock: File,
+}
+
+/// Reason why a member cannot continue the cluster.
+#[derive(Debug, thiserror::Error)]
+enum Unusable {
+    #[error("it has no log")]
+    NoLog,
+    #[error("it is a learner, and etcd cannot force a cluster from one")]
+    Learner,
+    #[error(transparent)]
+    Log(#[from] std::io::Error),
+}
+
+/// Inspects the survivors in `from` and plans the recovery without changing anything.
+pub fn plan(
+    directory: &ClusterDirectory,
+    from: &BTreeSet<NodeId>,
+) -> Result<ForcedRecovery, RecoverError> {
+    directory.check_owner()?;
+    let config = ClusterConfig::read(&directory.cluster_toml())?;
+    let (lock, state) = lock_stopped(directory, &config, from)?;
+    let logs: Vec<_> = from.iter().map(|id| (*id, inspect(*id, &directory.node(*id)))).collect();
+    let usable = || logs.iter().filter_map(|(id, log)| Some((*id, *log.as_ref().ok()?)));
+    let Some((chosen, best)) = usable().max_by_key(|(_, log)| (log.committed, log.term)) else {
+        let problems = logs.iter().filter_map(|(id, log)| Some((id, log.as_ref().err()?)));
+        let problems: Vec<_> = problems.map(|(id, why)| format!("node {id}: {why}")).collect();
+        return refused(format!("no survivor can be used: {}", problems.join("; ")));
+    };
+    let nodes: Vec<NodeId> = state.live().map(|(id, _)| id).collect();
+    let voters = noted_voters(&directory.node(chosen)).unwrap_or_else(|| nodes.clone());
+    let mut missing = voters.clone();
+    missing.retain(|voter| usable().all(|(id, _)| id != *voter));
+    if config.fault_model().is_quorum(voters.len() - missing.len(), voters.len()) {
+        return refused(QUORUM_SURVIVES);
+    }
+    let plan = RecoveryPlan {
+        survivors: logs.iter().map(|(id, log)| survivor(*id, log, &best)).collect(),
+        chosen,
+        voters_before: voters,
+        missing,
+        voters_after: vec![chosen],
+        retired: nodes.into_iter().filter(|id| *id != chosen).collect(),
+        term: best.term,
+        index: best.committed.next(),
+        acknowledged_may_be_lost: true,
+    };
+    Ok(ForcedRecovery { plan, directory: directory.clone(), state, _lock: lock })
+}
+
+fn inspect(id: NodeId, node: &NodeDirectory) -> Result<LogEnd, Unusable> {
+    if !has_log(node.path()) {
+        return Err(Unusable::NoLog);
+    }
+    if noted_voters(node).is_some_and(|voters| !voters.contains(&id)) {
+        return Err(Unusable::Learner);
+    }
+    Ok(read_end(&log_directory(node.path()))?)
+}
+
+/// Returns the voters that a member last knew. An older sidecar has not noted them.
+fn noted_voters(node: &NodeDirectory) -> Option<Vec<NodeId>> {
+    let text = fs::read_to_string(voters_file(node.path())).ok().filter(|it| !it.is_empty())?;
+    text.lines().map(|line| line.parse().ok().map(NodeId)).collect()
+}
+
+fn survivor(node: NodeId, log: &Result<LogEnd, Unusable>, best: &LogEnd) -> Survivor {
+    let end = log.as_ref().ok();
+    let longer = end.filter(|end| end.last_index > best.committed);
+    Survivor {
+        node,
+        term: end.map(|end| end.term),
+        last_index: end.map(|end| end.last_index),
+        last_term: end.map(|end| end.last_term),
+        committed: end.map(|end| end.committed),
+        goes: longer.map(|end| (best.committed.next(), end.last_index)),
+        problem: log.as_ref().err().map(ToString::to_string),
+    }
+}
+
+impl ForcedRecovery {
+    /// Carries out the plan. Afterwards the cluster is down, and its next start forces it.
+    pub fn carry_out(mut self) -> Result<RecoveryResult, RecoverError> {
+        let survivor = self.directory.node(self.plan.chosen);
+        let backup = back_up(&self.directory, &data_directory(survivor.path()))?;
+        retire(&self.directory, &mut self.state, &self.plan.retired)?;
+        // This must be the last step, or the old majority could start beside the new cluster.
+        let mark = force_new_cluster_file(survivor.path());
+        replace_file(&mark, b"").map_err(|error| io_error("write", &mark, error))?;
+        record_event(&self.directory, &self.plan);
+        Ok(RecoveryResult { backup, index: self.plan.index })
+    }
+}

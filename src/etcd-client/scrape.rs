@@ -1,0 +1,162 @@
+//! Facts that a member shows at its client port outside etcd's API: its metrics and its
+//! certificate. Neither needs a user or a quorum.
+
+use std::io;
+use std::time::Duration;
+
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper::{Request, StatusCode, header};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::Bytes;
+use kvraft_net::resolver::resolve;
+use kvraft_net::tls::{CertificateInfo, Credentials, Protocol};
+
+/// Time limit for a connection with its request.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum size of a page of metrics. With all histograms, etcd's has about 300 KiB.
+const MAX_PAGE_BYTES: usize = 16 << 20;
+
+/// Reason why a member's metrics or certificate are unknown.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ScrapeError {
+    #[error("no answer in time")]
+    Timeout,
+    #[error("{0}")]
+    Connection(String),
+    #[error("GET /metrics has the status {0}")]
+    Status(StatusCode),
+    #[error("the proxy shows those of another member")]
+    Hidden,
+}
+
+fn connection_error(error: impl ToString) -> ScrapeError {
+    ScrapeError::Connection(error.to_string())
+}
+
+/// Page of metrics in Prometheus's text format.
+#[derive(Clone, Debug)]
+pub struct Metrics(String);
+
+impl Metrics {
+    pub fn new(page: String) -> Metrics {
+        Metrics(page)
+    }
+
+    /// Reads the page of the member at `endpoint` (`host:port`).
+    pub async fn fetch(endpoint: &str, tls: Option<&Credentials>) -> Result<Metrics, ScrapeError> {
+        let exchange = async {
+            let (host, socket) = connect(endpoint).await.map_err(connection_error)?;
+            match tls {
+                None => get_metrics(socket, endpoint).await,
+                Some(tls) => {
+                    let stream = tls.connect(socket, host, Protocol::Http1).await;
+                    get_metrics(stream.map_err(connection_error)?, endpoint).await
+                }
+            }
+        };
+        timeout(TIMEOUT, exchange).await.unwrap_or(Err(ScrapeError::Timeout))
+    }
+
+    /// Returns the labels and the value of each series of a metric.
+    fn series<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
+        self.0.lines().filter_map(move |line| {
+            let (labels, value) = line.strip_prefix(name)?.rsplit_once(' ')?;
+            let is_whole_name = labels.is_empty() || labels.starts_with('{');
+            is_whole_name.then_some((labels, value.parse().ok()?))
+        })
+    }
+
+    /// Returns the value of a metric that has one series.
+    pub fn value(&self, name: &str) -> Option<f64> {
+        self.series(name).next().map(|(_, value)| value)
+    }
+
+    /// Returns a label of a metric that has one series.
+    pub fn label<'a>(&'a self, name: &'a str, label: &str) -> Option<&'a str> {
+        self.series(name).find_map(|(labels, _)| label_value(labels, label))
+    }
+
+    /// Returns the ID of the member whose page this is.
+    pub fn member_id(&self) -> Option<u64> {
+        u64::from_str_radix(self.label("etcd_server_id", "server_id")?, 16).ok()
+    }
+
+    /// Returns the number of a histogram's observations that are certainly above `limit`.
+    pub fn count_above(&self, histogram: &str, limit: f64) -> Option<u64> {
+        let buckets = format!("{histogram}_bucket");
+        let covers_limit = |labels| {
+            let bound = label_value(labels, "le").and_then(|bound| bound.parse::<f64>().ok());
+            bound.is_some_and(|bound| bound >= limit)
+        };
+        let (_, within) = self.series(&buckets).find(|(labels, _)| covers_limit(labels))?;
+        Some((self.value(&format!("{histogram}_count"))? - within) as u64)
+    }
+}
+
+fn label_value<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
+    let value = |pair: &'a str| pair.strip_prefix(name)?.strip_prefix("=\"")?.strip_suffix('"');
+    labels.split(['{', ',', '}']).find_map(value)
+}
+
+/// Returns the certificate that the member at `endpoint` (`host:port`) presents to its clients.
+pub async fn certificate(
+    endpoint: &str,
+    tls: &Credentials,
+) -> Result<CertificateInfo, ScrapeError> {
+    let handshake = async {
+        let (host, socket) = connect(endpoint).await?;
+        let presented = tls.connect(socket, host, Protocol::Grpc).await?.remote();
+        presented.map(|it| it.info.clone()).ok_or_else(|| io::Error::other("it has no certificate"))
+    };
+    timeout(TIMEOUT, handshake).await.map_err(|_| ScrapeError::Timeout)?.map_err(connection_error)
+}
+
+/// Returns the host of an endpoint, and a connection to it.
+async fn connect(endpoint: &str) -> io::Result<(&str, TcpStream)> {
+    let (host, port) = endpoint.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
+    let host = host.trim_matches(['[', ']']);
+    let addresses = resolve(host, port.parse().map_err(io::Error::other)?).await?;
+    Ok((host, TcpStream::connect(&addresses[..]).await?))
+}
+
+async fn get_metrics(
+    stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
+    endpoint: &str,
+) -> Result<Metrics, ScrapeError> {
+    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
+    let (mut sender, connection) = handshake.map_err(connection_error)?;
+    // The task ends with `sender`.
+    tokio::task::spawn_local(connection);
+    let request = Request::get("/metrics").header(header::HOST, endpoint);
+    let request = request.body(Empty::<Bytes>::new()).map_err(connection_error)?;
+    let response = sender.send_request(request).await.map_err(connection_error)?;
+    if response.status() != StatusCode::OK {
+        return Err(ScrapeError::Status(response.status()));
+    }
+    let body = Limited::new(response.into_body(), MAX_PAGE_BYTES).collect().await;
+    let page = body.map_err(connection_error)?.to_bytes();
+    Ok(Metrics(String::from_utf8_lossy(&page).into_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_gives_values_labels_and_the_tail_of_a_histogram() {
+        let page = "# HELP size Bytes.\nsize_in_use 1\nsize 2.147483648e+09\n\
+                    etcd_server_id{other_server_id=\"1\",server_id=\"ff\"} 1\n\
+                    sync_bucket{le=\"0.064\"} 5\nsync_bucket{le=\"0.128\"} 7\n\
+                    sync_bucket{le=\"+Inf\"} 10\nsync_count 10\n";
+        let metrics = Metrics::new(page.to_owned());
+        assert_eq!(metrics.value("size"), Some(2_147_483_648.0));
+        assert_eq!(metrics.value("siz"), None);
+        assert_eq!(metrics.member_id(), Some(255));
+        assert_eq!(metrics.count_above("sync", 0.1), Some(3));
+        assert_eq!(metrics.count_above("sync", 9.0), Some(0));
+    }
+}

@@ -1,0 +1,102 @@
+//! Histories with a known bug, and their nearest neighbours that must not match.
+
+use std::sync::Arc;
+
+use super::*;
+use crate::check::Unmet;
+use crate::{InjectedFault, Leadership, TrialVerdict};
+use kvraft_checker::history::Reader;
+
+const SECOND: u64 = 1_000_000_000;
+
+/// A lease of ten seconds whose key is gone after four.
+const EARLY_END: [&str; 3] = [
+    r#""f":"lease","key":"l","value":["grant",10000],"time":1000000000"#,
+    r#""f":"write","key":"k","value":"a","lease":"l","time":2000000000"#,
+    r#""f":"read","key":"k","value":null,"time":5000000000"#,
+];
+/// The key of that lease returns.
+const RETURN: &str = r#""f":"read","key":"k","value":"a","time":6000000000"#;
+
+/// A transaction that fails on a compacted revision, and a list that shows its key.
+const FAILED: [&str; 5] = [
+    r#""id":0,"f":"begin","prefix":"p/""#,
+    r#""id":1,"f":"txn","writes":[{"key":"x","expect":0,"delete":false}]"#,
+    r#""id":1,"f":"failed","error":"required revision has been compacted""#,
+    r#""id":2,"f":"range","from":"x","to":"z","at":0,"limit":0"#,
+    r#""id":2,"f":"listed","rev":9,"items":[["x","1",9,9,1]],"count":1,"more":false"#,
+];
+
+fn record(build: &str, operations: &[&str], log: &[&str]) -> TrialRecording {
+    let mut reader = Reader::default();
+    for fields in operations {
+        for kind in ["invoke", "ok"] {
+            reader.line(format!(r#"{{"process":1,"type":"{kind}",{fields}}}"#).as_bytes()).unwrap();
+        }
+    }
+    for fields in log {
+        let line = format!(r#"{{"process":"kubernetes","type":"info",{fields}}}"#);
+        reader.line(line.as_bytes()).unwrap();
+    }
+    let (history, log) = reader.finish_with_log();
+    let mut record = crate::tests::record(&[]);
+    record.recording.history = history;
+    record.recording.kubernetes = Arc::new(log);
+    record.cluster.build = build.to_owned();
+    record.checks.clear();
+    record
+}
+
+/// Returns the verdict, and the names of the bugs that match.
+fn outcome(record: &TrialRecording, accepted: &[&'static str]) -> (TrialVerdict, String) {
+    let limits = Limits { steps: 10_000, go_on: &mut |_| true };
+    let (result, matches) = judge(record, &accepted.iter().copied().collect(), limits);
+    (result.verdict, Vec::from_iter(matches.bugs().iter().map(|it| it.name)).join(" "))
+}
+
+#[test]
+fn a_lease_matches_only_after_its_fault_and_only_if_nothing_else_is_wrong() {
+    let of = |build, operations: &[&str], kind: &str, begun: u64, new_leader: u64| {
+        let mut record = record(build, operations, &[]);
+        record.injected_faults = vec![InjectedFault {
+            kind: kind.to_owned(),
+            what: String::new(),
+            id: None,
+            begun: begun * SECOND,
+            ended: (begun + 2) * SECOND,
+            refused: None,
+        }];
+        let leadership = |term| Leadership { since: term * SECOND, leader: None, term };
+        record.leaderships = vec![leadership(0), leadership(new_leader)];
+        outcome(&record, &["stalled-lessor", "paused-lessor"])
+    };
+    let accepted = |name: &str| (TrialVerdict::Valid, name.to_owned());
+    assert_eq!(of("etcd 3.4.23", &EARLY_END, "disk", 3, 4), accepted("stalled-lessor"));
+    assert_eq!(of("etcd 3.5.30", &EARLY_END, "pause", 3, 4), accepted("paused-lessor"));
+
+    let unnamed = (TrialVerdict::Violation, String::new());
+    assert_eq!(of("etcd 3.5.30", &EARLY_END, "disk", 3, 4), unnamed, "this version has the fix");
+    assert_eq!(of("3.4.23", &EARLY_END, "pause", 3, 4), unnamed, "this is no etcd");
+    assert_eq!(of("etcd 3.4.23", &EARLY_END, "kill", 3, 4), unnamed, "another fault");
+    assert_eq!(of("etcd 3.4.23", &EARLY_END, "pause", 3, 30), unnamed, "the leader stayed");
+    assert_eq!(of("etcd 3.4.23", &EARLY_END, "pause", 20, 21), unnamed, "a later fault");
+    let twice_wrong = [&EARLY_END[..], &[RETURN]].concat();
+    assert_eq!(of("etcd 3.4.23", &twice_wrong, "pause", 3, 4), unnamed);
+}
+
+#[test]
+fn a_failed_transaction_excuses_only_the_difference_that_it_has_caused() {
+    let of = |build, detail: &str, accepted: &[&'static str]| {
+        let mut record = record(build, &EARLY_END[..2], &FAILED);
+        record.checks.push(TrialCheck::new(EQUAL_REPLICAS, Err(Unmet::Broken(detail.to_owned()))));
+        outcome(&record, accepted)
+    };
+    let name = "failed-transaction";
+    let named = |verdict| (verdict, name.to_owned());
+    let after = AFTER_FAILED_TRANSACTION;
+    assert_eq!(of("etcd 3.5.30", after, &[name]), named(TrialVerdict::Valid));
+    assert_eq!(of("etcd 3.6.9, etcd 3.7.0", after, &[name]), named(TrialVerdict::Valid));
+    assert_eq!(of("etcd 3.5.30", after, &["early-progress"]), named(TrialVerdict::Violation));
+    assert_eq!(of("etcd 3.5.30", "they differed before", &[name]), named(TrialVerdict::Violation));
+    assert_eq!(of("etcd 3.7.0", after, &[name]), (TrialVerdict::Violation, String::new()));
+}

@@ -1,0 +1,87 @@
+//! An etcd with TLS that somebody else runs.
+
+use std::process::Command;
+
+use kvraft_process::port_reservation::choose_port;
+
+use super::{PlainEtcd, newest_etcd, words};
+use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::terminal::Terminal;
+
+/// Free addresses for one member.
+pub struct Ports {
+    pub client: String,
+    peer_url: String,
+}
+
+impl Ports {
+    pub fn new() -> Ports {
+        let [client, peer] = [(); 2].map(|()| choose_port().unwrap().to_string());
+        Ports { client, peer_url: format!("http://{peer}") }
+    }
+
+    pub fn flags(&self, scheme: &str) -> [String; 3] {
+        [
+            format!("--listen-client-urls={scheme}://{}", self.client),
+            format!("--advertise-client-urls={scheme}://{}", self.client),
+            format!("--listen-peer-urls={}", self.peer_url),
+        ]
+    }
+}
+
+#[test]
+#[ignore = "needs etcd and tmux"]
+fn an_etcd_with_tls_is_measured_and_gets_and_loses_a_member() {
+    let home = Home::new();
+    let pki = home.path().join(".pki").display().to_string();
+    home.ok(&words(&format!("certs hosts 127.0.0.1 --dir {pki}")));
+    let start = |name: &str, ports: &Ports, cluster: &str| {
+        let files = format!("{pki}/tls/127.0.0.1");
+        let tls = format!(
+            "--client-cert-auth --trusted-ca-file={files}/ca.crt --cert-file={files}/tls.crt \
+             --key-file={files}/tls.key"
+        );
+        let mut etcd = Command::new(newest_etcd());
+        etcd.arg("--data-dir").arg(home.path().join(format!(".{name}")));
+        etcd.args(ports.flags("https")).args(words(&tls)).args(words(cluster));
+        PlainEtcd::start(&mut etcd, &home.path().join(format!(".{name}.log")))
+    };
+    let first = Ports::new();
+    let url = &first.peer_url;
+    let alone =
+        format!("--name one --initial-advertise-peer-urls {url} --initial-cluster one={url}");
+    let _one = start("one", &first, &alone);
+    let root = format!("{pki}/tls/root");
+    let trust = format!("--endpoints {} --cacert {root}/ca.crt", first.client);
+    let reach = format!("{trust} --cert {root}/tls.crt --key {root}/tls.key");
+    let run = |line: &str| home.run(&words(&format!("{line} {reach}")));
+    let json = |line: &str| home.json(&words(&format!("{line} {reach}")));
+
+    assert_eq!(json("cluster wait --timeout 60s")["engine"], "etcd");
+    assert_ne!(home.run(&words(&format!("put a 1 --timeout 1s {trust}"))).code, 0);
+    // On a busy machine, a short measurement may end before the first answer.
+    wait_until("bench measures nothing", || {
+        let bench = json("bench --clients 2 --keys 10 --duration 500ms --warm-up 0s --timeout 60s");
+        assert_eq!(bench["errors"], 0, "{bench}");
+        bench["operations"].as_u64() > Some(0)
+    });
+
+    let second = Ports::new();
+    let added = run(&format!("member add --learner --peer-url {}", second.peer_url));
+    let (_, options) = added.err.split_once("options and: ").expect(&added.err);
+    let refused = run(&format!("member add --learner --peer-url {}", Ports::new().peer_url));
+    assert!(refused.code == 1 && refused.err.contains("member promote"), "{}", refused.err);
+    let _two = start("two", &second, &options.trim().replace("NAME", "two"));
+    let id: u64 = added.out.split(' ').nth(1).unwrap().parse().unwrap();
+    assert_eq!(json(&format!("member promote {id:x}"))["node"], id);
+    assert_eq!(json("cluster wait --timeout 60s")["nodes"][1]["name"], "two");
+
+    for (answer, result) in [("y", "not confirmed"), ("two", "removed in")] {
+        let terminal = Terminal::run(&home, &format!("member remove two {reach}"), "");
+        terminal.until("no question", |screen| screen.contains("Type its name"));
+        terminal.press(answer);
+        terminal.press("Enter");
+        terminal.until(result, |screen| screen.contains(result));
+    }
+    assert_eq!(json("member list")["members"].as_array().unwrap().len(), 1);
+}
