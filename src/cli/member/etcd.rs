@@ -151,7 +151,7 @@ fn check_remaining_voters(survey: &Survey, member: &SurveyedMember) -> Result<()
     .next("if they run, and only this machine cannot reach them, pass --yes"))
 }
 
-/// Asks a person before a removal, which cannot be undone. Scripts are not asked.
+/// Asks before a removal, which cannot be undone, if standard input is a terminal.
 async fn confirm_removal(member: &SurveyedMember) -> Result<(), Failure> {
     if !io::stdin().is_terminal() {
         return Ok(());

@@ -120,7 +120,7 @@ pub struct MessageView {
     pub to: NodeId,
     /// Short name, for an arrow in a diagram.
     pub label: String,
-    /// What the sender says.
+    /// Content of the message, as a sentence of the sender.
     pub text: String,
     /// True if it has a client's write, about which the sender could lie.
     pub has_write: bool,

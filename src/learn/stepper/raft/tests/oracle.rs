@@ -28,7 +28,7 @@ pub struct Move<'a> {
     pub delivered: Option<&'a Envelope<Message>>,
 }
 
-/// What the nodes have been told so far.
+/// Votes, confirmations and heartbeats that the nodes have received so far.
 #[derive(Default)]
 pub struct Memory {
     /// Candidate, term and voter of each granted vote or pre-vote that has arrived.
