@@ -1,22 +1,43 @@
-//! Lists the scripts that `catalog.rs` embeds, so that a new file needs no entry in the source.
+//! Lists the scripts and the page's modules, so that a new file needs no entry in the source.
 
 use std::error::Error;
 use std::path::Path;
-use std::{env, fs};
+use std::{env, fs, io};
 
 fn main() -> Result<(), Box<dyn Error>> {
+    let out_dir = env::var("OUT_DIR")?;
+    fs::write(Path::new(&out_dir).join("built_in.rs"), built_in()?)?;
+    fs::write(Path::new(&out_dir).join("modules.rs"), modules()?)?;
+    Ok(())
+}
+
+fn built_in() -> io::Result<String> {
     let mut items = String::new();
     for kind in ["lesson", "challenge", "script"] {
-        println!("cargo:rerun-if-changed={kind}s");
-        let mut files = fs::read_dir(format!("{kind}s"))?.collect::<Result<Vec<_>, _>>()?;
-        files.sort_by_key(fs::DirEntry::file_name);
-        for file in files {
-            let (name, text) = (file.file_name(), fs::read_to_string(file.path())?);
+        for (name, text) in files(&format!("{kind}s"))? {
             // A number before the name gives the order of the course.
-            let name = name.to_string_lossy();
             let name = name.trim_start_matches(|c: char| c.is_ascii_digit() || c == '-');
             items += &format!("BuiltIn {{ kind: {kind:?}, name: {name:?}, text: {text:?} }},\n");
         }
     }
-    Ok(fs::write(Path::new(&env::var("OUT_DIR")?).join("built_in.rs"), format!("[{items}]"))?)
+    Ok(format!("[{items}]"))
+}
+
+fn modules() -> io::Result<String> {
+    let mut modules = files("page")?;
+    modules.retain(|(name, _)| name.ends_with(".js"));
+    Ok(format!("{modules:?}"))
+}
+
+/// Returns the name and the text of each file, sorted by name.
+fn files(directory: &str) -> io::Result<Vec<(String, String)>> {
+    println!("cargo:rerun-if-changed={directory}");
+    let mut files = Vec::new();
+    for file in fs::read_dir(directory)? {
+        let file = file?;
+        let name = file.file_name().to_string_lossy().into_owned();
+        files.push((name, fs::read_to_string(file.path())?));
+    }
+    files.sort();
+    Ok(files)
 }

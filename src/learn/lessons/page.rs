@@ -4,14 +4,7 @@ use kvraft_console::site::{self, File, HTML, SCRIPT, STYLE};
 
 pub const INDEX: &str = include_str!("page/index.html");
 
-macro_rules! files {
-    ($($name:literal)*) => { &[$(($name, include_str!(concat!("page/", $name))),)*] };
-}
-
-const MODULES: &[(&str, &str)] = files! {
-    "learn.js" "backend.js" "catalog.js" "clients.js" "cluster.js" "editor.js" "elements.js"
-    "moves.js" "player.js" "run.js" "saved_moves.js" "sequence.js" "story.js"
-};
+const MODULES: &[(&str, &str)] = &include!(concat!(env!("OUT_DIR"), "/modules.rs"));
 
 const MODULES_OF_THE_CONSOLE: [&str; 3] = ["dom.js", "net.js", "theme.js"];
 
