@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use super::Global;
+use super::confirmation::Confirmation;
 use super::etcd_connection::{self, EtcdConnectOptions};
 use super::failure::CommandResult;
 use super::output::{self, Format};
@@ -44,6 +45,8 @@ Examples:
 JSON fields: schema_version, alarms (those that were cleared): node, alarm")]
 pub struct Disarm {
     #[command(flatten)]
+    pub confirmation: Confirmation,
+    #[command(flatten)]
     pub reach: EtcdConnectOptions,
 }
 
@@ -60,15 +63,19 @@ struct AlarmRow {
 }
 
 pub async fn run(global: &Global, command: Alarm) -> CommandResult {
-    let (reach, disarm) = match command {
-        Alarm::List(List { reach }) => (reach, false),
-        Alarm::Disarm(Disarm { reach }) => (reach, true),
-    };
-    let etcd = etcd_connection::client(global, &reach)?;
+    let (Alarm::List(List { reach }) | Alarm::Disarm(Disarm { reach, .. })) = &command;
+    let disarm = matches!(command, Alarm::Disarm(_));
+    let etcd = etcd_connection::client(global, reach)?;
     let active = match etcd.client.alarms().await {
         Ok(active) => active,
         Err(error) => return Err(etcd.explain(error).await),
     };
+    if let Alarm::Disarm(Disarm { confirmation, .. }) = &command
+        && active.iter().any(|it| it.alarm == AlarmType::Corrupt as i32)
+    {
+        let risk = "Without the alarm CORRUPT, a member with wrong data serves clients again.";
+        confirmation.ask(global, risk).await?;
+    }
     let mut alarms: Vec<AlarmRow> = Vec::new();
     for alarm in &active {
         if !disarm {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::Global;
+use super::confirmation::Confirmation;
 use super::connection::{self, ClusterConnection, ConnectOptions};
 use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
@@ -63,6 +64,8 @@ pub struct Bench {
     /// Seed that selects the keys
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub seed: u64,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
     #[command(flatten)]
     pub reach: ConnectOptions,
 }
@@ -148,6 +151,8 @@ struct MeasuredCluster {
 }
 
 pub async fn run(global: &Global, command: Bench) -> CommandResult {
+    let risk = "The benchmark slows other clients down, and its writes count against the quota.";
+    command.confirmation.ask(global, risk).await?;
     let mut interrupt = Interrupt::new()?;
     tokio::select! {
         outcome = measure(global, &command) => outcome,

@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use super::Global;
+use super::confirmation::Confirmation;
 use super::connection::{self, ConnectOptions};
 use super::failure::CommandResult;
 use super::output::{self, Format};
@@ -27,6 +28,8 @@ pub struct Compact {
     #[arg(value_name = "REV")]
     pub revision: Option<u64>,
     #[command(flatten)]
+    pub confirmation: Confirmation,
+    #[command(flatten)]
     pub reach: ConnectOptions,
 }
 
@@ -39,6 +42,8 @@ struct CompactOutput {
 
 pub async fn run(global: &Global, command: Compact) -> CommandResult {
     let cluster = connection::connect(global, &command.reach, None).await?;
+    let risk = "A compaction discards history for good, and ends watches that still need it.";
+    command.confirmation.ask(global, risk).await?;
     let newest = || cluster.client.query(&Query::Revision, Consistency::Linearizable);
     let compacted = match command.revision {
         Some(revision) => Revision(revision),

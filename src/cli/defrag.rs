@@ -5,6 +5,7 @@ use std::time::Instant;
 use serde::Serialize;
 
 use super::Global;
+use super::confirmation::Confirmation;
 use super::etcd_connection::{self, EtcdConnectOptions};
 use super::failure::{CommandResult, Failure};
 use super::output::{self, Format, Progress};
@@ -20,6 +21,8 @@ Examples:
 
 JSON fields: schema_version, endpoints: endpoint, seconds, error (null: done)")]
 pub struct Defrag {
+    #[command(flatten)]
+    pub confirmation: Confirmation,
     #[command(flatten)]
     pub reach: EtcdConnectOptions,
 }
@@ -39,6 +42,8 @@ struct EndpointResult {
 
 pub async fn run(global: &Global, command: Defrag) -> CommandResult {
     let etcd = etcd_connection::client(global, &command.reach)?;
+    let risk = "A member answers no request while it is defragmented.";
+    command.confirmation.ask(global, risk).await?;
     let mut endpoints = Vec::new();
     let mut failed = None;
     for client in etcd.client.each() {

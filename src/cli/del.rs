@@ -4,6 +4,7 @@ use std::ffi::OsString;
 
 use serde::Serialize;
 
+use super::confirmation::Confirmation;
 use super::connection::{self, ClusterConnection, ConnectOptions};
 use super::failure::{CommandResult, Failure};
 use super::key_encoding::{Encoding, JsonKey};
@@ -42,6 +43,8 @@ pub struct Del {
     #[command(flatten)]
     pub encoding: Encoding,
     #[command(flatten)]
+    pub confirmation: Confirmation,
+    #[command(flatten)]
     pub reach: ConnectOptions,
 }
 
@@ -75,6 +78,7 @@ pub async fn run(global: &Global, command: Del) -> CommandResult {
         };
         let keys = command.breadth.keys(command.encoding, key, command.end.as_ref())?;
         let cluster = connection::connect(global, &command.reach, None).await?;
+        command.confirmation.ask(global, "This deletes every key in the range.").await?;
         return delete_range(global, &cluster, keys).await;
     }
     let keys = command.keys.iter().map(|key| command.encoding.parse_key(key));

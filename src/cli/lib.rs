@@ -19,6 +19,7 @@ mod cluster;
 mod command_line;
 mod compact;
 mod completions;
+mod confirmation;
 mod connection;
 mod console;
 mod defrag;

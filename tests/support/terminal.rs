@@ -1,5 +1,6 @@
 //! Terminal of 80 columns and 24 lines, for commands that behave differently when interactive.
 
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -14,14 +15,28 @@ pub struct Terminal {
 impl Terminal {
     /// Runs `kvctl` in a new terminal, with these `arguments` and `environment` variables.
     pub fn run(home: &Home, arguments: &str, environment: &str) -> Terminal {
+        let line = format!("{environment} kvctl {arguments}; echo ended with $?; sleep 60");
+        Terminal::start(home, &line)
+    }
+
+    /// Starts an interactive shell in a new terminal.
+    pub fn shell(home: &Home) -> Terminal {
+        Terminal::start(home, "HISTFILE= bash --norc")
+    }
+
+    /// Runs a shell's `line` in a new terminal, with `kvctl` on the path.
+    pub fn start(home: &Home, line: &str) -> Terminal {
         let terminal = Terminal { directory: TestDirectory::new() };
-        let kvctl = env!("CARGO_BIN_EXE_kvctl");
+        let programs = Path::new(env!("CARGO_BIN_EXE_kvctl")).parent().unwrap().display();
         let path = home.path().display();
-        let line = format!(
-            "{environment} KVRAFT_HOME={path} {kvctl} {arguments}; echo ended with $?; sleep 60"
-        );
+        let line = format!("export KVRAFT_HOME={path} PATH={programs}:$PATH; {line}");
         terminal.tmux(&["new-session", "-d", "-x", "80", "-y", "24", &line]);
         terminal
+    }
+
+    pub fn type_line(&self, line: &str) {
+        self.tmux(&["send-keys", "-l", line]);
+        self.press("Enter");
     }
 
     fn tmux(&self, arguments: &[&str]) -> String {

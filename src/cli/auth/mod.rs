@@ -6,6 +6,7 @@ pub mod user;
 use serde::Serialize;
 
 use super::Global;
+use super::confirmation::Confirmation;
 use super::etcd_connection::{self, EtcdConnectOptions, EtcdConnection};
 use super::failure::{CommandResult, Failure};
 use super::output::{self, Format};
@@ -32,14 +33,14 @@ Examples:
   kvctl auth enable
 
 JSON fields: schema_version, enabled")]
-    Enable(EtcdConnectOptions),
+    Enable(Switch),
     /// Allow every request again, and invalidate all tokens
     #[command(after_help = "\
 Examples:
   kvctl auth disable --user root
 
 JSON fields: schema_version, enabled")]
-    Disable(EtcdConnectOptions),
+    Disable(Switch),
     /// Show if authentication is enabled
     #[command(after_help = "\
 Examples:
@@ -57,6 +58,14 @@ JSON fields: schema_version, token")]
     Token(EtcdConnectOptions),
 }
 
+#[derive(Debug, clap::Args)]
+pub struct Switch {
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    reach: EtcdConnectOptions,
+}
+
 #[derive(Serialize)]
 struct StatusOutput {
     enabled: bool,
@@ -65,12 +74,22 @@ struct StatusOutput {
 }
 
 pub async fn run(global: &Global, command: Auth) -> CommandResult {
-    let (Auth::Enable(reach) | Auth::Disable(reach) | Auth::Status(reach) | Auth::Token(reach)) =
-        &command;
+    let reach = match &command {
+        Auth::Enable(switch) | Auth::Disable(switch) => &switch.reach,
+        Auth::Status(reach) | Auth::Token(reach) => reach,
+    };
     let etcd = etcd_connection::client(global, reach)?;
     let (enabled, revision) = match command {
-        Auth::Enable(_) => (enable(global, &etcd).await.map(|()| true)?, None),
-        Auth::Disable(_) => (etcd.run(etcd.client.auth_disable()).await.map(|()| false)?, None),
+        Auth::Enable(Switch { confirmation, .. }) => {
+            confirmation.ask(global, "Clients without a user will be refused.").await?;
+            enable(global, &etcd).await?;
+            (true, None)
+        }
+        Auth::Disable(Switch { confirmation, .. }) => {
+            confirmation.ask(global, "Every client will be able to change every key.").await?;
+            etcd.run(etcd.client.auth_disable()).await?;
+            (false, None)
+        }
         Auth::Status(_) => match etcd.client.auth_status().await {
             Ok(status) => (status.enabled, Some(status.auth_revision)),
             // Only root may ask, but the refusal is an answer too.

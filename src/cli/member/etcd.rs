@@ -1,18 +1,16 @@
 //! `kvctl member` for an etcd. The operator starts and stops its processes.
 
-use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use serde_json::json;
-use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::time::{Instant, sleep};
 
 use super::{Add, ChangeOutput, Member, Promote, Remove, print, seconds};
-use crate::Global;
 use crate::cluster::etcd::state;
 use crate::etcd_cluster::{self, EtcdCluster, unsupported, voter, with_timeout};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
+use crate::{Global, confirmation};
 use kvraft_etcd_client::pb;
 use kvraft_etcd_client::survey::{Survey, SurveyedMember};
 use kvraft_supervisor::engine::RefusedChange;
@@ -151,9 +149,9 @@ fn check_remaining_voters(survey: &Survey, member: &SurveyedMember) -> Result<()
     .next("if they run, and only this machine cannot reach them, pass --yes"))
 }
 
-/// Asks before a removal, which cannot be undone, if standard input is a terminal.
+/// Asks before a removal, which cannot be undone.
 async fn confirm_removal(member: &SurveyedMember) -> Result<(), Failure> {
-    if !io::stdin().is_terminal() {
+    if !confirmation::is_typed_by_a_person() {
         return Ok(());
     }
     let name = name_of(member);
@@ -163,10 +161,7 @@ async fn confirm_removal(member: &SurveyedMember) -> Result<(), Failure> {
         member.listed.peer_ur_ls.join(","),
         state(member)
     ));
-    match BufReader::new(tokio::io::stdin()).lines().next_line().await {
-        Ok(Some(answer)) if answer.trim() == name => Ok(()),
-        _ => Err(Failure::failed("not confirmed: nothing was changed")),
-    }
+    confirmation::expect(|answer| answer == name).await
 }
 
 /// Replaces etcd's refusal of a change with the steps that the operator must take first.

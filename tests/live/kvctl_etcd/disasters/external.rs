@@ -77,11 +77,54 @@ fn an_etcd_with_tls_is_measured_and_gets_and_loses_a_member() {
     assert_eq!(json("cluster wait --timeout 60s")["nodes"][1]["name"], "two");
 
     for (answer, result) in [("y", "not confirmed"), ("two", "removed in")] {
-        let terminal = Terminal::run(&home, &format!("member remove two {reach}"), "");
+        let terminal = Terminal::shell(&home);
+        terminal.type_line(&format!("kvctl member remove two {reach}"));
         terminal.until("no question", |screen| screen.contains("Type its name"));
-        terminal.press(answer);
-        terminal.press("Enter");
+        terminal.type_line(answer);
         terminal.until(result, |screen| screen.contains(result));
     }
     assert_eq!(json("member list")["members"].as_array().unwrap().len(), 1);
+}
+
+#[test]
+#[ignore = "needs etcd and tmux"]
+fn a_person_is_asked_before_damage_and_a_script_on_the_same_terminal_is_not() {
+    let (home, ports) = (Home::new(), Ports::new());
+    let mut etcd = Command::new(newest_etcd());
+    etcd.arg("--data-dir").arg(home.path().join(".etcd")).args(ports.flags("http"));
+    let _etcd = PlainEtcd::start(&mut etcd, &home.path().join(".etcd.log"));
+    let reach = format!("--endpoints {} --timeout 60s", ports.client);
+    let run = |line: &str| home.run(&words(&format!("{line} {reach}")));
+    for line in ["cluster wait", "put a 1", "put b 1", "put c 1", "put d 1"] {
+        assert_eq!(run(line).code, 0, "{line}");
+    }
+    let type_line = |line: String| {
+        let terminal = Terminal::shell(&home);
+        terminal.type_line(&format!("{line}; echo exit code $?"));
+        terminal
+    };
+    let answer = |command: &str, answer: &str, result: &str| {
+        let terminal = type_line(format!("kvctl {command} {reach}"));
+        terminal.until(command, |screen| screen.contains("[y/N]"));
+        terminal.type_line(answer);
+        terminal.until(command, |screen| screen.contains(result));
+    };
+
+    for command in ["compact", "defrag", "del a --prefix", "bench", "auth enable", "auth disable"] {
+        answer(command, "", "nothing was changed");
+    }
+    assert_eq!(run("get a").code, 0);
+    assert_eq!(run("get a --rev 2").code, 0);
+    answer("del a --prefix", "y", "deleted 1 key");
+
+    let unasked = [
+        type_line(format!("kvctl del b --prefix --yes {reach}")),
+        type_line(format!("sh -c 'kvctl del c --prefix {reach}; exit $?'")),
+        // kvctl is the terminal's only process, as under `ssh -t`.
+        Terminal::start(&home, &format!("exec kvctl del d --prefix {reach}")),
+    ];
+    for key in ["b", "c", "d"] {
+        wait_until(key, || run(&format!("get {key}")).code == 1);
+    }
+    drop(unasked);
 }

@@ -1,0 +1,65 @@
+//! Confirmation of commands that can damage an etcd that somebody else runs.
+//!
+//! Only a person who has typed the command is asked. A script must never wait for an answer, even
+//! if it was started from a terminal.
+
+use std::io::{self, IsTerminal};
+
+use nix::sys::signal::Signal;
+use procfs::ProcResult;
+use procfs::process::Process;
+use tokio::io::{AsyncBufReadExt, BufReader};
+
+use super::connection::etcd_api;
+use super::failure::Failure;
+use super::{Global, output};
+use kvraft_etcd_client::{Options, is_etcd};
+
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub struct Confirmation {
+    /// For an etcd at --endpoints: do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+}
+
+impl Confirmation {
+    /// Describes the `risk` and waits for a yes, if the cluster is an etcd at `--endpoints`.
+    pub async fn ask(self, global: &Global, risk: &str) -> Result<(), Failure> {
+        if self.yes || global.remote.endpoints.is_empty() || !is_typed_by_a_person() {
+            return Ok(());
+        }
+        // Other endpoints speak only kvraft's own protocol.
+        let Ok((client, _)) = etcd_api::client(global, Options::default().timeout) else {
+            return Ok(());
+        };
+        if !is_etcd(&client).await {
+            return Ok(());
+        }
+        let endpoint = client.endpoint();
+        output::note(format!("{risk}\nContinue on the etcd at {endpoint}? [y/N]"));
+        expect(|answer| matches!(answer.to_lowercase().as_str(), "y" | "yes")).await
+    }
+}
+
+/// Reads one line, and fails unless it `agrees`.
+pub async fn expect(agrees: impl Fn(&str) -> bool) -> Result<(), Failure> {
+    match BufReader::new(tokio::io::stdin()).lines().next_line().await {
+        Ok(Some(answer)) if agrees(answer.trim()) => Ok(()),
+        _ => Err(Failure::failed("not confirmed: nothing was changed")),
+    }
+}
+
+/// Returns true if an interactive shell runs this process as its foreground job.
+///
+/// A terminal on standard input proves nothing, because scripts inherit it, and `ssh -t` or
+/// `docker run -t` create one. Only a shell with job control gives each command its own process
+/// group, and POSIX requires an interactive one to ignore SIGTSTP.
+pub fn is_typed_by_a_person() -> bool {
+    let is_foreground_job_of_a_shell = || -> ProcResult<bool> {
+        let own = Process::myself()?.stat()?;
+        let parent = Process::new(own.ppid)?.stat()?;
+        let ignores_stop = parent.sigignore & (1 << (Signal::SIGTSTP as u32 - 1)) != 0;
+        Ok(own.tpgid == own.pid && own.session == parent.session && ignores_stop)
+    };
+    io::stdin().is_terminal() && is_foreground_job_of_a_shell().unwrap_or(false)
+}
