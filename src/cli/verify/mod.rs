@@ -103,8 +103,8 @@ right); 5 unknown (no acknowledged write, out of time or steps, or the cluster i
 
 JSON fields: schema_version, verdict (valid, violation, unknown), interrupted, seed, workload:
 clients, kinds, rate, keys, operations_per_key, timeout_millis, reads, read_percent;
-allowed_faults, cluster:
-name, nodes, transport, durability, build; build (of kvctl), began_unix_millis, seconds,
+allowed_faults, cluster: name, nodes, transport, durability, build; versions (of an etcd's members,
+by node), build (of kvctl), began_unix_millis, seconds,
 operations: f, ok, fail, mismatch, info; final_reads, ops_per_second, latency_seconds: p50 p99 max;
 longest_gap (without an acknowledged write): seconds, began_seconds; watches (null without any):
 watches, events, interruptions, compactions, longest_silence_seconds; faults: kind, injected,

@@ -1,5 +1,6 @@
 //! Output of the verdict as text, JSON and JUnit XML.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
@@ -22,6 +23,7 @@ use kvraft_trial::statistics::{FaultKindStatistics, Spread};
 use kvraft_trial::verdict::ClusterDescription;
 use kvraft_trial::workload::listed;
 use kvraft_trial::{HistoryHandle, Statistics, TrialCheck, TrialRecording, TrialVerdict, Workload};
+use kvraft_types::NodeId;
 
 /// Data to print.
 pub struct TrialSummary<'a> {
@@ -42,6 +44,7 @@ struct VerifyJson<'a> {
     workload: &'a Workload,
     allowed_faults: &'a [String],
     cluster: &'a ClusterDescription,
+    versions: &'a BTreeMap<NodeId, String>,
     build: &'static str,
     began_unix_millis: u64,
     #[serde(flatten)]
@@ -109,6 +112,7 @@ impl TrialSummary<'_> {
             workload: &self.record.workload,
             allowed_faults: &self.record.allowed_faults,
             cluster: &self.record.cluster,
+            versions: &self.record.versions,
             build: VERSION,
             began_unix_millis: self.record.began_unix_millis,
             statistics: self.statistics,
@@ -216,6 +220,11 @@ impl TrialSummary<'_> {
             cluster.build,
             timestamp(self.record.began_unix_millis),
         ))?;
+        let versions = &self.record.versions;
+        if BTreeSet::from_iter(versions.values()).len() > 1 {
+            let members = versions.iter().map(|(node, it)| format!("node {node} {it}"));
+            output::line(format!("versions: {}", Vec::from_iter(members).join(", ")))?;
+        }
         let lines = recording.lines;
         let history = self.output_files.history.display();
         output::line(format!("history: {history} ({lines} lines, XXH3 {})", recording.hash))?;

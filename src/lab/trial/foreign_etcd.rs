@@ -7,6 +7,7 @@
 //!   (etcd-io/etcd#18667). The workload `kubernetes` therefore must not compact.
 //! - A read-only transaction can crash some versions: see [`danger`].
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
@@ -102,6 +103,11 @@ impl ForeignEtcd {
             build: format!("etcd {}", survey.versions().join("+")),
         };
         ForeignEtcd { voters, description, keys, credentials }
+    }
+
+    pub(crate) fn versions(&self) -> BTreeMap<NodeId, String> {
+        let voters = self.voters.iter();
+        voters.map(|(node, it)| (*node, format!("etcd {}", it.status.version))).collect()
     }
 
     /// Returns the nodes without addresses, because the connector knows their hosts.

@@ -120,6 +120,7 @@ function figures() {
     ["cluster", `${cluster.nodes} nodes, transport ${cluster.transport}, ` +
       `durability ${cluster.durability}`],
     ["build", `nodes ${cluster.build}, kvctl ${data.build}`],
+    ...Object.entries(data.versions).map(([node, version]) => [`node ${node}`, version]),
     ["history", `${number(data.history.lines)} lines, XXH3 ${data.history.xxh3}`],
     ["history file", data.history.path],
     ["check again", data.check_again],

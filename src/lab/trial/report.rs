@@ -7,7 +7,7 @@
 //! A browser can easily draw some ten thousand operations. If there are more, the page shows the
 //! notable ones and a sample of the others, and states what was left out.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -21,6 +21,7 @@ use super::verdict::{ClusterDescription, TrialRecording, TrialResult, TrialVerdi
 use super::workload::Workload;
 use kvraft_checker::history::{Call, FUNCTIONS, Found, History, Operation, Outcome};
 use kvraft_observe::VERSION;
+use kvraft_types::NodeId;
 
 const TEMPLATE: &str = include_str!("report.html");
 pub(crate) const STYLE: &str = include_str!("report.css");
@@ -40,6 +41,7 @@ struct ReportData<'a> {
     began_unix_millis: u64,
     build: &'static str,
     cluster: &'a ClusterDescription,
+    versions: &'a BTreeMap<NodeId, String>,
     workload: &'a Workload,
     allowed_faults: &'a [String],
     properties: Vec<PropertyVerdict>,
@@ -137,6 +139,7 @@ fn data<'a>(
         began_unix_millis: record.began_unix_millis,
         build: VERSION,
         cluster: &record.cluster,
+        versions: &record.versions,
         workload: &record.workload,
         allowed_faults: &record.allowed_faults,
         properties: properties(history, &judgement.subjects),

@@ -1,5 +1,6 @@
 //! Trial: the clients and the monitor of an experiment, from the start to the record.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
@@ -15,9 +16,10 @@ use super::kubernetes::Compaction;
 use super::leader_monitor::LeaderMonitor;
 use super::load_generator::{LoadGenerator, LoadOptions};
 use super::node_endpoints::NodeEndpoints;
-use super::verdict::{ClusterDescription, TrialRecording};
+use super::verdict::{self, ClusterDescription, TrialRecording};
 use super::workload::Workload;
 use kvraft_config::Address;
+use kvraft_types::NodeId;
 
 /// Settings of a trial.
 pub struct TrialOptions {
@@ -62,6 +64,7 @@ pub struct Trial {
     options: TrialOptions,
     target: Target,
     description: ClusterDescription,
+    versions: BTreeMap<NodeId, String>,
     nodes: Vec<NodeEndpoints>,
     history_handle: HistoryHandle,
     load: LoadGenerator,
@@ -99,6 +102,7 @@ impl Trial {
             load: LoadGenerator::start(load_options, &history_handle),
             target: Target::Supervisor(supervisor.clone()),
             description: ClusterDescription::of(status),
+            versions: verdict::versions(status),
             nodes: nodes.clone(),
             options,
             history_handle,
@@ -114,6 +118,7 @@ impl Trial {
             load: LoadGenerator::start(load_options, &history_handle),
             monitor: LeaderMonitor::start_on_etcd(etcd.voters.clone(), &history_handle),
             description: etcd.description.clone(),
+            versions: etcd.versions(),
             target: Target::Foreign(Box::new(etcd)),
             nodes,
             options,
@@ -128,7 +133,8 @@ impl Trial {
     /// Waits until the cluster has recovered, stops the clients, reads every key through every
     /// node, and compares the replicas. The faults must have ended.
     pub async fn finish(self, faults: FaultLog) -> Result<TrialRecording, TrialError> {
-        let Trial { options, target, description, nodes, history_handle, load, monitor } = self;
+        let Trial { options, target, description, versions, nodes, history_handle, load, monitor } =
+            self;
         let FinalChecks { worked, expectations: final_checks, seen } = match &target {
             Target::Supervisor(supervisor) => {
                 final_checks::run_final_checks(supervisor, &nodes, load, &history_handle, &monitor)
@@ -156,6 +162,7 @@ impl Trial {
             workload: options.workload,
             allowed_faults: faults.allowed,
             cluster: description,
+            versions,
             began_unix_millis: history_handle.began_unix_millis(),
             worked,
             lanes: history_handle.lanes(),

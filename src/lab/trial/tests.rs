@@ -50,6 +50,7 @@ pub(crate) fn record(events: &[Event]) -> TrialRecording {
         seed: 7,
         workload: Workload::default(),
         allowed_faults: vec!["pause".into()],
+        versions: Default::default(),
         cluster: ClusterDescription {
             name: "default".into(),
             nodes: 5,

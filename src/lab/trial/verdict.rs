@@ -1,5 +1,6 @@
 //! Observations of a trial, and the verdict on them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -14,9 +15,10 @@ use super::watchers::WatchObservations;
 use super::workload::Workload;
 use kvraft_checker::history::History;
 use kvraft_checker::judge::{Limits, Subject, SubjectVerdict};
-use kvraft_control::ClusterStatus;
+use kvraft_control::{ClusterStatus, NodeState};
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::engine;
+use kvraft_types::NodeId;
 
 /// Cluster of a trial.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -43,6 +45,16 @@ impl ClusterDescription {
     }
 }
 
+/// Returns the version of each node that does not run kvraft's programs.
+pub(crate) fn versions(status: &ClusterStatus) -> BTreeMap<NodeId, String> {
+    let engine = engine::of_status(status);
+    let version = |node: &NodeState| {
+        let version = engine.version_of(node.report.as_ref()?)?;
+        Some((node.node, version.to_owned()))
+    };
+    status.nodes.iter().filter_map(version).collect()
+}
+
 /// All observations of a trial.
 #[derive(Clone, Debug)]
 pub struct TrialRecording {
@@ -51,6 +63,8 @@ pub struct TrialRecording {
     /// Allowed kinds of fault.
     pub allowed_faults: Vec<String>,
     pub cluster: ClusterDescription,
+    /// Version of each member of an etcd at the start.
+    pub versions: BTreeMap<NodeId, String>,
     /// Unix time in milliseconds of time 0 in the history.
     pub began_unix_millis: u64,
     /// Time from the start until the clients were stopped. Only the final reads come after that.

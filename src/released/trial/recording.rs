@@ -76,6 +76,7 @@ impl TrialRecording {
             seed: self.seed,
             allowed_faults: self.faults,
             cluster: self.about,
+            versions: Default::default(),
             began_unix_millis: self.began_unix_millis,
             worked: self.worked,
             lanes: self.lanes,
