@@ -10,7 +10,7 @@ export PREFIX NAME N ETCD FEATURES
 .PHONY: install up down ops test lint test-system dashboards soak museum fuzz watch-tests
 .PHONY: bench-links bench-engine instructions recipes
 .PHONY: clients bench otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
-.PHONY: controllers
+.PHONY: controllers lessons
 
 install: ## Install the full build (FEATURES=otel) under PREFIX (~/.local)
 	@bash ops/install.sh
@@ -53,6 +53,9 @@ kubernetes: ## Run a real Kubernetes on kvraft, and the Helm chart on it (needs 
 
 controllers: ## Test `chaos test --kubernetes` with real controllers (TESTS="-k public")
 	@bash ops/controllers.sh
+
+lessons: ## Build the lessons as one playable HTML file, and test it (TESTS=none only builds)
+	@bash ops/lessons.sh
 
 packages: ## Build and test the packages, the wheel and the crates (TESTS=none only builds)
 	@bash ops/packages.sh

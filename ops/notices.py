@@ -1,7 +1,8 @@
 """Prints the licence notices of everything that the static programs contain.
 
 It runs in the root of the workspace, on the Debian system that links the programs. It fails if it
-cannot find the licence of a part, so that no package lacks one.
+cannot find the licence of a part, so that no package lacks one. With the arguments `CRATE TARGET`,
+it prints the notices of that WebAssembly module instead.
 """
 
 import json
@@ -24,6 +25,10 @@ licence is the Apache License 2.0. The programs as a whole are under these licen
 SPDX-License-Identifier: {expression}
 
 The crates are unchanged. Cargo's registry has the source of each under the name and version below.
+"""
+
+MODULE_INTRODUCTION = """\
+The WebAssembly module in this file contains the following software of others, unchanged:
 """
 
 GLIBC_NOTICE = """\
@@ -55,13 +60,13 @@ def rust_documents() -> Path:
     return Path(output_of("rustc", "--print", "sysroot")) / "share/doc/rust"
 
 
-def crates() -> list[Part]:
-    """Returns the crates of the programs, without macros and without those of this workspace."""
-    tree = "cargo tree --locked --package kvraft --edges normal,no-proc-macro --prefix none"
-    linked = {tuple(line.split()[:2]) for line in output_of(*tree.split()).splitlines()}
+def crates(root: str, target: str) -> list[Part]:
+    """Returns the crates that `root` links, without macros and without those of this workspace."""
+    tree = "cargo tree --locked --edges normal,no-proc-macro --prefix none"
+    lines = output_of(*tree.split(), "--package", root, "--target", target).splitlines()
+    linked = {tuple(line.split()[:2]) for line in lines}
     metadata = "cargo metadata --locked --format-version 1 --filter-platform"
-    host = output_of("rustc", "--print", "host-tuple")
-    packages = json.loads(output_of(*metadata.split(), host))["packages"]
+    packages = json.loads(output_of(*metadata.split(), target))["packages"]
     return [
         crate(package)
         for package in packages
@@ -141,8 +146,13 @@ def combined_licence(parts: list[Part]) -> str:
 
 
 def main() -> None:
-    parts = [c_library(), compiler_runtime(), standard_library(), *crates()]
-    print(INTRODUCTION.format(expression=combined_licence(parts)))
+    if len(sys.argv) > 1:
+        parts = [standard_library(), *crates(*sys.argv[1:])]
+        print(MODULE_INTRODUCTION)
+    else:
+        host = output_of("rustc", "--print", "host-tuple")
+        parts = [c_library(), compiler_runtime(), standard_library(), *crates("kvraft", host)]
+        print(INTRODUCTION.format(expression=combined_licence(parts)))
     # Many crates have the same text, which is printed once.
     users_of_text: dict[str, list[str]] = {}
     for part in parts:

@@ -60,9 +60,14 @@ bash ops/image.sh "$stage/root" "$version" "$out/$name.oci.tar" kvnode run
 say "Python wheel"
 bash ops/wheel.sh "$stage/$name/bin" "$out" "$notices"
 
+say "lessons"
+KVCTL=$stage/$name/bin/kvctl TESTS=none bash ops/lessons.sh
+cp "$target/lessons/kvraft-lessons.html" "$out"
+
 say "crates"
 cargo package --locked --workspace --no-verify --allow-dirty --quiet \
-    --exclude kvraft-bench --exclude kvraft-fuzz --exclude kvraft-protogen
+    --exclude kvraft-bench --exclude kvraft-fuzz --exclude kvraft-protogen \
+    --exclude kvraft-wasm
 mkdir "$out/crates"
 cp "$target"/package/*-"$version".crate "$out/crates"
 ls "$out"

@@ -42,6 +42,7 @@ read -ra filters <<<"${TESTS:-}"
 step "etcd, Prometheus, browser and terminal" run_tests --test live -- --ignored \
     --skip console::performance:: --skip console::pictures:: "${filters[@]}"
 [ ${#filters[@]} = 0 ] || exit 0
+step "the lessons' playable file" bash ops/lessons.sh
 step "several hosts" bash ops/hosts.sh
 step "dashboards" bash ops/dashboards.sh
 step "other languages' clients" bash ops/clients.sh

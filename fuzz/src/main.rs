@@ -42,6 +42,10 @@ fuzz_target!(
             write_samples(&directory);
             std::process::exit(0);
         }
+        if target().name == "lesson" {
+            // libFuzzer's hook would abort at the failed assertions that a lesson catches.
+            std::panic::set_hook(Box::new(|_| {}));
+        }
     },
     |data: &[u8]| (target().run)(data)
 );

@@ -43,6 +43,9 @@ pub struct Learn {
     /// Write one HTML file that steps through the lesson offline
     #[arg(long, group = "form", value_name = "FILE", requires = "lesson")]
     export: Option<PathBuf>,
+    /// For `make lessons`: print the playable HTML file with this WebAssembly module as its core
+    #[arg(long, group = "form", value_name = "FILE", hide = true, conflicts_with = "lesson")]
+    embed_core: Option<PathBuf>,
     /// Print the address without opening a browser
     #[arg(long, conflicts_with = "form")]
     no_open: bool,
@@ -54,6 +57,11 @@ pub struct Learn {
 pub async fn run(global: &Global, command: Learn) -> CommandResult {
     if global.remote.is_on_command_line() {
         return Err(Failure::usage("this command needs no cluster: omit the endpoints"));
+    }
+    if let Some(path) = &command.embed_core {
+        let core = fs::read(path)
+            .map_err(|why| Failure::failed(format!("cannot read {}: {why}", path.display())))?;
+        return output::line(kvraft_learn::playable_file(&core)).map(|()| 0);
     }
     output::quiet_panics(STEPPER_THREAD);
     match (command.lesson.as_deref().map(find).transpose()?, &command.export) {

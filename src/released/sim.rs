@@ -183,7 +183,26 @@ pub mod properties {
 }
 
 pub mod raft {
-    pub use kvraft_sim::raft::RaftPrinter;
+    use kvraft_consensus::Entry;
+    use kvraft_consensus::raft::Message;
+    use kvraft_printer::Printer;
+
+    /// Printer of Raft's messages and entries.
+    #[derive(Clone, Copy, Debug)]
+    pub struct RaftPrinter(Printer);
+
+    impl RaftPrinter {
+        pub const STORE: RaftPrinter = RaftPrinter(kvraft_sim::format::PRINTER);
+        pub const CORE: RaftPrinter = RaftPrinter(Printer::CORE);
+
+        pub fn entry(&self, entry: &Entry) -> String {
+            self.0.entry(entry)
+        }
+
+        pub fn message(&self, message: &Message) -> String {
+            self.0.raft_message(message)
+        }
+    }
 
     pub mod check_quorum {
         pub use kvraft_sim::raft::check_quorum::{RULE, leads_since};

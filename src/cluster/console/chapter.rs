@@ -13,6 +13,10 @@ const CHAPTERS: &[(&str, &str)] = chapters! {
     "requests" "catch_up" "evidence"
 };
 
+pub fn names() -> impl Iterator<Item = &'static str> {
+    CHAPTERS.iter().map(|(name, _)| *name)
+}
+
 /// Returns the page of a chapter.
 pub fn page(name: &str) -> Option<String> {
     let (_, source) = CHAPTERS.iter().find(|(known, _)| *known == name)?;

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use kvraft_observe::RouteBody;
 
-const JSON: &str = "application/json";
+pub const JSON: &str = "application/json";
 
 /// Content security policy: the browser may load, run and request only what the supervisor itself
 /// serves.

@@ -7,8 +7,9 @@ use hyper::{Method, Request, Response, StatusCode};
 use kvraft_observe::{RequestScheme, RouteBody};
 
 use crate::auth::{self, Token};
+pub use crate::chapter::names as chapter_names;
 pub use crate::page::{HTML, SCRIPT, STYLE};
-pub use crate::response::{error_response, json, not_allowed, reply};
+pub use crate::response::{JSON, error_response, json, not_allowed, reply};
 use crate::{chapter, page};
 
 /// Type and contents of a file.

@@ -1,44 +1,33 @@
 //! Text descriptions of messages, entries and requests.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::SimulatedCore;
 use super::properties::with_term_and_vote;
 use kvraft_chaos::link::Class;
-use kvraft_consensus::{
-    Configuration, Entry, MessageSummary, Payload, Persist, SignedCommand, TermAndVote,
-};
+use kvraft_consensus::{Entry, MessageSummary, Payload, Persist, SignedCommand, TermAndVote};
 use kvraft_kv::auth::{Caller, Envelope, Receipt};
 use kvraft_kv::{
     AlarmUpdate, Answer, Command, Expected, Operation, OperationResult, Outcome, Query, RequestOp,
     Transaction, after,
 };
+use kvraft_printer::Printer;
 use kvraft_protocol::{LeaseRequest, Request, Response};
 use kvraft_replica::{Observation, PeerMessage};
-use kvraft_types::NodeId;
+
+pub use kvraft_printer::configuration;
+
+/// Printer for traces of the key-value store, which decodes commands and keeps lines short.
+pub const PRINTER: Printer = Printer { command, shows_progress: false };
 
 /// Formats an entry as `5/2 k1 := c1-3`: index, term and content.
 pub fn entry(entry: &Entry) -> String {
-    entry_with(entry, command)
-}
-
-/// Formats an entry whose command, if it has one, `command` describes.
-pub(crate) fn entry_with(entry: &Entry, command: fn(&[u8]) -> String) -> String {
-    format!("{}/{} {}", entry.index, entry.term, payload_with(&entry.payload, command))
+    PRINTER.entry(entry)
 }
 
 /// Describes the content of an entry.
 pub fn payload(payload: &Payload) -> String {
-    payload_with(payload, command)
-}
-
-fn payload_with(payload: &Payload, command: fn(&[u8]) -> String) -> String {
-    match payload {
-        Payload::Noop => "no-op".to_owned(),
-        Payload::Command(bytes) => command(bytes),
-        Payload::Configuration(c) => configuration(c),
-    }
+    PRINTER.payload(payload)
 }
 
 /// Formats a key or a value. Dots at the end are padding and left out.
@@ -113,21 +102,6 @@ fn operation(operation: &RequestOp) -> String {
 /// Formats a single key, or a range with its exclusive end.
 fn span_of_keys(start: &[u8], end: &[u8]) -> String {
     if *end == after(start)[..] { text(start) } else { format!("{}..{}", text(start), text(end)) }
-}
-
-/// Formats a configuration as `members 1,2,3`, or as `members 1,2,3,4 and 1,2,3` during a change.
-/// Learners follow a plus sign.
-pub fn configuration(c: &Configuration) -> String {
-    let ids =
-        |ids: &BTreeSet<NodeId>| ids.iter().map(|id| id.to_string()).collect::<Vec<_>>().join(",");
-    let mut parts = format!("members {}", ids(&c.voters));
-    if !c.outgoing.is_empty() {
-        parts += &format!(" and {}", ids(&c.outgoing));
-    }
-    if !c.learners.is_empty() {
-        parts += &format!(" + learners {}", ids(&c.learners));
-    }
-    parts
 }
 
 /// Describes a change of a node's log or state machine, if it belongs in the trace.

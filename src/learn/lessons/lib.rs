@@ -3,7 +3,6 @@
 //! [`kvraft_stepper`] runs the scripts. The page only draws the frames that it is given, and sends
 //! each move of the student back as a line of a script. So it contains no rule of Raft.
 
-pub mod catalog;
 mod export;
 mod page;
 mod server;
@@ -13,7 +12,8 @@ mod transcript;
 #[cfg(test)]
 mod tests;
 
-pub use export::export;
+pub use export::{export, playable_file};
+pub use kvraft_course::catalog;
 pub use server::serve;
 pub use source::{STEPPER_THREAD, Source};
 pub use transcript::transcript;

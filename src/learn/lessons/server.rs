@@ -1,6 +1,4 @@
 //! The server of the page, with the console's checks of host, origin and token.
-//!
-//! The page owns its run, and sends all steps with each move. So tabs do not disturb each other.
 
 use std::cell::RefCell;
 use std::net::Ipv4Addr;
@@ -13,23 +11,19 @@ use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 use kvraft_console::Token;
 use kvraft_console::site::{self, error_response, json};
+use kvraft_course::{Calls, UNTITLED, run_script, too_large};
 use kvraft_observe::{
     ExtraRoutes, HttpError, HttpLimits, HttpServer, ProbeSource, Registry, RouteBody,
 };
-use kvraft_stepper::{COMMANDS, Replayer, limits};
-use serde::Deserialize;
-use serde_json::json;
+use kvraft_stepper::limits;
 
-use crate::source::{Source, on_stepper_thread, run_script, too_large};
-use crate::{catalog, export, page};
+use crate::source::{Source, on_stepper_thread};
+use crate::{export, page};
 
 const PREFIX: &str = "/learn/";
 
 /// Name under which the page asks for the file on the command line. It can ask for no other file.
 const FILE: &str = "file";
-
-/// Title of a script from the page that has none.
-const UNTITLED: &str = "Your script";
 
 /// Leaves room for the steps of a script of the largest size, written as JSON.
 const MAX_BODY: usize = 4 * limits::SCRIPT_BYTES;
@@ -38,14 +32,7 @@ const MAX_BODY: usize = 4 * limits::SCRIPT_BYTES;
 struct Routes {
     token: Token,
     first: Option<Source>,
-    replayer: Rc<RefCell<Replayer>>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Move {
-    steps: Vec<String>,
-    line: String,
+    calls: Rc<RefCell<Calls>>,
 }
 
 /// Listens on loopback. Returns the server, and the address that opens `first` or the list.
@@ -56,7 +43,7 @@ pub fn serve(port: u16, first: Option<Source>) -> Result<(HttpServer, String), S
         None => String::new(),
     };
     let token = site::temporary_token();
-    let routes = Rc::new(Routes { token: token.clone(), first, replayer: Rc::default() });
+    let routes = Rc::new(Routes { token: token.clone(), first, calls: Rc::default() });
     let registry = Rc::new(Registry::new("kvctl").map_err(|error| error.to_string())?);
     let (address, limits) = ((Ipv4Addr::LOCALHOST, port).into(), HttpLimits::default());
     match HttpServer::start(address, limits, registry, routes.clone(), Some(routes)) {
@@ -93,21 +80,19 @@ impl Routes {
 
     fn call(&self, path: &str, body: &[u8]) -> Result<Response<RouteBody>, String> {
         let ok = StatusCode::OK;
-        Ok(match path {
-            "catalog" => json(ok, &json!({ "items": catalog::items(), "commands": COMMANDS })),
-            "lesson" => match (&*String::from_utf8_lossy(body), &self.first) {
-                (FILE, Some(file)) => json(ok, &file.run()?),
-                (name, _) => json(ok, &Source::BuiltIn(name.to_owned()).run()?),
-            },
-            "script" => json(ok, &run_script(UNTITLED, body)?),
-            "export" => site::reply(ok, site::HTML, export(&run_script(UNTITLED, body)?)?),
-            "move" => {
-                let Move { steps, line } = serde_json::from_slice(body)
-                    .map_err(|error| format!("invalid request: {error}"))?;
-                let replayer = &mut *self.replayer.borrow_mut();
-                json(ok, &on_stepper_thread(|| replayer.continue_after(&steps, &line))?)
+        Ok(match (path, &self.first) {
+            ("lesson", Some(file)) if body == FILE.as_bytes() => json(ok, &file.run()?),
+            ("export", _) => {
+                let run = on_stepper_thread(|| run_script(UNTITLED, body))?;
+                site::reply(ok, site::HTML, export(&run)?)
             }
-            _ => error_response(StatusCode::NOT_FOUND, "the lessons have no such path"),
+            _ => {
+                let calls = &mut *self.calls.borrow_mut();
+                match on_stepper_thread(|| calls.call(path, body).transpose())? {
+                    Some(answer) => site::reply(ok, site::JSON, answer),
+                    None => error_response(StatusCode::NOT_FOUND, "the lessons have no such path"),
+                }
+            }
         })
     }
 }

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::{env, fs};
 
+use kvraft_course::run_script;
 use kvraft_stepper::{Frame, Interpreter, Run};
 use kvraft_types::Random;
 
-use crate::source::run_script;
 use crate::{Source, catalog, export, page, transcript};
 
 fn runs(kinds: &[&str]) -> Vec<(&'static str, Run)> {

@@ -11,18 +11,20 @@ const INDENT: &str = "      ";
 /// Returns the notes and the steps, with the state of the nodes at the end of each note's steps.
 pub fn transcript(run: &Run) -> String {
     let (mut text, mut nodes) = (format!("{}\n", run.title), BTreeMap::new());
+    let mut term_name = "";
     for (number, frame) in run.frames.iter().enumerate() {
         if number == 0 || !frame.note.is_empty() {
             text += &(paragraphs(&frame.note) + "\n");
         }
         text += &step(number, frame);
-        if frame.cluster.is_some() {
+        if let Some(cluster) = &frame.cluster {
+            term_name = cluster.term_name;
             nodes.clear();
         }
         nodes.extend(frame.nodes.iter().map(|node| (node.id, node)));
         if run.frames.get(number + 1).is_none_or(|next| !next.note.is_empty()) {
             text.push('\n');
-            text.extend(nodes.values().copied().map(node));
+            text.extend(nodes.values().map(|it| node(it, term_name)));
         }
     }
     if let Some(comparison) = &run.comparison {
@@ -49,13 +51,13 @@ fn step(number: usize, frame: &Frame) -> String {
         + "\n"
 }
 
-fn node(node: &NodeView) -> String {
+fn node(node: &NodeView, term_name: &str) -> String {
     let NodeView { id, role, term, commit, discarded, .. } = node;
     let vote = node.vote.map_or("-".to_owned(), |id| id.to_string());
     let snapshot = (discarded.0 > 0).then(|| format!("(snapshot of {discarded})"));
     let terms = node.log.iter().map(|(term, _)| term.to_string());
     let log = snapshot.into_iter().chain(terms).collect::<Vec<_>>().join(" ");
     let values = String::from_iter(node.values.iter().map(|value| format!("  {value}")));
-    let state = format!("term {term}  vote {vote}  commit {commit}  log [{log}]{values}");
+    let state = format!("{term_name} {term}  vote {vote}  commit {commit}  log [{log}]{values}");
     format!("{INDENT}node {id}  {role:13}  {state}\n")
 }

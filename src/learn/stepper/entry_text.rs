@@ -1,14 +1,11 @@
 //! Entries in words.
 
-use kvraft_consensus::{Entry, Payload};
-use kvraft_sim::format;
+use kvraft_consensus::Entry;
+use kvraft_printer::Printer;
 
 /// Describes the content of an entry.
 pub fn content(entry: &Entry) -> String {
-    match &entry.payload {
-        Payload::Command(write) => String::from_utf8_lossy(write).into_owned(),
-        other => format::payload(other),
-    }
+    Printer::CORE.payload(&entry.payload)
 }
 
 /// Describes an entry with its index and term.

@@ -8,7 +8,6 @@ mod requests;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,9 +15,9 @@ use kvraft_consensus::{
     Config, Configuration, Consensus, Entry, Input, Lease, MembershipChange, Payload, Role,
     SnapshotMetadata, Status, TermAndVote,
 };
-use kvraft_record::panic_message;
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
+use crate::assertion;
 use crate::clients::Clients;
 use crate::disk::Disk;
 use crate::frame::Sentence;
@@ -179,14 +178,14 @@ impl<C: SteppedCore> Group<C> {
 
     /// Lets a node work. A failed assertion stops it, as it stops a real node.
     fn guarded(&mut self, id: NodeId, work: impl FnOnce(&mut Self)) {
-        let outcome = catch_unwind(AssertUnwindSafe(|| {
+        let outcome = assertion::catch(|| {
             work(self);
             while let Some(message) = self.node(id).signed.pop_front() {
                 self.step(id, Input::Receive { from: id, message });
             }
-        }));
-        let Err(panic) = outcome else { return };
-        let first = panic_message(&*panic).and_then(|it| it.lines().next()).unwrap_or_default();
+        });
+        let Err(message) = outcome else { return };
+        let first = message.lines().next().unwrap_or_default();
         // Removes the details that `assert_eq` adds.
         let rule = first.split_once("failed: ").map_or(first, |(_, rule)| rule);
         self.checks.report(Property::Invariants, format!("node {id} fails its check: {rule}"));

@@ -10,6 +10,7 @@
 //!   script ──► Interpreter ──► Group: cores, disks, network, clients, checks ──► frames
 //! ```
 
+mod assertion;
 mod clients;
 mod command;
 mod comparison;

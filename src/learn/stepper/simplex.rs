@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kvraft_consensus::{Consensus, Effect, Entry, Input, Payload, Refusal, Status};
-use kvraft_sim::SimulatedCore;
+use kvraft_printer::Printer;
 use kvraft_simplex::{Block, Kind, Message, Signature, Simplex, Statement, Vote, Voters};
 use kvraft_types::{Instant, NodeId};
 
@@ -19,13 +19,15 @@ impl SteppedCore for Simplex {
     const PROPERTIES: &'static [Property] =
         &[Property::StateMachineSafety, Property::FreshReads, Property::Invariants];
     const RESTART_CHAPTER: &'static str = "restart";
+    const HAS_LEADER: bool = false;
 
     /// Each one repeats a message or an effect of the core, so there are no further facts to check.
     type Reason = Sentence;
 
     fn reasons(step: &Step) -> Vec<Sentence> {
         let view = (step.after.term > step.before.term).then(|| {
-            let text = format!("enters view {}: a quorum has ended the last one", step.after.term);
+            let view = step.after.term;
+            let text = format!("enters view {view}: a quorum has voted to end the view before it");
             Sentence::detail("certificates", text)
         });
         let proofs = step.core.evidence().filter(|it| step.old_core.evidence().all(|o| o != *it));
@@ -36,6 +38,12 @@ impl SteppedCore for Simplex {
 
     fn sentence(reason: &Sentence) -> Sentence {
         reason.clone()
+    }
+
+    fn as_applied(entries: &mut [Entry]) {
+        for block in entries.chunk_by_mut(|a, b| a.term == b.term) {
+            block[0].payload = Payload::Noop;
+        }
     }
 
     fn role_name(status: &Status) -> String {
@@ -78,7 +86,7 @@ impl SteppedCore for Simplex {
                 format!("{} [{}]", vote.statement, writes.collect::<Vec<_>>().join(", "))
             }
             Message::Requests { requests, .. } => format!("client requests: {}", requests.len()),
-            other => <Simplex as SimulatedCore>::describe(other),
+            other => Printer::CORE.simplex_message(other),
         }
     }
 
@@ -98,15 +106,19 @@ impl SteppedCore for Simplex {
 }
 
 fn input(step: &Step) -> Option<Sentence> {
+    let is_refused = step.effects.iter().any(|it| matches!(it, Effect::Refuse { .. }));
     let (chapter, text) = match step.input {
-        Input::Propose(_) | Input::Read { .. } => {
+        Input::Propose(_) | Input::Read { .. } if !is_refused => {
             ("requests", "keeps the client's request until a block holds it".to_owned())
         }
         Input::Elapsed => ("certificates", "wakes up, and sends what is due".to_owned()),
         Input::Receive { from, message } if *from != step.after.id => match message {
             Message::Vote(Vote { statement, .. }) => {
                 let quorum = Voters::new(&step.after.configuration.voters).quorum();
-                ("vote", format!("gets {statement} from node {from}; {quorum} equal votes decide"))
+                (
+                    "vote",
+                    format!("gets {statement} from node {from}; a quorum is {quorum} such votes"),
+                )
             }
             Message::Certificate(it) => {
                 let signers = node_list(it.signatures.keys().copied());
@@ -134,14 +146,20 @@ fn effect(effect: &Effect<Simplex>) -> Option<Sentence> {
                 Kind::Propose => ("proposal", "it is the proposer of this view"),
                 Kind::Notarize => ("notarization", "this is the first valid block of the view"),
                 Kind::Nullify => ("nullification", "it gives up on this view"),
-                Kind::Finalize => ("finalization", "a quorum has notarized this block"),
+                Kind::Finalize => (
+                    "finalization",
+                    "a quorum has notarized it, and this node has not signed Nullify",
+                ),
             };
             return Some(Sentence::detail(chapter, format!("signs {statement}: {why}")));
         }
         Effect::Apply { entries, .. } => {
             let writes = entries.iter().filter(|it| matches!(it.payload, Payload::Command(_)));
             let writes = writes.map(content).reduce(|all, next| format!("{all}, {next}"))?;
-            ("finalization", format!("applies {writes}: a quorum has signed Finalize"))
+            (
+                "finalization",
+                format!("applies {writes}: a quorum has finalized this block or a later one"),
+            )
         }
         Effect::ServeRead { at, .. } => {
             ("requests", format!("may answer the read once it has applied entry {at}: it is final"))

@@ -1,8 +1,7 @@
-//! Interface of a core for the stepper, in addition to that for the simulator.
+//! Interface of a core for the stepper.
 
 use bytes::Bytes;
 use kvraft_consensus::{Consensus, Effect, Entry, Input, Status, TermAndVote};
-use kvraft_sim::SimulatedCore;
 use kvraft_types::{Instant, NodeId};
 
 use crate::frame::Sentence;
@@ -37,12 +36,14 @@ impl<C: SteppedCore> Transition<'_, C> {
     }
 }
 
-pub trait SteppedCore: SimulatedCore {
+pub trait SteppedCore: Consensus {
     const TERM_NAME: &'static str;
     /// Properties that the core guarantees.
     const PROPERTIES: &'static [Property];
     /// Chapter on crashes and restarts.
     const RESTART_CHAPTER: &'static str;
+    /// False if the leader changes with every block, and tracks no follower's log.
+    const HAS_LEADER: bool = true;
 
     /// Something that the core did, with the facts that explain it.
     type Reason: Clone;
@@ -56,6 +57,9 @@ pub trait SteppedCore: SimulatedCore {
     fn hard_state_with(_: TermAndVote) -> Self::HardState {
         Self::HardState::default()
     }
+
+    /// Changes entries of the log into those that the state machine gets.
+    fn as_applied(_entries: &mut [Entry]) {}
 
     fn role_name(status: &Status) -> String;
 

@@ -38,9 +38,11 @@ const DETERMINISTIC: &[&str] = &[
     "src/store/record/",
     "src/store/replica/",
     "src/store/storage/",
+    "src/lab/printer/",
     "src/lab/scenario/",
     "src/lab/sim/",
     "src/store/simplex/",
+    "src/learn/course/",
     "src/learn/stepper/",
     "src/base/text/units",
 ];
@@ -50,6 +52,7 @@ const USES_THE_SYSTEM: &[&str] = &[
     "src/store/storage/file_disk",
     "src/base/types/build.rs",
     "src/consensus/build.rs",
+    "src/learn/course/build.rs",
     "src/store/simplex/build.rs",
     "src/store/simplex/tests/",
 ];

@@ -1,5 +1,5 @@
-//! Raft in the simulator: its properties of leaders and votes, one in each file, the texts of its
-//! messages, and the search for its known bugs.
+//! Raft in the simulator: its properties of leaders and votes, one in each file, and the search for
+//! its known bugs.
 
 pub mod check_quorum;
 pub mod election_safety;
@@ -7,14 +7,12 @@ mod known_bugs;
 pub mod leader_append_only;
 pub mod leader_completeness;
 pub mod pre_vote;
-mod printer;
 pub mod transfer;
-
-pub use printer::RaftPrinter;
 
 use crate::SimulatedCore;
 use crate::bug_search::BugSearch;
 use crate::coverage::CoverageEvent;
+use crate::format::PRINTER;
 use crate::properties::{Properties, PropertyResult, durability};
 use election_safety::ElectionSafety;
 use kvraft_consensus::raft::{AppendResult, HardState, Message, Raft};
@@ -109,7 +107,7 @@ impl SimulatedCore for Raft {
     }
 
     fn describe(message: &Message) -> String {
-        RaftPrinter::STORE.message(message)
+        PRINTER.raft_message(message)
     }
 
     fn is_notable(message: &Message) -> bool {

@@ -1,11 +1,9 @@
-//! Simplex in the simulator: its liars, its properties, the texts of its messages, and the search
-//! for its known bugs.
+//! Simplex in the simulator: its liars, its properties, and the search for its known bugs.
 //!
 //! The seed decides which nodes lie and how. A liar is a whole replica whose signer is a
 //! [`Liar`]. Half of the liars deceive their clients too. They go on lying after the other faults
 //! have ended.
 
-mod printer;
 mod schedule;
 #[cfg(test)]
 mod tests;
@@ -18,6 +16,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::bug_search::BugSearch;
 use crate::coverage::CoverageEvent;
+use crate::format::PRINTER;
 use crate::properties::{Properties, PropertyResult};
 use crate::{Rule, Schedule, SimulatedCore, SimulationOptions};
 use kvraft_consensus::{Config, Consensus, Entry, Lie, Payload, Persist, SignedCommand, Signer};
@@ -152,7 +151,7 @@ impl SimulatedCore for Simplex {
     }
 
     fn describe(message: &Message) -> String {
-        printer::describe(message)
+        PRINTER.simplex_message(message)
     }
 
     fn is_notable(message: &Message) -> bool {

@@ -1,9 +1,10 @@
 // @ts-check
 // The dialog in which a run is edited, saved, opened and exported as a script.
 
-import { post } from "./backend.js";
+import { isPlayableFile, post, runScript } from "./backend.js";
 import { make } from "./dom.js";
 import { dialog, element, field, reporting } from "./elements.js";
+import { fileWith, linkTo } from "./sharing.js";
 
 /** @import { Run, RunData } from "./run.js" */
 
@@ -20,9 +21,9 @@ export function startEditor(currentRun, open) {
   /** @type {(id: string, act: () => unknown, event?: string) => void} */
   const on = (id, act, event = "click") =>
     element(id).addEventListener(event, () => reporting("script-error", act));
-  /** @param {BodyInit} source */
+  /** @param {Blob | string} source */
   const run = async (source) => {
-    const data = await (await post("script", source)).json();
+    const data = await runScript(source);
     dialog("editor").close();
     await open(data);
     // The text stays as its author wrote it, until a move changes the run.
@@ -31,16 +32,28 @@ export function startEditor(currentRun, open) {
   on("edit", () => {
     if (shown !== currentRun()) script.value = currentRun()?.script() ?? NEW_SCRIPT;
     shown = currentRun();
+    element("link").hidden = true;
     dialog("editor").showModal();
   });
   on("run", () => run(script.value));
   on("open", () => file.click());
-  // The server gets the bytes, because it knows the encodings of other systems.
+  // The core gets the bytes, because it knows the encodings of other systems.
   on("file", () => run(file.files?.[0] ?? "").finally(() => (file.value = "")), "change");
   on("save", () => download("lesson.txt", new Blob([script.value])));
+  /** Returns the script if it runs, so that no student gets a broken one. */
+  const checked = () => runScript(script.value).then(() => script.value);
   on("export", async () => {
-    download("lesson.html", await (await post("export", script.value)).blob());
+    const exportRun = async () => (await post("export", script.value)).blob();
+    download("lesson.html", isPlayableFile ? await fileWith(await checked()) : await exportRun());
   });
+  on("share", async () => {
+    field("link").value = await linkTo(await checked());
+    element("link").hidden = false;
+    field("link").focus();
+    field("link").select();
+  });
+  element("share").hidden = !isPlayableFile;
+  if (isPlayableFile) element("export").textContent = "Save as playable HTML";
 }
 
 /**

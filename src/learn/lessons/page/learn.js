@@ -1,7 +1,7 @@
 // @ts-check
 // The page of `kvctl learn`: loads a run, and connects the controls and the keys to its player.
 
-import { exported, post } from "./backend.js";
+import { exported, isPlayableFile, post, runScript } from "./backend.js";
 import { chosenLesson, loadCatalog } from "./catalog.js";
 import { drawCluster } from "./cluster.js";
 import { make } from "./dom.js";
@@ -11,6 +11,7 @@ import { openNetworkMoves, openNodeMoves } from "./moves.js";
 import { Player } from "./player.js";
 import * as savedMoves from "./saved_moves.js";
 import { drawSequence } from "./sequence.js";
+import { sharedScript } from "./sharing.js";
 import { drawStory } from "./story.js";
 import { otherTheme, startTheme } from "./theme.js";
 
@@ -101,14 +102,22 @@ function connectControls() {
   document.addEventListener("keydown", onKey);
 }
 
-async function load() {
-  if (exported) return open(exported[0]);
+/** @returns {Promise<RunData | null>} the run that the address asks for */
+async function requestedRun() {
   const name = chosenLesson();
+  if (name) return (await post("lesson", name)).json();
+  // An empty name asks for the list.
+  const script = isPlayableFile && name === null ? await sharedScript() : null;
+  return script && runScript(script);
+}
+
+async function load() {
+  if (exported) return open(exported);
   await loadCatalog();
   const saved = savedMoves.load();
   const own = await savedMoves.savedLesson(saved);
   isFromEditor = own !== null;
-  const data = own ?? (name ? await (await post("lesson", name)).json() : null);
+  const data = own ?? (await requestedRun());
   element("catalog").hidden = data !== null;
   if (data) await open(data);
   if (player && saved) await savedMoves.restore(player, saved);
@@ -121,6 +130,11 @@ function openFromEditor(data) {
 }
 
 document.body.classList.toggle("offline", exported !== null);
+if (isPlayableFile) {
+  element("home").setAttribute("href", "?lesson=");
+  // The browser does not load another link to this file by itself.
+  addEventListener("hashchange", () => location.reload());
+}
 startTheme();
 connectControls();
 startEditor(() => player?.comparing?.ruleOff ?? player?.run, openFromEditor);

@@ -1,11 +1,10 @@
 // @ts-check
 // The student's own run, which the tab keeps across a reload.
 
-import { exported, post } from "./backend.js";
+import { exported, isPlayableFile, runScript } from "./backend.js";
 import { Run } from "./run.js";
 
 /** @import { Player } from "./player.js" */
-/** @import { RunData } from "./run.js" */
 
 /**
  * @typedef {object} Saved
@@ -15,11 +14,16 @@ import { Run } from "./run.js";
  * @property {number} at
  */
 
-const KEY = `learn${location.search}`;
+// In a playable file, the fragment can hold a script. Otherwise it holds only the token.
+const KEY = `learn${location.search}${isPlayableFile ? location.hash : ""}`;
 
-/** @param {string} script */
-async function runScript(script) {
-  return /** @type {RunData} */ (await (await post("script", script)).json());
+/** @returns {Storage | null} null in a sandboxed frame, such as one on a course page */
+function storage() {
+  try {
+    return sessionStorage;
+  } catch {
+    return null;
+  }
 }
 
 /**
@@ -35,7 +39,7 @@ export function save({ lesson, run, comparing, leftAt, at }, isFromEditor) {
     leftAt: hasMoved ? leftAt : null,
     at,
   };
-  if (!exported) sessionStorage.setItem(KEY, JSON.stringify(saved));
+  if (!exported) storage()?.setItem(KEY, JSON.stringify(saved));
 }
 
 /** @returns {Saved | null} what the page had before it was reloaded */
@@ -43,7 +47,7 @@ export function load() {
   const [navigation] = performance.getEntriesByType("navigation");
   const type = navigation instanceof PerformanceNavigationTiming ? navigation.type : "";
   if (exported || type !== "reload") return null;
-  return JSON.parse(sessionStorage.getItem(KEY) ?? "null");
+  return JSON.parse(storage()?.getItem(KEY) ?? "null");
 }
 
 /** @param {Saved | null} saved */

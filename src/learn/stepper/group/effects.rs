@@ -1,7 +1,7 @@
 //! One step of a core: its checks and its effects.
 
 use kvraft_consensus::{Effect, Entry, Input, Payload, Role, Status};
-use kvraft_sim::raft::RaftPrinter;
+use kvraft_printer::Printer;
 use kvraft_types::{LogIndex, NodeId, Term};
 
 use super::{Group, Node};
@@ -118,7 +118,7 @@ impl<C: SteppedCore> Group<C> {
     }
 
     fn apply(&mut self, id: NodeId, term: Term, entries: &[Entry]) {
-        let words: Vec<_> = entries.iter().map(|entry| RaftPrinter::CORE.entry(entry)).collect();
+        let words: Vec<_> = entries.iter().map(|entry| Printer::CORE.entry(entry)).collect();
         self.trace_line(format!("{id} applies {}", words.join(", ")));
         entries.iter().for_each(|entry| self.checks.check_committed(id, term, entry));
         entries.iter().for_each(|entry| self.apply_entry(id, entry));

@@ -4,7 +4,6 @@ use std::mem;
 
 use bytes::Bytes;
 use kvraft_consensus::{Consensus, Role, TermAndVote};
-use kvraft_sim::format;
 use kvraft_types::{Instant, LogIndex, NodeId};
 
 use super::{Group, Journal, Node};
@@ -133,7 +132,7 @@ fn node_view<C: SteppedCore>(id: NodeId, Node { core, disk, machine, .. }: &Node
         values: machine.values().texts(),
         durable: status.durable_index,
         is_writing: !disk.writing.is_empty(),
-        members: format::configuration(&status.configuration),
+        members: kvraft_printer::configuration(&status.configuration),
         progress: peers.map(|(id, peer)| (*id, (peer.match_index, peer.next_index))).collect(),
         ..on_disk
     }

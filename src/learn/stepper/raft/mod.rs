@@ -14,7 +14,7 @@ use kvraft_consensus::raft::state::RoleState;
 use kvraft_consensus::raft::{HardState, Message, Raft};
 use kvraft_consensus::{Consensus, Entry, Payload, Role, Status, TermAndVote};
 use kvraft_known_bugs::Bug;
-use kvraft_sim::raft::RaftPrinter;
+use kvraft_printer::Printer;
 use kvraft_types::Instant;
 
 use crate::entry_text::content;
@@ -88,7 +88,7 @@ impl SteppedCore for Raft {
     }
 
     fn trace(message: &Message) -> String {
-        RaftPrinter::CORE.message(message)
+        Printer::CORE.raft_message(message)
     }
 
     fn with_write(message: &Message, write: &Bytes) -> Option<Message> {

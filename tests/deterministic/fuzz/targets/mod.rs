@@ -12,6 +12,7 @@ pub mod client;
 pub mod configuration;
 pub mod etcd_snapshot;
 pub mod kv;
+pub mod lesson;
 pub mod peer;
 pub mod record;
 pub mod script;
@@ -41,4 +42,5 @@ pub const ALL: &[Target] = &[
     Target { name: "etcd_snapshot", run: etcd_snapshot::run, samples: etcd_snapshot::samples },
     Target { name: "record", run: record::run, samples: record::samples },
     Target { name: "raft_step", run: step::run, samples: step::samples },
+    Target { name: "lesson", run: lesson::run, samples: lesson::samples },
 ];

@@ -1,35 +1,13 @@
 //! Text descriptions of Raft's messages.
 
-use crate::format::{command, entry_with};
-use kvraft_consensus::Entry;
 use kvraft_consensus::raft::{AppendResult, Message, SnapshotResult};
 use kvraft_types::Term;
 
-/// Printer of Raft's messages and entries.
-#[derive(Clone, Copy, Debug)]
-pub struct RaftPrinter {
-    command: fn(&[u8]) -> String,
-    /// True if `AppendEntries` and its reply show the commit index and the heartbeat round.
-    shows_progress: bool,
-}
+use crate::Printer;
 
-impl RaftPrinter {
-    /// For traces of the key-value store: decodes commands and keeps lines short.
-    pub const STORE: RaftPrinter = RaftPrinter { command, shows_progress: false };
-
-    /// For traces of the core alone: shows commands as text, commit indexes and heartbeat rounds.
-    pub const CORE: RaftPrinter = RaftPrinter {
-        command: |bytes| String::from_utf8_lossy(bytes).into_owned(),
-        shows_progress: true,
-    };
-
-    /// Formats an entry as `index/term content`.
-    pub fn entry(&self, entry: &Entry) -> String {
-        entry_with(entry, self.command)
-    }
-
+impl Printer {
     /// Describes a Raft message.
-    pub fn message(&self, message: &Message) -> String {
+    pub fn raft_message(&self, message: &Message) -> String {
         match message {
             Message::PreVote { next_term, last_log_index, last_log_term } => {
                 format!("PreVote for term {next_term}, last {last_log_index}/{last_log_term}")

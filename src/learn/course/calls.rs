@@ -1,0 +1,48 @@
+//! The calls of the page. Each takes bytes and returns JSON.
+//!
+//! The page owns its run, and sends all steps with each move. So tabs do not disturb each other.
+
+use kvraft_stepper::{COMMANDS, Replayer};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::catalog;
+use crate::script_file::{run_built_in, run_script};
+
+/// Title of a script from the page that has none.
+pub const UNTITLED: &str = "Your script";
+
+#[derive(Default)]
+pub struct Calls {
+    replayer: Replayer,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Move {
+    steps: Vec<String>,
+    line: String,
+}
+
+impl Calls {
+    /// Returns the answer, or the reason for a refusal. Returns `None` for an unknown name.
+    pub fn call(&mut self, name: &str, body: &[u8]) -> Option<Result<String, String>> {
+        Some(match name {
+            "catalog" => Ok(to_json(json!({ "items": catalog::items(), "commands": COMMANDS }))),
+            "lesson" => run_built_in(&String::from_utf8_lossy(body)).map(to_json),
+            "script" => run_script(UNTITLED, body).map(to_json),
+            "move" => self.make_move(body),
+            _ => return None,
+        })
+    }
+
+    fn make_move(&mut self, body: &[u8]) -> Result<String, String> {
+        let Move { steps, line } =
+            serde_json::from_slice(body).map_err(|error| format!("invalid request: {error}"))?;
+        self.replayer.continue_after(&steps, &line).map(to_json)
+    }
+}
+
+fn to_json(answer: impl Serialize) -> String {
+    serde_json::to_string(&answer).expect("an answer has only plain data")
+}

@@ -1,0 +1,11 @@
+//! The lessons and challenges, and the calls with which their page runs them.
+//!
+//! This crate uses no operating system, so the same calls run in `kvctl learn` and, as WebAssembly,
+//! in the browser.
+
+mod calls;
+pub mod catalog;
+mod script_file;
+
+pub use calls::{Calls, UNTITLED};
+pub use script_file::{run_built_in, run_script, too_large};
