@@ -23,8 +23,8 @@ pub fn file(path: &str) -> Option<(&'static str, &'static str)> {
         STYLE: "console.css" "controls.css";
         SCRIPT: "console.js" "actions.js" "captions.js" "charts.js" "data.js" "dom.js"
                 "failure.js" "links.js" "messages.js" "model.js" "net.js" "outcomes.js" "panels.js"
-                "quorum.js" "ring.js" "split.js" "state_diff.js" "steps.js" "theme.js"
-                "timeline.js";
+                "quorum.js" "ring.js" "ring_shapes.js" "split.js" "state_diff.js" "steps.js"
+                "theme.js" "timeline.js";
     }
 }
 

@@ -6,7 +6,7 @@ pub const INDEX: &str = include_str!("page/index.html");
 
 const MODULES: &[(&str, &str)] = &include!(concat!(env!("OUT_DIR"), "/modules.rs"));
 
-const MODULES_OF_THE_CONSOLE: [&str; 3] = ["dom.js", "net.js", "theme.js"];
+const MODULES_OF_THE_CONSOLE: [&str; 4] = ["dom.js", "net.js", "ring_shapes.js", "theme.js"];
 
 /// Returns the names of all script modules that the page needs.
 pub fn modules() -> impl Iterator<Item = &'static str> {

@@ -8,6 +8,7 @@ import { Keyed, brief, byId, clock, count, draw, setAttribute, setAttributes, se
 import { Links } from "./links.js";
 import { Messages } from "./messages.js";
 import { isInForce } from "./model.js";
+import { CROWN, badgeShape, ringPlaces } from "./ring_shapes.js";
 
 const CARD = { width: 206, height: 112 };
 const BAR = { x: 12, width: 182, height: 7, top: 62, step: 10 };
@@ -18,13 +19,6 @@ const NARROW = 560;
 // to its height.
 const LEAST_LETTER = 12;
 const LETTER_WIDTH = 0.6;
-
-// Badge shapes, centred on the origin. A role must be recognisable without its colour.
-const CIRCLE = "M-21,0a21,21 0 1,0 42,0a21,21 0 1,0 -42,0z";
-const DIAMOND = "M0,-25L25,0L0,25L-25,0z";
-const SQUARE = "M-19,-19h38v38h-38z";
-const SHAPES = { candidate: DIAMOND, "pre-candidate": DIAMOND, learner: SQUARE };
-const CROWN = "M-13,6L-16,-8L-7,-1L0,-11L7,-1L16,-8L13,6z";
 
 export class Ring {
   // `open(what, anchor)` is called when the user wants to act on `{node}` or `{link}`.
@@ -108,7 +102,7 @@ export class Ring {
       "data-pretends": isStale,
       "aria-label": [describeNode(node), ...faults].join(", "),
     });
-    setAttribute(parts.badge, "d", SHAPES[node.role] ?? CIRCLE);
+    setAttribute(parts.badge, "d", badgeShape(node.role));
     setText(parts.role, node.unknown ? silenceText(node, view) : roleText(node, isStale));
     setText(parts.term, node.unknown ? `since ${clock(node.since)}` : termText(node));
     updateLog(parts, node, view.scale, this.letters);
@@ -186,7 +180,7 @@ function hatching() {
 
 function card(id) {
   const parts = {
-    badge: draw("path", { class: "badge", d: CIRCLE }),
+    badge: draw("path", { class: "badge", d: badgeShape("unknown") }),
     role: draw("text", { class: "role", x: 62, y: 28 }),
     term: draw("text", { class: "small", x: 62, y: 46 }),
     commit: draw("text", { class: "small figure", x: BAR.x, y: 106 }),
@@ -290,39 +284,9 @@ function fitCards(many, width, height, narrow) {
 
 function along(many, width, height, scale, narrow) {
   const middle = { x: width / 2, y: height / 2 + 10 };
-  if (many === 1) return [middle];
   const rx = Math.max(1, (width - CARD.width * scale) / 2 - 6);
   const ry = Math.max(1, (height - CARD.height * scale) / 2 - 20);
-  const points = ellipse(rx, ry);
-  const total = points.at(-1).walked;
-  const places = Array.from({ length: many }, (_, index) =>
-    ({ ...points.find((point) => point.walked >= (total * index) / many) }));
-  if (narrow) for (const place of places) place.x = aside(place.x, rx);
-  const [toX, toY] = [stretch(places.map(({ x }) => x), rx), stretch(places.map(({ y }) => y), ry)];
-  return places.map(({ x, y }) => ({ x: middle.x + toX(x), y: middle.y + toY(y) }));
-}
-
-// Pushes off-centre cards to the sides, to use the full width of a narrow screen.
-const aside = (x, reach) => (Math.abs(x) < reach * 0.3 ? x : Math.sign(x) * reach);
-
-// Stretches the positions into the space that an odd number of nodes leaves at one end of the
-// ellipse.
-function stretch(values, reach) {
-  const [least, most] = [Math.min(...values), Math.max(...values)];
-  if (most - least < 1) return (value) => value;
-  return (value) => ((value - least) / (most - least)) * 2 * reach - reach;
-}
-
-// Returns points of an ellipse, starting at the top, each with its distance along the curve.
-function ellipse(rx, ry) {
-  const points = [{ x: 0, y: -ry, walked: 0 }];
-  for (let step = 1; step <= 720; step += 1) {
-    const angle = (step / 720) * 2 * Math.PI;
-    const [x, y] = [rx * Math.sin(angle), -ry * Math.cos(angle)];
-    const before = points.at(-1);
-    points.push({ x, y, walked: before.walked + Math.hypot(x - before.x, y - before.y) });
-  }
-  return points;
+  return ringPlaces(many, middle, { x: rx, y: ry }, narrow);
 }
 
 function areApart(places, scale, gap) {
