@@ -1,10 +1,11 @@
 // @ts-check
-// The nodes with their logs, and the messages in flight.
+// The nodes with their logs.
 
 import { drawClients } from "./clients.js";
 import { make } from "./dom.js";
 import { button, element, fill } from "./elements.js";
-import { messageMoves, openNodeMoves } from "./moves.js";
+import { openNodeMoves } from "./moves.js";
+import { sideOf } from "./traffic.js";
 
 /** @import { Player } from "./player.js" */
 /** @import { NodeView, Step } from "./run.js" */
@@ -12,7 +13,9 @@ import { messageMoves, openNodeMoves } from "./moves.js";
 // Long logs take long to draw, so their beginning is folded away in parts of this size.
 const FOLD_SIZE = 12;
 
-const TIMER_MILLIS_PER_REM = 90;
+// With more columns than these, a box has no room for a word, and then none for "no-op" either.
+const WIDE_COLUMNS = 6;
+const NARROW_COLUMNS = 8;
 
 // The golden angle keeps the colours of nearby terms far apart.
 const HUE_PER_TERM = 137.5;
@@ -39,10 +42,10 @@ export function drawCluster(player) {
   update(box.children[0], [part(`${folded}`, corner), ...head]);
   nodes.forEach((node, at) => drawNode(box.children[at + 1], player, node, indexes));
   box.style.setProperty("--columns", `${columns}`);
+  box.style.setProperty("--shown", `${indexes.length}`);
   fill("members", members(nodes));
   element("term-name").textContent = cluster.term_name;
   drawClients(player);
-  drawMessages(player);
   if (hasGrown) box.scrollLeft = box.scrollWidth;
 }
 
@@ -94,11 +97,12 @@ function drawNode(row, player, node, indexes) {
   const [match, next] = leaders[0]?.progress[node.id] ?? [];
   const cells = indexes.map((index) => {
     const marks = (index === match ? "●" : "") + (index === next ? "▲" : "");
-    const [term, content] = node.log[index - node.discarded - 1] ?? [];
+    const [term, content = ""] = node.log[index - node.discarded - 1] ?? [];
     const state = entryState(node, index);
-    return part(`${state} ${marks} ${term} ${content}`, () => {
+    const caption = captionOf(content, indexes.length);
+    return part(`${state} ${marks} ${term} ${content} ${caption}`, () => {
       const below = make("span", { class: "marks", title: "in the latest leader's view" }, marks);
-      return make("span", { class: "cell" }, entry(state, index, term, content), below);
+      return make("span", { class: "cell" }, entry(state, index, term, content, caption), below);
     });
   });
   const attributes = { id: `node-${node.id}`, class: "card" };
@@ -121,16 +125,29 @@ function entryState({ discarded, log, commit, durable }, index) {
 }
 
 /**
+ * Returns what a box shows of its entry. A write always appears, even if it is shortened.
+ * @param {string} content
+ * @param {number} columns
+ */
+function captionOf(content, columns) {
+  // The list of the members stands below the logs.
+  const caption = content.startsWith("members ") ? "members" : content;
+  if (columns <= WIDE_COLUMNS || caption.includes("=")) return caption;
+  return caption.length <= (columns <= NARROW_COLUMNS ? "no-op" : "x=1").length ? caption : "";
+}
+
+/**
  * @param {string} state
  * @param {number} index
  * @param {number | undefined} term
  * @param {string} content
+ * @param {string} caption
  */
-function entry(state, index, term, content = "") {
+function entry(state, index, term, content, caption) {
   if (state === "gap") return make("span", { class: state });
   if (term === undefined) return make("span", { class: state, title: "in the snapshot" }, "snap");
   const made = make("span", { class: state, title: `entry ${index}: ${content}` },
-    make("b", {}, `${term}`), make("small", {}, content));
+    make("b", {}, `${term}`), make("small", {}, caption));
   made.style.setProperty("--hue", `${term * HUE_PER_TERM}`);
   return made;
 }
@@ -140,42 +157,29 @@ function entry(state, index, term, content = "") {
  * @param {NodeView} node
  * @returns {HTMLElement[]}
  */
-function facts({ cluster, frame }, { id, role, term, vote, commit, timer, values }) {
-  const countdown = make("span", { class: "timer" }, "no timer");
-  if (timer) {
-    const [left, bar] = [Math.max(0, timer[1] - frame.millis), make("i")];
-    bar.style.width = `${left / TIMER_MILLIS_PER_REM}rem`;
-    countdown.replaceChildren(`${timer[0]} ${left > 0 ? `in ${left} ms` : "is due"}`, bar);
-  }
+function facts(step, { id, role, term, vote, commit, timer, values }) {
+  const { cluster, frame } = step;
   const voted = cluster.core === "Raft" ? [vote ? `voted for ${vote}` : "no vote"] : [];
-  const side = frame.partition.findIndex((ids) => ids.includes(id));
-  const attributes = { class: "side", title: "side of the partition" };
-  const tag = side < 0 ? "" : make("b", attributes, `◧ ${"ABCDEFGHI"[side]}`);
+  const side = sideOf(step, id);
+  const tag = side && make("b", { class: "side", title: "side of the partition" }, `◧ ${side}`);
+  const state = make("b", { class: "values", title: "its state machine" },
+    values.join(", ") || "no values");
   return [
     make("b", { class: "number" }, `${id}`),
-    make("span", {}, tag, make("b", {}, role), ` · ${cluster.term_name} ${term}`),
-    make("span", {}, voted.concat(role === "down" ? [] : `commit ${commit}`).join(" · ")),
-    make("span", { class: "values", title: "its state machine" }, values.join(", ") || "no values"),
-    countdown,
+    make("span", { class: "facts" },
+      make("span", {}, make("b", {}, role), ` · ${cluster.term_name} ${term} `, tag),
+      make("span", {}, voted.concat(role === "down" ? [] : `commit ${commit}`).join(" · ")),
+      state,
+      make("span", { class: "timer" }, countdown(timer, frame.millis))),
   ];
 }
 
-/** @param {Player} player */
-function drawMessages(player) {
-  const { frame, messages } = player.step;
-  /** @type {Record<string, number>} */
-  const onLink = {};
-  const rows = frame.in_flight.map((number) => {
-    const { from, to, text, has_write: hasWrite } = messages[number];
-    const link = `${from} ${to}`;
-    onLink[link] = (onLink[link] ?? 0) + 1;
-    const moves = messageMoves(player, `${link} nth=${onLink[link]}`, hasWrite);
-    return make("li", {}, make("b", {}, `${from} → ${to}`), make("span", {}, text), ...moves);
-  });
-  const idle = `No messages.${player.canMove ? " Click a node to make a move." : ""}`;
-  fill("messages", rows.length > 0 ? rows : [make("li", {}, idle)]);
-  const faults = frame.cuts.map(([from, to]) => `cut ${from} → ${to}`);
-  if (frame.partition.length > 0) faults.push(`partition ${frame.partition.join(" | ")}`);
-  if (frame.held.length > 0) faults.push(`${frame.held.length} delayed`);
-  element("faults-now").textContent = faults.join(" · ");
+/**
+ * @param {NodeView["timer"]} timer
+ * @param {number} now
+ */
+function countdown(timer, now) {
+  if (!timer) return "no timer";
+  const [name, deadline] = timer;
+  return deadline > now ? `${name} in ${deadline - now} ms` : `${name} is due`;
 }

@@ -13,6 +13,16 @@ export const field = (id) => /** @type {HTMLInputElement} */ (byId(id));
 export const dialog = (id) => /** @type {HTMLDialogElement} */ (byId(id));
 
 /**
+ * Returns the size of an element in sixteenths of a rem, so that a drawing grows with the text.
+ * @param {string} id
+ */
+export function sizeOf(id) {
+  const unit = parseFloat(getComputedStyle(document.documentElement).fontSize) / 16;
+  const { width, height } = element(id).getBoundingClientRect();
+  return { width: width / unit, height: height / unit };
+}
+
+/**
  * @param {string} label
  * @param {() => unknown} act
  * @param {Record<string, string>} attributes

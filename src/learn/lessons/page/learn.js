@@ -4,11 +4,14 @@
 import { exported, post } from "./backend.js";
 import { chosenLesson, loadCatalog } from "./catalog.js";
 import { drawCluster } from "./cluster.js";
+import { startDialogs } from "./dialogs.js";
 import { make } from "./dom.js";
 import { startEditor } from "./editor.js";
 import { dialog, element, field, fill, reporting } from "./elements.js";
-import { openNetworkMoves, openNodeMoves } from "./moves.js";
+import { drawMessageList } from "./message_list.js";
+import { closeChoice, openNetworkMoves, openNodeMoves } from "./moves.js";
 import { Player } from "./player.js";
+import { drawRing } from "./ring_view.js";
 import * as savedMoves from "./saved_moves.js";
 import { drawSequence } from "./sequence.js";
 import { drawStory } from "./story.js";
@@ -42,6 +45,8 @@ const KEYS = {
 /** @param {Player} shown */
 function draw(shown) {
   const { at, run, step } = shown;
+  closeChoice();
+  drawDiagrams(shown);
   document.body.classList.toggle("watching", !shown.canMove);
   field("slider").max = `${run.last}`;
   field("slider").value = `${at}`;
@@ -52,8 +57,14 @@ function draw(shown) {
   element("back").ariaDisabled = `${at === 0}`;
   element("forward").ariaDisabled = `${at === run.last}`;
   drawStory(shown);
-  drawSequence(shown);
   drawCluster(shown);
+  drawMessageList(shown);
+}
+
+/** @param {Player} shown */
+function drawDiagrams(shown) {
+  drawRing(shown);
+  drawSequence(shown);
 }
 
 /** @param {RunData} data */
@@ -99,6 +110,9 @@ function connectControls() {
     });
   });
   document.addEventListener("keydown", onKey);
+  startDialogs();
+  const resizing = new ResizeObserver(() => player && drawDiagrams(player));
+  for (const id of ["ring-box", "sequence-box"]) resizing.observe(element(id));
 }
 
 async function load() {

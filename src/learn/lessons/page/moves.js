@@ -5,8 +5,10 @@ import { make } from "./dom.js";
 import { button, dialog, element, fill } from "./elements.js";
 
 /** @import { Player } from "./player.js" */
+/** @import { Pending } from "./traffic.js" */
 
 const RETRY_BUTTONS = 3;
+const OPENED_MESSAGES = 20;
 
 /**
  * @param {Player} player
@@ -15,38 +17,84 @@ const RETRY_BUTTONS = 3;
  */
 function move(player, label, line) {
   const act = () => {
-    dialog("choice").close();
+    closeChoice();
     return player.move(typeof line === "string" ? line : line());
   };
   return button(label, act, { class: "move", title: typeof line === "string" ? line : label });
 }
 
 /**
+ * Pauses, and opens the dialog of the moves. It closes as soon as the page is drawn again, because
+ * its moves belong to this step.
  * @param {Player} player
  * @param {string} title
- * @param {Record<string, Node[]>} groups
+ * @param {Node[]} content
+ * @param {string} [subject] id of the part of the ring that the moves are about
  */
-function offer(player, title, groups) {
+function openChoice(player, title, content, subject = "") {
   player.seek(player.at);
   element("choice-title").textContent = title;
-  fill("choice-body", Object.entries(groups).flatMap(([heading, controls]) =>
-    controls.length > 0 ? [make("h3", {}, heading), make("p", {}, ...controls)] : []));
-  dialog("choice").showModal();
+  fill("choice-body", content);
+  document.getElementById(subject)?.classList.add("chosen");
+  dialog("choice").show();
+}
+
+export function closeChoice() {
+  dialog("choice").close();
+  document.querySelector("#ring .chosen")?.classList.remove("chosen");
 }
 
 /**
  * @param {Player} player
- * @param {string} which message, as a script names it
- * @param {boolean} hasWrite
+ * @param {string} title
+ * @param {Record<string, Node[]>} groups
+ * @param {string} [subject]
  */
-export function messageMoves(player, which, hasWrite) {
-  const mayLie = hasWrite && player.run.challengeAt < 0;
+function offer(player, title, groups, subject) {
+  const content = Object.entries(groups).flatMap(([heading, controls]) =>
+    controls.length > 0 ? [make("h3", {}, heading), make("p", {}, ...controls)] : []);
+  openChoice(player, title, content, subject);
+}
+
+/**
+ * Returns the most common moves for a message in flight.
+ * @param {Player} player
+ * @param {Pending} message
+ */
+export function messageMoves(player, message) {
+  const which = scriptName(message);
+  const mayLie = message.has_write && player.run.challengeAt < 0;
   return [
     ...(mayLie ? [move(player, "Lie", `lie ${which} x=9`)] : []),
     move(player, "Deliver", `deliver ${which}`),
     move(player, "Drop", `drop ${which}`),
     move(player, "Duplicate", `duplicate ${which}`),
   ];
+}
+
+/** @param {Pending} message */
+const scriptName = ({ from, to, nth }) => `${from} ${to} nth=${nth}`;
+
+/**
+ * Shows what some messages say, with their moves.
+ * @param {Player} player
+ * @param {Pending[]} messages of one link
+ */
+export function openMessages(player, messages) {
+  const [{ from, to, number }] = messages;
+  const content = messages.slice(0, OPENED_MESSAGES).flatMap((message) => {
+    const moves = message.isHeld
+      ? [move(player, "End the delays", "release")]
+      : [...messageMoves(player, message), move(player, "Delay", `hold ${scriptName(message)}`)];
+    return [
+      make("h3", {}, message.isHeld ? `${message.label}, delayed` : message.label),
+      make("p", {}, message.text),
+      make("p", { class: "move" }, ...moves),
+    ];
+  });
+  const more = messages.length - OPENED_MESSAGES;
+  if (more > 0) content.push(make("p", {}, `This link has ${more} more.`));
+  openChoice(player, `Node ${from} to node ${to}`, content, `message-${number}`);
 }
 
 /**
@@ -58,8 +106,9 @@ export function openNodeMoves(player, id) {
   if (!node || !player.canMove) return;
   /** @type {(label: string, command: string) => HTMLElement} */
   const simple = (label, command) => move(player, label, `${command} ${id}`);
+  const subject = `ring-node-${id}`;
   if (node.role === "down") {
-    return offer(player, `Node ${id}`, { Process: [simple("Restart", "restart")] });
+    return offer(player, `Node ${id}`, { Process: [simple("Restart", "restart")] }, subject);
   }
   const isRaft = player.step.cluster.core === "Raft";
   offer(player, `Node ${id}`, {
@@ -75,7 +124,7 @@ export function openNodeMoves(player, id) {
       ...(node.is_writing ? [simple("Finish disk writes", "persist")] : []),
     ],
     [`Now: ${node.members}`]: node.role === "leader" ? memberControls(player, id) : [],
-  });
+  }, subject);
 }
 
 /**

@@ -26,6 +26,7 @@
 /**
  * @typedef {object} Step
  * @property {Frame} frame
+ * @property {Step | null} previous step of the same cluster
  * @property {ClusterView} cluster
  * @property {number} start step at which the cluster started
  * @property {NodeView[]} nodes
@@ -33,9 +34,22 @@
  * @property {(MessageView & {sentAt: number})[]} messages of the whole cluster, by number
  * @property {Violation[]} violations so far
  * @property {string[]} note the latest one
+ * @property {Record<string, number>} longestTimers so far, in milliseconds, by their names
  */
 
-const NEW_CLUSTER = { nodes: [], clients: [], violations: [], note: [] };
+const NEW_CLUSTER = { nodes: [], clients: [], violations: [], note: [], longestTimers: {} };
+
+/**
+ * @param {Step["longestTimers"]} before
+ * @param {Frame} frame
+ */
+function longestTimers(before, { nodes, millis }) {
+  const longest = { ...before };
+  for (const { timer } of nodes) {
+    if (timer) longest[timer[0]] = Math.max(longest[timer[0]] ?? 0, timer[1] - millis);
+  }
+  return longest;
+}
 
 export class Run {
   /** @param {RunData} data */
@@ -47,7 +61,7 @@ export class Run {
     /** @type {Step[]} */
     this.steps = [];
     for (const [at, frame] of data.frames.entries()) {
-      /** @type {Omit<Step, "frame">} */
+      /** @type {Omit<Step, "frame" | "previous">} */
       const before = frame.cluster
         ? { ...NEW_CLUSTER, cluster: frame.cluster, start: at, messages: [] }
         : this.steps[at - 1];
@@ -57,10 +71,12 @@ export class Run {
       this.steps.push({
         ...before,
         frame,
+        previous: frame.cluster ? null : this.steps[at - 1],
         nodes: [...unchanged, ...frame.nodes].sort((a, b) => a.id - b.id),
         clients: [...clients.values()],
         violations: [...before.violations, ...frame.violations],
         note: frame.note.length > 0 ? frame.note : before.note,
+        longestTimers: longestTimers(before.longestTimers, frame),
       });
     }
   }

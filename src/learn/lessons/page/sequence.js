@@ -1,83 +1,150 @@
 // @ts-check
-// The sequence diagram: one column per node, and one row for each of the latest steps.
+// The sequence diagram: one column per node, and one row for each of the latest events.
+//
+// A message is a level arrow in the step in which it arrives or is lost. Slanted arrows from the
+// step of sending would cross each other and the labels. A dotted tail shows that step instead, for
+// the messages of the current step.
 
 import { draw } from "./dom.js";
-import { element, fill } from "./elements.js";
+import { element, fill, sizeOf } from "./elements.js";
+import { lostMessages } from "./traffic.js";
 
 /** @import { Player } from "./player.js" */
-/** @typedef {[number, number]} Point */
+/** @import { MessageView, Step } from "./run.js" */
 
-const [WIDTH, MARGIN, ROW, ROWS] = [250, 30, 31, 11];
+/** @typedef {{text: string, message?: MessageView, isLost?: boolean}} Event */
+/** @typedef {Event & {at: number, step: Step}} Row */
 
-// A step with more deliveries shows only their number.
-const ARROWS_PER_STEP = 4;
+// In pixels: the column of step numbers, the row of node numbers, and each other row.
+const MARGIN = 30;
+const HEAD = 18;
+const ROW = 25;
 
-// Share of its way at which a message is drawn that has not arrived.
-const ON_THE_WAY = 0.8;
+// An upper bound, so that a label can be fitted without a layout.
+const LETTER_WIDTH = 7.6;
+
+// A step with more deliveries, or more losses, shows only their number.
+const ARROWS_PER_STEP = 3;
 
 /** @param {Player} player */
-export function drawSequence({ run, at, step }) {
-  const first = Math.max(step.start, at - ROWS + 1);
-  const ids = step.nodes.map(({ id }) => id);
+export function drawSequence(player) {
+  const { width, height } = sizeOf("sequence-box");
+  const rows = latestRows(player, Math.max(1, Math.floor((height - HEAD) / ROW)));
+  const ids = player.step.nodes.map(({ id }) => id);
+  const columnWidth = (width - MARGIN) / ids.length;
   /** @type {(id: number) => number} */
-  const x = (id) => MARGIN + ((WIDTH - MARGIN) * (ids.indexOf(id) + 0.5)) / ids.length;
-  /** @type {(row: number) => number} */
-  const y = (row) => ROW * (Math.max(row - first, -0.5) + 1.2);
-  /** @type {(number: number, row: number, share: number, kind: string) => SVGElement} */
-  const message = (number, row, share, kind) => {
-    const { from, to, sentAt, text } = step.messages[number];
-    const end = x(from) + (x(to) - x(from)) * share;
-    return arrow([x(from), y(sentAt)], [end, y(row)], kind, text);
-  };
-  const lanes = [draw("rect", { class: "now", y: y(at - 0.5), width: WIDTH, height: ROW })];
-  const arrows = step.frame.in_flight.map((it) => message(it, at + 0.8, ON_THE_WAY, "flying"));
-  const labels = ids.map((id) => label([x(id), 13], "latest", `${id}`));
-  for (let row = first; row <= at; row += 1) {
-    const [{ frame, nodes }, kind] = [run.steps[row], row === at ? "latest" : "past"];
-    labels.push(label([MARGIN / 2, y(row) + 4], "past", `${row}`));
-    lanes.push(...nodes.map(({ id, role }) => draw("line", {
-      class: "node", "data-role": role, x1: x(id), x2: x(id), y1: y(row), y2: y(row + 1),
+  const x = (id) => MARGIN + columnWidth * (ids.indexOf(id) + 0.5);
+  const lanes = [];
+  const arrows = [];
+  const labels = ids.map((id) => label(x(id), HEAD - 5, "latest", `${id}`));
+  for (const [index, { at, step, text, message, isLost }] of rows.entries()) {
+    const top = HEAD + index * ROW;
+    const isNow = at === player.at;
+    const kind = `${isNow ? "latest" : "past"}${isLost ? " lost" : ""}`;
+    if (isNow) lanes.push(draw("rect", { class: "now", y: top, width, height: ROW }));
+    lanes.push(...step.nodes.map(({ id, role }) => draw("line", {
+      class: "node", "data-role": role, x1: x(id), x2: x(id), y1: top, y2: top + ROW,
     })));
-    const { delivered, in_flight: inFlight, held, sent } = frame;
-    if (delivered.length > ARROWS_PER_STEP) {
-      labels.push(label([(WIDTH + MARGIN) / 2, y(row) + 4], kind, `${delivered.length} messages`));
+    if (rows[index - 1]?.at !== at) labels.push(label(MARGIN / 2, top + 17, "past", `${at}`));
+    if (!message || !ids.includes(message.to)) {
+      labels.push(fitted(width, (width + MARGIN) / 2, top + 17, `${kind} event`, text));
       continue;
     }
-    const before = row > step.start ? run.steps[row - 1].frame.in_flight : [];
-    const kept = new Set([...delivered, ...inFlight, ...held]);
-    const lost = [...before, ...sent.map(({ number }) => number)].filter((it) => !kept.has(it));
-    arrows.push(...lost.slice(-ids.length).map((it) => message(it, row + 0.3, ON_THE_WAY, "lost")));
-    arrows.push(...delivered.map((it) => message(it, row, 1, kind)));
-    for (const last of delivered.slice(-1)) {
-      const { to, label: name } = step.messages[last];
-      labels.push(label([Math.max(65, Math.min(x(to), WIDTH - 45)), y(row) + 13], kind, name));
-    }
+    const [start, y] = [x(message.from), top + ROW - 6];
+    const direction = Math.sign(x(message.to) - start);
+    // A lost message ends between two columns, where it cannot seem to have arrived.
+    const end = x(message.to) - (isLost ? (direction * columnWidth) / 3 : 0);
+    arrows.push(arrow(start, end, y, kind, message, isLost));
+    labels.push(fitted(width, (start + x(message.to)) / 2, y - 6, kind, text));
+    const { sentAt } = step.messages[message.number];
+    if (isNow && sentAt < at) arrows.push(tail(start, direction, rows, sentAt, y));
   }
-  element("sequence").setAttribute("viewBox", `0 0 ${WIDTH} ${ROW * (ROWS + 1.3)}`);
-  fill("sequence", [...lanes, ...arrows, ...labels]);
+  element("sequence").setAttribute("viewBox", `0 0 ${width} ${height}`);
+  fill("sequence", [...lanes, ...labels, ...arrows]);
 }
 
 /**
- * @param {Point} point
- * @param {string} kind
- * @param {string} text
+ * @param {Player} player
+ * @param {number} count
+ * @returns {Row[]}
  */
-function label([x, y], kind, text) {
-  return draw("text", { class: kind, x, y }, text);
+function latestRows({ run, at: last, step: { start } }, count) {
+  const rows = [];
+  for (let at = last; at >= start && rows.length < count; at -= 1) {
+    const step = run.steps[at];
+    rows.unshift(...events(step).map((event) => ({ ...event, at, step })));
+  }
+  return rows.slice(-count);
 }
 
 /**
- * @param {Point} start
- * @param {Point} end
- * @param {string} kind
- * @param {string} title
+ * @param {Step} step
+ * @returns {Event[]} at least one
  */
-function arrow([x1, y1], [x2, y2], kind, title) {
-  const degrees = (Math.atan2(y2 - y1, x2 - x1) * 180) / Math.PI;
-  const transform = `translate(${x2} ${y2}) rotate(${degrees})`;
-  const head = kind === "lost"
-    ? label([x2, y2 + 4], kind, "✕")
-    : draw("path", { d: "M0 0 -8 -3.5 -8 3.5Z", transform });
-  const line = draw("line", { x1, y1, x2, y2 });
-  return draw("g", { class: kind }, draw("title", {}, title), line, head);
+function events(step) {
+  const delivered = step.frame.delivered.map((number) => step.messages[number]);
+  const all = [...messageEvents(delivered, false), ...messageEvents(lostMessages(step), true)];
+  if (all.length > 0) return all;
+  // The options of a cluster mean nothing to a student.
+  const command = step.previous ? step.frame.command.replace(/^quietly /, "") : "start";
+  return [{ text: command }];
+}
+
+/**
+ * @param {MessageView[]} messages
+ * @param {boolean} isLost
+ * @returns {Event[]}
+ */
+function messageEvents(messages, isLost) {
+  if (messages.length > ARROWS_PER_STEP) {
+    return [{ text: `${messages.length} messages ${isLost ? "are lost" : "arrive"}`, isLost }];
+  }
+  return messages.map((message) => ({ text: message.label, message, isLost }));
+}
+
+/** @type {(x: number, y: number, kind: string, text: string) => SVGElement} */
+const label = (x, y, kind, text) => draw("text", { class: kind, x, y }, text);
+
+/**
+ * Returns a label that is shortened and shifted until it lies inside the diagram.
+ * @type {(width: number, x: number, y: number, kind: string, text: string) => SVGElement}
+ */
+function fitted(width, x, y, kind, text) {
+  const letters = Math.floor((width - MARGIN) / LETTER_WIDTH) - 4;
+  const short = text.length > letters ? `${text.slice(0, letters - 1)}…` : text;
+  const half = ((short.length + 2) * LETTER_WIDTH) / 2;
+  return label(Math.max(MARGIN + half, Math.min(x, width - half)), y, kind, short);
+}
+
+/**
+ * @param {number} start
+ * @param {number} end
+ * @param {number} y
+ * @param {string} kind
+ * @param {MessageView} message
+ * @param {boolean} isLost
+ */
+function arrow(start, end, y, kind, { text }, isLost = false) {
+  const transform = `translate(${end} ${y}) scale(${end < start ? -1 : 1} 1)`;
+  const head = isLost ? "M-4,-4L4,4M4,-4L-4,4" : "M-1,0L-9,-3.5V3.5z";
+  return draw("g", { class: kind },
+    draw("title", {}, text),
+    draw("line", { x1: start, x2: end, y1: y, y2: y }),
+    draw("path", { d: head, transform }));
+}
+
+/**
+ * Returns a line beside the sender's column, from the step of sending down to an arrow.
+ * @param {number} x of the column
+ * @param {number} direction of the arrow
+ * @param {Row[]} rows
+ * @param {number} sentAt
+ * @param {number} y of the arrow
+ */
+function tail(x, direction, rows, sentAt, y) {
+  const index = rows.findLastIndex(({ at }) => at === sentAt);
+  const top = index < 0 ? HEAD : HEAD + (index + 1) * ROW - 6;
+  const outside = x - 8 * direction;
+  const start = index < 0 ? `M${outside},${top}` : `M${x},${top}H${outside}`;
+  return draw("path", { class: "tail", d: `${start}V${y}H${x}` });
 }

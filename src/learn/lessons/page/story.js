@@ -24,7 +24,7 @@ export function drawStory(player) {
     make("li", { class: "broken" }, `${property} is broken: ${text}.`));
   fill("why", [...broken, ...frame.sentences.map(sentence)]);
   const listed = properties(player.step);
-  element("safety").hidden = listed.length === 0;
+  element("safety-panel").hidden = listed.length === 0;
   fill("properties", listed);
 }
 
