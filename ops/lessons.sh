@@ -28,7 +28,8 @@ need_wasm_target() {
 build_core() (
     need_wasm_target
     local options=(--locked --package kvraft-wasm --target "$wasm" --target-dir "$place")
-    cargo build "${options[@]}" --profile wasm
+    options+=(--profile wasm)
+    cargo build "${options[@]}"
     # `make lint` does not see the code that only this target has.
     [ "${TESTS:-}" = none ] || cargo clippy "${options[@]}" -- -D warnings
     PYTHONUTF8=1 python3 ops/notices.py kvraft-wasm "$wasm" >"$place/notices.txt"

@@ -21,9 +21,9 @@ const FILE = pathToFileURL(LESSONS).href;
 const BROWSERS = {
   Chromium: {
     executablePath: CHROMIUM,
-    args: process.getuid() === 0 ? ["--no-sandbox"] : [],
+    args: ["--window-size=1366,900", ...(process.getuid() === 0 ? ["--no-sandbox"] : [])],
   },
-  Firefox: { browser: "firefox", executablePath: FIREFOX },
+  Firefox: { browser: "firefox", executablePath: FIREFOX, args: ["--width=1366", "--height=900"] },
 };
 
 const TEACHERS_SCRIPT = `# Title: Mine </script><b>
@@ -61,7 +61,9 @@ test("the file has at most 2 MB", () => {
 for (const [browserName, options] of Object.entries(BROWSERS)) {
   describe(browserName, () => {
     let browser;
-    before(async () => (browser = await puppeteer.launch({ ...options, timeout: 120_000 })));
+    before(async () => {
+      browser = await puppeteer.launch({ ...options, defaultViewport: null, timeout: 120_000 });
+    });
     after(() => browser.close());
 
     test("every built-in script has the same frames as in a native build", async () => {

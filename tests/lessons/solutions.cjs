@@ -50,6 +50,8 @@ module.exports = {
       "write 3",
       "quietly deliver",
       "campaign 1",
+      ...each("deliver", "1 2", "2 1"),
+      "write 1",
       "quietly deliver",
       "quietly deliver",
     ],

@@ -2,7 +2,7 @@
 
 const assert = require("node:assert/strict");
 
-const TIMEOUT_MILLIS = 120_000;
+const TIMEOUT_MILLIS = 25_000;
 
 class Student {
   /** Opens an address in a new tab. */
@@ -13,7 +13,6 @@ class Student {
     student.errors = [];
     page.setDefaultTimeout(TIMEOUT_MILLIS);
     page.on("pageerror", (error) => student.errors.push(error));
-    await page.setViewport({ width: 1366, height: 768 });
     await page.goto(address);
     await student.loaded();
     return student;
@@ -36,7 +35,8 @@ class Student {
     const hasText = (selector, part) =>
       globalThis.document.querySelector(selector)?.textContent.includes(part);
     await this.page.waitForFunction(hasText, {}, selector, part).catch(async () => {
-      assert.fail(`${selector} lacks "${part}": ${await this.text("body")}`);
+      const visible = await this.page.$eval("body", (body) => body.innerText);
+      assert.fail(`${selector} lacks "${part}": ${visible}`);
     });
   }
 

@@ -18,7 +18,7 @@ fn verify_with_a_user(home: &Home, expected_version: &str) {
     assert_eq!(home.run_with(&words("user add root --timeout 60s"), b"secret\n").code, 0);
     home.ok(&words("auth enable --timeout 60s"));
     // etcd 3.4 has bugs in its watches that need no fault.
-    let verify = "verify --duration 2s --faults none --workload register,cas";
+    let verify = "verify --duration 2s --faults none --workloads register,cas";
     let run = home.run(&words(&format!("{verify} --user root:secret")));
     // On a busy machine, no write may be acknowledged in that time.
     assert!(matches!(run.code, 0 | 5), "{}{}", run.out, run.err);
