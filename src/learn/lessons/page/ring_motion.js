@@ -173,7 +173,11 @@ export class Motion {
       const circle = draw("circle", { class: "ripple", r: NODE_RADIUS });
       const element = placed(this.layout.nodes[Number(id)], { class: "passing" }, circle);
       this.layer.append(element);
-      const keyframes = [{ scale: 1, opacity: 0.8 }, { scale: 1.5, opacity: 0 }];
+      const keyframes = [
+        { scale: 1, opacity: 0 },
+        { opacity: 0.8, offset: 0.1 },
+        { scale: 1.5, opacity: 0 },
+      ];
       this.animate(element, keyframes, round).onfinish = () => element.remove();
     }
   }

@@ -4,18 +4,18 @@
 import { draw } from "./dom.js";
 import { element, reporting, sizeOf } from "./elements.js";
 import { openMessages, openNodeMoves } from "./moves.js";
-import { NODE_RADIUS, between, distance, groupBy, hasLink, layOut, messagePlaces }
+import { NODE_RADIUS, between, distance, groupBy, hasLink, layOut, messagePlaces, translation }
   from "./ring_layout.js";
 import { Motion } from "./ring_motion.js";
 import { clientTag, links, lossMark, ringMessage, ringNode, trail } from "./ring_parts.js";
-import { clientOf, linkName, lostMessages } from "./traffic.js";
+import { clientOf, lostMessages } from "./traffic.js";
 
 /** @import { Player } from "./player.js" */
 /** @import { Layout } from "./ring_layout.js" */
 /** @import { Point } from "./ring_shapes.js" */
 /** @import { MessageView, Step } from "./run.js" */
 
-const REDUCED_MOTION = matchMedia("(prefers-reduced-motion: reduce)");
+const REDUCED_MOTION = "(prefers-reduced-motion: reduce)";
 
 /** @type {{step: Step, at: number, viewBox: string} | undefined} */
 let shown;
@@ -29,7 +29,7 @@ export function drawRing(player) {
   const viewBox = `0 0 ${size.width} ${size.height}`;
   // A pause or a hint draws the same step again, which must not interrupt its motion.
   if (shown?.step === step && shown.viewBox === viewBox) return;
-  const isAnimated = isAdvance(player) && !REDUCED_MOTION.matches;
+  const isAnimated = isAdvance(player) && !matchMedia(REDUCED_MOTION).matches;
   shown = { step, at, viewBox };
 
   const layout = layOut(step, size);
@@ -99,8 +99,8 @@ function messages(player, layout, motion) {
 }
 
 /**
- * Returns a mark for each link that has lost a message. It stays until the next step, so a loss is
- * visible without motion too.
+ * Returns a mark for each place where messages were lost. It stays until the next step, so a loss
+ * is visible without motion too.
  * @param {Step} step
  * @param {Layout} layout
  * @param {Map<number, Point>} origins
@@ -108,8 +108,9 @@ function messages(player, layout, motion) {
  */
 function losses(step, layout, origins, motion) {
   const lost = lostMessages(step).filter((message) => hasLink(layout, message));
-  return groupBy(lost, linkName).map(([message]) => {
-    const place = placeOfLoss(step, message, layout, origins.get(message.number));
+  const places = lost.map((message) =>
+    ({ message, place: placeOfLoss(step, message, layout, origins.get(message.number)) }));
+  return groupBy(places, ({ place }) => translation(place)).map(([{ message, place }]) => {
     const mark = lossMark(place);
     motion?.lose(message, place, mark);
     return mark;

@@ -1,5 +1,5 @@
 // @ts-check
-// A run: the stepper's frames (src/learn/stepper/frame.rs), and the whole picture after each of them.
+// A run: the stepper's frames (src/learn/stepper/frame.rs), and the whole picture after each.
 
 /**
  * @typedef {{id: number, role: string, term: number, vote: number | null,

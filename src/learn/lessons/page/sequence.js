@@ -42,8 +42,9 @@ export function drawSequence(player) {
     const isNow = at === player.at;
     const kind = `${isNow ? "latest" : "past"}${isLost ? " lost" : ""}`;
     if (isNow) lanes.push(draw("rect", { class: "now", y: top, width, height: ROW }));
+    const lane = message ? "node" : "node behind-text";
     lanes.push(...step.nodes.map(({ id, role }) => draw("line", {
-      class: "node", "data-role": role, x1: x(id), x2: x(id), y1: top, y2: top + ROW,
+      class: lane, "data-role": role, x1: x(id), x2: x(id), y1: top, y2: top + ROW,
     })));
     if (rows[index - 1]?.at !== at) labels.push(label(MARGIN / 2, top + 17, "past", `${at}`));
     if (!message || !ids.includes(message.to)) {

@@ -21,7 +21,7 @@ export function drawStory(player) {
   fill("verdict", verdict(player).map((text) => make("p", {}, text)));
   fill("offers", offers(player));
   const broken = frame.violations.map(({ property, text }) =>
-    make("li", { class: "broken" }, `${property} is broken: ${text}.`));
+    make("li", { class: "broken" }, make("b", {}, `${property} is broken:`), ` ${text}.`));
   fill("why", [...broken, ...frame.sentences.map(sentence)]);
   const listed = properties(player.step);
   element("safety-panel").hidden = listed.length === 0;
