@@ -30,8 +30,7 @@ impl Lessons {
 
     pub fn open(&self) -> Browser {
         let mut page = Browser::open(&self.url, (1280, 720));
-        let size = json!({ "width": 1280, "height": 720, "deviceScaleFactor": 1, "mobile": false });
-        page.command("Emulation.setDeviceMetricsOverride", size);
+        resize(&mut page, (1280, 720));
         page.until("document.querySelector('main:not([hidden])')");
         page
     }
@@ -44,15 +43,32 @@ impl Drop for Lessons {
     }
 }
 
+pub fn resize(page: &mut Browser, (width, height): (u32, u32)) {
+    let size = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
+    page.command("Emulation.setDeviceMetricsOverride", size);
+    page.until(&format!("innerWidth === {width} && innerHeight === {height}"));
+}
+
+pub fn reduce_motion(page: &mut Browser) {
+    let still = json!({ "features": [{ "name": "prefers-reduced-motion", "value": "reduce" }] });
+    page.command("Emulation.setEmulatedMedia", still);
+    page.until("matchMedia('(prefers-reduced-motion: reduce)').matches");
+}
+
+/// Drags the slider to a step.
+pub fn seek(page: &mut Browser, step: u64) {
+    page.evaluate(&format!("slider.value = {step}; slider.dispatchEvent(new Event('input'))"));
+}
+
 pub fn press(page: &mut Browser, key: &str) {
     page.command("Input.dispatchKeyEvent", json!({ "type": "keyDown", "key": key }));
 }
 
-fn text(page: &mut Browser, id: &str) -> Value {
+pub fn text(page: &mut Browser, id: &str) -> Value {
     page.evaluate(&format!("document.getElementById('{id}').textContent"))
 }
 
-fn wait_for(page: &mut Browser, id: &str, part: &str) {
+pub fn wait_for(page: &mut Browser, id: &str, part: &str) {
     page.until(&format!("document.getElementById('{id}').textContent.includes({part:?})"));
 }
 

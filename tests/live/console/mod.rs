@@ -10,6 +10,8 @@ mod auth;
 mod controls;
 mod data;
 mod learn;
+mod learn_layout;
+mod learn_ring;
 mod open_browser;
 mod performance;
 mod pictures;

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 
 use crate::console::browser::Browser;
-use crate::console::learn::{Lessons, press};
+use crate::console::learn::{Lessons, resize, seek};
 use crate::console::slow_motion::slow_page;
 use crate::support::kvctl_home::Home;
 
@@ -73,6 +73,7 @@ fn picture_of_slow_motion() {
 fn picture_of_a_lesson() {
     let lessons = Lessons::start(&["figure-8"]);
     let mut page = lessons.open();
-    (0..22).for_each(|_| press(&mut page, "ArrowRight"));
+    resize(&mut page, (1366, 768));
+    seek(&mut page, 22);
     screenshot(&mut page, "learn-light", "light");
 }
