@@ -71,10 +71,10 @@ for (const [browserName, options] of Object.entries(BROWSERS)) {
       const runs = await nativeRuns();
       assert.ok(runs.size > 90);
       assert.match(runs.get("museum_step_down_clears_vote"), /fails its check/);
-      // A test cannot import the page's modules in Firefox, but a script of the page can.
+      // The import map applies only to scripts of the page.
       const content = `import { post } from "backend.js"; globalThis.post = post;`;
       await student.page.addScriptTag({ type: "module", content });
-      await student.page.waitForFunction(() => globalThis.post);
+      await student.until("no module", () => "post" in globalThis);
       const run = async (name) => (await globalThis.post("lesson", name)).text();
       for (const [name, native] of runs) {
         assert.deepEqual(JSON.parse(await student.page.evaluate(run, name)), JSON.parse(native));
@@ -121,15 +121,15 @@ for (const [browserName, options] of Object.entries(BROWSERS)) {
       const teacher = await Student.open(browser, FILE);
       await teacher.edit(TEACHERS_SCRIPT);
       await teacher.click("#share");
-      await teacher.page.waitForSelector("#link:not([hidden])");
-      const shared = await teacher.page.$eval("#link", (field) => field.value);
+      const linkText = () => globalThis.document.getElementById("link").value;
+      const shared = await teacher.until("no link", linkText);
       // The browsers have no common way to choose the place of a download.
       await teacher.page.evaluate(() => {
         URL.createObjectURL = (blob) => blob.text().then((text) => (globalThis.saved = text));
         globalThis.HTMLAnchorElement.prototype.click = () => {};
       });
       await teacher.click("#export");
-      const html = await (await teacher.page.waitForFunction(() => globalThis.saved)).jsonValue();
+      const html = await teacher.until("no file", () => globalThis.saved);
       await teacher.close();
       const directory = fs.mkdtempSync(path.join(os.tmpdir(), "kvraft-lessons-"));
       context.after(() => fs.rmSync(directory, { recursive: true }));

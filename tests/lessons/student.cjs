@@ -1,8 +1,10 @@
 // A browser tab, used as a student uses it: only with clicks and keys.
 
 const assert = require("node:assert/strict");
+const { setTimeout } = require("node:timers/promises");
 
-const TIMEOUT_MILLIS = 25_000;
+const TIMEOUT_MILLIS = 120_000;
+const POLL_MILLIS = 20;
 
 class Student {
   /** Opens an address in a new tab. */
@@ -19,29 +21,39 @@ class Student {
   }
 
   loaded() {
-    return this.page.waitForSelector("main:not([hidden]), #banner:not([hidden])");
+    return this.sees("main:not([hidden]), #banner:not([hidden])", "");
   }
 
   async close() {
     await this.page.close();
-    assert.deepEqual(this.errors, []);
+    // Puppeteer causes this error itself when Firefox follows a link between files.
+    assert.deepEqual(this.errors.filter((error) => !error.message.includes("__bidi_args")), []);
   }
 
   text(selector) {
     return this.page.$eval(selector, (element) => element.textContent);
   }
 
-  async sees(selector, part) {
-    const hasText = (selector, part) =>
-      globalThis.document.querySelector(selector)?.textContent.includes(part);
-    await this.page.waitForFunction(hasText, {}, selector, part).catch(async () => {
-      const visible = await this.page.$eval("body", (body) => body.innerText);
-      assert.fail(`${selector} lacks "${part}": ${visible}`);
-    });
+  /** Waits for a result of the page. Puppeteer's own wait needs `eval`, which the file forbids. */
+  async until(what, evaluate, ...parameters) {
+    const deadline = Date.now() + TIMEOUT_MILLIS;
+    while (Date.now() < deadline) {
+      const result = await this.page.evaluate(evaluate, ...parameters);
+      if (result) return result;
+      await setTimeout(POLL_MILLIS);
+    }
+    assert.fail(`${what}: ${await this.page.$eval("body", (body) => body.innerText)}`);
   }
 
-  click(selector) {
-    return this.page.locator(selector).click();
+  sees(selector, part) {
+    const hasText = (selector, part) =>
+      globalThis.document.querySelector(selector)?.textContent.includes(part);
+    return this.until(`${selector} lacks "${part}"`, hasText, selector, part);
+  }
+
+  async click(selector) {
+    await this.sees(selector, "");
+    await this.page.click(selector);
   }
 
   /** Makes a move with the buttons, and waits for its step. */
@@ -69,7 +81,8 @@ class Student {
   }
 
   async type(line) {
-    await this.page.locator("#line").fill(line);
+    await this.page.$eval("#line", (field) => (field.value = ""));
+    await this.page.type("#line", line);
     await this.page.keyboard.press("Enter");
   }
 

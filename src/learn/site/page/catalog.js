@@ -33,6 +33,11 @@ function card({ name, title, question }, position) {
   return make("li", {}, make("a", { class: "panel", href }, heading, question));
 }
 
+/** A script from the editor is not the lesson of the address, so no lesson follows it. */
+export function leaveCourse() {
+  course = [];
+}
+
 /** @returns {HTMLElement[]} a link to the lesson after this one, if there is one */
 export function nextLesson() {
   const next = course.filter((_, at) => course[at - 1]?.name === chosenLesson());

@@ -2,7 +2,7 @@
 // The page of `kvctl learn`: loads a run, and connects the controls and the keys to its player.
 
 import { exported, isPlayableFile, post, runScript } from "./backend.js";
-import { chosenLesson, loadCatalog } from "./catalog.js";
+import { chosenLesson, leaveCourse, loadCatalog } from "./catalog.js";
 import { drawCluster } from "./cluster.js";
 import { startDialogs } from "./dialogs.js";
 import { make } from "./dom.js";
@@ -130,16 +130,16 @@ async function load() {
   await loadCatalog();
   const saved = savedMoves.load();
   const own = await savedMoves.savedLesson(saved);
-  isFromEditor = own !== null;
   const data = own ?? (await requestedRun());
   element("catalog").hidden = data !== null;
-  if (data) await open(data);
+  if (data) await (own ? openFromEditor(own) : open(data));
   if (player && saved) await savedMoves.restore(player, saved);
 }
 
 /** @param {RunData} data */
 function openFromEditor(data) {
   isFromEditor = true;
+  leaveCourse();
   return open(data);
 }
 
