@@ -14,6 +14,10 @@
 
 const FAILED = "the interpreter failed; please report this script";
 
+// A script within all limits can still give an answer that would block the page for seconds.
+const MAX_ANSWER_BYTES = 32_000_000;
+const TOO_LARGE = "this run is too large to show; `quietly` makes one step of several";
+
 /** @type {WebAssembly.Module | undefined} */
 let compiled;
 /** @type {Core | undefined} */
@@ -43,7 +47,13 @@ function call(module, request) {
   const address = core.reserve(request.length) >>> 0;
   new Uint8Array(core.memory.buffer).set(request, address);
   const isAnswered = core.call() !== 0;
-  const bytes = new Uint8Array(core.memory.buffer, core.answer_address() >>> 0, core.answer_length());
+  const length = core.answer_length();
+  if (length > MAX_ANSWER_BYTES) {
+    // The memory of an instance never shrinks.
+    core = undefined;
+    return { refused: TOO_LARGE };
+  }
+  const bytes = new Uint8Array(core.memory.buffer, core.answer_address() >>> 0, length);
   const text = new TextDecoder().decode(bytes);
   return isAnswered ? { answer: text } : { refused: text };
 }

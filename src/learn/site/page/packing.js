@@ -19,7 +19,8 @@ export async function pack(text) {
 export async function unpack(packed, limit = Infinity) {
   const characters = atob(packed.replaceAll("-", "+").replaceAll("_", "/"));
   const bytes = new Uint8Array(characters.length).map((_, at) => characters.charCodeAt(at));
-  const reader = new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip")).getReader();
+  const stream = new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip"));
+  const reader = stream.getReader();
   const parts = [];
   for (let size = 0; size <= limit; ) {
     const { value } = await reader.read();
