@@ -135,6 +135,20 @@ impl Facts<'_> {
         self.sender == Some(*node)
     }
 
+    /// Returns true if the node has sent such a message, or if the message may wait for the disk.
+    fn has_sent(&self, to: NodeId, is_wanted: impl Fn(&Message) -> bool) -> bool {
+        let mut sent = self.made.after.network.sent.iter();
+        sent.any(|it| (it.from, it.to) == (self.new.id, to) && is_wanted(&it.message))
+            || self.made.after.is_writing(self.new.id)
+    }
+
+    fn append_result(&self) -> Option<AppendResult> {
+        match self.message {
+            Some(Message::AppendEntriesReply { result, .. }) => Some(*result),
+            _ => None,
+        }
+    }
+
     fn leads(&self) -> bool {
         self.old.role == Role::Leader || self.new.role == Role::Leader
     }
@@ -228,7 +242,12 @@ impl Facts<'_> {
                     && self.is_sound(tally, agrees)
                     && tally.is_majority == (new.role != old.role)
             }
-            Election::IgnoresLateAnswer { from, .. } => self.is_from(from) && new.role == old.role,
+            Election::IgnoresLateAnswer { from, ballot } => {
+                let is_pre_vote = matches!(self.message, Some(Message::PreVoteReply { .. }));
+                self.is_from(from)
+                    && new.role == old.role
+                    && is_pre_vote == (*ballot == Ballot::PreVote)
+            }
             Election::GivesUp { leader } => self.is_from(leader) && new.leader == Some(*leader),
             Election::LosesQuorum => old.role == Role::Leader && new.role != Role::Leader,
             Election::Leaves => self.leads() && !self.is_voter() && new.role == Role::Learner,
@@ -270,8 +289,11 @@ impl Facts<'_> {
             |status: &Status, id| status.peers.get(id).map(|it| (it.match_index, it.next_index));
         match reason {
             Replication::Heartbeats { to } => self.leads() && self.are_members(to),
-            Replication::AnswersHeartbeat { leader, .. } => {
-                self.is_from(leader) && sent.is_empty() && log.entries == old_log.entries
+            Replication::AnswersHeartbeat { leader, restarts_timer } => {
+                self.is_from(leader)
+                    && sent.is_empty()
+                    && log.entries == old_log.entries
+                    && *restarts_timer == (self.new.role == Role::Follower)
             }
             Replication::Accepts { index, content: text } => {
                 self.leads() && log.get(*index).is_some_and(|entry| content(entry) == *text)
@@ -309,16 +331,22 @@ impl Facts<'_> {
                 self.confirmed_by(*follower) >= *index
                     && peer(&self.old, follower).is_some_and(|(matched, _)| matched < *index)
             }
-            Replication::LearnsNothingNew { follower, .. } => {
+            Replication::LearnsNothingNew { follower, is_refusal } => {
+                let is_match = matches!(self.append_result(), Some(AppendResult::Matched(_)));
                 let matched = |status| peer(status, follower).map(|(matched, _)| matched);
-                self.is_from(follower) && matched(&self.new) <= matched(&self.old)
+                self.is_from(follower)
+                    && matched(&self.new) <= matched(&self.old)
+                    && *is_refusal != is_match
             }
             Replication::MovesBack { follower, from, to } => {
                 let next = |status| peer(status, follower).map(|(_, next)| next);
                 (next(&self.old), next(&self.new)) == (Some(*from), Some(*to)) && to < from
             }
-            Replication::NeedsSnapshot { follower, .. } => {
-                self.is_from(follower) && log.start.0.0 > 0
+            Replication::NeedsSnapshot { follower, rejected: index } => {
+                let Some(AppendResult::Conflict { rejected, .. }) = self.append_result() else {
+                    return false;
+                };
+                self.is_from(follower) && log.start.0.0 > 0 && rejected == *index
             }
             Replication::DoesNotLead { sender } => {
                 self.is_from(sender) && !self.old.peers.contains_key(sender)
@@ -377,7 +405,11 @@ impl Facts<'_> {
                 new.leader == Some(*leader)
             }
             Read::IsAsked { follower } => self.is_from(follower) && self.leads(),
-            Read::Tells { index, .. } => self.leads() && *index <= new.commit_index,
+            Read::Tells { index, follower } => {
+                let tells =
+                    |it: &Message| matches!(it, Message::ReadIndexReply { at, .. } if at == index);
+                self.leads() && *index <= new.commit_index && self.has_sent(*follower, tells)
+            }
             Read::IgnoresAnswer { from } => self.is_from(from),
             Read::Confirmed { by: Confirmation::Leader(leader), index } => {
                 let Some(Message::ReadIndexReply { at, .. }) = self.message else { return false };
@@ -412,7 +444,14 @@ impl Facts<'_> {
                     if (snapshot_index, sent) == (index, offset)
             ),
             Snapshot::Installs { index } => new.snapshot_index == *index,
-            Snapshot::LearnsProgress { follower, .. } => self.is_from(follower) && self.leads(),
+            Snapshot::LearnsProgress { follower, bytes } => {
+                let Some(Message::InstallSnapshotReply { result, .. }) = self.message else {
+                    return false;
+                };
+                self.is_from(follower)
+                    && self.leads()
+                    && *result == SnapshotResult::Received { bytes: *bytes }
+            }
             Snapshot::LearnsInstalled { follower, index } => self.confirmed_by(*follower) >= *index,
         }
     }
@@ -423,8 +462,9 @@ impl Facts<'_> {
             Other::NewerTerm { term, was_leader } => {
                 old.term < *term && *term <= new.term && *was_leader == (old.role == Role::Leader)
             }
-            Other::OlderTerm { sender, theirs, own, .. } => {
+            Other::OlderTerm { sender, theirs, own, replies } => {
                 self.is_from(sender)
+                    && (!replies || self.has_sent(*sender, |_| true))
                     && (Some(*theirs), *own) == (self.message.map(Message::term), old.term)
                     && theirs < own
             }
