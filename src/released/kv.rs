@@ -54,12 +54,7 @@ pub mod snapshot {
     };
 }
 
-pub mod store {
-    pub use kvraft_kv::store::{
-        KeyVersion as Item, KeyVersion, Lease, LeaseKeys, Leases, Position, RevisionLog as History,
-        RevisionLog, SWEEP_PER_ENTRY, Store, StoredChange as KeptChange, StoredChange,
-    };
-}
+pub mod store;
 
 pub mod version {
     pub use kvraft_kv::version::{

@@ -5,6 +5,7 @@ mod fuzz;
 mod layering;
 mod paper;
 mod raft;
+mod released_store;
 mod replica;
 mod scenario_sim;
 mod sim;

@@ -5,11 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::cluster_info::ClusterInfo;
-use super::store::{RevisionLog, Store};
-use super::{
-    AlarmUpdate, CancelCheck, Command, DecodeError, OperationResult, Refusal, StateMachine,
-    Transaction, TransactionResult,
-};
+use super::{AlarmUpdate, Command, DecodeError, OperationResult, Refusal, StateMachine};
 use kvraft_types::NodeId;
 
 #[doc(hidden)]
@@ -22,26 +18,6 @@ impl ClusterInfo {
     #[deprecated(note = "renamed to `set_members`")]
     pub fn know(&mut self, members: &BTreeSet<NodeId>, voters: &BTreeSet<NodeId>) {
         self.set_members(members, voters)
-    }
-}
-
-#[doc(hidden)]
-impl RevisionLog {
-    #[deprecated(note = "renamed to `has_garbage`")]
-    pub fn has_rubbish(&self) -> bool {
-        self.has_garbage()
-    }
-}
-
-#[doc(hidden)]
-impl Store {
-    #[deprecated(note = "renamed to `transact_read_only`")]
-    pub fn look(
-        &self,
-        transaction: &Transaction,
-        patience: CancelCheck<'_>,
-    ) -> Result<TransactionResult, Refusal> {
-        self.transact_read_only(transaction, patience)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use bytes::BufMut;
 
+use crate::key_value_ref::KeyValueRef;
 use crate::{KeyValue, Member, ResponseOp, TransactionResult};
 use kvraft_types::NodeId;
 
@@ -18,15 +19,15 @@ pub const PUT_RESPONSE: u8 = 2;
 pub const DELETE_RESPONSE: u8 = 3;
 pub const TRANSACTION_RESPONSE: u8 = 4;
 
-pub fn put_item(body: &mut Vec<u8>, item: &KeyValue, format: u16) {
+pub(crate) fn put_item(body: &mut Vec<u8>, item: KeyValueRef<'_>, format: u16) {
     body.put_u64_le(item.create_revision.0);
     body.put_u64_le(item.mod_revision.0);
     body.put_u64_le(item.version);
     if format > FORMAT_WITHOUT_HISTORY {
         body.put_u64_le(item.lease.0);
     }
-    put_string(body, &item.key);
-    put_string(body, &item.value);
+    put_string(body, item.key);
+    put_string(body, item.value);
 }
 
 pub(crate) fn put_string(body: &mut Vec<u8>, bytes: &[u8]) {
@@ -81,5 +82,5 @@ pub(crate) fn put_transaction(body: &mut Vec<u8>, result: &TransactionResult) {
 
 fn put_items(body: &mut Vec<u8>, items: &[KeyValue]) {
     body.put_u32_le(items.len() as u32);
-    items.iter().for_each(|item| put_item(body, item, FORMAT_WITH_HISTORY));
+    items.iter().for_each(|item| put_item(body, item.into(), FORMAT_WITH_HISTORY));
 }

@@ -29,6 +29,7 @@
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::encoding::{encode_result, put_member};
+use super::key_value_ref::KeyValueRef;
 use super::{Alarm, KeyValue, Member, OperationResult, Outcome, SessionId};
 use kvraft_types::{LeaseId, LogIndex, NodeId, Revision};
 
@@ -76,8 +77,12 @@ enum Tag {
 /// Hashes a version of a key. Without a lease there is no word for one, because programs that do
 /// not know leases hash keys this way and must agree with those that do.
 pub fn of_item(item: &KeyValue) -> u128 {
-    let [key_high, key_low] = halves(xxh3_128(&item.key));
-    let [value_high, value_low] = halves(xxh3_128(&item.value));
+    of_item_ref(item.into())
+}
+
+pub(crate) fn of_item_ref(item: KeyValueRef<'_>) -> u128 {
+    let [key_high, key_low] = halves(xxh3_128(item.key));
+    let [value_high, value_low] = halves(xxh3_128(item.value));
     let words = [key_high, key_low, value_high, value_low];
     let numbers = [item.create_revision.0, item.mod_revision.0, item.version];
     let ([a, b, c, d], [e, f, g]) = (words, numbers);

@@ -50,6 +50,7 @@ mod duplicates;
 mod encoding;
 pub mod hash;
 pub mod import;
+mod key_value_ref;
 pub mod limits;
 mod pending_deletions;
 mod prefix;

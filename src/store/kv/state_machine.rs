@@ -323,8 +323,8 @@ impl StateMachine {
     ) -> Result<(u128, Option<Bytes>), Refusal> {
         let mut digest = hash::Digest::default();
         let mut items = self.store.items_at(revision, start)?;
-        items.by_ref().take(limit).for_each(|item| digest.add(hash::of_item(&item.kv)));
-        Ok((digest.value(), items.next().map(|item| item.kv.key.clone())))
+        items.by_ref().take(limit).for_each(|item| digest.add(hash::of_item_ref(item.fields())));
+        Ok((digest.value(), items.next().map(|item| Bytes::copy_from_slice(item.key()))))
     }
 
     fn sum(&self, parts: [hash::Digest; 4]) -> u128 {

@@ -9,8 +9,6 @@
 mod recent_versions;
 mod records;
 
-use std::sync::Arc;
-
 use bytes::{Buf, TryGetError};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -31,7 +29,7 @@ use super::version::FIRST_VERSION;
 use kvraft_known_bugs::AccessBug;
 use kvraft_types::{LeaseId, LogIndex, NodeId, Revision};
 use recent_versions::RecentVersions;
-use records::{alarm, boolean, change, item, member, outcome};
+use records::{alarm, boolean, change, item_ref, member, outcome};
 
 /// Maximum bytes of a part that came in pieces: it holds a single record, at most the largest
 /// result.
@@ -303,9 +301,9 @@ impl Restore {
         Ok(())
     }
 
-    fn take_version(&mut self, rest: &mut &[u8]) -> Result<Arc<KeyVersion>, PartError> {
-        let version = self.old.share(item(rest, self.format)?);
-        let is_recent = |history: &RevisionLog| history.compacted() <= version.kv.mod_revision;
+    fn take_version(&mut self, rest: &mut &[u8]) -> Result<KeyVersion, PartError> {
+        let version = self.old.share(item_ref(rest, self.format)?);
+        let is_recent = |history: &RevisionLog| history.compacted() <= version.mod_revision();
         if !version.is_tombstone() && self.machine.store.history().is_some_and(is_recent) {
             self.recent.add(&version);
         }

@@ -11,6 +11,7 @@ use super::PartError;
 use crate::encoding::{
     DELETE_RESPONSE, FORMAT_WITHOUT_HISTORY, PUT_RESPONSE, RANGE_RESPONSE, TRANSACTION_RESPONSE,
 };
+use crate::key_value_ref::KeyValueRef;
 use crate::limits::{
     MAX_NAME_BYTES, MAX_REQUEST_BYTES, MAX_TRANSACTION_DEPTH, MAX_URL_BYTES, MAX_URLS,
 };
@@ -26,9 +27,13 @@ use crate::{
 };
 use kvraft_types::{LeaseId, NodeId, Revision};
 
-pub fn item(rest: &mut &[u8], format: u16) -> Result<KeyValue, PartError> {
+fn item(rest: &mut &[u8], format: u16) -> Result<KeyValue, PartError> {
+    item_ref(rest, format).map(KeyValueRef::to_key_value)
+}
+
+pub fn item_ref<'a>(rest: &mut &'a [u8], format: u16) -> Result<KeyValueRef<'a>, PartError> {
     let has_lease = format > FORMAT_WITHOUT_HISTORY;
-    Ok(KeyValue {
+    Ok(KeyValueRef {
         create_revision: Revision(rest.try_get_u64_le()?),
         mod_revision: Revision(rest.try_get_u64_le()?),
         version: rest.try_get_u64_le()?,
@@ -38,14 +43,14 @@ pub fn item(rest: &mut &[u8], format: u16) -> Result<KeyValue, PartError> {
     })
 }
 
-fn string(rest: &mut &[u8]) -> Result<Bytes, PartError> {
+fn string<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], PartError> {
     let length = rest.try_get_u32_le()? as usize;
     if length > MAX_REQUEST_BYTES {
         return Err("a string exceeds the request size limit".into());
     }
     let (string, after) = rest.split_at_checked(length).ok_or("it is truncated")?;
     *rest = after;
-    Ok(Bytes::copy_from_slice(string))
+    Ok(string)
 }
 
 /// Decodes a change: its revision, its number within the revision, and its content.
@@ -53,8 +58,8 @@ pub fn change(rest: &mut &[u8], format: u16) -> Result<((Revision, u32), StoredC
     let kind = rest.try_get_u8()?;
     let at = (Revision(rest.try_get_u64_le()?), rest.try_get_u32_le()?);
     let change = match kind {
-        DELETION => StoredChange::Deleted(string(rest)?),
-        KNOWN => StoredChange::Known(string(rest)?),
+        DELETION => StoredChange::Deleted(Bytes::copy_from_slice(string(rest)?)),
+        KNOWN => StoredChange::Known(Bytes::copy_from_slice(string(rest)?)),
         TRANSIENT => StoredChange::Passing(item(rest, format)?),
         _ => return Err("it holds a change of an unknown kind".into()),
     };
@@ -121,7 +126,7 @@ pub fn member(rest: &mut &[u8]) -> Result<(NodeId, Member), PartError> {
 
 fn text(rest: &mut &[u8], limit: usize) -> Result<String, PartError> {
     let bytes = string(rest)?;
-    let text = std::str::from_utf8(&bytes).map_err(|_| "a string is not valid UTF-8")?;
+    let text = std::str::from_utf8(bytes).map_err(|_| "a string is not valid UTF-8")?;
     if text.len() > limit {
         return Err("a string is too long".into());
     }

@@ -75,9 +75,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::auth::AuthStore;
 use super::encoding::{FORMAT_WITH_HISTORY, FORMAT_WITHOUT_HISTORY, put_item, put_member};
-use super::store::{Position, RevisionLog};
+use super::store::{KeyVersion, Position, RevisionLog};
 use super::version::{AUTH_VERSION, CLUSTER_INFO_VERSION, HISTORY_VERSION};
-use super::{KeyValue, SessionId, StateMachine};
+use super::{SessionId, StateMachine};
 use kvraft_types::{LeaseId, LogIndex, Revision};
 use records::{
     LEASE_BYTES, MEMBER, MIN_RESULT_BYTES, RAISED, SESSION, SESSION_BYTES, change_bytes,
@@ -320,7 +320,7 @@ impl MachineSnapshot {
     fn keys(&mut self, after: Option<Bytes>) -> Option<Bytes> {
         let mut body = empty_part();
         let keys = self.machine.store.after(after.as_deref());
-        let last = self.fill(&mut body, keys).map(|item| item.key.clone());
+        let last = self.fill(&mut body, keys).map(|item| Bytes::copy_from_slice(item.key()));
         self.next = match last {
             Some(_) => SnapshotCursor::Keys(last),
             None if self.format() > FORMAT_WITHOUT_HISTORY => SnapshotCursor::OldVersions(None),
@@ -341,11 +341,11 @@ impl MachineSnapshot {
                 }
                 continue;
             };
-            if last.is_some() && body.len() + item_bytes(&item.kv, format) > self.part_bytes {
+            if last.is_some() && body.len() + item_bytes(item, format) > self.part_bytes {
                 break;
             }
-            put_item(&mut body, &item.kv, format);
-            last = Some((key, item.kv.mod_revision));
+            put_item(&mut body, item.fields(), format);
+            last = Some((key, item.mod_revision()));
         }
         let last = last.map(|(key, revision)| (Bytes::copy_from_slice(key), revision));
         let is_done = last.is_none();
@@ -358,14 +358,14 @@ impl MachineSnapshot {
     fn fill<'a>(
         &self,
         body: &mut Vec<u8>,
-        items: impl Iterator<Item = &'a KeyValue>,
-    ) -> Option<&'a KeyValue> {
+        items: impl Iterator<Item = &'a KeyVersion>,
+    ) -> Option<&'a KeyVersion> {
         let (mut last, format) = (None, self.format());
         for item in items {
             if last.is_some() && body.len() + item_bytes(item, format) > self.part_bytes {
                 break;
             }
-            put_item(body, item, format);
+            put_item(body, item.fields(), format);
             last = Some(item);
         }
         last

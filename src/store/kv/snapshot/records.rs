@@ -10,7 +10,7 @@ use crate::encoding::{
 };
 use crate::session::SessionOwner;
 use crate::store::{KeyVersion, Position};
-use crate::{Alarm, KeyValue, OperationResult, Outcome};
+use crate::{Alarm, OperationResult, Outcome};
 
 /// Kinds of records among sessions.
 pub const SESSION: u8 = 1;
@@ -53,14 +53,14 @@ pub const LEASE_BYTES: usize = 3 * 8;
 pub const MIN_RESULT_BYTES: usize = 1 + 8 + 8 + 1 + 1;
 
 /// Returns the bytes of a key.
-pub fn item_bytes(item: &KeyValue, format: u16) -> usize {
+pub fn item_bytes(item: &KeyVersion, format: u16) -> usize {
     let numbers = if format > FORMAT_WITHOUT_HISTORY { 4 } else { 3 };
-    numbers * 8 + 2 * 4 + item.key.len() + item.value.len()
+    numbers * 8 + 2 * 4 + item.bytes() as usize
 }
 
 /// Returns the maximum bytes of a change.
 pub fn change_bytes(item: &KeyVersion) -> usize {
-    1 + 8 + 4 + item_bytes(&item.kv, FORMAT_WITH_HISTORY)
+    1 + 8 + 4 + item_bytes(item, FORMAT_WITH_HISTORY)
 }
 
 /// Writes a change. `is_known` is true if the version that it made is the current one or in the
@@ -75,8 +75,8 @@ pub fn put_change(body: &mut Vec<u8>, at: Position, item: &KeyVersion, is_known:
     body.put_u64_le(at.0.0);
     body.put_u32_le(at.1);
     match kind {
-        TRANSIENT => put_item(body, &item.kv, FORMAT_WITH_HISTORY),
-        _ => put_string(body, &item.kv.key),
+        TRANSIENT => put_item(body, item.fields(), FORMAT_WITH_HISTORY),
+        _ => put_string(body, item.key()),
     }
 }
 
@@ -91,7 +91,7 @@ pub fn put_result(body: &mut Vec<u8>, number: u64, outcome: &Outcome, format: u1
         OperationResult::Unchanged { found: None } => body.put_u8(NOT_FOUND),
         OperationResult::Unchanged { found: Some(found) } => {
             body.put_u8(FOUND);
-            put_item(body, found, format);
+            put_item(body, found.into(), format);
         }
         OperationResult::Transaction(result) => {
             body.put_u8(TRANSACTION);

@@ -64,9 +64,9 @@ impl Store {
         let keys = self.keys.range((Bound::Included(start), upper));
         let count = keys.len();
         if self.deletes_at_once(count) {
-            let keys: Vec<Bytes> = keys.map(|(_, it)| it.item.kv.key.clone()).collect();
-            for key in &keys {
-                self.delete(changes, key);
+            let items: Vec<KeyVersion> = keys.map(|(_, it)| it.item.clone()).collect();
+            for item in &items {
+                self.delete(changes, item.key());
             }
         } else {
             let taken = self.keys.take_range(start, end);
@@ -91,7 +91,7 @@ impl Store {
         };
         if self.deletes_at_once(keys.len()) {
             for (key, ()) in keys.iter() {
-                self.delete(changes, &Bytes::copy_from_slice(key.as_bytes()));
+                self.delete(changes, key.as_bytes());
             }
         } else {
             let taken = self.keys.take_all(&keys);
@@ -106,7 +106,7 @@ impl Store {
 
     /// True if a key is attached to a lease, regardless of the lease's own list.
     pub(super) fn is_attached(&self, key: &[u8], id: LeaseId) -> bool {
-        self.keys.get(key).is_some_and(|item| item.kv.lease == id)
+        self.keys.get(key).is_some_and(|item| item.lease() == id)
     }
 
     fn defer_deletion(&mut self, changes: &mut ChangeCounter, taken: Tree<LiveKey>) {
@@ -163,14 +163,14 @@ impl Store {
         let is_isolated = !keys.overlaps(&batch.keys);
         let to_tombstone = |(name, live): &(InlineKey, LiveKey)| {
             let LiveKey { item, .. } = live;
-            digest.remove(item.hash);
+            digest.remove(item.hash());
             *bytes -= item.bytes();
-            let lease = item.kv.lease;
+            let lease = item.lease();
             // The key may be attached to the same lease again.
-            if lease.0 != 0 && keys.get(&item.kv.key).is_none_or(|now| now.kv.lease != lease) {
-                leases.move_key(&item.kv.key, lease, LeaseId(0));
+            if lease.0 != 0 && keys.get(item.key()).is_none_or(|now| now.lease() != lease) {
+                leases.reattach(item.key(), lease, LeaseId(0));
             }
-            let deletion = KeyVersion::tombstone(item.kv.key.clone(), batch.revision);
+            let deletion = KeyVersion::tombstone(item.key(), batch.revision);
             history.finish_deletion(item, deletion.clone());
             if is_isolated {
                 return Some((name.clone(), live.clone().with_tombstone(deletion)));

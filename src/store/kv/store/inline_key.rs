@@ -23,15 +23,15 @@ enum Repr {
     Heap(Bytes),
 }
 
-impl From<&Bytes> for InlineKey {
-    fn from(key: &Bytes) -> InlineKey {
+impl From<&[u8]> for InlineKey {
+    fn from(key: &[u8]) -> InlineKey {
         let mut bytes = [0; INLINE_CAPACITY];
         match bytes.get_mut(..key.len()) {
             Some(prefix) => {
                 prefix.copy_from_slice(key);
                 InlineKey(Repr::Inline { length: key.len() as u8, bytes })
             }
-            None => InlineKey(Repr::Heap(key.clone())),
+            None => InlineKey(Repr::Heap(Bytes::copy_from_slice(key))),
         }
     }
 }
@@ -83,8 +83,7 @@ mod tests {
             one in prop::collection::vec(0..3_u8, 0..80),
             other in prop::collection::vec(0..3_u8, 0..80),
         ) {
-            let (one, other) = (Bytes::from(one), Bytes::from(other));
-            let (here, there) = (InlineKey::from(&one), InlineKey::from(&other));
+            let (here, there) = (InlineKey::from(&one[..]), InlineKey::from(&other[..]));
             prop_assert_eq!(here.as_bytes(), &one[..]);
             prop_assert_eq!(here.cmp(&there), one.cmp(&other));
             prop_assert_eq!(here == there, one == other);

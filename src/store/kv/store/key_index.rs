@@ -8,7 +8,6 @@
 
 use std::iter::Peekable;
 use std::ops::Bound;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -37,7 +36,7 @@ pub struct KeyIndex {
 /// Key that exists.
 #[derive(Clone, Debug)]
 pub struct LiveKey {
-    pub item: Arc<KeyVersion>,
+    pub item: KeyVersion,
     pub history: OldVersions,
 }
 
@@ -53,7 +52,7 @@ struct PendingDeletion {
 #[derive(Clone, Copy)]
 pub struct Versions<'a> {
     pub key: &'a [u8],
-    pub item: Option<&'a Arc<KeyVersion>>,
+    pub item: Option<&'a KeyVersion>,
     pub history: &'a OldVersions,
 }
 
@@ -71,10 +70,10 @@ pub type LiveKeys<'a> = tree::Iter<'a, LiveKey>;
 
 /// Result of setting a key.
 pub struct SetResult {
-    pub before: Option<Arc<KeyVersion>>,
-    pub current: Arc<KeyVersion>,
+    pub before: Option<KeyVersion>,
+    pub current: KeyVersion,
     /// Deletion at the same revision, which the put has cancelled.
-    pub undone: Option<Arc<KeyVersion>>,
+    pub undone: Option<KeyVersion>,
 }
 
 /// Some keys of the first unfinished deletion.
@@ -87,7 +86,7 @@ pub struct DeletionBatch {
 
 impl<'a> Versions<'a> {
     /// Returns the version at `revision`, if the key existed then and that is known.
-    pub fn at(self, revision: Revision) -> Option<&'a Arc<KeyVersion>> {
+    pub fn at(self, revision: Revision) -> Option<&'a KeyVersion> {
         version_at(self.item, self.history, revision)
     }
 
@@ -101,11 +100,11 @@ impl<'a> Versions<'a> {
 }
 
 fn version_at<'a>(
-    item: Option<&'a Arc<KeyVersion>>,
+    item: Option<&'a KeyVersion>,
     history: &'a OldVersions,
     revision: Revision,
-) -> Option<&'a Arc<KeyVersion>> {
-    let current = item.filter(|item| item.kv.mod_revision <= revision);
+) -> Option<&'a KeyVersion> {
+    let current = item.filter(|item| item.mod_revision() <= revision);
     current.or_else(|| history.at(revision)).filter(|item| !item.is_tombstone())
 }
 
@@ -120,13 +119,13 @@ impl KeyIndex {
         self.live.len()
     }
 
-    pub fn get(&self, key: &[u8]) -> Option<&Arc<KeyVersion>> {
+    pub fn get(&self, key: &[u8]) -> Option<&KeyVersion> {
         self.live.get(key).map(|live| &live.item)
     }
 
     /// Returns the last existing key.
-    pub fn last(&self) -> Option<&Bytes> {
-        self.live.last().map(|(_, live)| &live.item.kv.key)
+    pub fn last(&self) -> Option<&[u8]> {
+        self.live.last().map(|(_, live)| live.item.key())
     }
 
     /// Returns the existing keys of a range.
@@ -168,7 +167,7 @@ impl KeyIndex {
     }
 
     /// Returns the version of one key at `revision`, if it existed then and that is known.
-    pub fn at(&self, key: &[u8], revision: Revision) -> Option<&Arc<KeyVersion>> {
+    pub fn at(&self, key: &[u8], revision: Revision) -> Option<&KeyVersion> {
         let mut deleted = self.pending.iter().filter(|it| revision < it.revision);
         let live = deleted.find_map(|it| it.keys.get(key)).or_else(|| self.live.get(key));
         match live {
@@ -184,12 +183,12 @@ impl KeyIndex {
         &mut self,
         key: Bytes,
         has_history: bool,
-        make: impl FnOnce(Bytes, Option<&KeyVersion>) -> Arc<KeyVersion>,
+        make: impl FnOnce(Bytes, Option<&KeyVersion>) -> KeyVersion,
     ) -> SetResult {
         if let Some(LiveKey { item, history }) = self.live.get_mut(&key) {
             let now = make(key, Some(item));
             let before = std::mem::replace(item, now.clone());
-            if has_history && before.kv.mod_revision < now.kv.mod_revision {
+            if has_history && before.mod_revision() < now.mod_revision() {
                 history.push(before.clone());
             }
             return SetResult { before: Some(before), current: now, undone: None };
@@ -198,9 +197,9 @@ impl KeyIndex {
         let has_tombstone = self.tombstoned.contains(&key);
         let history = if has_tombstone { self.tombstoned.remove(&key) } else { None };
         let mut history = history.map(|(_, history)| history).unwrap_or_default();
-        let name = InlineKey::from(&key);
+        let name = InlineKey::from(&key[..]);
         let now = make(key, None);
-        let undone = history.remove_tombstone(now.kv.mod_revision);
+        let undone = history.remove_tombstone(now.mod_revision());
         self.live.insert(name, LiveKey { item: now.clone(), history });
         SetResult { before: None, current: now, undone }
     }
@@ -252,7 +251,7 @@ impl KeyIndex {
     }
 
     /// Stores the history of a key that this deletion removed.
-    pub fn add_tombstone(&mut self, (name, live): (InlineKey, LiveKey), deletion: Arc<KeyVersion>) {
+    pub fn add_tombstone(&mut self, (name, live): (InlineKey, LiveKey), deletion: KeyVersion) {
         self.tombstoned.insert(name, live.with_tombstone(deletion));
     }
 
@@ -263,7 +262,7 @@ impl KeyIndex {
         key: &[u8],
         revision: Revision,
         is_deletion: bool,
-    ) -> [Option<Arc<KeyVersion>>; 2] {
+    ) -> [Option<KeyVersion>; 2] {
         let forget = |history: &mut OldVersions| {
             let replaced = history.remove_before(revision);
             let deletion = if is_deletion { history.remove_tombstone(revision) } else { None };
@@ -290,7 +289,7 @@ impl KeyIndex {
     pub fn old_versions_after(
         &self,
         after: Option<(Bytes, Revision)>,
-    ) -> impl Iterator<Item = (&[u8], Option<&Arc<KeyVersion>>)> + '_ {
+    ) -> impl Iterator<Item = (&[u8], Option<&KeyVersion>)> + '_ {
         let (key, revision) = after.unwrap_or_default();
         let rest = self.all((Bound::Included(&key), Bound::Unbounded), Revision(u64::MAX));
         rest.flatten()
@@ -298,28 +297,28 @@ impl KeyIndex {
                 history.iter().map(Some).chain([None]).map(move |item| (key, item))
             })
             .skip_while(move |(of, item)| {
-                *of == key && item.is_some_and(|item| item.kv.mod_revision <= revision)
+                *of == key && item.is_some_and(|item| item.mod_revision() <= revision)
             })
     }
 
     /// Restores a key. Keys must come in ascending order.
-    pub fn restore(&mut self, item: Arc<KeyVersion>) {
-        let key = InlineKey::from(&item.kv.key);
+    pub fn restore(&mut self, item: KeyVersion) {
+        let key = InlineKey::from(item.key());
         self.live.push(key, LiveKey { item, history: OldVersions::default() });
     }
 
     /// Restores a past version of a key, which must be newer than those restored before.
-    pub fn restore_old_version(&mut self, item: Arc<KeyVersion>) -> Result<(), &'static str> {
-        let (key, revision) = (&item.kv.key, item.kv.mod_revision);
+    pub fn restore_old_version(&mut self, item: KeyVersion) -> Result<(), &'static str> {
+        let (key, revision) = (item.key(), item.mod_revision());
         let push = |history: &mut OldVersions| {
-            if history.last().is_some_and(|last| last.kv.mod_revision >= revision) {
+            if history.last().is_some_and(|last| last.mod_revision() >= revision) {
                 return Err("the old versions are out of order");
             }
             history.push(item.clone());
             Ok(())
         };
         if let Some(live) = self.live.get_mut(key) {
-            if live.item.kv.mod_revision <= revision {
+            if live.item.mod_revision() <= revision {
                 return Err("an old version of a key is newer than the current one");
             }
             return push(&mut live.history);
@@ -379,9 +378,9 @@ impl KeyIndex {
         &mut self,
         name: &InlineKey,
         live: &LiveKey,
-        deletion: Arc<KeyVersion>,
+        deletion: KeyVersion,
     ) -> bool {
-        let (key, revision) = (name.as_bytes(), deletion.kv.mod_revision);
+        let (key, revision) = (name.as_bytes(), deletion.mod_revision());
         let put_before = |later: &mut OldVersions, since: Revision| {
             let is_remembered = since > revision;
             let mut history = live.clone().with_tombstone(deletion.clone());
@@ -394,13 +393,13 @@ impl KeyIndex {
         let deleted = self.pending.iter_mut().map(|it| &mut it.keys);
         let mut trees = deleted.chain([&mut self.live]);
         if let Some(live) = trees.find(|keys| keys.contains(key)).and_then(|it| it.get_mut(key)) {
-            let since = live.history.first().unwrap_or(&live.item).kv.mod_revision;
+            let since = live.history.first().unwrap_or(&live.item).mod_revision();
             return put_before(&mut live.history, since);
         }
         if self.tombstoned.contains(key)
             && let Some(later) = self.tombstoned.get_mut(key)
         {
-            let since = later.first().map_or(revision, |first| first.kv.mod_revision);
+            let since = later.first().map_or(revision, |first| first.mod_revision());
             return put_before(later, since);
         }
         self.tombstoned.insert(name.clone(), live.clone().with_tombstone(deletion));
@@ -410,9 +409,9 @@ impl KeyIndex {
 
 impl LiveKey {
     /// Returns the history of a key that this deletion removed.
-    pub fn with_tombstone(self, deletion: Arc<KeyVersion>) -> OldVersions {
+    pub fn with_tombstone(self, deletion: KeyVersion) -> OldVersions {
         let LiveKey { item, mut history } = self;
-        if item.kv.mod_revision < deletion.kv.mod_revision {
+        if item.mod_revision() < deletion.mod_revision() {
             history.push(item);
         }
         history.push(deletion);
@@ -450,7 +449,7 @@ mod tests {
     }
 
     fn these(numbers: impl Iterator<Item = usize>) -> Tree<()> {
-        numbers.map(|number| (InlineKey::from(&name(number)), ())).collect()
+        numbers.map(|number| (InlineKey::from(&name(number)[..]), ())).collect()
     }
 
     #[test]

@@ -93,6 +93,11 @@ impl Leases {
 
     /// Moves a key from one lease to another; zero means none.
     pub fn move_key(&mut self, key: &Bytes, from: LeaseId, to: LeaseId) {
+        self.reattach(key, from, to);
+    }
+
+    /// Same as [`Leases::move_key`], for a borrowed key.
+    pub(super) fn reattach(&mut self, key: &[u8], from: LeaseId, to: LeaseId) {
         if from == to {
             return;
         }
@@ -100,7 +105,7 @@ impl Leases {
             lease.keys.remove(key);
         }
         if let Some(lease) = self.by_id.get_mut(&to) {
-            lease.keys.insert(key.clone());
+            lease.keys.attach(key);
         }
     }
 

@@ -24,8 +24,12 @@ impl LeaseKeys {
 
     /// Attaches a key.
     pub fn insert(&mut self, key: Bytes) {
+        self.attach(&key);
+    }
+
+    pub(super) fn attach(&mut self, key: &[u8]) {
         self.set.take();
-        self.tree.insert(InlineKey::from(&key), ());
+        self.tree.insert(InlineKey::from(key), ());
     }
 
     /// Detaches a key.

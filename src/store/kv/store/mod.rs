@@ -33,12 +33,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use inline_key::InlineKey;
-use key_index::{KeyIndex, LiveKey, SetResult};
+use key_index::LiveKey;
+pub use key_index::{KeyIndex, SetResult};
 pub use key_version::KeyVersion;
 pub use lease::{Lease, Leases};
 pub use lease_keys::LeaseKeys;
+pub use range::{Items, RangeResult};
 pub use restore::StoredChange;
-pub use revision_log::{Position, RevisionLog, SWEEP_PER_ENTRY};
+pub use revision_log::{Position, RevisionLog, SWEEP_PER_ENTRY, SweepBudget};
 
 use super::hash::{self, Digest};
 use super::{Expected, KeyValue, Operation, OperationResult, Outcome, Refusal};
@@ -127,7 +129,7 @@ impl Store {
             return self.finished().recompute_digest();
         }
         let mut digest = self.leases.recompute_digest();
-        self.after(None).for_each(|item| digest.add(hash::of_item(item)));
+        self.after(None).for_each(|item| digest.add(hash::of_item_ref(item.fields())));
         let history = self.history.as_ref().map(|history| history.recompute_digest(&self.keys));
         digest.add(history.map_or(0, Digest::value));
         digest
@@ -186,9 +188,9 @@ impl Store {
     }
 
     /// Returns the keys after `key`, or all, in order.
-    pub fn after(&self, key: Option<&[u8]>) -> impl Iterator<Item = &KeyValue> + '_ {
+    pub fn after(&self, key: Option<&[u8]>) -> impl Iterator<Item = &KeyVersion> + '_ {
         let lower = key.map_or(Bound::Unbounded, Bound::Excluded);
-        self.keys.range((lower, Bound::Unbounded)).map(|(_, live)| &live.item.kv)
+        self.keys.range((lower, Bound::Unbounded)).map(|(_, live)| &live.item)
     }
 
     /// Performs a valid operation.
@@ -209,12 +211,12 @@ impl Store {
                 OperationResult::Deleted { existed: self.delete(&mut changes, &key) }
             }
             Operation::CompareAndSwap { key, expected, value } => {
-                let found = self.keys.get(&key).map(|item| &item.kv);
-                if found.map_or(expected == Expected::Absent, |kv| kv.matches(&expected)) {
+                let found = self.keys.get(&key);
+                if found.map_or(expected == Expected::Absent, |item| item.matches(&expected)) {
                     self.set(&mut changes, key, value, none);
                     OperationResult::Swapped
                 } else {
-                    OperationResult::Unchanged { found: found.cloned() }
+                    OperationResult::Unchanged { found: found.map(|item| item.show(true)) }
                 }
             }
             // The machine itself handles these.
@@ -270,9 +272,8 @@ impl Store {
     ) -> bool {
         let (mod_revision, sub) = self.next_change(changes);
         let set = self.keys.set(key, self.history.is_some(), |key, before| {
-            let before = before.map(|before| &before.kv);
-            let create_revision = before.map_or(mod_revision, |before| before.create_revision);
-            let version = before.map_or(0, |before| before.version) + 1;
+            let create_revision = before.map_or(mod_revision, KeyVersion::create_revision);
+            let version = before.map_or(0, KeyVersion::version) + 1;
             KeyVersion::new(KeyValue { key, value, create_revision, mod_revision, version, lease })
         });
         self.note_set(set, sub)
@@ -282,9 +283,9 @@ impl Store {
     #[inline]
     fn note_set(&mut self, set: SetResult, sub: u32) -> bool {
         let SetResult { before, current: now, .. } = &set;
-        self.digest.add(now.hash);
+        self.digest.add(now.hash());
         self.bytes += now.bytes();
-        self.retire_version(before.as_deref(), now.kv.lease, &now.kv.key);
+        self.retire_version(before.as_ref(), now.lease(), now.key());
         let existed = before.is_some();
         if let Some(history) = &mut self.history {
             history.note_set(set, sub);
@@ -293,7 +294,7 @@ impl Store {
     }
 
     /// Removes a key. Returns true if it existed.
-    fn delete(&mut self, changes: &mut ChangeCounter, key: &Bytes) -> bool {
+    fn delete(&mut self, changes: &mut ChangeCounter, key: &[u8]) -> bool {
         let Some(taken) = self.keys.take(key) else { return false };
         let at = self.next_change(changes);
         self.note_deletion(taken, at);
@@ -302,31 +303,31 @@ impl Store {
 
     /// Accounts for a key that was removed.
     fn note_deletion(&mut self, (name, live): (InlineKey, LiveKey), (revision, sub): Position) {
-        self.retire_version(Some(&live.item), LeaseId(0), &live.item.kv.key);
+        self.retire_version(Some(&live.item), LeaseId(0), live.item.key());
         if let Some(history) = &mut self.history {
-            let deletion = KeyVersion::tombstone(live.item.kv.key.clone(), revision);
+            let deletion = KeyVersion::tombstone(live.item.key(), revision);
             history.note_deletion(&live.item, deletion.clone(), sub);
             self.keys.add_tombstone((name, live), deletion);
         }
     }
 
     /// Accounts for a version that is no longer current, and attaches its key to `lease` instead.
-    fn retire_version(&mut self, before: Option<&KeyVersion>, lease: LeaseId, key: &Bytes) {
+    fn retire_version(&mut self, before: Option<&KeyVersion>, lease: LeaseId, key: &[u8]) {
         if let Some(before) = before {
-            self.digest.remove(before.hash);
+            self.digest.remove(before.hash());
             self.bytes -= before.bytes();
         }
-        let attached = before.map_or(LeaseId(0), |before| before.kv.lease);
-        self.leases.move_key(key, attached, lease);
+        let attached = before.map_or(LeaseId(0), KeyVersion::lease);
+        self.leases.reattach(key, attached, lease);
     }
 }
 
-impl KeyValue {
+impl KeyVersion {
     fn matches(&self, expected: &Expected) -> bool {
         match expected {
             Expected::Absent => false,
-            Expected::Value(value) => self.value == value,
-            Expected::ModRevision(revision) => self.mod_revision == *revision,
+            Expected::Value(value) => self.value() == value,
+            Expected::ModRevision(revision) => self.mod_revision() == *revision,
         }
     }
 }

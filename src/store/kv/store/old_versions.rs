@@ -1,7 +1,5 @@
 //! Past versions of one key: all but its latest.
 
-use std::sync::Arc;
-
 use imbl::Vector;
 
 use super::key_version::KeyVersion;
@@ -14,8 +12,8 @@ use kvraft_types::Revision;
 pub enum OldVersions {
     #[default]
     None,
-    One(Arc<KeyVersion>),
-    Many(Box<Vector<Arc<KeyVersion>>>),
+    One(KeyVersion),
+    Many(Box<Vector<KeyVersion>>),
 }
 
 impl OldVersions {
@@ -24,7 +22,7 @@ impl OldVersions {
     }
 
     /// Returns the versions from the oldest to the newest.
-    pub fn iter(&self) -> impl Iterator<Item = &Arc<KeyVersion>> {
+    pub fn iter(&self) -> impl Iterator<Item = &KeyVersion> {
         let (one, many) = match self {
             OldVersions::None => (None, None),
             OldVersions::One(item) => (Some(item), None),
@@ -33,7 +31,7 @@ impl OldVersions {
         one.into_iter().chain(many.into_iter().flatten())
     }
 
-    pub fn first(&self) -> Option<&Arc<KeyVersion>> {
+    pub fn first(&self) -> Option<&KeyVersion> {
         match self {
             OldVersions::None => None,
             OldVersions::One(item) => Some(item),
@@ -41,7 +39,7 @@ impl OldVersions {
         }
     }
 
-    pub fn last(&self) -> Option<&Arc<KeyVersion>> {
+    pub fn last(&self) -> Option<&KeyVersion> {
         match self {
             OldVersions::None => None,
             OldVersions::One(item) => Some(item),
@@ -50,12 +48,12 @@ impl OldVersions {
     }
 
     /// Returns the version that was the latest at `revision`; it may be a deletion.
-    pub fn at(&self, revision: Revision) -> Option<&Arc<KeyVersion>> {
+    pub fn at(&self, revision: Revision) -> Option<&KeyVersion> {
         match self {
             OldVersions::None => None,
-            OldVersions::One(item) => Some(item).filter(|item| item.kv.mod_revision <= revision),
+            OldVersions::One(item) => Some(item).filter(|item| item.mod_revision() <= revision),
             OldVersions::Many(items) => {
-                let index = items.binary_search_by(|item| item.kv.mod_revision.cmp(&revision));
+                let index = items.binary_search_by(|item| item.mod_revision().cmp(&revision));
                 let next = index.map_or_else(|next| next, |index| index + 1);
                 items.get(next.checked_sub(1)?)
             }
@@ -63,12 +61,12 @@ impl OldVersions {
     }
 
     /// Returns the version made at `revision` itself; it may be a deletion.
-    pub fn exactly(&self, revision: Revision) -> Option<&Arc<KeyVersion>> {
-        self.at(revision).filter(|item| item.kv.mod_revision == revision)
+    pub fn exactly(&self, revision: Revision) -> Option<&KeyVersion> {
+        self.at(revision).filter(|item| item.mod_revision() == revision)
     }
 
     /// Adds a version that is newer than all others.
-    pub fn push(&mut self, item: Arc<KeyVersion>) {
+    pub fn push(&mut self, item: KeyVersion) {
         match self {
             OldVersions::None => *self = OldVersions::One(item),
             OldVersions::One(first) => {
@@ -85,40 +83,40 @@ impl OldVersions {
     }
 
     /// Removes the last version before `revision`, which was replaced there.
-    pub fn remove_before(&mut self, revision: Revision) -> Option<Arc<KeyVersion>> {
+    pub fn remove_before(&mut self, revision: Revision) -> Option<KeyVersion> {
         // It is nearly always the oldest.
         if let OldVersions::Many(items) = self
             && let (Some(first), Some(second)) = (items.get(0), items.get(1))
-            && first.kv.mod_revision < revision
-            && second.kv.mod_revision >= revision
+            && first.mod_revision() < revision
+            && second.mod_revision() >= revision
         {
             return self.remove_first();
         }
         let before = Revision(revision.0.checked_sub(1)?);
-        let last = self.at(before)?.kv.mod_revision;
+        let last = self.at(before)?.mod_revision();
         self.remove(last)
     }
 
     /// Removes the deletion made at `revision` itself, if there is one.
-    pub fn remove_tombstone(&mut self, revision: Revision) -> Option<Arc<KeyVersion>> {
+    pub fn remove_tombstone(&mut self, revision: Revision) -> Option<KeyVersion> {
         self.exactly(revision).filter(|item| item.is_tombstone())?;
         self.remove(revision)
     }
 
-    fn remove(&mut self, revision: Revision) -> Option<Arc<KeyVersion>> {
+    fn remove(&mut self, revision: Revision) -> Option<KeyVersion> {
         match self {
             OldVersions::Many(items) => {
-                let index = items.binary_search_by(|item| item.kv.mod_revision.cmp(&revision));
+                let index = items.binary_search_by(|item| item.mod_revision().cmp(&revision));
                 let removed = items.remove(index.ok()?);
                 self.shrink();
                 Some(removed)
             }
-            OldVersions::One(item) if item.kv.mod_revision == revision => self.remove_first(),
+            OldVersions::One(item) if item.mod_revision() == revision => self.remove_first(),
             OldVersions::One(_) | OldVersions::None => None,
         }
     }
 
-    fn remove_first(&mut self) -> Option<Arc<KeyVersion>> {
+    fn remove_first(&mut self) -> Option<KeyVersion> {
         match self {
             OldVersions::Many(items) => {
                 let first = items.pop_front();
@@ -158,13 +156,13 @@ mod tests {
                 match kind {
                     0 | 1 => {
                         newest += number % 3 + 1;
-                        let tombstone = KeyVersion::tombstone("k".into(), Revision(newest));
+                        let tombstone = KeyVersion::tombstone(b"k", Revision(newest));
                         let is_tombstone = kind == 0;
                         past.push(match is_tombstone {
                             true => tombstone,
                             false => KeyVersion::new(crate::KeyValue {
                                 version: 1,
-                                ..tombstone.kv.clone()
+                                ..tombstone.show(true)
                             }),
                         });
                         list.push((newest, is_tombstone));
@@ -173,22 +171,22 @@ mod tests {
                         let index = list.iter().rposition(|(revision, _)| *revision < number);
                         let wanted = index.map(|index| list.remove(index).0);
                         let found = past.remove_before(Revision(number));
-                        prop_assert_eq!(found.map(|item| item.kv.mod_revision.0), wanted);
+                        prop_assert_eq!(found.map(|item| item.mod_revision().0), wanted);
                     }
                     _ => {
                         let index = list.iter().position(|it| *it == (number, true));
                         let wanted = index.map(|index| list.remove(index).0);
                         let found = past.remove_tombstone(Revision(number));
-                        prop_assert_eq!(found.map(|item| item.kv.mod_revision.0), wanted);
+                        prop_assert_eq!(found.map(|item| item.mod_revision().0), wanted);
                     }
                 }
-                let kept: Vec<_> = past.iter().map(|item| item.kv.mod_revision.0).collect();
+                let kept: Vec<_> = past.iter().map(|item| item.mod_revision().0).collect();
                 let wanted: Vec<_> = list.iter().map(|(revision, _)| *revision).collect();
                 prop_assert_eq!(&kept, &wanted);
                 prop_assert_eq!(past.is_empty(), list.is_empty());
-                prop_assert_eq!(past.last().map(|it| it.kv.mod_revision.0), wanted.last().copied());
+                prop_assert_eq!(past.last().map(|it| it.mod_revision().0), wanted.last().copied());
                 for revision in 0..=newest + 1 {
-                    let at = past.at(Revision(revision)).map(|item| item.kv.mod_revision.0);
+                    let at = past.at(Revision(revision)).map(|item| item.mod_revision().0);
                     let wanted = wanted.iter().rev().find(|it| **it <= revision).copied();
                     prop_assert_eq!(at, wanted);
                     let exactly = past.exactly(Revision(revision)).is_some();

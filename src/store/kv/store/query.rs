@@ -134,7 +134,7 @@ impl Store {
     /// Returns all current keys in order.
     #[cfg(test)]
     pub fn items_now(&self) -> impl Iterator<Item = KeyValue> + '_ {
-        self.after(None).cloned()
+        self.after(None).map(|item| item.show(true))
     }
 }
 

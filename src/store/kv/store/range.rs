@@ -13,7 +13,6 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::ops::{Bound, RangeBounds};
-use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -96,7 +95,7 @@ impl Store {
             Walk::Historical { revision, .. } => *revision,
         };
         let from = match rest.last {
-            Some(item) => Bound::Excluded(&item.kv.key[..]),
+            Some(item) => Bound::Excluded(item.key()),
             None => Bound::Included(&request.start[..]),
         };
         let range = (from, upper(&request.end));
@@ -123,7 +122,7 @@ impl Store {
         if changes.len() > now / 4 {
             return None;
         }
-        let changed = changes.map(|(_, item)| &item.kv.key[..]).take_while(|_| keep_going());
+        let changed = changes.map(|(_, item)| item.key()).take_while(|_| keep_going());
         let changed: BTreeSet<&[u8]> =
             changed.filter(|key| RangeBounds::<[u8]>::contains(&range, *key)).collect();
         let count = changed.into_iter().fold(now, |count, key| {
@@ -176,7 +175,7 @@ impl Store {
     }
 
     /// Returns the version of `key` at `revision`, if that is still known.
-    pub fn key_at(&self, key: &Bytes, revision: Revision) -> Option<&Arc<KeyVersion>> {
+    pub fn key_at(&self, key: &Bytes, revision: Revision) -> Option<&KeyVersion> {
         self.history.as_ref().filter(|history| revision >= history.compacted())?;
         self.keys.at(key, revision)
     }
@@ -195,13 +194,13 @@ pub struct Items<'a> {
     /// Number of keys visited, without those that were only counted.
     pub walked: u64,
     /// Last item returned.
-    last: Option<&'a Arc<KeyVersion>>,
+    last: Option<&'a KeyVersion>,
     /// True if the callback ended the walk, so that items may be missing.
     is_cancelled: bool,
 }
 
 enum Walk<'a> {
-    One(Option<&'a Arc<KeyVersion>>),
+    One(Option<&'a KeyVersion>),
     Current(LiveKeys<'a>),
     /// For a key with a history, the search takes O(log n) in the number of its versions; other
     /// keys need none.
@@ -223,9 +222,9 @@ impl Items<'_> {
 }
 
 impl<'a> Iterator for Items<'a> {
-    type Item = &'a Arc<KeyVersion>;
+    type Item = &'a KeyVersion;
 
-    fn next(&mut self) -> Option<&'a Arc<KeyVersion>> {
+    fn next(&mut self) -> Option<&'a KeyVersion> {
         loop {
             let item = match &mut self.walk {
                 Walk::One(item) => Some(item.take()?),
@@ -275,9 +274,9 @@ impl Page {
             self.skip -= 1;
             return true;
         }
-        let value = if self.with_values { item.kv.value.len() } else { 0 };
+        let value = if self.with_values { item.value().len() } else { 0 };
         let found = &mut self.found;
-        let payload = found.payload + item.kv.key.len() + value + ITEM_OVERHEAD_BYTES;
+        let payload = found.payload + item.key().len() + value + ITEM_OVERHEAD_BYTES;
         let limited = found.items.len() as u64 >= self.limit;
         found.cut = payload > self.max_bytes && !found.items.is_empty() && !limited;
         found.more = found.cut || limited;
@@ -297,18 +296,18 @@ impl RangeRequest {
     fn matches_filters(&self, item: &KeyVersion) -> bool {
         let within =
             |it: Revision, min: Revision, max: Revision| it >= min && (max.0 == 0 || it <= max);
-        within(item.kv.mod_revision, self.min_mod_revision, self.max_mod_revision)
-            && within(item.kv.create_revision, self.min_create_revision, self.max_create_revision)
+        within(item.mod_revision(), self.min_mod_revision, self.max_mod_revision)
+            && within(item.create_revision(), self.min_create_revision, self.max_create_revision)
     }
 
     fn compare(&self, one: &KeyVersion, two: &KeyVersion) -> Ordering {
-        let (one, two) = (&one.kv, &two.kv);
+        let (one, two) = (one.fields(), two.fields());
         let order = match self.sort_target {
-            SortTarget::Key => one.key.cmp(&two.key),
+            SortTarget::Key => one.key.cmp(two.key),
             SortTarget::Version => one.version.cmp(&two.version),
             SortTarget::Create => one.create_revision.cmp(&two.create_revision),
             SortTarget::Mod => one.mod_revision.cmp(&two.mod_revision),
-            SortTarget::Value => one.value.cmp(&two.value),
+            SortTarget::Value => one.value.cmp(two.value),
         };
         if self.sort_order == SortOrder::Descend { order.reverse() } else { order }
     }

@@ -3,14 +3,13 @@
 //! Each restored item must be possible: in order, and with numbers that contradict neither each
 //! other nor earlier items. The hash of the whole state then shows that it equals what was written.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 
 use super::Store;
 use super::key_version::KeyVersion;
 use super::revision_log::{Position, RevisionLog};
 use crate::KeyValue;
+use crate::key_value_ref::KeyValueRef;
 use kvraft_types::{LeaseId, Revision};
 
 /// Change as a snapshot holds it.
@@ -48,37 +47,33 @@ impl Store {
     }
 
     /// Restores a key. Keys must come in ascending order.
-    pub fn restore(&mut self, stored: KeyValue) -> Result<(), &'static str> {
-        self.restore_version(KeyVersion::new(stored))
-    }
-
-    pub(crate) fn restore_version(&mut self, item: Arc<KeyVersion>) -> Result<(), &'static str> {
-        let stored = &item.kv;
-        if self.keys.last().is_some_and(|last| *last >= stored.key) {
+    pub fn restore_version(&mut self, item: KeyVersion) -> Result<(), &'static str> {
+        let stored = item.fields();
+        if self.keys.last().is_some_and(|last| last >= stored.key) {
             return Err("the keys are out of order");
         }
         self.check_numbers(stored)?;
         if stored.lease.0 != 0 && self.leases.get(stored.lease).is_none() {
             return Err("a key is attached to a lease that does not exist");
         }
-        self.digest.add(item.hash);
+        self.digest.add(item.hash());
         self.bytes += item.bytes();
-        self.leases.move_key(&item.kv.key, LeaseId(0), item.kv.lease);
+        self.leases.reattach(item.key(), LeaseId(0), item.lease());
         self.keys.restore(item);
         Ok(())
     }
 
     /// Returns this store's own copy of a version if it has one, so that a node does not hold
     /// unchanged values twice while it installs a snapshot.
-    pub(crate) fn share(&self, stored: KeyValue) -> Arc<KeyVersion> {
-        let own = self.known(&stored.key, stored.mod_revision).filter(|own| own.kv == stored);
-        own.cloned().unwrap_or_else(|| KeyVersion::new(stored))
+    pub(crate) fn share(&self, stored: KeyValueRef<'_>) -> KeyVersion {
+        let own = self.known(stored.key, stored.mod_revision).filter(|own| own.fields() == stored);
+        own.cloned().unwrap_or_else(|| KeyVersion::copy_of(stored))
     }
 
-    fn check_numbers(&self, stored: &KeyValue) -> Result<(), &'static str> {
-        let KeyValue { key, create_revision, mod_revision, version, .. } = stored;
-        let possible = create_revision <= mod_revision && *mod_revision <= self.revision;
-        if key.is_empty() || *version == 0 || create_revision.0 < 2 || !possible {
+    fn check_numbers(&self, stored: KeyValueRef<'_>) -> Result<(), &'static str> {
+        let KeyValueRef { key, create_revision, mod_revision, version, .. } = stored;
+        let possible = create_revision <= mod_revision && mod_revision <= self.revision;
+        if key.is_empty() || version == 0 || create_revision.0 < 2 || !possible {
             return Err("a key's numbers contradict each other");
         }
         Ok(())
@@ -86,22 +81,15 @@ impl Store {
 
     /// Restores a past version, or a deletion if its version is zero. All keys must be restored
     /// before.
-    pub fn restore_past(&mut self, stored: KeyValue) -> Result<(), &'static str> {
-        self.restore_past_version(KeyVersion::new(stored))
-    }
-
-    pub(crate) fn restore_past_version(
-        &mut self,
-        item: Arc<KeyVersion>,
-    ) -> Result<(), &'static str> {
+    pub fn restore_past_version(&mut self, item: KeyVersion) -> Result<(), &'static str> {
         if item.is_tombstone() {
-            let KeyValue { value, create_revision, mod_revision, lease, .. } = &item.kv;
+            let KeyValueRef { value, create_revision, mod_revision, lease, .. } = item.fields();
             let empty = value.is_empty() && create_revision.0 == 0 && lease.0 == 0;
-            if !empty || mod_revision.0 < 2 || *mod_revision > self.revision {
+            if !empty || mod_revision.0 < 2 || mod_revision > self.revision {
                 return Err("a deletion's numbers contradict each other");
             }
         } else {
-            self.check_numbers(&item.kv)?;
+            self.check_numbers(item.fields())?;
         }
         let history = self.history.as_mut().ok_or("there is no history")?;
         self.keys.restore_old_version(item.clone())?;
@@ -116,13 +104,13 @@ impl Store {
         stored: StoredChange,
     ) -> Result<(), &'static str> {
         let item = match stored {
-            StoredChange::Deleted(key) => KeyVersion::tombstone(key, at.0),
+            StoredChange::Deleted(key) => KeyVersion::tombstone(&key, at.0),
             StoredChange::Known(key) => self
                 .known(&key, at.0)
                 .cloned()
                 .ok_or("a change refers to a version that does not exist")?,
             StoredChange::Passing(kv) => {
-                self.check_numbers(&kv)?;
+                self.check_numbers((&kv).into())?;
                 if kv.mod_revision != at.0 {
                     return Err("a change and its version have different revisions");
                 }
@@ -136,9 +124,9 @@ impl Store {
     pub(crate) fn restore_change_to(
         &mut self,
         at: Position,
-        item: Arc<KeyVersion>,
+        item: KeyVersion,
     ) -> Result<(), &'static str> {
-        if at.0.0 < 2 || at.0 > self.revision || item.kv.key.is_empty() {
+        if at.0.0 < 2 || at.0 > self.revision || item.key().is_empty() {
             return Err("a change's numbers contradict each other");
         }
         self.history.as_mut().ok_or("there is no history")?.restore_change(at, item)
@@ -148,7 +136,7 @@ impl Store {
     pub(crate) fn replay(&mut self, change: KeyValue, sub: u32) -> Result<(), &'static str> {
         self.revision = change.mod_revision;
         if change.version != 0 {
-            self.check_numbers(&change)?;
+            self.check_numbers((&change).into())?;
             let set = self.keys.set(change.key.clone(), true, |_, _| KeyVersion::new(change));
             self.note_set(set, sub);
         } else if let Some(taken) = self.keys.take(&change.key) {
@@ -162,13 +150,13 @@ impl Store {
 
     /// True if the version that a change made can still be read, as the current one or an old one.
     pub fn is_known(&self, item: &KeyVersion) -> bool {
-        self.known(&item.kv.key, item.kv.mod_revision).is_some()
+        self.known(item.key(), item.mod_revision()).is_some()
     }
 
     /// Returns the version that a key was set to at `revision`, if it is still there.
-    fn known(&self, key: &Bytes, revision: Revision) -> Option<&Arc<KeyVersion>> {
+    fn known(&self, key: &[u8], revision: Revision) -> Option<&KeyVersion> {
         let item = self.keys.at(key, revision)?;
-        Some(item).filter(|item| item.kv.mod_revision == revision)
+        Some(item).filter(|item| item.mod_revision() == revision)
     }
 
     /// Returns every past version after this one, or all, each with its key. After the versions of
@@ -176,7 +164,7 @@ impl Store {
     pub fn past_after(
         &self,
         at: Option<(Bytes, Revision)>,
-    ) -> impl Iterator<Item = (&[u8], Option<&Arc<KeyVersion>>)> + '_ {
+    ) -> impl Iterator<Item = (&[u8], Option<&KeyVersion>)> + '_ {
         self.keys.old_versions_after(at)
     }
 }

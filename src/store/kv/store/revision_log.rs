@@ -49,9 +49,6 @@
 //! a deletion, is the only one at the mark that no watch can see, because it is not in the log.
 //! (The value of a put is still readable.)
 
-use std::sync::Arc;
-
-use bytes::Bytes;
 use imbl::Vector;
 
 use super::key_index::{KeyIndex, SetResult};
@@ -83,7 +80,7 @@ pub struct RevisionLog {
     compacted: Option<Revision>,
     /// Changes in the order of their positions. The log grows at its end and is swept from its
     /// beginning.
-    log: Vector<(Position, Arc<KeyVersion>)>,
+    log: Vector<(Position, KeyVersion)>,
     /// Number of past versions of all keys, including deletions.
     old_versions: u64,
     /// From version 4 on: the versions replaced at the mark are swept, too.
@@ -110,7 +107,7 @@ struct UnfinishedDeletion {
     /// Number of changes that its revision had made when it ended.
     made: u32,
     /// Changes made after it and before the next unfinished deletion.
-    later: Vector<(Position, Arc<KeyVersion>)>,
+    later: Vector<(Position, KeyVersion)>,
 }
 
 /// Number of items that one entry may still sweep.
@@ -178,8 +175,8 @@ impl RevisionLog {
     /// Records that a key was set, as change number `sub` of its revision.
     pub fn note_set(&mut self, set: SetResult, sub: u32) {
         let SetResult { before, current: now, undone } = set;
-        let revision = now.kv.mod_revision;
-        if let Some(before) = before.filter(|before| before.kv.mod_revision < revision) {
+        let revision = now.mod_revision();
+        if let Some(before) = before.filter(|before| before.mod_revision() < revision) {
             self.keep(&before);
         }
         self.forget(undone);
@@ -187,14 +184,14 @@ impl RevisionLog {
     }
 
     /// Records that a key was deleted, as change number `sub` of its revision.
-    pub fn note_deletion(&mut self, before: &KeyVersion, deletion: Arc<KeyVersion>, sub: u32) {
-        let revision = deletion.kv.mod_revision;
+    pub fn note_deletion(&mut self, before: &KeyVersion, deletion: KeyVersion, sub: u32) {
+        let revision = deletion.mod_revision();
         self.keep_deleted(before, &deletion);
         self.append((revision, sub), deletion);
     }
 
     fn keep_deleted(&mut self, before: &KeyVersion, deletion: &KeyVersion) {
-        if before.kv.mod_revision < deletion.kv.mod_revision {
+        if before.mod_revision() < deletion.mod_revision() {
             self.keep(before);
         }
         self.keep(deletion);
@@ -207,12 +204,12 @@ impl RevisionLog {
     }
 
     /// Records the next deleted key of the first unfinished deletion.
-    pub fn finish_deletion(&mut self, before: &KeyVersion, deletion: Arc<KeyVersion>) {
+    pub fn finish_deletion(&mut self, before: &KeyVersion, deletion: KeyVersion) {
         self.keep_deleted(before, &deletion);
         let Some(unfinished) = self.unfinished.first_mut() else { return };
         let at = unfinished.next;
         unfinished.next.1 += 1;
-        self.digest.add(hash::of_change(deletion.hash, at.1));
+        self.digest.add(hash::of_change(deletion.hash(), at.1));
         self.log.push_back((at, deletion));
     }
 
@@ -232,20 +229,20 @@ impl RevisionLog {
     pub fn keep(&mut self, item: &KeyVersion) {
         self.old_versions += 1;
         self.bytes += item.bytes();
-        self.digest.add(hash::of_old_version(item.hash));
+        self.digest.add(hash::of_old_version(item.hash()));
     }
 
     /// Accounts for old versions that were dropped.
-    pub fn forget(&mut self, items: impl IntoIterator<Item = Arc<KeyVersion>>) {
+    pub fn forget(&mut self, items: impl IntoIterator<Item = KeyVersion>) {
         for item in items {
             self.old_versions -= 1;
             self.bytes -= item.bytes();
-            self.digest.remove(hash::of_old_version(item.hash));
+            self.digest.remove(hash::of_old_version(item.hash()));
         }
     }
 
-    fn append(&mut self, at: Position, item: Arc<KeyVersion>) {
-        self.digest.add(hash::of_change(item.hash, at.1));
+    fn append(&mut self, at: Position, item: KeyVersion) {
+        self.digest.add(hash::of_change(item.hash(), at.1));
         let log = self.unfinished.last_mut().map_or(&mut self.log, |it| &mut it.later);
         log.push_back((at, item));
     }
@@ -275,13 +272,13 @@ impl RevisionLog {
     }
 
     /// Returns the first change at the mark whose replaced version may still exist.
-    fn next_at_mark(&self) -> Option<(Position, Bytes)> {
+    fn next_at_mark(&self) -> Option<(Position, KeyVersion)> {
         let mark = self.compacted();
         if self.cleared == end_of(mark) {
             return None;
         }
         let next = self.log_from(self.cleared.max((mark, 0))).next();
-        next.filter(|(at, _)| at.0 == mark).map(|(at, item)| (*at, item.kv.key.clone()))
+        next.filter(|(at, _)| at.0 == mark).cloned()
     }
 
     /// Returns the number of items that the next entry sweeps. A transaction, a revoked lease or a
@@ -326,9 +323,9 @@ impl RevisionLog {
             }
             budget.before -= 1;
             let Some((at, item)) = self.log.pop_front() else { return true };
-            self.digest.remove(hash::of_change(item.hash, at.1));
+            self.digest.remove(hash::of_change(item.hash(), at.1));
             // Earlier versions were dropped with earlier changes.
-            let forgotten = keys.forget(&item.kv.key, at.0, item.is_tombstone());
+            let forgotten = keys.forget(item.key(), at.0, item.is_tombstone());
             self.forget(forgotten.into_iter().flatten());
         }
         true
@@ -339,7 +336,7 @@ impl RevisionLog {
     /// what this replica remembers.
     fn sweep_mark(&mut self, keys: &mut KeyIndex, budget: &mut usize) -> bool {
         while self.clears_mark && *budget > 0 {
-            let Some((at, key)) = self.next_at_mark() else {
+            let Some((at, item)) = self.next_at_mark() else {
                 if self.unfinished() == Some(self.compacted()) {
                     return false;
                 }
@@ -347,7 +344,7 @@ impl RevisionLog {
                 self.cleared = end_of(self.compacted());
                 return true;
             };
-            let [replaced, _] = keys.forget(&key, at.0, false);
+            let [replaced, _] = keys.forget(item.key(), at.0, false);
             *budget -= usize::from(replaced.is_some());
             self.forget(replaced);
             self.cleared = (at.0, at.1.saturating_add(1));
@@ -360,24 +357,21 @@ impl RevisionLog {
     pub fn changes_after(
         &self,
         revision: Revision,
-    ) -> Option<impl ExactSizeIterator<Item = &(Position, Arc<KeyVersion>)>> {
+    ) -> Option<impl ExactSizeIterator<Item = &(Position, KeyVersion)>> {
         let first = self.index_of(end_of(revision)).unwrap_or_else(|next| next);
         let is_finished = self.unfinished.is_empty();
         is_finished.then(|| self.log.focus().narrow(first..).into_iter())
     }
 
     /// Returns the changes after this position, or all.
-    pub fn log_after(
-        &self,
-        at: Option<Position>,
-    ) -> impl Iterator<Item = &(Position, Arc<KeyVersion>)> {
+    pub fn log_after(&self, at: Option<Position>) -> impl Iterator<Item = &(Position, KeyVersion)> {
         let first =
             at.map_or(0, |at| self.index_of(at).map_or_else(|next| next, |index| index + 1));
         self.log.focus().narrow(first..).into_iter()
     }
 
     /// Returns the changes from this position on.
-    pub fn log_from(&self, at: Position) -> impl Iterator<Item = &(Position, Arc<KeyVersion>)> {
+    pub fn log_from(&self, at: Position) -> impl Iterator<Item = &(Position, KeyVersion)> {
         let first = self.index_of(at).unwrap_or_else(|next| next);
         self.log.focus().narrow(first..).into_iter()
     }
@@ -395,10 +389,10 @@ impl RevisionLog {
     pub fn recompute_digest(&self, keys: &KeyIndex) -> Digest {
         let mut digest = Digest::default();
         keys.old_versions_after(None).filter_map(|(_, item)| item).for_each(|item| {
-            digest.add(hash::of_old_version(hash::of_item(&item.kv)));
+            digest.add(hash::of_old_version(hash::of_item_ref(item.fields())));
         });
         self.log.iter().for_each(|(at, item)| {
-            digest.add(hash::of_change(hash::of_item(&item.kv), at.1));
+            digest.add(hash::of_change(hash::of_item_ref(item.fields()), at.1));
         });
         self.with_mark(digest)
     }
@@ -409,11 +403,7 @@ impl RevisionLog {
     }
 
     /// Restores a change. Changes must come in order.
-    pub fn restore_change(
-        &mut self,
-        at: Position,
-        item: Arc<KeyVersion>,
-    ) -> Result<(), &'static str> {
+    pub fn restore_change(&mut self, at: Position, item: KeyVersion) -> Result<(), &'static str> {
         let next = match self.log.last() {
             Some((last, _)) if last.0 == at.0 => last.1.checked_add(1),
             Some((last, _)) if last.0 > at.0 => None,

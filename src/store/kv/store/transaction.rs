@@ -23,7 +23,7 @@ use crate::limits::{
     RESPONSE_OVERHEAD_BYTES,
 };
 use crate::{
-    CancelCheck, Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, PutRequest,
+    CancelCheck, Compare, CompareResult, CompareTarget, DeleteRangeRequest, PutRequest,
     RangeRequest, Refusal, RequestOp, ResponseOp, Transaction, TransactionResult,
 };
 use kvraft_types::LeaseId;
@@ -239,11 +239,12 @@ impl Store {
     }
 
     fn run_put(&mut self, put: PutRequest, run: &mut Execution) -> Result<ResponseOp, Refusal> {
-        let before = self.keys.get(&put.key).map(|item| &item.kv);
-        let kept = before.filter(|_| put.ignore_value).map(|kv| kv.value.clone());
-        let lease = before.filter(|_| put.ignore_lease).map_or(put.lease, |kv| kv.lease);
-        let prev = before.filter(|_| put.prev_kv).cloned();
-        run.add_payload(prev.as_ref().map_or(0, payload))?;
+        let before = self.keys.get(&put.key);
+        let kept = before.filter(|_| put.ignore_value).map(|item| item.show(true).value);
+        let lease = before.filter(|_| put.ignore_lease).map_or(put.lease, KeyVersion::lease);
+        let prev = before.filter(|_| put.prev_kv);
+        run.add_payload(prev.map_or(0, payload))?;
+        let prev = prev.map(|item| item.show(true));
         self.set(&mut run.changes, put.key, kept.unwrap_or(put.value), lease);
         Ok(ResponseOp::Put { prev })
     }
@@ -257,7 +258,7 @@ impl Store {
         run.visits.spend(items.left() as u64, 0)?;
         let mut prev = Vec::new();
         for item in items.take_while(|_| delete.prev_kv) {
-            run.add_payload(payload(&item.kv))?;
+            run.add_payload(payload(item))?;
             prev.push(item.show(true));
         }
         let deleted = self.delete_range(&mut run.changes, &delete.start, &delete.end);
@@ -272,8 +273,8 @@ impl Execution<'_> {
     }
 }
 
-fn payload(kv: &KeyValue) -> usize {
-    kv.key.len() + kv.value.len() + ITEM_OVERHEAD_BYTES
+fn payload(item: &KeyVersion) -> usize {
+    item.bytes() as usize + ITEM_OVERHEAD_BYTES
 }
 
 impl TransactionPlan {
@@ -292,7 +293,7 @@ impl TransactionPlan {
 
 impl Compare {
     fn holds_for(&self, item: &KeyVersion) -> bool {
-        let kv = &item.kv;
+        let kv = item.fields();
         self.result.accepts(match &self.target {
             CompareTarget::Version(version) => kv.version.cmp(version),
             CompareTarget::CreateRevision(revision) => kv.create_revision.cmp(revision),

@@ -12,7 +12,9 @@ fn any_key() -> impl Strategy<Value = Bytes> {
 }
 
 fn any_value() -> impl Strategy<Value = Bytes> {
-    prop::sample::select(vec!["", "1", "2"]).prop_map(bytes)
+    // The store keeps a long value apart from its key.
+    let long = Bytes::from("1".repeat(600));
+    prop_oneof![9 => prop::sample::select(vec!["", "1", "2"]).prop_map(bytes), 1 => Just(long)]
 }
 
 /// Returns one key, some keys or all.

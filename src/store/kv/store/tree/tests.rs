@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 
-use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
@@ -43,7 +42,7 @@ fn key(number: u16) -> Vec<u8> {
 }
 
 fn inline(key: &[u8]) -> InlineKey {
-    InlineKey::from(&Bytes::copy_from_slice(key))
+    InlineKey::from(key)
 }
 
 fn tree_of(model: &Model) -> Tree<u32> {
