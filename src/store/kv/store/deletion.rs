@@ -35,11 +35,11 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::key_index::{DeletionBatch, LiveKey};
-use super::old_versions::OldVersions;
+use super::inline_key::InlineKey;
+use super::key_index::{DeletionBatch, LiveKey, TombstonedKey};
 use super::revision_log::RevisionLog;
 use super::tree::Tree;
-use super::{ChangeCounter, InlineKey, KeyVersion, Lease, Store};
+use super::{ChangeCounter, KeyVersion, Lease, Store};
 use kvraft_types::LeaseId;
 
 /// Number of deleted keys whose bookkeeping is done with the deletion itself. Most deletions are
@@ -64,7 +64,7 @@ impl Store {
         let keys = self.keys.range((Bound::Included(start), upper));
         let count = keys.len();
         if self.deletes_at_once(count) {
-            let items: Vec<KeyVersion> = keys.map(|(_, it)| it.item.clone()).collect();
+            let items: Vec<KeyVersion> = keys.map(|it| it.item.clone()).collect();
             for item in &items {
                 self.delete(changes, item.key());
             }
@@ -82,15 +82,15 @@ impl Store {
         id: LeaseId,
         lease: &Lease,
     ) {
-        let keys: Cow<Tree<()>> = match self.is_finished() {
+        let keys: Cow<Tree<InlineKey>> = match self.is_finished() {
             true => Cow::Borrowed(lease.keys.tree()),
             false => {
-                let is_attached = |it: &&(InlineKey, ())| self.is_attached(it.0.as_bytes(), id);
+                let is_attached = |it: &&InlineKey| self.is_attached(it.as_bytes(), id);
                 Cow::Owned(lease.keys.tree().iter().filter(is_attached).cloned().collect())
             }
         };
         if self.deletes_at_once(keys.len()) {
-            for (key, ()) in keys.iter() {
+            for key in keys.iter() {
                 self.delete(changes, key.as_bytes());
             }
         } else {
@@ -161,7 +161,7 @@ impl Store {
             return;
         };
         let is_isolated = !keys.overlaps(&batch.keys);
-        let to_tombstone = |(name, live): &(InlineKey, LiveKey)| {
+        let to_tombstone = |live: &LiveKey| {
             let LiveKey { item, .. } = live;
             digest.remove(item.hash());
             *bytes -= item.bytes();
@@ -173,14 +173,14 @@ impl Store {
             let deletion = KeyVersion::tombstone(item.key(), batch.revision);
             history.finish_deletion(item, deletion.clone());
             if is_isolated {
-                return Some((name.clone(), live.clone().with_tombstone(deletion)));
+                return Some(live.clone().with_tombstone(deletion));
             }
-            if !keys.merge_tombstone(name, live, deletion.clone()) {
+            if !keys.merge_tombstone(live, deletion.clone()) {
                 history.forget([deletion]);
             }
             None
         };
-        let tombstones: Tree<OldVersions> = batch.keys.iter().filter_map(to_tombstone).collect();
+        let tombstones: Tree<TombstonedKey> = batch.keys.iter().filter_map(to_tombstone).collect();
         keys.add_tombstones(tombstones);
         if batch.is_last {
             history.end_deletion();

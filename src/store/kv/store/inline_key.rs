@@ -1,9 +1,7 @@
-//! Key as the tree of all keys stores it: inside the node, if it is short.
+//! Copy of a key for a tree's node: inside the node, if it is short.
 //!
-//! # Cost
-//! A search compares a key with a dozen others. If nodes held handles, each key would be elsewhere
-//! in memory, and nearly every comparison would wait for it. Inline keys of one node are next to
-//! each other.
+//! It serves where no version holds the key: as a separator, as a common prefix, and in the lists
+//! of leased and deleted keys. A short one needs no allocation, and is read without a cache miss.
 
 use std::cmp::Ordering;
 use std::fmt::{self, Debug, Formatter};

@@ -14,11 +14,11 @@ use bytes::Bytes;
 use super::inline_key::InlineKey;
 use super::key_version::KeyVersion;
 use super::old_versions::OldVersions;
-use super::tree::{self, Tree};
+use super::tree::{self, Keyed, Tree};
 use crate::after;
 use kvraft_types::Revision;
 
-/// Ordered keys with their history: see the [module](self). A clone costs O(1).
+/// Ordered keys, existing and deleted, with their history. A clone costs O(1).
 ///
 /// All versions are behind pointers, so that copying a tree node does not copy the handles of its
 /// values.
@@ -26,7 +26,7 @@ use kvraft_types::Revision;
 pub struct KeyIndex {
     live: Tree<LiveKey>,
     /// Deleted keys; each has old versions.
-    tombstoned: Tree<OldVersions>,
+    tombstoned: Tree<TombstonedKey>,
     /// Unfinished deletions, the earliest first. A key may have been put again since, and be in a
     /// later deletion, in `there` or in `gone` as well. Each place then holds a part of its
     /// history.
@@ -38,6 +38,14 @@ pub struct KeyIndex {
 pub struct LiveKey {
     pub item: KeyVersion,
     pub history: OldVersions,
+}
+
+/// Key that was deleted.
+#[derive(Clone, Debug)]
+pub struct TombstonedKey {
+    /// A copy, because the entry must still be found once its last version is dropped.
+    name: InlineKey,
+    history: OldVersions,
 }
 
 /// Keys that existed when a range was deleted.
@@ -90,12 +98,12 @@ impl<'a> Versions<'a> {
         version_at(self.item, self.history, revision)
     }
 
-    fn of_live((key, it): &'a (InlineKey, LiveKey)) -> Versions<'a> {
-        Versions { key: key.as_bytes(), item: Some(&it.item), history: &it.history }
+    fn of_live(it: &'a LiveKey) -> Versions<'a> {
+        Versions { key: it.key(), item: Some(&it.item), history: &it.history }
     }
 
-    fn of_tombstoned((key, history): &'a (InlineKey, OldVersions)) -> Versions<'a> {
-        Versions { key: key.as_bytes(), item: None, history }
+    fn of_tombstoned(it: &'a TombstonedKey) -> Versions<'a> {
+        Versions { key: it.key(), item: None, history: &it.history }
     }
 }
 
@@ -108,14 +116,13 @@ fn version_at<'a>(
     current.or_else(|| history.at(revision)).filter(|item| !item.is_tombstone())
 }
 
-fn next_key<'a, V>(keys: &mut Peekable<tree::Iter<'a, V>>) -> Option<&'a InlineKey> {
-    let (key, _) = *keys.peek()?;
-    Some(key)
+fn next_key<'a, V: Keyed>(keys: &mut Peekable<tree::Iter<'a, V>>) -> Option<&'a [u8]> {
+    keys.peek().copied().map(V::key)
 }
 
 impl KeyIndex {
     /// Returns the number of existing keys.
-    pub fn len(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.live.len()
     }
 
@@ -125,7 +132,7 @@ impl KeyIndex {
 
     /// Returns the last existing key.
     pub fn last(&self) -> Option<&[u8]> {
-        self.live.last().map(|(_, live)| live.item.key())
+        self.live.last().map(LiveKey::key)
     }
 
     /// Returns the existing keys of a range.
@@ -158,10 +165,10 @@ impl KeyIndex {
             let next = next.chain(next_key(&mut tombstoned)).min()?;
             let mut found = None;
             for (is_known, keys) in &mut trees {
-                let entry = keys.next_if(|it| it.0 == *next).filter(|_| *is_known);
+                let entry = keys.next_if(|it| it.key() == next).filter(|_| *is_known);
                 found = found.or(entry.map(Versions::of_live));
             }
-            let entry = tombstoned.next_if(|it| it.0 == *next);
+            let entry = tombstoned.next_if(|it| it.key() == next);
             Some(found.or(entry.map(Versions::of_tombstoned)))
         })
     }
@@ -172,7 +179,7 @@ impl KeyIndex {
         let live = deleted.find_map(|it| it.keys.get(key)).or_else(|| self.live.get(key));
         match live {
             Some(LiveKey { item, history }) => version_at(Some(item), history, revision),
-            None => version_at(None, self.tombstoned.get(key)?, revision),
+            None => version_at(None, &self.tombstoned.get(key)?.history, revision),
         }
     }
 
@@ -196,31 +203,30 @@ impl KeyIndex {
         // A search costs less than preparing the tree for a change that does not happen.
         let has_tombstone = self.tombstoned.contains(&key);
         let history = if has_tombstone { self.tombstoned.remove(&key) } else { None };
-        let mut history = history.map(|(_, history)| history).unwrap_or_default();
-        let name = InlineKey::from(&key[..]);
+        let mut history = history.map(|it| it.history).unwrap_or_default();
         let now = make(key, None);
         let undone = history.remove_tombstone(now.mod_revision());
-        self.live.insert(name, LiveKey { item: now.clone(), history });
+        self.live.insert(LiveKey { item: now.clone(), history });
         SetResult { before: None, current: now, undone }
     }
 
     /// Removes a key together with its history.
-    pub fn take(&mut self, key: &[u8]) -> Option<(InlineKey, LiveKey)> {
+    pub fn take(&mut self, key: &[u8]) -> Option<LiveKey> {
         self.live.remove(key)
     }
 
     /// Removes all these keys, which must exist. Where no other keys lie between them, this takes
     /// no longer for many than for one.
-    pub fn take_all(&mut self, keys: &Tree<()>) -> Tree<LiveKey> {
+    pub fn take_all(&mut self, keys: &Tree<InlineKey>) -> Tree<LiveKey> {
         let mut taken = Tree::default();
         for run in self.runs(keys) {
             let ends = (keys.nth(run.start), keys.nth(run.end - 1));
-            let (Some((first, ())), Some((last, ()))) = ends else { continue };
+            let (Some(first), Some(last)) = ends else { continue };
             taken.append(if run.len() > BULK_THRESHOLD {
                 self.live.take_range(first.as_bytes(), Some(&after(last.as_bytes())))
             } else {
                 let names = run.filter_map(|index| keys.nth(index));
-                names.filter_map(|(key, ())| self.live.remove(key.as_bytes())).collect()
+                names.filter_map(|key| self.live.remove(key.as_bytes())).collect()
             });
         }
         taken
@@ -228,12 +234,12 @@ impl KeyIndex {
 
     /// Splits existing keys into runs, each given by its positions. A run of more than
     /// [`BULK_THRESHOLD`] keys has no other key between its first and its last.
-    fn runs(&self, keys: &Tree<()>) -> Vec<IndexRange> {
+    fn runs(&self, keys: &Tree<InlineKey>) -> Vec<IndexRange> {
         let all = 0..keys.len();
         let (mut runs, mut left) = (Vec::new(), Vec::from_iter([all]));
         while let Some(indexes) = left.pop() {
             let ends = (keys.nth(indexes.start), keys.nth(indexes.end.saturating_sub(1)));
-            let (Some((first, ())), Some((last, ()))) = ends else { continue };
+            let (Some(first), Some(last)) = ends else { continue };
             let range = (Bound::Included(first.as_bytes()), Bound::Included(last.as_bytes()));
             if indexes.len() <= BULK_THRESHOLD || self.live.range(range).len() == indexes.len() {
                 runs.push(indexes);
@@ -251,8 +257,8 @@ impl KeyIndex {
     }
 
     /// Stores the history of a key that this deletion removed.
-    pub fn add_tombstone(&mut self, (name, live): (InlineKey, LiveKey), deletion: KeyVersion) {
-        self.tombstoned.insert(name, live.with_tombstone(deletion));
+    pub fn add_tombstone(&mut self, live: LiveKey, deletion: KeyVersion) {
+        self.tombstoned.insert(live.with_tombstone(deletion));
     }
 
     /// Drops the version that a change at `revision` replaced, and the deletion, if the change was
@@ -275,7 +281,9 @@ impl KeyIndex {
         if let Some(live) = self.live.get_mut(key) {
             return forget(&mut live.history);
         }
-        let Some(history) = self.tombstoned.get_mut(key) else { return [None, None] };
+        let Some(TombstonedKey { history, .. }) = self.tombstoned.get_mut(key) else {
+            return [None, None];
+        };
         let forgotten = forget(history);
         if history.is_empty() {
             self.tombstoned.remove(key);
@@ -303,8 +311,7 @@ impl KeyIndex {
 
     /// Restores a key. Keys must come in ascending order.
     pub fn restore(&mut self, item: KeyVersion) {
-        let key = InlineKey::from(item.key());
-        self.live.push(key, LiveKey { item, history: OldVersions::default() });
+        self.live.push(LiveKey { item, history: OldVersions::default() });
     }
 
     /// Restores a past version of a key, which must be newer than those restored before.
@@ -323,10 +330,10 @@ impl KeyIndex {
             }
             return push(&mut live.history);
         }
-        if let Some(history) = self.tombstoned.get_mut(key) {
+        if let Some(TombstonedKey { history, .. }) = self.tombstoned.get_mut(key) {
             return push(history);
         }
-        self.tombstoned.insert(key.into(), OldVersions::One(item.clone()));
+        self.tombstoned.insert(TombstonedKey { name: key.into(), history: OldVersions::One(item) });
         Ok(())
     }
 }
@@ -356,17 +363,17 @@ impl KeyIndex {
     /// True if any key between the first and the last of these exists or existed. It may be one of
     /// these keys that was put again.
     pub fn overlaps(&self, keys: &Tree<LiveKey>) -> bool {
-        let (Some((first, _)), Some((last, _))) = (keys.first(), keys.last()) else { return false };
-        let range = (Bound::Included(first.as_bytes()), Bound::Included(last.as_bytes()));
+        let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return false };
+        let range = (Bound::Included(first.key()), Bound::Included(last.key()));
         self.live.range(range).len() > 0
             || self.tombstoned.range(range).len() > 0
             || self.pending.iter().any(|it| it.keys.range(range).len() > 0)
     }
 
     /// Stores the tombstones of keys that have no other keys [among](KeyIndex::overlaps) them.
-    pub fn add_tombstones(&mut self, tombstones: Tree<OldVersions>) {
-        let Some((first, _)) = tombstones.first() else { return };
-        let tail = self.tombstoned.split_off(first.as_bytes());
+    pub fn add_tombstones(&mut self, tombstones: Tree<TombstonedKey>) {
+        let Some(first) = tombstones.first() else { return };
+        let tail = self.tombstoned.split_off(first.key());
         self.tombstoned.append(tombstones);
         self.tombstoned.append(tail);
     }
@@ -374,16 +381,11 @@ impl KeyIndex {
     /// Adds a tombstone to a key that may have been put again since; its earlier versions then go
     /// before the new ones. Returns false if the key was set again at the revision of its deletion,
     /// which is then dropped.
-    pub fn merge_tombstone(
-        &mut self,
-        name: &InlineKey,
-        live: &LiveKey,
-        deletion: KeyVersion,
-    ) -> bool {
-        let (key, revision) = (name.as_bytes(), deletion.mod_revision());
+    pub fn merge_tombstone(&mut self, live: &LiveKey, deletion: KeyVersion) -> bool {
+        let (key, revision) = (live.key(), deletion.mod_revision());
         let put_before = |later: &mut OldVersions, since: Revision| {
             let is_remembered = since > revision;
-            let mut history = live.clone().with_tombstone(deletion.clone());
+            let mut history = live.clone().with_tombstone(deletion.clone()).history;
             if !is_remembered {
                 history.remove_tombstone(revision);
             }
@@ -397,78 +399,40 @@ impl KeyIndex {
             return put_before(&mut live.history, since);
         }
         if self.tombstoned.contains(key)
-            && let Some(later) = self.tombstoned.get_mut(key)
+            && let Some(TombstonedKey { history: later, .. }) = self.tombstoned.get_mut(key)
         {
             let since = later.first().map_or(revision, |first| first.mod_revision());
             return put_before(later, since);
         }
-        self.tombstoned.insert(name.clone(), live.clone().with_tombstone(deletion));
+        self.tombstoned.insert(live.clone().with_tombstone(deletion));
         true
     }
 }
 
+impl Keyed for LiveKey {
+    fn key(&self) -> &[u8] {
+        self.item.key()
+    }
+}
+
+impl Keyed for TombstonedKey {
+    fn key(&self) -> &[u8] {
+        self.name.as_bytes()
+    }
+}
+
 impl LiveKey {
-    /// Returns the history of a key that this deletion removed.
-    pub fn with_tombstone(self, deletion: KeyVersion) -> OldVersions {
+    /// Returns what remains of a key that this deletion removed.
+    pub fn with_tombstone(self, deletion: KeyVersion) -> TombstonedKey {
+        let name = self.key().into();
         let LiveKey { item, mut history } = self;
         if item.mod_revision() < deletion.mod_revision() {
             history.push(item);
         }
         history.push(deletion);
-        history
+        TombstonedKey { name, history }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::KeyValue;
-
-    fn name(number: usize) -> Bytes {
-        format!("{number:05}").into()
-    }
-
-    fn keys(count: usize) -> KeyIndex {
-        let mut keys = KeyIndex::default();
-        for number in 0..count {
-            let make = |key, _: Option<&KeyVersion>| {
-                let (value, lease) = Default::default();
-                let [create_revision, mod_revision] = [Revision(2); 2];
-                KeyVersion::new(KeyValue {
-                    key,
-                    value,
-                    create_revision,
-                    mod_revision,
-                    version: 1,
-                    lease,
-                })
-            };
-            keys.set(name(number), true, make);
-        }
-        keys
-    }
-
-    fn these(numbers: impl Iterator<Item = usize>) -> Tree<()> {
-        numbers.map(|number| (InlineKey::from(&name(number)[..]), ())).collect()
-    }
-
-    #[test]
-    fn adjacent_keys_are_removed_in_runs() {
-        let mut all = keys(10_000);
-        let some = these((100..9_000).filter(|number| *number != 5_000));
-        let runs = all.runs(&some);
-        assert!(runs.len() < 20, "{runs:?}");
-        assert_eq!(all.take_all(&some).len(), some.len());
-        assert_eq!((all.len(), all.get(b"05000").is_some()), (1_101, true));
-    }
-
-    #[test]
-    fn scattered_keys_are_removed() {
-        let mut all = keys(1_000);
-        let odd = these((0..1_000).filter(|number| number % 2 == 1));
-        let taken = all.take_all(&odd);
-        assert!(taken.iter().map(|(key, _)| key).eq(odd.iter().map(|(key, ())| key)));
-        assert!(all.live.iter().all(|(key, _)| !odd.contains(key.as_bytes())));
-        assert_eq!(all.len(), 500);
-    }
-}
+mod tests;

@@ -13,12 +13,12 @@ use super::tree::Tree;
 /// first use. The store reads only the tree, in which it finds a key by its position.
 #[derive(Clone, Debug, Default)]
 pub struct LeaseKeys {
-    tree: Tree<()>,
+    tree: Tree<InlineKey>,
     set: OnceLock<OrdSet<Bytes>>,
 }
 
 impl LeaseKeys {
-    pub(super) fn tree(&self) -> &Tree<()> {
+    pub(super) fn tree(&self) -> &Tree<InlineKey> {
         &self.tree
     }
 
@@ -29,7 +29,7 @@ impl LeaseKeys {
 
     pub(super) fn attach(&mut self, key: &[u8]) {
         self.set.take();
-        self.tree.insert(InlineKey::from(key), ());
+        self.tree.insert(InlineKey::from(key));
     }
 
     /// Detaches a key.
@@ -44,7 +44,7 @@ impl Deref for LeaseKeys {
 
     fn deref(&self) -> &OrdSet<Bytes> {
         self.set.get_or_init(|| {
-            self.tree.iter().map(|(key, ())| Bytes::copy_from_slice(key.as_bytes())).collect()
+            self.tree.iter().map(|key| Bytes::copy_from_slice(key.as_bytes())).collect()
         })
     }
 }

@@ -32,7 +32,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use inline_key::InlineKey;
 use key_index::LiveKey;
 pub use key_index::{KeyIndex, SetResult};
 pub use key_version::KeyVersion;
@@ -93,7 +92,7 @@ impl Store {
 
     /// Returns the number of keys.
     pub fn count(&self) -> usize {
-        self.keys.len()
+        self.keys.count()
     }
 
     pub fn bytes(&self) -> u64 {
@@ -190,7 +189,7 @@ impl Store {
     /// Returns the keys after `key`, or all, in order.
     pub fn after(&self, key: Option<&[u8]>) -> impl Iterator<Item = &KeyVersion> + '_ {
         let lower = key.map_or(Bound::Unbounded, Bound::Excluded);
-        self.keys.range((lower, Bound::Unbounded)).map(|(_, live)| &live.item)
+        self.keys.range((lower, Bound::Unbounded)).map(|live| &live.item)
     }
 
     /// Performs a valid operation.
@@ -302,12 +301,12 @@ impl Store {
     }
 
     /// Accounts for a key that was removed.
-    fn note_deletion(&mut self, (name, live): (InlineKey, LiveKey), (revision, sub): Position) {
+    fn note_deletion(&mut self, live: LiveKey, (revision, sub): Position) {
         self.retire_version(Some(&live.item), LeaseId(0), live.item.key());
         if let Some(history) = &mut self.history {
             let deletion = KeyVersion::tombstone(live.item.key(), revision);
             history.note_deletion(&live.item, deletion.clone(), sub);
-            self.keys.add_tombstone((name, live), deletion);
+            self.keys.add_tombstone(live, deletion);
         }
     }
 

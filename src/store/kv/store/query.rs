@@ -4,7 +4,8 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::{InlineKey, Position, RevisionLog, Store};
+use super::inline_key::InlineKey;
+use super::{Position, RevisionLog, Store};
 use crate::limits::{ITEM_OVERHEAD_BYTES, MAX_ANSWER_PAYLOAD_BYTES};
 use crate::{Answer, CancelCheck, Change, KeyValue, Query, Refusal};
 use kvraft_types::{LeaseId, Revision};
@@ -51,11 +52,9 @@ impl Store {
         let mut status = lease.status(id);
         let (mut more, mut payload) = (false, 0);
         let rest = (Bound::Excluded(&after[..]), Bound::Unbounded);
-        let is_attached = |(key, ()): &&(InlineKey, ())| {
-            self.is_finished() || self.is_attached(key.as_bytes(), id)
-        };
-        for (key, ()) in lease.keys.tree().range(rest).take_while(|_| with_keys).filter(is_attached)
-        {
+        let is_attached =
+            |key: &&InlineKey| self.is_finished() || self.is_attached(key.as_bytes(), id);
+        for key in lease.keys.tree().range(rest).take_while(|_| with_keys).filter(is_attached) {
             let key = key.as_bytes();
             payload += key.len() + ITEM_OVERHEAD_BYTES;
             more = payload > MAX_ANSWER_PAYLOAD_BYTES && !status.keys.is_empty();
@@ -78,8 +77,7 @@ impl Store {
     pub(crate) fn first_leased_key(&self, id: LeaseId, start: &[u8]) -> Option<&[u8]> {
         let keys =
             self.leases.get(id)?.keys.tree().range((Bound::Included(start), Bound::Unbounded));
-        keys.map(|(key, ())| key.as_bytes())
-            .find(|key| self.is_finished() || self.is_attached(key, id))
+        keys.map(|key| key.as_bytes()).find(|key| self.is_finished() || self.is_attached(key, id))
     }
 
     /// Returns as many leases after `after` as fit one answer.

@@ -77,7 +77,7 @@ impl Store {
             wanted.into_iter().all(|item| page.take(item));
         }
         let count = match whole {
-            true => self.keys.len() as u64,
+            true => self.keys.count() as u64,
             false => count + self.count_rest(&mut rest, request),
         };
         Ok(RangeResult { count, visited: rest.visited, walked: rest.walked, ..page.found })
@@ -228,7 +228,7 @@ impl<'a> Iterator for Items<'a> {
         loop {
             let item = match &mut self.walk {
                 Walk::One(item) => Some(item.take()?),
-                Walk::Current(keys) => keys.next().map(|(_, live)| Some(&live.item))?,
+                Walk::Current(keys) => keys.next().map(|live| Some(&live.item))?,
                 Walk::Historical { revision, keys } => keys.next()?.and_then(|it| it.at(*revision)),
             };
             if !(self.keep_going)() {
@@ -274,9 +274,9 @@ impl Page {
             self.skip -= 1;
             return true;
         }
-        let value = if self.with_values { item.value().len() } else { 0 };
+        let bytes = if self.with_values { item.bytes() as usize } else { item.key().len() };
         let found = &mut self.found;
-        let payload = found.payload + item.key().len() + value + ITEM_OVERHEAD_BYTES;
+        let payload = found.payload + bytes + ITEM_OVERHEAD_BYTES;
         let limited = found.items.len() as u64 >= self.limit;
         found.cut = payload > self.max_bytes && !found.items.is_empty() && !limited;
         found.more = found.cut || limited;

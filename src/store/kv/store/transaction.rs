@@ -98,7 +98,7 @@ impl Store {
     /// bounded.
     fn visits<'a>(&self, keep_going: CancelCheck<'a>) -> VisitBudget<'a> {
         let past = self.history.as_ref().map_or(0, |history| history.counts().1);
-        let left = MAX_TRANSACTION_VISITS + self.keys.len() as u64 + past;
+        let left = MAX_TRANSACTION_VISITS + self.keys.count() as u64 + past;
         VisitBudget { left, only_walked: false, keep_going }
     }
 

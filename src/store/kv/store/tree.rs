@@ -1,4 +1,4 @@
-//! Ordered map from keys to values: persistent, and fast on whole ranges.
+//! Entries in the order of their keys: persistent, and fast on whole ranges.
 //!
 //! # The problem
 //! A request may count or delete a range of millions of keys. This must take no longer than a
@@ -10,6 +10,7 @@
 //! only the nodes along one path. All of these take O(log n).
 //!
 //! Clones share their nodes, and a change copies the nodes that it touches: a clone costs O(1).
+//! An entry knows its own key, so a leaf holds [no copy](sorted_list) of it.
 //!
 //! # The invariants
 //! All leaves have the same depth. Each node except the root has at least [`MIN_FANOUT`] entries or
@@ -20,22 +21,35 @@
 use std::cmp::Ordering;
 use std::ops::Bound;
 use std::slice;
-use std::sync::Arc;
+
+use triomphe::Arc;
 
 use super::inline_key::InlineKey;
 use node::{
-    Branch, Child, Inserted, Leaf, Node, Place, child_index, find, insert, push_back, push_front,
-    remove, split,
+    Child, Inserted, Node, Place, child_index, insert, push_back, push_front, remove, split,
 };
 
 mod node;
+mod sorted_list;
 
 /// Maximum number of entries in a leaf, and of children in a branch.
-const MAX_FANOUT: usize = 16;
+const MAX_FANOUT: usize = 32;
 
 /// Minimum number of the same. It is less than half of the maximum; otherwise keys that come and go
 /// would split and merge the same nodes again and again.
 const MIN_FANOUT: usize = MAX_FANOUT / 4;
+
+/// Entry of a tree.
+pub trait Keyed {
+    /// Returns its key, which must not change while it is in a tree.
+    fn key(&self) -> &[u8];
+}
+
+impl Keyed for InlineKey {
+    fn key(&self) -> &[u8] {
+        self.as_bytes()
+    }
+}
 
 /// Persistent ordered map: see the [module](self).
 #[derive(Clone, Debug)]
@@ -53,7 +67,7 @@ impl<V> Default for Tree<V> {
 }
 
 /// Reads.
-impl<V> Tree<V> {
+impl<V: Keyed> Tree<V> {
     pub fn len(&self) -> usize {
         self.len
     }
@@ -62,25 +76,21 @@ impl<V> Tree<V> {
         self.len == 0
     }
 
-    pub fn get(&self, key: &[u8]) -> Option<&V> {
-        self.entry(key).map(|(_, value)| value)
-    }
-
     pub fn contains(&self, key: &[u8]) -> bool {
-        self.entry(key).is_some()
+        self.get(key).is_some()
     }
 
-    fn entry(&self, key: &[u8]) -> Option<&(InlineKey, V)> {
+    pub fn get(&self, key: &[u8]) -> Option<&V> {
         let mut node = self.root.as_deref()?;
         loop {
             match node {
                 Node::Branch(children) => node = &children[child_index(children, key)].node,
-                Node::Leaf(entries) => return entries.get(find(entries, key).ok()?),
+                Node::Leaf(entries) => return entries.get(entries.find(key).ok()?),
             }
         }
     }
 
-    pub fn first(&self) -> Option<&(InlineKey, V)> {
+    pub fn first(&self) -> Option<&V> {
         let mut node = self.root.as_deref()?;
         loop {
             match node {
@@ -90,7 +100,7 @@ impl<V> Tree<V> {
         }
     }
 
-    pub fn last(&self) -> Option<&(InlineKey, V)> {
+    pub fn last(&self) -> Option<&V> {
         let mut node = self.root.as_deref()?;
         loop {
             match node {
@@ -101,7 +111,7 @@ impl<V> Tree<V> {
     }
 
     /// Returns the entry that has `before` entries before it.
-    pub fn nth(&self, before: usize) -> Option<&(InlineKey, V)> {
+    pub fn nth(&self, before: usize) -> Option<&V> {
         let mut iter = Iter { path: Vec::new(), leaf: [].iter(), left: 1 };
         if before < self.len {
             iter.seek(self.root.as_deref(), before);
@@ -121,7 +131,7 @@ impl<V> Tree<V> {
                     node = &children[at].node;
                 }
                 Node::Leaf(entries) => {
-                    return before + find(entries, key).unwrap_or_else(|next| next);
+                    return before + entries.find(key).unwrap_or_else(|next| next);
                 }
             }
         }
@@ -154,40 +164,43 @@ impl<V> Tree<V> {
 }
 
 /// Writes.
-impl<V: Clone> Tree<V> {
+impl<V: Keyed + Clone> Tree<V> {
     pub fn get_mut(&mut self, key: &[u8]) -> Option<&mut V> {
         let mut node = Arc::make_mut(self.root.as_mut()?);
         loop {
             match node {
                 Node::Branch(children) => {
                     let at = child_index(children, key);
-                    node = Arc::make_mut(&mut children[at].node);
+                    node = Arc::make_mut(&mut children.item_mut(at).node);
                 }
                 Node::Leaf(entries) => {
-                    let at = find(entries, key).ok()?;
-                    return entries.get_mut(at).map(|(_, value)| value);
+                    let at = entries.find(key).ok()?;
+                    return Some(entries.item_mut(at));
                 }
             }
         }
     }
 
-    /// Sets a key. Returns its previous value.
-    pub fn insert(&mut self, key: InlineKey, value: V) -> Option<V> {
-        self.insert_at(Place::Unknown, key, value)
+    /// Adds an entry. Returns the one that had its key.
+    pub fn insert(&mut self, entry: V) -> Option<V> {
+        self.insert_at(Place::Unknown, entry)
     }
 
     /// Adds a key that is greater than all others, without a search.
-    pub fn push(&mut self, key: InlineKey, value: V) {
-        debug_assert!(self.last().is_none_or(|(last, _)| *last < key), "the keys are in order");
-        self.insert_at(Place::End, key, value);
+    pub fn push(&mut self, entry: V) {
+        debug_assert!(
+            self.last().is_none_or(|last| last.key() < entry.key()),
+            "the keys are in order"
+        );
+        self.insert_at(Place::End, entry);
     }
 
-    fn insert_at(&mut self, place: Place, key: InlineKey, value: V) -> Option<V> {
+    fn insert_at(&mut self, place: Place, entry: V) -> Option<V> {
         let Some(root) = &mut self.root else {
-            *self = Tree::of_leaf(vec![(key, value)]);
+            *self = Tree::of_leaf(vec![entry]);
             return None;
         };
-        match insert(Arc::make_mut(root), place, key, value) {
+        match insert(Arc::make_mut(root), place, entry) {
             Inserted::Replaced(before) => return Some(before),
             Inserted::Added => self.len += 1,
             Inserted::Split(right) => {
@@ -199,7 +212,7 @@ impl<V: Clone> Tree<V> {
     }
 
     /// Removes a key. Returns its entry.
-    pub fn remove(&mut self, key: &[u8]) -> Option<(InlineKey, V)> {
+    pub fn remove(&mut self, key: &[u8]) -> Option<V> {
         let removed = remove(Arc::make_mut(self.root.as_mut()?), key)?;
         self.len -= 1;
         self.shrink();
@@ -218,7 +231,7 @@ impl<V: Clone> Tree<V> {
 
     /// Removes and returns the first `count` entries, or all if there are fewer.
     pub fn take_first(&mut self, count: usize) -> Tree<V> {
-        match self.nth(count).map(|(key, _)| key.clone()) {
+        match self.nth(count).map(|entry| InlineKey::from(entry.key())) {
             Some(key) => {
                 let rest = self.split_off(key.as_bytes());
                 std::mem::replace(self, rest)
@@ -237,9 +250,9 @@ impl<V: Clone> Tree<V> {
 
     /// Appends all entries of `right`, whose keys must be greater than all existing ones.
     pub fn append(&mut self, right: Tree<V>) {
-        let Some((first, _)) = right.first() else { return };
-        debug_assert!(self.last().is_none_or(|(last, _)| last < first), "the keys are in order");
-        let from = first.clone();
+        let Some(first) = right.first().map(V::key) else { return };
+        debug_assert!(self.last().is_none_or(|last| last.key() < first), "the keys are in order");
+        let from = InlineKey::from(first);
         let (len, taller) = (self.len + right.len, self.height.cmp(&right.height));
         if self.is_empty() {
             *self = right;
@@ -265,7 +278,7 @@ impl<V: Clone> Tree<V> {
         let Some(right) = right else { return };
         let Some(left) = self.root.take() else { return };
         let first = Child { from: right.from.clone(), len: self.len - right.len, node: left };
-        self.root = Some(Arc::new(Node::Branch(vec![first, right])));
+        self.root = Some(Arc::new(Node::Branch(vec![first, right].into())));
         self.height += 1;
     }
 
@@ -282,16 +295,16 @@ impl<V: Clone> Tree<V> {
         }
     }
 
-    fn of_leaf(entries: Leaf<V>) -> Tree<V> {
+    fn of_leaf(entries: Vec<V>) -> Tree<V> {
         let len = entries.len();
-        let root = (len > 0).then(|| Arc::new(Node::Leaf(entries)));
+        let root = (len > 0).then(|| Arc::new(Node::Leaf(entries.into())));
         Tree { root, height: 0, len }
     }
 
     /// Builds a tree from the children of a branch at this height.
-    fn of_children(children: Branch<V>, height: usize) -> Tree<V> {
+    fn of_children(children: Vec<Child<V>>, height: usize) -> Tree<V> {
         let len = children.iter().map(|child| child.len).sum();
-        let root = (len > 0).then(|| Arc::new(Node::Branch(children)));
+        let root = (len > 0).then(|| Arc::new(Node::Branch(children.into())));
         let mut tree = Tree { root, height: if len > 0 { height } else { 0 }, len };
         tree.shrink();
         tree
@@ -299,11 +312,11 @@ impl<V: Clone> Tree<V> {
 }
 
 /// Builds a tree from entries in key order.
-impl<V: Clone> FromIterator<(InlineKey, V)> for Tree<V> {
-    fn from_iter<I: IntoIterator<Item = (InlineKey, V)>>(entries: I) -> Tree<V> {
+impl<V: Keyed + Clone> FromIterator<V> for Tree<V> {
+    fn from_iter<I: IntoIterator<Item = V>>(entries: I) -> Tree<V> {
         let (mut entries, mut tree) = (entries.into_iter(), Tree::default());
         loop {
-            let leaf: Leaf<V> = entries.by_ref().take(MAX_FANOUT).collect();
+            let leaf: Vec<V> = entries.by_ref().take(MAX_FANOUT).collect();
             if leaf.is_empty() {
                 return tree;
             }
@@ -317,7 +330,7 @@ impl<V: Clone> FromIterator<(InlineKey, V)> for Tree<V> {
 pub struct Iter<'a, V> {
     /// Nodes after the current leaf, the nearest last.
     path: Vec<slice::Iter<'a, Child<V>>>,
-    leaf: slice::Iter<'a, (InlineKey, V)>,
+    leaf: slice::Iter<'a, V>,
     left: usize,
 }
 
@@ -348,9 +361,9 @@ impl<'a, V> Iter<'a, V> {
 }
 
 impl<'a, V> Iterator for Iter<'a, V> {
-    type Item = &'a (InlineKey, V);
+    type Item = &'a V;
 
-    fn next(&mut self) -> Option<&'a (InlineKey, V)> {
+    fn next(&mut self) -> Option<&'a V> {
         self.left = self.left.checked_sub(1)?;
         loop {
             if let Some(entry) = self.leaf.next() {

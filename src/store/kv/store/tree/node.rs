@@ -1,8 +1,9 @@
 //! Nodes of a [tree](super), and the operations on a node and those below it.
 
-use std::sync::Arc;
+use triomphe::Arc;
 
-use super::{MAX_FANOUT, MIN_FANOUT, Tree};
+use super::sorted_list::SortedList;
+use super::{Keyed, MAX_FANOUT, MIN_FANOUT, Tree};
 use crate::store::inline_key::InlineKey;
 
 #[derive(Clone, Debug)]
@@ -11,8 +12,8 @@ pub(super) enum Node<V> {
     Branch(Branch<V>),
 }
 
-pub(super) type Leaf<V> = Vec<(InlineKey, V)>;
-pub(super) type Branch<V> = Vec<Child<V>>;
+pub(super) type Leaf<V> = SortedList<V>;
+pub(super) type Branch<V> = SortedList<Child<V>>;
 
 #[derive(Clone, Debug)]
 pub(super) struct Child<V> {
@@ -47,10 +48,16 @@ impl<V> Node<V> {
     }
 }
 
-impl<V> Child<V> {
+impl<V> Keyed for Child<V> {
+    fn key(&self) -> &[u8] {
+        self.from.as_bytes()
+    }
+}
+
+impl<V: Keyed> Child<V> {
     /// Builds a child from entries; there must be at least one.
     pub(super) fn of_leaf(entries: Leaf<V>) -> Child<V> {
-        let (from, len) = (entries[0].0.clone(), entries.len());
+        let (from, len) = (entries[0].key().into(), entries.len());
         Child { from, len, node: Arc::new(Node::Leaf(entries)) }
     }
 
@@ -64,34 +71,20 @@ impl<V> Child<V> {
 }
 
 /// Returns the index of the child that holds a key, if any does.
-pub(super) fn child_index<V>(children: &[Child<V>], key: &[u8]) -> usize {
-    children[1..].iter().take_while(|child| child.from.as_bytes() <= key).count()
+pub(super) fn child_index<V>(children: &Branch<V>, key: &[u8]) -> usize {
+    children.find_from(1, key).unwrap_or_else(|next| next - 1)
 }
 
-/// Returns the index of a key, or else the one at which to insert it.
-///
-/// Searches in a node are linear, so that the processor loads its keys in parallel. A binary search
-/// waits for one cache miss after the other.
-pub(super) fn find<V>(entries: &[(InlineKey, V)], key: &[u8]) -> Result<usize, usize> {
-    let at = entries.iter().take_while(|(it, _)| it.as_bytes() < key).count();
-    if entries.get(at).is_some_and(|(it, _)| it.as_bytes() == key) { Ok(at) } else { Err(at) }
-}
-
-pub(super) fn insert<V: Clone>(
-    node: &mut Node<V>,
-    place: Place,
-    key: InlineKey,
-    value: V,
-) -> Inserted<V> {
+pub(super) fn insert<V: Keyed + Clone>(node: &mut Node<V>, place: Place, entry: V) -> Inserted<V> {
     match node {
         Node::Leaf(entries) => {
             let found = match place {
-                Place::Unknown => find(entries, key.as_bytes()),
+                Place::Unknown => entries.find(entry.key()),
                 Place::End => Err(entries.len()),
             };
             match found {
-                Ok(at) => Inserted::Replaced(std::mem::replace(&mut entries[at].1, value)),
-                Err(at) => match insert_or_split(entries, at, (key, value)) {
+                Ok(at) => Inserted::Replaced(std::mem::replace(entries.item_mut(at), entry)),
+                Err(at) => match insert_or_split(entries, at, entry) {
                     None => Inserted::Added,
                     Some(right) => Inserted::Split(Child::of_leaf(right)),
                 },
@@ -99,12 +92,12 @@ pub(super) fn insert<V: Clone>(
         }
         Node::Branch(children) => {
             let at = match place {
-                Place::Unknown => child_index(children, key.as_bytes()),
+                Place::Unknown => child_index(children, entry.key()),
                 Place::End => children.len() - 1,
             };
-            let child = &mut children[at];
+            let child = children.item_mut(at);
             child.len += 1;
-            match insert(Arc::make_mut(&mut child.node), place, key, value) {
+            match insert(Arc::make_mut(&mut child.node), place, entry) {
                 Inserted::Added => Inserted::Added,
                 Inserted::Split(right) => {
                     child.len -= right.len;
@@ -124,46 +117,40 @@ pub(super) fn insert<V: Clone>(
 
 /// Inserts an element into a list. If the list is full, splits it and returns its end, which is
 /// never empty.
-pub(super) fn insert_or_split<T>(list: &mut Vec<T>, at: usize, one: T) -> Option<Vec<T>> {
+fn insert_or_split<T: Keyed>(list: &mut SortedList<T>, at: usize, one: T) -> Option<SortedList<T>> {
     if list.len() < MAX_FANOUT {
-        insert_tightly(list, at, one);
+        list.insert(at, one);
         return None;
     }
     // Keys often arrive in order; this cut then leaves the left node nearly full.
     let cut = if at == MAX_FANOUT { MAX_FANOUT - MIN_FANOUT } else { MAX_FANOUT / 2 };
-    let mut right = list.split_off(cut);
+    let mut right = SortedList::from(list.edit(|items| {
+        let right = items.split_off(cut);
+        items.shrink_to_fit();
+        right
+    }));
     match at.checked_sub(cut).filter(|at| *at > 0) {
-        Some(at) => insert_tightly(&mut right, at, one),
+        Some(at) => right.insert(at, one),
         None => list.insert(at, one),
     }
-    list.shrink_to_fit();
     Some(right)
 }
 
-/// Inserts an element without doubling the list's capacity, which would leave a third of all
-/// slots empty.
-fn insert_tightly<T>(list: &mut Vec<T>, at: usize, one: T) {
-    if list.len() == list.capacity() {
-        list.reserve_exact(MIN_FANOUT.min(MAX_FANOUT - list.len()));
-    }
-    list.insert(at, one);
-}
-
-pub(super) fn remove<V: Clone>(node: &mut Node<V>, key: &[u8]) -> Option<(InlineKey, V)> {
+pub(super) fn remove<V: Keyed + Clone>(node: &mut Node<V>, key: &[u8]) -> Option<V> {
     match node {
         Node::Leaf(entries) => {
-            let at = find(entries, key).ok()?;
+            let at = entries.find(key).ok()?;
             Some(entries.remove(at))
         }
         Node::Branch(children) => {
             let at = child_index(children, key);
-            let child = &mut children[at];
+            let child = children.item_mut(at);
             let removed = remove(Arc::make_mut(&mut child.node), key)?;
             child.len -= 1;
             if child.node.size() < MIN_FANOUT && children.len() > 1 {
                 let left = at.saturating_sub(1);
                 let right = children.remove(left + 1);
-                if let Some(rest) = join(&mut children[left], right) {
+                if let Some(rest) = join(children.item_mut(left), right) {
                     children.insert(left + 1, rest);
                 }
             }
@@ -173,7 +160,7 @@ pub(super) fn remove<V: Clone>(node: &mut Node<V>, key: &[u8]) -> Option<(Inline
 }
 
 /// Appends the content of `right` to `left`, at the same height. Returns what does not fit.
-pub(super) fn join<V: Clone>(left: &mut Child<V>, right: Child<V>) -> Option<Child<V>> {
+pub(super) fn join<V: Keyed + Clone>(left: &mut Child<V>, right: Child<V>) -> Option<Child<V>> {
     let all = left.len + right.len;
     let rest = merge(Arc::make_mut(&mut left.node), right);
     left.len = all - rest.as_ref().map_or(0, |rest| rest.len);
@@ -181,16 +168,18 @@ pub(super) fn join<V: Clone>(left: &mut Child<V>, right: Child<V>) -> Option<Chi
 }
 
 /// Appends the content of `right` to a node. If one node cannot hold everything, each gets half.
-pub(super) fn merge<V: Clone>(left: &mut Node<V>, right: Child<V>) -> Option<Child<V>> {
+pub(super) fn merge<V: Keyed + Clone>(left: &mut Node<V>, right: Child<V>) -> Option<Child<V>> {
     match (left, Arc::unwrap_or_clone(right.node)) {
-        (Node::Leaf(left), Node::Leaf(mut entries)) => {
-            rebalance(left, &mut entries);
-            (!entries.is_empty()).then(|| Child::of_leaf(entries))
+        (Node::Leaf(left), Node::Leaf(entries)) => {
+            let mut entries = entries.into_vec();
+            left.edit(|left| rebalance(left, &mut entries));
+            (!entries.is_empty()).then(|| Child::of_leaf(entries.into()))
         }
-        (Node::Branch(left), Node::Branch(mut children)) => {
+        (Node::Branch(left), Node::Branch(children)) => {
+            let mut children = children.into_vec();
             children[0].from = right.from;
-            rebalance(left, &mut children);
-            (!children.is_empty()).then(|| Child::of_branch(children))
+            left.edit(|left| rebalance(left, &mut children));
+            (!children.is_empty()).then(|| Child::of_branch(children.into()))
         }
         (Node::Leaf(_), Node::Branch(_)) | (Node::Branch(_), Node::Leaf(_)) => {
             unreachable!("all leaves are equally deep")
@@ -212,7 +201,7 @@ pub(super) fn rebalance<T>(left: &mut Vec<T>, right: &mut Vec<T>) {
 
 /// Appends `right` to a node that is `levels` above it. Returns what does not fit, at the height of
 /// the node.
-pub(super) fn push_back<V: Clone>(
+pub(super) fn push_back<V: Keyed + Clone>(
     node: &mut Node<V>,
     levels: usize,
     right: Child<V>,
@@ -222,7 +211,7 @@ pub(super) fn push_back<V: Clone>(
         return merge(node, right);
     }
     let at = children.len() - 1;
-    let child = &mut children[at];
+    let child = children.item_mut(at);
     let all = child.len + right.len;
     let rest = push_back(Arc::make_mut(&mut child.node), levels - 1, right);
     child.len = all - rest.as_ref().map_or(0, |rest| rest.len);
@@ -231,7 +220,7 @@ pub(super) fn push_back<V: Clone>(
 
 /// Prepends `left`, given as a node and its number of entries, to a node that is `levels` above it
 /// and whose first key is `from`. Returns what does not fit, at the height of the node.
-pub(super) fn push_front<V: Clone>(
+pub(super) fn push_front<V: Keyed + Clone>(
     node: &mut Node<V>,
     levels: usize,
     left: (Arc<Node<V>>, usize),
@@ -239,7 +228,7 @@ pub(super) fn push_front<V: Clone>(
 ) -> Option<Child<V>> {
     match node {
         Node::Branch(children) if levels > 0 => {
-            let child = &mut children[0];
+            let child = children.item_mut(0);
             let all = child.len + left.1;
             let rest = push_front(Arc::make_mut(&mut child.node), levels - 1, left, from);
             child.len = all - rest.as_ref().map_or(0, |rest| rest.len);
@@ -254,15 +243,22 @@ pub(super) fn push_front<V: Clone>(
 }
 
 /// Splits a node of this height into the entries before `key` and the rest.
-pub(super) fn split<V: Clone>(node: Arc<Node<V>>, height: usize, key: &[u8]) -> (Tree<V>, Tree<V>) {
+pub(super) fn split<V: Keyed + Clone>(
+    node: Arc<Node<V>>,
+    height: usize,
+    key: &[u8],
+) -> (Tree<V>, Tree<V>) {
     match Arc::unwrap_or_clone(node) {
-        Node::Leaf(mut entries) => {
-            let at = find(&entries, key).unwrap_or_else(|behind| behind);
+        Node::Leaf(entries) => {
+            let at = entries.find(key).unwrap_or_else(|behind| behind);
+            let mut entries = entries.into_vec();
             let right = entries.split_off(at);
             (Tree::of_leaf(entries), Tree::of_leaf(right))
         }
-        Node::Branch(mut children) => {
-            let behind = children.split_off(child_index(&children, key) + 1);
+        Node::Branch(children) => {
+            let at = child_index(&children, key);
+            let mut children = children.into_vec();
+            let behind = children.split_off(at + 1);
             let cut = children.pop().map(|child| split(child.node, height - 1, key));
             let (middle, mut right) = cut.unwrap_or_default();
             let mut left = Tree::of_children(children, height);

@@ -9,6 +9,14 @@ use super::*;
 
 type Model = BTreeMap<Vec<u8>, u32>;
 
+type Entry = (InlineKey, u32);
+
+impl Keyed for Entry {
+    fn key(&self) -> &[u8] {
+        self.0.as_bytes()
+    }
+}
+
 #[derive(Clone, Debug)]
 enum Step {
     Insert(u16, u32),
@@ -31,7 +39,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => key().prop_map(Step::Cut),
         1 => (key(), prop::option::of(key())).prop_map(|(from, to)| Step::TakeRange(from, to)),
         1 => (0..200_usize).prop_map(Step::TakeFirst),
-        4 => (key(), 1..400_u16).prop_map(|(from, count)| Step::Run(from, count)),
+        4 => (key(), 1..600_u16).prop_map(|(from, count)| Step::Run(from, count)),
     ]
 }
 
@@ -45,12 +53,12 @@ fn inline(key: &[u8]) -> InlineKey {
     InlineKey::from(key)
 }
 
-fn tree_of(model: &Model) -> Tree<u32> {
+fn tree_of(model: &Model) -> Tree<Entry> {
     model.iter().map(|(key, value)| (inline(key), *value)).collect()
 }
 
 /// Panics if an invariant does not hold.
-fn check(tree: &Tree<u32>) {
+fn check(tree: &Tree<Entry>) {
     let Some(root) = &tree.root else {
         assert_eq!((tree.len, tree.height), (0, 0));
         return;
@@ -58,7 +66,7 @@ fn check(tree: &Tree<u32>) {
     assert_eq!(check_node(root, tree.height, true), tree.len);
 }
 
-fn check_node(node: &Node<u32>, height: usize, is_root: bool) -> usize {
+fn check_node(node: &Node<Entry>, height: usize, is_root: bool) -> usize {
     assert!(node.size() >= if is_root { 1 } else { MIN_FANOUT });
     match node {
         Node::Leaf(entries) => {
@@ -67,14 +75,14 @@ fn check_node(node: &Node<u32>, height: usize, is_root: bool) -> usize {
         }
         Node::Branch(children) => {
             assert!(children.len() > 1);
-            let len = |child: &Child<u32>| check_node(&child.node, height - 1, false);
+            let len = |child: &Child<Entry>| check_node(&child.node, height - 1, false);
             children.iter().for_each(|child| assert_eq!(len(child), child.len));
             children.iter().map(|child| child.len).sum()
         }
     }
 }
 
-fn compare(tree: &Tree<u32>, model: &Model) {
+fn compare(tree: &Tree<Entry>, model: &Model) {
     check(tree);
     assert_eq!(tree.len(), model.len());
     let all = tree.iter().map(|(key, value)| (key.as_bytes().to_vec(), *value));
@@ -102,11 +110,13 @@ proptest! {
             match *step {
                 Step::Insert(number, value) => {
                     let key = key(number);
-                    prop_assert_eq!(tree.insert(inline(&key), value), model.insert(key, value));
+                    let before = tree.insert((inline(&key), value)).map(|(_, value)| value);
+                    prop_assert_eq!(before, model.insert(key, value));
                 }
                 Step::Change(number, value) => {
                     let key = key(number);
-                    let (one, other) = (tree.get_mut(&key), model.get_mut(&key));
+                    let one = tree.get_mut(&key).map(|(_, value)| value);
+                    let other = model.get_mut(&key);
                     prop_assert_eq!(&one, &other);
                     one.into_iter().chain(other).for_each(|it| *it = value);
                 }
@@ -139,7 +149,7 @@ proptest! {
                     compare(&taken, &std::mem::replace(&mut model, rest));
                 }
                 Step::Run(from, count) => (from..from + count).for_each(|number| {
-                    tree.insert(inline(&key(number)), 0);
+                    tree.insert((inline(&key(number)), 0));
                     model.insert(key(number), 0);
                 }),
             }
@@ -158,7 +168,7 @@ proptest! {
                 1 => Bound::Included(key),
                 _ => Bound::Excluded(key),
             };
-            prop_assert_eq!(tree.get(&from), model.get(&from));
+            prop_assert_eq!(tree.get(&from).map(|(_, value)| value), model.get(&from));
             let range = (bound(lower, &from[..]), bound(upper, &to[..]));
             // The model panics for a range that ends before it begins.
             let is_within = |key: &Vec<u8>| RangeBounds::<[u8]>::contains(&range, &key[..]);
@@ -181,10 +191,10 @@ fn a_split_tree_shares_most_nodes_with_the_original() {
     let whole = tree.clone();
     let taken = tree.take_range(&key(20_000), Some(&key(40_000)));
     assert_eq!((tree.len(), taken.len()), (40_000, 20_000));
-    let leaves = |tree: &Tree<u32>| {
+    let leaves = |tree: &Tree<Entry>| {
         let places = tree.iter().map(|entry| std::ptr::from_ref(entry) as usize);
         places.collect::<std::collections::BTreeSet<_>>()
     };
     let (before, after) = (leaves(&whole), leaves(&tree));
-    assert!(after.difference(&before).count() < 100);
+    assert!(after.difference(&before).count() < 6 * MAX_FANOUT);
 }
