@@ -176,7 +176,7 @@ impl Store {
         if !self.is_finished() {
             self.advance_deletions();
         }
-        let Some(history) = &self.history else { return };
+        let Some(history) = self.history.as_ref().filter(|it| !it.is_swept()) else { return };
         let mut budget = history.sweep_budget();
         while let Some(history) = &mut self.history
             && !history.sweep(&mut self.keys, &mut budget)

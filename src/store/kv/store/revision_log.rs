@@ -264,6 +264,12 @@ impl RevisionLog {
         self.log.front().map(|(at, _)| *at)
     }
 
+    /// True if a sweep has reached the end of the mark's changes. All changes since are later ones,
+    /// so there is nothing to sweep until the mark moves.
+    pub fn is_swept(&self) -> bool {
+        self.cleared == end_of(self.compacted())
+    }
+
     /// True if there is anything left to sweep.
     pub fn has_garbage(&self) -> bool {
         let before = self.first_change().is_some_and(|(it, _)| it < self.compacted());
@@ -273,10 +279,10 @@ impl RevisionLog {
 
     /// Returns the first change at the mark whose replaced version may still exist.
     fn next_at_mark(&self) -> Option<(Position, KeyVersion)> {
-        let mark = self.compacted();
-        if self.cleared == end_of(mark) {
+        if self.is_swept() {
             return None;
         }
+        let mark = self.compacted();
         let next = self.log_from(self.cleared.max((mark, 0))).next();
         next.filter(|(at, _)| at.0 == mark).cloned()
     }
