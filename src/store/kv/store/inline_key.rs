@@ -1,9 +1,7 @@
-//! Key as the tree of all keys stores it: inside the node, if it is short.
+//! Copy of a key for a tree's node: inside the node, if it is short.
 //!
-//! # Cost
-//! A search compares a key with a dozen others. If nodes held handles, each key would be elsewhere
-//! in memory, and nearly every comparison would wait for it. Inline keys of one node are next to
-//! each other.
+//! It serves where no version holds the key: as a separator, as a common prefix, and in the lists
+//! of leased and deleted keys. A short one needs no allocation, and is read without a cache miss.
 
 use std::cmp::Ordering;
 use std::fmt::{self, Debug, Formatter};
@@ -23,15 +21,15 @@ enum Repr {
     Heap(Bytes),
 }
 
-impl From<&Bytes> for InlineKey {
-    fn from(key: &Bytes) -> InlineKey {
+impl From<&[u8]> for InlineKey {
+    fn from(key: &[u8]) -> InlineKey {
         let mut bytes = [0; INLINE_CAPACITY];
         match bytes.get_mut(..key.len()) {
             Some(prefix) => {
                 prefix.copy_from_slice(key);
                 InlineKey(Repr::Inline { length: key.len() as u8, bytes })
             }
-            None => InlineKey(Repr::Heap(key.clone())),
+            None => InlineKey(Repr::Heap(Bytes::copy_from_slice(key))),
         }
     }
 }
@@ -83,8 +81,7 @@ mod tests {
             one in prop::collection::vec(0..3_u8, 0..80),
             other in prop::collection::vec(0..3_u8, 0..80),
         ) {
-            let (one, other) = (Bytes::from(one), Bytes::from(other));
-            let (here, there) = (InlineKey::from(&one), InlineKey::from(&other));
+            let (here, there) = (InlineKey::from(&one[..]), InlineKey::from(&other[..]));
             prop_assert_eq!(here.as_bytes(), &one[..]);
             prop_assert_eq!(here.cmp(&there), one.cmp(&other));
             prop_assert_eq!(here == there, one == other);

@@ -8,18 +8,17 @@
 
 use std::iter::Peekable;
 use std::ops::Bound;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::inline_key::InlineKey;
 use super::key_version::KeyVersion;
 use super::old_versions::OldVersions;
-use super::tree::{self, Tree};
+use super::tree::{self, Keyed, Tree};
 use crate::after;
 use kvraft_types::Revision;
 
-/// Ordered keys with their history: see the [module](self). A clone costs O(1).
+/// Ordered keys, existing and deleted, with their history. A clone costs O(1).
 ///
 /// All versions are behind pointers, so that copying a tree node does not copy the handles of its
 /// values.
@@ -27,7 +26,7 @@ use kvraft_types::Revision;
 pub struct KeyIndex {
     live: Tree<LiveKey>,
     /// Deleted keys; each has old versions.
-    tombstoned: Tree<OldVersions>,
+    tombstoned: Tree<TombstonedKey>,
     /// Unfinished deletions, the earliest first. A key may have been put again since, and be in a
     /// later deletion, in `there` or in `gone` as well. Each place then holds a part of its
     /// history.
@@ -37,8 +36,16 @@ pub struct KeyIndex {
 /// Key that exists.
 #[derive(Clone, Debug)]
 pub struct LiveKey {
-    pub item: Arc<KeyVersion>,
+    pub item: KeyVersion,
     pub history: OldVersions,
+}
+
+/// Key that was deleted.
+#[derive(Clone, Debug)]
+pub struct TombstonedKey {
+    /// A copy, because the entry must still be found once its last version is dropped.
+    name: InlineKey,
+    history: OldVersions,
 }
 
 /// Keys that existed when a range was deleted.
@@ -53,7 +60,7 @@ struct PendingDeletion {
 #[derive(Clone, Copy)]
 pub struct Versions<'a> {
     pub key: &'a [u8],
-    pub item: Option<&'a Arc<KeyVersion>>,
+    pub item: Option<&'a KeyVersion>,
     pub history: &'a OldVersions,
 }
 
@@ -71,10 +78,10 @@ pub type LiveKeys<'a> = tree::Iter<'a, LiveKey>;
 
 /// Result of setting a key.
 pub struct SetResult {
-    pub before: Option<Arc<KeyVersion>>,
-    pub current: Arc<KeyVersion>,
+    pub before: Option<KeyVersion>,
+    pub current: KeyVersion,
     /// Deletion at the same revision, which the put has cancelled.
-    pub undone: Option<Arc<KeyVersion>>,
+    pub undone: Option<KeyVersion>,
 }
 
 /// Some keys of the first unfinished deletion.
@@ -87,46 +94,45 @@ pub struct DeletionBatch {
 
 impl<'a> Versions<'a> {
     /// Returns the version at `revision`, if the key existed then and that is known.
-    pub fn at(self, revision: Revision) -> Option<&'a Arc<KeyVersion>> {
+    pub fn at(self, revision: Revision) -> Option<&'a KeyVersion> {
         version_at(self.item, self.history, revision)
     }
 
-    fn of_live((key, it): &'a (InlineKey, LiveKey)) -> Versions<'a> {
-        Versions { key: key.as_bytes(), item: Some(&it.item), history: &it.history }
+    fn of_live(it: &'a LiveKey) -> Versions<'a> {
+        Versions { key: it.key(), item: Some(&it.item), history: &it.history }
     }
 
-    fn of_tombstoned((key, history): &'a (InlineKey, OldVersions)) -> Versions<'a> {
-        Versions { key: key.as_bytes(), item: None, history }
+    fn of_tombstoned(it: &'a TombstonedKey) -> Versions<'a> {
+        Versions { key: it.key(), item: None, history: &it.history }
     }
 }
 
 fn version_at<'a>(
-    item: Option<&'a Arc<KeyVersion>>,
+    item: Option<&'a KeyVersion>,
     history: &'a OldVersions,
     revision: Revision,
-) -> Option<&'a Arc<KeyVersion>> {
-    let current = item.filter(|item| item.kv.mod_revision <= revision);
+) -> Option<&'a KeyVersion> {
+    let current = item.filter(|item| item.mod_revision() <= revision);
     current.or_else(|| history.at(revision)).filter(|item| !item.is_tombstone())
 }
 
-fn next_key<'a, V>(keys: &mut Peekable<tree::Iter<'a, V>>) -> Option<&'a InlineKey> {
-    let (key, _) = *keys.peek()?;
-    Some(key)
+fn next_key<'a, V: Keyed>(keys: &mut Peekable<tree::Iter<'a, V>>) -> Option<&'a [u8]> {
+    keys.peek().copied().map(V::key)
 }
 
 impl KeyIndex {
     /// Returns the number of existing keys.
-    pub fn len(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.live.len()
     }
 
-    pub fn get(&self, key: &[u8]) -> Option<&Arc<KeyVersion>> {
+    pub fn get(&self, key: &[u8]) -> Option<&KeyVersion> {
         self.live.get(key).map(|live| &live.item)
     }
 
     /// Returns the last existing key.
-    pub fn last(&self) -> Option<&Bytes> {
-        self.live.last().map(|(_, live)| &live.item.kv.key)
+    pub fn last(&self) -> Option<&[u8]> {
+        self.live.last().map(LiveKey::key)
     }
 
     /// Returns the existing keys of a range.
@@ -159,21 +165,21 @@ impl KeyIndex {
             let next = next.chain(next_key(&mut tombstoned)).min()?;
             let mut found = None;
             for (is_known, keys) in &mut trees {
-                let entry = keys.next_if(|it| it.0 == *next).filter(|_| *is_known);
+                let entry = keys.next_if(|it| it.key() == next).filter(|_| *is_known);
                 found = found.or(entry.map(Versions::of_live));
             }
-            let entry = tombstoned.next_if(|it| it.0 == *next);
+            let entry = tombstoned.next_if(|it| it.key() == next);
             Some(found.or(entry.map(Versions::of_tombstoned)))
         })
     }
 
     /// Returns the version of one key at `revision`, if it existed then and that is known.
-    pub fn at(&self, key: &[u8], revision: Revision) -> Option<&Arc<KeyVersion>> {
+    pub fn at(&self, key: &[u8], revision: Revision) -> Option<&KeyVersion> {
         let mut deleted = self.pending.iter().filter(|it| revision < it.revision);
         let live = deleted.find_map(|it| it.keys.get(key)).or_else(|| self.live.get(key));
         match live {
             Some(LiveKey { item, history }) => version_at(Some(item), history, revision),
-            None => version_at(None, self.tombstoned.get(key)?, revision),
+            None => version_at(None, &self.tombstoned.get(key)?.history, revision),
         }
     }
 
@@ -184,12 +190,12 @@ impl KeyIndex {
         &mut self,
         key: Bytes,
         has_history: bool,
-        make: impl FnOnce(Bytes, Option<&KeyVersion>) -> Arc<KeyVersion>,
+        make: impl FnOnce(Bytes, Option<&KeyVersion>) -> KeyVersion,
     ) -> SetResult {
         if let Some(LiveKey { item, history }) = self.live.get_mut(&key) {
             let now = make(key, Some(item));
             let before = std::mem::replace(item, now.clone());
-            if has_history && before.kv.mod_revision < now.kv.mod_revision {
+            if has_history && before.mod_revision() < now.mod_revision() {
                 history.push(before.clone());
             }
             return SetResult { before: Some(before), current: now, undone: None };
@@ -197,31 +203,30 @@ impl KeyIndex {
         // A search costs less than preparing the tree for a change that does not happen.
         let has_tombstone = self.tombstoned.contains(&key);
         let history = if has_tombstone { self.tombstoned.remove(&key) } else { None };
-        let mut history = history.map(|(_, history)| history).unwrap_or_default();
-        let name = InlineKey::from(&key);
+        let mut history = history.map(|it| it.history).unwrap_or_default();
         let now = make(key, None);
-        let undone = history.remove_tombstone(now.kv.mod_revision);
-        self.live.insert(name, LiveKey { item: now.clone(), history });
+        let undone = history.remove_tombstone(now.mod_revision());
+        self.live.insert(LiveKey { item: now.clone(), history });
         SetResult { before: None, current: now, undone }
     }
 
     /// Removes a key together with its history.
-    pub fn take(&mut self, key: &[u8]) -> Option<(InlineKey, LiveKey)> {
+    pub fn take(&mut self, key: &[u8]) -> Option<LiveKey> {
         self.live.remove(key)
     }
 
     /// Removes all these keys, which must exist. Where no other keys lie between them, this takes
     /// no longer for many than for one.
-    pub fn take_all(&mut self, keys: &Tree<()>) -> Tree<LiveKey> {
+    pub fn take_all(&mut self, keys: &Tree<InlineKey>) -> Tree<LiveKey> {
         let mut taken = Tree::default();
         for run in self.runs(keys) {
             let ends = (keys.nth(run.start), keys.nth(run.end - 1));
-            let (Some((first, ())), Some((last, ()))) = ends else { continue };
+            let (Some(first), Some(last)) = ends else { continue };
             taken.append(if run.len() > BULK_THRESHOLD {
                 self.live.take_range(first.as_bytes(), Some(&after(last.as_bytes())))
             } else {
                 let names = run.filter_map(|index| keys.nth(index));
-                names.filter_map(|(key, ())| self.live.remove(key.as_bytes())).collect()
+                names.filter_map(|key| self.live.remove(key.as_bytes())).collect()
             });
         }
         taken
@@ -229,12 +234,12 @@ impl KeyIndex {
 
     /// Splits existing keys into runs, each given by its positions. A run of more than
     /// [`BULK_THRESHOLD`] keys has no other key between its first and its last.
-    fn runs(&self, keys: &Tree<()>) -> Vec<IndexRange> {
+    fn runs(&self, keys: &Tree<InlineKey>) -> Vec<IndexRange> {
         let all = 0..keys.len();
         let (mut runs, mut left) = (Vec::new(), Vec::from_iter([all]));
         while let Some(indexes) = left.pop() {
             let ends = (keys.nth(indexes.start), keys.nth(indexes.end.saturating_sub(1)));
-            let (Some((first, ())), Some((last, ()))) = ends else { continue };
+            let (Some(first), Some(last)) = ends else { continue };
             let range = (Bound::Included(first.as_bytes()), Bound::Included(last.as_bytes()));
             if indexes.len() <= BULK_THRESHOLD || self.live.range(range).len() == indexes.len() {
                 runs.push(indexes);
@@ -252,8 +257,8 @@ impl KeyIndex {
     }
 
     /// Stores the history of a key that this deletion removed.
-    pub fn add_tombstone(&mut self, (name, live): (InlineKey, LiveKey), deletion: Arc<KeyVersion>) {
-        self.tombstoned.insert(name, live.with_tombstone(deletion));
+    pub fn add_tombstone(&mut self, live: LiveKey, deletion: KeyVersion) {
+        self.tombstoned.insert(live.with_tombstone(deletion));
     }
 
     /// Drops the version that a change at `revision` replaced, and the deletion, if the change was
@@ -263,7 +268,7 @@ impl KeyIndex {
         key: &[u8],
         revision: Revision,
         is_deletion: bool,
-    ) -> [Option<Arc<KeyVersion>>; 2] {
+    ) -> [Option<KeyVersion>; 2] {
         let forget = |history: &mut OldVersions| {
             let replaced = history.remove_before(revision);
             let deletion = if is_deletion { history.remove_tombstone(revision) } else { None };
@@ -276,7 +281,9 @@ impl KeyIndex {
         if let Some(live) = self.live.get_mut(key) {
             return forget(&mut live.history);
         }
-        let Some(history) = self.tombstoned.get_mut(key) else { return [None, None] };
+        let Some(TombstonedKey { history, .. }) = self.tombstoned.get_mut(key) else {
+            return [None, None];
+        };
         let forgotten = forget(history);
         if history.is_empty() {
             self.tombstoned.remove(key);
@@ -290,7 +297,7 @@ impl KeyIndex {
     pub fn old_versions_after(
         &self,
         after: Option<(Bytes, Revision)>,
-    ) -> impl Iterator<Item = (&[u8], Option<&Arc<KeyVersion>>)> + '_ {
+    ) -> impl Iterator<Item = (&[u8], Option<&KeyVersion>)> + '_ {
         let (key, revision) = after.unwrap_or_default();
         let rest = self.all((Bound::Included(&key), Bound::Unbounded), Revision(u64::MAX));
         rest.flatten()
@@ -298,36 +305,35 @@ impl KeyIndex {
                 history.iter().map(Some).chain([None]).map(move |item| (key, item))
             })
             .skip_while(move |(of, item)| {
-                *of == key && item.is_some_and(|item| item.kv.mod_revision <= revision)
+                *of == key && item.is_some_and(|item| item.mod_revision() <= revision)
             })
     }
 
     /// Restores a key. Keys must come in ascending order.
-    pub fn restore(&mut self, item: Arc<KeyVersion>) {
-        let key = InlineKey::from(&item.kv.key);
-        self.live.push(key, LiveKey { item, history: OldVersions::default() });
+    pub fn restore(&mut self, item: KeyVersion) {
+        self.live.push(LiveKey { item, history: OldVersions::default() });
     }
 
     /// Restores a past version of a key, which must be newer than those restored before.
-    pub fn restore_old_version(&mut self, item: Arc<KeyVersion>) -> Result<(), &'static str> {
-        let (key, revision) = (&item.kv.key, item.kv.mod_revision);
+    pub fn restore_old_version(&mut self, item: KeyVersion) -> Result<(), &'static str> {
+        let (key, revision) = (item.key(), item.mod_revision());
         let push = |history: &mut OldVersions| {
-            if history.last().is_some_and(|last| last.kv.mod_revision >= revision) {
+            if history.last().is_some_and(|last| last.mod_revision() >= revision) {
                 return Err("the old versions are out of order");
             }
             history.push(item.clone());
             Ok(())
         };
         if let Some(live) = self.live.get_mut(key) {
-            if live.item.kv.mod_revision <= revision {
+            if live.item.mod_revision() <= revision {
                 return Err("an old version of a key is newer than the current one");
             }
             return push(&mut live.history);
         }
-        if let Some(history) = self.tombstoned.get_mut(key) {
+        if let Some(TombstonedKey { history, .. }) = self.tombstoned.get_mut(key) {
             return push(history);
         }
-        self.tombstoned.insert(key.into(), OldVersions::One(item.clone()));
+        self.tombstoned.insert(TombstonedKey { name: key.into(), history: OldVersions::One(item) });
         Ok(())
     }
 }
@@ -357,17 +363,17 @@ impl KeyIndex {
     /// True if any key between the first and the last of these exists or existed. It may be one of
     /// these keys that was put again.
     pub fn overlaps(&self, keys: &Tree<LiveKey>) -> bool {
-        let (Some((first, _)), Some((last, _))) = (keys.first(), keys.last()) else { return false };
-        let range = (Bound::Included(first.as_bytes()), Bound::Included(last.as_bytes()));
+        let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return false };
+        let range = (Bound::Included(first.key()), Bound::Included(last.key()));
         self.live.range(range).len() > 0
             || self.tombstoned.range(range).len() > 0
             || self.pending.iter().any(|it| it.keys.range(range).len() > 0)
     }
 
     /// Stores the tombstones of keys that have no other keys [among](KeyIndex::overlaps) them.
-    pub fn add_tombstones(&mut self, tombstones: Tree<OldVersions>) {
-        let Some((first, _)) = tombstones.first() else { return };
-        let tail = self.tombstoned.split_off(first.as_bytes());
+    pub fn add_tombstones(&mut self, tombstones: Tree<TombstonedKey>) {
+        let Some(first) = tombstones.first() else { return };
+        let tail = self.tombstoned.split_off(first.key());
         self.tombstoned.append(tombstones);
         self.tombstoned.append(tail);
     }
@@ -375,16 +381,11 @@ impl KeyIndex {
     /// Adds a tombstone to a key that may have been put again since; its earlier versions then go
     /// before the new ones. Returns false if the key was set again at the revision of its deletion,
     /// which is then dropped.
-    pub fn merge_tombstone(
-        &mut self,
-        name: &InlineKey,
-        live: &LiveKey,
-        deletion: Arc<KeyVersion>,
-    ) -> bool {
-        let (key, revision) = (name.as_bytes(), deletion.kv.mod_revision);
+    pub fn merge_tombstone(&mut self, live: &LiveKey, deletion: KeyVersion) -> bool {
+        let (key, revision) = (live.key(), deletion.mod_revision());
         let put_before = |later: &mut OldVersions, since: Revision| {
             let is_remembered = since > revision;
-            let mut history = live.clone().with_tombstone(deletion.clone());
+            let mut history = live.clone().with_tombstone(deletion.clone()).history;
             if !is_remembered {
                 history.remove_tombstone(revision);
             }
@@ -394,82 +395,44 @@ impl KeyIndex {
         let deleted = self.pending.iter_mut().map(|it| &mut it.keys);
         let mut trees = deleted.chain([&mut self.live]);
         if let Some(live) = trees.find(|keys| keys.contains(key)).and_then(|it| it.get_mut(key)) {
-            let since = live.history.first().unwrap_or(&live.item).kv.mod_revision;
+            let since = live.history.first().unwrap_or(&live.item).mod_revision();
             return put_before(&mut live.history, since);
         }
         if self.tombstoned.contains(key)
-            && let Some(later) = self.tombstoned.get_mut(key)
+            && let Some(TombstonedKey { history: later, .. }) = self.tombstoned.get_mut(key)
         {
-            let since = later.first().map_or(revision, |first| first.kv.mod_revision);
+            let since = later.first().map_or(revision, |first| first.mod_revision());
             return put_before(later, since);
         }
-        self.tombstoned.insert(name.clone(), live.clone().with_tombstone(deletion));
+        self.tombstoned.insert(live.clone().with_tombstone(deletion));
         true
     }
 }
 
+impl Keyed for LiveKey {
+    fn key(&self) -> &[u8] {
+        self.item.key()
+    }
+}
+
+impl Keyed for TombstonedKey {
+    fn key(&self) -> &[u8] {
+        self.name.as_bytes()
+    }
+}
+
 impl LiveKey {
-    /// Returns the history of a key that this deletion removed.
-    pub fn with_tombstone(self, deletion: Arc<KeyVersion>) -> OldVersions {
+    /// Returns what remains of a key that this deletion removed.
+    pub fn with_tombstone(self, deletion: KeyVersion) -> TombstonedKey {
+        let name = self.key().into();
         let LiveKey { item, mut history } = self;
-        if item.kv.mod_revision < deletion.kv.mod_revision {
+        if item.mod_revision() < deletion.mod_revision() {
             history.push(item);
         }
         history.push(deletion);
-        history
+        TombstonedKey { name, history }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::KeyValue;
-
-    fn name(number: usize) -> Bytes {
-        format!("{number:05}").into()
-    }
-
-    fn keys(count: usize) -> KeyIndex {
-        let mut keys = KeyIndex::default();
-        for number in 0..count {
-            let make = |key, _: Option<&KeyVersion>| {
-                let (value, lease) = Default::default();
-                let [create_revision, mod_revision] = [Revision(2); 2];
-                KeyVersion::new(KeyValue {
-                    key,
-                    value,
-                    create_revision,
-                    mod_revision,
-                    version: 1,
-                    lease,
-                })
-            };
-            keys.set(name(number), true, make);
-        }
-        keys
-    }
-
-    fn these(numbers: impl Iterator<Item = usize>) -> Tree<()> {
-        numbers.map(|number| (InlineKey::from(&name(number)), ())).collect()
-    }
-
-    #[test]
-    fn adjacent_keys_are_removed_in_runs() {
-        let mut all = keys(10_000);
-        let some = these((100..9_000).filter(|number| *number != 5_000));
-        let runs = all.runs(&some);
-        assert!(runs.len() < 20, "{runs:?}");
-        assert_eq!(all.take_all(&some).len(), some.len());
-        assert_eq!((all.len(), all.get(b"05000").is_some()), (1_101, true));
-    }
-
-    #[test]
-    fn scattered_keys_are_removed() {
-        let mut all = keys(1_000);
-        let odd = these((0..1_000).filter(|number| number % 2 == 1));
-        let taken = all.take_all(&odd);
-        assert!(taken.iter().map(|(key, _)| key).eq(odd.iter().map(|(key, ())| key)));
-        assert!(all.live.iter().all(|(key, _)| !odd.contains(key.as_bytes())));
-        assert_eq!(all.len(), 500);
-    }
-}
+mod tests;
