@@ -61,6 +61,9 @@ struct Batch {
   from     @1 :UInt64;
   to       @2 :UInt64;
   messages @3 :List(Message);
+  optional @4 :List(Message);
+  # Messages that the receiver may ignore, as an older program does. An unknown one in `messages`
+  # would make it refuse the whole batch.
 }
 
 struct Message {

@@ -70,4 +70,7 @@ byzantine_bugs! {
     AnnouncedHeightBelieved "announced-height-believed" "catch_up.rs"
         "A node stops voting until it has reached the view that a peer claims to have finalized."
         "a node believes only certificates",
+    ReadWithoutQuorum "read-without-quorum" "reads.rs"
+        "A node serves a read once f + 1 nodes have confirmed that it misses no block."
+        "a quorum confirms a read",
 }

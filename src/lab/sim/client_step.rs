@@ -35,7 +35,7 @@ impl<C: SimulatedCore> Simulation<C> {
             let text = || format!("client {client} asks all: {}", format::request(&request));
             self.story.record(now, text);
             for node in 0..self.nodes.len() {
-                self.ask(node, ticket, request.clone(), timeout)?;
+                self.ask(node, ticket, self.as_served(node, ticket, &request), timeout)?;
             }
         } else {
             self.story.record(now, || {

@@ -66,6 +66,7 @@ impl SteppedCore for Simplex {
             Message::Fetch { .. } => "fetch",
             Message::Blocks { .. } => "blocks",
             Message::Evidence(_) => "evidence",
+            Message::WhichView { .. } | Message::InView { .. } => "read",
             _ => "snapshot",
         };
         name.to_owned()
@@ -99,7 +100,8 @@ impl SteppedCore for Simplex {
 
 fn input(step: &Step) -> Option<Sentence> {
     let (chapter, text) = match step.input {
-        Input::Propose(_) | Input::Read { .. } => {
+        Input::Read { .. } => ("reads", "asks a quorum whether it misses a block".to_owned()),
+        Input::Propose(_) => {
             ("requests", "keeps the client's request until a block holds it".to_owned())
         }
         Input::Elapsed => ("certificates", "wakes up, and sends what is due".to_owned()),
@@ -117,6 +119,7 @@ fn input(step: &Step) -> Option<Sentence> {
                     Message::Propose { .. } => "proposal",
                     Message::Requests { .. } => "requests",
                     Message::Evidence(_) => "evidence",
+                    Message::WhichView { .. } | Message::InView { .. } => "reads",
                     _ => "catch_up",
                 };
                 (chapter, format!("receives “{}” from node {from}", Simplex::text(other)))
@@ -144,7 +147,7 @@ fn effect(effect: &Effect<Simplex>) -> Option<Sentence> {
             ("finalization", format!("applies {writes}: a quorum has signed Finalize"))
         }
         Effect::ServeRead { at, .. } => {
-            ("requests", format!("may answer the read once it has applied entry {at}: it is final"))
+            ("reads", format!("may answer the read once it has applied entry {at}: it is final"))
         }
         Effect::Refuse { why: Refusal::Invalid(why), .. } => {
             ("requests", format!("refuses the request: {why}"))

@@ -38,6 +38,11 @@ pub trait WireFormat: Consensus + 'static {
     /// Writes `message` as one member of the union.
     fn write_message(message: &Self::Message, to: schema::message::Builder<'_>);
 
+    /// Returns true if older programs do not know `message`, and the core works without it.
+    fn is_optional(_message: &Self::Message) -> bool {
+        false
+    }
+
     /// Reads a member of the union that is not common to all cores. Refuses those of other cores.
     fn read_message(from: schema::message::WhichReader<'_>) -> Result<Self::Message, CodecError>;
 }
@@ -98,9 +103,20 @@ pub fn write_batch<'m, C: WireFormat>(
     batch.set_cluster(cluster.0);
     batch.set_from(from.0);
     batch.set_to(to.0);
-    let mut list = batch.init_messages(messages.len() as u32);
-    for (at, message) in messages.enumerate() {
-        write_message::<C>(message, list.reborrow().get(at as u32));
+    let (optional, required): (Vec<_>, Vec<_>) = messages
+        .partition(|message| matches!(message, PeerMessage::Consensus(it) if C::is_optional(it)));
+    write_list::<C>(&required, batch.reborrow().init_messages(required.len() as u32));
+    if !optional.is_empty() {
+        write_list::<C>(&optional, batch.init_optional(optional.len() as u32));
+    }
+}
+
+fn write_list<C: WireFormat>(
+    messages: &[&PeerMessage<C::Message>],
+    mut list: capnp::struct_list::Builder<'_, schema::message::Owned>,
+) {
+    for (at, message) in (0..).zip(messages) {
+        write_message::<C>(message, list.reborrow().get(at));
     }
 }
 
@@ -167,18 +183,19 @@ fn write_entry(entry: &Entry, mut to: log_capnp::entry::Builder<'_>) {
 
 /// Reads a batch.
 pub fn read_batch<C: WireFormat>(batch: schema::batch::Reader<'_>) -> Result<Batch<C>, CodecError> {
-    let list = batch.get_messages()?;
-    if list.len() as usize > MAX_MESSAGES {
-        return Err(CodecError(format!(
-            "the batch has {} messages; the limit is {MAX_MESSAGES}",
-            list.len()
-        )));
+    let (required, optional) = (batch.get_messages()?, batch.get_optional()?);
+    let count = required.len() as usize + optional.len() as usize;
+    if count > MAX_MESSAGES {
+        let why = format!("the batch has {count} messages; the limit is {MAX_MESSAGES}");
+        return Err(CodecError(why));
     }
+    // The others may be those of a newer program.
+    let known = optional.iter().map(read_message::<C>).filter(Result::is_ok);
     Ok(Batch {
         cluster: ClusterId(batch.get_cluster()),
         from: node(batch.get_from())?,
         to: node(batch.get_to())?,
-        messages: list.iter().map(read_message::<C>).collect::<Result<_, _>>()?,
+        messages: required.iter().map(read_message::<C>).chain(known).collect::<Result<_, _>>()?,
     })
 }
 

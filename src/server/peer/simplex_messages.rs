@@ -28,6 +28,10 @@ impl WireFormat for Simplex {
         to.set_simplex(&message.encode());
     }
 
+    fn is_optional(message: &Message) -> bool {
+        matches!(message, Message::WhichView { .. } | Message::InView { .. })
+    }
+
     fn read_message(from: message::WhichReader<'_>) -> Result<Message, CodecError> {
         let message::Which::Simplex(bytes) = from else {
             return Err(CodecError("the message is not one of Simplex's".to_owned()));

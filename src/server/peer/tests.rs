@@ -189,6 +189,23 @@ fn decode(bytes: &[u8]) -> Result<Batch, CodecError> {
 }
 
 #[test]
+fn an_older_program_sees_no_message_of_a_byzantine_read() {
+    use kvraft_simplex::{Digest, Message, Simplex};
+    let nonce = Digest([7; 32]);
+    let messages = [
+        Message::Fetch { from: LogIndex(2), view: Term(2) },
+        Message::WhichView { nonce },
+        Message::InView { nonce, view: Term(3) },
+    ];
+    let messages = messages.map(PeerMessage::Consensus);
+    let (mut builder, route) = (Builder::new_default(), (ClusterId(1), NodeId(1), NodeId(2)));
+    peer_messages::write_batch::<Simplex>(route, messages.iter(), builder.init_root());
+    let batch = builder.get_root_as_reader::<peer_capnp::batch::Reader<'_>>().unwrap();
+    assert_eq!(batch.get_messages().unwrap().len(), 1);
+    assert_eq!(peer_messages::read_batch::<Simplex>(batch).unwrap().messages, messages);
+}
+
+#[test]
 fn every_message_survives_the_wire() {
     let batch = batch();
     let bytes = encode(&batch);

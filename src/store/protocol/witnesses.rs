@@ -3,10 +3,10 @@
 //! The client sends each request to all nodes, and accepts an answer that `f + 1` of them give,
 //! because one of those is honest. The outcome of a write is the same on all honest nodes.
 //!
-//! Each node orders a read through the log by itself, so honest nodes may answer at different
-//! revisions. The client then takes the median of `2f + 1` revisions, and reads again at exactly
-//! that one. The median lies between the revisions of two honest nodes, so the store had it at some
-//! moment of the call.
+//! Each node confirms a read by itself, so honest nodes may answer at different revisions. The
+//! client then takes the median of `2f + 1` revisions, and reads again at exactly that one. The
+//! median lies between the revisions of two honest nodes, so the store had it at some moment of the
+//! call.
 
 use bytes::Bytes;
 

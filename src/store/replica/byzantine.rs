@@ -64,7 +64,7 @@ pub(super) fn timed_out(pending: &PendingRequest) -> Response {
         ),
         Stage::Confirming => Response::Refused {
             why: RefusalReason::TimedOut,
-            message: "no quorum ordered the read in time".into(),
+            message: "no quorum confirmed the read in time".into(),
         },
         _ => pending.timed_out(),
     }

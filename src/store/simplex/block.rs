@@ -47,7 +47,7 @@ pub struct Header {
     /// Index of this entry.
     pub index: LogIndex,
     pub justification: Justification,
-    /// Nonces of the [reads](crate::requests) that this block orders.
+    /// Nonces of the [reads](crate::reads) that this block orders.
     pub reads: Vec<Digest>,
 }
 

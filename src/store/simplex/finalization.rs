@@ -72,6 +72,7 @@ impl Simplex {
             (self.chain.committed_view, self.chain.committed_index) =
                 (block.view(), block.last_index());
             self.snapshots.block_committed(&block);
+            self.reads.block_committed(&block);
             self.answer_requests(&block);
             self.apply_block(&block);
         }

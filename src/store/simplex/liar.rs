@@ -17,7 +17,8 @@ use kvraft_types::{NodeId, Random};
 use crate::block::Header;
 use crate::keys::{Keyring, Scheme};
 use crate::{
-    Block, Certificate, Digest, Evidence, Kind, Message, Simplex, Statement, View, Vote, Voters,
+    Block, Certificate, Digest, Evidence, GENESIS, Kind, Message, Simplex, Statement, View, Vote,
+    Voters,
 };
 
 /// Number of views by which a liar overstates its progress.
@@ -129,6 +130,20 @@ impl<S: Scheme> Liar<S> {
         [Message::Certificate(certificate)].into_iter().chain(accusation).collect()
     }
 
+    /// Answers the question of a reader: with a view that lets it miss writes, with one that it
+    /// never reaches, or not at all.
+    fn report_view(&self, to: NodeId, nonce: Digest, mut view: View) -> Option<Message> {
+        if self.tells(Lie::VoteSelectively, view, to.0) {
+            return None;
+        }
+        if self.lies.contains(&Lie::ForgetVotes) || self.tells(Lie::Equivocate, view, to.0) {
+            view = GENESIS.next();
+        } else if self.lies.contains(&Lie::ForgeHistory) {
+            view.0 += FEIGNED_LEAD;
+        }
+        Some(Message::InView { nonce, view })
+    }
+
     fn forge_history(&self, mut message: Message) -> Message {
         match &mut message {
             Message::Progress(progress) => {
@@ -185,6 +200,9 @@ impl<S: Scheme> Signer<Simplex> for Liar<S> {
             Message::Propose { block, .. } => self.propose(to, block).into_iter().collect(),
             Message::Vote(vote) => self.vote(to, vote),
             Message::Certificate(certificate) => self.pass_on(certificate),
+            Message::InView { nonce, view } => {
+                self.report_view(to, nonce, view).into_iter().collect()
+            }
             other if self.lies.contains(&Lie::ForgeHistory) => vec![self.forge_history(other)],
             other => vec![other],
         };

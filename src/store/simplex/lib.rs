@@ -36,7 +36,7 @@
 //! 7. [`finalization`]: committing a block.
 //! 8. [`certificates`]: moving from view to view together.
 //! 9. [`restart`]: persistent state and recovery.
-//! 10. [`requests`]: commands and reads without a leader.
+//! 10. [`requests`] and [`reads`]: serving clients without a leader.
 //! 11. [`catch_up`] and [`snapshot`]: learning from peers that may lie.
 //! 12. [`evidence`]: proving who lied.
 //!
@@ -46,7 +46,7 @@
 //! # Tests
 //! The scripts in this crate's `tests/scripts` drive four nodes by hand, and show the result. A
 //! script whose name begins with *museum* enables a
-//! [known bug](kvraft_known_bugs::ByzantineBug). The same suite finds all twelve bugs
+//! [known bug](kvraft_known_bugs::ByzantineBug). The same suite finds all thirteen bugs
 //! in random runs with liars, and explores a small specification exhaustively.
 //! `kvctl sim --consensus bft` runs the core with the real log and state machine.
 //!
@@ -76,6 +76,7 @@ pub mod notarization;
 pub mod nullification;
 pub mod proposal;
 pub mod quorum;
+pub mod reads;
 pub mod requests;
 pub mod restart;
 pub mod safety;

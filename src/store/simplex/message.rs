@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::catch_up::Progress;
 use crate::requests::Request;
 use crate::snapshot::SnapshotOffer;
-use crate::{Block, Certificate, Evidence, Statement, View, Vote};
+use crate::{Block, Certificate, Digest, Evidence, Statement, View, Vote};
 
 /// Message from one node to another. The transport identifies the sender.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -47,6 +47,10 @@ pub enum Message {
     Snapshot { index: LogIndex, offset: u64, chunk: SnapshotChunk },
     /// Proof that a node has lied.
     Evidence(Box<Evidence>),
+    /// Question for the receiver's current view, which begins a round of [reads](crate::reads).
+    WhichView { nonce: Digest },
+    /// Response to [`Message::WhichView`].
+    InView { nonce: Digest, view: View },
 }
 
 impl Message {

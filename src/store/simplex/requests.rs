@@ -1,8 +1,7 @@
-//! Requests of clients: commands and reads.
+//! Requests that go through the log: commands, and the nonces of some [reads](crate::reads).
 //!
 //! # Problem
-//! There is no leader to send a request to, and a lying proposer may leave it out. A node cannot
-//! serve a read from its own state either, because it may lag without knowing it.
+//! There is no leader to send a request to, and a lying proposer may leave it out.
 //!
 //! # Rule
 //! Any node accepts a request, and relays it to all others. Each node keeps it until it is
@@ -13,22 +12,11 @@
 //! another proposer may include it at another index. The node reports the index
 //! ([`Effect::Accepted`]) only when it is committed.
 //!
-//! A read is a nonce that goes through the log. Its block was proposed after the read began, so it
-//! follows every write that was acknowledged before.
-//!
 //! Unlike with Raft, commands may be reordered, equal commands in flight become one, and a liar can
 //! commit a command again. So the state machine must recognize repeats, as it does with sessions.
 //!
-//! # What can go wrong
-//! A liar that can predict a nonce can make a read stale:
-//! 1. S1 is partitioned. The liar commits S1's next nonce at index 10.
-//! 2. A client writes x=2 at index 11, and then reads x at S1.
-//! 3. The liar sends S1 the blocks up to index 10. S1 finds its nonce, and answers x=1.
-//!
-//! So a nonce is a digest of the core's seed, which must be secret and new at each start.
-//!
 //! # Scripts
-//! `a_read_goes_through_the_log`, `a_notarized_block_can_be_abandoned`.
+//! `a_notarized_block_can_be_abandoned`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -55,7 +43,7 @@ const MAX_REPEAT_DELAY: u32 = 16;
 pub enum Request {
     /// Command for the state machine.
     Command(Bytes),
-    /// Nonce of a read.
+    /// Nonce of a round of reads.
     Read(Digest),
 }
 
@@ -89,9 +77,8 @@ pub(crate) struct Pool {
     sources: BTreeMap<NodeId, Source>,
     /// Number of requests added since the start.
     added: u64,
-    /// Number of waiting tickets of local clients, and how many of them are reads.
+    /// Number of waiting tickets of local clients.
     tickets: usize,
-    pub reads: usize,
     /// Index of each recently committed request, and the requests in the order of their commits.
     committed: BTreeMap<Digest, LogIndex>,
     commit_order: VecDeque<Digest>,
@@ -233,16 +220,10 @@ impl Simplex {
         self.relay(accepted);
     }
 
-    pub(crate) fn submit_read(&mut self, now: Instant, ticket: RequestId) {
-        if self.pool.reads >= self.config.max_pending_reads {
-            return self.effect(Effect::Refuse { ticket, why: Refusal::Busy });
-        }
-        let numbers = [self.config.seed, self.id().0, self.pool.added].map(u64::to_le_bytes);
-        let request = Request::Read(Digest::of("nonce", [numbers.as_flattened()]));
-        if self.submit(now, ticket, request.clone()).is_some() {
-            self.pool.reads += 1;
-            self.relay(vec![request]);
-        }
+    /// Adds the nonce of a round of reads. There is only one at a time, so it needs no room.
+    pub(crate) fn submit_nonce(&mut self, now: Instant, nonce: Digest) {
+        self.pool.add(now, self.config.id, Request::read_id(&nonce), Request::Read(nonce));
+        self.relay(vec![Request::Read(nonce)]);
     }
 
     /// Adds the request of a local client. Returns `None` if it is refused.
@@ -306,16 +287,9 @@ impl Simplex {
     /// Removes the requests of a committed block, and answers the local clients that wait for them.
     pub(crate) fn answer_requests(&mut self, block: &Block) {
         for (id, index) in block.requests() {
-            let Some(Waiting { request, tickets, .. }) = self.pool.commit(id, index) else {
-                continue;
-            };
+            let Some(Waiting { tickets, .. }) = self.pool.commit(id, index) else { continue };
             for ticket in tickets {
-                if let Request::Read(_) = request {
-                    self.pool.reads -= 1;
-                    self.effect(Effect::ServeRead { ticket, at: index });
-                } else {
-                    self.effect(Effect::Accepted { ticket, index, term: block.view() });
-                }
+                self.effect(Effect::Accepted { ticket, index, term: block.view() });
             }
         }
     }

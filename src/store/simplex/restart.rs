@@ -160,6 +160,7 @@ impl Simplex {
             evidence: hard_state.evidence.iter().map(|it| (it.culprit(), *it)).collect(),
             chain: Chain::starting_after(view, index),
             pool: Default::default(),
+            reads: Default::default(),
             timer: Default::default(),
             proposer_times: Default::default(),
             catch_up: Default::default(),

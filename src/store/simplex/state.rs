@@ -19,6 +19,7 @@ use crate::catch_up::CatchUp;
 use crate::certificates::Certificates;
 use crate::chain::Chain;
 use crate::nullification::Timer;
+use crate::reads::Reads;
 use crate::requests::Pool;
 use crate::restart::Recovery;
 use crate::serve::LogReads;
@@ -46,6 +47,7 @@ pub struct Simplex {
     pub(crate) evidence: BTreeMap<NodeId, Evidence>,
     pub(crate) chain: Chain,
     pub(crate) pool: Pool,
+    pub(crate) reads: Reads,
     pub(crate) timer: Timer,
     pub(crate) proposer_times: ProposerTimes,
     pub(crate) catch_up: CatchUp,
@@ -87,7 +89,7 @@ impl Consensus for Simplex {
             Input::Elapsed | Input::Committed { .. } => {}
             Input::Receive { from, message } => self.receive(now, from, message),
             Input::Propose(proposals) => self.submit_commands(now, proposals),
-            Input::Read { ticket } => self.submit_read(now, ticket),
+            Input::Read { ticket } => self.submit_read(ticket),
             Input::Campaign => self.nullify(),
             Input::Transfer { ticket, .. } => {
                 self.refuse_invalid(ticket, "there is no leader: the nodes propose in turns");
@@ -143,8 +145,12 @@ impl Consensus for Simplex {
     }
 
     fn next_deadline(&self) -> Option<Instant> {
-        let deadlines =
-            [self.proposal_deadline(), self.nullify_deadline(), self.catch_up.deadline()];
+        let deadlines = [
+            self.proposal_deadline(),
+            self.nullify_deadline(),
+            self.catch_up.deadline(),
+            self.reads.deadline(),
+        ];
         deadlines.into_iter().flatten().chain([self.heartbeat_due]).min()
     }
 
@@ -181,7 +187,7 @@ impl Consensus for Simplex {
             snapshot_index: self.snapshots.newest.0,
             configuration: self.configuration.clone(),
             peers: BTreeMap::new(),
-            pending_reads: self.pool.reads,
+            pending_reads: self.reads.count(),
             transfer_to: None,
             uncommitted_bytes: self.pool.bytes_from(self.id()),
             elections_started: 0,
@@ -225,10 +231,12 @@ impl Simplex {
         if self.has_disk_backlog() {
             self.timer.since = None;
             self.commit_finalized();
+            self.serve_reads(now);
             self.fetch_blocks(now);
         } else if self.recovery.is_none() {
             self.vote_to_finalize();
             self.commit_finalized();
+            self.serve_reads(now);
             self.run_timer(now);
             self.propose(now);
             self.vote_to_notarize();
@@ -265,6 +273,8 @@ impl Simplex {
                 self.receive_chunk(from, (index, offset), chunk);
             }
             Message::Evidence(evidence) => self.convict(*evidence),
+            Message::WhichView { nonce } => self.report_view(from, nonce),
+            Message::InView { nonce, view } => self.reads.receive_view(from, nonce, view),
         }
     }
 

@@ -63,7 +63,11 @@ impl Simplex {
                 require!(evidence.is_contradiction(), "the evidence shows no contradiction");
                 Ok(())
             }
-            Message::Certificate(_) | Message::Progress(_) | Message::Snapshot { .. } => Ok(()),
+            Message::Certificate(_)
+            | Message::Progress(_)
+            | Message::Snapshot { .. }
+            | Message::WhichView { .. }
+            | Message::InView { .. } => Ok(()),
         }
     }
 

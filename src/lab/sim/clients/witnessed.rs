@@ -7,7 +7,14 @@ use crate::simulation::{ScheduledEvent, Simulation};
 use kvraft_protocol::witnesses::{ResultTally, RoundEnd};
 use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_replica::deception;
-use kvraft_types::RequestId;
+use kvraft_types::{Random, RequestId};
+
+/// Way in which a deceiver treats one request.
+#[derive(Clone, Copy, PartialEq)]
+enum Deception {
+    Forgery,
+    StaleRead,
+}
 
 impl<C: SimulatedCore> Simulation<C> {
     /// Returns the request that a client sends to all nodes, or `None` if it asks only one.
@@ -23,6 +30,24 @@ impl<C: SimulatedCore> Simulation<C> {
         Some(pending.tally.get_or_insert_with(first_round).request().clone())
     }
 
+    /// Returns the request that the node with index `node` serves. A deceiver may answer a read at
+    /// once from its own state, which agrees with an honest node that lags as much.
+    pub(crate) fn as_served(&self, node: usize, ticket: RequestId, request: &Request) -> Request {
+        let mut request = request.clone();
+        if let Request::Read { consistency, .. } = &mut request
+            && self.deception(node, ticket) == Some(Deception::StaleRead)
+        {
+            *consistency = Consistency::Stale;
+        }
+        request
+    }
+
+    fn deception(&self, node: usize, ticket: RequestId) -> Option<Deception> {
+        let is_stale = Random::from_seed(ticket.0).chance(0.5);
+        let deception = if is_stale { Deception::StaleRead } else { Deception::Forgery };
+        self.clients.deceivers.contains(&self.nodes[node].id).then_some(deception)
+    }
+
     /// Delivers the response of the node with index `node`. A client that has asked all nodes
     /// ignores failures, and tries again after its timeout.
     pub(crate) fn node_responds(
@@ -31,7 +56,7 @@ impl<C: SimulatedCore> Simulation<C> {
         ticket: RequestId,
         mut response: Response,
     ) -> PropertyResult {
-        if self.clients.deceivers.contains(&self.nodes[node].id) {
+        if self.deception(node, ticket) == Some(Deception::Forgery) {
             response = deception::forge(response);
         }
         let Some(client) = self.clients.owner(ticket) else { return Ok(()) };

@@ -158,7 +158,11 @@ impl SimulatedCore for Simplex {
     fn is_notable(message: &Message) -> bool {
         !matches!(
             message,
-            Message::Progress(_) | Message::Requests { .. } | Message::Certificate(_)
+            Message::Progress(_)
+                | Message::Requests { .. }
+                | Message::Certificate(_)
+                | Message::WhichView { .. }
+                | Message::InView { .. }
         )
     }
 

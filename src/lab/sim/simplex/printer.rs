@@ -48,5 +48,7 @@ pub(super) fn describe(message: &Message) -> String {
         }
         Message::Snapshot { index, offset, .. } => format!("snapshot {index} from byte {offset}"),
         Message::Evidence(evidence) => format!("evidence: {evidence}"),
+        Message::WhichView { nonce } => format!("which view, for the reads {nonce}?"),
+        Message::InView { nonce, view } => format!("in view {view}, for the reads {nonce}"),
     }
 }

@@ -214,6 +214,51 @@ fn a_flood_of_a_liar_uses_limited_memory_and_displaces_no_request() {
     assert_eq!(own.commands()[1], "x=1");
 }
 
+/// Begins a read, and returns the nonce of its round.
+fn begin_read(node: &mut Node, now: Instant, ticket: u64) -> Digest {
+    node.step(now, Input::Read { ticket: RequestId(ticket) });
+    let nonce = settle(node).into_iter().find_map(|action| match action {
+        Action::Sent { message: Message::WhichView { nonce }, .. } => Some(nonce),
+        _ => None,
+    });
+    nonce.expect("the node asks its peers")
+}
+
+/// Returns true if the node serves a read after these answers.
+fn is_served_after(node: &mut Node, now: Instant, nonce: Digest, answers: &[(u64, u64)]) -> bool {
+    for &(from, view) in answers {
+        node.receive(now, NodeId(from), Message::InView { nonce, view: view.into() });
+    }
+    settle(node).iter().any(|action| matches!(action, Action::Read { .. }))
+}
+
+#[test]
+fn a_read_counts_each_voter_once_and_only_for_its_own_round() {
+    let mut node = node();
+    let first = begin_read(&mut node, NOW, 1);
+    let useless = [(3, 2), (3, 2), (9, 2), (4, u64::MAX)];
+    assert!(!is_served_after(&mut node, NOW, first, &useless));
+    assert!(is_served_after(&mut node, NOW, first, &[(2, 2)]));
+    let second = begin_read(&mut node, NOW, 2);
+    assert!(!is_served_after(&mut node, NOW, first, &[(2, 2), (3, 2), (4, 2)]));
+    assert!(is_served_after(&mut node, NOW, second, &[(2, 2), (3, 2)]));
+}
+
+#[test]
+fn slow_reads_leave_only_one_nonce_for_a_stalled_log() {
+    let mut node = node();
+    for round in 0..10 {
+        let [begin, end] = [round, round + 1].map(|it| Instant::from_millis(it * 1000));
+        let nonce = begin_read(&mut node, begin, round);
+        node.step(end, Input::Elapsed);
+        assert!(is_served_after(&mut node, end, nonce, &[(2, 2), (3, 2)]));
+    }
+    assert_eq!(
+        node.core.unwrap().status().uncommitted_bytes,
+        Request::Read(Digest([0; 32])).size()
+    );
+}
+
 #[test]
 fn requests_that_cannot_be_served_are_refused() {
     let (mut node, ticket) = (node(), RequestId(1));

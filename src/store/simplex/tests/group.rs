@@ -42,6 +42,8 @@ pub struct Group {
     /// Every block and vote so far, which the liar may use. A block's position gives its name.
     pub blocks: Vec<Block>,
     pub votes: BTreeSet<Vote>,
+    /// Nonce of the last round of reads.
+    pub last_nonce: Option<Digest>,
     names: Vec<Digest>,
     requests: BTreeMap<RequestId, String>,
     views: BTreeMap<NodeId, View>,
@@ -71,6 +73,7 @@ impl Group {
             violation: None,
             blocks: Vec::new(),
             votes: BTreeSet::new(),
+            last_nonce: None,
             names: Vec::new(),
             requests: BTreeMap::new(),
             views: BTreeMap::new(),
@@ -149,6 +152,9 @@ impl Group {
 
     pub fn send(&mut self, from: NodeId, to: NodeId, message: Message) {
         assert_eq!(Message::decode(&message.encode()).as_ref(), Some(&message));
+        if let Message::WhichView { nonce } = message {
+            self.last_nonce = Some(nonce);
+        }
         for block in message.blocks() {
             if !self.blocks.contains(block) {
                 self.blocks.push(block.clone());

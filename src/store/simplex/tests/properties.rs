@@ -17,7 +17,7 @@ pub type Violation = String;
 /// Request of a client that has no answer yet.
 enum Open {
     Write(Bytes),
-    /// A read, with the last index that was acknowledged when it began.
+    /// A read, with the last index that an honest node had applied or acknowledged when it began.
     Read(LogIndex),
 }
 
@@ -26,6 +26,8 @@ pub struct Properties {
     pub liars: BTreeSet<NodeId>,
     /// Judges the votes, and not only what comes of them. Scripts turn it off to show the damage.
     pub judges_votes: bool,
+    /// False if more than `f` nodes lie. They can then make a read stale without any evidence.
+    pub judges_reads: bool,
     states: BTreeMap<LogIndex, (Machine, NodeId)>,
     commands: BTreeMap<LogIndex, Bytes>,
     safety: SafetyCheck,
@@ -44,6 +46,7 @@ impl Properties {
             voters,
             liars,
             judges_votes,
+            judges_reads: true,
             states,
             commands,
             safety,
@@ -58,7 +61,9 @@ impl Properties {
     pub fn begin(&mut self, command: Option<Bytes>) -> RequestId {
         self.tickets += 1;
         let ticket = RequestId(self.tickets);
-        self.open.insert(ticket, command.map_or(Open::Read(self.acknowledged), Open::Write));
+        let applied = self.states.keys().next_back().copied().unwrap_or_default();
+        let read = Open::Read(self.acknowledged.max(applied));
+        self.open.insert(ticket, command.map_or(read, Open::Write));
         ticket
     }
 
@@ -102,7 +107,7 @@ impl Properties {
                 Ok(())
             }
             Action::Read { ticket, at } => match self.open.remove(ticket) {
-                Some(Open::Read(floor)) if *at >= floor => Ok(()),
+                Some(Open::Read(floor)) if *at >= floor || !self.judges_reads => Ok(()),
                 _ => Err(format!("clients: node {id} serves a stale read at index {at}")),
             },
             Action::Rejected { from, why } if !self.liars.contains(from) => {

@@ -92,6 +92,7 @@ fn a_fork_convicts_more_than_f_liars_and_no_honest_node() {
         // Compaction would discard the certificates of an old fork.
         plan.snapshot_every = u64::MAX;
         let mut world = World::new(plan);
+        world.properties.judges_reads = false;
         let outcome = world.run_faults();
         let evidence = world.stored_evidence();
         assert!(evidence.keys().all(|id| world.properties.liars.contains(id)), "seed {seed}");
@@ -114,6 +115,7 @@ fn expected(bug: ByzantineBug) -> (&'static str, u64) {
         ByzantineBug::SkipUnproven => ("safe votes", 200),
         ByzantineBug::CommitOnNotarization => ("one chain", 200),
         ByzantineBug::UnverifiedVote | ByzantineBug::BadProofHidesGood => ("trust", 50),
+        ByzantineBug::ReadWithoutQuorum => ("clients", 200),
         _ => ("progress", 200),
     }
 }

@@ -11,6 +11,7 @@
 //! | `persist IDS`, `crash IDS`, `restart IDS` | completes writes; stops and starts nodes |
 //! | `lie notarize BLOCK`, `lie finalize BLOCK`, `lie nullify VIEW` | sends a vote of the liar |
 //! | `lie propose VIEW PARENT x=1` | sends its block, with the certificates that it can form |
+//! | `lie view VIEW` | answers the last question of a reader |
 //! | `lie offer` | offers a snapshot that only the liar has |
 //! | `quietly COMMAND`, `status` | runs a command without output; shows each node |
 //!
@@ -137,6 +138,10 @@ fn lie(group: &Group, words: &[&str]) -> Outcome<Message> {
             let block = block(group, view.parse::<u64>()?.into(), parent, command)?;
             let vote = sign(liar, Statement::Propose { view: block.view(), block: block.hash() });
             return Ok(Message::Propose { vote, block });
+        }
+        ["view", view, ..] => {
+            let nonce = group.last_nonce.ok_or("no node has asked")?;
+            return Ok(Message::InView { nonce, view: view.parse::<u64>()?.into() });
         }
         ["offer", ..] => {
             let last = group.blocks.last().ok_or("there is no block")?;

@@ -28,9 +28,15 @@ const fn millis(count: u64) -> Duration {
 }
 
 enum Event {
-    Arrive { from: NodeId, to: usize, message: Message },
+    Arrive {
+        from: NodeId,
+        to: usize,
+        message: Message,
+    },
     Disk(usize),
     Client,
+    /// Read right after an acknowledgement, when the other nodes are most likely to lag.
+    ReadBack,
     Fault,
 }
 
@@ -220,12 +226,16 @@ impl World {
                 self.processes[at].node.complete_disk_work(self.now);
                 self.collect(at)
             }
-            Event::Client | Event::Fault if self.is_calm => Ok(()),
+            Event::Client | Event::ReadBack | Event::Fault if self.is_calm => Ok(()),
             Event::Client => {
                 let pause = self.random.duration(Duration::ZERO..self.plan.pause * 2);
                 self.schedule(pause, Event::Client);
                 let (at, is_write) = (self.any_process(), self.random.chance(0.8));
                 self.request(at, is_write).map(drop)
+            }
+            Event::ReadBack => {
+                let at = self.any_process();
+                self.request(at, false).map(drop)
             }
             Event::Fault => {
                 let pause = self.random.duration(millis(1)..self.plan.fault_interval * 2);
@@ -293,7 +303,11 @@ impl World {
             self.properties.check(id, &action)?;
             match action {
                 Action::Sent { to, message } => self.send(at, to, message),
-                Action::Wrote { .. } | Action::Read { .. } => self.coverage.answers += 1,
+                Action::Wrote { .. } => {
+                    self.coverage.answers += 1;
+                    self.schedule(Duration::ZERO, Event::ReadBack);
+                }
+                Action::Read { .. } => self.coverage.answers += 1,
                 Action::Reached { entry: None, .. } => self.coverage.snapshots_installed += 1,
                 Action::Convicted(_) => self.coverage.convictions += 1,
                 Action::Rejected { .. } => self.coverage.rejections += 1,
