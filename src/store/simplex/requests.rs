@@ -8,6 +8,9 @@
 //! committed, so the next honest proposer includes it. A proposer takes requests from each source
 //! in turn, and each source has its own limit, so a liar's flood displaces nobody else's requests.
 //!
+//! While an earlier request of the node is waiting, the group is at work anyway. The relay then
+//! travels with the node's next vote, commit or heartbeat, which saves a transmission to each peer.
+//!
 //! A request is identified by its digest, because the block that contains it may be skipped and
 //! another proposer may include it at another index. The node reports the index
 //! ([`Effect::Accepted`]) only when it is committed.
@@ -16,7 +19,7 @@
 //! commit a command again. So the state machine must recognize repeats, as it does with sessions.
 //!
 //! # Scripts
-//! `a_notarized_block_can_be_abandoned`.
+//! `a_relay_travels_with_the_next_vote`, `a_notarized_block_can_be_abandoned`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -75,6 +78,8 @@ pub(crate) struct Pool {
     command_ids: BTreeMap<Bytes, Digest>,
     /// Waiting requests by the node from which they first came.
     sources: BTreeMap<NodeId, Source>,
+    /// Commands of local clients that wait for their relay. Each has a ticket, which limits them.
+    unsent: Vec<Digest>,
     /// Number of requests added since the start.
     added: u64,
     /// Number of waiting tickets of local clients.
@@ -205,7 +210,8 @@ impl Pool {
 
 impl Simplex {
     pub(crate) fn submit_commands(&mut self, now: Instant, proposals: Vec<Proposal>) {
-        let (own, mut accepted) = (self.id(), Vec::new());
+        let own = self.id();
+        let is_first = self.pool.bytes_from(own) == 0;
         for Proposal { ticket, command } in proposals {
             let request = Request::Command(command);
             if request.size() > MAX_BLOCK_BYTES {
@@ -214,10 +220,21 @@ impl Simplex {
                 // A client may ask all nodes, and one relay is enough. If that peer has told only
                 // this node, the repeat after a timeout reaches the others.
                 let is_relayed = waiting.place.0 != own && waiting.tickets.len() == 1;
-                accepted.extend((!is_relayed).then_some(request));
+                if !is_relayed {
+                    self.pool.unsent.push(self.pool.id_of(&request));
+                }
             }
         }
-        self.relay(accepted);
+        if is_first {
+            self.relay_unsent();
+        }
+    }
+
+    /// Relays the commands that were held back, except those that are committed by now.
+    pub(crate) fn relay_unsent(&mut self) {
+        let unsent = std::mem::take(&mut self.pool.unsent);
+        let waiting = unsent.iter().filter_map(|id| self.pool.waiting.get(id));
+        self.relay(waiting.map(|it| it.request.clone()).collect());
     }
 
     /// Adds the nonce of a round of reads. There is only one at a time, so it needs no room.
@@ -280,6 +297,7 @@ impl Simplex {
     /// Relays old requests again, including those of other nodes. Their source may have crashed, or
     /// told only this node, and the other nodes stay idle until they know a request too.
     pub(crate) fn repeat_requests(&mut self, now: Instant) {
+        self.relay_unsent();
         let overdue = self.pool.overdue(now, self.config.election_timeout.start);
         self.relay(overdue);
     }

@@ -96,6 +96,7 @@ impl Simplex {
         } else {
             self.broadcast(&Message::Vote(vote));
         }
+        self.relay_unsent();
         self.count(vote);
     }
 
