@@ -186,7 +186,7 @@ impl Client {
         request: &Request,
         attempts: &RefCell<&mut Attempts>,
     ) -> Response {
-        use RefusalReason::{Disagreement, Invalid, NoSpace};
+        use RefusalReason::{Disagreement, Invalid, NoSpace, TimedOut};
         let message = Message::Request(request, &[]);
         let mut limit = first_timeout(&self.inner.options, message);
         loop {
@@ -201,6 +201,11 @@ impl Client {
                     attempts.borrow_mut().last_error.clone_from(&message);
                     if matches!(why, Invalid | NoSpace | Disagreement) {
                         return Response::Refused { why, message };
+                    }
+                    // A read starts anew with each attempt, so a slow cluster needs a longer one.
+                    // The cap is for a liar that refuses at once.
+                    if why == TimedOut && limit < self.inner.options.timeout {
+                        limit = limit.saturating_mul(2);
                     }
                     message
                 }

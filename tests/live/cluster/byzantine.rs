@@ -1,13 +1,15 @@
 //! The sockets of a Byzantine cluster, and the library's client.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use futures::future::join_all;
 
-use kvraft::chaos::{FaultSpec, NodeFault, NodeSelector};
-use kvraft::client::{Consistency, Range};
+use kvraft::chaos::{FaultSpec, Links, NodeFault, NodeSelector};
+use kvraft::client::{Client, Consistency, Options, Range};
 use kvraft::config::Address;
 use kvraft::etcd_client::{self, pb};
+use kvraft::link::Policy;
 use kvraft::rpc::{Connection, Limits, client_messages, connect, peer_messages};
 use kvraft::schema::{client_capnp, peer_capnp};
 use kvraft::testing::Cluster;
@@ -114,6 +116,22 @@ fn reads_are_true_and_fresh_while_keys_change_and_a_node_deceives() {
     cluster.block_on(async {
         tokio::join!(join_all((0..4).map(write)), join_all((0..4).map(read)));
     });
+}
+
+#[test]
+fn a_read_succeeds_if_its_confirmation_takes_longer_than_the_first_attempt() {
+    let cluster = start();
+    cluster.put("k", "v").unwrap();
+    let policy = Policy { delay: Duration::from_millis(300), ..Policy::default() };
+    cluster.inject(FaultSpec::Link { links: Links::All, policy }).unwrap();
+    let (attempt_timeout, timeout) = (Duration::from_millis(400), Duration::from_secs(60));
+    let options = Options { attempt_timeout, timeout, ..Options::default() };
+    let endpoints = cluster.endpoints().unwrap();
+    let read = cluster.block_on(async {
+        let client = Client::connect(&endpoints, options).await.unwrap();
+        client.get("k", Consistency::Linearizable).await.unwrap()
+    });
+    assert_eq!(read.item.unwrap().value, "v");
 }
 
 #[test]
