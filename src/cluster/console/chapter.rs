@@ -10,7 +10,7 @@ const CHAPTERS: &[(&str, &str)] = chapters! {
     "state" "election" "replication" "progress" "safety" "commit_index" "membership" "snapshot"
     "read_index" "transfer" "durability" "apply" "validation"
     "vote" "proposal" "notarization" "nullification" "finalization" "certificates" "restart"
-    "requests" "catch_up" "evidence"
+    "requests" "reads" "catch_up" "evidence"
 };
 
 pub fn names() -> impl Iterator<Item = &'static str> {

@@ -52,6 +52,8 @@ impl Printer {
             Message::Snapshot { index, offset, .. } => {
                 format!("snapshot {index} from byte {offset}")
             }
+            Message::WhichView { nonce } => format!("which view, for the reads {nonce}?"),
+            Message::InView { nonce, view } => format!("in view {view}, for the reads {nonce}"),
             Message::Evidence(evidence) => format!("evidence: {evidence}"),
         }
     }

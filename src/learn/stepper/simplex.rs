@@ -74,6 +74,7 @@ impl SteppedCore for Simplex {
             Message::Fetch { .. } => "fetch",
             Message::Blocks { .. } => "blocks",
             Message::Evidence(_) => "evidence",
+            Message::WhichView { .. } | Message::InView { .. } => "read",
             _ => "snapshot",
         };
         name.to_owned()
@@ -108,7 +109,9 @@ impl SteppedCore for Simplex {
 fn input(step: &Step) -> Option<Sentence> {
     let is_refused = step.effects.iter().any(|it| matches!(it, Effect::Refuse { .. }));
     let (chapter, text) = match step.input {
-        Input::Propose(_) | Input::Read { .. } if !is_refused => {
+        Input::Propose(_) | Input::Read { .. } if is_refused => return None,
+        Input::Read { .. } => ("reads", "asks a quorum whether it misses a block".to_owned()),
+        Input::Propose(_) => {
             ("requests", "keeps the client's request until a block holds it".to_owned())
         }
         Input::Elapsed => ("certificates", "wakes up, and sends what is due".to_owned()),
@@ -129,6 +132,7 @@ fn input(step: &Step) -> Option<Sentence> {
                     Message::Propose { .. } => "proposal",
                     Message::Requests { .. } => "requests",
                     Message::Evidence(_) => "evidence",
+                    Message::WhichView { .. } | Message::InView { .. } => "reads",
                     _ => "catch_up",
                 };
                 (chapter, format!("receives “{}” from node {from}", Simplex::text(other)))
@@ -156,13 +160,11 @@ fn effect(effect: &Effect<Simplex>) -> Option<Sentence> {
         Effect::Apply { entries, .. } => {
             let writes = entries.iter().filter(|it| matches!(it.payload, Payload::Command(_)));
             let writes = writes.map(content).reduce(|all, next| format!("{all}, {next}"))?;
-            (
-                "finalization",
-                format!("applies {writes}: a quorum has finalized this block or a later one"),
-            )
+            let why = "a quorum has finalized this block or a later one";
+            ("finalization", format!("applies {writes}: {why}"))
         }
         Effect::ServeRead { at, .. } => {
-            ("requests", format!("may answer the read once it has applied entry {at}: it is final"))
+            ("reads", format!("may answer the read once it has applied entry {at}: it is final"))
         }
         Effect::Refuse { why: Refusal::Invalid(why), .. } => {
             ("requests", format!("refuses the request: {why}"))

@@ -1,34 +1,25 @@
-//! Requests of clients: commands and reads.
+//! Requests that go through the log: commands, and the nonces of some [reads](crate::reads).
 //!
 //! # Problem
-//! There is no leader to send a request to, and a lying proposer may leave it out. A node cannot
-//! serve a read from its own state either, because it may lag without knowing it.
+//! There is no leader to send a request to, and a lying proposer may leave it out.
 //!
 //! # Rule
 //! Any node accepts a request, and relays it to all others. Each node keeps it until it is
 //! committed, so the next honest proposer includes it. A proposer takes requests from each source
 //! in turn, and each source has its own limit, so a liar's flood displaces nobody else's requests.
 //!
+//! While an earlier request of the node is waiting, the group is at work anyway. The relay then
+//! travels with the node's next vote, commit or heartbeat, which saves a transmission to each peer.
+//!
 //! A request is identified by its digest, because the block that contains it may be skipped and
 //! another proposer may include it at another index. The node reports the index
 //! ([`Effect::Accepted`]) only when it is committed.
 //!
-//! A read is a nonce that goes through the log. Its block was proposed after the read began, so it
-//! follows every write that was acknowledged before.
-//!
 //! Unlike with Raft, commands may be reordered, equal commands in flight become one, and a liar can
 //! commit a command again. So the state machine must recognize repeats, as it does with sessions.
 //!
-//! # What can go wrong
-//! A liar that can predict a nonce can make a read stale:
-//! 1. S1 is partitioned. The liar commits S1's next nonce at index 10.
-//! 2. A client writes x=2 at index 11, and then reads x at S1.
-//! 3. The liar sends S1 the blocks up to index 10. S1 finds its nonce, and answers x=1.
-//!
-//! So a nonce is a digest of the core's seed, which must be secret and new at each start.
-//!
 //! # Scripts
-//! `a_read_goes_through_the_log`, `a_notarized_block_can_be_abandoned`.
+//! `a_relay_travels_with_the_next_vote`, `a_notarized_block_can_be_abandoned`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -55,7 +46,7 @@ const MAX_REPEAT_DELAY: u32 = 16;
 pub enum Request {
     /// Command for the state machine.
     Command(Bytes),
-    /// Nonce of a read.
+    /// Nonce of a round of reads.
     Read(Digest),
 }
 
@@ -87,11 +78,12 @@ pub(crate) struct Pool {
     command_ids: BTreeMap<Bytes, Digest>,
     /// Waiting requests by the node from which they first came.
     sources: BTreeMap<NodeId, Source>,
+    /// Commands of local clients that wait for their relay. Each has a ticket, which limits them.
+    unsent: Vec<Digest>,
     /// Number of requests added since the start.
     added: u64,
-    /// Number of waiting tickets of local clients, and how many of them are reads.
+    /// Number of waiting tickets of local clients.
     tickets: usize,
-    pub reads: usize,
     /// Index of each recently committed request, and the requests in the order of their commits.
     committed: BTreeMap<Digest, LogIndex>,
     commit_order: VecDeque<Digest>,
@@ -218,7 +210,8 @@ impl Pool {
 
 impl Simplex {
     pub(crate) fn submit_commands(&mut self, now: Instant, proposals: Vec<Proposal>) {
-        let (own, mut accepted) = (self.id(), Vec::new());
+        let own = self.id();
+        let is_first = self.pool.bytes_from(own) == 0;
         for Proposal { ticket, command } in proposals {
             let request = Request::Command(command);
             if request.size() > MAX_BLOCK_BYTES {
@@ -227,22 +220,27 @@ impl Simplex {
                 // A client may ask all nodes, and one relay is enough. If that peer has told only
                 // this node, the repeat after a timeout reaches the others.
                 let is_relayed = waiting.place.0 != own && waiting.tickets.len() == 1;
-                accepted.extend((!is_relayed).then_some(request));
+                if !is_relayed {
+                    self.pool.unsent.push(self.pool.id_of(&request));
+                }
             }
         }
-        self.relay(accepted);
+        if is_first {
+            self.relay_unsent();
+        }
     }
 
-    pub(crate) fn submit_read(&mut self, now: Instant, ticket: RequestId) {
-        if self.pool.reads >= self.config.max_pending_reads {
-            return self.effect(Effect::Refuse { ticket, why: Refusal::Busy });
-        }
-        let numbers = [self.config.seed, self.id().0, self.pool.added].map(u64::to_le_bytes);
-        let request = Request::Read(Digest::of("nonce", [numbers.as_flattened()]));
-        if self.submit(now, ticket, request.clone()).is_some() {
-            self.pool.reads += 1;
-            self.relay(vec![request]);
-        }
+    /// Relays the commands that were held back, except those that are committed by now.
+    pub(crate) fn relay_unsent(&mut self) {
+        let unsent = std::mem::take(&mut self.pool.unsent);
+        let waiting = unsent.iter().filter_map(|id| self.pool.waiting.get(id));
+        self.relay(waiting.map(|it| it.request.clone()).collect());
+    }
+
+    /// Adds the nonce of a round of reads. There is only one at a time, so it needs no room.
+    pub(crate) fn submit_nonce(&mut self, now: Instant, nonce: Digest) {
+        self.pool.add(now, self.config.id, Request::read_id(&nonce), Request::Read(nonce));
+        self.relay(vec![Request::Read(nonce)]);
     }
 
     /// Adds the request of a local client. Returns `None` if it is refused.
@@ -299,6 +297,7 @@ impl Simplex {
     /// Relays old requests again, including those of other nodes. Their source may have crashed, or
     /// told only this node, and the other nodes stay idle until they know a request too.
     pub(crate) fn repeat_requests(&mut self, now: Instant) {
+        self.relay_unsent();
         let overdue = self.pool.overdue(now, self.config.election_timeout.start);
         self.relay(overdue);
     }
@@ -306,16 +305,9 @@ impl Simplex {
     /// Removes the requests of a committed block, and answers the local clients that wait for them.
     pub(crate) fn answer_requests(&mut self, block: &Block) {
         for (id, index) in block.requests() {
-            let Some(Waiting { request, tickets, .. }) = self.pool.commit(id, index) else {
-                continue;
-            };
+            let Some(Waiting { tickets, .. }) = self.pool.commit(id, index) else { continue };
             for ticket in tickets {
-                if let Request::Read(_) = request {
-                    self.pool.reads -= 1;
-                    self.effect(Effect::ServeRead { ticket, at: index });
-                } else {
-                    self.effect(Effect::Accepted { ticket, index, term: block.view() });
-                }
+                self.effect(Effect::Accepted { ticket, index, term: block.view() });
             }
         }
     }
