@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use super::state::Raft;
-use crate::{Effect, Entry};
+use crate::{Config, Effect, Entry};
 use kvraft_types::LogIndex;
 
 /// Progress of the state machine.
@@ -93,8 +93,15 @@ impl Raft {
 
     /// Shrinks the cache. Entries that are applied and durable are needed only for followers that
     /// are slightly behind.
+    ///
+    /// A follower may also store entries faster than it applies them, and applies none while it
+    /// installs a snapshot. If it has more of them than a leader accepts, it drops the committed
+    /// ones and reads them from disk later.
     pub(super) fn shrink_cache(&mut self) {
-        let keep_from = self.applying.applied.min(self.durability.index).next();
-        self.log.shrink_cache(keep_from, self.config.cache_bytes);
+        let Config { cache_bytes, max_uncommitted_bytes, .. } = self.config;
+        let durable = self.durability.index;
+        self.log.shrink_cache(self.applying.applied.min(durable).next(), cache_bytes);
+        let limit = cache_bytes.saturating_add(max_uncommitted_bytes);
+        self.log.shrink_cache(self.commit_index.min(durable).next(), limit);
     }
 }

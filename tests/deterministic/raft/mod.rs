@@ -5,6 +5,7 @@
 //! Review the changes like code.
 
 mod random_runs;
+mod unapplied_entries;
 
 use std::error::Error;
 
