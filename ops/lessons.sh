@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # make lessons: builds target/lessons/kvraft-lessons.html, and tests it in Chromium and Firefox.
-# TESTS=none only builds. KVCTL names the program that assembles the file, instead of building one.
+# TESTS=none only builds, and TESTS=timing measures the file. KVCTL names the program that assembles
+# the file, instead of building one.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
@@ -59,4 +60,5 @@ CHROMIUM=$(command -v "${CHROMIUM:-chromium}")
 FIREFOX=$(command -v "${FIREFOX:-firefox-esr}")
 npm_install "$place/node" tests/lessons
 export CHROMIUM FIREFOX NODE_PATH=$place/node/node_modules
+[ "${TESTS:-}" != timing ] || exec node tests/lessons/timing.cjs
 node --test-reporter spec ${TESTS:+--test-name-pattern "$TESTS"} tests/lessons/playable_file.cjs

@@ -10,21 +10,13 @@ const readline = require("node:readline");
 const { after, before, describe, test } = require("node:test");
 const { pathToFileURL } = require("node:url");
 const { gzipSync } = require("node:zlib");
-const puppeteer = require("puppeteer-core");
 
+const { BROWSERS, launch } = require("./browsers.cjs");
 const solutions = require("./solutions.cjs");
 const { Student } = require("./student.cjs");
 
-const { CHROMIUM, FIREFOX, KVCTL, LESSONS } = process.env;
+const { KVCTL, LESSONS } = process.env;
 const FILE = pathToFileURL(LESSONS).href;
-
-const BROWSERS = {
-  Chromium: {
-    executablePath: CHROMIUM,
-    args: ["--window-size=1366,900", ...(process.getuid() === 0 ? ["--no-sandbox"] : [])],
-  },
-  Firefox: { browser: "firefox", executablePath: FIREFOX, args: ["--width=1366", "--height=900"] },
-};
 
 const TEACHERS_SCRIPT = `# Title: Mine </script><b>
 # Can you elect two leaders?
@@ -58,12 +50,10 @@ test("the file has at most 2 MB", () => {
   assert.ok(fs.statSync(LESSONS).size <= 2_000_000);
 });
 
-for (const [browserName, options] of Object.entries(BROWSERS)) {
+for (const browserName of Object.keys(BROWSERS)) {
   describe(browserName, () => {
     let browser;
-    before(async () => {
-      browser = await puppeteer.launch({ ...options, defaultViewport: null, timeout: 120_000 });
-    });
+    before(async () => (browser = await launch(browserName)));
     after(() => browser.close());
 
     test("every built-in script has the same frames as in a native build", async () => {
