@@ -1,7 +1,7 @@
 //! The calls of the lessons' page as a WebAssembly module. `core_worker.js` is its host.
 //!
-//! A call goes through one buffer. The host asks [`reserve`] for room, writes the name of the call,
-//! a line feed and the body there, and runs [`call`]. The buffer then holds the answer.
+//! A call goes through one buffer. The host asks `reserve` for room, writes the name of the call,
+//! a line feed and the body there, and runs `call`. The buffer then holds the answer.
 
 #![cfg(target_family = "wasm")]
 
