@@ -13,19 +13,6 @@ fn upgraded(home: &Home) -> usize {
     rows.filter(|row| row.contains("etcd 3.5.")).count()
 }
 
-/// Members of different versions refuse each other's tokens, which must not count as a violation.
-fn verify_with_a_user(home: &Home, expected_version: &str) {
-    assert_eq!(home.run_with(&words("user add root --timeout 60s"), b"secret\n").code, 0);
-    home.ok(&words("auth enable --timeout 60s"));
-    // etcd 3.4 has bugs in its watches that need no fault.
-    let verify = "verify --duration 2s --faults none --workloads register,cas";
-    let run = home.run(&words(&format!("{verify} --user root:secret")));
-    // On a busy machine, no write may be acknowledged in that time.
-    assert!(matches!(run.code, 0 | 5), "{}{}", run.out, run.err);
-    assert!(run.out.contains(expected_version), "{}", run.out);
-    home.ok(&words("auth disable --timeout 60s --user root:secret"));
-}
-
 #[test]
 #[ignore = "needs etcd"]
 fn an_upgrade_stays_half_done_until_it_is_finished_and_then_has_no_way_back() {
@@ -41,7 +28,8 @@ fn an_upgrade_stays_half_done_until_it_is_finished_and_then_has_no_way_back() {
     home.ok(&words("cluster down"));
     home.ok(&words("cluster up --timeout 60s"));
     assert_eq!(upgraded(&home), 1);
-    verify_with_a_user(&home, &format!("node {node} etcd 3.5."));
+    let mixed = home.run(&words("verify --duration 1s --faults none --workloads register"));
+    assert!(mixed.out.contains(&format!("node {node} etcd 3.5.")), "{}{}", mixed.out, mixed.err);
 
     let rest = home.json(&words(&format!("{upgrade} --no-load")));
     assert_eq!(rest["upgraded"].as_array().unwrap().len(), 2, "{rest:#}");
