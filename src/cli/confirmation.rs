@@ -37,12 +37,12 @@ impl Confirmation {
         }
         let endpoint = client.endpoint();
         output::note(format!("{risk}\nContinue on the etcd at {endpoint}? [y/N]"));
-        expect(|answer| matches!(answer.to_lowercase().as_str(), "y" | "yes")).await
+        read_answer(|answer| matches!(answer.to_lowercase().as_str(), "y" | "yes")).await
     }
 }
 
 /// Reads one line, and fails unless it `agrees`.
-pub async fn expect(agrees: impl Fn(&str) -> bool) -> Result<(), Failure> {
+pub async fn read_answer(agrees: impl Fn(&str) -> bool) -> Result<(), Failure> {
     match BufReader::new(tokio::io::stdin()).lines().next_line().await {
         Ok(Some(answer)) if agrees(answer.trim()) => Ok(()),
         _ => Err(Failure::failed("not confirmed: nothing was changed")),

@@ -161,7 +161,7 @@ async fn confirm_removal(member: &SurveyedMember) -> Result<(), Failure> {
         member.listed.peer_ur_ls.join(","),
         state(member)
     ));
-    confirmation::expect(|answer| answer == name).await
+    confirmation::read_answer(|answer| answer == name).await
 }
 
 /// Replaces etcd's refusal of a change with the steps that the operator must take first.

@@ -20,7 +20,7 @@ const MAX_BYTES: usize = 1_000_000;
 const POLICY: &str = "default-src 'none'; script-src data: 'unsafe-inline' 'wasm-unsafe-eval'; \
                       worker-src blob:; style-src 'unsafe-inline'; img-src data:";
 
-/// What a file has in place of a server.
+/// Data that a file embeds because it has no server.
 #[derive(Serialize)]
 struct Content<'a> {
     chapters: BTreeMap<&'a str, String>,

@@ -9,7 +9,7 @@ import { unpack } from "./packing.js";
 /** @import { RunData } from "./run.js" */
 
 /**
- * @typedef {object} Content what a file has in place of a server (export.rs)
+ * @typedef {object} Content data that a file embeds because it has no server (export.rs)
  * @property {Record<string, string>} chapters
  * @property {RunData} [run]
  * @property {string} [worker] the code of core_worker.js
