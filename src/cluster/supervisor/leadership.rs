@@ -11,8 +11,14 @@ use kvraft_control::{NodeStatus, Role, State};
 use kvraft_text::unix_millis;
 use kvraft_types::{NodeId, Term};
 
-/// Maximum wait for a leader if an action names "the leader". An election may be under way.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Number of elections that an action waits for if it needs a leader. Votes can be split.
+const ELECTIONS: u32 = 10;
+
+/// Shortest wait for a leader.
+const MIN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Longest wait for a leader in real time. The caller's own time limit is longer.
+const MAX_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Leadership {
     pub cluster: Rc<Cluster>,
@@ -61,8 +67,15 @@ impl Leadership {
         self.term.set(newest.term);
     }
 
+    /// Returns the maximum wait for a leader. Elections take longer in etcd and in slow motion.
+    pub fn timeout(&self) -> Duration {
+        let timings = &self.cluster.config.timings;
+        let election = Duration::from_millis(timings.election_timeout_max_millis);
+        election.saturating_mul(ELECTIONS).clamp(MIN_TIMEOUT, MAX_TIMEOUT) * timings.slow.0
+    }
+
     pub async fn known_leader(&self) -> Result<NodeId, String> {
-        let timeout = LEADER_TIMEOUT * self.cluster.config.timings.slow.0;
+        let timeout = self.timeout();
         self.cluster.updates.wait_until(timeout, || self.leader.get().is_some()).await;
         let leader = self.leader.get();
         leader.ok_or_else(|| {

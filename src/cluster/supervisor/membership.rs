@@ -40,9 +40,6 @@ use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::membership";
 
-/// Maximum wait for a leader before anything is created for a new node.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
-
 /// Maximum time for a leader that is being removed to transfer its leadership.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -83,11 +80,6 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Returns the maximum wait for a leader. Elections take longer in slow motion.
-    fn leader_timeout(&self) -> Duration {
-        LEADER_TIMEOUT * self.cluster.config.timings.slow.0
-    }
-
     /// Waits until no other membership change is under way.
     async fn lock_membership(
         &self,
@@ -271,7 +263,7 @@ impl Membership {
         // Without a leader, the node could not join, so nothing is created.
         let view = self
             .admin
-            .wait_for_leader(deadline.min(TokioInstant::now() + self.leader_timeout()))
+            .wait_for_leader(deadline.min(TokioInstant::now() + self.leadership.timeout()))
             .await?;
         // Clients of the etcd API can add members too. The supervisor's records do not contain
         // those.

@@ -47,7 +47,7 @@ impl Membership {
             .filter(|it| it.term == view.term && it.leader == Some(view.node))
             .count();
         let is_followed = self.cluster.config.fault_model().is_quorum(followers, view.voters.len());
-        let deadline = TokioInstant::now() + self.leader_timeout();
+        let deadline = TokioInstant::now() + self.leadership.timeout();
         if !is_followed
             || !view.outgoing.is_empty()
             || view.is_member(id)
