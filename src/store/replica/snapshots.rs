@@ -290,8 +290,9 @@ impl Snapshots {
 
     /// Returns false for a snapshot that was abandoned for a received one, which is no failure.
     pub(super) fn failed(&mut self, cx: &mut Context<impl Consensus>, index: LogIndex) -> bool {
-        if self.job.take_if(|job| job.index == index).is_none() {
-            return false;
+        let Some(job) = self.job.take_if(|job| job.index == index) else { return false };
+        if let SnapshotStage::Writing(parts) = job.stage {
+            (cx.options.discard)(parts.into_machine());
         }
         cx.counters.snapshots_failed += 1;
         self.retry_at = Some(cx.now + RETRY_AFTER);
