@@ -29,7 +29,7 @@ pub struct Now {
     #[arg(long, value_name = "ID|all", default_value = "all", value_parser = parse_target)]
     pub node: SnapshotTarget,
     /// Time limit for the command
-    #[arg(long, default_value = "60s", value_name = "TIME", value_parser = parse_positive_duration)]
+    #[arg(long, default_value = "10m", value_name = "TIME", value_parser = parse_positive_duration)]
     pub timeout: Duration,
 }
 
