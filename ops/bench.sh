@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # make bench, make bench-housekeeping: builds and runs the benchmark that the first argument names.
+# PGO=1 measures a kvnode with profile-guided optimisation, as in the packages.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
@@ -7,4 +8,10 @@ benchmark=$1
 shift
 [ "$benchmark" != against_etcd ] || need_newest_etcd
 build_full --package kvraft --package kvraft-bench --bin "$benchmark"
+if [ "${PGO:-0}" = 1 ]; then
+    install_programs "$bin" "$target/pgo/bin"
+    install "$bin/$benchmark" "$target/pgo/bin"
+    bin=$target/pgo/bin
+    bash ops/pgo.sh "$bin"
+fi
 exec "$bin/$benchmark" "$@"

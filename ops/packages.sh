@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # make packages: builds the packages into target/packages, and tests each outside the checkout.
-# PROFILE=dev builds faster; TESTS="-k deb" selects tests, and TESTS=none runs none.
+# PGO=0 skips the profile-guided optimisation of kvnode, and PROFILE=dev all optimisation.
+# TESTS="-k deb" selects tests, and TESTS=none runs none.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
@@ -29,12 +30,20 @@ cat LICENSE - "$notices" <<<"" >"$stage/copyright"
 
 say "static programs"
 built_from=$(commit)
-for program in kvctl kvnode kvsupd; do
+static=-Ctarget-feature=+crt-static
+build_static() {
     # Only the last step differs, so the crates of an ordinary build are used again.
-    KVRAFT_COMMIT=$built_from cargo rustc --locked --profile "$profile" --bin "$program" \
-        -- -C target-feature=+crt-static
-    install -D -s "$target/${profile/dev/debug}/$program" "$stage/$name/bin/$program"
-done
+    KVRAFT_COMMIT=$built_from cargo rustc --locked --profile "$profile" --bin "$1" -- "$static"
+    install -D "$target/${profile/dev/debug}/$1" "$stage/$name/bin/$1"
+}
+build_static kvctl
+build_static kvsupd
+if [ "$profile" = release ] && [ "${PGO:-1}" = 1 ]; then
+    bash ops/pgo.sh "$stage/$name/bin" "$static"
+else
+    build_static kvnode
+fi
+strip "$stage/$name"/bin/*
 install -m 644 LICENSE "$notices" docs/deploy.md ops/systemd/kvraft.service "$stage/$name"
 tar -C "$stage" --owner=0 --group=0 -czf "$out/$name.tar.gz" "$name"
 
