@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # make bench, make bench-housekeeping: builds and runs the benchmark that the first argument names.
-# PGO=1 measures a kvnode with profile-guided optimisation, as in the packages.
+# PGO=1 measures a kvnode with profile-guided optimisation.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 

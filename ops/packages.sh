@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # make packages: builds the packages into target/packages, and tests each outside the checkout.
-# PGO=0 skips the profile-guided optimisation of kvnode, and PROFILE=dev all optimisation.
+# PGO=1 adds profile-guided optimisation to kvnode, and PROFILE=dev builds faster.
 # TESTS="-k deb" selects tests, and TESTS=none runs none.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
@@ -38,7 +38,7 @@ build_static() {
 }
 build_static kvctl
 build_static kvsupd
-if [ "$profile" = release ] && [ "${PGO:-1}" = 1 ]; then
+if [ "${PGO:-0}" = 1 ]; then
     bash ops/pgo.sh "$stage/$name/bin" "$static"
 else
     build_static kvnode

@@ -20,7 +20,7 @@ need_profdata() {
     tools=$(rustc --print sysroot)/lib/rustlib/$host/bin
     llvm=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
     PATH=$tools:$place/llvm-$llvm/bin:$PATH
-    [ ! -x "$tools/llvm-profdata" ] && [ ! -d "$place/llvm-$llvm" ] || return 0
+    if [ -x "$tools/llvm-profdata" ] || [ -d "$place/llvm-$llvm" ]; then return; fi
     have rustup && rustup component add llvm-tools 2>/dev/null && return
     have micromamba || die "please run \`rustup component add llvm-tools\`, or install micromamba"
     micromamba create --quiet --yes --prefix "$place/llvm-$llvm" --channel conda-forge \
@@ -35,7 +35,7 @@ build_node() {
 }
 
 # exercise CLUSTER_OPTION...: the compiler optimises code that never runs here for size. So the
-# clients use every kind of request, and the nodes take snapshots and restart.
+# clients use both APIs, and the nodes take snapshots and restart.
 exercise() {
     kvctl cluster up --transport tcp --timeout 60s "$@"
     kvctl verify --faults none --duration 15s --clients 32 --rate 5000 --seed 1
