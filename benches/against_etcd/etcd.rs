@@ -192,6 +192,8 @@ impl Etcd {
                 ("--initial-cluster", &initial_cluster.join(",")),
                 ("--initial-cluster-state", "new"),
                 ("--logger", "zap"),
+                // The default of 3.6. Older versions keep ten times as many entries in memory.
+                ("--snapshot-count", "10000"),
             ];
             let arguments = arguments.iter().chain(extra_options);
             let arguments = arguments.flat_map(|(a, b)| [a.to_string(), b.to_string()]);
