@@ -4,9 +4,10 @@
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
-have jq || die "install jq"
+have jq || apt_install jq
 need_newest_etcd
-build_quick
+# shellcheck disable=SC2119
+build_full
 PATH=$bin:$PATH
 work=$(mktemp -d)
 export KVRAFT_HOME=$work/home

@@ -171,12 +171,12 @@ build_programs() {
 
 # build_full [CARGO_OPTION...]: the fastest programs.
 # shellcheck disable=SC2120
-build_full() { build_programs release "10 to 25" "$@"; }
+build_full() { build_programs release "15 to 30" "$@"; }
 
 # build_quick: optimises only the path of a request. The programs replace those of the full build,
 # so that one directory on the user's PATH serves both.
 build_quick() {
-    build_programs quick "4 to 9" "${without_jemalloc[@]}"
+    build_programs quick "5 to 10" "${without_jemalloc[@]}"
     install_programs "$target/quick" "$bin"
 }
 
