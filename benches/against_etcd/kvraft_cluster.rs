@@ -14,6 +14,7 @@ use kvraft::control::{ClusterStatus, SupervisorClient};
 use kvraft::kv::Expected;
 use kvraft::replica::Consistency;
 use kvraft::retention::Retention;
+use kvraft::supervisor::launch::describe_not_ready;
 use kvraft::types::Revision;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -125,6 +126,10 @@ impl System for KvraftCluster {
         let killed = Instant::now();
         client.put("probe", "after").await.context("after the leader was killed")?;
         let took = killed.elapsed();
+        // A start by hand resets the count of crashes, so the supervisor sees no crash loop.
+        for action in ["stop", "start"] {
+            kvctl(self.home.path(), &["node", action, &leader.to_string()])?;
+        }
         self.ready().await?;
         Ok(took)
     }
@@ -155,7 +160,7 @@ impl KvraftCluster {
     /// Waits until every node runs and has caught up.
     pub async fn ready(&self) -> Result<ClusterStatus> {
         let began = Instant::now();
-        while began.elapsed() < TIMEOUT {
+        loop {
             let status = self.status().await?;
             let all = status.nodes.iter().all(|node| {
                 node.pid.is_some() && node.report.as_ref().is_some_and(|report| report.ready)
@@ -163,9 +168,13 @@ impl KvraftCluster {
             if status.ready && all {
                 return Ok(status);
             }
+            ensure!(
+                began.elapsed() < TIMEOUT,
+                "not every node was ready within {TIMEOUT:?}: {}",
+                describe_not_ready(&status)
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        bail!("not every node was ready within {TIMEOUT:?}");
     }
 
     /// Kills a follower, and measures the time until it is ready again.
