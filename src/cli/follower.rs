@@ -4,11 +4,9 @@
 //! choice, and depends on the command: `kill` needs a follower that runs, `start` one that does
 //! not.
 
-use std::time::Duration;
-
 use super::failure::Failure;
 use kvraft_control::{State, SupervisorClient};
-use kvraft_supervisor::launch::{self, Until};
+use kvraft_supervisor::launch;
 use kvraft_types::NodeId;
 
 pub const WORD: &str = "follower";
@@ -16,9 +14,6 @@ pub const WORD: &str = "follower";
 /// Stands for the follower until the cluster is known. It has as many digits as [`WORD`] has
 /// letters, so that the positions in a parser's errors stay right.
 pub const PLACEHOLDER: NodeId = NodeId(99_999_999);
-
-/// Time allowed for an election.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Replaces the word `follower` in a list of nodes or groups, where `-` may be part of a name.
 pub fn replace_in_groups(text: &str, node: NodeId) -> String {
@@ -54,8 +49,7 @@ pub async fn pick(supervisor: &SupervisorClient, preferred: State) -> Result<Nod
     let mut status = supervisor.status().await?;
     // A node that is down or paused can be brought back without a leader.
     if status.leader.is_none() && preferred == State::Running {
-        // A missing leader is reported below.
-        let _ = launch::wait(supervisor, Until::Leader, LEADER_TIMEOUT, |_| {}).await;
+        launch::wait_for_election(supervisor).await;
         status = supervisor.status().await?;
         if status.leader.is_none() {
             return Err(Failure::failed("`follower`: no leader is known; name a node by its ID"));

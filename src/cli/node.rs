@@ -1,7 +1,5 @@
 //! `kvctl node`: actions on nodes, selected by ID or role.
 
-use std::time::Duration;
-
 use serde::Serialize;
 
 use super::failure::{CommandResult, Failure};
@@ -9,11 +7,8 @@ use super::output::{self, Format, Progress};
 use super::{Global, cluster, follower};
 use kvraft_chaos as chaos;
 use kvraft_control::{Action, ControlError, State, SupervisorClient};
-use kvraft_supervisor::launch::{self, Until};
+use kvraft_supervisor::launch;
 use kvraft_types::NodeId;
-
-/// Time allowed for an election if a role depends on the leader.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Subcommands of `kvctl node`.
 #[derive(Debug, clap::Subcommand)]
@@ -169,8 +164,7 @@ async fn resolve(
 ) -> Result<Vec<Option<NodeId>>, Failure> {
     use chaos::NodeSelector::{All, Leader, Node};
     if selectors.iter().any(|selector| !matches!(selector, All | Leader | Node(_))) {
-        // A missing leader is reported when the roles are resolved below.
-        let _ = launch::wait(supervisor, Until::Leader, LEADER_TIMEOUT, |_| {}).await;
+        launch::wait_for_election(supervisor).await;
     }
     let status = supervisor.status().await?;
     let (view, model) = (status.view(), status.fault_model());

@@ -29,6 +29,7 @@ use kvraft_process::{self as process, Process};
 
 mod create;
 mod disk_reserve;
+mod election;
 mod ports;
 mod relocation;
 pub(super) mod removal;
@@ -37,12 +38,14 @@ mod version_check;
 mod wait;
 
 pub use create::{DEFAULT_NODES, RequestedSettings, create, with_requested};
+pub(crate) use election::leader_timeout;
+pub use election::{wait_for_election, with_leader};
 pub(crate) use ports::chosen_addresses;
 pub use ports::{PortList, Ports, check_ports};
 pub use take_down::{
     ShutdownReport, down, kill_paused_supervisor, purge, remove, wait_until_clean,
 };
-pub use wait::{Until, describe_not_ready, has_started, is_reached, wait, wait_for, with_leader};
+pub use wait::{Until, describe_not_ready, has_started, is_reached, wait, wait_for};
 
 /// Polling interval for conditions without a notification.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -5,20 +5,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
+use crate::launch::leader_timeout;
 use crate::nodes::Nodes;
 use kvraft_chaos::{ClusterProgress, ClusterView};
 use kvraft_control::{NodeStatus, Role, State};
 use kvraft_text::unix_millis;
 use kvraft_types::{NodeId, Term};
-
-/// Number of elections that an action waits for if it needs a leader. Votes can be split.
-const ELECTIONS: u32 = 10;
-
-/// Shortest wait for a leader.
-const MIN_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Longest wait for a leader in real time. The caller's own time limit is longer.
-const MAX_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Leadership {
     pub cluster: Rc<Cluster>,
@@ -67,11 +59,9 @@ impl Leadership {
         self.term.set(newest.term);
     }
 
-    /// Returns the maximum wait for a leader. Elections take longer in etcd and in slow motion.
+    /// Returns the maximum wait for a leader.
     pub fn timeout(&self) -> Duration {
-        let timings = &self.cluster.config.timings;
-        let election = Duration::from_millis(timings.election_timeout_max_millis);
-        election.saturating_mul(ELECTIONS).clamp(MIN_TIMEOUT, MAX_TIMEOUT) * timings.slow.0
+        leader_timeout(&self.cluster.config.timings)
     }
 
     pub async fn known_leader(&self) -> Result<NodeId, String> {

@@ -136,6 +136,19 @@ fn a_fault_on_the_leader_waits_for_an_election() {
     assert!(message.contains("no leader is known"), "{message}");
 }
 
+/// An election takes 3 to 6 s here, and 1 to 2 s in etcd.
+#[test]
+fn a_role_waits_for_a_slow_election() {
+    let home = Home::new();
+    home.ok(&["cluster", "up", "-n", "3", "--slow", "20x", "--timeout", "60s"]);
+    for command in [["node", "resume", "followers"], ["chaos", "isolate", "leader"]] {
+        home.ok(&["node", "stop", "all"]);
+        wait_until("no node leads", || home.json(&["cluster", "status"])["leader"].is_null());
+        home.ok(&["node", "start", "all"]);
+        home.ok(&command);
+    }
+}
+
 #[test]
 fn node_faults_are_injected_listed_and_healed() {
     let home = Home::with(3);

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{LaunchError, POLL_INTERVAL};
 use kvraft_control::health::{ClusterReport, cluster_report, judge};
-use kvraft_control::{ClusterStatus, ControlError, State, SupervisorClient};
+use kvraft_control::{ClusterStatus, State, SupervisorClient};
 use kvraft_process::spawn::last_lines;
 
 /// Condition that [`wait`] waits for.
@@ -77,22 +77,6 @@ fn check_nodes(status: &ClusterStatus) -> Result<(), LaunchError> {
     let log = lost.log.display();
     let why = format!("node {} failed: {problem}\nlast lines of {log}:\n{output}", lost.node);
     Err(LaunchError::NodeFailed { name: status.name.clone(), why })
-}
-
-/// Repeats a refused request once there is a leader, because it may have named the leader during
-/// an election. Any other refusal repeats itself.
-pub async fn with_leader<T, F: Future<Output = Result<T, ControlError>>>(
-    client: &SupervisorClient,
-    request: impl Fn() -> F,
-) -> Result<T, ControlError> {
-    const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
-    match request().await {
-        Err(ControlError::Refused(_)) => {
-            let _ = wait(client, Until::Leader, ELECTION_TIMEOUT, |_| {}).await;
-            request().await
-        }
-        other => other,
-    }
 }
 
 /// Describes which nodes keep a cluster from being ready, and why.
