@@ -15,8 +15,9 @@
 //! through Cap'n Proto, as its own clients do.
 //!
 //! **The caveats.** The load generator shares two cores with the nodes, so every result includes
-//! its cost. The idle cluster keeps sending heartbeats. etcd runs with its defaults: its election
-//! timeout is 1 s and kvraft's is 150–300 ms, which explains most of the difference in failover.
+//! its cost. The idle cluster keeps sending heartbeats. etcd has the default snapshot count of 3.6,
+//! and otherwise its own defaults. Its election timeout is 1 s and kvraft's is 150–300 ms, which
+//! explains most of the difference in failover.
 
 mod etcd;
 mod grpc;

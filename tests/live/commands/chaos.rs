@@ -136,7 +136,7 @@ fn a_fault_on_the_leader_waits_for_an_election() {
     assert!(message.contains("no leader is known"), "{message}");
 }
 
-/// An election takes 3 to 6 s here, and 1 to 2 s in etcd.
+/// Slow motion stretches the election timeout to 3 to 6 s, beyond the shortest wait for a leader.
 #[test]
 fn a_role_waits_for_a_slow_election() {
     let home = Home::new();
