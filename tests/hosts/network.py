@@ -4,7 +4,9 @@ import contextlib
 import itertools
 import json
 import os
+import re
 import shutil
+import signal
 import ssl
 import subprocess
 import tempfile
@@ -139,9 +141,18 @@ class Process:
     def output(self):
         return self.log.read_bytes()[self.begin :].decode()
 
+    def handles(self, number):
+        status = Path(f"/proc/{self.child.pid}/status").read_text()
+        handled = int(re.search(r"SigCgt:\s*(\w+)", status)[1], 16)
+        return bool(handled >> (number - 1) & 1)
+
     def stop(self):
+        # SIGTERM would kill a program that is still starting.
+        can_stop = lambda: self.child.poll() is not None or self.handles(signal.SIGTERM)
+        wait_until("the program handles SIGTERM", can_stop)
         self.child.terminate()
-        assert self.child.wait(30) == 0, self.output()
+        code = self.child.wait(30)
+        assert code == 0, f"exit code {code}\n{self.output()}"
 
     def kill(self):
         self.child.kill()
