@@ -9,7 +9,9 @@ use super::call::{Method, request, unary};
 use super::error::needs_login;
 use super::pool::EndpointChannel;
 use super::{Client, Error, Permission, pb};
-use kvraft_net::login::{Login, PLACEHOLDER_TOKEN, forget_token, password, token_or_log_in};
+use kvraft_net::login::{
+    Login, PLACEHOLDER_TOKEN, forget_token_for_server, password, token_for_server,
+};
 use kvraft_schema::pb::authpb::UserAddOptions;
 
 const AUTHENTICATE: Method = Method::read("/etcdserverpb.Auth/Authenticate").with_leader(true);
@@ -33,6 +35,9 @@ const ROLE_REVOKE: Method = Method::write("/etcdserverpb.Auth/RoleRevokePermissi
 /// Maximum time for a login at one endpoint. Hashing a password may take a busy server a while.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Number of refused tokens that a call replaces at once: the server's own, and the newest one.
+pub(super) const TOKEN_RENEWALS: usize = 2;
+
 /// Response that has only a header, as all responses to changes do.
 type Done = pb::AuthEnableResponse;
 
@@ -43,24 +48,25 @@ impl Client {
         target: &EndpointChannel,
         left: Duration,
     ) -> Result<Bytes, Status> {
-        match &self.login {
-            Some(login) => token_or_log_in(login, async || log_in(target, login, left).await).await,
-            None => Ok(Bytes::new()),
-        }
+        let Some(login) = &self.login else { return Ok(Bytes::new()) };
+        token_for_server(login, &target.name, async || log_in(target, login, left).await).await
     }
 
     /// Returns a token for a stream. A stream reports an expired token late and in several forms,
     /// so a call that any user may make tests the token first.
     pub(super) async fn tested_token(&self, target: &EndpointChannel) -> Result<Bytes, Status> {
-        let (token, limit) =
-            (self.token(target, self.options.timeout).await?, self.options.attempt_timeout);
-        let Some(login) = &self.login else { return Ok(token) };
-        let (method, name) = (USER_GET.with_leader(true), login.user().to_owned());
-        let test =
-            unary(target, method, request(method, pb::AuthUserGetRequest { name }, &token), limit);
-        match tokio::time::timeout(limit, test).await {
-            Ok(Err(status)) if needs_login(status.message()) => forget_token(login, &token).await,
-            Ok(Ok(pb::AuthUserGetResponse { .. }) | Err(_)) | Err(_) => return Ok(token),
+        let Some(login) = &self.login else { return Ok(Bytes::new()) };
+        let (method, limit) = (USER_GET.with_leader(true), self.options.attempt_timeout);
+        for _ in 0..TOKEN_RENEWALS {
+            let token = self.token(target, self.options.timeout).await?;
+            let message = pb::AuthUserGetRequest { name: login.user().to_owned() };
+            let test = unary(target, method, request(method, message, &token), limit);
+            match tokio::time::timeout(limit, test).await {
+                Ok(Err(status)) if needs_login(status.message()) => {
+                    forget_token_for_server(login, &target.name, &token).await;
+                }
+                Ok(Ok(pb::AuthUserGetResponse { .. }) | Err(_)) | Err(_) => return Ok(token),
+            }
         }
         self.token(target, self.options.timeout).await
     }

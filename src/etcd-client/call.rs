@@ -21,9 +21,10 @@ use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::Client;
+use super::auth::TOKEN_RENEWALS;
 use super::error::{self, AttemptFailure, Error, INVALID_TOKEN, Kind, needs_login};
 use super::pool::EndpointChannel;
-use kvraft_net::login::forget_token;
+use kvraft_net::login::forget_token_for_server;
 use kvraft_protocol::etcd::CLUSTER_METADATA;
 
 /// Pause before a retry, at first and at most. The maximum is about the time in which a new leader
@@ -80,7 +81,7 @@ impl Client {
     {
         let mut retries = RetryState::new(self.options.timeout);
         let mut limit = self.options.attempt_timeout;
-        let mut may_log_in_again = true;
+        let mut refused_tokens = 0;
         loop {
             let target = self.responsive_endpoint().await;
             let token = match self.token(&target, retries.remaining()).await {
@@ -123,12 +124,12 @@ impl Client {
                 }
             };
             if let Some(login) = self.login.as_ref().filter(|_| needs_login(status.message())) {
-                // Members of 3.4 and 3.5 refuse each other's tokens, and calls to both share one.
-                // So a token that was renewed a moment ago can already be the wrong one again.
+                // Members of 3.4 and 3.5 refuse each other's tokens. Until this one has issued its
+                // own, each login at another member can give this call a wrong one.
                 let is_foreign = status.message().ends_with(INVALID_TOKEN);
-                if std::mem::take(&mut may_log_in_again) || (is_foreign && retries.back_off().await)
-                {
-                    forget_token(login, &token).await;
+                refused_tokens += 1;
+                if refused_tokens <= TOKEN_RENEWALS || (is_foreign && retries.back_off().await) {
+                    forget_token_for_server(login, &target.name, &token).await;
                     continue;
                 }
             }

@@ -13,6 +13,40 @@ fn upgraded(home: &Home) -> usize {
     rows.filter(|row| row.contains("etcd 3.5.")).count()
 }
 
+/// Returns the number of logins that the members have completed, according to their metrics.
+fn logins(members: &[HttpClient]) -> u64 {
+    let series = r#"grpc_server_handled_total{grpc_code="OK",grpc_method="Authenticate""#;
+    let count = |member: &HttpClient| {
+        let metrics = member.get("/metrics").text;
+        let line = metrics.lines().find(|line| line.starts_with(series)).unwrap();
+        line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()
+    };
+    members.iter().map(count).sum()
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn members_that_refuse_each_others_tokens_do_not_disturb_verify() {
+    let home = three_members(&oldest_etcd(), "--bcrypt-cost=4");
+    // Members of 3.4 can refuse a password that is set during the upgrade.
+    assert_eq!(home.run_with(&words("user add root --timeout 60s"), b"secret\n").code, 0);
+    let upgrade = format!("cluster upgrade --binary {} --stop-after 1 --no-load", newest_etcd());
+    home.ok(&words(&upgrade));
+    let members: Vec<_> =
+        nodes(&home).iter().map(|node| HttpClient::at(node["grpc"].as_str().unwrap())).collect();
+    home.ok(&words("auth enable --timeout 60s"));
+
+    let before = logins(&members);
+    // etcd 3.4 has bugs in its watches that need no fault.
+    let verify = "verify --duration 2s --faults none --workloads register,cas --user root:secret";
+    let run = home.run(&words(verify));
+    // On a busy machine, no write may be acknowledged in that time.
+    assert!(matches!(run.code, 0 | 5), "{}{}", run.out, run.err);
+    let logins = logins(&members) - before;
+    // Each member needs one login, and a busy machine may make the client repeat it.
+    assert!((2..=9).contains(&logins), "{logins} logins");
+}
+
 #[test]
 #[ignore = "needs etcd"]
 fn an_upgrade_stays_half_done_until_it_is_finished_and_then_has_no_way_back() {
