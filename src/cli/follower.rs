@@ -5,6 +5,7 @@
 //! not.
 
 use super::failure::Failure;
+use super::output::{Progress, WAITING_FOR_LEADER};
 use kvraft_control::{State, SupervisorClient};
 use kvraft_supervisor::launch;
 use kvraft_types::NodeId;
@@ -49,6 +50,7 @@ pub async fn pick(supervisor: &SupervisorClient, preferred: State) -> Result<Nod
     let mut status = supervisor.status().await?;
     // A node that is down or paused can be brought back without a leader.
     if status.leader.is_none() && preferred == State::Running {
+        let _progress = Progress::spinner(WAITING_FOR_LEADER);
         launch::wait_for_election(supervisor).await;
         status = supervisor.status().await?;
         if status.leader.is_none() {

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::failure::{CommandResult, Failure};
-use super::output::{self, Format, Progress};
+use super::output::{self, Format, Progress, WAITING_FOR_LEADER};
 use super::{Global, cluster, follower};
 use kvraft_chaos as chaos;
 use kvraft_control::{Action, ControlError, State, SupervisorClient};
@@ -164,6 +164,7 @@ async fn resolve(
 ) -> Result<Vec<Option<NodeId>>, Failure> {
     use chaos::NodeSelector::{All, Leader, Node};
     if selectors.iter().any(|selector| !matches!(selector, All | Leader | Node(_))) {
+        let _progress = Progress::spinner(WAITING_FOR_LEADER);
         launch::wait_for_election(supervisor).await;
     }
     let status = supervisor.status().await?;

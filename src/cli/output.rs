@@ -163,6 +163,9 @@ const PROGRESS_DELAY: Duration = Duration::from_millis(500);
 /// Interval between updates of a progress line.
 const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Progress message of a command that needs a leader during an election.
+pub const WAITING_FOR_LEADER: &str = "waiting for a leader";
+
 /// Animated progress line on standard error. It appears after half a second, only on a terminal,
 /// and disappears when dropped.
 pub struct Progress {

@@ -8,12 +8,12 @@ use rustix::fs::FileType;
 use super::fault_args::{FaultArgs, FaultOptions};
 use crate::etcd_connection::{self, EtcdConnectOptions};
 use crate::failure::{CommandResult, Failure};
-use crate::output::{self, Format};
+use crate::output::{self, Format, Progress, WAITING_FOR_LEADER};
 use crate::{Global, cluster, command_line, follower};
 use kvraft_chaos::client::{ClientFaultKind, ClientInjection};
 use kvraft_chaos::{FaultId, FaultSpec, Injection};
 use kvraft_control::named_clients::{self, check_known};
-use kvraft_control::{InjectionResult, State, SupervisorClient};
+use kvraft_control::{ControlError, InjectionResult, State, SupervisorClient};
 use kvraft_scenario::fault_commands::ParsedFault;
 use kvraft_supervisor::launch::with_leader;
 use kvraft_types::NodeId;
@@ -34,10 +34,8 @@ pub async fn run(global: &Global, command: FaultArgs) -> CommandResult {
     match spec {
         ParsedFault::Nodes(wish) => {
             let injection = Injection { wish, flap, duration_millis, by, blind: false };
-            report(
-                global,
-                &with_leader(&supervisor, || supervisor.inject(&injection, yes)).await?,
-            )?;
+            let inject = || supervisor.inject(&injection, yes);
+            report(global, &with_progress(&supervisor, inject).await?)?;
         }
         ParsedFault::Clients(parts) => {
             let injection = ClientInjection { flap, duration_millis, by, ..parts };
@@ -45,6 +43,16 @@ pub async fn run(global: &Global, command: FaultArgs) -> CommandResult {
         }
     }
     Ok(0)
+}
+
+/// Runs `inject` with a progress line, and again after an election if the supervisor refuses it.
+async fn with_progress<T, F: Future<Output = Result<T, ControlError>>>(
+    supervisor: &SupervisorClient,
+    inject: impl Fn() -> F,
+) -> Result<T, ControlError> {
+    let progress = Progress::spinner("injecting the fault");
+    let attempt = || async { inject().await.inspect_err(|_| progress.message(WAITING_FOR_LEADER)) };
+    with_leader(supervisor, attempt).await
 }
 
 async fn resolve_follower(
@@ -93,7 +101,7 @@ async fn inject_into_clients(
         token = Some(etcd.run(etcd.client.authenticate(&login)).await?);
     }
     let inject = || named_clients::inject(supervisor, injection, yes, token.clone());
-    let injected = with_leader(supervisor, inject).await?;
+    let injected = with_progress(supervisor, inject).await?;
     warn(&injected.warning, &injected.unheard);
     let span = match injection.duration_millis {
         None if injection.clients.iter().all(|it| it.count.is_some()) => {
