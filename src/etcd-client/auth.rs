@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tonic::Status;
 
-use super::call::{Method, request, unary};
+use super::call::{Method, TOKEN_RENEWALS, request, unary};
 use super::error::needs_login;
 use super::pool::EndpointChannel;
 use super::{Client, Error, Permission, pb};
@@ -34,9 +34,6 @@ const ROLE_REVOKE: Method = Method::write("/etcdserverpb.Auth/RoleRevokePermissi
 
 /// Maximum time for a login at one endpoint. Hashing a password may take a busy server a while.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Number of refused tokens that a call replaces at once: the server's own, and the newest one.
-pub(super) const TOKEN_RENEWALS: usize = 2;
 
 /// Response that has only a header, as all responses to changes do.
 type Done = pb::AuthEnableResponse;

@@ -21,11 +21,13 @@ use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::Client;
-use super::auth::TOKEN_RENEWALS;
 use super::error::{self, AttemptFailure, Error, INVALID_TOKEN, Kind, needs_login};
 use super::pool::EndpointChannel;
 use kvraft_net::login::forget_token_for_server;
 use kvraft_protocol::etcd::CLUSTER_METADATA;
+
+/// Number of refused tokens that a call replaces at once: the server's own, and the newest one.
+pub(super) const TOKEN_RENEWALS: usize = 2;
 
 /// Pause before a retry, at first and at most. The maximum is about the time in which a new leader
 /// may be elected.
