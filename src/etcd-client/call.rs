@@ -126,8 +126,8 @@ impl Client {
                 }
             };
             if let Some(login) = self.login.as_ref().filter(|_| needs_login(status.message())) {
-                // Members of 3.4 and 3.5 refuse each other's tokens. Until this one has issued its
-                // own, each login at another member can give this call a wrong one.
+                // Members of 3.4 and 3.5 refuse each other's tokens. A call uses the newest token
+                // until its member has issued one, so it can be refused several times in a row.
                 let is_foreign = status.message().ends_with(INVALID_TOKEN);
                 refused_tokens += 1;
                 if refused_tokens <= TOKEN_RENEWALS || (is_foreign && retries.back_off().await) {

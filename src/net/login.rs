@@ -101,6 +101,7 @@ pub async fn forget_token_for_server(login: &Login, server: &str, refused: &Byte
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
+    use std::convert::Infallible;
 
     use super::*;
 
@@ -108,9 +109,10 @@ mod tests {
     async fn token(login: &Login, server: &str, logins: &Cell<u32>) -> Bytes {
         let log_in = async || {
             logins.set(logins.get() + 1);
-            Ok::<_, ()>(format!("{server}{}", logins.get()).into())
+            Ok::<_, Infallible>(format!("{server}{}", logins.get()).into())
         };
-        token_for_server(login, server, log_in).await.unwrap()
+        let Ok(token) = token_for_server(login, server, log_in).await;
+        token
     }
 
     #[tokio::test]
