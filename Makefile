@@ -42,7 +42,7 @@ soak: ## Run long simulations, known bugs, model checking and fuzzing (SEEDS=200
 museum: ## Check that kvctl verify catches known bugs in real nodes (BUGS="…")
 	@bash ops/museum.sh
 
-upgrade: ## Upgrade a running cluster under load (RELEASE=5bed07a, 808c060 or 030d7f8)
+upgrade: ## Upgrade a running cluster under load (RELEASE=504835f, or an older one)
 	@bash ops/upgrade.sh
 
 hosts: ## Test standalone nodes on hosts that are network namespaces (TESTS="-k wiped")

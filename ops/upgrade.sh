@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
 # make upgrade: a running cluster of a released version is upgraded to this one, node by node, while
-# clients of both versions work and their histories are checked. RELEASE is 5bed07a (the default),
-# 808c060 or 030d7f8; RELEASE_PROGRAMS=DIR takes its programs from there instead of building them.
+# clients of both versions work and their histories are checked. RELEASE is 504835f (the default),
+# 5bed07a, 808c060 or 030d7f8. RELEASE_PROGRAMS=DIR names its programs, instead of building them.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
-release=${RELEASE:-5bed07a}
+release=${RELEASE:-504835f}
 case $release in
 030d7f8*) RELEASED_VERSION=4 ;;
-808c060* | 5bed07a*) RELEASED_VERSION=6 ;;
-*) die "$release is not a release: set RELEASE to 5bed07a, 808c060 or 030d7f8" ;;
+808c060* | 5bed07a* | 504835f*) RELEASED_VERSION=6 ;;
+*) die "$release is not a release: set RELEASE to 504835f, 5bed07a, 808c060 or 030d7f8" ;;
 esac
 LATEST_VERSION=$(sed -n 's/^pub const LATEST_VERSION: u16 = \(.*\);/\1/p' src/store/kv/version.rs)
 export RELEASED_VERSION LATEST_VERSION

@@ -37,6 +37,7 @@ fn assert_released_data(home: &Home, release: &str, name: &str) {
     ];
     let (export, answers) = match release {
         "5bed07a" => ("cluster.jsonl", &answers[..1]),
+        "504835f" => ("cluster.jsonl", &answers[..0]),
         _ => ("expected.jsonl", &answers[..]),
     };
     assert_export(home, &["--name", name], &fixture(release, export));
@@ -68,7 +69,11 @@ fn a_released_cluster_starts_with_all_its_data() {
         home.ok(&["--name", "released", "cluster", "up"]);
         assert_released_data(&home, release, "released");
         let members = home.ok(&["--name", "released", "member", "list", "-o", "name"]);
-        assert_eq!(members, if release == "5bed07a" { "1\n2\n3\n" } else { "2\n3\n4\n" });
+        let has_lost_a_member = ["030d7f8", "808c060"].contains(&release);
+        assert_eq!(members, if has_lost_a_member { "2\n3\n4\n" } else { "1\n2\n3\n" });
+        if release == "504835f" {
+            assert_eq!(home.ok(&["--name=released", "get", "greeting", "--rev=102"]), "hello\n");
+        }
         // The current programs must also read the files after they have written to them.
         home.ok(&["--name", "released", "cluster", "restart"]);
         assert!(home.ok(&["--name", "released", "get", "greeting"]).starts_with("written by"));
@@ -149,21 +154,41 @@ fn a_released_named_client_keeps_its_ports() {
     assert_writable(&home, &["--endpoints", endpoints.lines().next().unwrap()], "greeting");
 }
 
-#[test]
-#[ignore = "needs xz, namespaces and etcd 3.5"]
-fn a_released_etcd_cluster_starts_with_all_its_data() {
-    let home = unpack("5bed07a", "etcd.tar.xz");
+/// Starts a release's etcd cluster and checks its data. Returns the command lines of its processes.
+fn run_released_etcd(release: &str) -> String {
+    let home = unpack(release, "etcd.tar.xz");
     // The data is that of etcd 3.5, which older versions refuse.
     let etcd = std::env::var("NEWEST_ETCD").unwrap_or("etcd".into());
     let file = home.path().join("etcd/etcd.toml");
     let settings = std::fs::read_to_string(&file).unwrap().replace("/usr/bin/etcd", &etcd);
     std::fs::write(file, settings).unwrap();
     // The data names its ports, which another test may hold outside a namespace.
-    let script = r#""$1" cluster up --timeout=2m >&2; "$1" export; "$1" put greeting later >&2"#;
+    let script = r#"
+        "$1" cluster up --timeout=2m >&2
+        "$1" export
+        "$1" put greeting later >&2
+        grep -ahs kvraft-etcd /proc/[0-9]*/cmdline | tr '\0' ' ' >"$KVRAFT_HOME/.processes"
+    "#;
     let exported = in_namespace(&home, script, &[]).env("KVRAFT_NAME", "etcd").output().unwrap();
     let exported = decode_output(exported);
     assert_eq!(exported.code, 0, "{}", exported.err);
-    assert_eq!(exported.out, fixture("5bed07a", "etcd.jsonl"));
+    assert_eq!(exported.out, fixture(release, "etcd.jsonl"));
+    std::fs::read_to_string(home.path().join(".processes")).unwrap()
+}
+
+#[test]
+#[ignore = "needs xz, namespaces and etcd 3.5"]
+fn a_released_etcd_cluster_starts_with_all_its_data() {
+    run_released_etcd("5bed07a");
+}
+
+#[test]
+#[ignore = "needs xz, namespaces and etcd 3.5"]
+fn a_released_member_of_etcd_keeps_its_own_flag() {
+    let processes = run_released_etcd("504835f");
+    let flagged: Vec<_> =
+        processes.lines().filter(|line| line.contains("--snapshot-count=100")).collect();
+    assert!(matches!(flagged[..], [line] if line.contains("--name=node2")), "{processes}");
 }
 
 #[test]

@@ -10,6 +10,8 @@ fn a_released_scenario_lesson_and_history_are_accepted() {
     let home = Home::new();
     home.ok(&["chaos", "lint", &fixture_path("5bed07a", "client-faults.toml")]);
     home.ok(&["learn", "--text", &fixture_path("5bed07a", "lesson.txt")]);
+    home.ok(&["chaos", "lint", &fixture_path("504835f", "search-faults.toml")]);
+    home.ok(&["learn", "--text", &fixture_path("504835f", "lesson.txt")]);
     let compressed = fixture_path("5bed07a", "history.jsonl.gz");
     let history = Command::new("gzip").args(["-dc", &compressed]).output().unwrap().stdout;
     let checked = home.run_with(&["check", "-"], &history);
