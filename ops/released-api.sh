@@ -10,7 +10,7 @@ source=$(mktemp -d)
 trap 'rm -rf "$source"' EXIT
 git archive "$release" | tar -x -m -C "$source"
 # The API reference omits most public paths.
-sed -i 's/cfg(not(doc))/cfg(all())/; s/cfg(doc)/cfg(any())/' "$source/src/lib.rs"
+sed -i 's/not(doc)/all()/; s/cfg(doc)/cfg(any())/' "$source/src/lib.rs"
 # Rustdoc's JSON is unstable. The generator reads the format of Rust 1.95.
 export RUSTC_BOOTSTRAP=1 CARGO_TARGET_DIR=$source/target
 export RUSTDOCFLAGS="-Zunstable-options --output-format json --cap-lints allow \

@@ -6,6 +6,16 @@ use kvraft_cli::command_line;
 use serde::Deserialize;
 
 use crate::released::{RELEASES, fixture};
+use crate::support::kvctl_home::Home;
+
+/// Commands that also work without their noun. kvctl adds the noun before clap sees the line.
+const SHORT_FORMS: [(&str, &str); 5] = [
+    ("cluster", "up"),
+    ("cluster", "down"),
+    ("cluster", "status"),
+    ("cluster", "logs"),
+    ("chaos", "heal"),
+];
 
 #[derive(Deserialize)]
 struct Released {
@@ -34,6 +44,7 @@ fn every_released_command_still_takes_its_flags_and_arguments() {
     let mut root = command_line();
     root.build();
     for (words, Released { flags, usage }) in &released {
+        let words = &expand_short_form(words);
         let mut command = &root;
         for word in words.split_whitespace() {
             command =
@@ -64,6 +75,21 @@ fn every_released_command_still_takes_its_flags_and_arguments() {
             let flag = format!("--{flag}");
             assert!(usage.flags.contains(&flag), "`kvctl {words}` now requires {flag}");
         }
+    }
+}
+
+fn expand_short_form(line: &str) -> String {
+    match SHORT_FORMS.iter().find(|(_, verb)| line.split(' ').next() == Some(verb)) {
+        Some((noun, _)) => format!("{noun} {line}"),
+        None => line.to_owned(),
+    }
+}
+
+#[test]
+fn every_released_short_form_keeps_its_meaning() {
+    let home = Home::new();
+    for (noun, verb) in SHORT_FORMS {
+        assert_eq!(home.ok(&[verb, "--help"]), home.ok(&[noun, verb, "--help"]));
     }
 }
 
@@ -127,6 +153,7 @@ fn every_released_example_is_accepted() {
     let refused: Vec<_> = BTreeSet::from_iter(examples.lines())
         .into_iter()
         .filter_map(|line| {
+            let line = format!("kvctl {}", expand_short_form(line.trim_start_matches("kvctl ")));
             let error = kvctl.try_get_matches_from_mut(line.split_whitespace()).err()?;
             Some(format!("{line}\n{error}"))
         })
