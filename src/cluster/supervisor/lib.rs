@@ -49,6 +49,7 @@ mod named_clients;
 mod node_actions;
 mod nodes;
 pub mod offline_log;
+pub mod poll_interval;
 mod process_faults;
 pub mod recover;
 mod relay_process;

@@ -19,7 +19,7 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::task::JoinHandle;
 
@@ -29,6 +29,7 @@ use crate::fault_distribution::FaultDistributor;
 use crate::leadership::Leadership;
 use crate::membership::Membership;
 use crate::nodes::{Nodes, SupervisedNode};
+use crate::poll_interval;
 use kvraft_control::health::{NodeReport, node_report};
 use kvraft_control::{NodeClient, Role, State};
 use kvraft_process::Identity;
@@ -43,9 +44,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Polling interval in slow motion. At 20x, a message takes five times as long, so no step is
 /// missed.
 const SLOW_MOTION_POLL_INTERVAL: Duration = Duration::from_millis(40);
-
-/// Polling interval after a change, or while something is missing.
-const FAST_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Maximum time of fast polling after the last change, even if something is still missing.
 const FAST_POLL_DURATION: Duration = Duration::from_secs(10);
@@ -93,6 +91,7 @@ impl Poller {
                 let _ = changes.changed().await;
                 continue;
             };
+            let start = Instant::now();
             if state != State::Paused || !(process.is_paused() || self.may_be_stopping(id)) {
                 connection = connection
                     .filter(|(of, client)| *of == process.identity && !client.is_closed());
@@ -112,10 +111,10 @@ impl Poller {
             // A change of any node's state ends the long interval early. The short interval always
             // passes first: otherwise a node that changes its state would be polled in a tight
             // loop.
-            tokio::time::sleep(FAST_POLL_INTERVAL).await;
+            let short_interval = poll_interval::after(start.elapsed()).min(interval);
+            tokio::time::sleep(short_interval).await;
             if !self.is_unsettled() {
-                let _ =
-                    tokio::time::timeout(interval - FAST_POLL_INTERVAL, changes.changed()).await;
+                let _ = tokio::time::timeout(interval - short_interval, changes.changed()).await;
             }
         }
     }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::{LaunchError, POLL_INTERVAL};
+use super::LaunchError;
+use crate::poll_interval;
 use kvraft_control::health::{ClusterReport, cluster_report, judge};
 use kvraft_control::{ClusterStatus, State, SupervisorClient};
 use kvraft_process::spawn::last_lines;
@@ -55,6 +56,7 @@ pub async fn wait_for(
 ) -> Result<ClusterReport, LaunchError> {
     let end = Instant::now() + timeout;
     loop {
+        let start = Instant::now();
         let report = cluster_report(client).await?;
         if is_done(&report)? {
             return Ok(report);
@@ -63,7 +65,7 @@ pub async fn wait_for(
             let (name, why) = (report.status.name, report.health.describe_problems());
             return Err(LaunchError::NotReady { name, patience: timeout, why });
         }
-        sleep(POLL_INTERVAL * 2).await;
+        sleep(poll_interval::after(start.elapsed())).await;
     }
 }
 
