@@ -10,7 +10,11 @@ export PREFIX NAME N ETCD FEATURES
 .PHONY: install up down ops test lint test-system dashboards soak museum fuzz watch-tests
 .PHONY: bench-links bench-engine instructions recipes
 .PHONY: clients bench otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
-.PHONY: controllers lessons
+.PHONY: controllers lessons ci stress test-full publish
+
+ifeq ($(shell command -v bash;),)
+$(error the scripts need bash; on Alpine, run `apk add bash`)
+endif
 
 install: ## Install the full build (FEATURES=otel) under PREFIX (~/.local)
 	@bash ops/install.sh
@@ -32,6 +36,16 @@ lint: ## Check format, lints and documentation
 
 test-system: ## Run the tests that need etcd, Prometheus, a browser, namespaces or other languages
 	@bash ops/test-system.sh
+
+test-full: ## Run all tests, with every sweep in full
+	@SWEEPS=full bash ops/test.sh
+	@SWEEPS=full bash ops/test-system.sh
+
+stress: ## Repeat the live tests beside busy processes (ROUNDS=5 BUSY=2 TESTS="chaos::")
+	@bash ops/stress.sh
+
+ci: ## Run what continuous integration runs: test, lint and test-system
+	@bash .ci/run
 
 dashboards: ## Check the dashboards against Grafana's published types
 	@bash ops/dashboards.sh
@@ -59,6 +73,9 @@ lessons: ## Build the lessons as one playable HTML file, and test it (TESTS=none
 
 packages: ## Build and test the packages, the wheel and the crates (TESTS=none only builds)
 	@bash ops/packages.sh
+
+publish: ## Release the packages on GitHub (TAG=v1.2.3)
+	@bash ops/publish.sh
 
 schemas: ## Compile schema/ again after a change
 	@bash ops/schemas.sh

@@ -10,7 +10,8 @@ use kvraft_observe::build_info;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    build_info::init(env!("KVRAFT_PROFILE"), kvraft::observe::COMMIT);
+    let commit = option_env!("KVRAFT_PROGRAM_COMMIT").unwrap_or(kvraft::observe::COMMIT);
+    build_info::init(env!("KVRAFT_PROFILE"), commit);
     if cfg!(target_feature = "crt-static") {
         kvraft_net::resolver::avoid_nss_modules();
     }

@@ -8,7 +8,7 @@ place=$target/clients
 examples=tests/clients
 pip_install "$place/python" "$examples/python/requirements.txt"
 npm_install "$place/node" "$examples/node"
-build_debug
+build_quick
 
 KVRAFT_HOME=$(mktemp -d)
 export KVRAFT_HOME

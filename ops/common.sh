@@ -54,11 +54,32 @@ apt_install() {
     } || die "could not install $*; see above"
 }
 
+# manifest_value KEY: a value of the workspace's package, such as its version.
+manifest_value() { sed -n "s/^$1 = \"\(.*\)\"$/\1/p" Cargo.toml; }
+
+# check_machine: stops with advice where the build would fail minutes later.
+check_machine() {
+    [ "$(uname -s)" = Linux ] || die "kvraft runs only on Linux, and this system is $(uname -s)
+next: use a Linux virtual machine that forwards its loopback ports, such as Lima or WSL2"
+    [ -d src/base/schema/schema ] || die "this checkout has plain files instead of symbolic links
+next: clone it again on a Linux file system, with \`git clone -c core.symlinks=true\`"
+    have cargo || die "Rust is missing; install it from https://rustup.rs and try again"
+    local needed found
+    needed=$(manifest_value rust-version)
+    found=$(cargo --version | cut -d ' ' -f 2)
+    [ "$(printf '%s\n' "$needed" "$found" | sort -V | sed -n 1p)" = "$needed" ] ||
+        die "kvraft needs Rust $needed or later, and this is Rust $found
+next: run \`rustup update stable && rustup override set stable\`, or see https://rustup.rs"
+}
+
 # need_build_tools: Rust itself and a linker.
 need_build_tools() {
     # A shell that was open while rustup ran does not have its directory on the path yet.
     have cargo || PATH="${CARGO_HOME:-$HOME/.cargo}/bin:$PATH"
-    have cargo || die "Rust is missing; install it from https://rustup.rs and try again"
+    check_machine
+    # Only the programs read this, so a new commit recompiles neither the library nor its tests.
+    KVRAFT_PROGRAM_COMMIT=${KVRAFT_PROGRAM_COMMIT:-$(commit)}
+    export KVRAFT_PROGRAM_COMMIT
     local missing=()
     have cc || missing+=(gcc libc6-dev)
     [ ${#missing[@]} = 0 ] || apt_install "${missing[@]}"
@@ -139,7 +160,6 @@ need_component() {
     rustup component add "$2"
 }
 
-# The tests are built without the commit, because each commit would recompile them.
 commit() {
     local id
     id=$(git rev-parse --short=12 HEAD 2>/dev/null) || {
@@ -156,37 +176,53 @@ bin=
 # The default features without jemalloc, which takes minutes to build.
 without_jemalloc=(--no-default-features --features kvraft/programs)
 
-# build_programs PROFILE MINUTES [CARGO_OPTION...]
-build_programs() {
-    need_build_tools
-    if compgen -G "$target/$1/deps/kvnode-*" >/dev/null; then
-        say "building (${1/release/full})"
+# announce_build NAME MINUTES
+announce_build() {
+    if compgen -G "$bin/deps/kvnode-*" >/dev/null; then
+        say "building ($1)"
     else
-        say "building (${1/release/full}): the first build takes $2 minutes on two cores"
+        say "building ($1): the first build takes $2 minutes on two cores"
     fi
-    KVRAFT_COMMIT=$(commit) cargo build --profile "$1" --locked \
-        --bin kvctl --bin kvnode --bin kvsupd ${FEATURES:+--features "$FEATURES"} "${@:3}"
-    bin=$target/release
 }
 
-# build_full [CARGO_OPTION...]: the fastest programs.
+# build_full [CARGO_OPTION...]: optimised programs.
 # shellcheck disable=SC2120
-build_full() { build_programs release "15 to 30" "$@"; }
-
-# build_quick: optimises only the path of a request. The programs replace those of the full build,
-# so that one directory on the user's PATH serves both.
-build_quick() {
-    build_programs quick "5 to 10" "${without_jemalloc[@]}"
-    install_programs "$target/quick" "$bin"
-}
-
-# build_debug [CARGO_OPTION...]: the programs that the tests use.
-# shellcheck disable=SC2120
-build_debug() {
+build_full() {
     need_build_tools
-    # Building an example too selects the features of `make test`, whose artifacts are then reused.
-    cargo build --locked "${without_jemalloc[@]}" --bins --example test_cluster "$@"
+    bin=$target/release
+    announce_build full "8 to 16"
+    KVRAFT_COMMIT=$(commit) cargo build --release --locked --bin kvctl --bin kvnode --bin kvsupd \
+        ${FEATURES:+--features "$FEATURES"} "$@"
+}
+
+# build_dist_node PROGRAMS [RUSTC_OPTION...]: puts the fastest kvnode into that directory.
+build_dist_node() {
+    if [ "${PGO:-0}" = 1 ]; then
+        bash ops/pgo.sh "$@"
+    else
+        cargo rustc --profile dist --locked --bin kvnode ${FEATURES:+--features "$FEATURES"} \
+            -- "${@:2}"
+        install "$target/dist/kvnode" "$1/kvnode"
+    fi
+}
+
+# build_quick [CARGO_OPTION...]: the programs of `make up` and of all tests.
+# shellcheck disable=SC2120
+build_quick() {
+    need_build_tools
     bin=$target/debug
+    announce_build quick "4 to 8"
+    # Building an example too selects the features of `make test`, which then reuses every crate.
+    cargo build --locked "${without_jemalloc[@]}" --bins --example test_cluster \
+        ${FEATURES:+--features "$FEATURES"} "$@"
+}
+
+# build_for_user: the quick build replaces the programs of the full one, so that one directory on
+# the user's PATH serves both.
+build_for_user() {
+    build_quick
+    install_programs "$bin" "$target/release"
+    bin=$target/release
 }
 
 # install_programs FROM TO: a running program cannot be overwritten, but a rename can replace it.
@@ -200,11 +236,19 @@ install_programs() {
     done
 }
 
+is_full_tier() { [ "${SWEEPS:-}" = full ]; }
+
+# skipped_tests: prints the names of the slow tests, unless the caller has asked for them.
+skipped_tests() {
+    is_full_tier || [ -n "${TESTS:-}" ] || grep '^[a-z]' "$root/tests/slow.txt"
+}
+
 # run_tests CARGO_OPTION... -- TEST_OPTION...: most tests of real processes wait, so more run at
 # once than there are cores. cargo-nextest is optional: it overlaps the test binaries, and
 # ends a test that hangs.
 run_tests() {
-    local threads=${THREADS:-$(($(nproc) + 4))}
+    local threads=${THREADS:-$(($(nproc) + 6))} name
+    while read -r name; do set -- "$@" --skip "$name"; done < <(skipped_tests)
     if cargo nextest --version >/dev/null 2>&1; then
         cargo nextest run --test-threads "$threads" --locked --no-fail-fast \
             "${without_jemalloc[@]}" "$@"

@@ -9,7 +9,7 @@ need_kubernetes
 pip_install "$place/python" tests/controllers/requirements.txt
 pip_install "$place/old-kopf" tests/controllers/public/old-kopf.txt
 npm_install "$place/node" tests/controllers/public
-build_debug
+build_quick
 
 home=$(mktemp -d)
 trap 'rm -rf "$home"' EXIT

@@ -8,7 +8,7 @@ have curl || apt_install curl
 have tmux || apt_install tmux
 have openssl || apt_install openssl
 has_faketime || apt_install libfaketime
-build_debug
+build_quick
 
 # The tests mostly wait, so several run at once, each in namespaces of its own.
 run_one() {
@@ -25,4 +25,5 @@ export bin
 # shellcheck disable=SC2016,SC2086
 python3 -B tests/hosts/list_tests.py test_hosts test_bad_input test_commands test_generations \
     test_slow_links test_service test_certificates test_runbooks ${TESTS:-} |
+    grep -vxFf <(skipped_tests) |
     xargs -r -n 1 -P "${THREADS:-$(($(nproc) + 4))}" bash -c 'run_one "$0"'

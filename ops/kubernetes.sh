@@ -15,7 +15,7 @@ have iptables-legacy || apt_install iptables
 have dnsmasq || apt_install dnsmasq-base
 pip_install "$place/python" tests/hosts/requirements.txt
 need_etcd
-build_debug
+build_quick
 
 [ -n "${TESTS:-}" ] || TESTS="-k example" step "controllers" bash ops/controllers.sh
 

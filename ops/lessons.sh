@@ -41,7 +41,7 @@ have python3 || apt_install python3
 mkdir -p "$place"
 step "the core as WebAssembly" build_core
 if [ -z "${KVCTL:-}" ]; then
-    build_debug
+    build_quick
     KVCTL=$bin/kvctl
 fi
 export KVCTL

@@ -8,7 +8,7 @@
 need_build_tools
 
 say "build nodes that can have bugs"
-build_debug --features museum
+build_quick --features museum
 install_programs "$bin" "$target/museum"
 export PATH="$target/museum:$PATH"
 KVRAFT_HOME=$(mktemp -d "${TMPDIR:-/tmp}/kvraft-museum.XXXXXX")

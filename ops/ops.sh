@@ -5,5 +5,5 @@
 . "$(dirname "$0")/common.sh"
 
 need_prometheus
-build_quick
+build_for_user
 "$bin/kvctl" ops up --name "${NAME:-default}" "$@"

@@ -29,17 +29,16 @@ PYTHONUTF8=1 python3 ops/notices.py >"$notices"
 cat LICENSE - "$notices" <<<"" >"$stage/copyright"
 
 say "static programs"
-built_from=$(commit)
 static=-Ctarget-feature=+crt-static
 build_static() {
     # Only the last step differs, so the crates of an ordinary build are used again.
-    KVRAFT_COMMIT=$built_from cargo rustc --locked --profile "$profile" --bin "$1" -- "$static"
+    cargo rustc --locked --profile "$profile" --bin "$1" -- "$static"
     install -D "$target/${profile/dev/debug}/$1" "$stage/$name/bin/$1"
 }
 build_static kvctl
 build_static kvsupd
-if [ "${PGO:-0}" = 1 ]; then
-    bash ops/pgo.sh "$stage/$name/bin" "$static"
+if [ "$profile" = release ] || [ "${PGO:-0}" = 1 ]; then
+    build_dist_node "$stage/$name/bin" "$static"
 else
     build_static kvnode
 fi
@@ -76,7 +75,7 @@ cp "$target/lessons/kvraft-lessons.html" "$out"
 say "crates"
 cargo package --locked --workspace --no-verify --allow-dirty --quiet \
     --exclude kvraft-bench --exclude kvraft-fuzz --exclude kvraft-protogen \
-    --exclude kvraft-wasm
+    --exclude kvraft-sweep --exclude kvraft-wasm
 mkdir "$out/crates"
 cp "$target"/package/*-"$version".crate "$out/crates"
 ls "$out"

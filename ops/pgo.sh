@@ -11,7 +11,7 @@ need_build_tools
 place=$target/pgo
 profile=$place/kvnode.profdata
 host=$(rustc -vV | sed -n 's/^host: //p')
-node=$place/$host/release/kvnode
+node=$place/$host/dist/kvnode
 mkdir -p "$place"
 
 # Puts an llvm-profdata that reads the compiler's profiles first on the path.
@@ -29,7 +29,7 @@ need_profdata() {
 
 # build_node FLAG [RUSTC_OPTION...]: --target keeps the flag away from macros and build scripts.
 build_node() {
-    CARGO_ENCODED_RUSTFLAGS=$1 KVRAFT_COMMIT=$(commit) cargo rustc --release --locked \
+    CARGO_ENCODED_RUSTFLAGS=$1 cargo rustc --profile dist --locked \
         --bin kvnode --target "$host" --target-dir "$place" ${FEATURES:+--features "$FEATURES"} \
         -- "${@:2}"
 }

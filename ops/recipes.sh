@@ -8,7 +8,7 @@
 place=$(mktemp -d)
 trap 'rm -rf "$place"' EXIT
 if [ -z "${WHEEL:-}" ]; then
-    build_debug
+    build_quick
     bash ops/wheel.sh "$bin" "$place"
     WHEEL=$(echo "$place"/*.whl)
 fi
@@ -28,5 +28,6 @@ for _ in $(seq "${ROUNDS:-1}"); do
     venv/bin/pytest recipes.py
     PATH=$place/venv/bin:$PATH kvctl cluster run -- timeout 120 node recipes.js
 done
-PATH=$place/venv/bin:$PATH pytest
+mapfile -t skipped < <(skipped_tests)
+PATH=$place/venv/bin:$PATH pytest "${skipped[@]/#/--deselect=}"
 venv/bin/python "$root/tests/released/5bed07a/python_api.py"

@@ -42,10 +42,12 @@ read -ra filters <<<"${TESTS:-}"
 step "etcd, Prometheus, browser and terminal" run_tests --test live -- --ignored \
     --skip console::performance:: --skip console::pictures:: "${filters[@]}"
 [ ${#filters[@]} = 0 ] || exit 0
-step "the lessons' playable file" bash ops/lessons.sh
 step "several hosts" bash ops/hosts.sh
 step "dashboards" bash ops/dashboards.sh
 step "other languages' clients" bash ops/clients.sh
 step "recipes for applications" bash ops/recipes.sh
+# Each of the remaining steps needs a build of its own.
+is_full_tier || exit 0
+step "the lessons' playable file" bash ops/lessons.sh
 # This step is last because it leaves programs with other features behind.
 step "OpenTelemetry" bash ops/otel.sh

@@ -5,6 +5,7 @@
 . "$(dirname "$0")/common.sh"
 
 need_build_tools
+export RUSTC_WRAPPER=${RUSTC_WRAPPER:-$root/ops/rustc-for-tests.sh}
 read -ra filters <<<"${TESTS:-}"
 
 if [ -n "${CRATE:-}" ]; then

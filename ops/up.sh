@@ -5,7 +5,7 @@
 
 name=${NAME:-default}
 nodes=${N:-5}
-build_quick
+build_for_user
 kvctl() { "$bin/kvctl" "$@" --name "$name"; }
 
 say "starting $nodes nodes"

@@ -38,7 +38,7 @@ else
     install_programs "$target/released/$release/debug" "$old"
 fi
 say "building this version"
-build_debug
+build_quick
 install_programs "$bin" "$new"
 cmp -s "$old/kvnode" "$new/kvnode" && die "both versions have the same programs"
 

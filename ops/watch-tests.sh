@@ -4,6 +4,7 @@
 . "$(dirname "$0")/common.sh"
 
 need_build_tools
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-1}
 runner="test"
 cargo nextest --version >/dev/null 2>&1 && runner="nextest run"
 if have bacon; then

@@ -54,12 +54,12 @@ pub async fn run(global: &Global, command: Console) -> CommandResult {
         let ca = directory.tls().join(SUPERVISOR).join(TlsFiles::CA);
         output::note(format!("your browser will warn unless it trusts {}", ca.display()));
     }
-    if !command.no_open && global.output == Format::Table && browser::has_display() {
-        browser::open(&url, &directory.path().join("console.html")).await;
-    }
+    let opens = !command.no_open && global.output == Format::Table && browser::has_display();
     if let Some(interrupt) = &mut interrupt {
         output::note("this command serves the console; Ctrl-C ends it");
-        interrupt.signalled().await;
+        browser::open_and_wait(opens.then_some(&url), interrupt).await;
+    } else if opens {
+        browser::open(&url).await;
     }
     Ok(0)
 }

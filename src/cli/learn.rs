@@ -160,10 +160,6 @@ async fn serve(global: &Global, command: &Learn, source: Option<Source>) -> Comm
     }
     output::note("this command serves the lessons at that address; Ctrl-C ends it");
     let opens = !command.no_open && global.output == Format::Table && browser::has_display();
-    let directory = opens.then(tempfile::tempdir).and_then(Result::ok);
-    if let Some(directory) = &directory {
-        browser::open(&url, &directory.path().join("learn.html")).await;
-    }
-    interrupt.signalled().await;
+    browser::open_and_wait(opens.then_some(&url), &mut interrupt).await;
     Ok(0)
 }

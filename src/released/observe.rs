@@ -6,7 +6,7 @@ pub use kvraft_observe::{
     StaticCounters, StaticHistograms, TlsMetrics, VERSION, metrics,
 };
 
-/// Commit of this build, or "unknown" if the build did not set KVRAFT_COMMIT (`make` sets it).
+/// Commit of this build, or "unknown" if the build did not set KVRAFT_COMMIT.
 pub const COMMIT: &str = match option_env!("KVRAFT_COMMIT") {
     Some(commit) => commit,
     None => "unknown",

@@ -42,7 +42,7 @@ use kvraft_config::{Home, PeerEndpoint, TlsMode};
 use kvraft_net::tls::{Credentials, cluster_credentials, cluster_mode};
 use kvraft_process::{Identity, Process, Signal};
 use kvraft_supervisor::launch::{self, RequestedSettings, StartOptions, Until};
-use kvraft_supervisor::leak_check;
+use kvraft_supervisor::{leak_check, poll_interval};
 
 pub use async_cluster::AsyncCluster;
 pub use clients::NamedClient;
@@ -68,9 +68,6 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[doc(hidden)]
 pub use self::TIMEOUT as PATIENCE;
-
-/// Interval between two checks of a condition.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Time for the nodes to stop when a cluster is dropped.
 const DROP_GRACE: Duration = Duration::from_secs(2);
@@ -283,6 +280,7 @@ impl Cluster {
             let supervisor = self.supervisor().await?;
             let end = Instant::now() + TIMEOUT;
             loop {
+                let start = Instant::now();
                 let status = supervisor.status().await?;
                 if test(&status) {
                     return Ok(status);
@@ -290,7 +288,7 @@ impl Cluster {
                 if Instant::now() >= end {
                     return Err(TestError::InVain { what: what.into(), status: Box::new(status) });
                 }
-                tokio::time::sleep(POLL_INTERVAL).await;
+                tokio::time::sleep(poll_interval::after(start.elapsed())).await;
             }
         })
     }

@@ -265,7 +265,7 @@ fn parsed(events: &[Event]) -> History {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 10_000,
+        cases: kvraft_sweep::size(1_000, 10_000),
         failure_persistence: None,
         ..ProptestConfig::default()
     })]

@@ -131,7 +131,7 @@ fn operations(items: &[IndexedOperation]) -> Vec<Operation> {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 20_000,
+        cases: kvraft_sweep::size(2_000, 20_000),
         failure_persistence: None,
         ..ProptestConfig::default()
     })]

@@ -120,6 +120,7 @@ pub async fn check_program(settings: &EtcdSettings) -> Result<String, Failure> {
     let unusable = |why: String| Failure::failed(format!("{program} {why}")).next(HOW_TO_GET);
     let mut command = tokio::process::Command::new(&settings.binary);
     command.arg("--version").args(&settings.flags).stdin(Stdio::null()).kill_on_drop(true);
+    command.envs(etcd::architecture_variable(env::consts::ARCH));
     let output = tokio::time::timeout(VERSION_TIMEOUT, command.output()).await;
     let output = output.unwrap_or_else(|late| Err(late.into()));
     let output = output.map_err(|why| unusable(format!("does not run: {why}")))?;

@@ -15,6 +15,7 @@ mod ports;
 pub mod recover;
 pub mod restart;
 pub mod run;
+pub mod settings;
 pub mod status;
 pub mod tls;
 pub mod up;

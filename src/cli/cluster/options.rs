@@ -1,9 +1,8 @@
 //! Options for the settings of a temporary cluster.
 
-use serde_json::Value;
-
 use super::engine_options::EngineOptions;
 use super::kubernetes;
+use super::settings::{new_config, set};
 use super::up::initial_nodes;
 use crate::Global;
 use crate::failure::Failure;
@@ -40,7 +39,7 @@ pub struct ClusterOptions {
 impl ClusterOptions {
     pub fn config(&self, global: &Global) -> Result<ClusterConfig, Failure> {
         let nodes = initial_nodes(Some(self.nodes), self.consensus, self.nodes)?;
-        let mut config = ClusterConfig::new(global.name.clone(), nodes);
+        let mut config = new_config(global, nodes)?;
         (config.consensus, config.transport) = (self.consensus, self.transport);
         config.tls.mode = if self.tls { TlsMode::Require } else { TlsMode::Off };
         let sets_timings = self.settings.iter().any(|it| it.trim().starts_with("timings"));
@@ -58,17 +57,4 @@ impl ClusterOptions {
         config.validate().map_err(Failure::usage)?;
         Ok(config)
     }
-}
-
-fn set(config: &ClusterConfig, setting: &str) -> Result<ClusterConfig, Box<dyn std::error::Error>> {
-    let (path, text) = setting.split_once('=').ok_or("write KEY=VALUE")?;
-    let mut all = serde_json::to_value(config)?;
-    let mut place = &mut all;
-    for key in path.trim().split('.') {
-        let table = place.as_object_mut().ok_or("this setting is not a table")?;
-        place = table.entry(key).or_insert(Value::Object(Default::default()));
-    }
-    // A word needs no quotes, which the shell would remove.
-    *place = serde_json::to_value(text.trim().parse().unwrap_or(toml::Value::from(text.trim())))?;
-    Ok(serde_json::from_value(all)?)
 }

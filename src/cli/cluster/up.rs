@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::engine_options::{self, EngineOptions};
+use super::settings::new_config;
 use super::{down, health, status};
 use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
@@ -10,8 +11,7 @@ use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::units::{parse_positive_duration, short_duration};
 use kvraft_config::{
-    ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion, TlsMode,
-    Transport,
+    ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion, TlsMode, Transport,
 };
 use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_control::health::ClusterReport;
@@ -124,7 +124,7 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     };
     let algorithm = command.consensus.unwrap_or_default();
     let nodes = initial_nodes(command.nodes, algorithm, launch::DEFAULT_NODES)?;
-    let mut config = ClusterConfig::new(global.name.clone(), nodes);
+    let mut config = new_config(global, nodes)?;
     directory.check_owner()?;
     if directory.cluster_toml().exists() {
         command.engine.check_existing(&directory)?;

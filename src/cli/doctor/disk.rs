@@ -18,8 +18,8 @@ const FREE_FAIL: u64 = 350 << 20;
 const SYNC_SAMPLES: usize = 20;
 /// Median sync time above which every write of the cluster is slow.
 const SYNC_WARN: Duration = Duration::from_millis(20);
-/// Magic numbers of `tmpfs` and `ramfs` in statfs.
-const MEMORY_FILE_SYSTEMS: [i64; 2] = [0x0102_1994, 0x8584_58f6];
+/// Magic numbers of `tmpfs` and `ramfs` in statfs. Their type there differs between C libraries.
+const MEMORY_FILE_SYSTEMS: [u32; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// Checks the disk of `dir`. `how_to_move` is the advice for using another one.
 pub fn check(dir: &Path, how_to_move: &str) -> [DoctorCheck; 2] {
@@ -47,7 +47,7 @@ fn check_free_space(dir: &Path, how_to_move: &str) -> DoctorCheck {
 fn check_fsync(dir: &Path, how_to_move: &str) -> DoctorCheck {
     const NAME: &str = "fsync";
     let in_memory = nix::sys::statfs::statfs(dir)
-        .is_ok_and(|disk| MEMORY_FILE_SYSTEMS.contains(&disk.filesystem_type().0));
+        .is_ok_and(|disk| MEMORY_FILE_SYSTEMS.contains(&(disk.filesystem_type().0 as u32)));
     match time_syncs(dir) {
         Err(error) => DoctorCheck::fail(
             NAME,

@@ -14,6 +14,7 @@ use super::contents::{Contents, Summary};
 use super::source::{Decryption, Source};
 use super::with_progress;
 use crate::cluster::engine_options::{EngineOptions, check_config};
+use crate::cluster::settings::new_config;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::host_data::{HostData, Replacement};
 use crate::interrupt::Interrupt;
@@ -204,7 +205,7 @@ async fn configure(
             Failure::usage(refusal.to_string()).next("use --etcd-flag=--quota-backend-bytes=BYTES")
         })?;
     }
-    let mut config = ClusterConfig::new(global.name.clone(), command.nodes);
+    let mut config = new_config(global, command.nodes)?;
     let settings = command.engine.resolve(&mut config).await?;
     (config.transport, config.durability) = (command.transport, command.durability);
     config.tls.mode = if command.tls { TlsMode::Require } else { TlsMode::Off };

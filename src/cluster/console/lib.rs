@@ -33,6 +33,7 @@ mod chapter;
 mod data;
 mod node_client;
 mod page;
+mod redirect;
 mod response;
 pub mod site;
 mod stream;
@@ -53,6 +54,7 @@ use response::{error_response, json, not_allowed};
 pub use auth::{Token, TokenError};
 pub use backend::{Backend, Reply};
 pub use node_client::ClientPort;
+pub use redirect::Redirect;
 
 const LOG_TARGET: &str = "kvraft::supervisor::console";
 

@@ -10,8 +10,8 @@ use anyhow::{Context, Result};
 use crate::joining::members_that_expect;
 use crate::peers::{Peers, peer_url, tcp};
 use kvraft_config::etcd::{
-    EtcdSettings, NAME_PREFIX, PROCESS_NAME, command_file, data_directory, force_new_cluster_file,
-    has_log, shell_line,
+    EtcdSettings, NAME_PREFIX, PROCESS_NAME, architecture_variable, command_file, data_directory,
+    force_new_cluster_file, has_log, shell_line,
 };
 use kvraft_config::{Members, NodeConfig};
 
@@ -48,6 +48,7 @@ pub fn etcd(config: &NodeConfig, proxy: SocketAddr) -> Result<Command> {
             command.env_remove(name);
         }
     }
+    command.envs(architecture_variable(env::consts::ARCH));
     command.env("HTTP_PROXY", format!("socks5://{proxy}"));
     Ok(command)
 }

@@ -40,7 +40,8 @@ impl SyncFilter {
         // SAFETY: the program outlives the call, which returns a descriptor that nothing else owns.
         unsafe {
             let mode = libc::SECCOMP_SET_MODE_FILTER;
-            let listener = Errno::result(libc::syscall(libc::SYS_seccomp, mode, flags, &program))?;
+            let result = libc::syscall(libc::SYS_seccomp, mode, flags, &program);
+            let listener = Errno::result(result).map_err(explain_refusal)?;
             Ok(SyncFilter(OwnedFd::from_raw_fd(listener as i32)))
         }
     }
@@ -66,5 +67,32 @@ impl SyncFilter {
         let mut answer = libc::seccomp_notif_resp { id: call.id, val: 0, error, flags };
         // SAFETY: the struct is the one that this request reads.
         unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SECCOMP_IOCTL_NOTIF_SEND, &mut answer) };
+    }
+}
+
+fn explain_refusal(error: Errno) -> io::Error {
+    match error {
+        Errno::EBUSY => io::Error::other(
+            "another program already receives them; in WSL2, turn mirrored networking off",
+        ),
+        Errno::EINVAL | Errno::ENOSYS => io::Error::other("they need Linux 5.7 or later"),
+        other => other.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_listener_is_not_blamed_on_the_version_of_the_kernel() {
+        // A filter cannot be removed, but it ends with its thread.
+        let [first, second] =
+            std::thread::spawn(|| [SyncFilter::install(), SyncFilter::install()]).join().unwrap();
+        let refusal = second.err().expect("a thread can have only one listener").to_string();
+        match first {
+            Ok(_) => assert!(refusal.contains("WSL2") && !refusal.contains("5.7"), "{refusal}"),
+            Err(error) => assert_eq!(refusal, error.to_string()),
+        }
     }
 }

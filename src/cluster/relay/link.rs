@@ -10,6 +10,8 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use nix::sys::socket::setsockopt;
+use nix::{libc, setsockopt_impl, sockopt_impl};
 use socket2::Socket;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -101,19 +103,12 @@ impl Link {
     }
 }
 
-#[cfg(target_os = "linux")]
-fn drop_packets(socket: &Socket, is_dropping: bool) -> io::Result<()> {
-    /// Instruction of a classic BPF program that returns the number of bytes to accept.
-    const RETURN: u16 = 0x06;
-    match is_dropping {
-        true => socket.attach_filter(&[socket2::SockFilter::new(RETURN, 0, 0, 0)]),
-        false => socket.detach_filter(),
-    }
-}
+sockopt_impl!(MinTtl, SetOnly, libc::IPPROTO_IP, libc::IP_MINTTL, libc::c_int);
 
-#[cfg(not(target_os = "linux"))]
-fn drop_packets(_: &Socket, _: bool) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
+/// Makes the kernel discard what arrives, by demanding the highest time to live (RFC 5082). Linux
+/// sends with 64. A socket filter would do the same, but new kernels refuse it to ordinary users.
+fn drop_packets(socket: &Socket, is_dropping: bool) -> nix::Result<()> {
+    setsockopt(socket, MinTtl, &if is_dropping { u8::MAX.into() } else { 0 })
 }
 
 pub fn is_refused(client: &Client, node: NodeId) -> bool {

@@ -19,12 +19,12 @@ pub fn init(profile: &'static str, commit: &'static str) {
     BUILD.get_or_init(|| Build { profile, commit });
 }
 
-/// Returns `full`, `quick` or `debug`, or `unknown` in a program that only uses the library.
+/// Returns `quick`, `full` or `dist`, or `unknown` in a program that only uses the library.
 pub fn profile() -> &'static str {
     BUILD.get().map_or("unknown", |build| build.profile)
 }
 
-/// Returns the commit, or `unknown` if the build did not set `KVRAFT_COMMIT` (`make` sets it).
+/// Returns the commit, or `unknown` unless `make` built the program or `KVRAFT_COMMIT` was set.
 pub fn commit() -> &'static str {
     BUILD.get().map_or("unknown", |build| build.commit)
 }

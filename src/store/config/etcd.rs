@@ -27,6 +27,20 @@ const RESERVED_FLAGS: &str = "name data-dir wal-dir listen- advertise- initial-a
     initial-cluster discovery proxy config-file force-new-cluster logger log-output log-format \
     enable-log-rotation enable-grpc-gateway auto-tls cert-file key-file client-cert- peer- version";
 
+/// Returns the variable without which etcd 3.4 does not start on `architecture`, which is a value
+/// of [`std::env::consts::ARCH`].
+pub fn architecture_variable(architecture: &str) -> Option<(&'static str, &'static str)> {
+    let name_in_go = match architecture {
+        "aarch64" => "arm64",
+        "arm" => "arm",
+        "riscv64" => "riscv64",
+        "s390x" => "s390x",
+        "x86" => "386",
+        _ => return None,
+    };
+    Some(("ETCD_UNSUPPORTED_ARCH", name_in_go))
+}
+
 /// The contents of `etcd.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -94,7 +94,7 @@ impl Engine for Etcd {
         if matches!(fault, NodeFault::Disk(_))
             && let Ok(why) = fs::read_to_string(sync_filter_error_file(node.path()))
         {
-            let needs = "seccomp notifications (Linux 5.7)";
+            let needs = "seccomp notifications";
             return Err(Unsupported::Machine {
                 engine: self.name(),
                 what: "disk faults",

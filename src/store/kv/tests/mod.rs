@@ -71,6 +71,7 @@ fn refused(outcome: &Outcome) -> Option<Refusal> {
 
 /// Returns a configuration with this number of cases, which stores no failures on disk.
 fn cases(cases: u32) -> ProptestConfig {
+    let cases = kvraft_sweep::size(cases.div_ceil(5), cases);
     ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() }
 }
 

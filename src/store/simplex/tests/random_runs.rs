@@ -33,7 +33,7 @@ fn run_or_fail(plan: Plan) -> World {
 #[test]
 fn every_property_holds_while_at_most_f_nodes_lie() {
     let (mut runs, mut failed) = (Vec::<Coverage>::new(), Vec::new());
-    for seed in seeds(200) {
+    for seed in seeds(kvraft_sweep::size(20, 200)) {
         match run(Plan::draw(seed)) {
             Ok(world) => runs.push(world.coverage),
             Err(why) => {
@@ -56,7 +56,7 @@ fn every_property_holds_while_at_most_f_nodes_lie() {
 
 #[test]
 fn a_seed_replays_its_run_and_a_core_survives_a_recording() {
-    for seed in 0..10 {
+    for seed in 0..kvraft_sweep::size(3, 10) {
         let [first, second] = [(); 2].map(|()| run_or_fail(Plan::draw(seed)));
         assert!(first.cores().eq(second.cores()), "seed {seed}");
         for core in first.cores() {
@@ -68,7 +68,7 @@ fn a_seed_replays_its_run_and_a_core_survives_a_recording() {
 
 #[test]
 fn a_group_without_liars_comes_to_rest() {
-    for seed in seeds(30) {
+    for seed in seeds(kvraft_sweep::size(5, 30)) {
         let mut plan = Plan::draw(seed);
         plan.liars.clear();
         let mut world = run_or_fail(plan);
@@ -82,7 +82,7 @@ fn a_group_without_liars_comes_to_rest() {
 
 #[test]
 fn a_fork_convicts_more_than_f_liars_and_no_honest_node() {
-    let (mut forks, seeds) = (0, seeds(200));
+    let (mut forks, seeds) = (0, seeds(kvraft_sweep::size(50, 200)));
     for seed in seeds.clone() {
         let mut plan = Plan::draw(seed);
         let needed = (plan.nodes - 1) / 3 + 1;
@@ -124,14 +124,12 @@ fn expected(bug: ByzantineBug) -> (&'static str, u64) {
 fn every_known_bug_is_caught_within_its_limit() {
     for &bug in ByzantineBug::ALL {
         let (property, limit) = expected(bug);
-        let breaks = |seed: &u64| {
-            let mut plan = Plan::draw(*seed);
+        let breaks = |seed| {
+            let mut plan = Plan::draw(seed);
             plan.bugs = EnabledBug::only_byzantine(bug);
             run(plan).is_err_and(|violation| violation.starts_with(property))
         };
-        let seed = (0..limit).find(breaks);
-        let seed = seed.unwrap_or_else(|| panic!("{} survives {limit} seeds", bug.slug()));
-        println!("{}: seed {seed} breaks \"{property}\"", bug.slug());
+        let seed = kvraft_sweep::catching_seed(&format!("simplex/{bug:?}"), 0..limit, breaks);
         run_or_fail(Plan::draw(seed));
     }
 }

@@ -51,7 +51,7 @@ fn action() -> impl Strategy<Value = Action> {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 30,
+        cases: kvraft_sweep::size(6, 30),
         max_shrink_iters: 200,
         failure_persistence: None,
         ..ProptestConfig::default()

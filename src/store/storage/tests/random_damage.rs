@@ -43,7 +43,8 @@ fn random_log(random: &mut Random) -> (MemoryDisk, ExpectedEntries, Bytes) {
 #[test]
 fn a_damaged_log_is_refused_or_reconstructed_exactly() {
     let mut repaired = 0;
-    for seed in 0..SEEDS {
+    let seeds = kvraft_sweep::size(SEEDS / 5, SEEDS);
+    for seed in 0..seeds {
         let mut random = Random::from_seed(seed);
         let (disk, expected, hard_state) = random_log(&mut random);
         let segments: Vec<_> =
@@ -61,5 +62,5 @@ fn a_damaged_log_is_refused_or_reconstructed_exactly() {
             repaired += heals(&disk, &expected, &hard_state).unwrap_or(0) as u64;
         }
     }
-    assert!(repaired > SEEDS, "only {repaired} entries were repaired");
+    assert!(repaired > seeds, "only {repaired} entries were repaired");
 }

@@ -94,7 +94,7 @@ fn compare(tree: &Tree<Entry>, model: &Model) {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 200,
+        cases: kvraft_sweep::size(40, 200),
         failure_persistence: None,
         ..ProptestConfig::default()
     })]

@@ -1,0 +1,127 @@
+//! Sends the user's browser to an address that contains a token.
+//!
+//! The address cannot be an argument of the browser, because every user of the machine can read
+//! arguments. Nor can it be in a private file, because a browser that is a snap cannot read hidden
+//! directories or `/tmp`. So the browser gets the address of a port that redirects it. That port
+//! answers only connections of the same user.
+
+use std::cell::Cell;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use futures::stream::{self, StreamExt};
+use hyper::header::{CACHE_CONTROL, LOCATION};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use tokio::net::{TcpListener, TcpStream};
+
+use kvraft_process::port_holder::connected_user;
+
+/// Browsers open connections in advance, and leave some of them unused.
+const MAX_CONNECTIONS: usize = 16;
+
+/// Port that redirects one request.
+pub struct Redirect {
+    listener: TcpListener,
+    address: SocketAddr,
+    /// Random, so that a web page that tries local ports does not use up the redirect.
+    path: String,
+    user: u32,
+}
+
+impl Redirect {
+    /// Listens for a browser of the user with this id.
+    pub async fn listen(user: u32) -> io::Result<Redirect> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let address = listener.local_addr()?;
+        Ok(Redirect { listener, address, path: format!("/{:016x}", rand::random::<u64>()), user })
+    }
+
+    /// Returns the address to open. It is of no use to other users.
+    pub fn url(&self) -> String {
+        format!("http://{}{}", self.address, self.path)
+    }
+
+    /// Returns once a browser has been sent to `target`.
+    pub async fn send_to(self, target: &str) -> io::Result<()> {
+        let serve_next = async |()| {
+            let (stream, from) = self.listener.accept().await?;
+            let is_ours = connected_user(from, self.address) == Some(self.user);
+            io::Result::Ok(is_ours && self.serve(stream, target).await)
+        };
+        let mut connections = stream::repeat(()).map(serve_next).buffer_unordered(MAX_CONNECTIONS);
+        while let Some(is_redirected) = connections.next().await {
+            if is_redirected? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Answers one request, and returns true if the answer was the redirect.
+    async fn serve(&self, stream: TcpStream, target: &str) -> bool {
+        let is_redirected = Cell::new(false);
+        let service = service_fn(|request: Request<_>| {
+            is_redirected.set(request.uri().path() == self.path);
+            let response = Response::builder().header(CACHE_CONTROL, "no-store");
+            let response = match is_redirected.get() {
+                true => response.status(StatusCode::SEE_OTHER).header(LOCATION, target),
+                false => response.status(StatusCode::NOT_FOUND),
+            };
+            std::future::ready(response.body(String::new()))
+        });
+        let connection =
+            http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
+        connection.await.is_ok() && is_redirected.get()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    const TARGET: &str = "http://127.0.0.1:1/console#token=secret";
+
+    fn this_user() -> u32 {
+        std::fs::metadata("/proc/self").unwrap().uid()
+    }
+
+    /// Returns the response, which is empty if the connection was closed without one.
+    async fn get(address: SocketAddr, path: &str) -> String {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        let _ = stream.write_all(format!("GET {path} HTTP/1.1\r\n\r\n").as_bytes()).await;
+        let mut response = String::new();
+        let _ = stream.read_to_string(&mut response).await;
+        response
+    }
+
+    #[tokio::test]
+    async fn neither_an_unused_connection_nor_another_path_takes_the_redirect() {
+        let redirect = Redirect::listen(this_user()).await.unwrap();
+        let address = redirect.address;
+        let path = redirect.path.clone();
+        let browser = async {
+            let _unused = TcpStream::connect(address).await.unwrap();
+            assert!(get(address, "/").await.starts_with("HTTP/1.1 404"));
+            assert!(get(address, &path).await.contains(&format!("location: {TARGET}\r\n")));
+        };
+        tokio::join!(redirect.send_to(TARGET), browser).0.unwrap();
+    }
+
+    #[tokio::test]
+    async fn another_user_gets_no_answer() {
+        let redirect = Redirect::listen(this_user() + 1).await.unwrap();
+        let address = redirect.address;
+        let path = redirect.path.clone();
+        tokio::select! {
+            result = redirect.send_to(TARGET) => panic!("the redirect ended: {result:?}"),
+            response = get(address, &path) => assert_eq!(response, ""),
+        }
+    }
+}
