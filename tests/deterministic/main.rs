@@ -9,4 +9,5 @@ mod released_store;
 mod replica;
 mod scenario_sim;
 mod sim;
+mod slow_list;
 mod spec;

@@ -63,7 +63,7 @@ fn starting_or_killing_a_node_manually_ends_its_faults() {
             "[[step]]\ndo = \"{fault}\"\nfor = \"7s\"\n\
              [[step]]\nwait = \"1s\"\ndo = \"{action}\"\nexpect = \"ready within 4s\"\n"
         );
-        assert_holds(small(name, &steps), 5);
+        assert_holds(small(name, &steps), kvraft_sweep::size(1, 5));
     }
 }
 
@@ -71,12 +71,12 @@ fn starting_or_killing_a_node_manually_ends_its_faults() {
 fn a_new_learner_can_be_promoted_or_removed() {
     let steps = "[[step]]\ndo = \"member add --learner\"\n\
                  [[step]]\ndo = \"member promote 4\"\nexpect = \"4 voters\"\n";
-    assert_holds(small("promoted", steps), 5);
+    assert_holds(small("promoted", steps), kvraft_sweep::size(1, 5));
     let steps = "[[step]]\ndo = \"member add --learner\"\n\
                  [[step]]\nwhen = \"ready\"\nwait = \"1s\"\ndo = \"member remove 4\"\n\
                  [[step]]\nwhen = \"ready\"\nwait = \"1s\"\ndo = \"member add\"\n\
                  expect = \"4 voters\"\n";
-    assert_holds(small("removed", steps), 5);
+    assert_holds(small("removed", steps), kvraft_sweep::size(1, 5));
 }
 
 /// A node does not count as ready just because it was ready before all nodes were killed.

@@ -4,7 +4,6 @@
 //! `kvctl sim --seed 7 --trace` prints the trace of one run.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,6 +14,7 @@ use kvraft::sim::swarm::FaultCategory;
 use kvraft::sim::{
     self, Algorithm, Bias, Coverage, CoverageEvent, Report, Simulate, SimulationOptions,
 };
+use kvraft_sweep::catching_seed;
 
 /// Returns options for short runs. `kvctl sim` and `make soak` use longer ones.
 fn short() -> SimulationOptions {
@@ -39,24 +39,12 @@ const COMBINATIONS: [&[CoverageEvent]; 3] = [
     &[CoverageEvent::Waited, CoverageEvent::SnapshotInstalled],
 ];
 
-/// Simulates a hundred seeds, on two threads because that takes a minute or two.
-fn hundred_runs() -> Vec<Report> {
-    let simulate =
-        |seeds: Range<u64>| -> Vec<Report> { seeds.map(|seed| sim::run(seed, &short())).collect() };
-    std::thread::scope(|scope| {
-        let rest = scope.spawn(|| simulate(50..100));
-        let mut reports = simulate(0..50);
-        reports.extend(rest.join().unwrap());
-        reports
-    })
-}
-
 #[test]
 fn runs_with_random_faults_violate_no_property() {
     let mut coverage = Coverage::default();
     let mut runs_with = [0; COMBINATIONS.len()];
     let mut sizes = BTreeSet::new();
-    for report in hundred_runs() {
+    for report in (0..100).map(|seed| sim::run(seed, &short())) {
         assert_no_violation(&report);
         sizes.insert(report.nodes);
         for (runs, kinds) in runs_with.iter_mut().zip(COMBINATIONS) {
@@ -161,11 +149,12 @@ fn known_bugs_are_caught() {
         Bug::DivergentApply,
     ] {
         let steering = search_for(bug);
-        let caught = (0..steering.seeds).find_map(|seed| sim::run(seed, &steering.plan).broken);
-        assert!(caught.is_some(), "{bug}: {} seeds did not detect it", steering.seeds);
+        let catches = |seed| sim::run(seed, &steering.plan).broken.is_some();
+        catching_seed(&format!("sim/{bug:?}"), 0..steering.seeds, catches);
         // Without the bug, the biased search must find nothing.
         let honest = SimulationOptions { bugs: EnabledBug::none(), ..steering.plan };
-        (0..2).for_each(|seed| assert_no_violation(&sim::run(seed, &honest)));
+        (0..kvraft_sweep::size(1, 2))
+            .for_each(|seed| assert_no_violation(&sim::run(seed, &honest)));
     }
 }
 
@@ -189,9 +178,8 @@ fn each_repair_that_is_switched_off_is_missed() {
             RepairBug::SimplexSnapshotRefetched => Algorithm::Bft,
             _ => Algorithm::Raft,
         };
-        let is_caught = |seed: &u64| algorithm.run(*seed, &search.plan).broken.is_some();
-        let caught = (0..search.seeds).find(is_caught);
-        let seed = caught.unwrap_or_else(|| panic!("{bug:?} is not caught"));
+        let catches = |seed| algorithm.run(seed, &search.plan).broken.is_some();
+        let seed = catching_seed(&format!("sim/{bug:?}"), 0..search.seeds, catches);
         let honest = SimulationOptions { bugs: EnabledBug::none(), ..search.plan };
         assert_no_violation(&algorithm.run(seed, &honest));
     }
@@ -202,7 +190,7 @@ fn clusters_of_one_and_two_nodes_survive_damaged_disks() {
     for nodes in [1, 2] {
         let (plan, mut coverage) =
             (SimulationOptions { nodes: (nodes, nodes), ..short() }, Coverage::default());
-        for seed in 0..60 {
+        for seed in 0..kvraft_sweep::size(30, 60) {
             let report = sim::run(seed, &plan);
             assert_eq!(report.broken, None, "seed {seed} with {nodes} nodes");
             coverage += &report.coverage;
@@ -226,7 +214,9 @@ fn a_change_of_roles_that_times_out_is_not_retried_forever() {
 #[test]
 fn runs_with_users_break_nothing_and_catch_each_bug_of_access_control() {
     let plan = SimulationOptions { duration: Duration::from_secs(10), ..Default::default() };
-    sim::users::SEEDS.take(12).for_each(|seed| assert_no_violation(&sim::run(seed, &plan)));
+    sim::users::SEEDS
+        .take(kvraft_sweep::size(4, 12))
+        .for_each(|seed| assert_no_violation(&sim::run(seed, &plan)));
     for bug in AccessBug::ALL {
         let search = search_for_access(*bug);
         let mut seeds = sim::users::SEEDS.take(search.seeds as usize);
@@ -239,13 +229,15 @@ fn runs_with_users_break_nothing_and_catch_each_bug_of_access_control() {
 fn runs_with_hosts_break_nothing_and_catch_each_of_their_bugs() {
     use kvraft_sim::hosts::{SEEDS, search_for};
     let plan = SimulationOptions { nodes: (3, 5), ..Default::default() };
-    SEEDS.take(24).for_each(|seed| assert_no_violation(&sim::run(seed, &plan)));
+    SEEDS
+        .take(kvraft_sweep::size(6, 24))
+        .for_each(|seed| assert_no_violation(&sim::run(seed, &plan)));
     // A founder loses its disk before the state machine has its current version.
     assert_no_violation(&sim::run(SEEDS.start + 252, &SimulationOptions::default()));
     for bug in kvraft::known_bugs::HostBug::ALL {
         let search = search_for(*bug);
-        let mut seeds = SEEDS.take(search.seeds as usize);
-        assert!(seeds.any(|seed| sim::run(seed, &search.plan).broken.is_some()), "{bug:?}");
+        let catches = |offset| sim::run(SEEDS.start + offset, &search.plan).broken.is_some();
+        catching_seed(&format!("sim/{bug:?}"), 0..search.seeds, catches);
     }
 }
 
@@ -255,8 +247,8 @@ fn a_failure_is_shrunk() {
     // Each shrinking step is a complete run, so keep the runs small.
     let (nodes, duration) = ((3, 3), Duration::from_secs(10));
     let plan = SimulationOptions { nodes, duration, ..search_for(Bug::ReadBeforeNoop).plan };
-    let seed = (0..500).find(|seed| sim::run(*seed, &plan).broken.is_some());
-    let schedule = sim::draw(seed.expect("a stale read"), &plan);
+    let seed = catching_seed("sim/shrink", 0..500, |seed| sim::run(seed, &plan).broken.is_some());
+    let schedule = sim::draw(seed, &plan);
     let rule = |report: &Report| report.broken.as_ref().map(|(broken, _)| broken.rule.name);
     let first = rule(&sim::run_schedule(schedule.clone(), false));
     let (small, report) = sim::shrink(schedule.clone(), &mut |_| {}).expect("it fails again");
@@ -279,7 +271,9 @@ fn runs_with_liars_violate_no_property() {
         ..Bias::default()
     };
     let lagging = SimulationOptions { bias, ..plan.clone() };
-    for (seed, plan) in (0..60).zip([&plan, &plan, &lagging].into_iter().cycle()) {
+    for (seed, plan) in
+        (0..kvraft_sweep::size(9, 60)).zip([&plan, &plan, &lagging].into_iter().cycle())
+    {
         let report = Algorithm::Bft.run(seed, plan);
         assert_eq!(report.broken, None, "seed {seed} of {plan:?}");
         coverage += &report.coverage;
@@ -299,7 +293,8 @@ fn known_bugs_of_simplex_break_their_properties() {
         (ByzantineBug::AnnouncedHeightBelieved, "progress"),
     ] {
         let plan = with_liars(EnabledBug::only_byzantine(bug));
-        let mut broken = (0..100).filter_map(|seed| Algorithm::Bft.run(seed, &plan).broken);
-        assert!(broken.any(|(it, _)| it.rule.name == property), "{} is not caught", bug.slug());
+        catching_seed(&format!("sim/{bug:?}"), 0..100, |seed| {
+            Algorithm::Bft.run(seed, &plan).broken.is_some_and(|(it, _)| it.rule.name == property)
+        });
     }
 }

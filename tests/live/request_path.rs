@@ -3,8 +3,12 @@
 #[allow(dead_code, reason = "these tests use only a part of it")]
 #[path = "../support"]
 mod support {
+    pub mod failure_logs;
     pub mod kvctl_home;
+    pub mod node_limit;
     pub mod test_directory;
+    pub mod timings;
+    pub mod wait;
 }
 
 use std::collections::BTreeMap;
@@ -20,7 +24,8 @@ use hyper::body::{Frame, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
 use serde_json::Value;
-use support::kvctl_home::{Home, wait_until};
+use support::kvctl_home::Home;
+use support::wait::wait_until;
 
 /// Relevant fields of `opentelemetry.proto.collector.trace.v1.ExportTraceServiceRequest`.
 #[derive(Clone, PartialEq, Message)]

@@ -3,16 +3,19 @@
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::support::test_directory::TestDirectory;
+use crate::support::wait::{wait_for, wait_until};
+use crate::support::{node_limit, timings};
 
 /// Home directory for clusters. Dropping it stops them all.
 pub struct Home {
     directory: TestDirectory,
+    /// Value of `KVRAFT_DEFAULTS`.
+    defaults: String,
 }
 
 /// Exit code and output of a command.
@@ -24,23 +27,30 @@ pub struct CommandOutput {
 
 impl Home {
     pub fn new() -> Home {
-        Home { directory: TestDirectory::new() }
+        Home { directory: TestDirectory::new(), defaults: timings::as_defaults() }
+    }
+
+    /// Creates a home whose clusters have the product's short timeouts. Their leader may change at
+    /// any moment.
+    pub fn with_default_timings() -> Home {
+        Home { directory: TestDirectory::new(), defaults: String::new() }
     }
 
     /// Creates a home in the given directory.
     pub fn within(directory: TempDir) -> Home {
-        Home { directory: directory.into() }
+        Home { directory: directory.into(), defaults: timings::as_defaults() }
     }
 
     /// Creates a home with a running cluster of `nodes` nodes.
     pub fn with(nodes: u32) -> Home {
+        node_limit::reserve(nodes as usize);
         let home = Home::new();
         home.ok(&["cluster", "up", "-n", &nodes.to_string()]);
         home
     }
 
-    /// Like [`Home::with`], for a test that needs the same leader throughout. With the default
-    /// timings, a busy machine causes elections. The first election takes five seconds.
+    /// Like [`Home::with`], for a test whose leader must outlast slow links or a paused node. The
+    /// first election takes five seconds.
     pub fn with_steady_leader(nodes: u32) -> Home {
         let home = Home::new();
         let timings = ["election_timeout_min_millis = 5000", "election_timeout_max_millis = 7000"];
@@ -50,6 +60,7 @@ impl Home {
 
     /// Creates a home with a running Byzantine cluster of four nodes.
     pub fn byzantine() -> Home {
+        node_limit::reserve(4);
         let home = Home::new();
         home.ok(&["cluster", "up", "--consensus", "bft"]);
         home
@@ -57,6 +68,7 @@ impl Home {
 
     /// Creates a home with a running cluster of `nodes` members of a real etcd.
     pub fn etcd(nodes: u32) -> Home {
+        node_limit::reserve(nodes as usize);
         let home = Home::new();
         let etcd = std::env::var("ETCD").unwrap_or("etcd".into());
         home.ok(&[
@@ -129,6 +141,7 @@ impl Home {
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kvctl"));
         command.args(arguments).env("KVRAFT_HOME", self.path());
+        command.env("KVRAFT_DEFAULTS", &self.defaults);
         // The developer's own settings must not affect the tests.
         for (name, _) in std::env::vars_os() {
             let name = name.to_string_lossy();
@@ -186,9 +199,7 @@ impl Home {
 
     /// Waits for a leader and returns its id. On a busy machine an election may be in progress.
     pub fn leader(&self) -> u64 {
-        let leader = || self.json(&["cluster", "status"])["leader"].as_u64();
-        wait_until("no node leads", || leader().is_some());
-        leader().unwrap_or_else(|| self.leader())
+        wait_for(|| self.json(&["cluster", "status"])["leader"].as_u64().ok_or("no node leads"))
     }
 
     /// Runs a command that must fail with `code`, and returns its standard error.
@@ -203,7 +214,7 @@ impl Home {
 impl Drop for Home {
     fn drop(&mut self) {
         for name in self.run(&["cluster", "list", "-o", "name"]).out.lines() {
-            self.run(&["--name", name, "cluster", "down", "--purge"]);
+            self.run(&["--name", name, "cluster", "down", "--purge", "--grace", "10ms"]);
         }
     }
 }
@@ -215,6 +226,7 @@ pub fn in_namespace(home: &Home, script: &str, arguments: &[&str]) -> Command {
     command.args(["--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]);
     command.args(["sh", "-ec", &format!("ip link set lo up\n{script}"), "sh"]);
     command.arg(env!("CARGO_BIN_EXE_kvctl")).args(arguments).env("KVRAFT_HOME", home.path());
+    command.env("KVRAFT_DEFAULTS", &home.defaults);
     command
 }
 
@@ -224,14 +236,5 @@ pub fn decode_output(output: Output) -> CommandOutput {
         code: output.status.code().unwrap_or(-1),
         out: text(&output.stdout),
         err: text(&output.stderr),
-    }
-}
-
-/// Polls `condition`. The limit only ends a test that fails anyway, so it suits a busy machine.
-pub fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    let end = Instant::now() + Duration::from_secs(60);
-    while !condition() {
-        assert!(Instant::now() < end, "{what}");
-        std::thread::sleep(Duration::from_millis(20));
     }
 }

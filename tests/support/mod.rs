@@ -1,8 +1,13 @@
 //! Helpers that the suites in `tests/live` share.
 
 pub mod etcd_client;
+pub mod failure_logs;
 pub mod kvctl_home;
+pub mod library_cluster;
+pub mod node_limit;
 pub mod prometheus_api;
 pub mod standalone_node;
 pub mod terminal;
 pub mod test_directory;
+pub mod timings;
+pub mod wait;

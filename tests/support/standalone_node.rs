@@ -1,6 +1,7 @@
 //! Standalone nodes on loopback addresses of their own.
 
-use std::process::{Child, Command, Stdio};
+use std::fs::File;
+use std::process::{Child, Command};
 
 use crate::support::kvctl_home::Home;
 
@@ -22,7 +23,9 @@ impl StandaloneNode {
     pub fn start(home: &Home, host: &str, arguments: &[&str]) -> StandaloneNode {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kvnode"));
         command.args(["run", "--insecure", "--host", host]).args(arguments);
-        command.arg("--data").arg(home.path().join(host)).stderr(Stdio::null());
+        let log = home.path().join(format!("{host}.stderr"));
+        let log = File::options().create(true).append(true).open(log).unwrap();
+        command.arg("--data").arg(home.path().join(host)).stderr(log);
         StandaloneNode(command.spawn().unwrap())
     }
 }

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 use crate::support::kvctl_home::{self, Home};
 use crate::support::test_directory::TestDirectory;
+use crate::support::wait::wait_for;
 
 /// Terminal with its own tmux server, which is stopped on drop.
 pub struct Terminal {
@@ -15,7 +15,7 @@ pub struct Terminal {
 impl Terminal {
     /// Runs `kvctl` in a new terminal, with these `arguments` and `environment` variables.
     pub fn run(home: &Home, arguments: &str, environment: &str) -> Terminal {
-        let line = format!("{environment} kvctl {arguments}; echo ended with $?; sleep 60");
+        let line = format!("{environment} kvctl {arguments}; echo ended with $?; sleep 600");
         Terminal::start(home, &line)
     }
 
@@ -65,15 +65,10 @@ impl Terminal {
 
     /// Waits until `wanted` accepts the screen.
     pub fn until(&self, what: &str, wanted: impl Fn(&str) -> bool) -> String {
-        let end = Instant::now() + Duration::from_secs(20);
-        loop {
-            let screen = self.screen();
-            if wanted(&screen) {
-                return screen;
-            }
-            assert!(Instant::now() < end, "{what}; the screen:\n{screen}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        wait_for(|| match self.screen() {
+            screen if wanted(&screen) => Ok(screen),
+            screen => Err(format!("{what}; the screen:\n{screen}")),
+        })
     }
 }
 

@@ -11,6 +11,11 @@ use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
+use crate::support::{failure_logs, node_limit};
+
+/// Nodes that a test is assumed to run, unless it has reserved another number before.
+const USUAL_NODES: usize = 3;
+
 /// Kills each process that has the directory in its arguments or environment, and removes it. The
 /// path travels through pipes, because the guard and `grep` would otherwise find themselves. The
 /// search repeats, because a supervisor may start a node in its last moment.
@@ -42,6 +47,8 @@ impl TestDirectory {
 
 impl From<TempDir> for TestDirectory {
     fn from(directory: TempDir) -> TestDirectory {
+        node_limit::reserve(USUAL_NODES);
+        failure_logs::print_on_failure(directory.path());
         let guard = Command::new("sh")
             .args(["-c", GUARD])
             // Ctrl-C goes to the test's process group.

@@ -36,7 +36,7 @@ fn no_target_panics_on_its_corpus_or_on_generated_inputs() {
         known.extend(corpus(target.name));
         known.iter().for_each(|input| run_target(target, input));
         let mut random = Random::from_seed(7);
-        for _ in 0..GENERATED {
+        for _ in 0..kvraft_sweep::size(GENERATED / 5, GENERATED) {
             run_target(target, &mutate(&mut random, &known));
         }
     }

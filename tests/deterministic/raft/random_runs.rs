@@ -195,7 +195,7 @@ fn run_seed(seed: u64, bugs: EnabledBug) -> Result<String, Box<dyn Error>> {
 fn random_runs_violate_no_property() {
     let seeds = match std::env::var("RAFT_SEED").ok().and_then(|seed| seed.parse().ok()) {
         Some(seed) => seed..seed + 1,
-        None => 0..1_000u64,
+        None => 0..kvraft_sweep::size(200, 1_000),
     };
     let mut missing = EVENTS.to_vec();
     for seed in seeds {
@@ -217,7 +217,7 @@ fn random_runs_catch_known_bugs() {
         (Bug::SingleServerChange, 400),
     ];
     for (bug, runs) in within {
-        let caught = (0..runs).any(|seed| run_seed(seed, EnabledBug::only(bug)).is_err());
-        assert!(caught, "{runs} runs did not detect {bug}");
+        let catches = |seed| run_seed(seed, EnabledBug::only(bug)).is_err();
+        kvraft_sweep::catching_seed(&format!("raft/{bug:?}"), 0..runs, catches);
     }
 }

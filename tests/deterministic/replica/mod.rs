@@ -69,7 +69,7 @@ fn seeds(name: &str) -> Option<std::ops::Range<u64>> {
 
 #[test]
 fn acknowledged_writes_survive_random_faults() {
-    let seeds = seeds("REPLICA_SEED").unwrap_or(0..150);
+    let seeds = seeds("REPLICA_SEED").unwrap_or(0..kvraft_sweep::size(30, 150));
     let few = seeds.end - seeds.start < 100;
     let mut sums = [0; 7];
     for seed in seeds {

@@ -268,18 +268,19 @@ fn cluster_of_many_terms(size: u64, seed: u64) -> TestResult<World> {
 #[test]
 fn committed_entries_of_unknown_terms_are_restored_and_never_cut() -> TestResult {
     let mut erased = 0;
-    for seed in 0..100 {
+    let seeds = kvraft_sweep::size(16, 100);
+    for seed in 0..seeds {
         let mut world = cluster_of_many_terms(3 + 2 * (seed % 2), seed)?;
         let node = NodeId(1);
         let committed = world.status(node).unwrap().consensus.commit_index;
-        restart(&mut world, |world| erased += usize::from(erase_terms(world, node, committed)))?;
+        restart(&mut world, |world| erased += u64::from(erase_terms(world, node, committed)))?;
         world.run_until(1_000, |world| world.status(node).is_some_and(|it| it.repair.is_none()))?;
         let last = world.status(node).unwrap().consensus.last_index;
         assert!(last >= committed, "seed {seed}: cut to {last}, but {committed} was committed");
         world.heal()?;
         world.check()?;
     }
-    assert!(erased >= 50, "only {erased} logs lost terms");
+    assert!(erased >= seeds / 2, "only {erased} logs lost terms");
     Ok(())
 }
 

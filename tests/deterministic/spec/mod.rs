@@ -35,7 +35,7 @@
 //! own assertions are disabled in these tests, because they would stop the node before the
 //! violation.
 //!
-//! The small explorations are part of `make test`. The full ones are ignored there, and part of
+//! The small explorations are part of `make test` or `make test-full`. The full ones are part of
 //! `make soak`: `cargo test --release --test deterministic spec:: -- --ignored --nocapture`.
 
 mod bounds;

@@ -69,7 +69,7 @@ fn full_mutant_figure_8() {
 
 /// The bug needs three elections in one term, a lost message and a retry.
 #[test]
-#[ignore = "takes minutes in a debug build: make soak"]
+#[ignore = "takes minutes in the quick build: make soak"]
 fn full_mutant_step_down_clears_vote() {
     assert_violates(Bug::StepDownClearsVote, "Election Safety", pre_vote(3, 0, 1, 1));
 }

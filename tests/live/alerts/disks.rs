@@ -1,7 +1,8 @@
 //! Alerts about slow or full disks, and about the quota.
 
 use crate::alerts::monitored_cluster::MonitoredCluster;
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 /// etcd's alert `etcdDatabaseQuotaLowSpace`, without its ten-minute delay and with a threshold of
 /// 80 instead of 95.

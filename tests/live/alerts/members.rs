@@ -4,10 +4,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::alerts::monitored_cluster::MonitoredCluster;
-use crate::support::kvctl_home::wait_until;
 use crate::support::standalone_node::{
     CLIENT_PORT, HTTP_PORT, PEER_PORT, StandaloneNode, new_host,
 };
+use crate::support::wait::wait_until;
 
 #[test]
 #[ignore = "needs Prometheus"]

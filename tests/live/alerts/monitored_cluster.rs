@@ -1,13 +1,10 @@
 //! Cluster with Prometheus, and helpers that wait for its alerts.
 
 use std::process::{Child, Stdio};
-use std::time::{Duration, Instant};
 
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
 use crate::support::prometheus_api::Prometheus;
-
-/// The longest window is a minute, and a machine may be slow.
-const TIMEOUT: Duration = Duration::from_secs(100);
+use crate::support::wait::{wait_for, wait_until};
 
 pub struct MonitoredCluster {
     pub home: Home,
@@ -76,12 +73,9 @@ impl MonitoredCluster {
     }
 
     fn wait(&self, problem: impl Fn(&std::collections::BTreeSet<String>) -> Option<String>) {
-        let end = Instant::now() + TIMEOUT;
-        loop {
+        wait_for(|| {
             let firing = self.prometheus.firing();
-            let Some(problem) = problem(&firing) else { return };
-            assert!(Instant::now() < end, "{problem}; firing: {firing:?}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+            problem(&firing).map_or(Ok(()), |it| Err(format!("{it}; firing: {firing:?}")))
+        })
     }
 }

@@ -1,7 +1,8 @@
 //! Alerts about leaders and quorums.
 
 use crate::alerts::monitored_cluster::MonitoredCluster;
-use crate::support::kvctl_home::wait_until;
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 #[test]
 #[ignore = "needs Prometheus"]
@@ -21,7 +22,10 @@ fn losing_members_one_by_one_fires_quorum_alerts() {
 #[test]
 #[ignore = "needs Prometheus"]
 fn repeated_elections_fire_an_alert() {
-    let it = MonitoredCluster::of(3);
+    // The alert counts the elections within a short window.
+    let home = Home::with_default_timings();
+    home.ok(&["cluster", "up", "-n", "3"]);
+    let it = MonitoredCluster::cluster(home, 3);
     // Pause each leader until another one is elected.
     for _ in 0..8 {
         let leader = it.leader();

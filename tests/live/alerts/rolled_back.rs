@@ -13,7 +13,8 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::alerts::monitored_cluster::MonitoredCluster;
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 /// Election timeouts with which node 1 is slow to step down, and node 2 campaigns before node 3.
 const TIMEOUTS: &str = "

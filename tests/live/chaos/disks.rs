@@ -10,7 +10,9 @@ use kvraft::storage::{DiskFaultPolicy, ReadOnlyDisk, Recovered};
 use kvraft::testing::Cluster;
 use kvraft::types::{LogIndex, NodeId};
 
-use super::support::{assert_fully_healed, node_fault, state, until};
+use super::support::{assert_fully_healed, node_fault, state};
+use crate::support::library_cluster::start_cluster;
+use crate::support::wait::wait_until;
 
 fn disk(who: NodeSelector, policy: DiskFaultPolicy) -> FaultSpec {
     node_fault(who, NodeFault::Disk(policy))
@@ -33,7 +35,7 @@ fn inspect_log(cluster: &Cluster, id: NodeId) -> Inspection {
 
 #[test]
 fn slow_disks_make_writes_slow_and_full_ones_refuse_them() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     cluster.put("a", "before").unwrap();
     let delay = Duration::from_millis(60);
     cluster
@@ -50,12 +52,12 @@ fn slow_disks_make_writes_slow_and_full_ones_refuse_them() {
     let options = Options { timeout: Duration::from_millis(700), ..Options::default() };
     let client = cluster.block_on(Client::connect(&endpoints, options)).unwrap();
     cluster.block_on(client.put("a", "no room")).unwrap_err();
-    until("the status shows the full disks", || {
+    wait_until("the status shows the full disks", || {
         let status = cluster.status().unwrap();
         status.nodes.iter().any(|it| it.report.as_ref().is_some_and(|report| report.disk_full))
     });
     cluster.heal(&[]).unwrap();
-    until("the status shows free space again", || {
+    wait_until("the status shows free space again", || {
         let status = cluster.status().unwrap();
         status.nodes.iter().all(|it| it.report.as_ref().is_some_and(|report| !report.disk_full))
     });
@@ -65,7 +67,7 @@ fn slow_disks_make_writes_slow_and_full_ones_refuse_them() {
 
 #[test]
 fn a_node_with_a_failing_disk_exits_and_returns_after_healing() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     let exit = |id: NodeId| cluster.status().unwrap().node(id).unwrap().last_exit.clone();
     for (policy, again) in [
         (DiskFaultPolicy { write_errors: 1.0, ..healthy() }, false),
@@ -78,13 +80,13 @@ fn a_node_with_a_failing_disk_exits_and_returns_after_healing() {
             // The restart fails because the node does not come up.
             cluster.restart(victim).unwrap_err();
         }
-        until("it was given up", || {
+        wait_until("it was given up", || {
             cluster.put("a", "b").unwrap();
             state(&cluster, victim) == State::CrashLooping
         });
         assert!(exit(victim).unwrap().starts_with("exit code"), "{:?}", exit(victim));
         cluster.heal(&[]).unwrap();
-        until("it runs", || state(&cluster, victim) == State::Running);
+        wait_until("it runs", || state(&cluster, victim) == State::Running);
         assert_fully_healed(&cluster);
     }
     cluster.down().unwrap();
@@ -92,14 +94,14 @@ fn a_node_with_a_failing_disk_exits_and_returns_after_healing() {
 
 #[test]
 fn one_failed_sync_crashes_a_node_once() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     let leader = cluster.leader().unwrap();
     let restart_count = || cluster.status().unwrap().node(leader).unwrap().restarts;
     let before = restart_count();
     cluster
         .inject(disk(NodeSelector::Leader, DiskFaultPolicy { sync_error: true, ..healthy() }))
         .unwrap();
-    until("the process has exited and restarted", || {
+    wait_until("the process has exited and restarted", || {
         cluster.put("a", "b").unwrap();
         restart_count() > before && state(&cluster, leader) == State::Running
     });
@@ -121,7 +123,7 @@ fn killed_before_the_sync(
     delay_millis: u64,
     written: impl Fn(&Recovered, LogIndex) -> bool,
 ) {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     assert_fully_healed(&cluster);
     let leader = cluster.leader().unwrap();
     let reported = |id| {
@@ -133,9 +135,11 @@ fn killed_before_the_sync(
     let before = reported(leader);
     assert_eq!(before.durable_index, before.last_index);
     cluster.put("a", "on the others' disks").unwrap();
-    until("the leader says that it has it", || reported(leader).last_index > before.last_index);
+    wait_until("the leader says that it has it", || {
+        reported(leader).last_index > before.last_index
+    });
     let had = reported(leader).last_index;
-    until("the file has the required content", || {
+    wait_until("the file has the required content", || {
         inspect_log(&cluster, leader).recovered.is_ok_and(|(recovered, _)| written(&recovered, had))
     });
     cluster.inject(node_fault(NodeSelector::Node(leader), NodeFault::Kill)).unwrap();
@@ -168,7 +172,7 @@ fn a_killed_node_recovers_from_a_torn_write() {
 
 #[test]
 fn a_flipped_bit_is_found_and_repaired_from_the_others() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     for number in 0..20 {
         cluster.put(&format!("key {number}"), vec![b'x'; 2000]).unwrap();
     }
@@ -182,7 +186,7 @@ fn a_flipped_bit_is_found_and_repaired_from_the_others() {
     let history = cluster.events().unwrap();
     assert!(history.iter().any(|event| event.kind == "log-corrupted"), "{history:?}");
     cluster.heal(&[]).unwrap();
-    until("it runs", || state(&cluster, victim) == State::Running);
+    wait_until("it runs", || state(&cluster, victim) == State::Running);
     assert_fully_healed(&cluster);
     cluster.stop(victim).unwrap();
     assert!(!inspect_log(&cluster, victim).is_damaged);

@@ -15,7 +15,9 @@ use kvraft::replica::Consistency;
 use kvraft::testing::{Cluster, TIMEOUT};
 use kvraft::types::NodeId;
 
-use super::support::{Metrics, all, assert_fully_healed, scrape, until};
+use super::support::{Metrics, all, assert_fully_healed, scrape};
+use crate::support::library_cluster::{start_cluster, start_cluster_with};
+use crate::support::wait::wait_until;
 
 fn link(from: NodeSelector, to: NodeSelector, policy: Policy) -> FaultSpec {
     FaultSpec::Link { links: Links::These(vec![LinkSelector { from, to, both: true }]), policy }
@@ -36,7 +38,7 @@ fn client_of(cluster: &Cluster, nodes: &[NodeId], timeout: Duration) -> Client {
 
 /// Checks that each kind of partition cuts exactly its links, and that healing restores them.
 fn check_partitions(transport: Transport) {
-    let cluster = Cluster::builder(5).transport(transport).start().unwrap();
+    let cluster = start_cluster_with(5, |builder| builder.transport(transport));
     let node = |id| NodeSelector::Node(NodeId(id));
     let specs = [
         FaultSpec::Partition { groups: vec![vec![node(1), node(2)]] },
@@ -56,7 +58,9 @@ fn check_partitions(transport: Transport) {
         assert_eq!(injected.unheard, [], "{description}");
         assert_eq!(Metrics::of(&cluster).faulty(), injected.fault.links, "{description}");
         if speaks {
-            until("messages are cut", || Metrics::of(&cluster).affected_messages("cut") > before);
+            wait_until("messages are cut", || {
+                Metrics::of(&cluster).affected_messages("cut") > before
+            });
         }
         let receipt = cluster.heal(&[injected.fault.id]).unwrap();
         assert_eq!((receipt.healed.len(), receipt.unheard.len()), (1, 0), "{description}");
@@ -78,7 +82,7 @@ fn partitions_cut_exactly_their_links_over_tcp() {
 
 #[test]
 fn a_minority_refuses_writes_while_the_majority_serves() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     let leader = cluster.leader().unwrap();
     let other = all().into_iter().find(|id| *id != leader).unwrap();
     let minority = [leader, other];
@@ -112,7 +116,7 @@ fn a_minority_refuses_writes_while_the_majority_serves() {
 
 #[test]
 fn degraded_links_delay_drop_duplicate_and_reorder_messages() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     let client = client_of(&cluster, &all(), TIMEOUT);
     let healthy = Policy::default;
     let put = |key: &str, bytes: usize| {
@@ -145,14 +149,14 @@ fn degraded_links_delay_drop_duplicate_and_reorder_messages() {
         let before = Metrics::of(&cluster).affected_messages(effect);
         cluster.inject(on_all_links(policy)).unwrap();
         let mut number = 0;
-        until("the fault affects messages", || {
+        wait_until("the fault affects messages", || {
             number += 1;
             put(&format!("{effect}/{number}"), 10);
             Metrics::of(&cluster).affected_messages(effect) >= before + 5
         });
         cluster.heal(&[]).unwrap();
         // After healing, the same traffic is not affected.
-        until("no fault is left", || Metrics::of(&cluster).faulty().is_empty());
+        wait_until("no fault is left", || Metrics::of(&cluster).faulty().is_empty());
         let healed = Metrics::of(&cluster).affected_messages(effect);
         for number in 0..20 {
             put(&format!("{effect}/{number}"), 10);
@@ -165,7 +169,7 @@ fn degraded_links_delay_drop_duplicate_and_reorder_messages() {
 
 #[test]
 fn a_stalled_link_holds_messages_until_it_is_healed() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     let leader = cluster.leader().unwrap();
     let behind = all().into_iter().find(|id| *id != leader).unwrap();
     let stall = Policy { stall: true, ..Policy::default() };
@@ -189,7 +193,7 @@ fn a_stalled_link_holds_messages_until_it_is_healed() {
 
 #[test]
 fn a_node_comes_up_inside_its_partition() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     let leader = cluster.leader().unwrap();
     let outside = all().into_iter().find(|id| *id != leader).unwrap();
     let fault = cluster
@@ -220,7 +224,7 @@ fn a_node_comes_up_inside_its_partition() {
 
 #[test]
 fn without_a_supervisor_timed_faults_expire_and_others_persist() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     let isolate = |id| FaultSpec::Isolate { nodes: vec![NodeSelector::Node(NodeId(id))] };
     let lasting = cluster.inject(isolate(1)).unwrap().fault;
     let short = cluster.inject_for(isolate(2), Duration::from_secs(2)).unwrap().fault;
@@ -240,11 +244,11 @@ fn without_a_supervisor_timed_faults_expire_and_others_persist() {
             .collect::<Vec<_>>()
     };
     assert_eq!(count(), [2, 2, 2, 2, 2], "the two faults together affect every node");
-    until("the short one is over", || count() == [1, 1, 1, 1, 1]);
+    wait_until("the short one is over", || count() == [1, 1, 1, 1, 1]);
     let left: Vec<_> = cluster.faults().unwrap().iter().map(|fault| fault.id).collect();
     assert_eq!(left, [lasting.id], "a new supervisor remembers it");
     let ended = format!("fault {}: isolate 2, it expired", short.id);
-    until("it is recorded", || {
+    wait_until("it is recorded", || {
         cluster.events().unwrap().iter().any(|event| event.detail.starts_with(&ended))
     });
     cluster.heal(&[]).unwrap();
@@ -254,7 +258,7 @@ fn without_a_supervisor_timed_faults_expire_and_others_persist() {
 
 #[test]
 fn a_paused_node_receives_fault_changes_when_it_resumes() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     let leader = cluster.leader().unwrap();
     let asleep = all().into_iter().find(|id| *id != leader).unwrap();
     cluster.pause(asleep).unwrap();
@@ -266,18 +270,18 @@ fn a_paused_node_receives_fault_changes_when_it_resumes() {
         let status = cluster.status().unwrap();
         status.node(asleep).and_then(|node| node.report.as_ref().map(|report| report.faults))
     };
-    until("it has the fault", || faults(&cluster) == Some(1));
+    wait_until("it has the fault", || faults(&cluster) == Some(1));
     cluster.pause(asleep).unwrap();
     assert_eq!(cluster.heal(&[]).unwrap().unheard, [asleep]);
     cluster.resume(asleep).unwrap();
-    until("it has none", || faults(&cluster) == Some(0));
+    wait_until("it has none", || faults(&cluster) == Some(0));
     assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }
 
 #[test]
 fn a_flapping_fault_comes_and_goes() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     let flap = Some(Flap { on_millis: 150, off_millis: 150 });
     let spec = link(NodeSelector::Node(NodeId(1)), NodeSelector::Node(NodeId(2)), Policy::cut());
     cluster
@@ -292,8 +296,8 @@ fn a_flapping_fault_comes_and_goes() {
     let first = cluster.status().unwrap().node(NodeId(1)).unwrap().http;
     let is_cut = || scrape(first).contains("kvraft_link_fault_active{peer=\"2\"} 1");
     for _ in 0..2 {
-        until("it is cut", is_cut);
-        until("it is intact", || !is_cut());
+        wait_until("it is cut", is_cut);
+        wait_until("it is intact", || !is_cut());
     }
     cluster.heal(&[]).unwrap();
     assert_fully_healed(&cluster);
@@ -302,7 +306,7 @@ fn a_flapping_fault_comes_and_goes() {
 
 #[test]
 fn cluster_down_removes_all_faults() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     cluster.inject(FaultSpec::Rings).unwrap();
     let files: Vec<_> =
         all().into_iter().map(|id| cluster.directory().node(id).faults_file()).collect();

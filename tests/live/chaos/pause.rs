@@ -7,11 +7,13 @@ use kvraft::control::{NodeClient, State};
 use kvraft::testing::{Cluster, TIMEOUT};
 use kvraft::types::NodeId;
 
-use super::support::{all, assert_fully_healed, until};
+use super::support::{all, assert_fully_healed};
+use crate::support::library_cluster::start_cluster;
+use crate::support::wait::wait_until;
 
 #[test]
 fn a_timed_pause_ends_in_time_even_without_the_supervisor() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     let leader = cluster.leader().unwrap();
     let pause = |nodes: Vec<NodeSelector>| FaultSpec::Node { nodes, fault: NodeFault::Pause };
     let fault = cluster
@@ -35,10 +37,12 @@ fn a_timed_pause_ends_in_time_even_without_the_supervisor() {
     // fault.
     cluster.inject_for(pause(vec![NodeSelector::Node(leader)]), Duration::from_secs(3600)).unwrap();
     assert_eq!(cluster.heal(&[]).unwrap().healed.len(), 1);
-    until("it continues", || state(&cluster) == State::Running);
+    wait_until("it continues", || state(&cluster) == State::Running);
     cluster.inject(pause(vec![NodeSelector::Node(leader)])).unwrap();
     cluster.resume(leader).unwrap();
-    until("the status shows that the node has resumed", || cluster.faults().unwrap().is_empty());
+    wait_until("the status shows that the node has resumed", || {
+        cluster.faults().unwrap().is_empty()
+    });
     assert_fully_healed(&cluster);
 
     // If one of the nodes is down, none is paused and no guard remains.
@@ -50,7 +54,7 @@ fn a_timed_pause_ends_in_time_even_without_the_supervisor() {
     let paused = |cluster: &Cluster| {
         cluster.status().unwrap().nodes.iter().any(|node| node.state == State::Paused)
     };
-    until("none stands still", || !paused(&cluster));
+    wait_until("none stands still", || !paused(&cluster));
     let state = std::fs::read_to_string(cluster.directory().supervisor_json()).unwrap();
     let state: serde_json::Value = serde_json::from_str(&state).unwrap();
     assert_eq!(state["chaos"]["guards"], serde_json::json!([]));

@@ -9,7 +9,9 @@ use kvraft::supervisor::process::Identity;
 use kvraft::testing::Cluster;
 use kvraft::types::NodeId;
 
-use super::support::{assert_fully_healed, node_fault, state, until};
+use super::support::{assert_fully_healed, node_fault, state};
+use crate::support::library_cluster::start_cluster;
+use crate::support::wait::wait_until;
 
 fn pid(cluster: &Cluster, id: NodeId) -> Option<u32> {
     cluster.status().unwrap().node(id).unwrap().pid
@@ -32,13 +34,13 @@ fn assert_stays_down(cluster: &Cluster, kind: NodeFault) {
     assert_eq!((receipt.healed.len(), receipt.healed[0].at_begin.leader), (1, Some(leader)));
     assert_eq!(state(cluster, leader), State::Stopped, "{kind}");
     cluster.heal(&[second.id]).unwrap();
-    until("it runs", || state(cluster, leader) == State::Running);
+    wait_until("it runs", || state(cluster, leader) == State::Running);
     assert_fully_healed(cluster);
 }
 
 #[test]
 fn a_killed_or_terminated_node_stays_down_until_healed() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     assert_stays_down(&cluster, NodeFault::Kill);
     assert_stays_down(&cluster, NodeFault::Terminate);
 
@@ -48,13 +50,15 @@ fn a_killed_or_terminated_node_stays_down_until_healed() {
         .inject_for(node_fault(NodeSelector::Leader, NodeFault::Kill), Duration::from_millis(300))
         .unwrap();
     cluster.kill_supervisor().unwrap();
-    until("it runs again", || state(&cluster, victim) == State::Running);
+    wait_until("it runs again", || state(&cluster, victim) == State::Running);
     assert_eq!(cluster.faults().unwrap(), []);
 
     // Starting the node manually ends the fault.
     cluster.inject(node_fault(NodeSelector::Node(victim), NodeFault::Kill)).unwrap();
     cluster.start_node(victim).unwrap();
-    until("the status shows that the node is running", || cluster.faults().unwrap().is_empty());
+    wait_until("the status shows that the node is running", || {
+        cluster.faults().unwrap().is_empty()
+    });
 
     // A fault neither kills nor starts a node that an operator has stopped.
     cluster.stop(victim).unwrap();
@@ -82,25 +86,25 @@ fn a_killed_or_terminated_node_stays_down_until_healed() {
 
 #[test]
 fn the_supervisor_keeps_restarting_a_node_in_an_injected_crash_loop() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     let victim = NodeId(3);
     let fault = NodeFault::CrashLoop { every_millis: 100 };
     cluster.inject(node_fault(NodeSelector::Node(victim), fault)).unwrap();
     let mut pids = BTreeSet::new();
-    until("the node has started eight times", || {
+    wait_until("the node has started eight times", || {
         pids.extend(pid(&cluster, victim));
         pids.len() >= 8
     });
     cluster.kill_supervisor().unwrap();
     let so_far = pids.len();
-    until("the next supervisor continues it", || {
+    wait_until("the next supervisor continues it", || {
         pids.extend(pid(&cluster, victim));
         pids.len() >= so_far + 2
     });
     let healed = cluster.heal(&[]).unwrap().healed;
     let starts = healed[0].at_end.starts - healed[0].at_begin.starts;
     assert!(starts + 1 >= pids.len() as u64, "{healed:?}, {pids:?}");
-    until("it runs", || state(&cluster, victim) == State::Running);
+    wait_until("it runs", || state(&cluster, victim) == State::Running);
     let last = pid(&cluster, victim);
     assert_fully_healed(&cluster);
     for _ in 0..20 {
@@ -131,7 +135,7 @@ fn guards(cluster: &Cluster) -> Vec<Identity> {
 
 #[test]
 fn a_slow_node_is_paused_part_of_the_time() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     let victim = NodeId(2);
     cluster
         .inject(node_fault(NodeSelector::Node(victim), NodeFault::SlowCpu { share: 0.4 }))
@@ -139,8 +143,8 @@ fn a_slow_node_is_paused_part_of_the_time() {
     let comes_and_goes = |cluster: &Cluster| {
         let pid = pid(cluster, victim).unwrap();
         for _ in 0..3 {
-            until("it stands still", || process_state(pid) == 'T');
-            until("it continues", || process_state(pid) != 'T');
+            wait_until("it stands still", || process_state(pid) == 'T');
+            wait_until("it continues", || process_state(pid) != 'T');
         }
     };
     comes_and_goes(&cluster);
@@ -152,19 +156,19 @@ fn a_slow_node_is_paused_part_of_the_time() {
     assert!(refused.to_string().contains("slowed down"), "{refused}");
     // The fault survives restarts of the node and of the supervisor.
     cluster.kill(victim).unwrap();
-    until("it runs", || state(&cluster, victim) == State::Running);
+    wait_until("it runs", || state(&cluster, victim) == State::Running);
     comes_and_goes(&cluster);
     cluster.kill_supervisor().unwrap();
-    until("it is known to run", || state(&cluster, victim) == State::Running);
+    wait_until("it is known to run", || state(&cluster, victim) == State::Running);
     comes_and_goes(&cluster);
 
     // Kill the guard while the node is paused. The supervisor must notice, although its predecessor
     // started that guard.
     let guard = guards(&cluster).into_iter().find(|guard| guard.is_alive().unwrap()).unwrap();
-    until("it stands still", || process_state(pid(&cluster, victim).unwrap()) == 'T');
+    wait_until("it stands still", || process_state(pid(&cluster, victim).unwrap()) == 'T');
     let number = nix::unistd::Pid::from_raw(guard.pid as i32);
     nix::sys::signal::kill(number, nix::sys::signal::Signal::SIGKILL).unwrap();
-    until("it continues", || process_state(pid(&cluster, victim).unwrap()) != 'T');
+    wait_until("it continues", || process_state(pid(&cluster, victim).unwrap()) != 'T');
 
     cluster.heal(&[]).unwrap();
     assert_eq!(guards(&cluster), []);
@@ -172,7 +176,7 @@ fn a_slow_node_is_paused_part_of_the_time() {
         .inject(node_fault(NodeSelector::Node(victim), NodeFault::SlowCpu { share: 0.1 }))
         .unwrap();
     let guard = guards(&cluster).remove(0);
-    until("it stands still", || process_state(pid(&cluster, victim).unwrap()) == 'T');
+    wait_until("it stands still", || process_state(pid(&cluster, victim).unwrap()) == 'T');
     cluster.heal(&[]).unwrap();
     assert!(!guard.is_alive().unwrap());
     assert_ne!(process_state(pid(&cluster, victim).unwrap()), 'T');
@@ -183,7 +187,7 @@ fn a_slow_node_is_paused_part_of_the_time() {
 /// The first fault must hand the node over to the second.
 #[test]
 fn a_new_fault_takes_over_a_node_from_one_that_is_being_healed() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     let victim = NodeId(2);
     for (kind, held) in [
         (NodeFault::Kill, State::Stopped),
@@ -211,7 +215,7 @@ fn a_new_fault_takes_over_a_node_from_one_that_is_being_healed() {
         assert_eq!(cluster.faults().unwrap().len(), 1, "{kind}");
         assert_eq!(state(&cluster, victim), held, "{kind}");
         cluster.heal(&[second.id]).unwrap();
-        until("it runs", || state(&cluster, victim) == State::Running);
+        wait_until("it runs", || state(&cluster, victim) == State::Running);
     }
     assert_fully_healed(&cluster);
     cluster.down().unwrap();
@@ -220,13 +224,13 @@ fn a_new_fault_takes_over_a_node_from_one_that_is_being_healed() {
 /// The supervisor records a fault before it applies it, and may crash in between.
 #[test]
 fn a_recorded_but_unapplied_fault_is_applied_later_or_ended() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     let (slow, spared) = (NodeId(2), NodeId(3));
     let killed =
         cluster.inject(node_fault(NodeSelector::Node(spared), NodeFault::Kill)).unwrap().fault;
     let written = state_file(&cluster)["chaos"]["faults"][0].clone();
     cluster.heal(&[killed.id]).unwrap();
-    until("it runs", || state(&cluster, spared) == State::Running);
+    wait_until("it runs", || state(&cluster, spared) == State::Running);
     cluster
         .inject(node_fault(NodeSelector::Node(slow), NodeFault::SlowCpu { share: 0.3 }))
         .unwrap();
@@ -243,13 +247,13 @@ fn a_recorded_but_unapplied_fault_is_applied_later_or_ended() {
     std::fs::write(path, serde_json::to_vec(&state_of_old).unwrap()).unwrap();
 
     // The kill fault ends because its node is running. The slow-CPU fault is applied.
-    until("only one is in force", || cluster.faults().unwrap().len() == 1);
+    wait_until("only one is in force", || cluster.faults().unwrap().len() == 1);
     assert_eq!(cluster.faults().unwrap()[0].nodes, [slow].into());
     assert_eq!((state(&cluster, spared), pid(&cluster, spared)), (State::Running, before));
     let number = pid(&cluster, slow).unwrap();
     for _ in 0..3 {
-        until("it stands still", || process_state(number) == 'T');
-        until("it continues", || process_state(number) != 'T');
+        wait_until("it stands still", || process_state(number) == 'T');
+        wait_until("it continues", || process_state(number) != 'T');
     }
     cluster.heal(&[]).unwrap();
     assert_ne!(process_state(number), 'T');
@@ -266,7 +270,7 @@ fn limit(pid: u32) -> String {
 
 #[test]
 fn a_node_that_exceeds_its_memory_limit_exits_and_restarts() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     let victim = cluster.nodes().into_iter().find(|id| *id != cluster.leader().unwrap()).unwrap();
     let before = limit(pid(&cluster, victim).unwrap());
     let of = |bytes| node_fault(NodeSelector::Node(victim), NodeFault::Memory { bytes });
@@ -275,7 +279,7 @@ fn a_node_that_exceeds_its_memory_limit_exits_and_restarts() {
     let first = pid(&cluster, victim);
     cluster.inject(of(1 << 20)).unwrap();
     // The lower limit applies, to this process and to the next.
-    until("it has ended", || {
+    wait_until("it has ended", || {
         for _ in 0..4 {
             cluster.put("large", vec![7; 256 << 10]).unwrap();
         }
@@ -283,8 +287,8 @@ fn a_node_that_exceeds_its_memory_limit_exits_and_restarts() {
     });
     cluster.heal(&[]).unwrap();
     assert!(cluster.heal(&[generous.id]).is_err());
-    until("it runs", || state(&cluster, victim) == State::Running);
-    until("it may have what it had", || {
+    wait_until("it runs", || state(&cluster, victim) == State::Running);
+    wait_until("it may have what it had", || {
         pid(&cluster, victim).is_some_and(|pid| limit(pid) == before)
     });
     assert_fully_healed(&cluster);
@@ -293,12 +297,12 @@ fn a_node_that_exceeds_its_memory_limit_exits_and_restarts() {
 
 #[test]
 fn a_node_that_starts_with_a_memory_limit_has_backtraces_disabled() {
-    let cluster = Cluster::start(1).unwrap();
+    let cluster = start_cluster(1);
     let node = NodeId(1);
     let limit = NodeFault::Memory { bytes: 1 << 30 };
     cluster.inject(node_fault(NodeSelector::Node(node), limit)).unwrap();
     cluster.restart(node).unwrap();
-    until("it runs", || state(&cluster, node) == State::Running);
+    wait_until("it runs", || state(&cluster, node) == State::Running);
     let environment = std::fs::read(format!("/proc/{}/environ", pid(&cluster, node).unwrap()));
     assert!(environment.unwrap().split(|byte| *byte == 0).any(|it| it == b"RUST_BACKTRACE=0"));
     cluster.down().unwrap();
@@ -306,7 +310,7 @@ fn a_node_that_starts_with_a_memory_limit_has_backtraces_disabled() {
 
 #[test]
 fn invalid_faults_are_refused_without_effect() {
-    let cluster = Cluster::start(3).unwrap();
+    let cluster = start_cluster(3);
     for (wrong, why) in [
         (NodeFault::SlowCpu { share: 1.5 }, "1 % to 99 %"),
         (NodeFault::CrashLoop { every_millis: 0 }, "from 10 ms to 1 h"),

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
 
 use kvraft::chaos::{FaultSpec, NodeFault, NodeSelector};
 use kvraft::control::State;
 use kvraft::testing::{Cluster, TIMEOUT};
 use kvraft::types::NodeId;
+
+use crate::support::wait::wait_until;
 
 pub type DirectedLink = (NodeId, NodeId);
 
@@ -58,14 +59,6 @@ impl Metrics {
     }
 }
 
-pub fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let end = Instant::now() + TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < end, "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
 pub fn all() -> Vec<NodeId> {
     (1..=5).map(NodeId).collect()
 }
@@ -74,7 +67,7 @@ pub fn all() -> Vec<NodeId> {
 /// agree.
 pub fn assert_fully_healed(cluster: &Cluster) {
     assert_eq!(cluster.faults().unwrap(), []);
-    until("every node forgets its faults", || Metrics::of(cluster).faulty().is_empty());
+    wait_until("every node forgets its faults", || Metrics::of(cluster).faulty().is_empty());
     for id in all() {
         assert!(!cluster.directory().node(id).faults_file().exists(), "node {id}");
     }

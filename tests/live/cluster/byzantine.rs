@@ -19,8 +19,10 @@ use kvraft_evidence::keys::{PublicKeys, public_keys_file, secret_key_file};
 use kvraft_kv::{Command, Operation, SessionId, SessionStamp};
 use kvraft_protocol::{Request, Response};
 
+use crate::support::library_cluster::start_cluster_with;
+
 fn start() -> Cluster {
-    Cluster::builder(4).configure(|it| it.consensus = Algorithm::Bft).start().unwrap()
+    start_cluster_with(4, |builder| builder.configure(|it| it.consensus = Algorithm::Bft))
 }
 
 async fn open<C: capnp::capability::FromClientHook>(address: &Address) -> (C, Connection) {

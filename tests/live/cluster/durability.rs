@@ -3,13 +3,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
 use kvraft::client::{Client, Options};
 use kvraft::config::{Address, Durability};
 use kvraft::replica::Consistency;
 use kvraft::testing::Cluster;
 use kvraft::types::Random;
+
+use crate::support::library_cluster::start_cluster_with;
+use crate::support::wait::wait_until;
 
 /// Number of concurrent writers.
 const WRITERS: u64 = 32;
@@ -66,21 +68,18 @@ fn read_all(cluster: &Cluster) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn twenty_power_cuts_lose_no_acknowledged_write() {
-    let cluster = Cluster::builder(5).durability(Durability::FsyncDropUnsynced).start().unwrap();
+fn power_cuts_lose_no_acknowledged_write() {
+    let cluster =
+        start_cluster_with(5, |builder| builder.durability(Durability::FsyncDropUnsynced));
     let mut random = Random::from_seed(20);
     let mut acknowledged = BTreeMap::new();
-    for number in 0..20 {
+    for number in 0..kvraft_sweep::size(3, 20) {
         let after = 20 + random.below(400);
         let endpoints = cluster.endpoints().unwrap();
         let round = Round::default();
         let new = std::thread::scope(|scope| {
             let writers = scope.spawn(|| write(&endpoints, number, &round));
-            let deadline = Instant::now() + Duration::from_secs(20);
-            while round.acknowledged.load(Ordering::Acquire) < after {
-                assert!(Instant::now() < deadline, "round {number}: no write succeeds");
-                std::thread::yield_now();
-            }
+            wait_until("no write succeeds", || round.acknowledged.load(Ordering::Acquire) >= after);
             cluster.power_cut().unwrap();
             round.over.store(true, Ordering::Release);
             cluster.wait_ready().unwrap();

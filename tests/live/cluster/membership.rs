@@ -4,7 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kvraft::client::{Client, ClientError, Options};
 use kvraft::control::{NodeStatus, State, SupervisorClient};
@@ -12,6 +12,9 @@ use kvraft::replica::Consistency;
 use kvraft::testing::{Cluster, TIMEOUT};
 use kvraft::types::NodeId;
 use tokio::task::JoinHandle;
+
+use crate::support::library_cluster::{start_cluster, start_cluster_with};
+use crate::support::wait::{eventually, wait_for_async};
 
 /// Number of concurrent writers.
 const WRITERS: usize = 4;
@@ -71,11 +74,8 @@ impl Load {
     /// Waits for twenty more writes, to show that the load makes progress.
     async fn wait_for_progress(&self, cluster: &Cluster) {
         let before = self.revision(cluster).await;
-        let end = Instant::now() + TIMEOUT;
-        while self.revision(cluster).await < before + 20 {
-            assert!(Instant::now() < end, "writes no longer succeed");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        let has_progressed = async || (self.revision(cluster).await >= before + 20).then_some(());
+        eventually("writes no longer succeed", has_progressed).await
     }
 
     async fn revision(&self, cluster: &Cluster) -> u64 {
@@ -104,16 +104,12 @@ impl Load {
 
 /// Waits for a leader with no membership change in progress, and returns its status.
 async fn leader(supervisor: &SupervisorClient) -> NodeStatus {
-    let end = Instant::now() + TIMEOUT;
-    loop {
+    wait_for_async(async || {
         let status = supervisor.status().await.unwrap();
         let report = status.leader.and_then(|id| status.node(id).and_then(|it| it.report.clone()));
-        match report {
-            Some(report) if report.outgoing.is_empty() => return report,
-            _ => assert!(Instant::now() < end, "no leader: {status:#?}"),
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+        report.filter(|it| it.outgoing.is_empty()).ok_or_else(|| format!("no leader: {status:#?}"))
+    })
+    .await
 }
 
 fn ids(ids: &[u64]) -> Vec<NodeId> {
@@ -122,7 +118,7 @@ fn ids(ids: &[u64]) -> Vec<NodeId> {
 
 #[test]
 fn membership_changes_under_load_lose_no_write() {
-    let cluster = Cluster::start(5).unwrap();
+    let cluster = start_cluster(5);
     cluster.block_on(async {
         let supervisor = cluster.supervisor().await.unwrap();
         let load = Load::start(&cluster).await;
@@ -158,12 +154,12 @@ fn membership_changes_under_load_lose_no_write() {
 }
 
 #[test]
-fn the_leadership_changes_hands_twenty_times_under_load() {
-    let cluster = Cluster::start(5).unwrap();
+fn the_leadership_changes_hands_repeatedly_under_load() {
+    let cluster = start_cluster(5);
     cluster.block_on(async {
         let supervisor = cluster.supervisor().await.unwrap();
         let load = Load::start(&cluster).await;
-        for round in 0..20 {
+        for round in 0..kvraft_sweep::size(4, 20) {
             let before = leader(&supervisor).await;
             // Every second transfer names its target.
             let to = (round % 2 == 0).then(|| NodeId(before.node.0 % 5 + 1));
@@ -179,8 +175,8 @@ fn the_leadership_changes_hands_twenty_times_under_load() {
 
 #[test]
 fn a_follower_far_behind_catches_up_from_a_snapshot() {
-    let cluster = Cluster::builder(3).configure(|it| it.storage.keep_entries = 100).start();
-    let cluster = cluster.unwrap();
+    let cluster =
+        start_cluster_with(3, |builder| builder.configure(|it| it.storage.keep_entries = 100));
     let leads = cluster.leader().unwrap();
     let follower = (1..=3).map(NodeId).find(|id| *id != leads).unwrap();
     cluster.stop(follower).unwrap();
@@ -190,8 +186,7 @@ fn a_follower_far_behind_catches_up_from_a_snapshot() {
         let load = Load::start(&cluster).await;
         let supervisor = cluster.supervisor().await.unwrap();
         // Continue until every log has discarded the next entry that the follower needs.
-        let end = Instant::now() + 4 * TIMEOUT;
-        loop {
+        wait_for_async(async || {
             load.wait_for_progress(&cluster).await;
             let taken = supervisor.take_snapshot(None, TIMEOUT).await.unwrap();
             assert!(taken.len() == 2 && taken.iter().all(|taken| taken.done), "{taken:?}");
@@ -199,10 +194,11 @@ fn a_follower_far_behind_catches_up_from_a_snapshot() {
             let mut running = status.nodes.iter().filter(|node| node.state == State::Running);
             let gone = |report: &NodeStatus| report.first_index > had.next();
             if running.all(|node| node.report.as_ref().is_some_and(gone)) {
-                break;
+                return Ok(());
             }
-            assert!(Instant::now() < end, "the log is not compacted: {status:#?}");
-        }
+            Err(format!("the log is not compacted: {status:#?}"))
+        })
+        .await;
         load.stop_and_check().await;
     });
     cluster.start_node(follower).unwrap();
@@ -223,7 +219,7 @@ fn a_follower_far_behind_catches_up_from_a_snapshot() {
 
 #[test]
 fn adding_a_member_can_be_finished_after_a_supervisor_crash() {
-    let cluster = Cluster::start(3).unwrap();
+    let cluster = start_cluster(3);
     cluster.put("before", "it").unwrap();
     cluster.block_on(async {
         let supervisor = cluster.supervisor().await.unwrap();

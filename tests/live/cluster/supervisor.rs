@@ -10,7 +10,7 @@ use std::future::Future;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, thread};
 
 use kvraft::config::{ClusterConfig, ClusterDirectory};
@@ -24,8 +24,7 @@ use kvraft::supervisor::state::{Retirement, StateFile};
 use kvraft::types::NodeId;
 
 use crate::support::test_directory::TestDirectory;
-
-const TIMEOUT: Duration = Duration::from_secs(20);
+use crate::support::wait::{wait_for, wait_for_async, wait_until};
 
 /// Fake node, controlled by files in its directory: `exit` (exit at once with this code),
 /// `stubborn` (ignore SIGTERM), `no-init` (fail to initialise).
@@ -85,7 +84,7 @@ impl Cluster {
     fn start_with(&mut self, arguments: &[&str]) {
         assert!(self.supervisor.is_none());
         self.supervisor = Some(self.command().args(arguments).spawn().unwrap());
-        wait_for("the supervisor's socket", || self.directory.supervisor_socket().exists());
+        wait_until("the supervisor's socket", || self.directory.supervisor_socket().exists());
     }
 
     fn up(nodes: u32) -> Cluster {
@@ -106,15 +105,8 @@ impl Cluster {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let address = self.directory.supervisor_address();
         tokio::task::LocalSet::new().block_on(&runtime, async {
-            let end = Instant::now() + TIMEOUT;
-            loop {
-                // A killed supervisor's stale socket remains until the new one replaces it.
-                match SupervisorClient::connect(&address).await {
-                    Ok(client) => return ask(client).await,
-                    Err(error) => assert!(Instant::now() < end, "{error}"),
-                }
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
+            // A killed supervisor's stale socket remains until the new one replaces it.
+            ask(wait_for_async(async || SupervisorClient::connect(&address).await).await).await
         })
     }
 
@@ -149,15 +141,10 @@ impl Cluster {
     }
 
     fn wait(&self, what: &str, test: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
-        let end = Instant::now() + TIMEOUT;
-        loop {
-            let status = self.status();
-            if test(&status) {
-                return status;
-            }
-            assert!(Instant::now() < end, "timed out waiting for {what}: {status:#?}");
-            thread::sleep(Duration::from_millis(5));
-        }
+        wait_for(|| match self.status() {
+            status if test(&status) => Ok(status),
+            status => Err(format!("{what}: {status:#?}")),
+        })
     }
 
     fn node(&self, id: u64) -> NodeState {
@@ -192,14 +179,6 @@ impl Drop for Cluster {
 
 fn send(pid: u32, signal: nix::sys::signal::Signal) {
     let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid as i32), signal);
-}
-
-fn wait_for(what: &str, test: impl Fn() -> bool) {
-    let end = Instant::now() + TIMEOUT;
-    while !test() {
-        assert!(Instant::now() < end, "timed out waiting for {what}");
-        thread::sleep(Duration::from_millis(5));
-    }
 }
 
 fn pids(status: &ClusterStatus) -> Vec<u32> {
@@ -265,7 +244,7 @@ fn crashes_are_counted_and_requested_kills_are_not() {
     assert!(problem.ends_with("log/7.seg is corrupt"), "{problem}");
     // The node stays down until an operator acts, even under a new supervisor.
     let state = || fs::read_to_string(cluster.directory.supervisor_json()).unwrap();
-    wait_for("its being given up to be written down", || state().contains("5 crashes within"));
+    wait_until("its being given up to be written down", || state().contains("5 crashes within"));
     cluster.kill_supervisor();
     cluster.start();
     assert_eq!(cluster.node(1).state, State::CrashLooping);
@@ -372,7 +351,7 @@ fn a_node_that_ignores_sigterm_is_killed_after_the_grace_period() {
     let mut cluster = Cluster::create(2);
     cluster.start();
     // The first incarnation may start before the file exists.
-    wait_for("node 2's directory", || cluster.directory.node(NodeId(2)).path().exists());
+    wait_until("node 2's directory", || cluster.directory.node(NodeId(2)).path().exists());
     fs::write(cluster.file(2, "stubborn"), "").unwrap();
     cluster.wait("nodes", |status| status.nodes.iter().all(|node| cluster.is_up(node)));
     fs::remove_file(cluster.file(2, "up")).unwrap();
@@ -432,7 +411,7 @@ fn a_signal_stops_the_nodes_only_in_the_foreground() {
     send(cluster.supervisor.as_ref().unwrap().id(), nix::sys::signal::SIGTERM);
     assert!(cluster.supervisor.take().unwrap().wait().unwrap().success());
     // The process list may be briefly out of date.
-    wait_for("the two nodes alone", || cluster.processes().len() == 2);
+    wait_until("the two nodes alone", || cluster.processes().len() == 2);
     cluster.start_with(&["--foreground"]);
     assert_eq!(pids(&cluster.status()), before);
     send(cluster.supervisor.as_ref().unwrap().id(), nix::sys::signal::SIGINT);

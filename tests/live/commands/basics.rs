@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use crate::support::kvctl_home::{Home, decode_output, wait_until};
+use crate::support::kvctl_home::{Home, decode_output};
+use crate::support::wait::wait_until;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -354,4 +355,22 @@ fn control_characters_in_a_history_do_not_reach_the_terminal() {
     check.env("CLICOLOR_FORCE", "1").env_remove("NO_COLOR");
     let shown = decode_output(check.output().unwrap()).out;
     assert!(shown.contains(r"k\u{1b}[35m") && !shown.contains('\x1b'), "{shown:?}");
+}
+
+#[test]
+fn a_variable_changes_the_defaults_of_a_new_cluster() {
+    let home = Home::new();
+    let up = |defaults| {
+        let mut command = home.command(&["cluster", "up", "-n", "1"]);
+        decode_output(command.env("KVRAFT_DEFAULTS", defaults).output().unwrap())
+    };
+    for wrong in ["nodes=3", "timings.x=1", "timings.slow", "timings.heartbeat_millis=9000"] {
+        let refused = up(wrong);
+        assert!(refused.code == 2 && refused.err.contains("KVRAFT_DEFAULTS"), "{}", refused.err);
+    }
+    assert_eq!(up("timings.heartbeat_millis=21  supervisor.crash_loop_deaths=9").code, 0);
+    let settings = std::fs::read_to_string(home.path().join("default/cluster.toml")).unwrap();
+    for line in ["heartbeat_millis = 21\n", "crash_loop_deaths = 9\n"] {
+        assert!(settings.contains(line), "{settings}");
+    }
 }

@@ -2,7 +2,8 @@
 
 use std::process::Command;
 
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 /// Runs a line in a shell. Returns the exit code, standard output and standard error.
 fn shell(home: &Home, line: &str) -> (i32, String, String) {
@@ -139,7 +140,7 @@ fn a_fault_on_the_leader_waits_for_an_election() {
 /// Slow motion stretches the election timeout to 3 to 6 s, beyond the shortest wait for a leader.
 #[test]
 fn a_role_waits_for_a_slow_election() {
-    let home = Home::new();
+    let home = Home::with_default_timings();
     home.ok(&["cluster", "up", "-n", "3", "--slow", "20x", "--timeout", "60s"]);
     for command in [["node", "resume", "followers"], ["chaos", "isolate", "leader"]] {
         home.ok(&["node", "stop", "all"]);

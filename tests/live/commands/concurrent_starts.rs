@@ -1,6 +1,7 @@
 //! Clusters that start at the same time get different ports.
 
 use crate::support::kvctl_home::{Home, decode_output, in_namespace};
+use crate::support::node_limit;
 
 /// Starts `$2` clusters at once, three times: twice new ones, and then the stopped ones again. With
 /// so few ports, the system would soon give one to two clusters.
@@ -33,12 +34,14 @@ fn start_at_once(count: u32, options: &str) {
 #[test]
 #[ignore = "needs namespaces"]
 fn of_kvraft() {
+    node_limit::reserve(18);
     start_at_once(6, "-n 3 --transport tcp");
 }
 
 #[test]
 #[ignore = "needs namespaces and etcd"]
 fn of_etcd() {
+    node_limit::reserve(6);
     let etcd = std::env::var("ETCD").unwrap_or("etcd".into());
     start_at_once(6, &format!("-n 1 --engine etcd --binary {etcd}"));
 }

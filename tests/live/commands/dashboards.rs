@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
 use crate::support::prometheus_api::Prometheus;
+use crate::support::wait::{wait_for, wait_until};
 use serde_json::Value;
 
 /// Returns the shipped dashboards by file name.
@@ -191,12 +191,7 @@ fn every_expression_of_every_panel_finds_its_data() {
         has_data(&prometheus, "kvraft_chaos_faults{kind=\"hidden\"} > 0")
     });
     // Targets are scraped at different times, so some report the fault later than others.
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while !empty.is_empty() {
-        assert!(Instant::now() < deadline, "{} find nothing: {empty:#?}", empty.len());
-        std::thread::sleep(Duration::from_millis(100));
-        empty.retain(|(_, expression)| !has_data(&prometheus, expression));
-    }
+    wait_for(|| remove_those_with_data(&prometheus, &mut empty));
 }
 
 #[test]
@@ -210,16 +205,22 @@ fn the_dashboards_of_an_etcd_have_no_empty_panel() {
     // These need a drill or a node that is down. The supervisor reports both for either engine.
     let exceptions = ["kind=\"hidden\"", "< sum(kvraft_supervisor_nodes"];
     empty.retain(|(_, expression)| !exceptions.iter().any(|it| expression.contains(it)));
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !empty.is_empty() {
-        assert!(Instant::now() < deadline, "{} find nothing: {empty:#?}", empty.len());
+    wait_for(|| {
         // Rates need a request and a new fault between two scrapes.
         home.run(&["chaos", "heal"]);
         home.run(&["chaos", "delay", "1ms", "--links", "1-2"]);
         home.run(&["put", "k", "v"]);
-        std::thread::sleep(Duration::from_millis(500));
-        empty.retain(|(_, expression)| !has_data(&prometheus, expression));
-    }
+        remove_those_with_data(&prometheus, &mut empty)
+    });
+}
+
+/// Fails if an expression is left.
+fn remove_those_with_data(
+    prometheus: &Prometheus,
+    empty: &mut Vec<(String, String)>,
+) -> Result<(), String> {
+    empty.retain(|(_, expression)| !has_data(prometheus, expression));
+    if empty.is_empty() { Ok(()) } else { Err(format!("these find nothing: {empty:#?}")) }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! `kvctl cluster fork`.
 
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 #[test]
 fn a_fork_under_load_has_every_acknowledged_write_and_then_goes_its_own_way() {

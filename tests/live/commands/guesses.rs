@@ -4,7 +4,8 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::support::kvctl_home::{Home, decode_output, wait_until};
+use crate::support::kvctl_home::{Home, decode_output};
+use crate::support::wait::wait_until;
 
 #[test]
 fn a_session_needs_only_short_forms_and_synonyms() {

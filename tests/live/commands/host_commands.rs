@@ -13,8 +13,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output, wait_until};
+use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
 use crate::support::standalone_node::{CLIENT_PORT, PEER_PORT, StandaloneNode, new_host};
+use crate::support::wait::wait_until;
 
 /// Passes its arguments through a shell, as ssh does.
 const SSH: &str = r#"while [ "${1#-}" != "$1" ]; do [ "$1" = -o ] && shift; shift; done

@@ -4,7 +4,8 @@ use std::fs;
 
 use kvraft_process::Identity;
 
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 /// Starts a grandchild that ignores SIGTERM, and writes both pids.
 const SCRIPT: &str =

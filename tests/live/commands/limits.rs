@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 const MIB: u64 = 1 << 20;
 

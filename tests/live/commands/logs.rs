@@ -3,12 +3,10 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
 use std::sync::mpsc;
-use std::time::Duration;
 
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::{TIMEOUT, wait_until};
 use serde_json::Value;
-
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns log lines as JSON.
 fn lines(home: &Home, arguments: &[&str]) -> Vec<Value> {
@@ -135,7 +133,7 @@ fn followed_logs_stay_ordered_across_restarts_and_new_members() {
 /// Uses slow motion, so that the isolated leader keeps its role for a while.
 #[test]
 fn truncation_of_conflicting_entries_is_logged() {
-    let home = Home::new();
+    let home = Home::with_default_timings();
     home.ok(&["cluster", "up", "-n", "3", "--slow", "10x"]);
     let old = home.leader();
     let status = home.json(&["cluster", "status"]);
@@ -155,7 +153,7 @@ fn truncation_of_conflicting_entries_is_logged() {
 
 #[test]
 fn slow_motion_delays_elections_and_messages() {
-    let home = Home::new();
+    let home = Home::with_default_timings();
     let stderr_text = home.fails(2, &["cluster", "up", "--slow", "1000x"]);
     assert!(stderr_text.contains("from 1 to 50"), "{stderr_text}");
     home.ok(&["cluster", "up", "-n", "3", "--slow", "5x"]);

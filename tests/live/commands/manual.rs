@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs;
 use std::os::unix::ffi::OsStringExt;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -20,7 +20,9 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use regex::Regex;
 
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::node_limit;
+use crate::support::wait::wait_until;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -77,20 +79,24 @@ struct Shell {
 
 impl Shell {
     fn new() -> Shell {
+        // The commands have their default timings, which assume an otherwise idle machine.
+        node_limit::reserve_all();
         let home = Home::new();
         let directory = home.path().join(".clone");
-        fs::create_dir_all(directory.join("target/quick")).unwrap();
-        for name in ["Makefile", "ops", "tests"] {
+        fs::create_dir_all(directory.join("target/debug")).unwrap();
+        for name in ["Cargo.toml", "Makefile", "ops", "src", "tests"] {
             symlink(Path::new(ROOT).join(name), directory.join(name)).unwrap();
         }
         // `make up` finds the programs of this test, and a cargo that has nothing left to do.
         let programs = Path::new(env!("CARGO_BIN_EXE_kvctl")).parent().unwrap();
         for name in ["kvctl", "kvnode", "kvsupd"] {
-            symlink(programs.join(name), directory.join("target/quick").join(name)).unwrap();
+            symlink(programs.join(name), directory.join("target/debug").join(name)).unwrap();
         }
         let tools = home.path().join(".tools");
         fs::create_dir(&tools).unwrap();
-        symlink("/bin/true", tools.join("cargo")).unwrap();
+        let version = env!("CARGO_PKG_RUST_VERSION");
+        fs::write(tools.join("cargo"), format!("#!/bin/sh\necho cargo {version}\n")).unwrap();
+        fs::set_permissions(tools.join("cargo"), fs::Permissions::from_mode(0o755)).unwrap();
 
         let mut path = tools.into_os_string();
         path.push(":");

@@ -33,6 +33,7 @@ mod sim;
 mod snapshot_damage;
 mod survivor;
 mod top;
+mod unfit_machines;
 mod verify;
 mod verify_can_fail;
 mod verify_final_checks;

@@ -15,6 +15,7 @@ use kvraft::types::NodeId;
 use serde_json::Value;
 
 use crate::support::kvctl_home::Home;
+use crate::support::library_cluster::start_cluster_with;
 
 fn recording_directory(cluster: &Cluster, node: NodeId) -> PathBuf {
     cluster.directory().node(node).record_directory()
@@ -50,14 +51,13 @@ fn files(cluster: &Cluster, node: NodeId) -> Vec<PathBuf> {
 
 #[test]
 fn the_recording_of_every_node_can_be_replayed() {
-    let cluster = Cluster::builder(3)
-        .configure(|config| {
+    let cluster = start_cluster_with(3, |builder| {
+        builder.configure(|config| {
             config.record = true;
             config.storage.snapshot_log_bytes = 64 << 10;
             config.storage.keep_entries = 1;
         })
-        .start()
-        .unwrap();
+    });
     cluster.put("a", "1").unwrap();
     // A kill loses the part of the recording that is not written yet.
     let leader = cluster.leader().unwrap();

@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use crate::support::kvctl_home::{Home, decode_output, wait_until};
+use crate::support::kvctl_home::{Home, decode_output};
+use crate::support::node_limit;
+use crate::support::wait::wait_until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -13,6 +15,8 @@ fn shipped(name: &str) -> PathBuf {
 
 /// Runs kvctl in an empty home. Returns the exit code, standard output and standard error.
 fn kvctl(arguments: &[&str]) -> (i32, String, String) {
+    // The cluster of a scenario has the default timings, and its expectations have time limits.
+    node_limit::reserve_a_core();
     let ended = Home::new().run(arguments);
     (ended.code, ended.out, ended.err)
 }

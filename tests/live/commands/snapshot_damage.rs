@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 /// Starts a cluster of two, in which a snapshot soon replaces the beginning of node 2's log. The
 /// first segment of node 1 was created before the settings changed.

@@ -7,7 +7,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output, wait_until};
+use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
+use crate::support::wait::wait_until;
 use crate::users::user_cluster::UserCluster;
 
 const VERIFY: &str = "verify --faults none --workloads register --rate 50 --duration 2m -o json";

@@ -4,14 +4,13 @@ use std::fs;
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tungstenite::{Message, WebSocket};
 
 use crate::support::test_directory::TestDirectory;
-
-const TIMEOUT: Duration = Duration::from_secs(30);
+use crate::support::wait::{TIMEOUT, wait_for};
 
 pub struct Browser {
     _process: Process,
@@ -87,18 +86,17 @@ impl Browser {
     /// Waits until an expression is true. It counts as false while an element that it names is
     /// missing.
     pub fn until(&mut self, expression: &str) {
-        let end = Instant::now() + TIMEOUT;
         let look = format!(
             "(() => {{ try {{ return Boolean({expression}); }} \
              catch (error) {{ if (error instanceof TypeError) return false; throw error; }} }})()"
         );
-        while self.evaluate(&look) != true {
-            if Instant::now() >= end {
-                let page = self.evaluate("document.body.innerText");
-                panic!("timed out: {expression}; the page says:\n{}", page.as_str().unwrap_or(""));
+        wait_for(|| {
+            if self.evaluate(&look) == true {
+                return Ok(());
             }
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            let page = self.evaluate("document.body?.innerText");
+            Err(format!("{expression}; the page says:\n{}", page.as_str().unwrap_or("")))
+        })
     }
 
     /// Returns the text of the element that a selector matches.
@@ -142,28 +140,16 @@ impl Browser {
     }
 }
 
-fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let end = Instant::now() + TIMEOUT;
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(Instant::now() < end, "{what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 /// Waits for the browser to listen, and returns its port.
 fn port(file: PathBuf) -> u16 {
-    wait_for("the browser does not start", || {
-        fs::read_to_string(&file).ok()?.lines().next()?.parse().ok()
-    })
+    let read = || fs::read_to_string(&file).ok()?.lines().next()?.parse().ok();
+    wait_for(|| read().ok_or("the browser does not start"))
 }
 
 /// Returns the description of the open page.
 fn page(port: u16) -> Value {
     use std::io::{Read, Write};
-    wait_for("the browser shows no page", || {
+    let ask = || {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
         let request = format!("GET /json/list HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n\r\n");
         stream.write_all(request.as_bytes()).ok()?;
@@ -179,5 +165,6 @@ fn page(port: u16) -> Value {
             }
         };
         pages.as_array()?.iter().find(|page| page["type"] == "page").cloned()
-    })
+    };
+    wait_for(|| ask().ok_or("the browser shows no page"))
 }

@@ -3,7 +3,8 @@
 use serde_json::json;
 
 use crate::console::browser::Browser;
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 const NEWEST: &str = "document.querySelector('#outcomes li')";
 

@@ -6,7 +6,8 @@ use std::process::{Child, Stdio};
 use serde_json::{Value, json};
 
 use crate::console::http::Console;
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 fn call(console: &Console, path: &str, body: &Value) -> Value {
     let (status, answer) = console.post(path, body);

@@ -2,13 +2,12 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::Value;
 
 use crate::support::kvctl_home::Home;
-
-const TIMEOUT: Duration = Duration::from_secs(20);
+use crate::support::wait::TIMEOUT;
 
 pub struct Console {
     pub address: String,

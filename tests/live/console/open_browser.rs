@@ -4,49 +4,47 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use tempfile::TempDir;
-
 use crate::console::http::Console;
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
 use crate::support::terminal::Terminal;
+use crate::support::test_directory::TestDirectory;
+use crate::support::wait::wait_until;
 
 /// Writes an `xdg-open` into `directory` that saves its arguments and then runs `then`. Returns the
 /// environment that selects it.
 fn opener(directory: &Path, then: &str) -> String {
     let (file, at) = (directory.join("xdg-open"), directory.display());
-    let script = format!("#!/bin/sh\necho \"$@\" >{at}/arguments\ncp \"$1\" {at}/page\n{then}\n");
+    let script = format!("#!/bin/sh\necho \"$@\" >{at}/arguments\n{then}\n");
     fs::write(&file, script).unwrap();
     fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
     format!("PATH={at}:$PATH DISPLAY=:7")
 }
 
 #[test]
-#[ignore = "needs tmux"]
+#[ignore = "needs tmux and curl"]
 fn the_page_is_opened_without_the_token_in_process_arguments() {
     let home = Home::with(1);
     let console = Console::of(&home);
-    let directory = TempDir::new().unwrap();
+    let directory = TestDirectory::new();
     // The command does not wait for a browser that keeps running.
-    let terminal =
-        Terminal::run(&home, "console", &opener(directory.path(), "touch $0.done\nsleep 5"));
+    let browser = r#"curl -si --noproxy '*' "$1" >"$0.response"; touch "$0.done"; sleep 600"#;
+    let terminal = Terminal::run(&home, "console", &opener(directory.path(), browser));
     let screen = terminal.until("the process does not exit", |it| it.contains("ended with 0"));
-    assert!(screen.contains(&console.address) && !screen.contains("could"), "{screen}");
+    assert!(screen.contains(&console.address) && !screen.contains("cannot"), "{screen}");
     let read = |name| fs::read_to_string(directory.path().join(name)).unwrap();
     wait_until("nothing is opened", || directory.path().join("xdg-open.done").exists());
-    let page = read("page");
-    let url = format!("url=http://{}/console#token={}", console.address, console.token);
-    assert!(page.contains(&url), "{page}");
-    let file = read("arguments");
-    assert!(!file.contains(&console.token), "{file}");
-    let mode = fs::metadata(file.trim()).unwrap().permissions().mode();
-    assert_eq!(mode & 0o777, 0o600, "{file}");
+    let response = read("xdg-open.response");
+    let location = format!("location: http://{}/console#token={}", console.address, console.token);
+    assert!(response.contains(&location), "{response}");
+    let arguments = read("arguments");
+    assert!(!arguments.contains(&console.token), "{arguments}");
 }
 
 #[test]
 #[ignore = "needs tmux"]
 fn a_failure_to_open_the_browser_is_reported_with_a_hint() {
     let home = Home::with(1);
-    let directory = TempDir::new().unwrap();
+    let directory = TestDirectory::new();
     let terminal = Terminal::run(&home, "console", &opener(directory.path(), "exit 4"));
     let screen = terminal.until("the process does not exit", |it| it.contains("ended with 0"));
     let words = "xdg-open: exit status: 4): open the address yourself";

@@ -7,7 +7,7 @@ use crate::support::kvctl_home::Home;
 
 /// Starts a cluster in slow motion, and opens its page once there is a leader.
 pub fn slow_page(nodes: u32) -> (Home, Browser) {
-    let home = Home::new();
+    let home = Home::with_default_timings();
     home.ok(&["cluster", "up", "-n", &nodes.to_string(), "--slow", "20x"]);
     let url = home.json(&["console"])["url"].as_str().unwrap().to_owned();
     let mut page = Browser::open(&url, (1400, 900));

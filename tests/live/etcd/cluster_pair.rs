@@ -3,14 +3,12 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::{LazyLock, Mutex, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use regex::Regex;
 
 use crate::etcd::reference::etcdctl;
-
-/// Maximum time to wait for an expected line.
-const TIMEOUT: Duration = Duration::from_secs(30);
+use crate::support::wait::{TIMEOUT, wait_for, wait_until};
 
 /// An etcd and a kvraft cluster, with common names for their ids.
 pub struct ClusterPair {
@@ -105,16 +103,12 @@ impl ClusterPair {
     pub fn until_done(&self, arguments: &[&str], name: &str, pattern: &str) {
         let pattern = Regex::new(pattern).unwrap();
         let ids = self.each(|side| {
-            let end = Instant::now() + TIMEOUT;
-            loop {
+            wait_for(|| {
                 let output = side.run(arguments, "");
                 let text = String::from_utf8_lossy(&output.stdout);
-                if let Some(found) = pattern.captures(&text) {
-                    return found[1].to_owned();
-                }
-                assert!(Instant::now() < end, "{arguments:?}: {output:?}");
-                std::thread::sleep(Duration::from_millis(100));
-            }
+                let found = pattern.captures(&text).map(|found| found[1].to_owned());
+                found.ok_or_else(|| format!("{arguments:?}: {output:?}"))
+            })
         });
         self.alias(name, ids);
     }
@@ -154,20 +148,15 @@ impl ClusterPair {
         seen: impl Fn(&NormalizedOutput) -> bool + Sync,
         arguments: &[&str],
     ) {
-        self.each(|side| {
-            let end = Instant::now() + TIMEOUT;
-            while !seen(&side.normalize(&side.run(arguments, ""))) {
-                assert!(Instant::now() < end, "{what}");
-            }
-        });
+        self.each(|side| wait_until(what, || seen(&side.normalize(&side.run(arguments, "")))));
     }
 
     /// Puts `key` on both sides, equally often, until the watch reports it on both. The watch has
     /// then started, and its lines so far have been read.
     pub fn until_seen(&self, watch: &RunningPair<'_>, key: &str) {
-        let end = Instant::now() + TIMEOUT;
-        for number in 1.. {
-            assert!(Instant::now() < end, "{} sees nothing", watch.what);
+        let mut number = 0;
+        wait_until(&format!("{} sees nothing", watch.what), || {
+            number += 1;
             let value = format!("seen {number}");
             self.same(&["put", key, &value]);
             let seen = watch.children.each_ref().map(|follower| {
@@ -175,10 +164,8 @@ impl ClusterPair {
                 let mut lines = std::iter::from_fn(|| follower.lines.recv_timeout(brief).ok());
                 lines.any(|line| line == value)
             });
-            if seen == [true, true] {
-                return;
-            }
-        }
+            seen == [true, true]
+        });
     }
 
     /// Starts a long-running command against both.

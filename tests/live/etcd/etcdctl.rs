@@ -1,7 +1,7 @@
 //! Debian's etcdctl, command by command, against five kvraft nodes and a real etcd.
 
 use crate::etcd::cluster_pair::{ClusterPair, NormalizedOutput};
-use crate::etcd::reference::{LONG_ELECTION_TIMEOUTS, ReferenceEtcd, in_memory};
+use crate::etcd::reference::{ReferenceEtcd, in_memory};
 use crate::support::etcd_client::addresses;
 use crate::support::kvctl_home::Home;
 
@@ -9,7 +9,7 @@ use crate::support::kvctl_home::Home;
 pub fn both(members: usize) -> (ReferenceEtcd, Home, ClusterPair) {
     let etcd = ReferenceEtcd::start(members, &[]);
     let home = Home::within(in_memory("kvraft-"));
-    home.up_with(5, &LONG_ELECTION_TIMEOUTS);
+    home.ok(&["cluster", "up", "-n", "5"]);
     let both = ClusterPair::new(&etcd.addresses, &addresses(&home));
     (etcd, home, both)
 }

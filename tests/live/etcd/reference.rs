@@ -2,19 +2,14 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
+use kvraft_process::port_reservation::choose_port;
 use tempfile::TempDir;
 
 use crate::support::test_directory::TestDirectory;
-
-/// Settings for a kvraft cluster compared with etcd. Its leader must keep its role while other
-/// tests keep the machine busy, because these tests compare only answers.
-pub const LONG_ELECTION_TIMEOUTS: [&str; 2] =
-    ["election_timeout_min_millis = 1500", "election_timeout_max_millis = 3000"];
+use crate::support::wait::wait_until;
 
 /// etcd cluster, with its data in memory if possible: these tests are about its answers, and its
 /// disk may be slow.
@@ -42,7 +37,7 @@ impl Drop for ReferenceEtcd {
 impl ReferenceEtcd {
     pub fn start(members: usize, more: &[&str]) -> ReferenceEtcd {
         let directory = TestDirectory::from(in_memory("etcd-"));
-        let ports = free_ports(2 * members);
+        let ports: Vec<_> = (0..2 * members).map(|_| choose_port().unwrap().port()).collect();
         let (peers, clients) = ports.split_at(members);
         let url = |port: u16| format!("http://127.0.0.1:{port}");
         let everyone: Vec<String> =
@@ -71,12 +66,8 @@ impl ReferenceEtcd {
 
     /// Waits until each member has answered a linearizable read.
     fn wait(&self) {
-        let end = Instant::now() + Duration::from_secs(60);
         for address in &self.addresses {
-            while !answers(address) {
-                assert!(Instant::now() < end, "etcd at {address} does not answer");
-                std::thread::sleep(Duration::from_millis(20));
-            }
+            wait_until(&format!("etcd at {address} does not answer"), || answers(address));
         }
     }
 }
@@ -105,12 +96,6 @@ pub fn in_memory(prefix: &str) -> TempDir {
     let builder = &mut tempfile::Builder::new();
     let builder = builder.prefix(prefix);
     builder.tempdir_in(shared_memory).or_else(|_| builder.tempdir()).unwrap()
-}
-
-/// Asks the system for free ports.
-fn free_ports(count: usize) -> Vec<u16> {
-    let listeners: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-    listeners.iter().map(|listener| listener.local_addr().unwrap().port()).collect()
 }
 
 /// Starts a member.

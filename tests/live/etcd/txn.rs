@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use kvraft::types::Random;
 
-use crate::etcd::reference::{LONG_ELECTION_TIMEOUTS, ReferenceEtcd, etcdctl, in_memory};
+use crate::etcd::reference::{ReferenceEtcd, etcdctl, in_memory};
 use crate::support::kvctl_home::Home;
 
 /// Real etcd with its own client, and a kvraft node with kvctl.
@@ -18,7 +18,7 @@ impl Pair {
     fn start() -> Pair {
         let etcd = ReferenceEtcd::start(1, &[]);
         let home = Home::within(in_memory("kvraft-"));
-        home.up_with(1, &LONG_ELECTION_TIMEOUTS);
+        home.ok(&["cluster", "up", "-n", "1"]);
         Pair { etcd, home }
     }
 

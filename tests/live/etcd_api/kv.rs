@@ -3,7 +3,7 @@
 use crate::support::etcd_client::{
     Client, assert_error, cluster, connect, get, prefix, put, runtime, text,
 };
-use crate::support::kvctl_home::wait_until;
+use crate::support::wait::wait_until;
 use bytes::Bytes;
 use http::uri::PathAndQuery;
 use kvraft::grpc::pb::etcdserverpb as pb;

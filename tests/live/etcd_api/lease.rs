@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use crate::support::etcd_client::{
-    Client, TIMEOUT, assert_error, cluster, connect, get, prefix, put, runtime, text, until,
+    Client, assert_error, cluster, connect, get, prefix, put, runtime, text,
 };
+use crate::support::wait::{TIMEOUT, eventually};
 use bytes::Bytes;
 use futures::StreamExt;
 use kvraft::grpc::pb::etcdserverpb as pb;
@@ -168,7 +169,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Renews a lease at any node that answers. Returns the time of the request, and the client.
 async fn keep_alive_anywhere(addresses: &[String], lease: i64) -> (Instant, Client) {
-    until("a client keeps the lease alive", async || {
+    eventually("a client keeps the lease alive", async || {
         for address in addresses {
             let Ok(client) = Client::try_connect(address).await else { continue };
             let asked = Instant::now();
@@ -198,7 +199,7 @@ fn a_renewed_lease_survives_failover_and_later_expires_with_its_keys() {
         keep_alive_anywhere(&addresses, kept).await;
         home.ok(&["node", "kill", "leader"]);
         // A new leader renews every lease, so this takes longer than the time to live.
-        let (last, client) = until("the one that is left alone ends", async || {
+        let (last, client) = eventually("the one that is left alone ends", async || {
             let (asked, client) = keep_alive_anywhere(&addresses, kept).await;
             let found = client.range(get("alone")).await.ok()?;
             (found.count == 0).then_some((asked, client))
@@ -206,7 +207,7 @@ fn a_renewed_lease_survives_failover_and_later_expires_with_its_keys() {
         .await;
         let (keys, before) = client.keys("k/").await;
         assert_eq!(keys, ["k/a", "k/b"]);
-        let after = until("it ends", async || {
+        let after = eventually("it ends", async || {
             let (keys, revision) = client.keys("k/").await;
             keys.is_empty().then_some(revision)
         })
@@ -237,16 +238,18 @@ fn a_lock_is_handed_over_and_a_cancelled_waiter_leaves_no_key() {
 
         let (second, third) = (clients[1].clone(), clients[2].clone());
         let second = tokio::spawn(async move { second.lock("m", 0xc).await });
-        until("the second waits", async || {
+        eventually("the second waits", async || {
             (clients[0].keys("m/").await.0.len() == 2).then_some(())
         })
         .await;
         let third = tokio::spawn(async move { third.lock("m", 0xd).await });
-        until("the third waits", async || (clients[0].keys("m/").await.0.len() == 3).then_some(()))
-            .await;
+        eventually("the third waits", async || {
+            (clients[0].keys("m/").await.0.len() == 3).then_some(())
+        })
+        .await;
         // The second client cancels its call.
         second.abort();
-        until("its key is gone", async || {
+        eventually("its key is gone", async || {
             (clients[0].keys("m/").await.0 == ["m/1a2b", "m/d"]).then_some(())
         })
         .await;
@@ -285,20 +288,23 @@ fn a_retry_with_the_same_lease_keeps_its_queue_position() {
         };
         let held = clients[0].lock("m", 1).await.unwrap();
         let first = waiting(&clients[1], 2);
-        until("it waits", async || (clients[0].keys("m/").await.0.len() == 2).then_some(())).await;
+        eventually("it waits", async || (clients[0].keys("m/").await.0.len() == 2).then_some(()))
+            .await;
         let (_, before) = clients[0].keys("m/").await;
         let again = waiting(&clients[2], 2);
-        until("the key is put again", async || {
+        eventually("the key is put again", async || {
             (clients[0].keys("m/").await.1 > before).then_some(())
         })
         .await;
         first.abort();
         // Wait until the call of another client, cancelled later, has been cleaned up.
         let other = waiting(&clients[1], 3);
-        until("another waits", async || (clients[0].keys("m/").await.0.len() == 3).then_some(()))
-            .await;
+        eventually("another waits", async || {
+            (clients[0].keys("m/").await.0.len() == 3).then_some(())
+        })
+        .await;
         other.abort();
-        until("it is gone", async || {
+        eventually("it is gone", async || {
             (clients[0].keys("m/").await.0 == ["m/1", "m/2"]).then_some(())
         })
         .await;
@@ -310,14 +316,19 @@ fn a_retry_with_the_same_lease_keeps_its_queue_position() {
         // The key is deleted once both calls are cancelled.
         let before = clients[0].keys("m/").await.1;
         let first = waiting(&clients[1], 1);
-        until("it waits", async || (clients[0].keys("m/").await.0.len() == 2).then_some(())).await;
-        let again = waiting(&clients[2], 1);
-        until("both wait", async || (clients[0].keys("m/").await.1 > before + 1).then_some(()))
+        eventually("it waits", async || (clients[0].keys("m/").await.0.len() == 2).then_some(()))
             .await;
+        let again = waiting(&clients[2], 1);
+        eventually("both wait", async || {
+            (clients[0].keys("m/").await.1 > before + 1).then_some(())
+        })
+        .await;
         first.abort();
         again.abort();
-        until("they are gone", async || (clients[0].keys("m/").await.0 == ["m/2"]).then_some(()))
-            .await;
+        eventually("they are gone", async || {
+            (clients[0].keys("m/").await.0 == ["m/2"]).then_some(())
+        })
+        .await;
     });
 }
 
@@ -330,7 +341,8 @@ fn a_node_stops_while_a_client_waits_for_a_lock() {
         clients[0].lock("m", 0).await.unwrap();
         let waiter = Client::connect(&addresses[0]).await;
         let waiter = tokio::spawn(async move { waiter.lock("m", 0).await });
-        until("it waits", async || (clients[0].keys("m/").await.0.len() == 2).then_some(())).await;
+        eventually("it waits", async || (clients[0].keys("m/").await.0.len() == 2).then_some(()))
+            .await;
         home.ok(&["node", "stop", "1"]);
         let response = tokio::time::timeout(TIMEOUT, waiter).await.unwrap().unwrap();
         assert!(response.is_err(), "{response:?}");
@@ -350,9 +362,12 @@ fn a_lock_waiter_whose_lease_expires_gets_an_error() {
         let held = clients[0].lock("m", 2).await.unwrap();
         let waiter = clients[1].clone();
         let waiter = tokio::spawn(async move { waiter.lock("m", 1).await });
-        until("it waits", async || (clients[0].keys("m/").await.0.len() == 2).then_some(())).await;
-        until("its lease ends", async || (clients[0].keys("m/").await.0.len() == 1).then_some(()))
+        eventually("it waits", async || (clients[0].keys("m/").await.0.len() == 2).then_some(()))
             .await;
+        eventually("its lease ends", async || {
+            (clients[0].keys("m/").await.0.len() == 1).then_some(())
+        })
+        .await;
         clients[0].unlock(held.key).await.unwrap();
         let response = tokio::time::timeout(TIMEOUT, waiter).await.unwrap().unwrap();
         assert_error(response, Code::Unknown, "mutex: session is expired");
@@ -386,7 +401,8 @@ fn elections_are_won_in_turn_and_observed() {
 
         let second = clients[1].clone();
         let second = tokio::spawn(async move { second.campaign(2, "two").await });
-        until("it stands", async || (clients[0].keys("e/").await.0.len() == 2).then_some(())).await;
+        eventually("it stands", async || (clients[0].keys("e/").await.0.len() == 2).then_some(()))
+            .await;
         let put = clients[0].keys("e/").await.1;
         let leads = clients[1].leader().await.unwrap().kv.unwrap();
         assert_eq!(text(&leads.value), "one");
@@ -417,9 +433,10 @@ fn elections_are_won_in_turn_and_observed() {
         clients[0].grant(3, 60).await.unwrap();
         let third = clients[1].clone();
         let third = tokio::spawn(async move { third.campaign(3, "three").await });
-        until("it stands", async || (clients[0].keys("e/").await.0.len() == 2).then_some(())).await;
+        eventually("it stands", async || (clients[0].keys("e/").await.0.len() == 2).then_some(()))
+            .await;
         third.abort();
-        until("it stands no more", async || {
+        eventually("it stands no more", async || {
             (clients[0].keys("e/").await.0 == ["e/2"]).then_some(())
         })
         .await;

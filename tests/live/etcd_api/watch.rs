@@ -2,7 +2,8 @@
 
 use crate::support::etcd_client::watch_stream::{key, prefix};
 use crate::support::etcd_client::{Client, addresses, cluster, runtime};
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 use kvraft::grpc::pb::etcdserverpb as pb;
 use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
 use tonic::Code;

@@ -10,7 +10,8 @@ mod websocket;
 
 use std::net::TcpStream;
 
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 use client::{HttpClient, HttpResponse, base64};
 use serde_json::{Value, json};
 

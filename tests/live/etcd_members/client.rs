@@ -8,7 +8,8 @@ use kvraft::grpc::pb::etcdserverpb::alarm_request::AlarmAction;
 use tonic::{Status, Streaming};
 
 use crate::support::etcd_client::{self, addresses, get, put, runtime};
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 /// Connection to one node, with the runtime that drives it.
 pub struct Client {

@@ -11,7 +11,8 @@ use tonic::Code;
 
 use crate::etcd_members::client::{Client, clients, cluster, leader_index};
 use crate::support::etcd_client::assert_error;
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 #[test]
 fn writes_over_the_quota_are_refused_until_the_alarm_is_disarmed() {

@@ -8,7 +8,8 @@ use tonic::Code;
 
 use crate::etcd_members::client::{Client, cluster, leader_index};
 use crate::support::etcd_client::{addresses, assert_error};
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 #[test]
 fn every_member_knows_where_the_others_serve() {

@@ -4,7 +4,7 @@ use crate::etcd_members::client::cluster;
 use crate::etcd_members::etcdctl::etcdctl_at;
 use crate::etcd_members::members::{Process, free_port, kvnode, node_toml};
 use crate::support::etcd_client::addresses;
-use crate::support::kvctl_home::wait_until;
+use crate::support::wait::wait_until;
 
 #[test]
 #[ignore = "needs etcdctl"]

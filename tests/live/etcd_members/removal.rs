@@ -1,7 +1,8 @@
 //! Removals that end the link over which their answer travels.
 
 use crate::etcd_members::client::{clients, leader_index};
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 /// Removes one member through another. Both are given by their distance from the leader.
 fn check_removal(nodes: usize, removed: usize, through: usize) {

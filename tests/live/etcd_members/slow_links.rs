@@ -5,7 +5,8 @@ use std::net::TcpStream;
 
 use crate::etcd_members::client::{Client, clients, leader_index};
 use crate::support::etcd_client::addresses;
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 /// It takes 8 s in each direction, which is longer than etcd's limit for a request.
 const LARGE_BYTES: usize = 1_000_000;

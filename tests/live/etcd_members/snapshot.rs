@@ -8,7 +8,8 @@ use serde_json::Value;
 use crate::etcd_members::client::{Client, cluster};
 use crate::etcd_members::etcdctl::{etcdctl_at, program_from_env};
 use crate::etcd_members::members::{Process, free_port};
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 /// Starts an etcd of one member with the data of a snapshot.
 fn restored(home: &Home, snapshot: &str) -> (Process, String) {

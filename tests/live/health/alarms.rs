@@ -7,8 +7,9 @@ use super::{assert_health, endpoints_option, etcd_cluster, has_problem, ok, stat
 use crate::console::http::Console;
 use crate::etcd_gateway::client::HttpClient;
 use crate::kvctl_etcd::{block_on, diverge};
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
 use crate::support::terminal::Terminal;
+use crate::support::wait::wait_until;
 
 fn page(address: &Value, path: &str) -> (u16, String) {
     let response = HttpClient::at(address.as_str().unwrap()).get(path);

@@ -88,9 +88,12 @@ const TIED_TO_THE_LEADER: &[&str] = &[
     "disk full leader",
 ];
 
+/// A sample takes every fifth fault of each list.
+const SAMPLE_STEP: usize = 5;
+
 /// Injects each fault, and compares the status with real requests. `views` are kvctl's options.
 fn walk(home: &Home, views: &[&str], faults: &[(&str, &str)]) {
-    for (fault, health) in faults {
+    for (fault, health) in faults.iter().step_by(kvraft_sweep::size(SAMPLE_STEP, 1)) {
         let inject = || {
             let mut injected = home.json(&words(&format!("chaos {fault}")));
             injected["fault"]["at_begin"]["leader"].take()

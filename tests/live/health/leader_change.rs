@@ -2,7 +2,8 @@
 
 use super::{ok, status, words};
 use crate::etcd_gateway::client::HttpClient;
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 #[test]
 fn the_lag_and_the_fault_of_a_former_leader() {

@@ -4,14 +4,10 @@ mod alarms;
 mod faults;
 mod leader_change;
 
-use std::time::{Duration, Instant};
-
 use serde_json::Value;
 
 use crate::support::kvctl_home::Home;
-
-/// Time for a fault to take effect and be noticed, on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::wait::wait_for;
 
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
@@ -60,18 +56,14 @@ fn assert_health_while(
     cause: &str,
     mut keep_cause: impl FnMut(),
 ) -> Value {
-    let end = Instant::now() + TIMEOUT;
-    loop {
+    wait_for(|| {
         let (serves, status) = (serves(home), status(home, options));
         if status["health"] == health && serves == (health != "not-ready") {
             assert!(serves || status["ready"] == false, "{cause}: {status:#}");
-            return status;
+            return Ok(status);
         }
-        let (said, problems) = (&status["health"], &status["problems"]);
-        assert!(
-            Instant::now() < end,
-            "{cause}: expected {health}, but the status is {said} and serves={serves}: {problems:#}"
-        );
         keep_cause();
-    }
+        let (said, problems) = (&status["health"], &status["problems"]);
+        Err(format!("{cause}: expected {health}, but got {said} and serves={serves}: {problems:#}"))
+    })
 }

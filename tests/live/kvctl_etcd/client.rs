@@ -31,8 +31,7 @@ async fn value(client: &Client, key: &str) -> Result<String, Error> {
 
 /// Returns an address on which no server listens.
 fn unused_address() -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.local_addr().unwrap().to_string()
+    kvraft_process::port_reservation::choose_port().unwrap().to_string()
 }
 
 #[test]

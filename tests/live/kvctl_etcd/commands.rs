@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use crate::kvctl_etcd::process::BackgroundCommand;
 use crate::kvctl_etcd::proxy::Proxy;
 use crate::kvctl_etcd::server::{TestServer, at_each};
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 at_each! {
     a_watch_prints_one_line_per_event_until_ctrl_c,

@@ -13,7 +13,8 @@ use serde_json::Value;
 use super::real_etcd::words;
 use super::{block_on, diverge};
 use crate::etcd::reference::in_memory;
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 /// Returns the etcd that a variable of `make test-system` names.
 fn program(variable: &str) -> String {

@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use super::real_etcd::words;
 use crate::etcd_gateway::client::HttpClient;
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 pub fn engine() -> String {
     let etcd = std::env::var("ETCD").unwrap_or("etcd".into());

@@ -3,7 +3,8 @@
 use super::engine::engine;
 use super::real_etcd::words;
 use crate::etcd_gateway::client::HttpClient;
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 fn offered(home: &Home, options: &str) -> Vec<String> {
     home.ok(&words(format!("env -o name {options}").trim_end()))

@@ -9,7 +9,8 @@ use super::client::put;
 use super::real_etcd::words;
 use super::server::TestServer;
 use crate::etcd::reference::ReferenceEtcd;
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 const VERIFY: &str = "verify --duration 2s --workloads kubernetes --faults compact";
 

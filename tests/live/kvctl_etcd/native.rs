@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 /// Starts a cluster, and waits until its version supports transactions.
 fn cluster() -> Home {

@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use super::server::TestServer;
 use crate::etcd::reference::ReferenceEtcd;
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 pub fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()

@@ -8,7 +8,8 @@ use super::engine::engine;
 use super::process::BackgroundCommand;
 use super::real_etcd::words;
 use super::server::TestServer;
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 const OLD: &[u8] = include_bytes!("../../data/etcd-3.4.23.db");
 const NEW: &[u8] = include_bytes!("../../data/etcd-3.5.30.db");

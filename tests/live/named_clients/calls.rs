@@ -4,11 +4,13 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::testing::{ClientFaultKind, ClientFaultSpec, Cluster, TransientError};
+use kvraft::testing::{ClientFaultKind, ClientFaultSpec, TransientError};
 use tonic::{Code, Request};
 
 use super::Fixture;
-use crate::support::etcd_client::{Client, assert_error, get, put, runtime, until};
+use crate::support::etcd_client::{Client, assert_error, get, put, runtime};
+use crate::support::library_cluster::start_cluster;
+use crate::support::wait::eventually;
 
 /// This client ends each request with an empty frame. A node tolerates only 100 of those that do
 /// not end their stream.
@@ -52,7 +54,7 @@ fn a_held_write_commits_after_its_client_has_given_up() {
         it.unanswered(&mut call).await;
         assert_eq!(app.range(get("k")).await.unwrap().count, 0);
         drop(call);
-        until("no commit", async || app.range(get("k")).await.unwrap().kvs.pop()).await;
+        eventually("no commit", async || app.range(get("k")).await.unwrap().kvs.pop()).await;
 
         it.ok("chaos client hold-write app --late 1h");
         let mut call = Box::pin(app.put(put("k", "old")));
@@ -66,7 +68,7 @@ fn a_held_write_commits_after_its_client_has_given_up() {
 
 #[test]
 fn concurrent_calls_do_not_exceed_the_count() {
-    let cluster = Cluster::start(1).unwrap();
+    let cluster = start_cluster(1);
     let url = cluster.named_client("app").unwrap().etcd_endpoints.remove(0);
     let kind = ClientFaultKind::Error { error: TransientError::NoLeader };
     let mut spec = ClientFaultSpec::new("app", kind);

@@ -7,7 +7,8 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 
 use super::words;
-use crate::support::kvctl_home::{Home, decode_output, wait_until};
+use crate::support::kvctl_home::{Home, decode_output};
+use crate::support::wait::wait_until;
 use kvraft_process::Identity;
 
 const HEAD: &str = "name = 't'\nteaches = 't'\nnodes = 1\nlasts = '1m'\nclients = ['app']\n";

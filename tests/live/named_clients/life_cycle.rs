@@ -8,7 +8,8 @@ use nix::unistd::Pid;
 
 use super::{Fixture, words};
 use crate::support::etcd_client::{Client, put};
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 use kvraft_process::Identity;
 
 fn relays(home: &Home) -> Vec<Identity> {

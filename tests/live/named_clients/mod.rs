@@ -13,7 +13,8 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::support::etcd_client::{self, Client};
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output, wait_until};
+use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
+use crate::support::wait::wait_until;
 
 /// Time after which a call that must not be answered is given up.
 const SILENCE: Duration = Duration::from_millis(200);
@@ -71,7 +72,7 @@ impl Fixture {
     /// Drives a call until the last fault has fired, and fails if it is answered meanwhile.
     async fn unanswered<T: std::fmt::Debug>(&self, call: impl Future<Output = T>) {
         let mut call = std::pin::pin!(call);
-        etcd_client::until("the fault does not fire", async || {
+        crate::support::wait::eventually("the fault does not fire", async || {
             let has_fired = self.last_fault()["fired"] != 0;
             tokio::time::timeout(SILENCE, &mut call).await.unwrap_err();
             has_fired.then_some(())

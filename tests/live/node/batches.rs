@@ -11,7 +11,8 @@ use kvraft::rpc::client_messages::{MAX_REQUEST_BYTES, read_response, write_reque
 use kvraft::schema::client_capnp::{batch, client, progress};
 use nix::sys::signal::Signal;
 
-use crate::node::cluster::{Cluster, TIMEOUT, eventually, local, put};
+use crate::node::cluster::{Cluster, local, put};
+use crate::support::wait::{TIMEOUT, eventually};
 
 type Results = BTreeMap<u32, Response>;
 

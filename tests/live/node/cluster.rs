@@ -1,9 +1,8 @@
 //! Real node processes for tests, and a minimal client.
 
-use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kvraft::config::{Address, Member, Members, NodeConfig};
@@ -14,13 +13,13 @@ use kvraft::rpc::client_messages::{Hello, read_response, write_request};
 use kvraft::rpc::{Connection, Limits, connect};
 use kvraft::schema::{client_capnp, control_capnp};
 use kvraft::types::{ClusterId, NodeId};
+use kvraft_process::port_reservation::choose_port;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::support::test_directory::TestDirectory;
-
-/// Timeout that is long enough on any machine. Only a failing test reaches it.
-pub const TIMEOUT: Duration = Duration::from_secs(30);
+use crate::support::timings;
+use crate::support::wait::{TIMEOUT, eventually, wait_for};
 
 pub const KVNODE: &str = env!("CARGO_BIN_EXE_kvnode");
 
@@ -71,11 +70,12 @@ impl Cluster {
             let text = format!(
                 "cluster_name = \"test\"\ncluster = 77\nnode = {id}\ndirectory = {directory:?}\n\
                  peer = \"{}\"\nclient = \"{}\"\ncontrol = \"{}\"\nhttp = \"{}\"\n\
-                 segment_bytes = 4194304\n",
+                 segment_bytes = 4194304\n{}",
                 unix(root.path(), id, "peer"),
                 unix(root.path(), id, "client"),
                 unix(root.path(), id, "control"),
-                free_port(),
+                choose_port().unwrap(),
+                timings::as_toml(),
             );
             std::fs::write(directory.join("node.toml"), text).unwrap();
         }
@@ -128,14 +128,7 @@ impl Cluster {
     /// Waits for the process to exit. Returns its exit code, if it has one.
     pub fn wait_for_exit(&mut self, id: u64) -> Option<i32> {
         let mut child = self.nodes[id as usize - 1].take().unwrap();
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            if let Some(status) = child.try_wait().unwrap() {
-                return status.code();
-            }
-            assert!(Instant::now() < deadline, "node {id} does not end: {}", self.log(id));
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        wait_for(|| child.try_wait().unwrap().ok_or(format!("node {id} does not end"))).code()
     }
 
     pub fn log(&self, id: u64) -> String {
@@ -201,32 +194,11 @@ impl Drop for Cluster {
             let _ = child.kill();
             let _ = child.wait();
         }
-        if std::thread::panicking() {
-            for id in 1..=self.nodes.len() as u64 {
-                eprintln!("--- node {id}\n{}", self.log(id));
-            }
-        }
     }
 }
 
 fn unix(root: &Path, id: u64, what: &str) -> Address {
     Address::Unix(root.join(id.to_string()).join(format!("{what}.sock")))
-}
-
-fn free_port() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
-}
-
-/// Retries until the closure returns a value.
-pub async fn eventually<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        if let Some(done) = attempt().await {
-            return done;
-        }
-        assert!(Instant::now() < deadline, "they do not {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
 }
 
 /// A client of one node.

@@ -4,7 +4,8 @@ use kvraft::client::{Client, Options};
 use kvraft::types::NodeId;
 use nix::sys::signal::Signal;
 
-use crate::node::cluster::{Cluster, TIMEOUT, eventually, local};
+use crate::node::cluster::{Cluster, local};
+use crate::support::wait::{TIMEOUT, eventually};
 
 #[test]
 fn followers_replace_a_killed_leader_at_once_and_tell_an_idle_client() {

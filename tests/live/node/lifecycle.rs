@@ -8,7 +8,8 @@ use kvraft::replica::Response;
 use nix::sys::signal::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::node::cluster::{CLUSTER, Cluster, eventually, local, put};
+use crate::node::cluster::{CLUSTER, Cluster, local, put};
+use crate::support::wait::eventually;
 
 const ALL: [u64; 3] = [1, 2, 3];
 

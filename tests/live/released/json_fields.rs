@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::released::{RELEASES, fixture, fixture_path};
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 /// Commands in an order in which all succeed, on a new cluster of three nodes.
 const COMMANDS: &[&str] = &[

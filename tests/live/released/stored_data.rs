@@ -5,7 +5,8 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use crate::released::{RELEASES, fixture, fixture_path};
-use crate::support::kvctl_home::{Home, decode_output, in_namespace, wait_until};
+use crate::support::kvctl_home::{Home, decode_output, in_namespace};
+use crate::support::wait::wait_until;
 
 /// Removes the responding node from a fixture's response.
 fn answer(mut json: Value) -> Value {

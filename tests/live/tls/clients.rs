@@ -3,9 +3,11 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use kvraft::testing::{Cluster, Transport};
+use kvraft::testing::Transport;
+use kvraft_process::port_reservation::choose_port;
 
 use crate::support::kvctl_home::Home;
+use crate::support::library_cluster::start_cluster_with;
 use crate::tls::tls_cluster::{PUT, TlsCluster, as_holder};
 
 #[test]
@@ -105,8 +107,7 @@ fn etcdctl_succeeds_and_fails_as_it_does_against_etcd() {
     it.ok("certs issue revoked");
     it.ok("certs revoke revoked");
     it.openssl("crl -in root/ca.crl -outform der -out etcd.crl");
-    let listeners = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
-    let [etcd, peer] = listeners.map(|it| it.local_addr().unwrap().to_string());
+    let [etcd, peer] = [(); 2].map(|()| choose_port().unwrap().to_string());
     let options = format!(
         "--data-dir ../../etcd --listen-peer-urls http://{peer} --listen-client-urls \
          https://{etcd} --advertise-client-urls https://{etcd} --cert-file node-1/tls.crt \
@@ -120,9 +121,7 @@ fn etcdctl_succeeds_and_fails_as_it_does_against_etcd() {
             .code
     };
     let root = as_holder("root");
-    crate::support::kvctl_home::wait_until("etcd does not start", || {
-        put(&etcd, "https", &root, 5) == 0
-    });
+    crate::support::wait::wait_until("etcd does not start", || put(&etcd, "https", &root, 5) == 0);
     let kvraft = it.address(1, "grpc");
     for (scheme, files, succeeds) in [
         ("https", root.clone(), true),
@@ -172,7 +171,7 @@ fn a_trial_with_faults_is_valid_and_keys_stay_private() {
 
 #[test]
 fn large_values_pass_through_the_library_in_both_directions() {
-    let cluster = Cluster::builder(3).transport(Transport::Tcp).tls().start().unwrap();
+    let cluster = start_cluster_with(3, |builder| builder.transport(Transport::Tcp).tls());
     assert!(cluster.etcd_endpoints().unwrap()[0].starts_with("https://"));
     let client = cluster.client().unwrap();
     let value: Vec<u8> = (0..1 << 20).map(|i: u32| (i % 251) as u8).collect();

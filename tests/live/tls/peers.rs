@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::support::kvctl_home::wait_until;
+use crate::support::wait::wait_until;
 use crate::tls::tls_cluster::TlsCluster;
 
 /// Restarts node 3 with another identity, and checks that it receives nothing.

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::kvctl_home::wait_until;
+use crate::support::wait::wait_until;
 use crate::tls::tls_cluster::{TlsCluster, as_holder, serial_of};
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::kvctl_home::wait_until;
+use crate::support::wait::wait_until;
 use crate::tls::tls_cluster::{PUT, TlsCluster};
 
 fn serves_plain_text(it: &TlsCluster) -> bool {

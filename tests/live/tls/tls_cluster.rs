@@ -6,7 +6,8 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output, wait_until};
+use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
+use crate::support::wait::wait_until;
 
 pub const PUT: &str = r#"{"key":"aw==","value":"dg=="}"#;
 

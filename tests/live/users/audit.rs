@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::kvctl_home::wait_until;
+use crate::support::wait::wait_until;
 use crate::users::user_cluster::{DENIED, NO_USER, UserCluster, files_with};
 
 fn records(it: &UserCluster, options: &str) -> Vec<Value> {

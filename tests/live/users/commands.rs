@@ -170,9 +170,7 @@ fn verify_checks_changing_rights_and_restores_the_cluster() {
 
     // A killed run leaves authentication enabled, and the next one cleans up.
     let running = it.spawn(it.kvctl("verify --users --faults none --workloads register"));
-    crate::support::kvctl_home::wait_until("no users", || {
-        running.output().contains("verify-login.json")
-    });
+    crate::support::wait::wait_until("no users", || running.output().contains("verify-login.json"));
     drop(running);
     it.fails("get k", NO_USER);
     it.run("verify --users --duration 1s --faults none --workloads register");

@@ -5,7 +5,7 @@ use kvraft::grpc::pb::etcdserverpb::{self as pb, request_op::Request};
 use tonic::Code;
 
 use crate::support::etcd_client::{assert_error, get, put, watch_stream};
-use crate::support::kvctl_home::wait_until;
+use crate::support::wait::wait_until;
 use crate::tls::tls_cluster::{PUT, TlsCluster, as_holder};
 use crate::users::user_cluster::{
     DENIED, INVALID_TOKEN, NO_USER, UserCluster, files_with, password,

@@ -4,7 +4,8 @@ use kvraft::grpc::pb::etcdserverpb::WatchCancelRequest;
 use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
 use tonic::Code;
 
-use crate::support::etcd_client::{get, put, until, watch_stream};
+use crate::support::etcd_client::{get, put, watch_stream};
+use crate::support::wait::eventually;
 use crate::users::user_cluster::UserCluster;
 
 #[test]
@@ -26,9 +27,10 @@ fn a_user_at_its_limits_is_refused_and_others_are_not() {
         let why = "etcdserver: too many requests";
         assert_eq!((refused.code(), refused.message()), (Code::ResourceExhausted, why));
 
-        let refused = until("no refusal", async || carol.range(get("app/k")).await.err()).await;
+        let refused =
+            eventually("no refusal", async || carol.range(get("app/k")).await.err()).await;
         assert_eq!(refused.message(), why);
-        until("no recovery", async || carol.range(get("app/k")).await.ok()).await;
+        eventually("no recovery", async || carol.range(get("app/k")).await.ok()).await;
         alice.range(get("app/large")).await.unwrap();
 
         let (mut first, mut second) =

@@ -1,6 +1,6 @@
 //! Rights on nodes that lag, on open streams, and for the cluster's own entries.
 
-use crate::support::kvctl_home::wait_until;
+use crate::support::wait::wait_until;
 use crate::tls::tls_cluster::TlsCluster;
 use crate::users::user_cluster::{DENIED, NO_USER, UserCluster, password};
 use kvraft::client::{self, Address, Consistency};
@@ -127,11 +127,11 @@ fn leases_still_expire_and_history_is_still_compacted() {
     let lease = it.ok_as("alice", "lease grant 2 -o name");
     it.ok_as("alice", &format!("put app/k v --lease {lease}"));
     wait_until("the lease does not expire", || it.ok_as("alice", "scan app/ -o name").is_empty());
-    // A compaction needs more than 64 old revisions. Each put logs in, which takes too long on a
-    // busy machine to count towards the wait.
-    for _ in 0..70 {
-        it.ok_as("alice", "put app/other v");
-    }
+    // A compaction needs more than 64 old revisions.
+    let records = it.home.path().join("records.jsonl");
+    let record = |number| format!("{{\"key\":\"app/{number}\",\"value\":\"v\"}}\n");
+    std::fs::write(&records, String::from_iter((0..70).map(record))).unwrap();
+    it.ok_as("alice", &format!("import {}", records.display()));
     wait_until("nothing is compacted", || {
         it.run_as("alice", "get app/k --rev 2").err.contains("compacted")
     });

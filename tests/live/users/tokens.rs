@@ -5,7 +5,7 @@ use std::fs;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use crate::support::kvctl_home::wait_until;
+use crate::support::wait::wait_until;
 use crate::users::user_cluster::{INVALID_TOKEN, UserCluster, files_with};
 
 const NO_KEY: &str = "# jwt_key = \"/path/to/key.pem\"";

@@ -2,7 +2,7 @@
 
 pub mod watch_stream;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
@@ -14,10 +14,8 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-use crate::support::kvctl_home::{Home, wait_until};
-
-/// Maximum time that a test waits for anything.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 /// A connection to one node. Its clones share it.
 #[derive(Clone)]
@@ -189,18 +187,6 @@ pub fn text(bytes: &Bytes) -> String {
 pub fn assert_error<A: std::fmt::Debug>(refused: Result<A, Status>, code: Code, text: &str) {
     let status = refused.unwrap_err();
     assert_eq!((status.code(), status.message()), (code, text));
-}
-
-/// Retries until the closure returns a value.
-pub async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
-    let end = Instant::now() + TIMEOUT;
-    loop {
-        if let Some(found) = ask().await {
-            return found;
-        }
-        assert!(Instant::now() < end, "{what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
 }
 
 pub fn runtime() -> tokio::runtime::Runtime {

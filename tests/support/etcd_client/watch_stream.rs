@@ -8,7 +8,8 @@ use kvraft::grpc::pb::mvccpb;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Status, Streaming};
 
-use super::{Client, TIMEOUT, end_of_prefix};
+use super::{Client, end_of_prefix};
+use crate::support::wait::TIMEOUT;
 
 /// Watch stream whose responses are read in order.
 pub struct WatchStream {

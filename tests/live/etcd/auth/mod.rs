@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::reference::{LONG_ELECTION_TIMEOUTS, ReferenceEtcd, in_memory};
+use super::reference::{ReferenceEtcd, in_memory};
 use crate::support::etcd_client::{self, Client, addresses, connect};
 use crate::support::kvctl_home::Home;
 
@@ -88,9 +88,9 @@ fn every_node_decides_on_users_and_rights_as_etcd_does() {
     let etcd = ReferenceEtcd::start(1, &["--bcrypt-cost", "4"]);
     let runtime = etcd_client::runtime();
     let theirs = runtime.block_on(async { play(&connect(&etcd.addresses).await, 0).await });
-    for shift in 0..3 {
+    for shift in 0..kvraft_sweep::size(1, 3) {
         let home = Home::within(in_memory("kvraft-"));
-        home.up_with(3, &LONG_ELECTION_TIMEOUTS);
+        home.ok(&["cluster", "up", "-n", "3"]);
         let addresses = addresses(&home);
         let ours = runtime.block_on(async { play(&connect(&addresses).await, shift).await });
         let (mut same, mut seen, mut unexpected) = (0, BTreeSet::new(), String::new());

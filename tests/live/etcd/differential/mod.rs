@@ -8,9 +8,10 @@ mod answer;
 mod generate;
 mod request;
 
-use super::reference::{LONG_ELECTION_TIMEOUTS, ReferenceEtcd, in_memory};
-use crate::support::etcd_client::{self, Client, TIMEOUT, addresses, connect};
+use super::reference::{ReferenceEtcd, in_memory};
+use crate::support::etcd_client::{self, Client, addresses, connect};
 use crate::support::kvctl_home::Home;
+use crate::support::wait::TIMEOUT;
 use generate::Generator;
 
 #[test]
@@ -59,7 +60,7 @@ fn compare(nodes: u32, seed: u64, requests: usize) {
 /// Starts a cluster at revision 1 that never compacts its history by itself.
 fn cluster(nodes: u32) -> (Home, Vec<String>) {
     let home = Home::within(in_memory("kvraft-"));
-    home.up_with(nodes, &[&LONG_ELECTION_TIMEOUTS[..], &["history = \"all\""]].concat());
+    home.up_with(nodes, &["history = \"all\""]);
     let addresses = addresses(&home);
     (home, addresses)
 }

@@ -8,7 +8,8 @@ use serde_json::Value;
 
 use super::{PlainEtcd, etcdctl, newest_etcd, node_directory, nodes, three_members, words};
 use crate::kvctl_etcd::process::BackgroundCommand;
-use crate::support::kvctl_home::{Home, decode_output, wait_until};
+use crate::support::kvctl_home::{Home, decode_output};
+use crate::support::wait::{wait_for, wait_until};
 
 fn start(home: &Home, exercise: &str) -> BackgroundCommand {
     let line = format!("chaos drill --within 500ms -o json --exercise {exercise}");
@@ -25,17 +26,10 @@ fn assert_repaired(drill: BackgroundCommand) {
 
 /// Runs etcdctl until it succeeds, as the runbook says for a cluster that has just changed.
 fn retry(endpoint: &str, line: &str) -> String {
-    let output = std::cell::RefCell::new(String::new());
-    wait_until(line, || {
+    wait_for(|| {
         let ended = decode_output(etcdctl(endpoint).args(words(line)).output().unwrap());
-        output.replace(ended.out);
-        ended.code == 0 || {
-            // A refused command returns at once, and this test must leave CPU time to others.
-            std::thread::sleep(std::time::Duration::from_millis(200));
-            false
-        }
-    });
-    output.into_inner()
+        if ended.code == 0 { Ok(ended.out) } else { Err(format!("{line}: {}", ended.err)) }
+    })
 }
 
 /// Waits until `count` nodes have lost their data. Returns them, and a survivor.

@@ -5,8 +5,9 @@ use std::process::Command;
 use kvraft_process::port_reservation::choose_port;
 
 use super::{PlainEtcd, newest_etcd, words};
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
 use crate::support::terminal::Terminal;
+use crate::support::wait::wait_until;
 
 /// Free addresses for one member.
 pub struct Ports {

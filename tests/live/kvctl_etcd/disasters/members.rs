@@ -5,7 +5,8 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::{newest_etcd, node_directory, nodes, three_members, words};
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output, wait_until};
+use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
+use crate::support::wait::wait_until;
 
 fn as_root(home: &Home, line: &str) -> CommandOutput {
     let mut command = home.command(&words(line));

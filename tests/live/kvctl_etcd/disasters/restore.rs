@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use super::external::Ports;
 use super::{PlainEtcd, etcdctl, newest_etcd, oldest_etcd, words};
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output, wait_until};
+use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
+use crate::support::wait::wait_until;
 
 const QUOTA: &str = "--quota-backend-bytes=2000000";
 

@@ -4,7 +4,8 @@ use std::fs;
 
 use super::{newest_etcd, nodes, oldest_etcd, three_members, words};
 use crate::etcd_gateway::client::HttpClient;
-use crate::support::kvctl_home::{Home, wait_until};
+use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_until;
 
 /// Returns the number of members that the table of the status shows with etcd 3.5.
 fn upgraded(home: &Home) -> usize {

@@ -16,8 +16,9 @@ use tokio::time::timeout;
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::support::etcd_client::TIMEOUT;
 use kvraft_grpc::proxy::{ApiMethod, PREFIX_BYTES, framed, from_json, method_at, to_json};
+
+use crate::support::wait::TIMEOUT;
 
 /// Last item of a response whose stream or connection has broken.
 pub const BROKEN: &str = "broken";

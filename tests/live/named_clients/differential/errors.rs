@@ -4,14 +4,14 @@
 //! it again until each call has once got the expected answer from etcd.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 use futures::future::join_all;
 use serde_json::{Value, json};
 
 use super::client::{BROKEN, Caller, FORMATS, Format, full};
 use crate::named_clients::Fixture;
-use crate::support::etcd_client::{TIMEOUT, runtime, until};
+use crate::support::etcd_client::runtime;
+use crate::support::wait::{eventually, wait_for_async};
 use kvraft_chaos::client::method::PROPOSALS;
 use kvraft_grpc::proxy::method_at;
 
@@ -86,15 +86,14 @@ async fn outcomes_with_and_without_metadata(address: &str) -> Outcomes {
 
 /// Repeats `situation` until each of the `expected` outcomes has occurred.
 async fn confirm(mut expected: Outcomes, mut situation: impl AsyncFnMut() -> Outcomes) {
-    let end = Instant::now() + 2 * TIMEOUT;
-    loop {
+    wait_for_async(async || {
         let real = situation().await;
         expected.retain(|call, outcome| real[call] != *outcome);
-        let Some((call, outcome)) = expected.first_key_value() else { return };
+        let Some((call, outcome)) = expected.first_key_value() else { return Ok(()) };
         let difference = format!("{call}\n relay: {outcome:?}\n  etcd: {:?}", real[call]);
-        assert!(Instant::now() < end, "{} calls differ, such as {difference}", expected.len());
-        eprintln!("trying again for {difference}");
-    }
+        Err(format!("{} calls differ, such as {difference}", expected.len()))
+    })
+    .await
 }
 
 async fn status(address: &str) -> Value {
@@ -112,7 +111,7 @@ impl Member {
     async fn all(it: &Fixture) -> [Member; 3] {
         it.ok("chaos heal");
         let addresses = it.direct();
-        until("the cluster does not recover", async || {
+        eventually("the cluster does not recover", async || {
             let mut members = Vec::new();
             let mut leader = Value::Null;
             for (node, address) in (1..).zip(addresses.clone()) {
@@ -144,7 +143,7 @@ impl Member {
     async fn until_proposals_wait(&self, count: usize) {
         let caller = Caller::new(&self.address, Format::Json);
         let line = format!("etcd_server_proposals_pending {count}\n");
-        until("the proposals do not arrive", async || {
+        eventually("the proposals do not arrive", async || {
             let metrics = caller.send("GET", "/metrics", full("")).await.text().await?;
             metrics.contains(&line).then_some(())
         })
@@ -175,7 +174,7 @@ fn without_a_leader() {
         for (path, request) in [("watch", r#"{"create_request":{}}"#), ("lease/keepalive", "{}")] {
             for address in [&direct, relayed] {
                 let caller = Caller { address, format: Format::Grpc, requires_leader: true };
-                let open = until("the stream does not open", async || {
+                let open = eventually("the stream does not open", async || {
                     let mut stream = caller.stream(path, &[request]).await;
                     stream.next().await?.contains("header").then_some(stream)
                 });
@@ -183,7 +182,7 @@ fn without_a_leader() {
             }
         }
         it.ok("chaos kill 2");
-        until("the leader stays", async || status(&direct).await["leader"].as_null()).await;
+        eventually("the leader stays", async || status(&direct).await["leader"].as_null()).await;
 
         confirm(injected, async || {
             let (mut real, forwarded) = tokio::join!(

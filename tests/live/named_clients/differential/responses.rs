@@ -7,7 +7,8 @@ use tungstenite::Message;
 use super::client::{Caller, FORMATS, Format, full, without_ids};
 use crate::etcd_gateway::cases::CASES;
 use crate::named_clients::Fixture;
-use crate::support::etcd_client::{TIMEOUT, runtime, until};
+use crate::support::etcd_client::runtime;
+use crate::support::wait::{TIMEOUT, eventually};
 use kvraft_grpc::proxy::framed;
 
 // In base64, a is YQ==, b is Yg==, e is ZQ==, l is bA==, l/ is bC8= and l0 is bDA=.
@@ -62,7 +63,7 @@ impl Transcript {
         let keys = async |count: &str| {
             let request = r#"{"key":"bC8=","range_end":"bDA="}"#;
             let has_them = async || caller.value("kv/range", request).await["count"] == count;
-            until("the waiters differ", async || has_them().await.then_some(())).await;
+            eventually("the waiters differ", async || has_them().await.then_some(())).await;
         };
         let waiter = || caller.call("lock/lock", &[r#"{"name":"bA==","lease":8}"#]);
         self.call(caller, "lock/lock", &[r#"{"name":"bA==","lease":7}"#]).await;

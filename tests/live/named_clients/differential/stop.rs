@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use bytes::{Buf, BufMut};
 
 use crate::named_clients::Fixture;
-use crate::support::etcd_client::TIMEOUT;
+use crate::support::wait::TIMEOUT;
 use kvraft_grpc::proxy::framed;
 
 const DATA: u8 = 0;
