@@ -19,7 +19,7 @@ pub fn init(profile: &'static str, commit: &'static str) {
     BUILD.get_or_init(|| Build { profile, commit });
 }
 
-/// Returns `quick`, `full` or `dist`, or `unknown` in a program that only uses the library.
+/// Returns `quick` or `full`, or `unknown` in a program that only uses the library.
 pub fn profile() -> &'static str {
     BUILD.get().map_or("unknown", |build| build.profile)
 }
