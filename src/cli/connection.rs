@@ -14,6 +14,7 @@ use kvraft_config::{Address, ClusterDirectory, Endpoint, Home, NodeConfig, PeerE
 use kvraft_consensus::FaultModel;
 use kvraft_control::{ClusterStatus, ControlError, NodeStatus, State, SupervisorClient};
 use kvraft_evidence::keys::public_keys_file;
+use kvraft_health::ProblemKind;
 use kvraft_kv::Refusal;
 use kvraft_net::tls::Credentials;
 use kvraft_store_client::probe::{self, Connected};
@@ -406,9 +407,7 @@ fn add_missing_nodes(global: &Global, mut failure: Failure, status: &ClusterStat
     if !missing.is_empty() {
         let list: Vec<String> =
             missing.iter().map(|n| format!("node {} is {}", n.node, n.state)).collect();
-        let states: Vec<_> = status.nodes.iter().map(|n| (n.node, n.state)).collect();
-        let voters = best_view(status).map_or(&[][..], |view| &view.voters);
-        let rule = quorum_rule(&states, voters, status.fault_model());
+        let rule = quorum_rule_of(status);
         failure.message.push_str(&format!("\n       missing: {}; {rule}", list.join(", ")));
     }
     failure.hints.extend(missing.into_iter().filter_map(|node| recovery_command(global, node)));
@@ -423,6 +422,12 @@ pub fn best_view(status: &ClusterStatus) -> Option<&NodeStatus> {
     let reports = || status.nodes.iter().filter_map(|node| node.report.as_ref());
     let leader = reports().find(|report| Some(report.node) == status.leader);
     leader.or_else(|| reports().max_by_key(|report| (report.term, report.commit_index)))
+}
+
+fn quorum_rule_of(status: &ClusterStatus) -> String {
+    let states: Vec<_> = status.nodes.iter().map(|n| (n.node, n.state)).collect();
+    let voters = best_view(status).map_or(&[][..], |view| &view.voters);
+    quorum_rule(&states, voters, status.fault_model())
 }
 
 /// Compares the running voters with a quorum. If no voters are known, all nodes count.
@@ -447,8 +452,15 @@ fn node_unavailable(
     target: &kvraft_control::NodeState,
     status: &ClusterStatus,
 ) -> Failure {
-    let has_quorum = kvraft_control::health::judge(status, &Default::default()).has_quorum();
-    let quorum = if has_quorum { "has a quorum" } else { "has no quorum" };
+    let health = kvraft_control::health::judge(status, &Default::default());
+    let quorum = if health.has_quorum() {
+        "has a quorum".to_owned()
+    } else if health.has(ProblemKind::NoLeader) {
+        // If this node was the leader, the others are still electing the next one.
+        format!("has no leader ({})", quorum_rule_of(status))
+    } else {
+        "has no quorum".to_owned()
+    };
     let node = target.node;
     let state = target.state;
     let what = format!("node {node} is {state} and did not answer; the cluster {quorum}");

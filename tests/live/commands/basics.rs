@@ -306,15 +306,26 @@ fn an_unresponsive_node_is_distinguished_from_a_lost_quorum() {
     let home = Home::with(3);
     home.ok(&["put", "k", "v"]);
     home.ok(&["node", "pause", "3"]);
-    let err = home.fails(3, &["get", "k", "--node", "3", "--stale", "--timeout", "500ms"]);
-    assert!(err.contains("node 3 is paused and did not answer; the cluster has a quorum"), "{err}");
-    assert!(err.contains("next: kvctl node resume 3"), "{err}");
-    // Two of three nodes still serve.
-    home.ok(&["cluster", "wait", "--leader"]);
     wait_until("two serve", || home.json(&["cluster", "status"])["health"] == "degraded");
     assert!(home.ok(&["cluster", "status"]).contains(", degraded: 2 of 3, "));
-    home.ok(&["node", "pause", "2"]);
+    let get = ["get", "k", "--node", "3", "--stale", "--timeout", "500ms"];
+    let err = home.fails(3, &get);
+    assert!(err.contains("node 3 is paused and did not answer; the cluster has a quorum"), "{err}");
+    assert!(err.contains("next: kvctl node resume 3"), "{err}");
+
+    home.ok(&["node", "pause", "leader"]);
     wait_until("nobody serves", || home.json(&["cluster", "status"])["health"] == "not-ready");
+    let err = home.fails(3, &get);
+    assert!(err.contains("the cluster has no leader (2 of 3 nodes must be running)"), "{err}");
+}
+
+#[test]
+fn an_election_is_distinguished_from_a_lost_quorum() {
+    let home = Home::with_steady_leader(3);
+    let leader = home.leader().to_string();
+    home.ok(&["node", "pause", &leader]);
+    let err = home.fails(3, &["get", "k", "--node", &leader, "--stale", "--timeout", "100ms"]);
+    assert!(err.contains("has no leader (2 of 3 are running, which is enough)"), "{err}");
 }
 
 /// The paused node is the first endpoint, and still accepts connections. A write sent to it would
