@@ -17,5 +17,7 @@ for _ in $(seq "$busy"); do
     while kill -0 $$; do :; done >/dev/null 2>&1 &
 done
 for round in $(seq "$rounds"); do
-    step "round $round of $rounds" run_tests --test live -- "${filters[@]}"
+    # tests/support/first_leader.rs explains this variable.
+    export FIRST_LEADER=$round
+    step "round $round of $rounds, with FIRST_LEADER=$round" run_tests --test live -- "${filters[@]}"
 done

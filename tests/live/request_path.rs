@@ -4,6 +4,7 @@
 #[path = "../support"]
 mod support {
     pub mod failure_logs;
+    pub mod first_leader;
     pub mod kvctl_home;
     pub mod node_limit;
     pub mod test_directory;

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::support::test_directory::TestDirectory;
 use crate::support::wait::{wait_for, wait_until};
-use crate::support::{node_limit, timings};
+use crate::support::{first_leader, node_limit, timings};
 
 /// Home directory for clusters. Dropping it stops them all.
 pub struct Home {
@@ -185,9 +185,23 @@ impl Home {
 
     /// Runs a command that must succeed, and returns its standard output.
     pub fn ok(&self, arguments: &[&str]) -> String {
+        let creates_cluster = matches!(arguments, ["cluster", "up", "-n", ..])
+            && !self.path().join("default").exists();
         let ended = self.run(arguments);
         assert_eq!(ended.code, 0, "{arguments:?}: {}{}", ended.out, ended.err);
+        // A Byzantine cluster has no leader to choose, and short timeouts would not keep one.
+        if creates_cluster && !arguments.contains(&"bft") && !self.defaults.is_empty() {
+            self.choose_first_leader(arguments[3].parse().unwrap());
+        }
         ended.out
+    }
+
+    fn choose_first_leader(&self, nodes: usize) {
+        let Some(node) = first_leader::among(nodes) else { return };
+        if self.path().join("default").exists() && self.leader() != node.0 {
+            self.ok(&["leader", "transfer", &node.to_string()]);
+            self.ok(&["cluster", "wait"]);
+        }
     }
 
     pub fn json(&self, arguments: &[&str]) -> Value {

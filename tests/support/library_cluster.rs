@@ -2,7 +2,8 @@
 
 use kvraft::testing::{Builder, Cluster};
 
-use crate::support::{failure_logs, node_limit, timings};
+use crate::support::wait::TIMEOUT;
+use crate::support::{failure_logs, first_leader, node_limit, timings};
 
 pub fn start_cluster(nodes: u32) -> Cluster {
     start_cluster_with(nodes, |builder| builder)
@@ -18,5 +19,16 @@ pub fn start_cluster_with(nodes: u32, change: impl FnOnce(Builder) -> Builder) -
     let cluster = change(builder).start_without_waiting().unwrap();
     failure_logs::print_on_failure(cluster.home());
     cluster.wait_ready().unwrap();
+    choose_first_leader(&cluster);
     cluster
+}
+
+fn choose_first_leader(cluster: &Cluster) {
+    let Some(node) = first_leader::among(cluster.nodes().len()) else { return };
+    let status = cluster.status().unwrap();
+    if status.fault_model().capabilities().stable_leader && status.leader != Some(node) {
+        let supervisor = cluster.block_on(cluster.supervisor()).unwrap();
+        cluster.block_on(supervisor.transfer(Some(node), TIMEOUT)).unwrap();
+        cluster.wait_ready().unwrap();
+    }
 }

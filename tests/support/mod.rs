@@ -2,6 +2,7 @@
 
 pub mod etcd_client;
 pub mod failure_logs;
+pub mod first_leader;
 pub mod kvctl_home;
 pub mod library_cluster;
 pub mod node_limit;

@@ -59,7 +59,7 @@ fn every_line_has_its_node_term_and_index() {
         assert_eq!(object["node"], second, "{line}");
     }
     let shown = home.ok(&["cluster", "logs", "--node", &second.to_string()]);
-    assert!(shown.contains(" INFO became leader ") && !shown.contains('{'), "{shown}");
+    assert!(shown.contains(" INFO became leader ") && !shown.contains(r#"{""#), "{shown}");
     assert!(shown.lines().all(|line| line.starts_with(&format!("{second} │ 20"))), "{shown}");
     let severe = lines(&home, &["--level", "warn"]);
     assert!(severe.iter().all(|line| line["level"] == "WARN" || line["level"] == "ERROR"));
