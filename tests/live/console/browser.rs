@@ -36,7 +36,9 @@ impl Browser {
         let profile = TestDirectory::new();
         let program = std::env::var_os("CHROMIUM").unwrap_or_else(|| "chromium".into());
         let process = Command::new(program)
-            .args(["--headless=new", "--no-sandbox", "--disable-gpu", "--no-first-run"])
+            .args(["--headless=new", "--disable-gpu", "--no-first-run"])
+            // Chromium refuses to start its sandbox as root.
+            .args(nix::unistd::geteuid().is_root().then_some("--no-sandbox"))
             .args(["--disable-background-networking", "--disable-component-update"])
             .args(["--disable-dev-shm-usage", "--remote-debugging-port=0", "--hide-scrollbars"])
             .arg(format!("--user-data-dir={}", profile.path().display()))
