@@ -10,9 +10,15 @@ everything=(--locked --workspace "${without_jemalloc[@]}"
 need_build_tools
 need_component fmt rustfmt
 need_component clippy clippy
+
+# In a directory of its own, Cargo neither waits for a build of the tests nor delays one.
+lint_cargo() {
+    CARGO_TARGET_DIR=$target/lint/rust RUSTC_WORKSPACE_WRAPPER=$root/ops/rustc-for-lint.sh \
+        RUSTDOCFLAGS="-D warnings" cargo "$@" "${everything[@]}"
+}
+
 step "format" cargo fmt --all -- --check
-step "Python, shell and JavaScript" bash ops/lint-scripts.sh
-step "clippy" cargo clippy "${everything[@]}" --all-targets -- -D warnings
+step "clippy" lint_cargo check --all-targets
 # --examples selects the same features as clippy, so no dependency is checked twice.
-step "documentation" env RUSTDOCFLAGS="-D warnings" \
-    cargo doc "${everything[@]}" --no-deps --lib --bins --examples
+step "documentation" lint_cargo doc --no-deps --lib --bins --examples
+step "Python, shell and JavaScript" bash ops/lint-scripts.sh
