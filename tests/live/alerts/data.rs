@@ -38,13 +38,11 @@ fn a_deleted_snapshot_fires_an_alert() {
 #[ignore = "needs Prometheus"]
 fn a_violation_in_a_trial_fires_an_alert() {
     let it = MonitoredCluster::of(3);
-    let tried = (1..=5).any(|seed| {
-        let seed = seed.to_string();
-        let line = ["verify", "--reads", "stale", "--workloads", "register", "--faults"];
-        let rest = ["partition,pause", "--duration", "4s", "--seed", &seed];
-        it.home.run(&[&line[..], &rest[..]].concat()).code == 4
-    });
-    assert!(tried, "stale reads were linearizable five times");
+    // The follower lags, so its reads are stale.
+    it.home.ok(&["chaos", "delay", "300ms", "--links", "leader:follower"]);
+    let line = "verify --reads stale --workloads register --faults none --duration 3s";
+    let trial = it.home.run(&Vec::from_iter(line.split(' ')));
+    assert_eq!(trial.code, 4, "{}{}", trial.out, trial.err);
     it.wait_for_alerts(&["TrialViolation"]);
     it.wait_until_clear();
 }

@@ -207,17 +207,16 @@ fn a_violation_is_reported_and_can_be_checked_again() {
     let home = Home::with(3);
     let [history, report, xml] =
         ["history.jsonl", "report.html", "junit.xml"].map(|name| path(&home, name));
-    // An isolated replica serves stale reads. That is not a bug: this test requests them.
+    // A follower that lags serves stale reads. That is not a bug: this test requests them.
+    home.ok(&["chaos", "delay", "300ms", "--links", "leader:follower"]);
     let found = home.run(&[
         "verify",
         "--duration",
-        "6s",
+        "3s",
         "--reads",
         "stale",
         "--faults",
-        "isolate",
-        "--seed",
-        "3",
+        "none",
         "--workloads",
         "register",
         "--history",
