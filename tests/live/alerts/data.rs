@@ -43,6 +43,7 @@ fn a_violation_in_a_trial_fires_an_alert() {
     let line = "verify --reads stale --workloads register --faults none --duration 3s";
     let trial = it.home.run(&Vec::from_iter(line.split(' ')));
     assert_eq!(trial.code, 4, "{}{}", trial.out, trial.err);
+    it.home.ok(&["chaos", "heal"]);
     it.wait_for_alerts(&["TrialViolation"]);
     it.wait_until_clear();
 }
