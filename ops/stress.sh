@@ -19,5 +19,5 @@ done
 for round in $(seq "$rounds"); do
     # tests/support/first_leader.rs explains this variable.
     export FIRST_LEADER=$round
-    step "round $round of $rounds, with FIRST_LEADER=$round" run_tests --test live -- "${filters[@]}"
+    step "round $round of $rounds, FIRST_LEADER=$round" run_tests --test live -- "${filters[@]}"
 done
