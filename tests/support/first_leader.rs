@@ -1,4 +1,4 @@
-//! Choice of the first leader of each cluster.
+//! Choice of a new cluster's first leader.
 //!
 //! Any node can win the first election. A test that stops a fixed node may therefore fail only in
 //! the runs in which that node leads. `make stress` finds such tests: it sets `FIRST_LEADER` to
@@ -6,7 +6,7 @@
 
 use kvraft::types::NodeId;
 
-/// Returns the node that `FIRST_LEADER` names among `nodes` nodes, counting on from the first.
+/// Returns the node that `FIRST_LEADER` names. A number above `nodes` wraps around to node 1.
 pub fn among(nodes: usize) -> Option<NodeId> {
     let text = std::env::var("FIRST_LEADER").ok().filter(|_| nodes > 1)?;
     let number = text.parse::<u64>().ok().filter(|number| *number > 0);
