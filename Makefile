@@ -7,7 +7,7 @@ N ?= 5
 ARGS ?=
 export PREFIX NAME N ETCD FEATURES
 
-.PHONY: install up down ops test lint test-system dashboards soak museum fuzz watch-tests
+.PHONY: install up down ops test lint test-system dashboards soak operator museum fuzz watch-tests
 .PHONY: bench-links bench-engine instructions recipes
 .PHONY: clients bench otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
 .PHONY: controllers lessons ci stress test-full publish
@@ -52,6 +52,9 @@ dashboards: ## Check the dashboards against Grafana's published types
 
 soak: ## Run long simulations, known bugs, model checking and fuzzing (SEEDS=20000 FROM=0)
 	@bash ops/soak.sh
+
+operator: ## Run random kvctl commands and accidents on real clusters (MINUTES=10, SEED=7)
+	@bash ops/operator.sh
 
 museum: ## Check that kvctl verify catches known bugs in real nodes (BUGS="…")
 	@bash ops/museum.sh

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # make soak: the checks that take too long for every change: simulations, every known bug, every
-# scenario, the full model checking (about twenty minutes) and a minute of each fuzz target. The
-# defaults are SEEDS=20000 BFT_SEEDS=2000 FROM=0 SCENARIO_SEEDS=100. A failing seed prints its
-# replay command.
+# scenario, the full model checking (about twenty minutes), a minute of each fuzz target and the
+# random operator. The defaults are SEEDS=20000 BFT_SEEDS=2000 FROM=0 SCENARIO_SEEDS=100
+# OPERATOR_MINUTES=30. A failing seed prints its replay command.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
@@ -26,3 +26,4 @@ for scenario in ops/scenarios/*.toml; do
 done
 bash ops/soak-spec.sh
 bash ops/fuzz.sh
+MINUTES=${OPERATOR_MINUTES:-30} bash ops/operator.sh

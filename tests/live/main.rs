@@ -20,6 +20,7 @@ mod health;
 mod kvctl_etcd;
 mod named_clients;
 mod node;
+mod operator;
 mod released;
 mod tls;
 mod users;

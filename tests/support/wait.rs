@@ -9,13 +9,18 @@ pub const TIMEOUT: Duration = Duration::from_secs(100);
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
 const MAX_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Returns the time until the next attempt, or fails the test. The interval grows, because most
-/// attempts start a process, and so take CPU time from the nodes that they wait for.
+/// Returns the time until the next attempt. The interval grows, because most attempts start a
+/// process, and so take CPU time from the nodes that they wait for.
+fn interval(waited: Duration) -> Duration {
+    (waited / 4).clamp(MIN_INTERVAL, MAX_INTERVAL)
+}
+
+/// Returns the time until the next attempt, or fails the test.
 #[track_caller]
 fn next_interval(start: Instant, problem: impl Display) -> Duration {
     let waited = start.elapsed();
     assert!(waited < TIMEOUT, "timed out: {problem}");
-    (waited / 4).clamp(MIN_INTERVAL, MAX_INTERVAL)
+    interval(waited)
 }
 
 /// Repeats `attempt` until it succeeds. After [`TIMEOUT`], the test fails with the last error.
@@ -26,6 +31,20 @@ pub fn wait_for<T, E: Display>(mut attempt: impl FnMut() -> Result<T, E>) -> T {
         match attempt() {
             Ok(value) => return value,
             Err(problem) => std::thread::sleep(next_interval(start, problem)),
+        }
+    }
+}
+
+/// Repeats `attempt` until it succeeds. After `limit`, it returns the last error.
+pub fn wait_at_most<T, E>(
+    limit: Duration,
+    mut attempt: impl FnMut() -> Result<T, E>,
+) -> Result<T, E> {
+    let start = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if start.elapsed() < limit => std::thread::sleep(interval(start.elapsed())),
+            result => return result,
         }
     }
 }

@@ -1,0 +1,243 @@
+//! The steps of an operator. Each is one line of shell, so a failure's script is exactly what ran.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+pub type Node = u64;
+pub type Nodes = BTreeSet<Node>;
+
+/// Delay that each [`LinkFault::Delay`] adds to every link.
+pub const DELAY_MILLIS: u64 = 10;
+
+/// Shell functions that the steps use. `$PROGRAMS` is the directory of the programs under test.
+pub const FUNCTIONS: &str = r#"cluster=$KVRAFT_HOME/default
+install_programs() {
+    mkdir -p "$KVRAFT_HOME/bin"
+    for it in kvctl kvnode kvsupd; do
+        rm -f "$KVRAFT_HOME/bin/$it"
+        ln "$PROGRAMS/$it" "$KVRAFT_HOME/bin" 2>/dev/null || cp "$PROGRAMS/$it" "$KVRAFT_HOME/bin"
+    done
+}
+# crash ARGUMENT: kills the process of this cluster that has the argument, and waits for its end.
+crash() {
+    for it in $(printf '%s\n' "$1" | grep -lszxFf - /proc/[0-9]*/cmdline | cut -d/ -f3); do
+        kill -KILL "$it"
+        while grep -qs '^State:.[^Z]' "/proc/$it/status"; do sleep 0.01; done
+    done
+}
+"#;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    RaftOverUnix,
+    RaftOverTcp,
+    Byzantine,
+    Etcd,
+}
+
+/// The cluster with which a run begins.
+#[derive(Clone, Copy, Debug)]
+pub struct Setup {
+    pub kind: Kind,
+    pub nodes: u64,
+    pub is_protected: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LinkFault {
+    /// Every node is on one of the sides. The command may leave the last side unnamed.
+    Partition {
+        sides: Vec<Nodes>,
+        names_last: bool,
+    },
+    Isolate(Node),
+    OneWay {
+        from: Node,
+        to: Node,
+    },
+    Cut(Node, Node),
+    Bridge(Node),
+    Rings,
+    Delay,
+    Loss,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeFault {
+    Pause,
+    Kill,
+    Terminate,
+    Corrupt,
+    CrashLoop,
+    SlowCpu { percent: u64 },
+    Memory { gibibytes: u64 },
+    SlowDisk,
+    FastClock,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fault {
+    Links(LinkFault),
+    Nodes(NodeFault, Nodes),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Span {
+    UntilHealed,
+    /// The fault has an end, which the run never reaches.
+    Long,
+    /// The fault ends within its step.
+    Short,
+    /// The supervisor dies during a short fault, and a client's command follows the fault's end.
+    ShortWithoutSupervisor,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    Start,
+    Stop,
+    Restart,
+    Kill,
+    Pause,
+    Resume,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    Inject(Fault, Span),
+    /// Heals the active fault at this position, counted from 0.
+    Heal(usize),
+    HealAll,
+    Act(Action, Node),
+    AddMember,
+    RemoveMember(Node),
+    /// Adds a member and removes this one.
+    ReplaceMember(Node),
+    Transfer(Node),
+    RestartAll,
+    Snapshot(Node),
+    Down,
+    Up,
+    KillSupervisor,
+    /// Kills a node without asking the supervisor.
+    Crash(Node),
+    InstallPrograms,
+    /// Restarts a node while a build has removed its program.
+    RestartDuringBuild(Node),
+    /// Deletes the files that match a pattern in the directory of each of these nodes.
+    DeleteNodeFiles(&'static str, Nodes),
+    DeleteClusterFile(&'static str),
+    /// Deletes the cluster's directory.
+    DeleteCluster,
+}
+
+fn list(nodes: &Nodes) -> String {
+    nodes.iter().map(Node::to_string).collect::<Vec<_>>().join(",")
+}
+
+impl Setup {
+    fn up_command(&self) -> String {
+        let defaults = if self.is_protected { "KVRAFT_DEFAULTS=protected=true " } else { "" };
+        let options = match self.kind {
+            Kind::RaftOverUnix => "",
+            Kind::RaftOverTcp => " --transport tcp",
+            Kind::Byzantine => " --consensus bft",
+            Kind::Etcd => " --engine etcd --binary \"${ETCD:-etcd}\"",
+        };
+        format!("{defaults}kvctl up -n {}{options}", self.nodes)
+    }
+}
+
+impl fmt::Display for LinkFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            LinkFault::Partition { sides, names_last } => {
+                let named = &sides[..sides.len() - usize::from(!names_last)];
+                write!(f, "partition {}", named.iter().map(list).collect::<Vec<_>>().join("/"))
+            }
+            LinkFault::Isolate(node) => write!(f, "isolate {node}"),
+            LinkFault::OneWay { from, to } => write!(f, "one-way {from} {to}"),
+            LinkFault::Cut(one, other) => write!(f, "cut {one}-{other}"),
+            LinkFault::Bridge(node) => write!(f, "bridge {node}"),
+            LinkFault::Rings => write!(f, "rings"),
+            LinkFault::Delay => write!(f, "delay {DELAY_MILLIS}ms"),
+            LinkFault::Loss => write!(f, "loss 2%"),
+        }
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (fault, nodes) = match self {
+            Fault::Links(fault) => return fault.fmt(f),
+            Fault::Nodes(fault, nodes) => (fault, list(nodes)),
+        };
+        match fault {
+            NodeFault::Pause => write!(f, "pause {nodes}"),
+            NodeFault::Kill => write!(f, "kill {nodes}"),
+            NodeFault::Terminate => write!(f, "terminate {nodes}"),
+            NodeFault::Corrupt => write!(f, "corrupt {nodes}"),
+            NodeFault::CrashLoop => write!(f, "crash-loop {nodes} --every 1s"),
+            NodeFault::SlowCpu { percent } => write!(f, "slow-cpu {nodes} --to {percent}%"),
+            NodeFault::Memory { gibibytes } => write!(f, "memory {nodes} --limit {gibibytes}GiB"),
+            NodeFault::SlowDisk => write!(f, "disk slow {nodes} 3ms"),
+            NodeFault::FastClock => write!(f, "clock drift {nodes} 1.1"),
+        }
+    }
+}
+
+impl Step {
+    /// Returns the line of shell that performs the step.
+    pub fn command(&self, setup: &Setup) -> String {
+        match self {
+            Step::Inject(fault, Span::UntilHealed) => format!("kvctl chaos {fault}"),
+            Step::Inject(fault, Span::Long) => format!("kvctl chaos {fault} --for 1h"),
+            Step::Inject(fault, Span::Short) => {
+                format!("kvctl chaos {fault} --for 400ms && sleep 0.5")
+            }
+            Step::Inject(fault, Span::ShortWithoutSupervisor) => format!(
+                "kvctl chaos {fault} --for 400ms && crash \"$cluster\" && sleep 0.5 && \
+                 {{ kvctl put k v --timeout 300ms || true; }}"
+            ),
+            Step::Heal(position) => {
+                let line = position + 1;
+                format!("kvctl heal \"$(kvctl chaos status -o name | sed -n {line}p)\"")
+            }
+            Step::HealAll => "kvctl heal".to_owned(),
+            Step::Act(action, node) => {
+                format!("kvctl node {} {node}", format!("{action:?}").to_lowercase())
+            }
+            Step::AddMember => "kvctl member add".to_owned(),
+            Step::RemoveMember(node) => format!("kvctl member remove {node}"),
+            Step::ReplaceMember(node) => format!("kvctl member add && kvctl member remove {node}"),
+            Step::Transfer(node) => format!("kvctl leader transfer {node} --timeout 30s"),
+            Step::RestartAll => "kvctl cluster restart".to_owned(),
+            Step::Snapshot(_) if setup.kind == Kind::Etcd => "kvctl defrag".to_owned(),
+            Step::Snapshot(node) => format!("kvctl snapshot now --node {node}"),
+            Step::Down => "kvctl down".to_owned(),
+            Step::Up => setup.up_command(),
+            Step::KillSupervisor => "crash \"$cluster\"".to_owned(),
+            Step::Crash(node) => format!("crash \"$cluster/nodes/{node}/node.toml\""),
+            Step::InstallPrograms => "install_programs".to_owned(),
+            Step::RestartDuringBuild(node) => format!(
+                "rm \"$KVRAFT_HOME/bin/kvnode\" && kvctl node restart {node} && install_programs"
+            ),
+            Step::DeleteNodeFiles(..) | Step::DeleteClusterFile(_) => {
+                format!("(cd \"$cluster\" && rm -r {})", self.deleted_files().join(" "))
+            }
+            // The second attempt removes what a process has written meanwhile.
+            Step::DeleteCluster => "rm -rf \"$cluster\" || rm -rf \"$cluster\"".to_owned(),
+        }
+    }
+
+    /// Returns the patterns of the files that the step deletes, relative to the cluster.
+    pub fn deleted_files(&self) -> Vec<String> {
+        match self {
+            Step::DeleteNodeFiles(pattern, nodes) => {
+                nodes.iter().map(|node| format!("nodes/{node}/{pattern}")).collect()
+            }
+            Step::DeleteClusterFile(name) => vec![name.to_string()],
+            _ => Vec::new(),
+        }
+    }
+}
