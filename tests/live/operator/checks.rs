@@ -275,9 +275,9 @@ impl Checks<'_> {
         let problem = || format!("the health is `{health}`: {}", status["problems"]);
         match self.model.service() {
             Service::Unknown => return Ok(()),
-            Service::None => return ensure(health == "not ready", problem),
+            Service::None => return ensure(health == "not-ready", problem),
             Service::Whole(_) if self.model.is_healthy() => ensure(health == "ready", problem)?,
-            Service::Whole(_) | Service::Partial => ensure(health != "not ready", problem)?,
+            Service::Whole(_) | Service::Partial => ensure(health != "not-ready", problem)?,
         }
         let key = new_key();
         let used = self.system.shell(&format!("kvctl put {key} value && kvctl get {key}"));

@@ -18,6 +18,10 @@ install_programs() {
         ln "$PROGRAMS/$it" "$KVRAFT_HOME/bin" 2>/dev/null || cp "$PROGRAMS/$it" "$KVRAFT_HOME/bin"
     done
 }
+protect() {
+    grep -q '^protected = true' "$cluster/cluster.toml" && return
+    kvctl down && sed -i 's/^protected = false/protected = true/' "$cluster/cluster.toml" && kvctl up
+}
 # crash ARGUMENT: kills the process of this cluster that has the argument, and waits for its end.
 crash() {
     for it in $(printf '%s\n' "$1" | grep -lszxFf - /proc/[0-9]*/cmdline | cut -d/ -f3); do
@@ -137,14 +141,14 @@ fn list(nodes: &Nodes) -> String {
 
 impl Setup {
     fn up_command(&self) -> String {
-        let defaults = if self.is_protected { "KVRAFT_DEFAULTS=protected=true " } else { "" };
         let options = match self.kind {
             Kind::RaftOverUnix => "",
             Kind::RaftOverTcp => " --transport tcp",
             Kind::Byzantine => " --consensus bft",
             Kind::Etcd => " --engine etcd --binary \"${ETCD:-etcd}\"",
         };
-        format!("{defaults}kvctl up -n {}{options}", self.nodes)
+        let protect = if self.is_protected { " && protect" } else { "" };
+        format!("kvctl up -n {}{options}{protect}", self.nodes)
     }
 }
 
