@@ -1,6 +1,7 @@
 //! Requested faults and active faults.
 
 mod display;
+pub mod members;
 mod resolved;
 
 use std::collections::BTreeSet;

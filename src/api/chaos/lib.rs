@@ -49,6 +49,7 @@ mod partition;
 mod skewed_clock;
 
 pub use clock_fault::ClockFault;
+pub use fault::members::{for_members, without_node};
 pub use fault::{
     ClusterProgress, ClusterView, Fault, FaultId, FaultSpec, Flap, Healed, Injection, LinkSelector,
     Links,

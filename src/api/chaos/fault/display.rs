@@ -57,7 +57,14 @@ impl fmt::Display for Healed {
 /// Formats a fault as in `partition 1,2 | 3,4,5`, with the nodes that the roles stood for.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.resolved_spec())?;
+        let spec = self.resolved_spec();
+        write!(f, "{spec}")?;
+        // The request cannot tell whether several groups leave a rest.
+        if let FaultSpec::Partition { groups } = &spec
+            && (2..self.groups().len()).contains(&groups.len())
+        {
+            f.write_str(" | the rest")?;
+        }
         match self.flap {
             Some(Flap { on_millis, off_millis }) => {
                 write!(f, ", {on_millis} ms on and {off_millis} ms off")

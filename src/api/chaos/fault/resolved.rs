@@ -54,7 +54,7 @@ impl Fault {
     }
 
     /// Returns the sides of a partition, the smallest first.
-    fn groups(&self) -> Vec<Nodes> {
+    pub(super) fn groups(&self) -> Vec<Nodes> {
         let all: Nodes = self.links.iter().map(|(from, _)| *from).collect();
         let side = |node: &NodeId| -> Nodes {
             all.iter().copied().filter(|other| !self.links.contains(&(*node, *other))).collect()
