@@ -6,6 +6,7 @@ pub mod endpoints;
 mod host;
 pub mod report;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ use kvraft_control::SupervisorClient;
 use kvraft_node::sandbox::{self, SANDBOX_VARIABLE, SandboxSupport};
 use kvraft_process::kernel;
 use kvraft_process::spawn::program;
-use kvraft_supervisor::leak_check;
+use kvraft_supervisor::{cluster_processes, leak_check};
 
 pub use host::DATA_VARIABLE;
 
@@ -231,7 +232,11 @@ fn check_socket_path(directory: &ClusterDirectory) -> DoctorCheck {
 async fn check_leftovers(home: &Home) -> Vec<DoctorCheck> {
     const NAME: &str = "leftovers";
     let mut found = Vec::new();
-    for (name, directory) in home.list().unwrap_or_default() {
+    let listed = home.list().unwrap_or_default().into_iter().map(|(name, _)| name);
+    // A cluster whose directory was deleted is not listed, but may still have processes.
+    let running = cluster_processes::clusters_in(home).unwrap_or_default();
+    for name in BTreeSet::from_iter(listed.chain(running)) {
+        let directory = home.cluster(&name);
         if SupervisorClient::connect(&directory.supervisor_address()).await.is_ok() {
             continue;
         }

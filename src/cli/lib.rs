@@ -342,8 +342,23 @@ fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
         .map_err(|error| Failure::failed(format!("cannot start: {error}")))
 }
 
+/// True if the command sends its requests to the nodes, and may never ask the supervisor.
+fn is_client(command: &Command) -> bool {
+    use Command as C;
+    match command {
+        C::Put(_) | C::Get(_) | C::Del(_) | C::Scan(_) | C::Cas(_) | C::Txn(_) => true,
+        C::Watch(_) | C::Lease(_) | C::Lock(_) | C::Elect(_) | C::Bench(_) => true,
+        C::Import(_) | C::Export(_) | C::Compact(_) | C::Defrag(_) | C::Alarm(_) => true,
+        C::Auth(_) | C::User(_) | C::Role(_) => true,
+        _ => false,
+    }
+}
+
 async fn dispatch(global: &Global, manager: &Manager, command: Command) -> CommandResult {
     manager.check(global, &command)?;
+    if is_client(&command) {
+        cluster::replace_dead_supervisor(global).await;
+    }
     match command {
         Command::Cluster(command) => match command {
             Cluster::Up(command) => cluster::up::run(global, command).await,

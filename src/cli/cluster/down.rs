@@ -61,7 +61,9 @@ pub async fn run(global: &Global, command: Down) -> CommandResult {
     };
     drop(progress);
     let purged = command.purge && receipt.left.is_clean();
-    let kept = if purged { launch::remove(&directory)? } else { Vec::new() };
+    // The user may have deleted the directory while the cluster ran.
+    let has_data = purged && directory.path().exists();
+    let kept = if has_data { launch::remove(&directory)? } else { Vec::new() };
     print(global, &receipt, purged.then_some(&kept[..]))
 }
 

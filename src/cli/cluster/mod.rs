@@ -61,6 +61,27 @@ pub enum Cluster {
 /// Maximum number of attempts if a supervisor accepts the connection and then breaks it.
 const MAX_ATTEMPTS: u32 = 3;
 
+const ADOPTED: &str = "the supervisor was gone; a new one has adopted the running nodes";
+
+/// Starts a new supervisor if the old one died, for a command that talks only to the nodes. Without
+/// one, nodes that have crashed or whose fault has ended would stay down.
+pub async fn replace_dead_supervisor(global: &Global) {
+    let Ok(directory) = connection::directory(global) else { return };
+    if global.remote.replaces_local_cluster()
+        || connection::is_listening(&directory.supervisor_address()).await
+    {
+        return;
+    }
+    match launch::connect_or_adopt(&directory, &StartOptions::default()).await {
+        Ok((_, true)) => output::note(ADOPTED),
+        Err(error @ (LaunchError::NotStarted { .. } | LaunchError::Program(_))) => {
+            output::warn(format!("the supervisor is gone, and cannot be replaced: {error}"));
+        }
+        // The command itself reports a cluster that is down or missing.
+        _ => {}
+    }
+}
+
 /// Connects to the cluster's supervisor and requests the status. Starts a new supervisor if the old
 /// one died. One attempt may not suffice: the kernel still accepts connections for a dying process.
 async fn connect_with_status(
@@ -78,9 +99,7 @@ async fn connect_with_status(
             Err(error) => return Err(error.into()),
             Ok(report) => {
                 if adopted {
-                    output::note(
-                        "the supervisor was gone; a new one has adopted the running nodes",
-                    );
+                    output::note(ADOPTED);
                 }
                 return Ok((supervisor, report));
             }

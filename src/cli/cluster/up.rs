@@ -126,6 +126,9 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     let nodes = initial_nodes(command.nodes, algorithm, launch::DEFAULT_NODES)?;
     let mut config = new_config(global, nodes)?;
     directory.check_owner()?;
+    if launch::prepare_directory(&directory).await? {
+        output::note("ended the processes of an earlier cluster whose directory was deleted");
+    }
     if directory.cluster_toml().exists() {
         command.engine.check_existing(&directory)?;
     } else {

@@ -79,6 +79,8 @@ pub trait MonitoredCluster {
     fn save_settings(&self) -> LocalBoxFuture<'_, ()>;
     /// Returns `None` once the cluster is going down.
     fn targets(&self) -> Option<Targets>;
+    /// False once the cluster's directory is gone. No file may bring it back.
+    fn has_directory(&self) -> bool;
     fn record_alert(&self, node: Option<NodeId>, kind: &str, detail: &str);
 }
 
@@ -260,7 +262,9 @@ impl Monitoring {
     }
 
     fn write_targets(&self, targets: &Targets) {
-        if let Err(error) = MonitoringPaths::of(&self.directory).write_targets(targets) {
+        if self.cluster.has_directory()
+            && let Err(error) = MonitoringPaths::of(&self.directory).write_targets(targets)
+        {
             tracing::warn!(target: LOG_TARGET, %error, "cannot write the Prometheus targets");
         }
     }

@@ -9,9 +9,9 @@
 
 use std::io;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
+use crate::program::own_program;
 use crate::spawn::detached;
 use crate::{Identity, Process, Signal};
 use kvraft_text::unix_millis;
@@ -20,9 +20,6 @@ pub const LOG_TARGET: &str = "kvraft::supervisor::guard";
 
 /// Maximum sleep of a guard, so that it notices a change of the system clock in time.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
-
-/// Maximum wait for a guard to exit after SIGKILL.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Period in which a slowed node runs once and is suspended once.
 const THROTTLE_PERIOD: Duration = Duration::from_millis(100);
@@ -67,19 +64,6 @@ async fn exits_within(process: &Process, time: Duration) -> io::Result<bool> {
     }
 }
 
-/// Ends a guard and waits until it is gone, so that its last signal cannot follow later ones.
-pub async fn stop_guard(guard: &Identity) {
-    let end = async {
-        let Some(process) = Process::of_identity(guard)? else { return Ok(()) };
-        process.send(Signal::Kill)?;
-        exits_within(&process, EXIT_TIMEOUT).await.map(drop)
-    };
-    let ended: io::Result<()> = end.await;
-    if let Err(error) = ended {
-        tracing::warn!(target: LOG_TARGET, pid = guard.pid, %error, "cannot stop a node's guard");
-    }
-}
-
 /// Starts a [`guard`] for `process`, which writes its errors into `directory`.
 pub fn start(
     process: &Identity,
@@ -87,7 +71,7 @@ pub fn start(
     share: Option<f64>,
     directory: &Path,
 ) -> io::Result<Process> {
-    let mut command = Command::new(std::env::current_exe()?);
+    let mut command = own_program();
     let identity = serde_json::to_string(process).map_err(io::Error::other)?;
     command.args(["--guard", &identity]);
     if let Some(until) = until_millis {

@@ -21,6 +21,7 @@
 //! Only a parent learns the exit status of a process. For an adopted process, the supervisor only
 //! learns that it exited: [`Exit::Unknown`].
 
+pub mod arguments;
 pub mod command_guard;
 mod descendants;
 pub mod guard;
@@ -29,6 +30,7 @@ pub mod lifecycle;
 mod notifier;
 pub mod port_holder;
 pub mod port_reservation;
+pub mod program;
 pub mod reaper;
 pub mod spawn;
 

@@ -126,7 +126,7 @@ impl AdminClient {
     }
 
     /// Requests the current status of a node.
-    async fn fetch_status(
+    pub async fn fetch_status(
         &self,
         id: NodeId,
         time_limit: Duration,

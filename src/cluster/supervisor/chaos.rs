@@ -14,15 +14,13 @@
 //!
 //! - *A node is paused.* The notification waits in its socket until it resumes. The client does not
 //!   wait for that: the response lists the nodes that have not confirmed.
-//! - *The supervisor dies during a pause.* A timed pause has a [guard](kvraft_process::guard). A
-//!   pause is over if another program resumed the process or if the process died.
-//! - *One fault ends while another one begins that affects the same node in the same way:*
-//!   1. Fault A has paused a node, and fault B begins to pause it too.
-//!   2. A ends and leaves the node paused for B.
-//!   3. If B cannot be applied after all, B resumes the node.
+//! - *The supervisor dies during a pause.* A timed pause has a [guard](kvraft_process::guard).
+//! - *An operator or another program starts or resumes a node.* The faults that kept it down or
+//!   paused lose that node, and end with their last one.
+//! - *The members change.* Each fault is [resolved again](kvraft_chaos::for_members).
 //! - *The supervisor dies after step 1.* The next one finds a fault that may not have been applied.
-//!   If a node that should be stopped or paused runs, the fault is over. All other effects are
-//!   applied then.
+//!   A node that runs leaves the faults that should stop or pause it. All other effects are applied
+//!   then.
 //! - *A node misses a notification*, because the supervisor died after step 3 or the message was
 //!   lost. The node's status contains the version of its list, so the supervisor notices and sends
 //!   the list again.
@@ -35,22 +33,28 @@ use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::future::join_all;
+
+use super::admin_client::AdminClient;
 use super::byzantine::check_lies;
 use super::cluster::Cluster;
 use super::engine::Unsupported;
 use super::fault_distribution::FaultDistributor;
+use super::fault_ledger::{Test, pauses};
 use super::leadership::Leadership;
 use super::named_clients::NamedClients;
 use super::nodes::Nodes;
-use super::process_faults::ProcessFaults;
+use super::process_faults::{ProcessFaults, slowed_down};
+use super::quorum_loss::Availability;
 use super::state::StateFile;
 use kvraft_chaos::client::{self, ClientInjection};
-use kvraft_chaos::{DirectedLink, Fault, FaultId, FaultSpec, Healed, Injection, NodeFault};
-use kvraft_consensus::FaultModel;
+use kvraft_chaos::{
+    ClusterProgress, Fault, FaultId, Healed, Injection, NodeFault, for_members, without_node,
+};
 use kvraft_control::named_clients::{ClientInjectionResult, check_known};
 use kvraft_control::{Action, EndedFault, HealResult, InjectionResult, Refused, State};
 use kvraft_text::unix_millis;
-use kvraft_types::NodeId;
+use kvraft_types::{LogIndex, NodeId};
 
 /// Maximum number of active faults.
 const MAX_FAULTS: usize = 256;
@@ -64,10 +68,21 @@ const MAX_SLEEP: Duration = Duration::from_secs(1);
 /// Maximum wait, before healing, for a fault that is still being applied.
 const INJECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Maximum wait for a node's commit index. After that, its last report counts.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// Reasons for the end of a fault that was not healed.
+const EXPIRED: &str = "it expired";
+const RESUMED: &str = "the paused nodes are running again";
+const STARTED: &str = "the stopped nodes are running again";
+const STOPPED: &str = "the paused nodes were stopped";
+const REMOVED: &str = "its nodes were removed";
+
 pub struct Faults {
     pub cluster: Rc<Cluster>,
     pub nodes: Rc<Nodes>,
     pub leadership: Rc<Leadership>,
+    pub admin: Rc<AdminClient>,
     pub distributor: Rc<FaultDistributor>,
     pub effects: Rc<ProcessFaults>,
     pub clients: Rc<NamedClients>,
@@ -97,7 +112,10 @@ impl Faults {
     ) -> Result<ClientInjectionResult, Refused> {
         let names = injection.clients.iter().map(|spec| &spec.client);
         check_known(names, &self.cluster.state().clients.ports)?;
-        let (view, model) = (self.leadership.view(), self.cluster.config.fault_model());
+        let commit_index = self.fetch_commit_index().await;
+        let model = self.cluster.config.fault_model();
+        let mut view = self.leadership.view();
+        view.standing.commit_index = commit_index;
         let id = self.next_id()?;
         let (fault, client_faults) = client::start(injection, id, &view, model, unix_millis())?;
         let warning = fault.as_ref().map_or(Ok(None), |fault| self.prepare(fault, yes))?;
@@ -126,23 +144,39 @@ impl Faults {
 
     async fn enforce(
         &self,
-        fault: Fault,
+        mut fault: Fault,
         warning: Option<String>,
     ) -> Result<InjectionResult, Refused> {
         self.cluster.save().await;
-        let applied = self.effects.apply_fault(&fault).await;
-        self.effects.pending_faults.borrow_mut().remove(&fault.id);
-        if let Err(why) = applied {
+        if let Err(why) = self.effects.begin(&fault).await {
+            self.effects.end(&self.remove(|other| other.id == fault.id));
             self.cluster.save().await;
             return Err(why.into());
         }
-        self.effects.start_recurring_faults(std::slice::from_ref(&fault));
         let shown = fault.shown();
         self.cluster.metrics.injected(&shown);
         self.cluster.record_fault_event(&shown, "fault-began", &describe(&shown));
         self.cluster.wait_until_saved().await;
-        let unheard = self.distributor.broadcast_faults().await;
+        let unheard = self.distributor.broadcast_faults(std::slice::from_ref(&fault)).await;
+        // Entries that were committed before the fault took effect must not count for it.
+        fault.at_begin.commit_index = self.fetch_commit_index().await;
+        for recorded in self.cluster.state_mut().chaos.faults.iter_mut() {
+            if recorded.id == fault.id {
+                recorded.at_begin = fault.at_begin;
+            }
+        }
+        self.cluster.save().await;
         Ok(InjectionResult { fault, warning, unheard })
+    }
+
+    /// Asks the nodes for the highest commit index. Their last reports may be 250 ms old.
+    async fn fetch_commit_index(&self) -> LogIndex {
+        let fetch = async |id| {
+            let status = self.admin.fetch_status(id, STATUS_TIMEOUT);
+            Some(tokio::time::timeout(STATUS_TIMEOUT, status).await.ok()?.ok()?.commit_index)
+        };
+        let fetched = join_all(self.nodes.in_state(State::Running).into_iter().map(fetch)).await;
+        fetched.into_iter().flatten().fold(self.leadership.progress().commit_index, Ord::max)
     }
 
     /// Refuses a fault that would have no effect.
@@ -160,88 +194,138 @@ impl Faults {
     /// Adds a fault to the state. Returns a warning for the operator.
     fn prepare(&self, fault: &Fault, yes: bool) -> Result<Option<String>, Refused> {
         self.check_engine(fault).map_err(|refusal| refusal.to_string())?;
-        let (view, runs) = (self.leadership.view(), self.nodes.in_state(State::Running));
+        self.end_finished_faults();
+        let danger = check_lies(&self.cluster, fault, &self.cluster.state().chaos.faults, yes)?;
+        let refuses = self.cluster.config.protected && !yes;
+        let loss = Availability::of(&self.leadership).check(|it| it.with_fault(fault), refuses)?;
+        self.effects.check(fault)?;
         let chaos = &mut self.cluster.state_mut().chaos;
-        let (id, model) = (fault.id, self.cluster.config.fault_model());
-        let danger = check_lies(&self.cluster, fault, &chaos.faults, yes)?;
-        let before = cut(&chaos.faults);
-        let after: BTreeSet<DirectedLink> = before.iter().copied().chain(cut([fault])).collect();
-        let remaining: BTreeSet<NodeId> = runs.difference(&fault.taken_away()).copied().collect();
-        let loses = view.reaches_quorum(&runs, &before, model)
-            && !view.reaches_quorum(&remaining, &after, model);
-        if loses && self.cluster.config.protected && !yes {
-            return Err(protected(model));
-        }
-        let warning = if loses { Some(no_quorum(model)) } else { danger };
-        chaos.last = id;
+        chaos.last = fault.id;
         chaos.version += 1;
         chaos.faults.push(fault.clone());
-        self.effects.pending_faults.borrow_mut().insert(id, BTreeSet::new());
-        Ok(warning)
+        self.effects.pending_faults.borrow_mut().insert(fault.id);
+        Ok(loss.or(danger))
     }
 
-    /// Checks whether an operator may perform `action` on a node. On a protected
-    /// cluster, an action that would cost the quorum requires `yes`.
-    pub fn check_quorum_protection(
-        &self,
-        node: NodeId,
-        action: Action,
-        yes: bool,
-    ) -> Result<(), Refused> {
-        let takes_away =
-            matches!(action, Action::Stop | Action::Kill | Action::Pause | Action::Restart);
-        if yes || !takes_away || !self.cluster.config.protected {
-            return Ok(());
+    /// Checks that an operator may perform `action` on a node, and gives it precedence over the
+    /// node's faults. On a protected cluster, an action that would cost the quorum requires `yes`.
+    pub fn prepare_action(&self, id: NodeId, action: Action, yes: bool) -> Result<(), Refused> {
+        self.cluster.check_up()?;
+        self.end_finished_faults();
+        if !matches!(action, Action::Start | Action::Resume) {
+            let refuses = self.cluster.config.protected && !yes;
+            Availability::of(&self.leadership).check(|it| it.without_node(id), refuses)?;
         }
+        let has_process = self.nodes.process(id).is_some();
+        match action {
+            Action::Pause if self.cluster.state().chaos.is_slowed(id) => {
+                return Err(slowed_down(id).into());
+            }
+            // The node refuses these actions, so its faults stay.
+            Action::Pause | Action::Resume | Action::Kill if !has_process => return Ok(()),
+            Action::Start if self.nodes.state_of(id) == Some(State::Paused) => return Ok(()),
+            Action::Pause => self.cluster.state_mut().chaos.leave_to_operator(id, pauses),
+            Action::Stop => {
+                self.release(id, pauses, STOPPED);
+                self.cluster.state_mut().chaos.leave_to_operator(id, NodeFault::keeps_down);
+            }
+            Action::Resume | Action::Kill => self.release(id, pauses, RESUMED),
+            Action::Start | Action::Restart => {
+                self.release(id, pauses, RESUMED);
+                self.release(id, NodeFault::keeps_down, STARTED);
+            }
+        }
+        self.effects.enforce(id);
+        self.cluster.mark_dirty();
+        Ok(())
+    }
 
-        let (view, runs) = (self.leadership.view(), self.nodes.in_state(State::Running));
-        let cut = cut(&self.cluster.state().chaos.faults);
-        let remaining = runs.iter().copied().filter(|id| *id != node).collect();
-        let model = self.cluster.config.fault_model();
-        match view.reaches_quorum(&runs, &cut, model)
-            && !view.reaches_quorum(&remaining, &cut, model)
-        {
-            true => Err(protected(self.cluster.config.fault_model())),
-            false => Ok(()),
+    fn is_pending(&self, fault: &Fault) -> bool {
+        self.effects.pending_faults.borrow().contains(&fault.id)
+    }
+
+    /// Removes the faults that pass `test` from the state, and returns them.
+    fn remove(&self, mut test: impl FnMut(&mut Fault) -> bool) -> Vec<Fault> {
+        let chaos = &mut self.cluster.state_mut().chaos;
+        let removed: Vec<Fault> = chaos.faults.extract_if(.., |fault| test(fault)).collect();
+        // Standalone nodes end their faults alone, and other commands may watch them too.
+        if !removed.is_empty() && self.cluster.remote.is_none() {
+            chaos.version += 1;
+        }
+        removed
+    }
+
+    /// Replaces each fault by the result of `revise`. One without a result ends for this reason.
+    /// Returns the faults that have ended.
+    fn revise(&self, why: &'static str, revise: impl Fn(&Fault) -> Option<Fault>) -> Vec<Fault> {
+        let ended = self.remove(|fault| revise(fault).map(|revised| *fault = revised).is_none());
+        for fault in &ended {
+            let healed = fault.healed(unix_millis(), self.leadership.progress());
+            let detail = format!("fault {}: {fault}, {why}: {healed}", fault.id);
+            self.record_ended_fault(EndedFault { healed, why: Some(why) });
+            self.cluster.record_fault_event(fault, "fault-ended", &detail);
+        }
+        ended
+    }
+
+    /// Takes a node out of the faults that pass `test`.
+    fn release(&self, id: NodeId, test: Test, why: &'static str) {
+        let holds = |fault: &Fault| !self.is_pending(fault) && fault.on(id).is_some_and(test);
+        if self.cluster.state().chaos.faults.iter().any(holds) {
+            self.revise(why, |it| if holds(it) { without_node(it, id) } else { Some(it.clone()) });
+            self.effects.enforce(id);
+            self.cluster.mark_dirty();
         }
     }
 
-    /// Removes the faults that are over: their time has passed, or the nodes that they paused or
-    /// stopped run again. Returns the reasons.
-    fn remove_ended_faults(&self) -> Vec<(Fault, &'static str)> {
+    /// Ends the faults whose time has passed, and releases the nodes that run in spite of a fault.
+    fn end_finished_faults(&self) {
         let now = unix_millis();
-        let (mut state, beginning) =
-            (self.cluster.state_mut(), self.effects.pending_faults.borrow());
-        let is = |id: &NodeId| self.nodes.state_of(*id);
-        let goes_on = |id: &NodeId| match is(id) {
-            Some(state) => !matches!(state, State::Paused | State::Starting | State::Unresponsive),
-            None => true,
-        };
-        let runs = |id: &NodeId| match is(id) {
-            Some(state) => state.is_alive() && state != State::Stopping,
-            None => true,
-        };
-        let why = |fault: &Fault| match &fault.wish {
-            _ if fault.is_over(now) => Some("it expired"),
-            FaultSpec::Node { fault: NodeFault::Pause, .. } => {
-                fault.nodes.iter().all(goes_on).then_some("the paused nodes are running again")
+        let is_over = |fault: &Fault| fault.is_over(now) && !self.is_pending(fault);
+        let mut expired = Vec::new();
+        if self.cluster.state().chaos.faults.iter().any(is_over) {
+            expired = self.revise(EXPIRED, |fault| (!is_over(fault)).then(|| fault.clone()));
+        }
+        for id in self.nodes.ids() {
+            let Some(state) = self.nodes.state_of(id) else { continue };
+            if matches!(state, State::Running | State::Unresponsive) {
+                self.release(id, pauses, RESUMED);
             }
-            FaultSpec::Node { fault: kind, .. } if kind.keeps_down() => {
-                fault.nodes.iter().all(runs).then_some("the stopped nodes are running again")
+            if state.is_alive() && state != State::Stopping {
+                self.release(id, NodeFault::keeps_down, STARTED);
             }
-            _ => None,
-        };
-        let is_over =
-            |fault: &mut Fault| !beginning.contains_key(&fault.id) && why(fault).is_some();
-        let over: Vec<Fault> = state.chaos.faults.extract_if(.., is_over).collect();
-        over.into_iter().filter_map(|fault| why(&fault).map(|why| (fault, why))).collect()
+        }
+        if !expired.is_empty() && self.cluster.remote.is_none() {
+            self.effects.end(&expired);
+            self.broadcast_in_background();
+        }
+    }
+
+    /// Resolves the faults again for the current nodes.
+    fn follow_members(&self) {
+        let view = self.leadership.view();
+        let model = self.cluster.config.fault_model();
+        let before = self.cluster.state().chaos.faults.clone();
+        let ended = self.revise(REMOVED, |fault| for_members(fault, &view, model));
+        if self.cluster.state().chaos.faults != before {
+            self.cluster.state_mut().chaos.version += 1;
+            self.cluster.mark_dirty();
+            self.effects.end(&ended);
+            self.broadcast_in_background();
+        }
+    }
+
+    fn broadcast_in_background(&self) {
+        let distributor = self.distributor.clone();
+        tokio::task::spawn_local(async move { distributor.broadcast_faults(&[]).await });
     }
 
     /// Ends the faults with these ids, or all faults. Fails if one of them does not exist.
     pub async fn heal(self: &Rc<Self>, ids: &[FaultId]) -> Result<HealResult, String> {
         self.distributor.check_remote_faults(None).await?;
+        let commit_index = self.fetch_commit_index().await;
         let is_meant = |id: &FaultId| ids.is_empty() || ids.contains(id);
-        let begins = || self.effects.pending_faults.borrow().keys().any(is_meant);
+        let begins = || self.effects.pending_faults.borrow().iter().any(is_meant);
         self.cluster.updates.wait_until(INJECTION_TIMEOUT, || !begins()).await;
         if begins() {
             return Err("a fault is still being injected: try again once it is active".to_owned());
@@ -262,7 +346,7 @@ impl Faults {
             chaos.version += 1;
             chaos.faults.extract_if(.., |fault| is_meant(&fault.id)).collect()
         };
-        let progress = self.leadership.progress();
+        let progress = ClusterProgress { commit_index, ..self.leadership.progress() };
         let mut healed: Vec<Healed> =
             ended.iter().map(|fault| fault.healed(now, progress)).collect();
         for (it, fault) in healed.iter().zip(&ended) {
@@ -273,8 +357,9 @@ impl Faults {
                 format!("fault {}: {}, healed after {lasted:?}: {meanwhile}", it.id, it.what);
             self.cluster.record_fault_event(fault, "fault-ended", &detail);
         }
-        self.effects.undo_faults(&ended).await;
-        let unheard = self.distributor.broadcast_faults().await;
+        let started = self.effects.end(&ended);
+        let unheard = self.distributor.broadcast_faults(&ended).await;
+        self.effects.wait_for_end(&ended, &started).await;
         let of_clients = self.clients.end(is_meant, "healed").await;
         self.cluster.save().await;
         for fault in of_clients? {
@@ -293,29 +378,20 @@ impl Faults {
         Ok(HealResult { healed, unheard, resumed: Vec::new() })
     }
 
-    /// Removes faults that are over and their files. Runs forever. The nodes end such faults
-    /// themselves.
-    pub async fn expire_faults(self: Rc<Self>) {
+    /// Keeps the faults in step with the time, the nodes and the members. Runs forever.
+    pub async fn maintain_faults(self: Rc<Self>) {
         let mut updates = self.cluster.updates.subscribe();
-        self.effects.watch_guards();
-        self.effects.apply_recorded_faults();
-        self.effects.start_recurring_faults(&self.cluster.state().chaos.faults);
+        let mut members = BTreeSet::new();
+        self.end_finished_faults();
+        self.effects.take_over();
         loop {
             updates.borrow_and_update();
             let now = unix_millis();
-            let over = self.remove_ended_faults();
-            for (fault, why) in &over {
-                let did = fault.healed(now, self.leadership.progress());
-                let detail = format!("fault {}: {fault}, {why}: {did}", fault.id);
-                self.record_ended_fault(EndedFault { healed: did, why: Some(why) });
-                self.cluster.record_fault_event(fault, "fault-ended", &detail);
-            }
-            // Standalone nodes end their faults alone, and other commands may watch them too.
-            if !over.is_empty() && self.cluster.remote.is_none() {
-                let over: Vec<Fault> = over.into_iter().map(|(fault, _)| fault).collect();
-                self.effects.undo_faults(&over).await;
-                self.cluster.state_mut().chaos.version += 1;
-                self.distributor.broadcast_faults().await;
+            self.end_finished_faults();
+            // A supervisor for other machines may not know all of their nodes.
+            if self.cluster.remote.is_none() && members != self.nodes.ids() {
+                members = self.nodes.ids();
+                self.follow_members();
             }
             let next =
                 self.cluster.state().chaos.faults.iter().filter_map(|it| it.until_millis).min();
@@ -349,28 +425,6 @@ impl Faults {
         let ids = self.nodes.ids();
         ids.into_iter().for_each(|id| self.distributor.write_faults(id));
     }
-}
-
-fn no_quorum(model: FaultModel) -> String {
-    let quorum = match model {
-        FaultModel::Crash => "majority",
-        FaultModel::Byzantine => "quorum of more than two thirds",
-    };
-    format!(
-        "this leaves no {quorum} that can reach each other: no write will be acknowledged until it \
-         is healed"
-    )
-}
-
-fn protected(model: FaultModel) -> Refused {
-    let why = no_quorum(model) + ", and this cluster is protected: pass --yes to proceed";
-    Refused::Guarded(why)
-}
-
-/// Returns the links on which `faults` block all messages.
-fn cut<'f>(faults: impl IntoIterator<Item = &'f Fault>) -> BTreeSet<DirectedLink> {
-    let cuts = |fault: &&Fault| fault.policy.cut || fault.policy.stall || fault.policy.loss >= 1.0;
-    faults.into_iter().filter(cuts).flat_map(|fault| fault.links.iter().copied()).collect()
 }
 
 /// Describes a fault for the history.

@@ -4,7 +4,11 @@
 
 use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::rc::Rc;
+use std::time::SystemTime;
+use std::{fs, io};
 
 use futures::future::LocalBoxFuture;
 use tokio::sync::watch;
@@ -53,6 +57,18 @@ pub struct Cluster {
     /// Latest version of the state that is on disk.
     saved: watch::Sender<u64>,
     version: Cell<u64>,
+    /// Device and inode of the directory.
+    inode: Option<(u64, u64)>,
+    /// The state file as this supervisor left it.
+    written: Cell<Option<FileVersion>>,
+}
+
+/// Inode and time of the last write. Together they change whenever a file is replaced.
+type FileVersion = (u64, SystemTime);
+
+fn version_of(path: &Path) -> Option<FileVersion> {
+    let metadata = fs::metadata(path).ok()?;
+    Some((metadata.ino(), metadata.modified().ok()?))
 }
 
 impl Cluster {
@@ -67,6 +83,8 @@ impl Cluster {
         let (remote, ports, updates, saved, version) = Default::default();
         Cluster {
             engine: engine::of(directory.path()),
+            inode: kvraft_process::inode(directory.path()),
+            written: version_of(&directory.supervisor_json()).into(),
             directory,
             config,
             metrics,
@@ -101,6 +119,26 @@ impl Cluster {
 
     pub fn check_up(&self) -> Result<(), String> {
         (*self.phase.borrow() == Phase::Up).then_some(()).ok_or("the cluster is going down".into())
+    }
+
+    /// False if the directory was deleted, emptied or moved. Its path may then belong to another
+    /// cluster, so nothing must be written there.
+    pub fn has_directory(&self) -> bool {
+        let is_missing = |path: &Path| matches!(path.try_exists(), Ok(false));
+        match fs::metadata(self.directory.path()) {
+            Ok(found) if Some((found.dev(), found.ino())) != self.inode => false,
+            Ok(_) => {
+                !is_missing(&self.directory.cluster_toml()) || !is_missing(&self.directory.nodes())
+            }
+            // Other errors may pass.
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
+        }
+    }
+
+    /// True if another program has deleted or changed `supervisor.json`.
+    pub fn is_state_file_lost(&self) -> bool {
+        self.version.get() == *self.saved.borrow()
+            && version_of(&self.directory.supervisor_json()) != self.written.get()
     }
 
     /// Address of a node's control socket.
@@ -147,14 +185,18 @@ impl Cluster {
             if version != *self.saved.borrow() {
                 let (state, events) = (self.state().clone(), self.events.borrow().to_sync());
                 let path = self.directory.supervisor_json();
+                if !self.has_directory() {
+                    self.saved.send_replace(version);
+                    continue;
+                }
                 let written = tokio::task::spawn_blocking(move || {
                     if let Some(Err(error)) = events.map(|events| events.sync_data()) {
                         tracing::warn!(target: LOG_TARGET, %error, "cannot sync the history");
                     }
-                    state.write(&path)
+                    state.write(&path).map(|()| version_of(&path))
                 });
                 match written.await {
-                    Ok(Ok(())) => {}
+                    Ok(Ok(written)) => self.written.set(written),
                     Ok(Err(error)) => tracing::error!(target: LOG_TARGET, "{error}"),
                     Err(error) => {
                         tracing::error!(target: LOG_TARGET, %error, "cannot write the state")
@@ -230,6 +272,10 @@ impl MonitoredCluster for Cluster {
         };
         let nodes = state.live().map(|(id, node)| target(node.http, Some(id.to_string())));
         Some(Targets { nodes: nodes.collect(), supervisor: vec![target(state.http, None)] })
+    }
+
+    fn has_directory(&self) -> bool {
+        Cluster::has_directory(self)
     }
 
     fn record_alert(&self, node: Option<NodeId>, kind: &str, detail: &str) {

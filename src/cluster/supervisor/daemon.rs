@@ -91,6 +91,7 @@ impl Supervisor {
             cluster: cluster.clone(),
             nodes: nodes.clone(),
             leadership: leadership.clone(),
+            admin: admin.clone(),
             distributor: distributor.clone(),
             effects: effects.clone(),
             clients,
@@ -135,12 +136,8 @@ impl Supervisor {
             Some(node) => node,
             None => self.leadership.known_leader().await?,
         };
-        self.faults.check_quorum_protection(node, action, yes)?;
+        self.faults.prepare_action(node, action, yes)?;
         self.nodes.act(node, action).await?;
-        if action == Action::Stop {
-            self.cluster.state_mut().chaos.record_operator_stop(node);
-            self.cluster.mark_dirty();
-        }
         Ok(node)
     }
 
@@ -193,7 +190,9 @@ impl Supervisor {
         self.monitoring.stop().await;
         self.faults.clients.stop().await;
         stopped.sort_by_key(|stopped| stopped.node);
-        clean_up(&self.nodes);
+        if self.cluster.has_directory() {
+            clean_up(&self.nodes);
+        }
         self.faults.clear_faults();
         self.cluster.record_event(None, "cluster-down", "all nodes have exited");
         self.cluster.wait_until_saved().await;

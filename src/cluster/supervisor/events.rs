@@ -11,7 +11,7 @@
 use std::collections::VecDeque;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::PathBuf;
 
 use kvraft_chaos::Fault;
@@ -36,6 +36,9 @@ pub const LIAR_CONVICTED: &str = "liar-convicted";
 /// Kind of the event for the first effect of a named client's fault.
 pub(crate) const FAULT_FIRED: &str = "fault-fired";
 
+/// Kind of the event for a file of the supervisor that it had to write again.
+pub(crate) const FILE_RESTORED: &str = "file-restored";
+
 /// Kind of the event for a lasting change of the cluster's health.
 pub(crate) const HEALTH_CHANGED: &str = "health-changed";
 
@@ -45,6 +48,7 @@ pub(crate) const NODE_VERSION: &str = "node-version";
 /// All kinds of events.
 pub(crate) const KINDS: &[&str] = &[
     FAULT_FIRED,
+    FILE_RESTORED,
     HEALTH_CHANGED,
     LIAR_CONVICTED,
     NODE_VERSION,
@@ -137,6 +141,30 @@ impl EventLog {
         let file = OpenOptions::new().append(true).create(true).mode(0o600).open(&self.path)?;
         self.bytes = file.metadata()?.len();
         self.file = Some(file);
+        Ok(())
+    }
+
+    /// True if the open file is no longer the one at the history's path.
+    pub(crate) fn is_file_lost(&self) -> bool {
+        let open = self.file.as_ref().and_then(|file| file.metadata().ok());
+        open.is_some_and(|open| kvraft_process::inode(&self.path) != Some((open.dev(), open.ino())))
+    }
+
+    /// Opens the file at the history's path. If that is empty, it gets the events in memory.
+    pub(crate) fn restore_file(&mut self) -> io::Result<()> {
+        self.reopen()?;
+        if self.bytes == 0 {
+            // The older file would repeat some of them.
+            let older = fs::read(&self.older).unwrap_or_default();
+            let parse = |line| serde_json::from_slice::<Event>(line).ok();
+            let last = older.rsplit(|byte| *byte == b'\n').find_map(parse).map(|it| it.sequence);
+            let mut lines = Vec::new();
+            for event in self.recent.iter().filter(|event| Some(event.sequence) > last) {
+                serde_json::to_writer(&mut lines, event)?;
+                lines.push(b'\n');
+            }
+            self.append(&lines);
+        }
         Ok(())
     }
 

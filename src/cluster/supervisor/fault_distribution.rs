@@ -7,6 +7,7 @@ use futures::future::join_all;
 
 use crate::cluster::Cluster;
 use crate::nodes::Nodes;
+use kvraft_chaos::Fault;
 use kvraft_config::replace_file;
 use kvraft_control::{NodeClient, State};
 use kvraft_types::NodeId;
@@ -26,13 +27,14 @@ pub struct FaultDistributor {
 }
 
 impl FaultDistributor {
-    /// Sends every node its part of the faults. Returns the nodes that have not confirmed it.
-    pub async fn broadcast_faults(self: &Rc<Self>) -> Vec<NodeId> {
+    /// Sends every node its part of the faults. Returns the nodes that have a part in the `changed`
+    /// ones, and have not confirmed it.
+    pub async fn broadcast_faults(self: &Rc<Self>, changed: &[Fault]) -> Vec<NodeId> {
         let ids = self.nodes.ids();
         ids.iter().filter(|_| self.cluster.remote.is_none()).for_each(|id| self.write_faults(*id));
-        let sent =
-            join_all(ids.into_iter().map(|id| async move { (id, self.send_faults(id).await) }));
-        sent.await.into_iter().filter_map(|(id, heard)| (!heard).then_some(id)).collect()
+        let has_part = |id| !Fault::table(0, changed, id).faults.is_empty();
+        let send = async |id| (!self.send_faults(id).await && has_part(id)).then_some(id);
+        join_all(ids.into_iter().map(send)).await.into_iter().flatten().collect()
     }
 
     /// Sends `id` its part of the faults. Returns false if the node is alive but has not confirmed
@@ -68,6 +70,9 @@ impl FaultDistributor {
 
     /// Writes the file that `id` reads at its start.
     pub fn write_faults(&self, id: NodeId) {
+        if !self.cluster.has_directory() {
+            return;
+        }
         let path = self.cluster.directory.node(id).faults_file();
         let table = self.cluster.state().chaos.table_of(id);
         let written = match table.faults.is_empty() {

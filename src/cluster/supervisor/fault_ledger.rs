@@ -34,6 +34,22 @@ pub(super) struct GuardRecord {
     pub process: Identity,
 }
 
+/// Guard that the active faults of a node need.
+#[derive(Clone, Copy)]
+pub(super) struct WantedGuard {
+    pub fault: FaultId,
+    pub until_millis: Option<u64>,
+    /// Share of the time in which the node runs, unless it is paused.
+    pub share: Option<f64>,
+}
+
+/// Test for a kind of fault.
+pub(super) type Test = fn(&NodeFault) -> bool;
+
+pub(super) fn pauses(fault: &NodeFault) -> bool {
+    *fault == NodeFault::Pause
+}
+
 impl ChaosState {
     pub fn active(&self) -> impl Iterator<Item = &Fault> {
         let now = unix_millis();
@@ -45,9 +61,38 @@ impl ChaosState {
         self.active().map(Fault::shown).collect()
     }
 
-    /// Returns the active faults that affect `id` itself.
-    pub fn on(&self, id: NodeId) -> Vec<(Fault, NodeFault)> {
-        self.active().filter_map(|fault| Some((fault.clone(), fault.on(id)?.clone()))).collect()
+    /// Returns the active faults of `id` itself that pass `test`.
+    fn on(&self, id: NodeId, test: Test) -> impl Iterator<Item = &Fault> {
+        self.active().filter(move |fault| fault.on(id).is_some_and(test))
+    }
+
+    pub fn has(&self, id: NodeId, test: Test) -> bool {
+        self.on(id, test).next().is_some()
+    }
+
+    /// True if the end of such a fault brings the node back, because no operator has taken it over.
+    pub fn controls(&self, id: NodeId, test: Test) -> bool {
+        self.on(id, test).any(|fault| !fault.spent.contains(&id))
+    }
+
+    /// Returns the guard for the slowest share of CPU time, or for the pause that ends last. A node
+    /// never has both kinds of fault.
+    pub fn wanted_guard(&self, id: NodeId) -> Option<WantedGuard> {
+        let end = |fault: &Fault| fault.until_millis.unwrap_or(u64::MAX);
+        let guard = |fault: &Fault, share| WantedGuard {
+            fault: fault.id,
+            until_millis: fault.until_millis,
+            share,
+        };
+        let shares = self.active().filter_map(|fault| match fault.on(id)? {
+            NodeFault::SlowCpu { share } => Some((fault, *share)),
+            _ => None,
+        });
+        if let Some((fault, share)) = shares.min_by(|one, other| one.1.total_cmp(&other.1)) {
+            return Some(guard(fault, Some(share)));
+        }
+        let last = self.on(id, pauses).max_by_key(|fault| end(fault))?;
+        (last.until_millis.is_some() && self.controls(id, pauses)).then(|| guard(last, None))
     }
 
     /// Returns the part of the faults that `id` enforces.
@@ -58,7 +103,7 @@ impl ChaosState {
     /// True if `id` is being slowed down. Such a node is not paused, even if its process is
     /// suspended at the moment.
     pub fn is_slowed(&self, id: NodeId) -> bool {
-        self.active().any(|fault| matches!(fault.on(id), Some(NodeFault::SlowCpu { .. })))
+        self.has(id, |fault| matches!(fault, NodeFault::SlowCpu { .. }))
     }
 
     /// Returns the smallest limit that the active faults demand.
@@ -80,13 +125,11 @@ impl ChaosState {
         }
     }
 
-    /// Records that an operator stopped `id`: it stays down even after the end of a fault that also
-    /// keeps it down.
-    pub fn record_operator_stop(&mut self, id: NodeId) {
-        for fault in &mut self.faults {
-            if fault.on(id).is_some_and(NodeFault::keeps_down) {
-                fault.spent.insert(id);
-            }
+    /// Records that an operator has done to `id` what the faults that pass `test` do. Their end
+    /// then leaves the node as it is.
+    pub fn leave_to_operator(&mut self, id: NodeId, test: Test) {
+        for fault in self.faults.iter_mut().filter(|fault| fault.on(id).is_some_and(test)) {
+            fault.spent.insert(id);
         }
     }
 

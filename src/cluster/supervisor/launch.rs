@@ -30,6 +30,7 @@ use kvraft_process::{self as process, Process};
 mod create;
 mod disk_reserve;
 mod election;
+mod leftovers;
 mod ports;
 mod relocation;
 pub(super) mod removal;
@@ -40,8 +41,10 @@ mod wait;
 pub use create::{DEFAULT_NODES, RequestedSettings, create, with_requested};
 pub(crate) use election::leader_timeout;
 pub use election::{wait_for_election, with_leader};
+pub use leftovers::prepare_directory;
 pub(crate) use ports::chosen_addresses;
 pub use ports::{PortList, Ports, check_ports};
+pub(crate) use relocation::FORMER_PATHS_FILE;
 pub use take_down::{
     ShutdownReport, down, kill_paused_supervisor, purge, remove, wait_until_clean,
 };
@@ -152,7 +155,7 @@ pub async fn connect_or_adopt(
     // Another command may be starting the supervisor at this moment.
     let may = || {
         let has_nodes = is_meant_to_run(directory)? && has_nodes(directory)?;
-        Ok(has_nodes || find_supervisor(directory)?.is_some())
+        Ok(has_nodes || has_faults(directory)? || find_supervisor(directory)?.is_some())
     };
     connect_or_start(directory, options, may).await
 }
@@ -199,6 +202,15 @@ fn has_nodes(directory: &ClusterDirectory) -> Result<bool, LaunchError> {
     Ok(false)
 }
 
+/// True if faults from this boot are recorded. They may have killed every node, and only a
+/// supervisor can end them.
+fn has_faults(directory: &ClusterDirectory) -> Result<bool, LaunchError> {
+    let Some(state) = StateFile::read(directory)? else { return Ok(false) };
+    let boot = process::boot().map_err(failed("read the boot id"))?;
+    let is_current = state.supervisor.is_some_and(|supervisor| supervisor.boot == boot);
+    Ok(is_current && state.mode == Mode::Up && !state.chaos.faults.is_empty())
+}
+
 /// True if the cluster was not taken down, according to its state file.
 fn is_meant_to_run(directory: &ClusterDirectory) -> Result<bool, LaunchError> {
     Ok(StateFile::read(directory)?.is_some_and(|state| state.mode == Mode::Up))
@@ -238,6 +250,7 @@ pub async fn start(
     if let Ok(client) = connect(directory).await {
         return Ok(client);
     }
+    leftovers::end_orphans(directory).await?;
     disk_reserve::maintain(directory);
     version_check::check(directory)?;
     relocation::update_paths(directory)?;

@@ -20,8 +20,7 @@
 //! So the fact that a node was initialised is on disk before its first run.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::rc::Rc;
 use std::time::Duration;
 use std::{fs, io};
@@ -38,6 +37,7 @@ use super::process_faults::ProcessFaults;
 use super::tls::ClusterTls;
 use kvraft_control::{Action, MembershipIntent};
 use kvraft_process::lifecycle::{EXIT_REFUSED, LifecycleAction, StartReason};
+use kvraft_process::program::Program;
 use kvraft_process::spawn::{detached, last_lines_from, last_lines_of, open_stderr_file};
 use kvraft_process::{self as process, Exit, Process, port_holder};
 use kvraft_types::NodeId;
@@ -54,7 +54,7 @@ pub struct Launcher {
     pub leadership: Rc<Leadership>,
     pub distributor: Rc<FaultDistributor>,
     pub effects: Rc<ProcessFaults>,
-    pub kvnode: PathBuf,
+    pub kvnode: Program,
 }
 
 impl Launcher {
@@ -70,7 +70,8 @@ impl Launcher {
         let Some(lock) = lock else { return };
         let _one_at_a_time = lock.lock().await;
         self.tls.prepare_tls().await;
-        if !self.nodes.is_current_start(id, start) {
+        // Without its directory, the cluster is about to go down.
+        if !self.nodes.is_current_start(id, start) || !self.cluster.has_directory() {
             return;
         }
         self.cluster.claim_ports();
@@ -89,23 +90,26 @@ impl Launcher {
             return;
         }
         let node_directory = self.cluster.directory.node(id);
-        let mut command = Command::new(&self.kvnode);
-        command
-            .arg(self.cluster.engine.run_command())
-            .arg("--config")
-            .arg(node_directory.node_toml())
-            .current_dir(node_directory.path());
-        if self.cluster.state().chaos.memory_limit(id).is_some() {
-            // A backtrace without memory deadlocks, and the node cannot prevent one before `main`.
-            command.env("RUST_BACKTRACE", "0");
-        }
         let stderr_offset =
             open_stderr_file(&node_directory.stderr()).and_then(|file| Ok(file.metadata()?.len()));
-        let spawned = detached(command, &node_directory.stderr()).and_then(Process::of_child);
+        let spawn = |mut command: Command| {
+            command
+                .arg(self.cluster.engine.run_command())
+                .arg("--config")
+                .arg(node_directory.node_toml())
+                .current_dir(node_directory.path());
+            if self.cluster.state().chaos.memory_limit(id).is_some() {
+                // A backtrace without memory deadlocks, and the node cannot prevent one before
+                // `main`.
+                command.env("RUST_BACKTRACE", "0");
+            }
+            detached(command, &node_directory.stderr())
+        };
+        let spawned = self.kvnode.spawn(spawn).and_then(Process::of_child);
         match spawned {
             Ok(process) => self.started(id, Rc::new(process), reason, stderr_offset.unwrap_or(0)),
             Err(error) => {
-                let why = format!("cannot start {}: {error}", self.kvnode.display());
+                let why = format!("cannot start {}: {error}", self.kvnode.path().display());
                 let permanent = matches!(
                     error.kind(),
                     io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied
@@ -131,21 +135,24 @@ impl Launcher {
             })
         });
         if !has_log && self.cluster.engine.needs_init() {
-            let mut command = tokio::process::Command::new(&self.kvnode);
-            command.arg("init").arg("--config").arg(node_directory.node_toml());
-            match joins {
-                true => command.arg("--join"),
-                false => command.arg("--initial").arg(self.cluster.directory.members_toml()),
+            let spawn = |mut command: Command| {
+                command.arg("init").arg("--config").arg(node_directory.node_toml());
+                match joins {
+                    true => command.arg("--join"),
+                    false => command.arg("--initial").arg(self.cluster.directory.members_toml()),
+                };
+                command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+                tokio::process::Command::from(command).kill_on_drop(true).spawn()
             };
-            command.stdin(std::process::Stdio::null()).kill_on_drop(true);
-            let output = tokio::time::timeout(INIT_TIMEOUT, command.output()).await;
+            let run = async { self.kvnode.spawn(spawn)?.wait_with_output().await };
+            let output = tokio::time::timeout(INIT_TIMEOUT, run).await;
             let failed = |why: String| format!("cannot initialise its data directory: {why}");
             match output {
                 Err(_) => {
                     return Err((failed(format!("timed out after {INIT_TIMEOUT:?}")), false));
                 }
                 Ok(Err(error)) => {
-                    let program = self.kvnode.display();
+                    let program = self.kvnode.path().display();
                     return Err((failed(format!("cannot start {program}: {error}")), true));
                 }
                 Ok(Ok(output)) if !output.status.success() => {
@@ -173,10 +180,10 @@ impl Launcher {
     ) {
         let pid = process.pid();
         self.cluster.state_mut().chaos.starts += 1;
-        self.watch_process(id, process.clone(), false, stderr_offset);
-        self.effects.reapply_limits(id, &process);
+        self.watch_process(id, process, false, stderr_offset);
         self.cluster.metrics.started(id, reason);
         self.nodes.transition(id, |node, _| node.spawned(pid, reason));
+        self.effects.enforce(id);
     }
 
     /// Adopts a process of node `id` that was found running.

@@ -3,6 +3,7 @@
 //! The check queries the system rather than the supervisor: running processes (`/proc`), socket
 //! files in the directory, assigned ports that still accept connections, and the lock.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::ffi::OsStrExt;
@@ -13,6 +14,7 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
+use super::cluster_processes;
 use super::directory_lock::{SupervisorError, lock};
 use super::engine::node_processes;
 use super::relay_process;
@@ -21,7 +23,7 @@ use kvraft_config::{Address, ClusterDirectory, ignore_not_found};
 use kvraft_monitoring::Sidecar;
 use kvraft_monitoring::files::MonitoringPaths;
 use kvraft_process::port_holder::pid_of_holder;
-use kvraft_process::{self as process, Identity};
+use kvraft_process::{self as process, Identity, Process, Signal};
 
 /// Timeout of a connection to a local port, which is accepted at once or not at all.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -55,12 +57,10 @@ pub fn find_leaks(directory: &ClusterDirectory) -> io::Result<LeakReport> {
         found.extend(node_processes(&directory.node(id))?);
     }
     found.extend(relay_process::running(directory)?);
-    for which in Sidecar::ALL {
-        for program in which.programs() {
-            found.extend(process::running(program, &MonitoringPaths::of(directory).mark(which))?);
-        }
-    }
-    leaks.processes = found.iter().map(|identity| identity.pid).collect();
+    found.extend(sidecars(directory)?);
+    found.extend(cluster_processes::of(directory)?.into_iter().map(|process| process.identity));
+    let pids: BTreeSet<u32> = found.iter().map(|identity| identity.pid).collect();
+    leaks.processes = pids.into_iter().collect();
     // The directory of a temporary cluster may vanish during the check.
     ignore_not_found(sockets(directory.path(), &mut leaks.sockets))?;
     match lock(directory) {
@@ -90,6 +90,26 @@ pub fn find_leaks(directory: &ClusterDirectory) -> io::Result<LeakReport> {
         leaks.ports = ports;
     }
     Ok(leaks)
+}
+
+fn sidecars(directory: &ClusterDirectory) -> io::Result<Vec<Identity>> {
+    let mut found = Vec::new();
+    for which in Sidecar::ALL {
+        for program in which.programs() {
+            found.extend(process::running(program, &MonitoringPaths::of(directory).mark(which))?);
+        }
+    }
+    Ok(found)
+}
+
+/// Kills the cluster's Prometheus and Grafana.
+pub(crate) fn kill_sidecars(directory: &ClusterDirectory) -> io::Result<()> {
+    for identity in sidecars(directory)? {
+        if let Some(process) = Process::of_identity(&identity)? {
+            process.send(Signal::Kill)?;
+        }
+    }
+    Ok(())
 }
 
 /// True if the process was started with a path in `directory`, as a renamed `kvnode` would be.

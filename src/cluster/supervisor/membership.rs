@@ -16,8 +16,8 @@
 //!   once it has caught up; the core refuses to promote it earlier.
 //! - A removed node keeps running until the change is committed, because its vote may be needed for
 //!   that.
-//! - A removal is refused if the remaining voters would have no running majority. It could never be
-//!   committed, and the cluster would be stuck.
+//! - A removal is refused if the remaining voters would have no majority that runs and is
+//!   connected. It could not be committed, and the cluster would be stuck.
 
 mod retirement;
 
@@ -32,6 +32,7 @@ use super::engine::JoinOrder;
 use super::leadership::Leadership;
 use super::node_actions::START_TIMEOUT;
 use super::nodes::{Nodes, SupervisedNode};
+use super::quorum_loss::Availability;
 use super::tls::ClusterTls;
 use kvraft_config::MAX_NODES;
 use kvraft_control::{MembershipIntent, NodeStatus, State};
@@ -347,7 +348,7 @@ impl Membership {
         }
     }
 
-    /// Checks that the other voters have a running majority without `id`.
+    /// Checks that the other voters have a majority without `id` that runs and is connected.
     fn check_quorum_without(&self, id: NodeId, view: &NodeStatus) -> Result<(), GoalError> {
         let rest: Vec<NodeId> = view.voters.iter().copied().filter(|it| *it != id).collect();
         if rest.is_empty() {
@@ -360,8 +361,15 @@ impl Membership {
             .filter(|id| self.nodes.state_of(**id) != Some(State::Running))
             .map(NodeId::to_string)
             .collect();
-        if self.cluster.config.fault_model().is_quorum(rest.len() - down.len(), rest.len()) {
+        if Availability::of(&self.leadership).with_voters(&rest).has_quorum() {
             return Ok(());
+        }
+        if self.cluster.config.fault_model().is_quorum(rest.len() - down.len(), rest.len()) {
+            return Err(GoalError::Refused(format!(
+                "without node {id}, the active faults would leave no majority of the {} voters: \
+                 heal them first",
+                rest.len()
+            )));
         }
         Err(GoalError::Refused(format!(
             "without node {id} there would be {} voters with only {} running, so no majority: \

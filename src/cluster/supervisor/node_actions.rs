@@ -20,18 +20,26 @@ const FIRST_STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Nodes {
-    /// Performs `action` on a node. Returns when it is done.
-    pub async fn act(&self, id: NodeId, action: Action) -> Result<(), String> {
+    /// Begins `action` on a node, and does not wait for its effect.
+    pub fn request(&self, id: NodeId, action: Action) -> Result<(), String> {
         self.state_of(id).ok_or_else(|| self.cluster.no_such_node(id))?;
         self.cluster.check_up()?;
-        let identity = || self.process(id).map(|process| process.identity.clone());
-        let (before, grace) = (identity(), self.cluster.config.supervisor.stop_grace());
+        let grace = self.cluster.config.supervisor.stop_grace();
         self.try_transition(id, |node, now| node.act(now, action, grace))
             .map_err(|why| format!("node {id}: {why}"))?;
         if action == Action::Resume {
             // A paused node could not respond.
             self.update(id, |node| node.last_response = self.now());
         }
+        Ok(())
+    }
+
+    /// Performs `action` on a node. Returns when it is done.
+    pub async fn act(&self, id: NodeId, action: Action) -> Result<(), String> {
+        let identity = || self.process(id).map(|process| process.identity.clone());
+        let before = identity();
+        let grace = self.cluster.config.supervisor.stop_grace();
+        self.request(id, action)?;
         let is = |state| self.state_of(id) == Some(state);
         let is_settled = || !(is(State::Starting) || is(State::Stopping) || is(State::BackingOff));
         let is_done = || match action {

@@ -117,11 +117,6 @@ impl Nodes {
         self.get(id)?.process.clone()
     }
 
-    pub fn require_process(&self, id: NodeId) -> Result<Rc<Process>, String> {
-        let state = self.state_of(id).map_or("unknown", State::as_str);
-        self.process(id).ok_or_else(|| format!("node {id} has no process: it is {state}"))
-    }
-
     /// Returns the node's state and its problem, if any.
     pub fn describe(&self, id: NodeId) -> String {
         let Some(node) = self.get(id) else { return "gone".to_owned() };

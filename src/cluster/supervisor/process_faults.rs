@@ -1,385 +1,322 @@
 //! Effects of faults on the nodes' processes.
 //!
-//! Undoing an effect has two special cases:
+//! Several faults may affect one process, and it may be replaced while they last. So no fault
+//! undoes its own effect. Whenever a fault begins or ends, or a process starts, the state of the
+//! process is derived from all active faults:
 //!
-//! - Another fault may have the same effect. A node that two faults keep down is started only when
-//!   the second one ends.
-//! - An operator may have paused or stopped the node before the fault. The fault is then refused,
-//!   because its end would undo the operator's action.
+//! - It is down while any fault keeps it down, and paused while any fault pauses it.
+//! - It has the smallest share of CPU time and the smallest memory limit that any fault demands.
 //!
-//! If a process starts while a fault limits its CPU time or memory, the limit applies from its
-//! start.
+//! The end of a fault must not undo an operator's action. So a fault is refused for a node that an
+//! operator has stopped or paused. If the operator does so later, the fault is `spent` on it.
+//!
+//! Only [`ProcessFaults::begin`] waits before it acts. Everything else takes effect in the same
+//! step as the change of the faults, so that no state file is written between the two.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures::future::join_all;
-
 use super::bit_flip::flip_bit;
 use super::cluster::Cluster;
-use super::fault_ledger::GuardRecord;
-use super::node_actions::KILL_TIMEOUT;
+use super::fault_ledger::{GuardRecord, WantedGuard, pauses};
+use super::node_actions::{KILL_TIMEOUT, START_TIMEOUT};
 use super::nodes::Nodes;
 use kvraft_chaos::{Fault, FaultId, NodeFault};
 use kvraft_control::{Action, State};
-use kvraft_process::guard::{self, LOG_TARGET as GUARD_LOG, stop_guard};
+use kvraft_process::guard::{self, LOG_TARGET as GUARD_LOG};
 use kvraft_process::lifecycle::forget_crashes;
-use kvraft_process::{Process, Signal};
+use kvraft_process::{Exit, Identity, Process, Signal};
 use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::node_faults";
 
+/// Delay before a guard that has failed is replaced.
+const GUARD_RETRY_DELAY: Duration = Duration::from_secs(1);
+
 pub struct ProcessFaults {
     pub cluster: Rc<Cluster>,
     pub nodes: Rc<Nodes>,
-    /// Faults whose effects are still being applied. The set contains the nodes that the end of
-    /// another fault left paused or down for this one.
-    pub pending_faults: RefCell<BTreeMap<FaultId, BTreeSet<NodeId>>>,
+    /// Faults that are recorded, but have not taken effect yet. They neither end nor are enforced.
+    pub pending_faults: RefCell<BTreeSet<FaultId>>,
 }
 
 impl ProcessFaults {
-    /// Applies `fault`, which is already in the list, to all of its nodes. If one of them fails,
-    /// undoes all effects and removes the fault from the list.
-    ///
-    /// The nodes are affected concurrently. Otherwise a simulated power cut would be wrong: a node
-    /// that is killed later could still sync entries that an earlier one has lost.
-    pub async fn apply_fault(self: &Rc<Self>, fault: &Fault) -> Result<(), String> {
-        let attempts = fault
-            .nodes
-            .iter()
-            .map(|id| async { (*id, self.apply_fault_to_node(fault, *id).await) });
-        let mut affected = BTreeSet::new();
-        let mut refused = None;
-        for (id, done) in join_all(attempts).await {
-            match done {
-                Ok(()) => drop(affected.insert(id)),
-                Err(why) => refused = refused.or(Some(why)),
-            }
-        }
-        let Some(why) = refused else { return Ok(()) };
-        self.cluster.state_mut().chaos.version += 1;
-        self.cluster.state_mut().chaos.faults.retain(|other| other.id != fault.id);
-        affected.extend(self.pending_faults.borrow_mut().remove(&fault.id).unwrap_or_default());
-        self.undo_faults(&[Fault { nodes: affected, ..fault.clone() }]).await;
-        Err(why)
+    /// Refuses a new fault that does not suit the state of one of its nodes.
+    pub fn check(&self, fault: &Fault) -> Result<(), String> {
+        let check = |id: &NodeId| fault.on(*id).map_or(Ok(()), |kind| self.check_node(*id, kind));
+        fault.nodes.iter().try_for_each(check)
     }
 
-    async fn apply_fault_to_node(self: &Rc<Self>, fault: &Fault, id: NodeId) -> Result<(), String> {
-        let Some(kind) = fault.on(id) else { return Ok(()) };
-        let mut others = self.cluster.state().chaos.on(id);
-        others.retain(|(other, _)| other.id != fault.id);
-        let is = |test: fn(&NodeFault) -> bool| others.iter().any(|(_, other)| test(other));
-        let was_left = self.was_left_to(fault.id, id);
-        let paused = is(|other| *other == NodeFault::Pause) || was_left;
-        let down = is(NodeFault::keeps_down) || was_left;
-        let state = self.nodes.state_of(id);
-        match kind {
-            NodeFault::Pause if state == Some(State::Paused) && !paused => {
+    fn check_node(&self, id: NodeId, kind: &NodeFault) -> Result<(), String> {
+        let chaos = &self.cluster.state().chaos;
+        let Some(node) = self.nodes.get(id) else { return Ok(()) };
+        let state = node.lifecycle.state();
+        // A node that is between two processes gets the fault with its next one.
+        let is_down = node.lifecycle.stays_down() || state == State::CrashLooping;
+        let segments = node.report.as_ref().map(|(report, _)| u64::from(report.segments));
+        match (kind, segments) {
+            (NodeFault::Pause, _) if state == State::Paused && !chaos.controls(id, pauses) => {
                 Err(format!("node {id} was already paused by hand: resume it first"))
             }
-            NodeFault::Pause if is(|other| matches!(other, NodeFault::SlowCpu { .. })) => {
-                Err(format!("node {id} is slowed down: heal that first"))
-            }
-            NodeFault::SlowCpu { .. } if state == Some(State::Paused) => {
+            (NodeFault::Pause, _) if chaos.is_slowed(id) => Err(slowed_down(id)),
+            (NodeFault::SlowCpu { .. }, _) if state == State::Paused || chaos.has(id, pauses) => {
                 Err(format!("node {id} is paused, so it cannot be slowed down"))
             }
-            NodeFault::Pause => {
-                self.nodes.act(id, Action::Pause).await?;
-                let guarded = self.guard(fault, id, None);
-                // Without a guard, the node might stay suspended forever. The pause of another
-                // fault has its own guard.
-                if guarded.is_err() && !paused {
-                    self.nodes.act(id, Action::Resume).await?;
-                }
-                guarded
-            }
-            NodeFault::SlowCpu { share } => self.guard(fault, id, Some(*share)),
-            NodeFault::Corrupt { .. } if down => {
+            (NodeFault::Corrupt { .. }, _) if chaos.has(id, NodeFault::keeps_down) => {
                 Err(format!("another fault keeps node {id} down: heal that first"))
             }
-            kind if kind.keeps_down() && down => Ok(()),
-            NodeFault::Kill => self.kill_and_keep_down(id).await,
-            NodeFault::Terminate => {
-                self.nodes.require_process(id)?;
-                self.nodes.act(id, Action::Stop).await
+            (NodeFault::Corrupt { segment: Some(number) }, Some(count)) if *number >= count => {
+                Err(format!("node {id} has no segment {number}; it has {count}, numbered from 0"))
             }
-            NodeFault::Corrupt { segment } => {
-                // Check first, so that no node is killed for a segment that does not exist.
-                let count = self.nodes.report(id).map(|report| u64::from(report.segments));
-                if let (Some(number), Some(count)) = (segment, count)
-                    && *number >= count
-                {
-                    return Err(format!(
-                        "node {id} has no segment {number}; it has {count}, numbered from 0"
-                    ));
-                }
-                self.kill_and_keep_down(id).await?;
-                let (log, segment) = (self.cluster.directory.node(id).log_directory(), *segment);
-                // This reads the whole log, so it runs on another thread.
-                let flip = move || flip_bit(&log, segment, rand::random());
-                let flipped = tokio::task::spawn_blocking(flip).await;
-                match flipped.unwrap_or_else(|error| Err(error.to_string())) {
-                    Ok(position) => {
-                        self.cluster.record_event(Some(id), "log-corrupted", &position);
-                        Ok(())
-                    }
-                    Err(why) => {
-                        self.nodes.act(id, Action::Start).await?;
-                        Err(format!("node {id}: {why}"))
-                    }
-                }
-            }
-            NodeFault::Memory { .. } => {
-                self.apply_memory_limit(id, &*self.nodes.require_process(id)?)
-            }
-            NodeFault::CrashLoop { .. }
-            | NodeFault::Liar { .. }
-            | NodeFault::Clock(_)
-            | NodeFault::Disk(_) => Ok(()),
-        }
-    }
-
-    /// Undoes the effects of the `ended` faults, except those that another active fault also has.
-    pub async fn undo_faults(self: &Rc<Self>, ended: &[Fault]) {
-        let guards: Vec<GuardRecord> = {
-            let chaos = &mut self.cluster.state_mut().chaos;
-            let over = |guard: &mut GuardRecord| {
-                ended
-                    .iter()
-                    .any(|fault| fault.id == guard.fault && fault.nodes.contains(&guard.node))
-            };
-            chaos.guards.extract_if(.., over).collect()
-        };
-        join_all(guards.iter().map(|guard| stop_guard(&guard.process))).await;
-        let undone = ended.iter().flat_map(|fault| {
-            let nodes = fault.nodes.difference(&fault.spent);
-            nodes.filter_map(|id| fault.on(*id).map(|kind| self.undo_fault_on_node(*id, kind)))
-        });
-        join_all(undone).await;
-    }
-
-    async fn undo_fault_on_node(self: &Rc<Self>, id: NodeId, ended: &NodeFault) {
-        let others = self.cluster.state().chaos.on(id);
-        let still = |test: fn(&NodeFault) -> bool| {
-            let wants = others.iter().filter(|(_, other)| test(other));
-            let wants: Vec<FaultId> = wants.map(|(fault, _)| fault.id).collect();
-            self.leave_to(&wants, id);
-            !wants.is_empty()
-        };
-        let state = self.nodes.state_of(id);
-        let done = match ended {
-            NodeFault::Pause if !still(|other| *other == NodeFault::Pause) => {
-                self.nodes.act(id, Action::Resume).await
-            }
-            NodeFault::SlowCpu { .. } if state != Some(State::Paused) => {
-                let process = self.nodes.process(id);
-                let sent = process.map_or(Ok(()), |process| process.send(Signal::Continue));
-                sent.map_err(|error| error.to_string())
-            }
-            kind if kind.keeps_down() && !still(NodeFault::keeps_down) => match state {
-                // A node that is still dying is started once it is dead.
-                Some(State::Stopped | State::Stopping) => self.nodes.act(id, Action::Start).await,
-                _ => Ok(()),
-            },
-            NodeFault::Memory { .. } => {
-                // An allocation may have failed just before the limit is lifted. The crash that
-                // follows must not complete a crash loop.
-                self.nodes.transition(id, |node, _| forget_crashes(node));
-                let process = self.nodes.process(id);
-                process.map_or(Ok(()), |process| self.apply_memory_limit(id, &process))
+            _ if kind.keeps_down() && chaos.controls(id, NodeFault::keeps_down) => Ok(()),
+            (NodeFault::CrashLoop { .. }, _) => Ok(()),
+            _ if is_down && !kind.is_enforced_by_node() => {
+                Err(format!("node {id} has no process: it is {state}"))
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Applies a pending fault, and waits for its effect. After an error, the caller must end it.
+    pub async fn begin(self: &Rc<Self>, fault: &Fault) -> Result<(), String> {
+        let taken_down = self.take_down(fault).await;
+        self.pending_faults.borrow_mut().remove(&fault.id);
+        taken_down?;
+        fault.nodes.iter().try_for_each(|id| self.try_enforce(*id))?;
+        let is_in_force = |id: &NodeId| {
+            self.nodes.state_of(*id) != Some(State::Paused)
+                || self.nodes.process(*id).is_none_or(|process| process.is_paused())
         };
-        // The node may already run again, or be gone.
-        if let Err(why) = done {
-            tracing::info!(target: LOG_TARGET, node = %id, why, "nothing to undo on the node");
+        let done = || fault.nodes.iter().all(is_in_force);
+        self.cluster.updates.wait_until(KILL_TIMEOUT, done).await;
+        self.start_crash_loop(fault);
+        Ok(())
+    }
+
+    /// Ends the processes that `fault` keeps down.
+    ///
+    /// All signals are sent at once. Otherwise a simulated power cut would be wrong: a node that is
+    /// killed later could still sync entries that an earlier one has lost.
+    async fn take_down(&self, fault: &Fault) -> Result<(), String> {
+        self.cluster.check_up()?;
+        let Some(first) = fault.nodes.first().copied() else { return Ok(()) };
+        let Some(kind) = fault.on(first).filter(|kind| kind.keeps_down()) else { return Ok(()) };
+        for id in fault.nodes.iter().copied() {
+            match self.nodes.process(id) {
+                Some(_) if *kind != NodeFault::Terminate => {
+                    self.nodes.try_transition(id, |node, _| node.kill_and_keep())?;
+                }
+                _ => self.nodes.request(id, Action::Stop)?,
+            }
         }
-        // If the node was crash-looping because of the fault, start it again.
-        let gave_up = state == Some(State::CrashLooping);
-        if gave_up
-            && others.is_empty()
-            && let Err(why) = self.nodes.act(id, Action::Start).await
+        let is_gone = |id: &NodeId| self.nodes.state_of(*id) != Some(State::Stopping);
+        let timeout = self.cluster.config.supervisor.stop_grace() + KILL_TIMEOUT;
+        // SIGKILL cannot be undone, so the fault is active even if a process still exists.
+        self.cluster.updates.wait_until(timeout, || fault.nodes.iter().all(is_gone)).await;
+        match kind {
+            NodeFault::Corrupt { segment } => self.corrupt(first, *segment).await,
+            _ => Ok(()),
+        }
+    }
+
+    async fn corrupt(&self, id: NodeId, segment: Option<u64>) -> Result<(), String> {
+        let log = self.cluster.directory.node(id).log_directory();
+        // This reads the whole log, so it runs on another thread.
+        let flipped = tokio::task::spawn_blocking(move || flip_bit(&log, segment, rand::random()));
+        let flipped = flipped.await.unwrap_or_else(|error| Err(error.to_string()));
+        let position = flipped.map_err(|why| format!("node {id}: {why}"))?;
+        self.cluster.record_event(Some(id), "log-corrupted", &position);
+        Ok(())
+    }
+
+    /// Updates the nodes of faults that were just removed. Returns the nodes that it starts.
+    pub fn end(self: &Rc<Self>, ended: &[Fault]) -> BTreeSet<NodeId> {
+        let mut started = BTreeSet::new();
+        for fault in ended {
+            for id in fault.nodes.difference(&fault.spent).copied() {
+                let Some(kind) = fault.on(id) else { continue };
+                self.lift_limits(id, kind);
+                let action = self.action_after(id, kind);
+                if let Some(Err(why)) = action.map(|action| self.nodes.request(id, action)) {
+                    tracing::info!(target: LOG_TARGET, node = %id, why, "nothing to undo");
+                }
+                started.extend((action == Some(Action::Start)).then_some(id));
+            }
+        }
+        ended.iter().flat_map(|fault| &fault.nodes).for_each(|id| self.enforce(*id));
+        started
+    }
+
+    fn lift_limits(&self, id: NodeId, ended: &NodeFault) {
+        if matches!(ended, NodeFault::Memory { .. } | NodeFault::Disk(_)) {
+            // The fault may have struck just before its end. The crash that follows must not
+            // complete a crash loop.
+            self.nodes.transition(id, |node, _| forget_crashes(node));
+        }
+        if let (NodeFault::Memory { .. }, Some(process)) = (ended, self.nodes.process(id))
+            && let Err(why) = self.limit_memory(id, &process)
         {
-            tracing::warn!(target: LOG_TARGET, node = %id, why, "cannot restart the node");
+            tracing::error!(target: LOG_TARGET, node = %id, "{why}");
         }
     }
 
-    /// Records that `id` stays paused or down for these faults. Those of them that are still
-    /// beginning must undo that themselves if they fail.
-    fn leave_to(&self, faults: &[FaultId], id: NodeId) {
-        let mut pending = self.pending_faults.borrow_mut();
-        for fault in faults {
-            if let Some(left) = pending.get_mut(fault) {
-                left.insert(id);
-            }
+    /// Returns the action that brings a node back after one of its faults, if the others allow it.
+    fn action_after(&self, id: NodeId, ended: &NodeFault) -> Option<Action> {
+        let chaos = &self.cluster.state().chaos;
+        match self.nodes.state_of(id)? {
+            _ if chaos.has(id, NodeFault::keeps_down) => None,
+            // A node that is still dying is started once it is dead.
+            State::Stopped | State::Stopping if ended.keeps_down() => Some(Action::Start),
+            // The fault may have caused the crashes.
+            State::CrashLooping => Some(Action::Start),
+            State::Paused if pauses(ended) && !chaos.has(id, pauses) => Some(Action::Resume),
+            _ => None,
         }
     }
 
-    fn was_left_to(&self, fault: FaultId, id: NodeId) -> bool {
-        self.pending_faults.borrow().get(&fault).is_some_and(|left| left.contains(&id))
+    /// Waits until the guards of the `ended` faults are gone and the `started` nodes answer.
+    pub async fn wait_for_end(&self, ended: &[Fault], started: &BTreeSet<NodeId>) {
+        let is_settled = |id: &NodeId| {
+            let state = self.nodes.state_of(*id);
+            !matches!(state, Some(State::Starting | State::Stopping | State::BackingOff))
+        };
+        let is_left = |guard: &GuardRecord| ended.iter().any(|fault| fault.id == guard.fault);
+        let done = || {
+            started.iter().all(is_settled) && !self.cluster.state().chaos.guards.iter().any(is_left)
+        };
+        let timeout = self.cluster.config.supervisor.stop_grace() + START_TIMEOUT;
+        self.cluster.updates.wait_until(timeout, done).await;
     }
 
-    /// Applies the limits of active faults to a new process of `id`.
-    pub fn reapply_limits(self: &Rc<Self>, id: NodeId, process: &Rc<Process>) {
-        let faults = self.cluster.state().chaos.on(id);
-        for (fault, kind) in faults {
-            let done = match kind {
-                NodeFault::SlowCpu { share } => self.guard(&fault, id, Some(share)),
-                NodeFault::Memory { .. } => self.apply_memory_limit(id, process),
-                _ => Ok(()),
-            };
-            if let Err(why) = done {
-                tracing::error!(
-                    target: LOG_TARGET, node = %id, why,
-                    "cannot apply fault {}", fault.id
-                );
-            }
+    /// Gives the process of a node the state that the active faults demand.
+    pub fn enforce(self: &Rc<Self>, id: NodeId) {
+        if let Err(why) = self.try_enforce(id) {
+            tracing::error!(target: LOG_TARGET, node = %id, why, "cannot apply the node's faults");
         }
     }
 
-    /// Applies the faults that an earlier supervisor recorded but may not have applied, and
-    /// replaces guards that are gone. Nodes that should be stopped or paused but run are left
-    /// alone: their fault is over.
-    pub fn apply_recorded_faults(self: &Rc<Self>) {
-        for id in self.nodes.ids() {
-            let Some(process) = self.nodes.process(id) else { continue };
-            let state = self.nodes.state_of(id);
-            let faults = self.cluster.state().chaos.on(id);
-            for (fault, kind) in faults {
-                let is_guarded = self.cluster.state().chaos.guards.iter().any(|it| {
-                    it.fault == fault.id && it.node == id && it.process.is_alive().unwrap_or(true)
-                });
-                let done = match kind {
-                    NodeFault::SlowCpu { share } if !is_guarded => {
-                        self.guard(&fault, id, Some(share))
-                    }
-                    NodeFault::Pause if !is_guarded && state == Some(State::Paused) => {
-                        self.guard(&fault, id, None)
-                    }
-                    NodeFault::Memory { .. } => self.apply_memory_limit(id, &process),
-                    _ => Ok(()),
-                };
-                if let Err(why) = done {
-                    tracing::error!(
-                        target: LOG_TARGET, node = %id, why,
-                        "cannot apply fault {}", fault.id
-                    );
-                }
-            }
+    fn try_enforce(self: &Rc<Self>, id: NodeId) -> Result<(), String> {
+        let mut chaos = self.cluster.state().chaos.clone();
+        chaos.faults.retain(|fault| !self.pending_faults.borrow().contains(&fault.id));
+        let wanted = chaos.wanted_guard(id);
+        let guards = chaos.guards.iter().filter(|guard| guard.node == id);
+        let (kept, outdated): (Vec<_>, Vec<_>) =
+            guards.partition(|guard| wanted.is_some_and(|wanted| wanted.fault == guard.fault));
+        outdated.iter().for_each(|guard| kill_guard(&guard.process));
+        // The exit of a process may not have been handled yet.
+        let is_alive = |process: &Rc<Process>| process.identity.is_alive().unwrap_or(true);
+        let Some(process) = self.nodes.process(id).filter(is_alive) else { return Ok(()) };
+        if chaos.memory_limit(id).is_some() {
+            self.limit_memory(id, &process)?;
         }
-    }
-
-    /// Starts the tasks for those of `faults` that the supervisor must apply repeatedly.
-    pub fn start_recurring_faults(self: &Rc<Self>, faults: &[Fault]) {
-        for fault in faults {
-            for id in &fault.nodes {
-                if let Some(NodeFault::CrashLoop { every_millis }) = fault.on(*id) {
-                    let every = Duration::from_millis(*every_millis);
-                    tokio::task::spawn_local(self.clone().crash_loop(fault.id, *id, every));
-                }
-            }
+        if self.nodes.state_of(id) == Some(State::Stopping) {
+            return Ok(());
         }
-    }
-
-    async fn crash_loop(self: Rc<Self>, fault: FaultId, id: NodeId, every: Duration) {
-        loop {
-            if !self.cluster.state().chaos.on(id).iter().any(|(other, _)| other.id == fault) {
-                return;
-            }
-            // A node that does not run yet is killed in the next round.
-            if let Err(why) = self.nodes.act(id, Action::Kill).await {
-                tracing::info!(
-                    target: LOG_TARGET, node = %id, why,
-                    "the node has no process to kill"
-                );
-            }
-            tokio::time::sleep(every).await;
+        // The guard comes first: without it, the node might stay suspended forever.
+        if let Some(wanted) = wanted.filter(|_| kept.is_empty()) {
+            self.start_guard(id, &process, wanted)?;
         }
-    }
-
-    async fn kill_and_keep_down(self: &Rc<Self>, id: NodeId) -> Result<(), String> {
-        self.nodes
-            .try_transition(id, |node, _| node.kill_and_keep())
-            .map_err(|why| format!("node {id}: {why}"))?;
-        self.cluster.updates.wait_until(KILL_TIMEOUT, || self.nodes.process(id).is_none()).await;
-        if let Some(process) = self.nodes.process(id) {
-            // SIGKILL cannot be undone, so the fault is active although the process still exists.
-            tracing::warn!(
-                target: LOG_TARGET, node = %id, pid = process.pid(),
-                "the node is alive after SIGKILL"
-            );
+        if chaos.has(id, pauses) {
+            self.nodes.request(id, Action::Pause)?;
+            // The guard of a shorter pause may have resumed the process just now.
+            process.send(Signal::Pause).map_err(|error| format!("node {id}: {error}"))?;
         }
         Ok(())
     }
 
     /// Limits the memory of a process to the smallest value that the active faults demand.
-    fn apply_memory_limit(&self, id: NodeId, process: &Process) -> Result<(), String> {
+    fn limit_memory(&self, id: NodeId, process: &Process) -> Result<(), String> {
         process
             .limit_memory(self.cluster.state().chaos.memory_limit(id))
             .map_err(|error| format!("cannot limit the memory of node {id}: {error}"))
     }
 
-    /// Starts a guard for the process of `id`. It ends a pause in time or slows the process down.
-    fn guard(self: &Rc<Self>, fault: &Fault, id: NodeId, share: Option<f64>) -> Result<(), String> {
-        if share.is_none() && fault.until_millis.is_none() {
-            return Ok(());
+    /// Continues the faults and watches the guards that an earlier supervisor recorded.
+    pub fn take_over(self: &Rc<Self>) {
+        let chaos = self.cluster.state().chaos.clone();
+        for guard in chaos.guards {
+            let process = Process::of_identity(&guard.process).unwrap_or_else(|error| {
+                tracing::error!(target: GUARD_LOG, %error, "cannot watch a guard");
+                None
+            });
+            tokio::task::spawn_local(self.clone().watch_guard(guard, process));
         }
-        let node = self.nodes.require_process(id)?;
+        self.nodes.ids().into_iter().for_each(|id| self.enforce(id));
+        chaos.faults.iter().for_each(|fault| self.start_crash_loop(fault));
+    }
+
+    fn start_crash_loop(self: &Rc<Self>, fault: &Fault) {
+        let kind = fault.nodes.first().and_then(|id| fault.on(*id));
+        if let Some(NodeFault::CrashLoop { every_millis }) = kind {
+            let every = Duration::from_millis(*every_millis);
+            tokio::task::spawn_local(self.clone().crash_loop(fault.id, every));
+        }
+    }
+
+    async fn crash_loop(self: Rc<Self>, fault: FaultId, every: Duration) {
+        loop {
+            let active = self.cluster.state().chaos.active().find(|it| it.id == fault).cloned();
+            let Some(active) = active else { return };
+            // A node that does not run yet is killed in the next round.
+            for id in active.nodes.into_iter().filter(|id| self.nodes.process(*id).is_some()) {
+                if let Err(why) = self.nodes.request(id, Action::Kill) {
+                    tracing::info!(target: LOG_TARGET, node = %id, why, "cannot kill the node");
+                }
+            }
+            tokio::time::sleep(every).await;
+        }
+    }
+
+    fn start_guard(
+        self: &Rc<Self>,
+        id: NodeId,
+        node: &Process,
+        WantedGuard { fault, until_millis, share }: WantedGuard,
+    ) -> Result<(), String> {
         let guard =
-            guard::start(&node.identity, fault.until_millis, share, self.cluster.directory.path())
+            guard::start(&node.identity, until_millis, share, self.cluster.directory.path())
                 .map_err(|error| format!("cannot start a guard for node {id}: {error}"))?;
-        let process = guard.identity.clone();
-        self.watch_guard(id, guard);
-        {
-            let guards = &mut self.cluster.state_mut().chaos.guards;
-            guards.retain(|guard| guard.process.is_alive().unwrap_or(true));
-            guards.push(GuardRecord { fault: fault.id, node: id, process });
-        }
+        let record = GuardRecord { fault, node: id, process: guard.identity.clone() };
+        self.cluster.state_mut().chaos.guards.push(record.clone());
         self.cluster.mark_dirty();
+        tokio::task::spawn_local(self.clone().watch_guard(record, Some(guard)));
         Ok(())
     }
 
-    /// Watches the guards that an earlier supervisor started.
-    pub fn watch_guards(self: &Rc<Self>) {
-        let guards = self.cluster.state().chaos.guards.clone();
-        for guard in guards {
-            match Process::of_identity(&guard.process) {
-                Ok(Some(process)) => self.watch_guard(guard.node, process),
-                Ok(None) => self.resume_if_slowed(guard.node),
-                Err(error) => {
-                    tracing::error!(
-                        target: GUARD_LOG, node = %guard.node, %error,
-                        "cannot watch the guard"
-                    )
-                }
-            }
-        }
-    }
-
-    /// Waits for a guard to exit. This reaps it, so that it does not stay a zombie. If it was
-    /// killed while the node that it slows was suspended, the node must be resumed.
-    fn watch_guard(self: &Rc<Self>, id: NodeId, guard: Process) {
-        let this = self.clone();
-        tokio::task::spawn_local(async move {
-            if let Err(error) = guard.ended().await {
-                tracing::error!(
-                    target: GUARD_LOG, node = %id, %error,
-                    "cannot wait for the node's guard to exit"
-                );
-            }
-            this.resume_if_slowed(id);
-        });
-    }
-
-    /// Resumes `id` if it is being slowed down. Pauses are not ended here.
-    fn resume_if_slowed(&self, id: NodeId) {
-        let process = self.nodes.process(id);
-        if self.cluster.state().chaos.is_slowed(id)
-            && let Some(Err(error)) = process.map(|process| process.send(Signal::Continue))
+    /// Waits for a guard to exit, and replaces it if it is still needed.
+    async fn watch_guard(self: Rc<Self>, record: GuardRecord, guard: Option<Process>) {
+        let id = record.node;
+        let exit = match guard {
+            Some(guard) => guard.ended().await,
+            None => Ok(Exit::Unknown),
+        };
+        // A guard that slows a node may have been killed while the node was suspended.
+        if self.nodes.state_of(id) != Some(State::Paused)
+            && let Some(Err(error)) = self.nodes.process(id).map(|it| it.send(Signal::Continue))
         {
             tracing::error!(target: GUARD_LOG, node = %id, %error, "cannot resume the node");
         }
+        if matches!(exit, Err(_) | Ok(Exit::Code(1..))) {
+            tracing::error!(target: GUARD_LOG, node = %id, ?exit, "the node's guard has failed");
+            tokio::time::sleep(GUARD_RETRY_DELAY).await;
+        }
+        self.cluster.state_mut().chaos.guards.retain(|other| *other != record);
+        self.cluster.mark_dirty();
+        self.enforce(id);
+    }
+}
+
+/// Returns the refusal of a pause that a guard would end within a tenth of a second.
+pub fn slowed_down(id: NodeId) -> String {
+    format!("node {id} is slowed down: heal that first")
+}
+
+fn kill_guard(guard: &Identity) {
+    let killed = Process::of_identity(guard)
+        .and_then(|process| process.map_or(Ok(()), |process| process.send(Signal::Kill)));
+    if let Err(error) = killed {
+        tracing::warn!(target: GUARD_LOG, pid = guard.pid, %error, "cannot stop a node's guard");
     }
 }

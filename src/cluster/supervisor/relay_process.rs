@@ -8,6 +8,7 @@ use tokio::time::{sleep, timeout};
 
 use kvraft_config::{Address, ClusterDirectory, ignore_not_found};
 use kvraft_control::relay::{RelayConfig, RelayReport, receive, relay_socket, send};
+use kvraft_process::program::own_program;
 use kvraft_process::spawn::{detached, program};
 use kvraft_process::{Identity, Process, Signal};
 
@@ -32,7 +33,7 @@ pub async fn configure(
                 return receive(&mut stream).await;
             }
             if !is_started && running(directory)?.is_empty() {
-                let mut command = Command::new(program("kvsupd").map_err(io::Error::other)?);
+                let mut command = program("kvsupd").map_or_else(|_| own_program(), Command::new);
                 command.arg("--relay").arg(&socket).current_dir(directory.path());
                 let process = Process::of_child(detached(command, &log)?)?;
                 tokio::task::spawn_local(async move { process.ended().await });

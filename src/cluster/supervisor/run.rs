@@ -21,21 +21,23 @@
 //! `down` stops the nodes first. In the foreground, SIGTERM and SIGINT do the same. In the
 //! background, they end only the supervisor, and the nodes keep running. The lock is on the
 //! directory itself, and the kernel releases it however the supervisor ends.
+//!
+//! The cluster also goes down if its [directory is gone](crate::directory_watch).
 
 use std::io;
 use std::rc::Rc;
-use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::cluster::Cluster;
+use super::control_socket::ControlSocket;
 use super::daemon::Supervisor;
 use super::directory_lock::{SupervisorError, failed, lock};
+use super::directory_watch::DirectoryWatch;
 use super::events::EventLog;
 use super::launcher::Launcher;
 use super::metrics::Metrics;
 use super::node_actions::remove_sockets;
-use super::server::SupervisorService;
 use super::state::{Mode, StateFile};
 use super::status::SupervisorProbe;
 use super::status_poll::Poller;
@@ -48,15 +50,12 @@ use kvraft_observe::origin_policy::OriginPolicy;
 use kvraft_observe::{HttpAccess, HttpServer, MetricsToken, Registry, TlsMetrics};
 use kvraft_process::port_holder::is_taken;
 use kvraft_process::port_reservation::PortClaims;
+use kvraft_process::program::Program;
 use kvraft_process::spawn::program;
 use kvraft_process::{self as process, Identity, Process};
-use kvraft_rpc::{Limits, Server, ServerOptions, listen};
-use kvraft_schema::control_capnp::supervisor;
+use kvraft_rpc::listen;
 
 const LOG_TARGET: &str = "kvraft::supervisor::run";
-
-/// Maximum wait for the last responses to be sent.
-const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Options of a supervisor.
 #[derive(Clone, Debug)]
@@ -91,7 +90,7 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     let config = ClusterConfig::read(&directory.cluster_toml())?;
     let supported = engine::of(directory.path()).check_config(&config);
     supported.map_err(|why| ConfigError::wrong(&directory.cluster_toml(), why.to_string()))?;
-    let kvnode = program("kvnode")?;
+    let kvnode = Program::at(program("kvnode")?);
     let owner = match options.until_exit_of {
         Some(pid) => Some(watch_owner(pid)?),
         None => None,
@@ -161,22 +160,15 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     tasks.spawn_local(tls.clone().renew_certificates());
     tasks.spawn_local(nodes.clone().run_timers());
     tasks.spawn_local(cluster.clone().persist_state());
-    tasks.spawn_local(faults.clone().expire_faults());
+    tasks.spawn_local(faults.clone().maintain_faults());
     tasks.spawn_local(faults.clients.clone().run());
     tasks.spawn_local(byzantine::collect_evidence(cluster.clone()));
     tasks.spawn_local(supervisor.monitoring.clone().run());
     tasks.spawn_local(sample_throughput(nodes.clone(), supervisor.throughput.clone()));
     tasks.spawn_local(health_events::record_changes(supervisor.clone()));
     nodes.wait_for_adopted_nodes().await;
-    let limits = Limits::default();
-    let options = ServerOptions { whom: "operators", max_connections: 64, limits };
-    let server = Server::new(listener, options);
-    let counters = server.counters();
-    let control = supervisor.clone();
-    tasks.spawn_local(server.run(move || {
-        let client: supervisor::Client = capnp_rpc::new_client(SupervisorService(control.clone()));
-        client.client
-    }));
+    let socket = ControlSocket::new(supervisor.clone(), listener);
+    let mut watch = DirectoryWatch::new(cluster.clone(), socket);
 
     let owner_ended = async {
         match &owner {
@@ -192,22 +184,27 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
             supervisor.down(None).await;
             SupervisorExit::Down
         }
+        () = watch.run() => {
+            tracing::warn!(target: LOG_TARGET, "the directory is gone: taking the cluster down");
+            supervisor.down(None).await;
+            SupervisorExit::Down
+        }
         _ = terminate.recv() => handle_signal(&supervisor, "SIGTERM").await,
         _ = interrupt.recv() => handle_signal(&supervisor, "SIGINT").await,
     };
-    // Let the client that requested this receive the response before the connection closes.
-    let drain = async {
-        while counters.open.get() > 0 {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    };
+    watch.finish().await;
     if ended == SupervisorExit::Down {
-        let _ = tokio::time::timeout(DRAIN_TIMEOUT, drain).await;
+        watch.socket.drain().await;
     }
+    watch.socket.close().await;
     tasks.shutdown().await;
     http.stop().await;
     // The next supervisor may start as soon as the lock is released.
     cluster.ports.take();
+    if !cluster.has_directory() {
+        let gone = io::Error::other("it was deleted or moved, so the cluster is down");
+        return Err(failed(format!("use {}", directory.path().display()))(gone));
+    }
     Ok(ended)
 }
 
@@ -288,6 +285,11 @@ fn prepare(
         if !runs(*id) {
             record.process = None;
         }
+    }
+    if state.mode == Mode::Down && !state.chaos.faults.is_empty() {
+        // The cluster went down without a supervisor that could end its faults.
+        state.chaos.faults.clear();
+        state.chaos.version += 1;
     }
     state.mode = Mode::Up;
     state.supervisor = Some(Identity::of_self().map_err(failed("identify this process"))?);

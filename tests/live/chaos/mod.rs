@@ -6,6 +6,7 @@
 mod clocks;
 mod disks;
 mod links;
+mod overlap;
 mod pause;
 mod processes;
 mod support;

@@ -1,5 +1,6 @@
 //! Drives real clusters through the library.
 
+mod accidents;
 mod byzantine;
 mod durability;
 mod interrupted_test;

@@ -31,6 +31,7 @@ const KINDS = {
   "liar-convicted": ["nodes", "✕", "convicted"],
   "log-corrupted": ["nodes", "✕", "corrupted log"],
   "snapshot-taken": ["nodes", "▣", "took a snapshot"],
+  "file-restored": ["nodes", "·", "file restored"],
   "port-changed": ["nodes", "·", "port changed"],
   "fault-began": ["faults", "⚡", "began"],
   "fault-fired": ["faults", "⚡", "fired"],

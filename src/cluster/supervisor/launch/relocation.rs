@@ -27,7 +27,7 @@ use kvraft_config::{
 use kvraft_process::inode;
 
 /// File with the former paths of the directory, one per line. Nodes read it at their start.
-const FORMER_PATHS_FILE: &str = "former-places";
+pub const FORMER_PATHS_FILE: &str = "former-places";
 
 /// Updates the files of the cluster in `directory` if it was moved or copied, so that it can start
 /// there.

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
+use super::leftovers::down_without_supervisor;
 use super::{
     LaunchError, POLL_INTERVAL, StartOptions, connect_or_start, failed, has_nodes, name_of, removal,
 };
 use crate::directory_lock::lock;
 use crate::leak_check::{self, LeakReport};
 use crate::relay_process;
-use kvraft_config::ClusterDirectory;
+use kvraft_config::{ClusterDirectory, Supervision};
 use kvraft_control::Stopped;
 use kvraft_process::{Process, Signal};
 
@@ -34,7 +35,9 @@ pub struct ShutdownReport {
 }
 
 /// Takes the cluster down and checks for leftovers. If the supervisor is dead and nodes run, starts
-/// a new one to stop them. Fails with [`LaunchError::NotRunning`] if nothing runs.
+/// a new one to stop them. If none can start, signals them itself.
+///
+/// Fails with [`LaunchError::NotRunning`] if nothing runs.
 pub async fn down(
     directory: &ClusterDirectory,
     grace: Option<Duration>,
@@ -45,9 +48,15 @@ pub async fn down(
     let has_relay = || relay_process::running(directory).is_ok_and(|found| !found.is_empty());
     let may =
         || Ok(has_nodes(directory)? || has_relay() || super::find_supervisor(directory)?.is_some());
-    let (client, _) = connect_or_start(directory, &StartOptions::default(), may).await?;
-    let stopped = client.down(grace).await?;
-    drop(client);
+    let stopped = match connect_or_start(directory, &StartOptions::default(), may).await {
+        Ok((client, _)) => client.down(grace).await?,
+        Err(error @ (LaunchError::Layout(_) | LaunchError::Control(_))) => return Err(error),
+        Err(error @ LaunchError::Newer { .. }) => return Err(error),
+        Err(error) => {
+            let grace = grace.unwrap_or(Supervision::default().stop_grace());
+            down_without_supervisor(directory, grace).await?.ok_or(error)?
+        }
+    };
     Ok(ShutdownReport { stopped, left: wait_until_clean(directory).await? })
 }
 

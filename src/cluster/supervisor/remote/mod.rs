@@ -180,7 +180,7 @@ impl Attachment {
         tasks.spawn_local(server.run(move || {
             capnp_rpc::new_client::<supervisor::Client, _>(SupervisorService(served.clone())).client
         }));
-        tasks.spawn_local(supervisor.faults.clone().expire_faults());
+        tasks.spawn_local(supervisor.faults.clone().maintain_faults());
         tasks.spawn_local(crate::health_events::record_changes(supervisor.clone()));
         tasks.spawn_local(sample_throughput(
             supervisor.nodes.clone(),

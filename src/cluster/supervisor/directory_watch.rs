@@ -1,0 +1,124 @@
+//! The supervisor's own files, which a user may delete while it runs.
+//!
+//! Without them, no command reaches the supervisor, or the cluster cannot start again. So the
+//! supervisor looks at them every second and before it exits, and writes those that are gone again.
+//! It keeps a copy of each file of settings, which follows the user's edits. The nodes look after
+//! their own directories.
+//!
+//! If the whole directory is deleted, emptied or moved, the cluster goes down.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Duration;
+use std::{fs, io};
+
+use crate::cluster::Cluster;
+use crate::control_socket::ControlSocket;
+use crate::events::FILE_RESTORED;
+use crate::launch::FORMER_PATHS_FILE;
+use kvraft_config::create_file;
+use kvraft_config::etcd::settings_file;
+use kvraft_evidence::keys::public_keys_file;
+
+const LOG_TARGET: &str = "kvraft::supervisor::files";
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Larger files are no settings, and are not copied.
+const MAX_SETTINGS_BYTES: u64 = 1 << 20;
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Loss {
+    Settings(PathBuf),
+    State,
+    History,
+    Socket,
+}
+
+pub struct DirectoryWatch {
+    cluster: Rc<Cluster>,
+    pub socket: ControlSocket,
+    settings: BTreeMap<PathBuf, Vec<u8>>,
+}
+
+impl DirectoryWatch {
+    pub fn new(cluster: Rc<Cluster>, socket: ControlSocket) -> DirectoryWatch {
+        let mut watch = DirectoryWatch { cluster, socket, settings: BTreeMap::new() };
+        watch.copy_settings();
+        watch
+    }
+
+    /// Restores files until the directory itself is gone.
+    pub async fn run(&mut self) {
+        let mut earlier = BTreeSet::new();
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            if !self.cluster.has_directory() {
+                return;
+            }
+            self.copy_settings();
+            // A file must be gone twice in a row. Otherwise an editor may be about to replace it,
+            // or `rm -r` may be at work, which fails if files come back.
+            let losses = self.losses();
+            losses.intersection(&earlier).for_each(|loss| self.restore(loss));
+            earlier = &losses - &earlier;
+        }
+    }
+
+    /// Restores the files that the next supervisor needs.
+    pub async fn finish(&mut self) {
+        if self.cluster.has_directory() {
+            self.losses().iter().filter(|it| **it != Loss::Socket).for_each(|it| self.restore(it));
+            self.cluster.wait_until_saved().await;
+        }
+    }
+
+    fn copy_settings(&mut self) {
+        let directory = &self.cluster.directory;
+        for path in [
+            directory.cluster_toml(),
+            directory.members_toml(),
+            settings_file(directory.path()),
+            public_keys_file(directory.path()),
+            directory.path().join(FORMER_PATHS_FILE),
+        ] {
+            if fs::metadata(&path).is_ok_and(|it| it.len() <= MAX_SETTINGS_BYTES)
+                && let Ok(contents) = fs::read(&path)
+            {
+                self.settings.insert(path, contents);
+            }
+        }
+    }
+
+    fn losses(&self) -> BTreeSet<Loss> {
+        let is_missing = |path: &Path| matches!(path.try_exists(), Ok(false));
+        let settings = self.settings.keys().filter(|path| is_missing(path));
+        let mut losses: BTreeSet<Loss> = settings.cloned().map(Loss::Settings).collect();
+        losses.extend(self.cluster.is_state_file_lost().then_some(Loss::State));
+        losses.extend(self.cluster.events.borrow().is_file_lost().then_some(Loss::History));
+        losses.extend(self.socket.is_lost().then_some(Loss::Socket));
+        losses
+    }
+
+    fn restore(&mut self, loss: &Loss) {
+        let directory = &self.cluster.directory;
+        let (path, restored) = match loss {
+            Loss::Settings(path) => (path.clone(), create_file(path, &self.settings[path])),
+            // Every event makes the supervisor write its state.
+            Loss::State => (directory.supervisor_json(), Ok(())),
+            Loss::History => (directory.events(), self.cluster.events.borrow_mut().restore_file()),
+            Loss::Socket => {
+                (directory.supervisor_socket(), self.socket.listen().map_err(io::Error::other))
+            }
+        };
+        let path = path.display();
+        match restored {
+            Ok(()) => {
+                let detail = format!("{path} was deleted or replaced, and has been written again");
+                self.cluster.record_event(None, FILE_RESTORED, &detail);
+            }
+            Err(error) => tracing::error!(target: LOG_TARGET, %error, "cannot restore {path}"),
+        }
+    }
+}

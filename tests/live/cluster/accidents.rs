@@ -1,0 +1,148 @@
+//! Accidents with the supervisor, its files and its programs.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use kvraft::supervisor::process::Identity;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::Value;
+
+use crate::support::kvctl_home::{Home, decode_output};
+use crate::support::wait::wait_until;
+
+fn directory(home: &Home) -> PathBuf {
+    home.path().join("default")
+}
+
+/// Returns the supervisor and then the nodes.
+fn processes(home: &Home) -> Vec<Identity> {
+    let status = home.json(&["status"]);
+    let nodes = status["nodes"].as_array().unwrap().iter().map(|node| &node["pid"]);
+    let pids = [&status["supervisor_pid"]].into_iter().chain(nodes).filter_map(Value::as_u64);
+    pids.map(|pid| Identity::of(pid as u32).unwrap().unwrap()).collect()
+}
+
+fn are_gone(processes: &[Identity]) -> bool {
+    processes.iter().all(|process| !process.is_alive().unwrap())
+}
+
+/// Suspends the processes, so that they cannot notice an accident themselves.
+fn suspend(processes: &[Identity]) {
+    for process in processes {
+        kill(Pid::from_raw(process.pid as i32), Signal::SIGSTOP).unwrap();
+        wait_until("a process still runs", || process.is_stopped());
+    }
+}
+
+fn kill_supervisor(home: &Home) {
+    let supervisor = &processes(home)[..1];
+    kill(Pid::from_raw(supervisor[0].pid as i32), Signal::SIGKILL).unwrap();
+    wait_until("the supervisor still runs", || are_gone(supervisor));
+}
+
+#[test]
+fn a_cluster_ends_when_its_directory_is_gone() {
+    let home = Home::new();
+    for accident in ["rm -r default", "rm -r default/*", "mv default moved"] {
+        home.ok(&["up", "-n", "1"]);
+        home.ok(&["node", "pause", "1"]);
+        let running = processes(&home);
+        suspend(&running[..1]);
+        let script = format!("{accident} && kill -CONT {}", running[0].pid);
+        let done = Command::new("sh").args(["-c", &script]).current_dir(home.path()).status();
+        assert!(done.unwrap().success());
+        wait_until(accident, || are_gone(&running));
+        assert_eq!(fs::read_dir(directory(&home)).into_iter().flatten().count(), 0, "{accident}");
+    }
+}
+
+#[test]
+fn doctor_down_and_up_find_the_processes_of_a_deleted_cluster() {
+    let home = Home::new();
+    for command in [&["down", "--purge", "--grace", "100ms"][..], &["up", "-n", "1"]] {
+        home.ok(&["up", "-n", "1"]);
+        let running = processes(&home);
+        suspend(&running);
+        fs::remove_dir_all(directory(&home)).unwrap();
+        let report = home.run(&["doctor"]).out;
+        assert!(report.contains("kvctl --name default cluster down"), "{report}");
+        home.ok(command);
+        assert!(are_gone(&running), "{command:?}");
+    }
+    home.ok(&["put", "k", "v"]);
+}
+
+#[test]
+fn the_supervisor_restores_its_files_while_it_runs_and_when_it_ends() {
+    let home = Home::with(1);
+    home.ok(&["put", "k", "v"]);
+    let running = processes(&home);
+    let files = ["cluster.toml", "members.toml", "supervisor.json", "events.jsonl"];
+    let files = files.map(|name| directory(&home).join(name));
+    let socket = directory(&home).join("supervisor.sock");
+    let settings = fs::read(&files[0]).unwrap();
+    files.iter().chain([&socket]).for_each(|file| fs::remove_file(file).unwrap());
+    // This must not create a second cluster in the directory of the first.
+    home.ok(&["up"]);
+    wait_until("a file is still missing", || files.iter().all(|file| file.exists()));
+    assert_eq!(processes(&home), running);
+    assert!(home.ok(&["cluster", "events"]).contains("file-restored"));
+
+    files.iter().for_each(|file| fs::remove_file(file).unwrap());
+    home.ok(&["down"]);
+    assert_eq!(fs::read(&files[0]).unwrap(), settings);
+    assert!(fs::read_to_string(&files[3]).unwrap().contains("supervisor-started"));
+    home.ok(&["up"]);
+    assert_eq!(home.ok(&["get", "k"]), "v\n");
+}
+
+#[test]
+fn down_stops_the_nodes_if_no_supervisor_can_start() {
+    for name in ["cluster.toml", "supervisor.json"] {
+        let home = Home::with(1);
+        let running = processes(&home);
+        kill_supervisor(&home);
+        fs::remove_file(directory(&home).join(name)).unwrap();
+        let refused = home.fails(1, &["up"]);
+        assert!(refused.contains(name) && refused.contains("missing"), "{refused}");
+        assert!(home.ok(&["down"]).contains("node 1 stopped"));
+        assert!(are_gone(&running), "{name}");
+    }
+}
+
+#[test]
+fn a_put_replaces_a_dead_supervisor_and_no_fault_outlives_down() {
+    let home = Home::with(1);
+    home.ok(&["chaos", "kill", "1", "--for", "1s"]);
+    kill_supervisor(&home);
+    home.ok(&["put", "k", "v", "--timeout", "60s"]);
+
+    home.ok(&["chaos", "kill", "1"]);
+    kill_supervisor(&home);
+    home.ok(&["down"]);
+    home.ok(&["up"]);
+    assert_eq!(home.ok(&["get", "k"]), "v\n");
+}
+
+#[test]
+fn a_cluster_keeps_working_while_a_build_has_removed_its_programs() {
+    let home = Home::new();
+    let built = Path::new(env!("CARGO_BIN_EXE_kvctl")).parent().unwrap();
+    let programs = home.path().join(".programs");
+    fs::create_dir(&programs).unwrap();
+    // A child of this process could inherit a copy that is open for writing, and block its start.
+    let copy =
+        Command::new("cp").args(["kvsupd", "kvnode"]).arg(&programs).current_dir(built).status();
+    assert!(copy.unwrap().success());
+    let up = home.command(&["up", "-n", "1"]).env("KVRAFT_BIN_DIR", &programs).output();
+    let up = decode_output(up.unwrap());
+    assert_eq!(up.code, 0, "{}", up.err);
+    fs::remove_dir_all(&programs).unwrap();
+
+    home.ok(&["chaos", "pause", "1", "--for", "100ms"]);
+    home.ok(&["node", "restart", "1"]);
+    home.ok(&["member", "add"]);
+    home.ok(&["put", "k", "v"]);
+}
