@@ -14,6 +14,10 @@ const NODE_FILES: &[&str] = &["log/*.seg", "log", "*.sock", "node.toml", "lock"]
 const CLUSTER_FILES: &[&str] =
     &["cluster.toml", "members.toml", "supervisor.json", "supervisor.sock", "events.jsonl"];
 
+/// Chance to keep a step after which the same nodes serve. Most steps are of that sort, but nodes
+/// that take turns in the quorum test more.
+const KEEP_SAME_SERVICE: f64 = 0.35;
+
 #[derive(Clone, Copy)]
 enum Family {
     Cuts,
@@ -69,7 +73,8 @@ pub fn generate(kind: Kind, seed: u64, count: usize) -> (Setup, Vec<Step>) {
                 draw.step(family)
             }
         };
-        if let Some((next, _)) = model.after(&step) {
+        let Some((next, _)) = model.after(&step) else { continue };
+        if next.service() != model.service() || rng.random_bool(KEEP_SAME_SERVICE) {
             model = next;
             steps.push(step);
         }
