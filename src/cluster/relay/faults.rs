@@ -5,6 +5,7 @@
 //! for example because the write failed, the next call gets the claim.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -30,6 +31,8 @@ pub struct Faults {
 pub struct ActiveFault {
     pub fault: ClientFault,
     pub note: RefCell<Option<String>>,
+    /// The fault's current nodes, which follow the members.
+    nodes: RefCell<BTreeSet<NodeId>>,
     is_on: Cell<bool>,
     is_removed: Cell<bool>,
     has_failed: Cell<bool>,
@@ -60,7 +63,10 @@ impl Faults {
             old.changes.notify();
             self.changes.notify();
         }
-        faults.retain(|it| list.iter().all(|old| old.fault.id != it.id));
+        faults.retain(|it| {
+            let old = list.iter().find(|old| old.fault.id == it.id);
+            old.map(|old| old.nodes.replace(it.nodes.clone())).is_none()
+        });
         let added: Vec<_> = faults.into_iter().map(ActiveFault::new).collect();
         for fault in &added {
             fault.update_phase(&self.changes);
@@ -73,10 +79,10 @@ impl Faults {
     /// Returns the faults that apply to one direction of the connections to `node` now.
     pub fn on_link(&self, node: NodeId, direction: Direction) -> Vec<Rc<ActiveFault>> {
         let applies = |it: &&Rc<ActiveFault>| {
-            let ClientFault { nodes, spec, .. } = &it.fault;
+            let nodes = it.nodes.borrow();
             it.is_on.get()
                 && (nodes.is_empty() || nodes.contains(&node))
-                && [Direction::Both, direction].contains(&spec.direction)
+                && [Direction::Both, direction].contains(&it.fault.spec.direction)
         };
         self.list.borrow().iter().filter(applies).cloned().collect()
     }
@@ -121,6 +127,7 @@ impl ActiveFault {
         let selected = Cell::new(if fault.fired > 0 { fault.spec.skip } else { 0 });
         let (claimed, fired, fault) = (fault.fired.into(), fault.fired.into(), fault.clone());
         Rc::new(Self {
+            nodes: fault.nodes.clone().into(),
             fault,
             note,
             is_on,

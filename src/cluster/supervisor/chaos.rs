@@ -308,10 +308,21 @@ impl Faults {
         let before = self.cluster.state().chaos.faults.clone();
         let ended = self.revise(REMOVED, |fault| for_members(fault, &view, model));
         if self.cluster.state().chaos.faults != before {
+            self.follow_partitions();
             self.cluster.state_mut().chaos.version += 1;
             self.cluster.mark_dirty();
             self.effects.end(&ended);
             self.broadcast_in_background();
+        }
+    }
+
+    /// Keeps each named client on its side of the partition that it is part of.
+    fn follow_partitions(&self) {
+        let StateFile { chaos, clients, .. } = &mut *self.cluster.state_mut();
+        for fault in &mut clients.faults {
+            if let Some(partition) = chaos.faults.iter().find(|it| it.id == fault.id) {
+                client::follow_partition(fault, partition);
+            }
         }
     }
 

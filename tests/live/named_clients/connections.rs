@@ -43,6 +43,9 @@ fn a_client_is_on_one_side_of_a_partition() {
         it.unanswered(Client::connect(&it.endpoints[1]).await.members(false)).await;
         assert_eq!(it.as_app("put k native --timeout 500ms").code, 3);
         it.ok("put k direct --timeout 30s");
+        it.ok("member add");
+        assert!(it.ok("chaos status").contains("client cut app --nodes 2,3,4"));
+        assert_eq!(it.as_app("put k native --timeout 500ms").code, 3);
         it.ok("chaos heal 1");
         assert_eq!(it.ok("chaos status -o name"), "");
         assert_eq!(it.as_app("put k native --timeout 30s").code, 0);

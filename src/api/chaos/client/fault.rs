@@ -103,6 +103,20 @@ pub fn start(
     Ok((partition.map(|it| it.start(id, view, model, now_millis)).transpose()?, faults))
 }
 
+/// Cuts a client off from the nodes that have joined another side of its `partition`.
+pub fn follow_partition(fault: &mut ClientFault, partition: &Fault) {
+    if fault.spec.except.is_empty() {
+        return;
+    }
+    // A node on the client's side reaches the same nodes as the client. New nodes have higher ids,
+    // so the first one that is not cut off was there from the start.
+    let senders = partition.links.iter().map(|(from, _)| *from);
+    let Some(neighbour) = senders.filter(|id| !fault.nodes.contains(id)).min() else { return };
+    let beyond = partition.links.iter().filter(|(from, _)| *from == neighbour);
+    fault.nodes = beyond.map(|(_, to)| *to).collect();
+    fault.spec.nodes = fault.nodes.iter().copied().map(NodeSelector::Node).collect();
+}
+
 /// True unless a flapping fault is in its inactive phase.
 pub fn is_on(fault: &ClientFault, now_millis: u64) -> bool {
     fault.flap.is_none_or(|flap| flap.at(now_millis.saturating_sub(fault.since_millis)).0)

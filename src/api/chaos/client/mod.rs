@@ -8,7 +8,7 @@ mod fault;
 pub mod method;
 mod spec;
 
-pub use fault::{ClientFault, ClientInjection, is_on, next_change, start};
+pub use fault::{ClientFault, ClientInjection, follow_partition, is_on, next_change, start};
 pub use spec::{
     CLIENT_KINDS, ClientFaultKind, ClientFaultSpec, Direction, TransientError, check_client_name,
     default_method, validate,
