@@ -32,6 +32,7 @@
 pub mod client_messages;
 mod connection;
 mod dial;
+mod kept_socket;
 pub mod member_messages;
 mod server;
 mod socket;
@@ -41,6 +42,7 @@ mod until_idle;
 
 pub use connection::{Connection, ConnectionDriver, Limits, open_counting, serve};
 pub use dial::{dial, resolve};
+pub use kept_socket::KeptSocket;
 pub use server::{Server, ServerCounters, ServerOptions};
 pub use socket::Socket;
 pub use transport::{Listener, Stream, TransportError, connect, listen, listen_within};

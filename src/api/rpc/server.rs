@@ -4,9 +4,12 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::future::OptionFuture;
+use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::{JoinError, JoinSet};
 
 use super::{Limits, Listener, Socket, Stream, serve};
+use kvraft_config::Address;
 use kvraft_net::connection_limit::{Connection, Connections};
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_net::tls::{AcceptError, Acceptor, Remote, until_rejected};
@@ -58,6 +61,8 @@ pub struct Server {
     log_throttle: LogThrottle,
     slots: Rc<Connections>,
     acceptor: Option<Rc<Acceptor>>,
+    /// Listeners that take the place of one whose file is lost.
+    successors: Option<Receiver<Listener>>,
 }
 
 /// Event at which the task of a connection ends.
@@ -76,12 +81,27 @@ impl Server {
         // Calls are not counted here and may take long, so only connections that were never used
         // make room.
         let slots = Connections::new(options.max_connections, Duration::MAX);
-        Server { listener, options, counters, log_throttle, slots, acceptor: None }
+        Server {
+            listener,
+            options,
+            counters,
+            log_throttle,
+            slots,
+            acceptor: None,
+            successors: None,
+        }
     }
 
     /// Passes TCP connections through `acceptor`.
     pub fn with_tls(self, acceptor: Rc<Acceptor>) -> Server {
         Server { acceptor: Some(acceptor), ..self }
+    }
+
+    /// Returns the server's address, and the way to give it a new listener there.
+    pub(super) fn expect_successors(&mut self) -> (Address, Sender<Listener>) {
+        let (sender, successors) = channel(1);
+        self.successors = Some(successors);
+        (self.listener.address().clone(), sender)
     }
 
     /// Returns the server's metrics. Call it before `run`, which consumes the server.
@@ -97,12 +117,18 @@ impl Server {
 
     /// Same as [`Server::run`], but `bootstrap` gets the connection's client.
     pub async fn run_with_remotes(
-        self,
+        mut self,
         mut bootstrap: impl FnMut(Remote) -> capnp::capability::Client,
     ) {
         let mut connections = JoinSet::new();
+        let mut successors = self.successors.take();
         loop {
+            let successor = OptionFuture::from(successors.as_mut().map(Receiver::recv));
             let established = tokio::select! {
+                Some(Some(listener)) = successor => {
+                    self.listener = listener;
+                    None
+                }
                 Some(ended) = connections.join_next() => self.handle_task_end(ended),
                 accepted = self.listener.accept() => match accepted {
                     Ok(stream) => self.admit(stream, &mut connections),

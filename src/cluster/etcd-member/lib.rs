@@ -9,15 +9,18 @@
 //!   Prometheus ─► exporter     faults                └──────┘ ─► log   ─► node.log
 //! ```
 //!
-//! The sidecar exits when etcd's output ends. If the sidecar dies first, etcd exits at its next log
-//! line or sync, and the supervisor starts both again.
+//! The sidecar exits when etcd's output ends, after a last look at etcd's files (`data_watch`). If
+//! the sidecar dies first, etcd exits at its next log line or sync, and the supervisor starts both
+//! again.
 
 mod admin;
 mod command;
 mod condition;
 mod control_server;
+mod data_watch;
 mod exporter;
 mod faults;
+mod file_upkeep;
 mod http;
 mod joining;
 mod log;
@@ -41,10 +44,11 @@ use anyhow::{Context, Result};
 use nix::unistd::fork;
 use tokio::task::{LocalSet, spawn_local};
 
+use file_upkeep::FileUpkeep;
 use kvraft_config::etcd::sync_filter_error_file;
 use kvraft_config::{NodeConfig, ignore_not_found};
 use kvraft_node::LogFile;
-use kvraft_rpc::{Limits, Server, ServerOptions, listen};
+use kvraft_rpc::{KeptSocket, Limits, Server, ServerOptions, listen};
 use kvraft_schema::control_capnp::node;
 use peers::{Peers, tcp};
 use seccomp::SyncFilter;
@@ -54,6 +58,7 @@ use seccomp::SyncFilter;
 /// # Safety
 /// The process must have only one thread, because it forks.
 pub unsafe fn run(config: NodeConfig) -> Result<Infallible> {
+    data_watch::check_start(&config.directory)?;
     // etcd has no native API, so the proxy gets that port.
     let address = tcp(&config.client)?;
     let proxy =
@@ -84,9 +89,12 @@ async fn sidecar(
 ) -> Result<Infallible> {
     let (node, format) = (config.node, config.log_format);
     let file = LogFile::open(&config.directory.join("node.log"), format)?;
+    let files = FileUpkeep::start(&config.directory, pid, file.clone())?;
+    let at_exit = files.clone();
     thread::spawn(move || {
         // The supervisor reports the end of standard error as the reason for an exit.
         log::copy(output, node, format, &file).inspect(|reason| eprintln!("{reason}"));
+        at_exit.finish(node, format).inspect(|report| eprintln!("{report}"));
         process::exit(0)
     });
     let peers = Rc::new(Peers::new(&config)?);
@@ -100,7 +108,9 @@ async fn sidecar(
     let _exporter = exporter::start(config.http, member.clone())?;
     let limits = Limits::default();
     let options = ServerOptions { whom: "operators", max_connections: 64, limits };
-    spawn_local(Server::new(listen(&config.control)?, options).run(move || {
+    let mut control = Server::new(listen(&config.control)?, options);
+    spawn_local(files.run(member.clone(), KeptSocket::of(&mut control)));
+    spawn_local(control.run(move || {
         let server = control_server::ControlServer(member.clone());
         capnp_rpc::new_client::<node::Client, _>(server).client
     }));

@@ -16,7 +16,7 @@ use super::fault_ledger::{ChaosState, ClientState};
 use kvraft_ca as certificates;
 use kvraft_config::{
     Address, ClusterConfig, ClusterDirectory, Member, Members, NodeConfig, NodeDirectory, NodeTls,
-    TlsMode, Transport, replace_file,
+    TlsMode, Transport, replace_file, rescue_directory, rescued_files,
 };
 use kvraft_control::MembershipIntent;
 use kvraft_monitoring::MonitoringSettings;
@@ -404,6 +404,10 @@ impl StateFile {
         let Some(node_config) = self.node_config(config, directory, node) else { return Ok(()) };
         let path = directory.node(node).node_toml();
         let failed = |source| StateError::Io { what: "write", path: path.clone(), source };
+        // A node that has lost its directory moves its saved files back at its next start.
+        if rescue_directory(&node_config.directory).is_some_and(|it| rescued_files(&it).exists()) {
+            directory.node(node).create().map_err(|error| failed(io::Error::other(error)))?;
+        }
         let text = node_config
             .to_commented_toml()
             .map_err(|error| failed(io::Error::other(error.to_string())))?;

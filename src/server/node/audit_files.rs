@@ -6,16 +6,15 @@
 //! are counted, and their number is the next record of that log.
 
 use std::cell::{Cell, RefCell};
-use std::fs::DirBuilder;
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
+use super::file_watch::create_directory;
 use super::rotating_file::RotatingFile;
 use kvraft_access::{AuditLog, AuditRecord, AuditSink};
 use kvraft_config::{AuditSettings, NodeConfig};
@@ -24,6 +23,8 @@ use kvraft_types::NodeId;
 
 /// Pause between two writes.
 const INTERVAL: Duration = Duration::from_millis(10);
+/// Minimum time between two checks that a file is in its place.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of queued records of each log: a second's worth at full load.
 const MAX_QUEUED: usize = 32_768;
 /// Bytes from which lines are written, well below the smallest size of a file.
@@ -52,6 +53,7 @@ impl AuditFiles {
             node: config.node,
             file: None,
             unreported: 0,
+            checked: Instant::now(),
         };
         AuditFiles {
             queues: RefCell::default(),
@@ -106,6 +108,8 @@ struct Writer {
     file: Option<RotatingFile>,
     /// Number of lost records that the file does not mention yet.
     unreported: u64,
+    /// Time of the last check that the file is in its place.
+    checked: Instant,
 }
 
 impl Writer {
@@ -113,6 +117,7 @@ impl Writer {
     fn write(&mut self, Queue { records, dropped }: Queue) -> u64 {
         let (mut lines, mut count, mut lost) = (Vec::new(), 0, dropped);
         self.unreported += dropped;
+        self.close_if_lost();
         for (position, record) in records.iter().enumerate() {
             push_line(&mut lines, record);
             count += 1;
@@ -128,13 +133,28 @@ impl Writer {
         lost
     }
 
+    /// Closes a file that was deleted or moved, so that the next record begins a new one. Waits
+    /// while its directory changes, because a new file would make `rm -r` fail.
+    fn close_if_lost(&mut self) {
+        if self.checked.elapsed() < CHECK_INTERVAL {
+            return;
+        }
+        self.checked = Instant::now();
+        let is_changing = || {
+            let directory = self.path.ancestors().skip(1).find_map(|it| it.metadata().ok());
+            let age = directory.and_then(|it| it.modified().ok()?.elapsed().ok());
+            age.is_some_and(|age| age < CHECK_INTERVAL)
+        };
+        self.file.take_if(|file| file.is_lost_at(&self.path) && !is_changing());
+    }
+
     fn append(&mut self, lines: &[u8]) -> io::Result<()> {
         // After an error the file is opened again, in case its directory was deleted.
         let mut file = match self.file.take() {
             Some(file) => file,
             None => {
                 let directory = self.path.parent().unwrap_or(&self.path);
-                DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+                create_directory(directory)?;
                 RotatingFile::open(&self.path, self.settings.file_bytes, self.settings.files)?
             }
         };

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::NodeError;
 use super::keys::NodeKeys;
-use super::run::{CoreParts, Launch, run_node as run_with};
+use super::run::{CoreParts, Launch, RunEnd, run_node as run_with};
 use evidence_writer::EvidenceWriter;
 use kvraft_config::NodeConfig;
 use kvraft_consensus::raft::Raft;
@@ -18,7 +18,7 @@ use kvraft_simplex::{Simplex, Voters};
 use raft_liar::RaftLiar;
 
 /// Runs the node with its cluster's core.
-pub async fn run_node(config: NodeConfig, launch: Launch) -> Result<(), NodeError> {
+pub async fn run_node(config: NodeConfig, launch: Launch) -> Result<RunEnd, NodeError> {
     match config.consensus {
         Algorithm::Raft => run_with(config, launch, raft()).await,
         Algorithm::Bft => {

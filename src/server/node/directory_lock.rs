@@ -2,7 +2,7 @@
 //!
 //! Two processes that append to the same log would destroy it. The kernel's lock on `<dir>/lock`
 //! ends with the process that holds it, however that process exits. The file itself stays and has
-//! no meaning.
+//! no meaning. Somebody may delete it, so the directory is locked too.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
@@ -25,6 +25,7 @@ pub enum LockError {
 #[derive(Debug)]
 pub struct DirectoryLock {
     _file: File,
+    _directory: File,
 }
 
 impl DirectoryLock {
@@ -39,8 +40,10 @@ impl DirectoryLock {
             .mode(0o600)
             .open(directory.join("lock"))
             .map_err(failed)?;
+        let handle = File::open(directory).map_err(failed)?;
         // Called by its path, because the standard library has a method with the same name.
-        if let Err(error) = fs2::FileExt::try_lock_exclusive(&file) {
+        let lock = |file: &File| fs2::FileExt::try_lock_exclusive(file);
+        if let Err(error) = lock(&file).and_then(|()| lock(&handle)) {
             if error.kind() != fs2::lock_contended_error().kind() {
                 return Err(failed(error));
             }
@@ -56,7 +59,7 @@ impl DirectoryLock {
             .set_len(0)
             .and_then(|()| file.rewind())
             .and_then(|()| write!(file, "{}", std::process::id()));
-        Ok(DirectoryLock { _file: file })
+        Ok(DirectoryLock { _file: file, _directory: handle })
     }
 }
 
@@ -70,6 +73,8 @@ mod tests {
         let lock = DirectoryLock::take(directory.path()).unwrap();
         let error = DirectoryLock::take(directory.path()).unwrap_err();
         assert!(error.to_string().contains(&std::process::id().to_string()), "{error}");
+        std::fs::remove_file(directory.path().join("lock")).unwrap();
+        assert!(matches!(DirectoryLock::take(directory.path()), Err(LockError::Held { .. })));
         drop(lock);
         DirectoryLock::take(directory.path()).unwrap();
     }

@@ -1,10 +1,13 @@
 //! Entry points of a node's process: its sandbox, its log and its runtime.
 
+use std::rc::Rc;
+
 use tokio::task::LocalSet;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::run::{LOG_TARGET, Launch};
+use crate::file_watch::Rescue;
+use crate::run::{LOG_TARGET, Launch, RunEnd};
 use crate::{DirectoryLock, LogFile, NodeError, core_choice, sandbox};
 use kvraft_config::{LogFormat, NodeConfig};
 use kvraft_observe::VERSION;
@@ -38,7 +41,9 @@ fn run_after(
     prepare: fn(&NodeConfig),
 ) -> Result<(), NodeError> {
     let _lock = DirectoryLock::take(&config.directory)?;
-    let context = start_log(&config)?;
+    let rescue = Rescue::prepare(&config.directory).map(Rc::new);
+    rescue.iter().try_for_each(|rescue| rescue.move_back(&config.directory))?;
+    let (context, log_file) = start_log(&config)?;
     tracing::info!(target: LOG_TARGET,
         cluster = %config.cluster_name,
         pid = std::process::id(),
@@ -55,8 +60,12 @@ fn run_after(
     #[cfg(feature = "otel")]
     start_export(Some(config.node));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let launch = Launch { context, max_version, host: None };
+    let launch = Launch { context, max_version, host: None, rescue, log_file: Some(log_file) };
     let result = LocalSet::new().block_on(&runtime, core_choice::run_node(config, launch));
+    let result = result.and_then(|end| match end {
+        RunEnd::Stopped => Ok(()),
+        RunEnd::NeedsRestart(why) => Err(why.into()),
+    });
     match &result {
         Ok(()) => tracing::info!(target: LOG_TARGET, "stopped"),
         Err(error) => tracing::error!(target: LOG_TARGET, "stopped: {error}"),
@@ -78,13 +87,13 @@ pub(super) fn stop_export() {
     kvraft_observe::export::shutdown(EXPORT_TIMEOUT);
 }
 
-/// Directs the program's log and its panics to `node.log`. The returned value holds the node's
-/// position for the log lines, and the caller must keep it up to date.
-fn start_log(config: &NodeConfig) -> Result<LogContext, NodeError> {
+/// Directs the program's log and its panics to `node.log`. The returned context holds the
+/// node's position for the log lines, and the caller must keep it up to date.
+fn start_log(config: &NodeConfig) -> Result<(LogContext, LogFile), NodeError> {
     let path = config.directory.join("node.log");
     let file = LogFile::open(&path, config.log_format)
         .map_err(|source| NodeError::LogFile { path, source })?;
-    Ok(install_log(config.log_format, config.node, file))
+    Ok((install_log(config.log_format, config.node, file.clone()), file))
 }
 
 /// Directs the program's log and its panics to `writer`.

@@ -32,6 +32,8 @@
 //! - *After a disk failure or a broken invariant*: the node stops at once and writes the reason to
 //!   `node.log`. Exit code 1. Continuing could break a guarantee, and the other nodes continue
 //!   without it.
+//! - *After another program has disturbed its log or its directory*: the node stops serving, and
+//!   writes its data again from memory (`file_watch`). Exit code 1, so that it is started again.
 //! - *With an unusable log*: exit code 78, and a supervisor does not restart the node.
 
 pub mod admin_metrics;
@@ -53,6 +55,7 @@ mod error;
 pub mod etcd_metrics;
 pub mod event_loop;
 pub mod faults;
+mod file_watch;
 pub mod grpc_backend;
 mod hold;
 mod host_metrics;
@@ -97,7 +100,7 @@ pub use directory_lock::{DirectoryLock, LockError};
 pub use entry::{run, run_in_sandbox, run_up_to_version};
 pub use error::{EXIT_CONFIGURATION, NodeError};
 pub use init::{init, join};
-pub use log_file::LogFile;
+pub use log_file::{LogFile, reopen_log};
 pub use start_record::{LostLog, StartRecord};
 
 #[cfg(test)]

@@ -54,6 +54,13 @@ impl LogFile {
     }
 }
 
+/// Makes `log` continue at `path`, unless the file there is its own. This is no method, because
+/// those are public API.
+pub fn reopen_log(log: &LogFile, path: &Path) -> Option<io::Result<()>> {
+    let mut log = log.inner.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+    log.file.is_lost_at(path).then(|| log.file.reopen(path))
+}
+
 impl LineLog {
     fn write_line(&mut self, line: &[u8]) {
         if self.try_write_line(line).is_err() {

@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use kvraft_config::ignore_not_found;
+use kvraft_storage::file_disk::watch::accident_of;
 
 /// File `name`, with older content in `name.1`, `name.2` and so on.
 #[derive(Debug)]
@@ -23,6 +24,17 @@ impl RotatingFile {
         let file = append_to(path)?;
         let size = file.metadata()?.len();
         Ok(RotatingFile { path: path.to_owned(), file, size, max_bytes, files })
+    }
+
+    /// True if `path` does not lead to the open file.
+    pub fn is_lost_at(&self, path: &Path) -> bool {
+        accident_of(path, &self.file).is_some()
+    }
+
+    /// Continues with the file at `path`, and creates it if it is missing.
+    pub fn reopen(&mut self, path: &Path) -> io::Result<()> {
+        *self = RotatingFile::open(path, self.max_bytes, self.files)?;
+        Ok(())
     }
 
     /// Appends whole lines in one write. They begin a new file if they do not fit.

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::NodeError;
 use super::admin_requests::InFlightAdminRequests;
 use super::audit_files::AuditFiles;
 use super::clock::{Clock, monotonic_time};
 use super::event_loop::{DiskWaker, EventLoop, log_throttle};
 use super::faults::{Faults, read_table};
+use super::file_watch::{Ending, FileWatch, MemoryState, Rescue};
 use super::grpc_backend::WatchSource;
 use super::hold::deliver_saved_messages;
 use super::hosting::Hosting;
@@ -28,6 +28,7 @@ use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
 use super::status::NodeView;
 use super::tls::{NodeSecurity, unusable_file};
+use super::{LogFile, NodeError};
 use kvraft_access::AccessControl;
 use kvraft_config::NodeConfig;
 use kvraft_consensus::{Config, Lease, Lie, Signer};
@@ -37,8 +38,8 @@ use kvraft_kv::Announcement;
 use kvraft_observe::log::LogContext;
 use kvraft_observe::{MetricsToken, Registry};
 use kvraft_peer::WireFormat;
-use kvraft_replica::{Options, Replica};
-use kvraft_storage::{FileDisk, LogOptions};
+use kvraft_replica::{Fatal, Options, Replica};
+use kvraft_storage::{DiskError, FileDisk, LogOptions};
 use kvraft_text::unix_millis;
 use kvraft_types::Random;
 
@@ -59,6 +60,18 @@ pub(super) struct Launch {
     pub max_version: Option<u16>,
     /// Set for a standalone node.
     pub host: Option<Hosting>,
+    /// Set for a node of a local cluster.
+    pub rescue: Option<Rc<Rescue>>,
+    /// Set unless the node logs to standard error.
+    pub log_file: Option<LogFile>,
+}
+
+/// End of a run that has left the node's data complete.
+pub(super) enum RunEnd {
+    /// The node was asked to stop.
+    Stopped,
+    /// The node had to write its log again, for this reason.
+    NeedsRestart(DiskError),
 }
 
 async fn inspect_core<C: WireFormat>(view: Rc<NodeView<C, FileDisk>>, mut inspect: Inspector<C>) {
@@ -73,9 +86,9 @@ async fn inspect_core<C: WireFormat>(view: Rc<NodeView<C, FileDisk>>, mut inspec
 /// Runs a node with the core `C` until it stops.
 pub(super) async fn run_node<C: WireFormat>(
     config: NodeConfig,
-    Launch { context, max_version, host }: Launch,
+    Launch { context, max_version, host, rescue, log_file }: Launch,
     mut parts: CoreParts<C>,
-) -> Result<(), NodeError> {
+) -> Result<RunEnd, NodeError> {
     let inspect = parts.inspect.take();
     let inbox = Rc::new(Inbox::<C>::default());
     let disk_waker = DiskWaker::new(inbox.notifier().clone());
@@ -87,14 +100,16 @@ pub(super) async fn run_node<C: WireFormat>(
     }
     deliver_saved_messages(&node.config, &node.inbox);
     let services = host.map(|host| (host.start)(node.handle()));
-    let (_servers, http) = serve(&node, services.as_ref()).await?;
+    let (replica, directory) = (&node.view.replica, &node.config.directory);
+    let mut files = FileWatch::new(replica.clone(), directory, rescue, log_file, &node.registry)?;
+    let (servers, http) = serve(&node, services.as_ref(), &mut files.sockets).await?;
     let _faults = spawn(node.faults.clone().run());
     let _monitor = node.security.credentials.clone().map(|it| spawn(it.monitor()));
     let _inspection = inspect.map(|it| spawn(inspect_core(node.view.clone(), it)));
     let _hub = spawn(node.hub.clone().run());
     let _audit = spawn(node.audit.clone().run());
     let _signals = spawn(handle_signals(node.stop.clone())?);
-    let _duties = services.map(|services| spawn(services.task));
+    let duties = services.map(|services| spawn(services.task));
     let event_loop = EventLoop {
         replica: node.view.replica.clone(),
         clock: node.view.clock.clone(),
@@ -113,12 +128,38 @@ pub(super) async fn run_node<C: WireFormat>(
         stopping_since: Cell::new(None),
     };
     // A separate task, so that a panic in it can be distinguished from all other errors.
-    let result = tokio::task::spawn_local(event_loop.run()).await;
+    let mut turns = tokio::task::spawn_local(event_loop.run());
+    let (result, noticed) = tokio::select! {
+        ended = &mut turns => {
+            let ended = ended.map_err(|error| NodeError::Panicked(error.to_string()));
+            (ended.and_then(|result| Ok(result?)), None)
+        }
+        noticed = files.run() => {
+            turns.abort();
+            tracing::error!(target: LOG_TARGET, "{noticed}: this node stops serving");
+            replica.borrow_mut().end_record(node.view.clock.now());
+            (Ok(()), Some(noticed))
+        }
+    };
     http.stop().await;
+    drop((servers, duties));
     node.audit.flush().await;
-    match result {
-        Ok(result) => Ok(result?),
-        Err(error) => Err(NodeError::Panicked(error.to_string())),
+    let memory = match &result {
+        Ok(()) | Err(NodeError::Fatal(Fatal::Log(_))) => MemoryState::Sound,
+        Err(_) => MemoryState::Suspect,
+    };
+    match files.finish(noticed, memory, node.stop.is_asked()).await {
+        Ending::Intact => result.map(|()| RunEnd::Stopped),
+        Ending::Saved(why) if node.stop.is_asked() => {
+            tracing::warn!(target: LOG_TARGET, "{why}");
+            Ok(RunEnd::Stopped)
+        }
+        Ending::Saved(why) => Ok(RunEnd::NeedsRestart(why)),
+        Ending::Failed(why) if memory == MemoryState::Suspect => {
+            tracing::error!(target: LOG_TARGET, "{why}");
+            result.map(|()| RunEnd::Stopped)
+        }
+        Ending::Failed(why) => Err(why.into()),
     }
 }
 

@@ -1,8 +1,8 @@
 //! Restriction of a node's process with Landlock, to limit the damage of a bug that an attacker
 //! exploits.
 //!
-//! The node may change only its own directory and sockets, and listen only on its own ports. It may
-//! read its own certificate, but not the keys of the authority or of other nodes. It cannot run
+//! The node may change only its own directories and sockets, and listen only on its own ports. It
+//! may read its own certificate, but not the keys of the authority or of other nodes. It cannot run
 //! programs or signal other processes. Outgoing connections stay open, because members come and go
 //! while the node runs and a restriction can never be lifted.
 
@@ -14,7 +14,7 @@ use landlock::{
     RulesetCreatedAttr, RulesetError, RulesetStatus, Scope, path_beneath_rules,
 };
 
-use kvraft_config::{Address, NodeConfig};
+use kvraft_config::{Address, NodeConfig, rescue_directory};
 
 const LOG_TARGET: &str = "kvraft::node::sandbox";
 
@@ -92,7 +92,8 @@ pub(crate) fn enter_with(config: &NodeConfig, readable: &[PathBuf]) {
 
 fn restrict(config: &NodeConfig, more: &[PathBuf]) -> Result<SandboxSupport, RulesetError> {
     // An operator may have moved the data to another volume and left a symbolic link.
-    let writable = ["", "log", "record"].map(|name| config.directory.join(name));
+    let mut writable = Vec::from(["", "log", "record"].map(|name| config.directory.join(name)));
+    writable.extend(rescue_directory(&config.directory));
     let mut readable: Vec<PathBuf> = SYSTEM_PATHS.map(PathBuf::from).into();
     readable.extend_from_slice(more);
     readable.extend(config.tls.iter().flat_map(|tls| certificate_directories(&tls.directory)));

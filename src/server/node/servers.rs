@@ -50,7 +50,7 @@ use kvraft_observe::{
     ProbeSource, Registry, TlsMetrics,
 };
 use kvraft_peer::WireFormat;
-use kvraft_rpc::{self as rpc, Limits, Server, ServerOptions, Socket, listen_within};
+use kvraft_rpc::{self as rpc, KeptSocket, Limits, Server, ServerOptions, Socket, listen_within};
 use kvraft_storage::Disk;
 
 const LOG_TARGET: &str = "kvraft::node::servers";
@@ -107,15 +107,17 @@ impl Drop for AbortOnDrop {
     }
 }
 
-/// Opens every socket.
+/// Opens every socket, and adds those that are files to `kept`.
 pub async fn serve<C: WireFormat, D: Disk + 'static>(
     node: &NodeParts<C, D>,
     host: Option<&HostServices>,
+    kept: &mut Vec<KeptSocket>,
 ) -> Result<(Vec<AbortOnDrop>, HttpServer), NodeError> {
     let mut servers = Vec::new();
     let mut sockets = Vec::new();
     let peer_server = node.peer_server.clone();
-    let peer = bind_peers(&node.config, &node.security).await?;
+    let mut peer = bind_peers(&node.config, &node.security).await?;
+    kept.extend(KeptSocket::of(&mut peer));
     sockets.push(("peer", peer.counters()));
     let discovery = host.map(|host| host.discovery.clone());
     servers.push(spawn(peer.run_with_remotes(move |remote| {
@@ -147,12 +149,14 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         faults: Some(node.faults.clone()),
         control: node.config.consensus.capabilities().stable_leader.then(|| control.clone()),
     });
-    let operators =
+    let mut operators =
         bind(&node.config.control, "operators", MAX_OPERATORS, Limits::default()).await?;
+    kept.extend(KeptSocket::of(&mut operators));
     sockets.push(("control", operators.counters()));
 
     let client = bind(&node.config.client, "clients", MAX_CLIENTS, Limits::default()).await?;
-    let client = client.with_tls(node.security.client.clone());
+    let mut client = client.with_tls(node.security.client.clone());
+    kept.extend(KeptSocket::of(&mut client));
     sockets.push(("client", client.counters()));
     let shared = services.clone();
     let for_connection = move |remote| ClientServer::for_connection(shared.clone(), remote);

@@ -14,6 +14,7 @@
 //!     ├── supervisor.log
 //!     ├── events.jsonl           history of events (older ones: events.1.jsonl)
 //!     ├── reserve                space for the small files above when the disk is full
+//!     ├── rescue/<id>/           empty, unless a running node has lost its directory
 //!     ├── tls/                   certificates, if TLS is used
 //!     └── nodes/<id>/
 //!         ├── node.toml          settings of the node

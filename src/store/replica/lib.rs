@@ -44,6 +44,7 @@ mod latency_samples;
 pub mod lease_deadlines;
 pub mod lease_keep_alive;
 pub mod lessor;
+pub mod log_rewrite;
 pub mod member_requests;
 mod message;
 mod observation;

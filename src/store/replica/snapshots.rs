@@ -192,6 +192,18 @@ impl Snapshots {
         }
     }
 
+    /// Returns the newest state of which this replica may take a snapshot, and the applied entries
+    /// after it.
+    pub(super) fn rewrite_base(
+        &self,
+        cx: &Context<impl Consensus>,
+    ) -> (Option<AppliedState>, &[Entry]) {
+        match cx.capabilities().independent_snapshots {
+            true => (Some(cx.state.clone()), &[]),
+            false => self.common.latest_with_entries(),
+        }
+    }
+
     /// Finishes a snapshot that waited for the log.
     pub(super) fn finish_if_durable(
         &mut self,

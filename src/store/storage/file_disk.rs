@@ -23,7 +23,7 @@
 //!
 //! The directory is locked (flock) for as long as the disk exists, so two processes can never write
 //! to the same log. The thread ends when the disk is dropped. Operations that are still in its
-//! queue are not performed.
+//! queue are not performed. The lock does not stop `rm` or `cp`, but [`watch`] notices them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -32,7 +32,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, channel, sync_channel};
+use std::sync::mpsc::{Receiver, Sender, SyncSender, TryRecvError, channel, sync_channel};
 use std::thread::JoinHandle;
 
 use super::disk::{
@@ -41,16 +41,27 @@ use super::disk::{
 };
 use kvraft_config::Durability;
 use kvraft_types::Random;
+use watch::Disturbance;
 use worker::Worker;
 
 /// Maximum number of waiting operations, beyond which submitting blocks. The log has at most four
 /// in flight.
 const QUEUE_CAPACITY: usize = 256;
 
+/// Task for the disk's thread.
+enum Request {
+    Perform(OperationId, Operation),
+    /// Compares the files in `directory` with the ledger.
+    Check {
+        directory: PathBuf,
+        answer: Sender<Vec<Disturbance>>,
+    },
+}
+
 /// Disk in a directory; see the [module](self).
 pub struct FileDisk {
     directory: PathBuf,
-    requests: Option<SyncSender<(OperationId, Operation)>>,
+    requests: Option<SyncSender<Request>>,
     completions: Receiver<Completion>,
     /// Completions that arrived while [`Disk::execute`] waited for another one.
     early: VecDeque<Completion>,
@@ -70,11 +81,7 @@ impl FileDisk {
         durability: Durability,
         waker: Box<dyn Fn() + Send>,
     ) -> Result<FileDisk, DiskError> {
-        let describe = |action: &str, error: io::Error| {
-            describe(&error, action.to_owned(), directory.display().to_string())
-        };
-        create_directory(directory).map_err(|error| describe("create", error))?;
-        let handle = File::open(directory).map_err(|error| describe("open", error))?;
+        let handle = open_directory(directory)?;
         // Called by its path, because std's `File` has a method of the same name with another
         // result.
         fs2::FileExt::try_lock_exclusive(&handle).map_err(|error| DiskError {
@@ -87,6 +94,15 @@ impl FileDisk {
                 error.to_string()
             },
         })?;
+        FileDisk::start(directory, handle, durability, waker)
+    }
+
+    fn start(
+        directory: &Path,
+        handle: File,
+        durability: Durability,
+        waker: Box<dyn Fn() + Send>,
+    ) -> Result<FileDisk, DiskError> {
         let (requests, inbox) = sync_channel(QUEUE_CAPACITY);
         let (outbox, completions) = channel();
         let stopping = Arc::new(AtomicBool::new(false));
@@ -100,24 +116,32 @@ impl FileDisk {
             open: Vec::new(),
             held: BTreeMap::new(),
             reclaimer: Default::default(),
+            ledger: Default::default(),
         };
         let stop = Arc::clone(&stopping);
         let thread = std::thread::Builder::new()
             .name("log-disk".to_owned())
             .spawn(move || {
                 let mut worker = worker;
-                while let Ok((id, operation)) = inbox.recv() {
+                while let Ok(request) = inbox.recv() {
                     if stop.load(Ordering::Relaxed) {
                         return;
                     }
-                    let completion = worker.perform(id, operation);
+                    let completion = match request {
+                        Request::Perform(id, operation) => worker.perform(id, operation),
+                        Request::Check { directory, answer } => {
+                            // The caller may have stopped waiting.
+                            let _ = answer.send(worker.ledger.check(&directory, &worker.handle));
+                            continue;
+                        }
+                    };
                     if outbox.send(completion).is_err() {
                         return;
                     }
                     waker();
                 }
             })
-            .map_err(|error| describe("start a thread for", error))?;
+            .map_err(|error| describe_directory(directory, "start a thread for", &error))?;
         Ok(FileDisk {
             directory: directory.to_owned(),
             requests: Some(requests),
@@ -153,7 +177,7 @@ impl Disk for FileDisk {
         self.in_flight.push_back(id);
         if let Some(requests) = &self.requests {
             // If the thread has ended, `complete` reports that.
-            let _ = requests.send((id, operation));
+            let _ = requests.send(Request::Perform(id, operation));
         }
         id
     }
@@ -206,6 +230,15 @@ impl Drop for FileDisk {
     }
 }
 
+fn open_directory(directory: &Path) -> Result<File, DiskError> {
+    create_directory(directory).map_err(|error| describe_directory(directory, "create", &error))?;
+    File::open(directory).map_err(|error| describe_directory(directory, "open", &error))
+}
+
+fn describe_directory(directory: &Path, action: &str, error: &io::Error) -> DiskError {
+    describe(error, action.to_owned(), directory.display().to_string())
+}
+
 /// Creates the directory if it is missing, and makes its name durable in any case: the process that
 /// created it may have died before that.
 fn create_directory(directory: &Path) -> io::Result<()> {
@@ -246,8 +279,11 @@ fn list_files(directory: &Path) -> io::Result<Vec<(FileName, u64)>> {
 }
 
 mod fault_injector;
+mod ledger;
 mod read_only;
 mod reclaimer;
+mod samples;
+pub mod watch;
 mod worker;
 
 pub use fault_injector::DiskFaultInjector;

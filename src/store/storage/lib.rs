@@ -19,7 +19,8 @@
 //!
 //! A damaged log is refused. If it is known which entries are damaged, the damage is localised
 //! instead (`damage`) and repaired with the help of peers (`repair`). A damaged snapshot is
-//! replaced ([`snapshot_repair`]).
+//! replaced ([`snapshot_repair`]). If another program deletes or changes the files of a running
+//! log, the disk [notices](file_disk::watch) it, and the log is [written again](mod@rewrite).
 //!
 //! Other modules decide *when* to truncate or compact the log (the core), and fetch damaged entries
 //! from peers (the replica).
@@ -39,10 +40,12 @@ mod io_chain;
 pub mod log;
 pub mod memory_disk;
 mod metadata;
+mod recent_entries;
 mod records;
 mod recovery;
 mod repair;
 mod replay;
+pub mod rewrite;
 mod segment_discovery;
 mod segment_reader;
 mod segments;
@@ -55,6 +58,7 @@ mod snapshots;
 mod startup;
 mod tail;
 mod torn_tail;
+mod whole_segment;
 mod writer;
 
 #[cfg(test)]

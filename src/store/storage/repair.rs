@@ -27,21 +27,15 @@
 use std::ops::RangeInclusive;
 
 use super::api::{DamagedEntry, Recovered};
-use super::disk::{Disk, DiskErrorKind, Operation};
+use super::disk::{Disk, Operation};
 use super::entry_reader::{ReadRequest, read_blocking};
 use super::error::LogError;
-use super::format::{
-    GroupEncoder, HEALED_FILE, Salt, SegmentHeader, VERSION, VOID_BEFORE, segment_name,
-};
 use super::log::SegmentLog;
 use super::metadata::LogMetadata;
-use super::records::{PendingWrite, encode, encode_opening};
 use super::snapshot_repair;
+use super::whole_segment::{GROUP_BYTES, WholeSegment};
 use kvraft_consensus::{Entry, SnapshotMetadata};
 use kvraft_types::{LogIndex, Term};
-
-/// Size of a group in a healed log in bytes, unless one entry is larger.
-const GROUP_BYTES: usize = 1 << 20;
 
 impl<D: Disk> SegmentLog<D> {
     fn metadata(&self) -> &LogMetadata {
@@ -165,9 +159,7 @@ impl<D: Disk> SegmentLog<D> {
         }
         let old: Vec<String> =
             self.writer.contents.segments.values().map(|segment| segment.name.clone()).collect();
-        let name = self.write_healed()?;
-        self.io.disk.execute(Operation::Rename { from: HEALED_FILE.to_owned(), to: name })?;
-        self.io.disk.execute(Operation::SyncDirectory)?;
+        self.write_healed()?;
         for file in old {
             self.io.disk.execute(Operation::Delete { file })?;
         }
@@ -175,58 +167,19 @@ impl<D: Disk> SegmentLog<D> {
         SegmentLog::open(self.io.disk, self.writer.contents.identity, self.writer.options)
     }
 
-    /// Writes and syncs the healed log under its temporary name. Returns its final name.
-    fn write_healed(&mut self) -> Result<String, LogError> {
-        let file = HEALED_FILE.to_owned();
-        match self.io.disk.execute(Operation::Delete { file: file.clone() }) {
-            Err(error) if error.kind != DiskErrorKind::NotFound => return Err(error.into()),
-            _ => {}
-        }
-        self.io.disk.execute(Operation::Create { file: file.clone(), size: 0 })?;
-        // Entries covered by the snapshot are not needed. They were kept for followers that are
-        // slightly behind.
-        let first_index = self.metadata().snapshot.index.next();
+    /// Makes the healed log durable under its name. Entries covered by the snapshot are left out.
+    /// They were kept for followers that are slightly behind.
+    fn write_healed(&mut self) -> Result<(), LogError> {
+        let identity = self.writer.contents.identity;
         let sequence = self.writer.contents.current.sequence + 1;
-        let mut healed = LogMetadata::empty(first_index, u64::MAX);
-        healed.hard_state = self.metadata().hard_state.clone();
-        healed.snapshot = self.metadata().snapshot.clone();
-        let header = SegmentHeader {
-            version: VERSION,
-            identity: self.writer.contents.identity,
-            sequence,
-            first_index,
-            previous_end: VOID_BEFORE,
-        };
-        let mut buffer = encode_opening(&header, &healed);
-        let salt = Salt::new(self.writer.contents.identity, sequence);
-        let (mut offset, last) = (0, self.metadata().last_index);
-        loop {
-            let bytes = std::mem::take(&mut buffer).freeze();
-            let length = bytes.len() as u64;
-            self.io.disk.execute(Operation::Write {
-                file: file.clone(),
-                offset,
-                bytes,
-                sync: false,
-            })?;
-            offset += length;
-            let done = healed.last_index >= last;
-            let entries =
-                if done { Vec::new() } else { self.next_intact_entries(healed.last_index.next())? };
-            let summary = Some(healed.summary());
-            let mut group = GroupEncoder::begin(&mut buffer, salt, offset, summary);
-            for entry in entries {
-                append_entry(entry, &mut group, &mut healed, sequence)?;
-            }
-            group.finish();
-            if done {
-                break;
-            }
+        let (hard_state, mark) = self.writer.appended_state();
+        let mut healed =
+            WholeSegment::begin(&mut self.io.disk, identity, sequence, hard_state, mark)?;
+        while healed.last_index() < self.metadata().last_index {
+            let entries = self.next_intact_entries(healed.last_index().next())?;
+            healed.append(&mut self.io.disk, entries)?;
         }
-        // A group that consists of a mark only proves the groups before it.
-        let bytes = buffer.freeze();
-        self.io.disk.execute(Operation::Write { file, offset, bytes, sync: true })?;
-        Ok(segment_name(sequence, first_index))
+        healed.finish(&mut self.io.disk)
     }
 
     /// Returns some entries from `from` on, read from the log or repaired.
@@ -246,22 +199,6 @@ impl<D: Disk> SegmentLog<D> {
             false => Ok(entries),
         }
     }
-}
-
-fn append_entry(
-    entry: Entry,
-    group: &mut GroupEncoder<'_>,
-    healed: &mut LogMetadata,
-    sequence: u64,
-) -> Result<(), LogError> {
-    let goes_back = healed.term_at(healed.last_index).is_some_and(|term| entry.term < term);
-    if entry.index != healed.last_index.next() || goes_back {
-        let what = "the repaired entries do not continue the log";
-        return Err(corrupt(HEALED_FILE, group.offset(), entry.index, what));
-    }
-    let pending = PendingWrite { entries: vec![entry], ..PendingWrite::default() };
-    encode(&pending, group, healed, sequence);
-    Ok(())
 }
 
 fn corrupt(file: &str, offset: u64, index: LogIndex, what: &str) -> LogError {

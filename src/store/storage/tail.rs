@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::recent_entries::RecentEntries;
 use kvraft_consensus::{Entry, Persist, SnapshotMetadata};
 use kvraft_types::{LogIndex, WriteId};
 
@@ -9,6 +10,8 @@ pub struct Tail {
     /// Entries that are neither durable nor truncated, each with the sequence number of its write.
     /// Their indexes are consecutive and end with `last_index`.
     entries: VecDeque<(WriteId, Entry)>,
+    /// Durable entries directly before `entries`.
+    pub recent: RecentEntries,
     pub last_index: LogIndex,
     /// First entry that can be read. After the log was discarded, the metadata may still list
     /// earlier ones.
@@ -19,7 +22,8 @@ pub struct Tail {
 
 impl Tail {
     pub fn new(mark: LogIndex, last_index: LogIndex) -> Tail {
-        Tail { entries: VecDeque::new(), last_index, first_readable: LogIndex(1), mark }
+        let recent = RecentEntries::default();
+        Tail { entries: VecDeque::new(), recent, last_index, first_readable: LogIndex(1), mark }
     }
 
     /// Adds a write. Returns the first entry that it has removed, if any.
@@ -39,6 +43,7 @@ impl Tail {
             assert!(is_possible, "cannot truncate from {from} of {}", self.last_index);
             self.last_index = from.previous();
             while self.entries.pop_back_if(|(_, entry)| entry.index >= from).is_some() {}
+            self.recent.truncate(from);
         }
         for entry in &persist.entries {
             assert_eq!(entry.index, self.last_index.next(), "entries must be consecutive");
@@ -49,7 +54,9 @@ impl Tail {
     }
 
     pub fn forget_durable(&mut self, seq: WriteId) {
-        while self.entries.pop_front_if(|(of, _)| *of <= seq).is_some() {}
+        while let Some((_, entry)) = self.entries.pop_front_if(|(of, _)| *of <= seq) {
+            self.recent.push(entry);
+        }
     }
 
     /// Returns the first index that is not durable.

@@ -40,6 +40,7 @@ use super::format::{
 use super::io_chain::{IoChain, LogIo, Purpose, RETRY_AFTER};
 use super::records::{PendingWrite, encode, encode_opening, encode_seal, opening_len};
 use super::segments::{ActiveSegment, SegmentFile};
+use kvraft_consensus::SnapshotMetadata;
 use kvraft_known_bugs::Bug;
 use kvraft_types::{Instant, WriteId};
 
@@ -114,6 +115,15 @@ impl LogWriter {
         self.queue_bytes += write.bytes;
         self.largest_write = self.largest_write.max(write.bytes);
         self.queue.push_back(write);
+    }
+
+    /// Returns the hard state and the snapshot mark after all appended writes.
+    pub fn appended_state(&self) -> (Bytes, SnapshotMetadata) {
+        let metadata = &self.contents.metadata;
+        let hard_state = self.queue.iter().rev().find_map(|write| write.hard_state.clone());
+        let mark = self.queue.iter().rev().find_map(|write| write.snapshot.as_ref());
+        let hard_state = hard_state.map_or_else(|| metadata.hard_state.clone(), Bytes::from);
+        (hard_state, mark.unwrap_or(&metadata.snapshot).clone())
     }
 
     pub fn room(&self) -> u64 {

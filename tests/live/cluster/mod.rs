@@ -3,6 +3,7 @@
 mod accidents;
 mod byzantine;
 mod durability;
+mod file_accidents;
 mod interrupted_test;
 mod library;
 mod lifecycle;

@@ -16,8 +16,8 @@ use kvraft_config::{
 use kvraft_control::{ClusterStatus, LinkTraffic, NodeState, NodeStatus};
 use kvraft_process::{self as process, Identity, Process, Signal};
 
-/// Time for a sidecar to copy etcd's last output.
-const SIDECAR_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for a sidecar to copy etcd's last output, and files that were deleted under etcd.
+const SIDECAR_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Its links are TCP streams, which cannot lose, repeat or reorder bytes. Of its disk, only the
 /// syncs can be intercepted without root, and its clock not at all.

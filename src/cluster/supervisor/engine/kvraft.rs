@@ -56,7 +56,7 @@ impl Engine for Kvraft {
     }
 
     fn quotes_last_output(&self) -> bool {
-        false
+        true
     }
 
     fn pause_delay(&self) -> Duration {

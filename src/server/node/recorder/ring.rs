@@ -11,6 +11,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use super::spool::{Part, UnwrittenParts};
+use crate::file_watch::create_directory;
 use kvraft_record::block;
 
 /// Maximum number of files, however short.
@@ -26,6 +27,8 @@ pub struct Ring {
     /// Maximum total size in bytes of the files before the current one.
     older_bytes: u64,
     file: Option<CurrentFile>,
+    /// True after the first file. A parent directory that is missing then was deleted on purpose.
+    has_begun: bool,
 }
 
 /// File that is being written.
@@ -59,7 +62,7 @@ impl Ring {
     /// Creates the ring for `directory` without accessing the disk.
     pub fn new(directory: &Path, file_bytes: usize, ring_bytes: u64) -> Ring {
         let older_bytes = ring_bytes.saturating_sub(file_bytes as u64);
-        Ring { directory: directory.to_owned(), older_bytes, file: None }
+        Ring { directory: directory.to_owned(), older_bytes, file: None, has_begun: false }
     }
 
     pub fn directory(&self) -> &Path {
@@ -69,7 +72,10 @@ impl Ring {
     /// Begins a new file, and deletes the oldest ones if necessary.
     pub fn begin(&mut self, header: &[u8]) -> io::Result<()> {
         self.file = None;
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
+        match std::mem::replace(&mut self.has_begun, true) {
+            true => create_directory(&self.directory)?,
+            false => DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?,
+        }
         let files = files(&self.directory)?;
         let number = files.last().map_or(1, |(number, _)| number + 1);
         self.delete_oldest(files)?;

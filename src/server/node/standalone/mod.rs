@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use tokio::task::LocalSet;
 
 use super::entry::install_log;
-use super::run::Launch;
+use super::run::{Launch, RunEnd};
 use super::{core_choice, sandbox};
 use host::Host;
 use kvraft_hosts::generation::GenerationRecord;
@@ -57,7 +57,13 @@ pub fn run(options: HostOptions) -> Result<(), HostError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let stopping = runtime.block_on(async { watch_signals() })?;
     let result = loop {
-        let launch = Launch { context: context.clone(), max_version: host.max_version, host: None };
+        let launch = Launch {
+            context: context.clone(),
+            max_version: host.max_version,
+            host: None,
+            rescue: None,
+            log_file: None,
+        };
         // Dropping the set ends all tasks of this run, which releases the log and the ports.
         match LocalSet::new().block_on(&runtime, run_once(&host, launch, stopping.clone())) {
             Ok(true) if !*stopping.borrow() => context.set_node(NodeId(0)),
@@ -122,7 +128,10 @@ async fn run_once(
     let record = host.data.generation()?;
     let member = Rc::new(Member::new(host.clone(), membership.describe(&record), is_new, stopping));
     let launch = Launch { host: Some(member.hosting()), ..launch };
-    core_choice::run_node(config, launch).await?;
+    if let RunEnd::NeedsRestart(why) = core_choice::run_node(config, launch).await? {
+        tracing::error!(target: LOG_TARGET, "starting again: {why}");
+        return Ok(true);
+    }
     match member.take_verdict() {
         Some(Verdict::Rejoin { cluster, why }) => host.leave_for(cluster, &why)?,
         Some(Verdict::Conflict { rivals, .. }) => {

@@ -42,7 +42,7 @@ impl DiskFaultInjector {
         self.0.changed.notify_all();
     }
 
-    /// Ends all delays, because the disk is being dropped.
+    /// Ends all delays, because the log has stopped.
     pub(super) fn stop(&self) {
         self.state().stopping = true;
         self.0.changed.notify_all();

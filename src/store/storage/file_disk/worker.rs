@@ -14,7 +14,9 @@ use super::super::disk::{
     Completion, DiskError, DiskErrorKind, FileName, Operation, OperationId, Outcome, WriteTimings,
 };
 use super::super::snapshot_format::parse_snapshot_name;
+use super::ledger::Ledger;
 use super::reclaimer::Reclaimer;
+use super::watch::set_aside;
 use super::{DiskFaultInjector, describe, list_files};
 use kvraft_config::Durability;
 use kvraft_types::Random;
@@ -54,13 +56,16 @@ pub(super) struct Worker {
     /// Writes held back since the last sync, by file. They are lost if the process exits.
     pub(super) held: BTreeMap<FileName, Vec<(u64, Bytes)>>,
     pub(super) reclaimer: Reclaimer,
+    pub(super) ledger: Ledger,
 }
 
 impl Worker {
     /// Performs one operation.
     pub(super) fn perform(&mut self, id: OperationId, operation: Operation) -> Completion {
         let mut times = WriteTimings::default();
-        let result = self.try_perform(&operation, &mut times).map_err(|failure| {
+        let result = self.try_perform(&operation, &mut times);
+        self.ledger.record(&operation, result.is_ok());
+        let result = result.map_err(|failure| {
             let path = operation.file().map(|file| self.directory.join(file));
             let file = path.as_deref().unwrap_or(&self.directory).display().to_string();
             match failure {
@@ -90,7 +95,11 @@ impl Worker {
         }
         self.injector.fails(operation, &mut self.random)?;
         match operation {
-            Operation::List => return Ok(Outcome::Files(list_files(&self.directory)?)),
+            Operation::List => {
+                let files = list_files(&self.directory)?;
+                files.iter().for_each(|(name, _)| self.ledger.adopt(&self.directory, name));
+                return Ok(Outcome::Files(files));
+            }
             Operation::Read { file, offset, length } => {
                 let bytes = self.read(file, *offset, *length);
                 // An open handle would hide that someone has deleted or replaced the snapshot.
@@ -124,6 +133,8 @@ impl Worker {
                 }
             }
             Operation::Rename { from, to } => {
+                self.refuse_replaced(from)?;
+                self.spare_foreign(to)?;
                 std::fs::rename(self.directory.join(from), self.directory.join(to))?;
                 self.open.retain(|(name, _)| name != from && name != to);
                 if let Some(held) = self.held.remove(from) {
@@ -131,15 +142,36 @@ impl Worker {
                 }
             }
             Operation::Delete { file } => {
+                self.spare_foreign(file)?;
                 let path = self.directory.join(file);
                 let handle = OpenOptions::new().write(true).open(&path);
-                std::fs::remove_file(path)?;
+                let removed = std::fs::remove_file(path);
                 self.open.retain(|(name, _)| name != file);
                 self.held.remove(file);
+                if removed.as_ref().err().is_none_or(|it| it.kind() == ErrorKind::NotFound) {
+                    self.ledger.forget(file);
+                }
+                removed?;
                 handle.into_iter().for_each(|file| self.reclaimer.free(&self.directory, file));
             }
         }
         Ok(Outcome::Done)
+    }
+
+    /// Fails if another file has taken the place of `name`, because the log must not write to it.
+    fn refuse_replaced(&self, name: &str) -> io::Result<()> {
+        match self.ledger.is_replaced(&self.directory, name) {
+            true => Err(io::Error::other("another program has replaced it")),
+            false => Ok(()),
+        }
+    }
+
+    /// Moves the file `name` out of the way if its contents are those of another program.
+    fn spare_foreign(&mut self, name: &str) -> io::Result<()> {
+        if self.ledger.is_foreign(&self.directory, name) {
+            set_aside(&self.directory.join(name))?;
+        }
+        Ok(())
     }
 
     fn create(&mut self, name: &str, size: u64) -> io::Result<()> {
@@ -154,6 +186,8 @@ impl Worker {
             std::fs::remove_file(&path)?;
             return Err(error);
         }
+        self.ledger.insert(name, &file.metadata()?);
+        self.open.retain(|(open, _)| open != name);
         self.cache_handle(name, file);
         Ok(())
     }
@@ -163,6 +197,10 @@ impl Worker {
         match self.open.iter().position(|(open, _)| open == name) {
             Some(position) => self.open[position..].rotate_left(1),
             None => {
+                // A snapshot is only read, and its checksums decide whether a copy will do.
+                if parse_snapshot_name(name).is_none() {
+                    self.refuse_replaced(name)?;
+                }
                 let path = self.directory.join(name);
                 let file = OpenOptions::new().read(true).write(true).open(path)?;
                 self.cache_handle(name, file);

@@ -17,6 +17,7 @@ mod power_cut;
 mod random_damage;
 mod reads;
 mod repair;
+mod rewrite;
 mod snapshot_damage;
 mod snapshots;
 mod versions;

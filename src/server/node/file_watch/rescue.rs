@@ -1,0 +1,75 @@
+//! Place for the data of a node whose own directory is deleted or replaced while it runs.
+//!
+//! The [sandbox](crate::sandbox) keeps a node from creating its directory again: the right to do so
+//! would include the directories of the other nodes. So each node of a local cluster has an empty
+//! directory elsewhere in the cluster's. It saves its files there, and its next start moves them
+//! back before it enters the sandbox.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::create_directory;
+use kvraft_config::{rescue_directory, rescued_files};
+use kvraft_storage::file_disk::watch::{accident_of, set_aside};
+use kvraft_storage::{DiskError, DiskErrorKind};
+
+/// Rescue directory of a running node.
+pub(crate) struct Rescue {
+    path: PathBuf,
+    handle: File,
+}
+
+impl Rescue {
+    /// Creates the rescue directory of the node in `directory`. Returns `None` if the node belongs
+    /// to no local cluster, or if the disk is full.
+    pub fn prepare(directory: &Path) -> Option<Rescue> {
+        let path = rescue_directory(directory)?;
+        for level in [path.parent()?, &path] {
+            // Opening it shows whether it exists.
+            let _ = create_directory(level);
+        }
+        Some(Rescue { handle: File::open(&path).ok()?, path })
+    }
+
+    /// Creates the directory that takes the place of the node's. Returns `None` if the rescue
+    /// directory is not in its place either.
+    pub(super) fn begin(&self) -> Option<io::Result<PathBuf>> {
+        let files = rescued_files(&self.path);
+        let create = || create_directory(&files).and_then(|()| self.handle.sync_all());
+        accident_of(&self.path, &self.handle).is_none().then(|| create().map(|()| files.clone()))
+    }
+
+    /// Moves the files that the previous run has saved into `directory`. A crash in between leaves
+    /// the rest for the next start.
+    pub fn move_back(&self, directory: &Path) -> Result<(), DiskError> {
+        let files = rescued_files(&self.path);
+        if !files.exists() {
+            return Ok(());
+        }
+        let moved = move_files(&files, directory).and_then(|()| self.handle.sync_all());
+        moved.map_err(|error| DiskError {
+            kind: DiskErrorKind::Other,
+            action: format!("move the saved files in {} to", files.display()),
+            file: directory.display().to_string(),
+            reason: format!("{error}; move them yourself, and start the node again"),
+        })
+    }
+}
+
+fn move_files(from: &Path, to: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(from)?.collect::<io::Result<Vec<_>>>()? {
+        let target = to.join(entry.file_name());
+        // This start has made or read these already.
+        let is_current = ["lock", "node.toml"].iter().any(|name| entry.file_name() == *name);
+        let is_equal = || fs::read(&target).is_ok_and(|it| fs::read(entry.path()).ok() == Some(it));
+        if is_current && target.exists() || is_equal() {
+            fs::remove_file(entry.path())?;
+        } else {
+            set_aside(&target)?;
+            fs::rename(entry.path(), target)?;
+        }
+    }
+    File::open(to)?.sync_all()?;
+    fs::remove_dir(from)
+}

@@ -1,0 +1,132 @@
+//! Detection of files that another program removes, replaces or changes under a running log.
+//!
+//! # The problem
+//!
+//! Writes and syncs of a deleted file succeed. A node would acknowledge them, and lose them all
+//! when it exits. An older copy is worse: the next start would accept it, and the node would vote
+//! without the entries that it has acknowledged.
+//!
+//! # The rule
+//!
+//! The disk's thread notes in memory what its operations do to each file. On request, and between
+//! two operations, it compares the directory with these notes: inodes, lengths, modification times,
+//! and samples of the latest writes. So a write costs no additional system call. After a finding,
+//! the owner [sets aside](set_aside) what is not the log's, and [rewrites](crate::rewrite) the log.
+//!
+//! These are functions and not methods, because the methods of [`FileDisk`] are public API.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, channel};
+use std::{fmt, iter};
+
+use super::super::disk::DiskError;
+use super::super::snapshot_format::parse_snapshot_name;
+use super::{FileDisk, Request, open_directory};
+use kvraft_config::Durability;
+
+/// What another program has done at a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Accident {
+    /// The file was deleted, or renamed.
+    Removed,
+    /// Another file has its name.
+    Replaced,
+    /// The file was overwritten or truncated.
+    Changed,
+    /// A file has appeared that the next start would take for a part of the log.
+    Added,
+}
+
+/// File or directory that is not as its owner has left it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Disturbance {
+    pub path: PathBuf,
+    pub accident: Accident,
+}
+
+impl Disturbance {
+    /// True if it concerns one of the log's snapshots, which a running replica can replace.
+    pub fn is_of_snapshot(&self) -> bool {
+        let name = self.path.file_name().and_then(|name| name.to_str());
+        self.accident != Accident::Added && name.and_then(parse_snapshot_name).is_some()
+    }
+}
+
+impl fmt::Display for Disturbance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let what = match self.accident {
+            Accident::Removed => "deleted or moved",
+            Accident::Replaced => "replaced",
+            Accident::Changed => "overwritten or truncated",
+            Accident::Added => "added",
+        };
+        write!(f, "{} was {what}", self.path.display())
+    }
+}
+
+/// Identity of a file, whatever its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FileId {
+    device: u64,
+    inode: u64,
+}
+
+impl FileId {
+    pub fn of(metadata: &Metadata) -> FileId {
+        FileId { device: metadata.dev(), inode: metadata.ino() }
+    }
+}
+
+/// Returns `None` if `path` leads to the file that `handle` has open, or cannot be examined.
+pub fn accident_of(path: &Path, handle: &File) -> Option<Accident> {
+    let own = FileId::of(&handle.metadata().ok()?);
+    match fs::metadata(path) {
+        Ok(found) => (FileId::of(&found) != own).then_some(Accident::Replaced),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            Some(if path.is_symlink() { Accident::Replaced } else { Accident::Removed })
+        }
+        Err(_) => None,
+    }
+}
+
+/// Renames whatever is at `path` to `NAME.set-aside-N`, and returns that path.
+pub fn set_aside(path: &Path) -> io::Result<Option<PathBuf>> {
+    if path.symlink_metadata().is_err() {
+        return Ok(None);
+    }
+    let numbers = iter::successors(Some(1_u32), |number| number.checked_add(1));
+    let mut names = numbers.map(|number| path.with_added_extension(format!("set-aside-{number}")));
+    let free =
+        names.find(|name| name.symlink_metadata().is_err()).ok_or(ErrorKind::AlreadyExists)?;
+    fs::rename(path, &free)?;
+    Ok(Some(free))
+}
+
+/// Starts a check of the log's files, which should be in `directory`. The findings arrive after the
+/// operations that are queued.
+pub fn start_check(disk: &FileDisk, directory: &Path) -> Receiver<Vec<Disturbance>> {
+    let (answer, findings) = channel();
+    if let Some(requests) = &disk.requests {
+        // If the thread has ended, the receiver reports that.
+        let _ = requests.send(Request::Check { directory: directory.to_owned(), answer });
+    }
+    findings
+}
+
+/// Checks the files of a log that has stopped writing, and blocks. Ends injected delays for good.
+pub fn check_at_stop(disk: &FileDisk, directory: &Path) -> Vec<Disturbance> {
+    disk.injector.stop();
+    start_check(disk, directory).recv().unwrap_or_default()
+}
+
+/// Opens `directory` as the target of a rewrite, and creates it if it is missing. Takes no lock,
+/// because the disk that is rewritten may hold it.
+pub fn open_for_rewrite(directory: &Path) -> Result<FileDisk, DiskError> {
+    FileDisk::start(directory, open_directory(directory)?, Durability::Fsync, Box::new(|| {}))
+}
+
+#[cfg(test)]
+mod tests;

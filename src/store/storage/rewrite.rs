@@ -1,0 +1,155 @@
+//! Writing a running log again, after another program has deleted or changed its files.
+//!
+//! # The problem
+//!
+//! An open handle preserves a deleted file, but not one that was overwritten or truncated. So the
+//! files cannot be the source. The process still has the same information in another form:
+//!
+//! ```text
+//!   entries   1 ………………………… applied ……………… durable ……………… last
+//!   source    │ state machine    │ recent entries │ tail           │   and the hard state
+//! ```
+//!
+//! # The rule
+//!
+//! The state becomes a snapshot, and the rest becomes [one segment](super::whole_segment) that
+//! replaces all others. It includes the writes that were not durable yet, which is the same as if
+//! they had completed. An entry that is not in memory is read from the old files. If that fails
+//! too, it is written as a damaged entry: the node may have acknowledged it, and must not vote as
+//! if it had never had it.
+//!
+//! These are functions and not methods, because the methods of [`SegmentLog`] are public API.
+
+use bytes::Bytes;
+
+use super::disk::{Disk, Operation};
+use super::entry_reader::{ReadRequest, read_blocking};
+use super::error::LogError;
+use super::log::SegmentLog;
+use super::snapshot_format::{SnapshotEncoder, TAKING_FILE, snapshot_name};
+use super::whole_segment::{GROUP_BYTES, WholeSegment, create_afresh};
+use kvraft_consensus::{Entry, SnapshotMetadata};
+use kvraft_types::{ClusterId, LogIndex, Term};
+
+/// Number of the caller's entries in one group.
+const KNOWN_PER_GROUP: usize = 64;
+
+/// State from which a rewritten log continues.
+pub struct Base<'a> {
+    pub mark: SnapshotMetadata,
+    /// Parts of its snapshot.
+    pub parts: &'a mut dyn Iterator<Item = Bytes>,
+    /// Consecutive entries after the mark that the caller has in memory.
+    pub entries: &'a [Entry],
+}
+
+/// Makes the log keep its durable entries after `applied` in memory, up to a limit.
+pub fn keep_entries_after(log: &mut SegmentLog<impl Disk>, applied: LogIndex) {
+    log.writer.contents.tail.recent.keep_after(applied);
+}
+
+/// Writes everything that was appended to `log` onto `target`, which may be the same directory.
+/// Returns the number of entries that had to be written as damaged. Blocks, and `log` must not be
+/// used afterwards.
+///
+/// Without a `base`, or if the log has marked a newer snapshot, the log continues from the marked
+/// one. The next start [replaces](super::snapshot_repair) that if its file is missing.
+pub fn rewrite(
+    log: &mut SegmentLog<impl Disk>,
+    base: Option<Base<'_>>,
+    target: &mut impl Disk,
+) -> Result<u64, LogError> {
+    assert!(!log.is_damaged, "cannot rewrite a log before it is repaired");
+    let (hard_state, mut mark) = log.writer.appended_state();
+    let identity = log.writer.contents.identity;
+    let mut known: &[Entry] = &[];
+    if let Some(base) = base.filter(|base| base.mark.index >= mark.index) {
+        known = base.entries;
+        if base.mark.index > LogIndex(0) {
+            write_snapshot(target, identity.cluster, &base.mark, base.parts)?;
+            mark = base.mark;
+        }
+    }
+    // A segment change that was under way may have taken the next number.
+    let sequence = log.writer.contents.current.sequence + 2;
+    let mut segment = WholeSegment::begin(target, identity, sequence, hard_state, mark)?;
+    for entries in known.chunks(KNOWN_PER_GROUP) {
+        segment.append(target, entries.to_vec())?;
+    }
+    let mut lost = 0;
+    while segment.last_index() < log.writer.contents.tail.last_index {
+        let from = segment.last_index().next();
+        match find_entries(log, from)? {
+            Found::Entries(entries) => segment.append(target, entries)?,
+            Found::Lost { last, term } => {
+                lost += from.distance_to(last.next());
+                segment.append_lost(target, last, term)?;
+            }
+        }
+    }
+    segment.finish(target)?;
+    Ok(lost)
+}
+
+fn write_snapshot(
+    target: &mut impl Disk,
+    cluster: ClusterId,
+    mark: &SnapshotMetadata,
+    parts: &mut dyn Iterator<Item = Bytes>,
+) -> Result<(), LogError> {
+    create_afresh(target, TAKING_FILE)?;
+    let mut write = |offset, bytes, sync| {
+        target.execute(Operation::Write { file: TAKING_FILE.to_owned(), offset, bytes, sync })
+    };
+    let (mut encoder, header) = SnapshotEncoder::begin(cluster, mark);
+    write(0, header, false)?;
+    for part in parts {
+        write(encoder.offset(), encoder.part(&part), false)?;
+    }
+    write(encoder.offset(), encoder.end(), true)?;
+    let to = snapshot_name(mark.index, mark.term);
+    target.execute(Operation::Rename { from: TAKING_FILE.to_owned(), to })?;
+    target.execute(Operation::SyncDirectory)?;
+    Ok(())
+}
+
+/// Result of the search for the entries from some index on.
+enum Found {
+    Entries(Vec<Entry>),
+    /// The entries up to `last`, all of `term`, are neither in memory nor readable.
+    Lost {
+        last: LogIndex,
+        term: Term,
+    },
+}
+
+fn find_entries(log: &mut SegmentLog<impl Disk>, from: LogIndex) -> Result<Found, LogError> {
+    let contents = &log.writer.contents;
+    let tail = &contents.tail;
+    if from >= tail.first_index() {
+        return Ok(Found::Entries(tail.read(from, tail.last_index, GROUP_BYTES)));
+    }
+    let in_memory = tail.recent.first_index().unwrap_or(tail.first_index());
+    if from >= in_memory {
+        return Ok(Found::Entries(tail.recent.read(from, GROUP_BYTES)));
+    }
+    // One damaged record fails a whole read. A scan can begin again at the next anchor.
+    let next_anchor = contents.metadata.locate(from).and_then(|range| range.end);
+    let next_anchor = next_anchor.map_or(in_memory, |anchor| anchor.min(in_memory));
+    for end in [in_memory, next_anchor] {
+        let request = ReadRequest { from, to: end.previous(), max_bytes: GROUP_BYTES };
+        match read_blocking(&mut log.io.disk, contents, request) {
+            Ok(entries) if !entries.is_empty() => return Ok(Found::Entries(entries)),
+            _ => {}
+        }
+    }
+    let term = contents.metadata.term_at(from).ok_or_else(|| LogError::Corrupt {
+        file: contents.current.name.clone(),
+        offset: 0,
+        index: from,
+        what: "the entry can no longer be found".to_owned(),
+    })?;
+    let mut term_starts = contents.metadata.term_runs.iter().map(|(first, _)| *first);
+    let next_term = term_starts.find(|first| *first > from).unwrap_or(next_anchor);
+    Ok(Found::Lost { last: next_anchor.min(next_term).previous(), term })
+}
