@@ -3,6 +3,7 @@
 
 mod effects;
 mod inspect;
+mod rewrite;
 
 use super::apply::Backlog;
 use super::attribute_publisher::AttributePublisher;
@@ -20,7 +21,7 @@ use super::upgrade::Upgrade;
 use super::{Event, Fatal, Observation, Output, PeerMessage, RepairVerdict};
 use kvraft_consensus::{Config, Consensus, Input, PersistedState, ToBytes};
 use kvraft_protocol::Response;
-use kvraft_storage::{Disk, LogError, Recovered, SegmentLog, next_known_term, rewrite};
+use kvraft_storage::{Disk, LogError, Recovered, SegmentLog, next_known_term};
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 /// Replica with an undamaged log, which takes part in the cluster.
@@ -148,7 +149,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         self.router.admin.complete_transfers(&mut self.cx);
         self.maintain_snapshots();
         self.driver.send_signed(&mut self.cx);
-        rewrite::keep_entries_after(&mut self.log, self.cx.state.index());
+        self.keep_uncovered_entries();
         self.log.flush();
         self.cx.room = self.log.room();
         self.backlog.end_turn(now);
@@ -183,21 +184,6 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         if let Some(mut recorder) = self.driver.recorder.take() {
             recorder.end(self.core(), now);
         }
-    }
-
-    /// See [`log_rewrite::rewrite`](super::log_rewrite::rewrite).
-    pub(super) fn rewrite_log(&mut self, target: &mut impl Disk) -> Result<u64, LogError> {
-        let (mut state, entries) = self.snapshots.rewrite_base(&self.cx);
-        if let Some(state) = &mut state {
-            while !state.finish_deletions(usize::MAX) {}
-        }
-        let mut snapshot = state.and_then(|state| state.snapshot());
-        let base = snapshot.as_mut().map(|(mark, parts)| rewrite::Base {
-            mark: mark.clone(),
-            parts,
-            entries,
-        });
-        rewrite::rewrite(&mut self.log, base, target)
     }
 
     /// Lets each part add to the turn's batch.

@@ -13,8 +13,7 @@
 //!
 //! The replica keeps a clone of that state until a newer one is due. It must be able to write the
 //! file after a full disk, and again if it is damaged, because a node that lags may need it as a
-//! witness. The clone shares all data that has not changed since. The replica also keeps the
-//! entries since then, because it cannot [rewrite](super::log_rewrite) its log from a later state.
+//! witness. The clone shares all data that has not changed since.
 
 use crate::Options;
 use crate::context::Context;
@@ -24,19 +23,12 @@ use kvraft_kv::AppliedState;
 /// Number of keys of deleted ranges whose bookkeeping is done in the clone in one turn.
 const DELETIONS_PER_TURN: usize = 2048;
 
-/// Maximum memory of the entries that are kept, in bytes.
-const MAX_ENTRY_MEMORY: usize = 128 << 20;
-
 /// Schedule of the common snapshots.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CommonSnapshots {
     /// Bytes of log applied since the last snapshot was due.
     applied_bytes: u64,
     latest: Option<AppliedState>,
-    /// Entries that directly follow `latest`.
-    entries: Vec<Entry>,
-    /// Memory of all entries since `latest`, whether they are kept or not.
-    entry_memory: usize,
 }
 
 impl CommonSnapshots {
@@ -47,10 +39,6 @@ impl CommonSnapshots {
             self.keep(cx);
         }
         self.applied_bytes += entry.size() as u64;
-        self.entry_memory = self.entry_memory.saturating_add(size_of::<Entry>() + entry.size());
-        if self.entry_memory <= MAX_ENTRY_MEMORY {
-            self.entries.push(entry.clone());
-        }
     }
 
     /// Keeps the current state as that of the latest snapshot, and counts from there.
@@ -65,9 +53,9 @@ impl CommonSnapshots {
         self.latest.as_ref()
     }
 
-    /// Returns the same state, and the entries after it that are in memory.
-    pub fn latest_with_entries(&self) -> (Option<AppliedState>, &[Entry]) {
-        (self.latest.clone(), &self.entries)
+    /// Same as [`latest`](Self::latest), but its deletions may be unfinished.
+    pub fn peek(&self) -> Option<&AppliedState> {
+        self.latest.as_ref()
     }
 
     pub fn restart(&mut self, options: &Options) {

@@ -192,15 +192,14 @@ impl Snapshots {
         }
     }
 
-    /// Returns the newest state of which this replica may take a snapshot, and the applied entries
-    /// after it.
-    pub(super) fn rewrite_base(
-        &self,
-        cx: &Context<impl Consensus>,
-    ) -> (Option<AppliedState>, &[Entry]) {
+    /// Returns the newest state of which this replica may take a snapshot.
+    pub(super) fn newest_state<'a>(
+        &'a self,
+        cx: &'a Context<impl Consensus>,
+    ) -> Option<&'a AppliedState> {
         match cx.capabilities().independent_snapshots {
-            true => (Some(cx.state.clone()), &[]),
-            false => self.common.latest_with_entries(),
+            true => Some(&cx.state),
+            false => self.common.peek(),
         }
     }
 

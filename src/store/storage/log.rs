@@ -207,7 +207,12 @@ impl<D: Disk> SegmentLog<D> {
             self.timings.push(completion.times);
         }
         if self.reader.waits_for(completion.id) {
-            return self.reader.completed(&mut self.io, &self.writer.contents, completion.result);
+            let earlier = self.io.events.len();
+            self.reader.completed(&mut self.io, &self.writer.contents, completion.result)?;
+            if let Some(LogEvent::Read { entries, .. }) = self.io.events.get(earlier) {
+                self.writer.contents.tail.recent.add_read(entries);
+            }
+            return Ok(());
         }
         if self.snapshots.background.current().is_some_and(|it| it.waits_for(completion.id)) {
             let job = self.snapshots.background.completed(&mut self.io, completion.result)?;

@@ -1,63 +1,73 @@
-//! Durable entries that stay in memory until they are applied, for a [rewrite](super::rewrite).
+//! Durable entries that stay in memory until a state covers them, for a [rewrite](super::rewrite).
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use kvraft_consensus::Entry;
 use kvraft_types::LogIndex;
 
-/// Maximum memory of the entries in bytes. Beyond it, the oldest ones are dropped.
-const MAX_BYTES: usize = 16 << 20;
-
-/// Consecutive entries that end with the last durable one.
+/// Entries after the one that the owner's state covers.
 #[derive(Default)]
 pub struct RecentEntries {
-    entries: VecDeque<Entry>,
+    /// Consecutive entries that end with the last durable one.
+    written: VecDeque<Entry>,
+    /// Earlier entries that were read from the disk, as after a start.
+    read: BTreeMap<LogIndex, Entry>,
     bytes: usize,
-    /// `None` until the owner of the log asks it to keep entries.
-    applied: Option<LogIndex>,
+    /// Zero until the owner of the log asks it to keep entries.
+    max_bytes: usize,
+    covered: LogIndex,
 }
 
 impl RecentEntries {
-    pub fn keep_after(&mut self, applied: LogIndex) {
-        self.applied = Some(applied);
-        while let Some(entry) = self.entries.pop_front_if(|entry| entry.index <= applied) {
-            self.bytes -= memory_of(&entry);
-        }
+    pub fn keep_after(&mut self, covered: LogIndex, max_bytes: usize) {
+        self.covered = covered;
+        self.max_bytes = max_bytes;
+        self.trim();
     }
 
-    pub fn push(&mut self, entry: Entry) {
-        if self.entries.is_empty() && self.applied.is_none_or(|applied| entry.index <= applied) {
-            return;
-        }
+    pub fn add_written(&mut self, entry: Entry) {
         self.bytes += memory_of(&entry);
-        self.entries.push_back(entry);
-        while let Some(oldest) = self.entries.pop_front_if(|_| self.bytes > MAX_BYTES) {
-            self.bytes -= memory_of(&oldest);
+        self.written.push_back(entry);
+        self.trim();
+    }
+
+    pub fn add_read(&mut self, entries: &[Entry]) {
+        let first_written = self.written.front().map_or(LogIndex(u64::MAX), |entry| entry.index);
+        let wanted = self.covered.next()..first_written;
+        for entry in entries.iter().filter(|it| self.max_bytes > 0 && wanted.contains(&it.index)) {
+            if self.read.insert(entry.index, entry.clone()).is_none() {
+                self.bytes += memory_of(entry);
+            }
         }
+        self.trim();
     }
 
     pub fn truncate(&mut self, from: LogIndex) {
-        while let Some(entry) = self.entries.pop_back_if(|entry| entry.index >= from) {
+        while let Some(entry) = self.written.pop_back_if(|entry| entry.index >= from) {
             self.bytes -= memory_of(&entry);
         }
+        self.bytes -= self.read.split_off(&from).values().map(memory_of).sum::<usize>();
     }
 
-    pub fn first_index(&self) -> Option<LogIndex> {
-        self.entries.front().map(|entry| entry.index)
+    /// Returns the entries from `from` on, in order. There may be gaps between them.
+    pub fn iter_from(&self, from: LogIndex) -> impl Iterator<Item = &Entry> {
+        let skip = self.written.partition_point(|entry| entry.index < from);
+        self.read.range(from..).map(|(_, entry)| entry).chain(self.written.range(skip..))
     }
 
-    /// Returns the entries from `from` on that fit into `max_bytes`, but at least one.
-    pub fn read(&self, from: LogIndex, max_bytes: usize) -> Vec<Entry> {
-        let mut bytes = 0;
-        let fits = |entry: &&Entry| {
-            bytes += memory_of(entry);
-            entry.index == from || bytes <= max_bytes
-        };
-        let skip = self.entries.partition_point(|entry| entry.index < from);
-        self.entries.range(skip..).take_while(fits).cloned().collect()
+    /// Drops the entries that are covered, and the oldest ones beyond the limit.
+    fn trim(&mut self) {
+        while let Some(oldest) = self.read.values().next().or(self.written.front())
+            && (oldest.index <= self.covered || self.bytes > self.max_bytes)
+        {
+            self.bytes -= memory_of(oldest);
+            if self.read.pop_first().is_none() {
+                self.written.pop_front();
+            }
+        }
     }
 }
 
-fn memory_of(entry: &Entry) -> usize {
+pub fn memory_of(entry: &Entry) -> usize {
     size_of::<Entry>() + entry.size()
 }

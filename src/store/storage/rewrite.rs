@@ -26,26 +26,23 @@ use super::disk::{Disk, Operation};
 use super::entry_reader::{ReadRequest, read_blocking};
 use super::error::LogError;
 use super::log::SegmentLog;
+use super::recent_entries::memory_of;
 use super::snapshot_format::{SnapshotEncoder, TAKING_FILE, snapshot_name};
 use super::whole_segment::{GROUP_BYTES, WholeSegment, create_afresh};
 use kvraft_consensus::{Entry, SnapshotMetadata};
 use kvraft_types::{ClusterId, LogIndex, Term};
-
-/// Number of the caller's entries in one group.
-const KNOWN_PER_GROUP: usize = 64;
 
 /// State from which a rewritten log continues.
 pub struct Base<'a> {
     pub mark: SnapshotMetadata,
     /// Parts of its snapshot.
     pub parts: &'a mut dyn Iterator<Item = Bytes>,
-    /// Consecutive entries after the mark that the caller has in memory.
-    pub entries: &'a [Entry],
 }
 
-/// Makes the log keep its durable entries after `applied` in memory, up to a limit.
-pub fn keep_entries_after(log: &mut SegmentLog<impl Disk>, applied: LogIndex) {
-    log.writer.contents.tail.recent.keep_after(applied);
+/// Makes the log keep the entries after `covered` in memory once it has written or read them.
+/// Beyond `max_bytes`, it drops the oldest ones.
+pub fn keep_entries_after(log: &mut SegmentLog<impl Disk>, covered: LogIndex, max_bytes: usize) {
+    log.writer.contents.tail.recent.keep_after(covered, max_bytes);
 }
 
 /// Writes everything that was appended to `log` onto `target`, which may be the same directory.
@@ -62,20 +59,13 @@ pub fn rewrite(
     assert!(!log.is_damaged, "cannot rewrite a log before it is repaired");
     let (hard_state, mut mark) = log.writer.appended_state();
     let identity = log.writer.contents.identity;
-    let mut known: &[Entry] = &[];
-    if let Some(base) = base.filter(|base| base.mark.index >= mark.index) {
-        known = base.entries;
-        if base.mark.index > LogIndex(0) {
-            write_snapshot(target, identity.cluster, &base.mark, base.parts)?;
-            mark = base.mark;
-        }
+    if let Some(base) = base.filter(|base| base.mark.index >= mark.index.max(LogIndex(1))) {
+        write_snapshot(target, identity.cluster, &base.mark, base.parts)?;
+        mark = base.mark;
     }
     // A segment change that was under way may have taken the next number.
     let sequence = log.writer.contents.current.sequence + 2;
     let mut segment = WholeSegment::begin(target, identity, sequence, hard_state, mark)?;
-    for entries in known.chunks(KNOWN_PER_GROUP) {
-        segment.append(target, entries.to_vec())?;
-    }
     let mut lost = 0;
     while segment.last_index() < log.writer.contents.tail.last_index {
         let from = segment.last_index().next();
@@ -129,9 +119,18 @@ fn find_entries(log: &mut SegmentLog<impl Disk>, from: LogIndex) -> Result<Found
     if from >= tail.first_index() {
         return Ok(Found::Entries(tail.read(from, tail.last_index, GROUP_BYTES)));
     }
-    let in_memory = tail.recent.first_index().unwrap_or(tail.first_index());
-    if from >= in_memory {
-        return Ok(Found::Entries(tail.recent.read(from, GROUP_BYTES)));
+    let in_memory = tail.recent.iter_from(from).next().map_or(tail.first_index(), |it| it.index);
+    if from == in_memory {
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        for (entry, index) in tail.recent.iter_from(from).zip(from.0..) {
+            if entry.index != LogIndex(index) || bytes >= GROUP_BYTES {
+                break;
+            }
+            bytes += memory_of(entry);
+            entries.push(entry.clone());
+        }
+        return Ok(Found::Entries(entries));
     }
     // One damaged record fails a whole read. A scan can begin again at the next anchor.
     let next_anchor = contents.metadata.locate(from).and_then(|range| range.end);

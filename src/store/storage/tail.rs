@@ -10,7 +10,7 @@ pub struct Tail {
     /// Entries that are neither durable nor truncated, each with the sequence number of its write.
     /// Their indexes are consecutive and end with `last_index`.
     entries: VecDeque<(WriteId, Entry)>,
-    /// Durable entries directly before `entries`.
+    /// Durable entries before `entries`.
     pub recent: RecentEntries,
     pub last_index: LogIndex,
     /// First entry that can be read. After the log was discarded, the metadata may still list
@@ -55,7 +55,7 @@ impl Tail {
 
     pub fn forget_durable(&mut self, seq: WriteId) {
         while let Some((_, entry)) = self.entries.pop_front_if(|(of, _)| *of <= seq) {
-            self.recent.push(entry);
+            self.recent.add_written(entry);
         }
     }
 

@@ -27,15 +27,18 @@ fn an_isolated_follower_fires_alerts() {
 
 #[test]
 #[ignore = "needs Prometheus"]
-fn a_missing_peer_socket_fires_an_alert() {
+fn an_unusable_peer_socket_fires_an_alert() {
     let it = MonitoredCluster::of(3);
     let victim = it.follower();
     let node = it.home.path().join(format!("default/nodes/{victim}"));
-    std::fs::remove_file(node.join("peer.sock")).unwrap();
+    // A node puts a deleted socket back, but leaves one alone on which another program listens.
+    // This one has another type, so that no peer can connect to it.
+    let _foreign = std::os::unix::net::UnixDatagram::bind(node.join("other.sock")).unwrap();
+    std::fs::rename(node.join("other.sock"), node.join("peer.sock")).unwrap();
     let other = (1..=3).find(|id| *id != victim).unwrap();
     it.ok(&format!("node restart {other}"));
     it.wait_for_alerts(&["PeerDisconnected"]);
-    it.ok(&format!("node restart {victim}"));
+    std::fs::remove_file(node.join("peer.sock")).unwrap();
     it.wait_until_clear();
 }
 

@@ -87,7 +87,10 @@ impl<C: Consensus> FileWatch<C> {
             return self.conclude(&lost, saved);
         }
         let advice = match self.present_path() {
-            None => "its data is gone; a new node must take its place".to_owned(),
+            None => {
+                "its data is gone; if that was an accident, replace the node or restore a backup"
+                    .to_owned()
+            }
             Some(path) => match self.save_into(&path, memory) {
                 Ok(_) => format!("its data is now in {}; start it from there", path.display()),
                 Err(error) => return self.conclude(&lost, Err(error)),

@@ -25,9 +25,9 @@ fn read_from(log: &mut SegmentLog<MemoryDisk>, from: u64) -> Vec<Entry> {
 }
 
 #[test]
-fn entries_come_from_the_caller_the_old_files_and_memory() {
+fn entries_come_from_the_old_files_and_from_memory() {
     let (mut log, _) = opened(&filled(40));
-    keep_entries_after(&mut log, LogIndex(20));
+    keep_entries_after(&mut log, LogIndex(20), usize::MAX);
     log.append(&entries(1, (42..46).map(|index| command(index, 2, "durable")).collect()));
     settle(&mut log, NOW).unwrap();
     let mut expected = read_all(&mut log, NOW, 1).unwrap().split_off(10);
@@ -37,7 +37,7 @@ fn entries_come_from_the_caller_the_old_files_and_memory() {
 
     let mut target = MemoryDisk::new();
     let parts = &mut [Bytes::from("state")].into_iter();
-    let base = Base { mark: mark(10, 1), parts, entries: &expected[..10] };
+    let base = Base { mark: mark(10, 1), parts };
     assert_eq!(rewrite(&mut log, Some(base), &mut target), Ok(0));
     let (mut log, recovered) = opened(&target);
     assert_eq!(recovered.snapshot, mark(10, 1));
@@ -46,19 +46,36 @@ fn entries_come_from_the_caller_the_old_files_and_memory() {
 }
 
 #[test]
+fn entries_that_were_read_stay_in_memory_up_to_the_limit() {
+    for (max_bytes, is_complete) in [(usize::MAX, true), (1000, false)] {
+        let (mut log, _) = opened(&filled(30));
+        keep_entries_after(&mut log, LogIndex(0), max_bytes);
+        read_all(&mut log, NOW, 100).unwrap();
+        let replaced = entries(1, vec![command(31, 2, "new")]);
+        log.append(&Persist { truncate_from: Some(LogIndex(31)), ..replaced });
+        settle(&mut log, NOW).unwrap();
+        delete_all(&mut log);
+        let mut target = MemoryDisk::new();
+        assert_eq!(rewrite(&mut log, None, &mut target).unwrap() == 0, is_complete);
+        let (mut log, _, _) = SegmentLog::open_damaged(target, IDENTITY, tiny()).unwrap();
+        assert_eq!(read_from(&mut log, 31), [command(31, 2, "new")]);
+    }
+}
+
+#[test]
 fn entries_that_are_gone_become_damaged_entries_with_their_terms() {
     let (mut log, _) = opened(&filled(30));
     log.append(&entries(1, vec![command(32, 2, "a"), command(33, 4, "b"), command(34, 4, "c")]));
     settle(&mut log, NOW).unwrap();
     let all = read_all(&mut log, NOW, 1).unwrap();
-    keep_entries_after(&mut log, LogIndex(10));
+    keep_entries_after(&mut log, LogIndex(10), usize::MAX);
     log.append(&entries(2, vec![command(35, 5, "in memory")]));
     settle(&mut log, NOW).unwrap();
     delete_all(&mut log);
 
     let mut target = MemoryDisk::new();
     let parts = &mut [Bytes::from("state")].into_iter();
-    let base = Base { mark: mark(10, 1), parts, entries: &[] };
+    let base = Base { mark: mark(10, 1), parts };
     assert_eq!(rewrite(&mut log, Some(base), &mut target), Ok(24));
     let (mut log, _, _) = SegmentLog::open_damaged(target, IDENTITY, tiny()).unwrap();
     let damaged = log.damaged().into_iter().map(|it| (it.index, it.term));
@@ -80,7 +97,7 @@ fn a_state_before_the_marked_snapshot_is_not_used() {
     log.append(&Persist { snapshot: Some(mark(50, 2)), discard_log: true, ..next });
 
     let parts = &mut [Bytes::from("old")].into_iter();
-    let base = Base { mark: mark(6, 1), parts, entries: &[] };
+    let base = Base { mark: mark(6, 1), parts };
     assert_eq!(rewrite(&mut log, Some(base), &mut disk.handle()), Ok(0));
     let (_, recovered) = opened(&disk);
     assert_eq!((recovered.snapshot, recovered.last_index), (mark(50, 2), LogIndex(51)));

@@ -31,9 +31,9 @@ impl RunningLog {
         let mut disk = FileDisk::open(&root.path().join("log"), durability, waker).unwrap();
         SegmentLog::create(&mut disk, IDENTITY, &members(3)).unwrap();
         let (mut log, _) = SegmentLog::open(disk, IDENTITY, options()).unwrap();
-        keep_entries_after(&mut log, LogIndex(1));
+        keep_entries_after(&mut log, LogIndex(1), usize::MAX);
         let mut running = RunningLog { root, log, wakes };
-        running.append(20, 4000);
+        running.append(10, 8000);
         running.shell("cp -a log old");
         running.append(1, 10);
         running
@@ -92,7 +92,7 @@ impl RunningLog {
         let mark =
             SnapshotMetadata { index: LogIndex(5), term: Term(1), configuration: members(3) };
         let parts = &mut [Bytes::from("state")].into_iter();
-        let base = Base { mark: mark.clone(), parts, entries: &[] };
+        let base = Base { mark: mark.clone(), parts };
         assert_eq!(rewrite(&mut self.log, Some(base), &mut target), Ok(0), "{script}");
         drop(self.log);
         let (mut log, found) = SegmentLog::open(target, IDENTITY, options()).expect(script);
@@ -128,7 +128,8 @@ fn every_accident_is_noticed_and_loses_nothing() {
         ("echo > log/00000000000000000099-00000000000000000001.snap", Added),
     ] {
         // A check before the accident, or a write after it, changes the evidence that is left.
-        for (is_checked, writes) in [(false, 0), (true, 0), (false, 1), (true, 1)] {
+        let orders = [(true, 1), (false, 0), (true, 0), (false, 1)];
+        for (is_checked, writes) in orders.into_iter().take(kvraft_sweep::size(2, 4) as usize) {
             let mut running = RunningLog::new(Durability::None);
             if is_checked {
                 assert_eq!(running.check(), []);

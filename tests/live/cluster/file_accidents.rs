@@ -1,0 +1,114 @@
+//! Files that vanish or are replaced under all running nodes at once. The storage crate's tests
+//! have the variety of accidents with a log.
+
+use std::fs;
+use std::process::Command;
+
+use crate::support::kvctl_home::Home;
+use crate::support::standalone_node::{CLIENT_PORT, PEER_PORT, StandaloneNode, new_host};
+use crate::support::wait::wait_until;
+
+fn shell(home: &Home, script: &str) {
+    let status = Command::new("sh").args(["-ec", script]).current_dir(home.path()).status();
+    assert!(status.unwrap().success(), "{script}");
+}
+
+/// Runs `script` in each node's directory. `$OLD` is a copy of it that lacks the write of `key`.
+fn put_before_accident(home: &Home, key: &str, script: &str) {
+    shell(home, "rm -rf old; cp -a default/nodes old");
+    home.ok(&["put", key, "kept"]);
+    let in_node = format!("OLD=$PWD/old/${{NODE##*/}}; cd $NODE; {script}");
+    shell(home, &format!("for NODE in $PWD/default/nodes/*; do ({in_node}); done"));
+}
+
+fn wait_for_restarts(home: &Home, restarts: u64) {
+    wait_until("a node has not started again", || {
+        let status = home.json(&["cluster", "status"]);
+        status["nodes"].as_array().unwrap().iter().all(|node| node["restarts"] == restarts)
+    });
+    home.ok(&["cluster", "wait", "--ready"]);
+}
+
+fn assert_kept_after_restart(home: &Home, keys: &[&str]) {
+    home.ok(&["cluster", "down"]);
+    home.ok(&["cluster", "up"]);
+    for key in keys {
+        assert_eq!(home.ok(&["get", key]), "kept\n", "{key}");
+    }
+}
+
+#[test]
+fn nodes_save_a_deleted_log_while_they_run_and_a_replaced_directory_at_their_stop() {
+    let home = Home::with(3);
+    put_before_accident(&home, "a", "rm log/*.seg");
+    wait_for_restarts(&home, 1);
+    let events = home.ok(&["cluster", "events"]);
+    assert!(events.contains(".seg was deleted or moved while the node ran"), "{events}");
+    put_before_accident(&home, "b", "cd ..; rm -r $NODE; mv $OLD $NODE");
+    assert_kept_after_restart(&home, &["a", "b"]);
+    assert!(home.path().join("default/nodes/1/log.set-aside-1").is_dir());
+}
+
+#[test]
+fn byzantine_nodes_save_an_overwritten_log_and_their_keys() {
+    let home = Home::byzantine();
+    put_before_accident(&home, "a", "rm -r $NODE");
+    assert_kept_after_restart(&home, &["a"]);
+    // The nodes have read the first entries from the disk, and have written the later ones.
+    put_before_accident(&home, "b", "truncate -s 0 log/*.seg");
+    assert_kept_after_restart(&home, &["a", "b"]);
+}
+
+#[test]
+fn a_node_puts_small_files_back_and_ends_when_its_cluster_moves() {
+    let home = Home::with(1);
+    put_before_accident(&home, "a", "rm *.sock lock node.toml node.log; echo mine > client.sock");
+    let file = |name: &str| home.path().join("default/nodes/1").join(name);
+    let log = || fs::read_to_string(file("node.log")).unwrap_or_default();
+    wait_until("a file is still missing", || log().matches(" back, which was").count() == 6);
+    assert_eq!(fs::read_to_string(file("client.sock.set-aside-1")).unwrap(), "mine\n");
+    assert_eq!(home.ok(&["get", "a"]), "kept\n");
+    wait_for_restarts(&home, 0);
+
+    home.ok(&["cluster", "down"]);
+    let mut node = Command::new(env!("CARGO_BIN_EXE_kvnode"));
+    let mut node = node.args(["run", "--config"]).arg(file("node.toml")).spawn().unwrap();
+    wait_until("the node does not start", || file("control.sock").exists());
+    shell(&home, "mv default moved; rm moved/nodes/1/log/*.seg");
+    wait_until("the node still runs", || node.try_wait().unwrap().is_some());
+    assert!(!home.path().join("default").exists());
+    home.ok(&["--name", "moved", "cluster", "up"]);
+    assert_eq!(home.ok(&["--name", "moved", "get", "a"]), "kept\n");
+}
+
+#[test]
+fn a_standalone_node_saves_an_emptied_directory_and_does_not_create_a_deleted_one() {
+    let home = Home::new();
+    let address = new_host();
+    let host = format!("{address}:{PEER_PORT}");
+    let endpoint = format!("{address}:{CLIENT_PORT}");
+    let _node = StandaloneNode::start(&home, &host, &["--peers", &host]);
+    let run = |words: &[&str]| home.run(&[&["--endpoints", &endpoint], words].concat());
+    let log = || fs::read_to_string(home.path().join(format!("{host}.stderr"))).unwrap();
+    wait_until("the node does not serve", || run(&["put", "a", "kept"]).code == 0);
+    shell(&home, &format!("rm -r {host}/*"));
+    wait_until("the node has not saved its data", || log().contains("has saved all its data"));
+    wait_until("the write is lost", || run(&["get", "a"]).out == "kept\n");
+    shell(&home, &format!("rm -r {host}"));
+    wait_until("the node does not end", || log().contains("its data is gone"));
+    assert!(!home.path().join(&host).exists());
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn members_of_etcd_save_deleted_files_and_stay_down_after_an_overwritten_log() {
+    let home = Home::etcd(3);
+    put_before_accident(&home, "a", "rm etcd/member/wal/*.wal");
+    wait_for_restarts(&home, 1);
+    put_before_accident(&home, "b", "rm -r $NODE");
+    assert_kept_after_restart(&home, &["a", "b"]);
+    put_before_accident(&home, "c", "truncate -s 0 etcd/member/wal/*.wal");
+    wait_until("a member starts with its overwritten log", || {
+        home.ok(&["cluster", "events"]).contains("cannot start: ")
+    });
+}
