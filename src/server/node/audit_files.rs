@@ -196,7 +196,14 @@ mod tests {
 
     fn writer(path: PathBuf) -> Writer {
         let settings = AuditSettings { file_bytes: 64 << 10, files: 3, ..AuditSettings::default() };
-        Writer { path, settings, node: NodeId(1), file: None, unreported: 0 }
+        Writer {
+            path,
+            settings,
+            node: NodeId(1),
+            file: None,
+            unreported: 0,
+            checked: Instant::now(),
+        }
     }
 
     fn actions(path: &std::path::Path) -> Vec<String> {
@@ -228,5 +235,19 @@ mod tests {
         assert_eq!(writer.write(queue(1)), 0);
         assert_eq!(actions(&writer.path), ["RecordsLost", "0"]);
         assert!(fs::read_to_string(&writer.path).unwrap().contains("5 records"));
+    }
+
+    #[test]
+    fn a_deleted_file_is_begun_again_once_its_directory_is_quiet() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("audit.jsonl");
+        let mut writer = writer(path.clone());
+        writer.write(queue(1));
+        fs::remove_file(&path).unwrap();
+        let handle = fs::File::open(directory.path()).unwrap();
+        handle.set_modified(std::time::UNIX_EPOCH).unwrap();
+        writer.checked -= CHECK_INTERVAL;
+        writer.write(queue(1));
+        assert!(path.exists());
     }
 }

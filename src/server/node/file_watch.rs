@@ -24,6 +24,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io;
+use std::os::fd::AsFd;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -33,6 +34,7 @@ use std::time::{Duration, SystemTime};
 use prometheus::IntCounter;
 
 use super::event_loop::log_throttle;
+use super::rotating_file::append_to;
 use super::{LogFile, NodeError, reopen_log};
 use kvraft_consensus::Consensus;
 use kvraft_net::rate_limit::LogThrottle;
@@ -48,6 +50,8 @@ pub(crate) use save::{Ending, MemoryState};
 
 const LOG_TARGET: &str = "kvraft::node::files";
 
+const STDERR_FILE: &str = "node.stderr";
+
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Number of checks for which the directory must be unchanged before a file is put back.
@@ -61,6 +65,8 @@ pub(crate) struct FileWatch<C: Consensus> {
     rescue: Option<Rc<Rescue>>,
     small_files: SmallFiles,
     log_file: Option<LogFile>,
+    /// File `node.stderr`, if it is the standard error. The supervisor quotes it in its events.
+    stderr: Option<File>,
     pub sockets: Vec<KeptSocket>,
     /// Check that the disk's thread has not answered yet.
     pending: Option<Receiver<Vec<Disturbance>>>,
@@ -103,6 +109,7 @@ impl<C: Consensus> FileWatch<C> {
             rescue,
             small_files: SmallFiles::read(directory),
             log_file,
+            stderr: own_stderr(directory),
             sockets: Vec::new(),
             pending: None,
             snapshots: Vec::new(),
@@ -151,15 +158,27 @@ impl<C: Consensus> FileWatch<C> {
         None
     }
 
-    /// Puts `node.log` and the small files into `directory` if it lacks them.
+    /// Puts the logs and the small files into `directory` if it lacks them.
     fn restore_small_files(&mut self, directory: &Path) {
         let path = directory.join("node.log");
         if let Some(reopened) = self.log_file.as_ref().and_then(|it| reopen_log(it, &path)) {
             self.report(&path, reopened.map(|()| None));
         }
+        let path = directory.join(STDERR_FILE);
+        if self.stderr.as_ref().is_some_and(|file| accident_of(&path, file).is_some()) {
+            let reopened = self.reopen_stderr(&path);
+            self.report(&path, reopened.map(|()| None));
+        }
         for (path, result) in self.small_files.restore(directory) {
             self.report(&path, result);
         }
+    }
+
+    fn reopen_stderr(&mut self, path: &Path) -> io::Result<()> {
+        let file = append_to(path)?;
+        nix::unistd::dup2_stderr(&file)?;
+        self.stderr = Some(file);
+        Ok(())
     }
 
     fn restore_sockets(&mut self) {
@@ -192,6 +211,12 @@ impl<C: Consensus> FileWatch<C> {
             }
         }
     }
+}
+
+/// Returns the standard error if it is the file in `directory`.
+fn own_stderr(directory: &Path) -> Option<File> {
+    let file = File::from(io::stderr().as_fd().try_clone_to_owned().ok()?);
+    accident_of(&directory.join(STDERR_FILE), &file).is_none().then_some(file)
 }
 
 /// Creates a directory if it is missing. Never creates its parent: somebody has deleted that.

@@ -40,7 +40,7 @@ fn assert_kept_after_restart(home: &Home, keys: &[&str]) {
 #[test]
 fn nodes_save_a_deleted_log_while_they_run_and_a_replaced_directory_at_their_stop() {
     let home = Home::with(3);
-    put_before_accident(&home, "a", "rm log/*.seg");
+    put_before_accident(&home, "a", "rm log/*.seg node.stderr");
     wait_for_restarts(&home, 1);
     let events = home.ok(&["cluster", "events"]);
     assert!(events.contains(".seg was deleted or moved while the node ran"), "{events}");

@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::create_directory;
+use super::{STDERR_FILE, create_directory};
 use kvraft_config::{rescue_directory, rescued_files};
 use kvraft_storage::file_disk::watch::{accident_of, set_aside};
 use kvraft_storage::{DiskError, DiskErrorKind};
@@ -61,7 +61,8 @@ fn move_files(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)?.collect::<io::Result<Vec<_>>>()? {
         let target = to.join(entry.file_name());
         // This start has made or read these already.
-        let is_current = ["lock", "node.toml"].iter().any(|name| entry.file_name() == *name);
+        let is_current =
+            ["lock", "node.toml", STDERR_FILE].iter().any(|name| entry.file_name() == *name);
         let is_equal = || fs::read(&target).is_ok_and(|it| fs::read(entry.path()).ok() == Some(it));
         if is_current && target.exists() || is_equal() {
             fs::remove_file(entry.path())?;

@@ -33,7 +33,7 @@ impl RunningLog {
         let (mut log, _) = SegmentLog::open(disk, IDENTITY, options()).unwrap();
         keep_entries_after(&mut log, LogIndex(1), usize::MAX);
         let mut running = RunningLog { root, log, wakes };
-        running.append(10, 8000);
+        running.append(20, 4000);
         running.shell("cp -a log old");
         running.append(1, 10);
         running
@@ -129,7 +129,7 @@ fn every_accident_is_noticed_and_loses_nothing() {
     ] {
         // A check before the accident, or a write after it, changes the evidence that is left.
         let orders = [(true, 1), (false, 0), (true, 0), (false, 1)];
-        for (is_checked, writes) in orders.into_iter().take(kvraft_sweep::size(2, 4) as usize) {
+        for (is_checked, writes) in orders.into_iter().take(kvraft_sweep::size(2, 4)) {
             let mut running = RunningLog::new(Durability::None);
             if is_checked {
                 assert_eq!(running.check(), []);
