@@ -12,7 +12,7 @@
 //!
 //! # The rule
 //!
-//! The state becomes a snapshot, and the rest becomes [one segment](super::whole_segment) that
+//! The state becomes a snapshot, and the rest becomes one segment (`whole_segment`) that
 //! replaces all others. It includes the writes that were not durable yet, which is the same as if
 //! they had completed. An entry that is not in memory is read from the old files. If that fails
 //! too, it is written as a damaged entry: the node may have acknowledged it, and must not vote as

@@ -82,7 +82,7 @@ impl HeldFile {
         fs::rename(temporary, path)
     }
 
-    /// True if the file lacks something that an earlier call has seen. A failed read proves nothing.
+    /// True if the file lacks something that an earlier call saw. A failed read proves nothing.
     pub fn is_overwritten(&mut self) -> bool {
         let has_lost = match self.kind {
             Kind::Log => self.has_lost_frames(),
