@@ -230,6 +230,8 @@ pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
 /// Returns a value that changes whenever one of `directories`, or a file in it, does.
 fn fingerprint(directories: &[PathBuf]) -> BTreeSet<(PathBuf, u64, Option<SystemTime>)> {
     let entries = directories.iter().flat_map(fs::read_dir).flatten().flatten();
+    // The node itself keeps writing to its log.
+    let entries = entries.filter(|entry| entry.file_name() != "node.log");
     let paths = entries.map(|entry| entry.path()).chain(directories.iter().cloned());
     let describe = |path: PathBuf| {
         let metadata = path.symlink_metadata().ok()?;
