@@ -8,18 +8,18 @@
 //! If the whole directory is deleted, emptied or moved, the cluster goes down.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
-use std::{fs, io};
 
 use crate::cluster::Cluster;
-use crate::control_socket::ControlSocket;
 use crate::events::FILE_RESTORED;
 use crate::launch::FORMER_PATHS_FILE;
 use kvraft_config::create_file;
 use kvraft_config::etcd::settings_file;
 use kvraft_evidence::keys::public_keys_file;
+use kvraft_rpc::KeptSocket;
 
 const LOG_TARGET: &str = "kvraft::supervisor::files";
 
@@ -38,12 +38,12 @@ enum Loss {
 
 pub struct DirectoryWatch {
     cluster: Rc<Cluster>,
-    pub socket: ControlSocket,
+    socket: Option<KeptSocket>,
     settings: BTreeMap<PathBuf, Vec<u8>>,
 }
 
 impl DirectoryWatch {
-    pub fn new(cluster: Rc<Cluster>, socket: ControlSocket) -> DirectoryWatch {
+    pub fn new(cluster: Rc<Cluster>, socket: Option<KeptSocket>) -> DirectoryWatch {
         let mut watch = DirectoryWatch { cluster, socket, settings: BTreeMap::new() };
         watch.copy_settings();
         watch
@@ -97,7 +97,7 @@ impl DirectoryWatch {
         let mut losses: BTreeSet<Loss> = settings.cloned().map(Loss::Settings).collect();
         losses.extend(self.cluster.is_state_file_lost().then_some(Loss::State));
         losses.extend(self.cluster.events.borrow().is_file_lost().then_some(Loss::History));
-        losses.extend(self.socket.is_lost().then_some(Loss::Socket));
+        losses.extend(self.socket.iter().any(KeptSocket::is_lost).then_some(Loss::Socket));
         losses
     }
 
@@ -108,9 +108,10 @@ impl DirectoryWatch {
             // Every event makes the supervisor write its state.
             Loss::State => (directory.supervisor_json(), Ok(())),
             Loss::History => (directory.events(), self.cluster.events.borrow_mut().restore_file()),
-            Loss::Socket => {
-                (directory.supervisor_socket(), self.socket.listen().map_err(io::Error::other))
-            }
+            Loss::Socket => (
+                directory.supervisor_socket(),
+                self.socket.iter_mut().try_for_each(KeptSocket::restore),
+            ),
         };
         let path = path.display();
         match restored {

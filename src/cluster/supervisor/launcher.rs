@@ -35,10 +35,13 @@ use super::node_actions::{LOG_TARGET as ACTION_LOG_TARGET, remove_sockets};
 use super::nodes::{Nodes, Start};
 use super::process_faults::ProcessFaults;
 use super::tls::ClusterTls;
+use kvraft_config::{rescue_directory, rescued_files};
 use kvraft_control::{Action, MembershipIntent};
 use kvraft_process::lifecycle::{EXIT_REFUSED, LifecycleAction, StartReason};
 use kvraft_process::program::Program;
-use kvraft_process::spawn::{detached, last_lines_from, last_lines_of, open_stderr_file};
+use kvraft_process::spawn::{
+    detached, last_lines, last_lines_from, last_lines_of, open_stderr_file,
+};
 use kvraft_process::{self as process, Exit, Process, port_holder};
 use kvraft_types::NodeId;
 
@@ -247,8 +250,14 @@ impl Launcher {
         self.cluster.state_mut().chaos.consume_one_shot_faults(id);
         let node_directory = self.cluster.directory.node(id);
         let mut stderr_tail = last_lines_from(&node_directory.stderr(), stderr_offset, 3);
-        let is_quoted = self.cluster.engine.quotes_last_output() && !stderr_tail.is_empty();
-        let quotation = is_quoted.then(|| format!(": {stderr_tail}"));
+        if let Some(rescue) = rescue_directory(node_directory.path())
+            && stderr_tail.is_empty()
+        {
+            // A node that has lost its directory leaves its last output with the rescued files.
+            stderr_tail = last_lines(&rescued_files(&rescue).join("node.stderr"), 1);
+        }
+        // The status forgets the reason after a restart, so the event quotes it.
+        let quotation = (!stderr_tail.is_empty()).then(|| format!(": {stderr_tail}"));
         if stderr_tail.is_empty() {
             stderr_tail = last_lines_from(&node_directory.log_file(), 0, 3);
         }

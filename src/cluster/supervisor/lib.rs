@@ -30,7 +30,6 @@ pub mod certificate_set;
 mod chaos;
 mod cluster;
 pub mod cluster_processes;
-mod control_socket;
 mod core_choice;
 mod daemon;
 mod directory_lock;

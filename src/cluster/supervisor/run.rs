@@ -26,11 +26,11 @@
 
 use std::io;
 use std::rc::Rc;
+use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::cluster::Cluster;
-use super::control_socket::ControlSocket;
 use super::daemon::Supervisor;
 use super::directory_lock::{SupervisorError, failed, lock};
 use super::directory_watch::DirectoryWatch;
@@ -38,6 +38,7 @@ use super::events::EventLog;
 use super::launcher::Launcher;
 use super::metrics::Metrics;
 use super::node_actions::remove_sockets;
+use super::server::SupervisorService;
 use super::state::{Mode, StateFile};
 use super::status::SupervisorProbe;
 use super::status_poll::Poller;
@@ -53,9 +54,13 @@ use kvraft_process::port_reservation::PortClaims;
 use kvraft_process::program::Program;
 use kvraft_process::spawn::program;
 use kvraft_process::{self as process, Identity, Process};
-use kvraft_rpc::listen;
+use kvraft_rpc::{KeptSocket, Limits, Server, ServerOptions, listen};
+use kvraft_schema::control_capnp::supervisor;
 
 const LOG_TARGET: &str = "kvraft::supervisor::run";
+
+/// Maximum wait for the last responses to be sent.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Options of a supervisor.
 #[derive(Clone, Debug)]
@@ -167,8 +172,16 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     tasks.spawn_local(sample_throughput(nodes.clone(), supervisor.throughput.clone()));
     tasks.spawn_local(health_events::record_changes(supervisor.clone()));
     nodes.wait_for_adopted_nodes().await;
-    let socket = ControlSocket::new(supervisor.clone(), listener);
-    let mut watch = DirectoryWatch::new(cluster.clone(), socket);
+    let limits = Limits::default();
+    let options = ServerOptions { whom: "operators", max_connections: 64, limits };
+    let mut server = Server::new(listener, options);
+    let mut watch = DirectoryWatch::new(cluster.clone(), KeptSocket::of(&mut server));
+    let counters = server.counters();
+    let control = supervisor.clone();
+    tasks.spawn_local(server.run(move || {
+        let client: supervisor::Client = capnp_rpc::new_client(SupervisorService(control.clone()));
+        client.client
+    }));
 
     let owner_ended = async {
         match &owner {
@@ -194,9 +207,9 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     };
     watch.finish().await;
     if ended == SupervisorExit::Down {
-        watch.socket.drain().await;
+        // Let the client that requested this receive the response before the connection closes.
+        cluster.updates.wait_until(DRAIN_TIMEOUT, || counters.open.get() == 0).await;
     }
-    watch.socket.close().await;
     tasks.shutdown().await;
     http.stop().await;
     // The next supervisor may start as soon as the lock is released.

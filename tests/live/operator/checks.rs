@@ -22,7 +22,7 @@ pub enum Check {
     Command,
     /// `/proc` shows each node in the predicted state, and nothing of a cluster that is down.
     Processes,
-    /// Deleted files come back.
+    /// Deleted files come back, and the nodes answer again.
     Files,
     /// A connected quorum accepts a put, and each of its nodes gets it. Other nodes accept none.
     Service,
@@ -39,8 +39,8 @@ pub enum Check {
 impl Check {
     /// The checks after a command. Those that use kvctl come last, because it repairs things.
     pub const ALL: [Check; 7] = [
-        Check::Processes,
         Check::Files,
+        Check::Processes,
         Check::Service,
         Check::Durability,
         Check::Traffic,
@@ -132,12 +132,17 @@ impl Checks<'_> {
     }
 
     fn files(&self) -> Result<(), String> {
-        let patterns = self.step.deleted_files();
+        let patterns = self.step.deleted_files(&self.model.setup);
         if patterns.is_empty() {
             return Ok(());
         }
         let listed = self.system.shell(&format!("cd \"$cluster\" && ls -d {}", patterns.join(" ")));
-        ensure(listed.code == 0, || listed.err)
+        ensure(listed.code == 0, || listed.err)?;
+        for address in self.system.client_addresses(&self.model.running()) {
+            let read = client::keys(address, &new_key(), Consistency::Local);
+            read.map_err(|error| format!("the node at {address} does not answer: {error}"))?;
+        }
+        Ok(())
     }
 
     fn service(&self) -> Result<(), String> {

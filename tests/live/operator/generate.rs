@@ -8,15 +8,26 @@ use rand::seq::{IndexedRandom, IteratorRandom};
 use rand::{RngExt, SeedableRng};
 
 use super::model::Model;
-use super::step::{Action, Fault, Kind, LinkFault, Node, NodeFault, Nodes, Setup, Span, Step};
+use super::network::Service;
+use super::step::{
+    Action, Fault, Kind, LinkFault, Node, NodeFault, NodeFile, Nodes, Setup, Span, Step,
+};
 
-const NODE_FILES: &[&str] = &["log/*.seg", "log", "*.sock", "node.toml", "lock"];
+const NODE_FILES: &[NodeFile] = &[
+    NodeFile::Directory,
+    NodeFile::Log,
+    NodeFile::Segments,
+    NodeFile::Sockets,
+    NodeFile::Settings,
+];
 const CLUSTER_FILES: &[&str] =
     &["cluster.toml", "members.toml", "supervisor.json", "supervisor.sock", "events.jsonl"];
 
-/// Chance to keep a step after which the same nodes serve. Most steps are of that sort, but nodes
-/// that take turns in the quorum test more.
-const KEEP_SAME_SERVICE: f64 = 0.35;
+/// Chance that the operator looks for steps that hand the service to other nodes.
+const HANDOVER_CHANCE: f64 = 0.3;
+
+/// Number of random pairs of steps among which it looks.
+const HANDOVER_ATTEMPTS: usize = 500;
 
 #[derive(Clone, Copy)]
 enum Family {
@@ -51,7 +62,7 @@ const FAMILIES: &[Family] = &[
     Family::Files,
 ];
 
-/// Returns a cluster and `count` steps whose results the model can predict.
+/// Returns a cluster and about `count` steps whose results the model can predict.
 pub fn generate(kind: Kind, seed: u64, count: usize) -> (Setup, Vec<Step>) {
     let mut rng = StdRng::seed_from_u64(seed << 2 | kind as u64);
     let nodes = match kind {
@@ -62,43 +73,78 @@ pub fn generate(kind: Kind, seed: u64, count: usize) -> (Setup, Vec<Step>) {
     let size = rng.random_range(3..=7);
     let families: Vec<Family> = FAMILIES.sample(&mut rng, size).copied().collect();
     let mut model = Model::new(setup);
+    let mut draw = Draw { rng, families, members: Nodes::new() };
     let mut steps = Vec::new();
     while steps.len() < count {
-        let mut draw = Draw { rng: &mut rng, members: model.members() };
-        let step = match draw.rng.random_range(0..50) {
-            0 => Step::Up,
-            1..10 if !model.faults.is_empty() => draw.heal(model.faults.len()),
-            _ => {
-                let family = *families.choose(draw.rng).unwrap();
-                draw.step(family)
-            }
-        };
-        let Some((next, _)) = model.after(&step) else { continue };
-        if next.service() != model.service() || rng.random_bool(KEEP_SAME_SERVICE) {
-            model = next;
-            steps.push(step);
-        }
+        let handover = draw.rng.random_bool(HANDOVER_CHANCE).then(|| draw.handover(&model));
+        let (drawn, next) = handover.flatten().unwrap_or_else(|| draw.steps(&model, 1));
+        steps.extend(drawn);
+        model = next;
     }
     (setup, steps)
 }
 
-struct Draw<'a> {
-    rng: &'a mut StdRng,
+struct Draw {
+    rng: StdRng,
+    families: Vec<Family>,
     members: Nodes,
 }
 
-impl Draw<'_> {
+impl Draw {
+    /// Returns steps whose results can be predicted, and the model after them.
+    fn steps(&mut self, model: &Model, count: usize) -> (Vec<Step>, Model) {
+        let mut model = model.clone();
+        let mut steps = Vec::new();
+        while steps.len() < count {
+            self.members = model.members();
+            let is_one_out = matches!(model.service(), Service::Whole(it) if it != self.members);
+            let step = match self.rng.random_range(0..50) {
+                0 => Step::Up,
+                1..10 if !model.faults.is_empty() => self.heal(model.faults.len()),
+                // These changes are the ones that a node can miss.
+                10..30 if is_one_out => {
+                    let family = self.one_of(&[Family::Members, Family::Maintenance]);
+                    self.step(family)
+                }
+                _ => {
+                    let family = *self.families.choose(&mut self.rng).unwrap();
+                    self.step(family)
+                }
+            };
+            if let Some((next, _)) = model.after(&step) {
+                model = next;
+                steps.push(step);
+            }
+        }
+        (steps, model)
+    }
+
+    /// Looks for two steps after which a serving node is out, and one that was out serves instead.
+    /// The cluster then depends on a node that has missed something. Blind draws rarely get there.
+    fn handover(&mut self, model: &Model) -> Option<(Vec<Step>, Model)> {
+        let Service::Whole(before) = model.service() else { return None };
+        let is_handover = |(steps, next): &(Vec<Step>, Model)| {
+            let between = model.after(&steps[0]).map(|(between, _)| between.service());
+            let has_caught_up =
+                matches!(between, Some(Service::Whole(it)) if !it.is_subset(&before));
+            let is_new = |after: &Nodes| !after.is_subset(&before) && !before.is_subset(after);
+            !has_caught_up && matches!(next.service(), Service::Whole(after) if is_new(&after))
+        };
+        let attempts = if model.is_healthy() { 0 } else { HANDOVER_ATTEMPTS };
+        (0..attempts).map(|_| self.steps(model, 2)).find(is_handover)
+    }
+
     fn one_of<T: Clone>(&mut self, choices: &[T]) -> T {
-        choices.choose(self.rng).unwrap().clone()
+        choices.choose(&mut self.rng).unwrap().clone()
     }
 
     fn node(&mut self) -> Node {
-        *self.members.iter().choose(self.rng).unwrap()
+        *self.members.iter().choose(&mut self.rng).unwrap()
     }
 
     fn nodes(&mut self) -> Nodes {
         let count = self.one_of(&[1, 1, 1, 2, self.members.len()]);
-        self.members.iter().copied().sample(self.rng, count).into_iter().collect()
+        self.members.iter().copied().sample(&mut self.rng, count).into_iter().collect()
     }
 
     fn heal(&mut self, faults: usize) -> Step {

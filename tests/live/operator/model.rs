@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 
 use super::network::{Service, service};
-use super::step::{Action, Fault, Kind, LinkFault, Node, NodeFault, Nodes, Setup, Span, Step};
+use super::step::{
+    Action, Fault, Kind, LinkFault, Node, NodeFault, NodeFile, Nodes, Setup, Span, Step,
+};
 
 const MIN_MEMBERS: usize = 3;
 const MAX_MEMBERS: usize = 6;
@@ -15,7 +17,7 @@ const MAX_MEMBERS: usize = 6;
 const MAX_FAULTS: usize = 4;
 
 /// The supervisor gives up on a node that crashes more often.
-const MAX_CRASHES: usize = 2;
+const MAX_CRASHES: usize = 3;
 
 /// State of a node's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -244,9 +246,14 @@ impl Model {
                 require(had_supervisor && running.contains(node))?;
                 require(self.act(Action::Restart, *node)? == Outcome::Done)?;
             }
-            Step::DeleteNodeFiles(_, nodes) => {
-                require(self.setup.kind != Kind::Etcd && nodes.is_subset(&running))?;
+            Step::DeleteNodeFiles(NodeFile::Sockets | NodeFile::Settings, nodes) => {
+                require(nodes.is_subset(&running))?;
                 self.has_supervisor = had_supervisor;
+            }
+            // A node exits after it has saved its data.
+            Step::DeleteNodeFiles(_, nodes) => {
+                require(had_supervisor && nodes.is_subset(&running) && self.crashes < MAX_CRASHES)?;
+                self.crashes += 1;
             }
             Step::DeleteClusterFile(_) => require(had_supervisor)?,
             Step::DeleteCluster => *self = Model::new(self.setup),

@@ -106,6 +106,15 @@ pub enum Action {
     Resume,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeFile {
+    Directory,
+    Log,
+    Segments,
+    Sockets,
+    Settings,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     Inject(Fault, Span),
@@ -128,8 +137,8 @@ pub enum Step {
     InstallPrograms,
     /// Restarts a node while a build has removed its program.
     RestartDuringBuild(Node),
-    /// Deletes the files that match a pattern in the directory of each of these nodes.
-    DeleteNodeFiles(&'static str, Nodes),
+    /// Deletes a file of each of these nodes.
+    DeleteNodeFiles(NodeFile, Nodes),
     DeleteClusterFile(&'static str),
     /// Deletes the cluster's directory.
     DeleteCluster,
@@ -227,7 +236,7 @@ impl Step {
                 "rm \"$KVRAFT_HOME/bin/kvnode\" && kvctl node restart {node} && install_programs"
             ),
             Step::DeleteNodeFiles(..) | Step::DeleteClusterFile(_) => {
-                format!("(cd \"$cluster\" && rm -r {})", self.deleted_files().join(" "))
+                format!("(cd \"$cluster\" && rm -r {})", self.deleted_files(setup).join(" "))
             }
             // The second attempt removes what a process has written meanwhile.
             Step::DeleteCluster => "rm -rf \"$cluster\" || rm -rf \"$cluster\"".to_owned(),
@@ -235,9 +244,18 @@ impl Step {
     }
 
     /// Returns the patterns of the files that the step deletes, relative to the cluster.
-    pub fn deleted_files(&self) -> Vec<String> {
+    pub fn deleted_files(&self, setup: &Setup) -> Vec<String> {
         match self {
-            Step::DeleteNodeFiles(pattern, nodes) => {
+            Step::DeleteNodeFiles(file, nodes) => {
+                let pattern = match (file, setup.kind) {
+                    (NodeFile::Directory, _) => "",
+                    (NodeFile::Log, Kind::Etcd) => "etcd/member/wal",
+                    (NodeFile::Log, _) => "log",
+                    (NodeFile::Segments, Kind::Etcd) => "etcd/member/wal/*.wal",
+                    (NodeFile::Segments, _) => "log/*.seg",
+                    (NodeFile::Sockets, _) => "*.sock",
+                    (NodeFile::Settings, _) => "node.toml",
+                };
                 nodes.iter().map(|node| format!("nodes/{node}/{pattern}")).collect()
             }
             Step::DeleteClusterFile(name) => vec![name.to_string()],

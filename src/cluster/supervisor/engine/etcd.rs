@@ -133,11 +133,6 @@ impl Engine for Etcd {
         })
     }
 
-    /// The status forgets the reason after a restart, and etcd's log buries it.
-    fn quotes_last_output(&self) -> bool {
-        true
-    }
-
     /// Its other threads and its sidecar still answer while its main thread is in a sync, or waits
     /// for a CPU.
     fn pause_delay(&self) -> Duration {

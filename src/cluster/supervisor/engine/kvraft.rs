@@ -55,10 +55,6 @@ impl Engine for Kvraft {
         Box::pin(async {})
     }
 
-    fn quotes_last_output(&self) -> bool {
-        true
-    }
-
     fn pause_delay(&self) -> Duration {
         Duration::ZERO
     }

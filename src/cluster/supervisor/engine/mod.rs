@@ -73,9 +73,6 @@ pub trait Engine: Debug + Sync {
     /// Waits for the other processes of a node whose main process has exited.
     fn wait_for_helpers<'a>(&self, node: &'a NodeDirectory) -> LocalBoxFuture<'a, ()>;
 
-    /// True if the event of a node's exit should quote its last output.
-    fn quotes_last_output(&self) -> bool;
-
     /// Returns the time for which a node may still answer after SIGSTOP.
     fn pause_delay(&self) -> Duration;
 
