@@ -4,13 +4,17 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
 pub const CHUNK_BYTES: usize = 16 << 10;
 
-/// Chunks that one direction holds before it stops reading.
-const MAX_CHUNKS: usize = 64;
+/// Bytes that one direction holds before it stops reading. A limit on the number of chunks would
+/// add to the delay of a stream of small messages.
+const MAX_HELD_BYTES: usize = 1 << 20;
+
+/// Memory that a chunk needs besides its bytes.
+const CHUNK_OVERHEAD: usize = 64;
 
 /// Number of pieces in which a limited link sends the bytes of one second.
 pub const PIECES_PER_SECOND: u64 = 20;
@@ -23,17 +27,20 @@ pub async fn carry(
     admit: impl AsyncFn(Instant, usize) -> usize,
 ) -> io::Result<()> {
     // Reading continues during a delay, which would otherwise add up from chunk to chunk.
-    let (chunks, mut queue) = mpsc::channel::<(Instant, Bytes)>(MAX_CHUNKS);
+    let room = &Semaphore::new(MAX_HELD_BYTES);
+    let (chunks, mut queue) = mpsc::unbounded_channel();
     let read = async move {
         let mut buffer = BytesMut::with_capacity(CHUNK_BYTES);
         while let Ok(1..) = from.read_buf(&mut buffer).await {
-            let _ = chunks.send((Instant::now(), Bytes::copy_from_slice(&buffer))).await;
+            let arrived = Instant::now();
+            let permit = room.acquire_many((buffer.len() + CHUNK_OVERHEAD) as u32).await;
+            let _ = chunks.send((arrived, Bytes::copy_from_slice(&buffer), permit));
             buffer.clear();
         }
         Ok(())
     };
     let write = async {
-        while let Some((arrived, mut chunk)) = queue.recv().await {
+        while let Some((arrived, mut chunk, _permit)) = queue.recv().await {
             while !chunk.is_empty() {
                 let bytes = admit(arrived, chunk.len()).await;
                 to.write_all(&chunk.split_to(bytes)).await?;

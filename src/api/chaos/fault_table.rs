@@ -2,9 +2,9 @@
 //!
 //! # Combination of faults
 //!
-//! A link with several faults is cut if any of them cuts it, and stalled if any stalls it. Delays
-//! and jitters add up. Losses combine like independent probabilities, and so do duplicates and
-//! messages that are held back. Of two rates, the lower one applies. The rates of clocks are
+//! A link with several faults is cut if any of them cuts it, and stalled if any stalls it. Each
+//! fault loses, delays and holds back messages on its own, so delays add up. Duplicates combine
+//! like independent probabilities. Of two rates, the lower one applies. The rates of clocks are
 //! multiplied, a clock that any fault stops is stopped, and all jumps are made. For disks, see
 //! [`DiskFaultPolicy::and`].
 
@@ -89,6 +89,12 @@ impl FaultTableEntry {
             _ => None,
         }
     }
+}
+
+/// Returns the policy of each fault that is active on the link to `to`.
+pub fn link_faults(table: &FaultTable, to: NodeId, now_millis: u64) -> Vec<Policy> {
+    let active = table.faults.iter().filter(|it| it.to.contains(&to) && it.is_active(now_millis));
+    active.map(|fault| fault.policy.clone()).collect()
 }
 
 impl FaultTable {

@@ -54,7 +54,7 @@ pub use fault::{
     ClusterProgress, ClusterView, Fault, FaultId, FaultSpec, Flap, Healed, Injection, LinkSelector,
     Links,
 };
-pub use fault_table::{FaultTable, FaultTableEntry};
+pub use fault_table::{FaultTable, FaultTableEntry, link_faults};
 pub use grammar::{ParseError, SpannedSelector, groups, links, nodes};
 pub use labels::{HIDDEN, LIAR, LINK_KINDS, NODE_KINDS, kinds_of};
 pub use node_fault::NodeFault;

@@ -16,6 +16,7 @@ use kvraft::testing::{Cluster, TIMEOUT};
 use kvraft::types::NodeId;
 
 use super::support::{Metrics, all, assert_fully_healed, scrape};
+use crate::support::kvctl_home::Home;
 use crate::support::library_cluster::{start_cluster, start_cluster_with};
 use crate::support::wait::wait_until;
 
@@ -313,4 +314,41 @@ fn cluster_down_removes_all_faults() {
     assert!(files.iter().all(|file| file.exists()));
     cluster.down().unwrap();
     assert!(files.iter().all(|file| !file.exists()));
+}
+
+#[test]
+fn impossible_parameters_are_refused_with_a_suggestion_that_works() {
+    let home = Home::with(3);
+    let refusal = home.fails(2, &["chaos", "loss", "90%", "--burst", "2"]);
+    assert!(refusal.contains("use `--burst 9`, or `loss 66.6%`"), "{refusal}");
+    let refusal = home.fails(2, &["chaos", "delay", "1ms", "--jitter", "5ms"]);
+    assert!(refusal.contains("use a delay of 5ms"), "{refusal}");
+    home.ok(&["chaos", "delay", "5ms", "--jitter", "5ms"]);
+    home.ok(&["chaos", "loss", "90%", "--burst", "9"]);
+}
+
+#[test]
+fn another_fault_does_not_release_the_messages_that_a_delay_holds() {
+    let cluster = start_cluster(5);
+    let leader = cluster.leader().unwrap();
+    let behind = all().into_iter().find(|id| *id != leader).unwrap();
+    let on_link = |policy| link(NodeSelector::All, NodeSelector::Node(behind), policy);
+    let delay = Policy { delay: Duration::from_secs(600), ..Policy::default() };
+    cluster.inject(on_link(delay)).unwrap();
+    wait_until("the delay is not active", || Metrics::of(&cluster).faulty().len() == 8);
+    cluster.put("delayed", "value").unwrap();
+    for _ in 0..3 {
+        let before = Metrics::of(&cluster).affected_messages("duplicated");
+        let fault =
+            cluster.inject(on_link(Policy { duplicate: 1.0, ..Policy::default() })).unwrap();
+        wait_until("nothing is duplicated", || {
+            Metrics::of(&cluster).affected_messages("duplicated") > before
+        });
+        cluster.heal(&[fault.fault.id]).unwrap();
+    }
+    let status = cluster.status().unwrap();
+    assert_eq!(status.node(behind).unwrap().report.as_ref().unwrap().keys, 0);
+    cluster.heal(&[]).unwrap();
+    assert_fully_healed(&cluster);
+    cluster.down().unwrap();
 }

@@ -3,36 +3,45 @@
 //! Bursts follow Gilbert's model. The link is either good or bad, and all messages are lost while
 //! it is bad. The average burst length determines for how many messages it stays bad. The link
 //! becomes bad often enough that the total share of lost messages is the same as without bursts.
+//! At least one message passes between two bursts, so a high share needs long bursts. If they are
+//! too short for it, the share counts.
 //!
 //! A stream socket never loses single messages. So without this fault, nothing would show whether
 //! the protocol above retries when it must. The loss of responses matters as much as the loss of
 //! requests, so apply the same policy to the opposite link.
 
 use super::Policy;
+use super::bursts::Bursts;
 use kvraft_types::Random;
 
 /// Random choice of the messages that are lost.
 #[derive(Clone, Debug)]
 pub struct Loss {
     random: Random,
+    /// Parameters that `is_bad` belongs to.
+    bursts: Option<Bursts>,
     /// True during a burst.
-    bad: bool,
+    is_bad: bool,
 }
 
 impl Loss {
     pub fn new(random: Random) -> Loss {
-        Loss { random, bad: false }
+        Loss { random, bursts: None, is_bad: false }
     }
 
     /// Returns true if the next message is lost.
     pub fn loses(&mut self, policy: &Policy) -> bool {
-        let Policy { loss, loss_burst, .. } = *policy;
-        if loss_burst <= 1.0 || loss >= 1.0 {
-            return self.random.chance(loss);
-        }
-        let turns = if self.bad { 1.0 / loss_burst } else { loss / ((1.0 - loss) * loss_burst) };
-        self.bad ^= self.random.chance(turns.min(1.0));
-        self.bad
+        let bursts = policy.bursts();
+        // A fault that always began with a good link would lose too little if it is short.
+        let is_new = self.bursts.replace(bursts) != Some(bursts);
+        self.is_bad = if is_new || bursts.length <= 1.0 || bursts.share >= 1.0 {
+            self.random.chance(bursts.share)
+        } else if self.is_bad {
+            !self.random.chance(bursts.end_chance())
+        } else {
+            self.random.chance(bursts.start_chance())
+        };
+        self.is_bad
     }
 }
 

@@ -24,15 +24,17 @@
 //! # Rules
 //!
 //! - *Order.* Messages of the same [`Class`] leave in the order in which they arrived, whatever the
-//!   delay, jitter and rate, as on a stream socket. Only [`reorder`] changes the order.
+//!   delay, jitter and rate, as on a stream socket. So on a busy link, a message also waits for
+//!   slower ones before it. Only [`reorder`] changes the order.
 //! - *Heartbeats do not wait for bulk data.* [`Class::Control`] has priority on a link with a
 //!   limited rate ([`rate`]), and its own space in the queue. A slow link must seem slow, not dead.
 //! - *Limited memory.* The queue holds a limited number of messages and bytes of each class
 //!   ([`QueueLimits`]). If it is full, the **newest** message is dropped. Dropped messages must be
 //!   sent again in any case, but a receiver can use the entries before a gap, and not those after
 //!   it.
-//! - *Policy changes take effect immediately.* A cut drops all waiting messages. Any other change
-//!   delivers them now, in order.
+//! - *Policy changes take effect immediately.* A cut drops all waiting messages. After any other
+//!   change, [`Link::set_policy`] delivers them now, in order. With [`set_faults`], they still wait
+//!   for the faults that remain.
 //!
 //! # Details
 //!
@@ -40,29 +42,42 @@
 //! so the receiver must either recognize it or be unaffected by it. Counters count only the effects
 //! of faults. A link without faults costs one branch, and counts nothing.
 
+mod bursts;
 pub mod cut;
 pub mod delay;
 pub mod duplicate;
 pub mod loss;
+mod overlap;
 mod policy;
+mod possible;
 mod queue;
 pub mod rate;
 pub mod reorder;
 pub mod stall;
 
 #[cfg(test)]
+mod measurements;
+#[cfg(test)]
 mod tests;
 
+pub use overlap::set_faults;
 pub use policy::{Distribution, InvalidPolicy, MAX_DELAY, Policy};
+pub use possible::{ImpossibleFault, check_possible};
 pub use queue::{QueueLimits, QueueSize};
+
+use std::time::Duration;
 
 use self::delay::Delay;
 use self::duplicate::Duplicate;
 use self::loss::Loss;
-use self::queue::Queue;
+use self::queue::{Queue, Times};
 use self::rate::Rate;
 use self::reorder::Reorder;
 use kvraft_types::{Instant, Random};
+
+/// Sending time of control messages after which the waiting bulk messages are postponed by it.
+/// Doing that for each control message would take too long with a full queue.
+const POSTPONEMENT_STEP: Duration = Duration::from_millis(20);
 
 /// Priority of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -111,14 +126,21 @@ impl Counters {
 pub struct Link<M> {
     /// True if there are no faults and no waiting messages. A healthy link checks only this field.
     clear: bool,
+    /// Sum of the `faults`.
     policy: Policy,
-    loss: Loss,
+    faults: Vec<Policy>,
+    /// One for each fault, because each has its own bursts.
+    losses: Vec<Loss>,
     duplicate: Duplicate,
     rate: Rate,
+    /// Time that control messages have taken from the bulk messages that wait for the rate.
+    borrowed: Duration,
     delay: Delay,
     reorder: Reorder,
     queue: Queue<M>,
     counters: Counters,
+    /// Source of further generators.
+    random: Random,
 }
 
 impl<M: Clone> Link<M> {
@@ -133,13 +155,16 @@ impl<M: Clone> Link<M> {
         Link {
             clear: true,
             policy: Policy::default(),
-            loss: Loss::new(own()),
+            faults: Vec::new(),
+            losses: vec![Loss::new(own())],
             duplicate: Duplicate::new(own()),
             rate: Rate::default(),
+            borrowed: Duration::ZERO,
             delay: Delay::new(own()),
             reorder: Reorder::new(own()),
             queue: Queue::new(bounds),
             counters: Counters::default(),
+            random,
         }
     }
 
@@ -156,6 +181,7 @@ impl<M: Clone> Link<M> {
             self.queue.release(now);
         }
         self.rate = Rate::default();
+        self.faults = vec![policy.clone()];
         self.policy = policy;
         self.update_clear();
         Ok(())
@@ -177,7 +203,7 @@ impl<M: Clone> Link<M> {
             self.counters.cut += 1;
             return None;
         }
-        if self.loss.loses(&self.policy) {
+        if self.loses() {
             self.counters.lost += 1;
             return None;
         }
@@ -185,42 +211,63 @@ impl<M: Clone> Link<M> {
         let leaving = self.send_or_queue(message, class, size, now);
         if let Some(copy) = copy {
             self.counters.duplicated += 1;
-            if let Some(at) = self.leaves_at(class, size, now) {
-                self.hold(copy, class, size, at, now);
+            if let Some(times) = self.schedule(class, size, now) {
+                self.hold(copy, class, size, times, now);
             }
         }
         self.update_clear();
         leaving
     }
 
+    fn loses(&mut self) -> bool {
+        while self.losses.len() < self.faults.len() {
+            self.losses.push(Loss::new(Random::from_seed(self.random.bits())));
+        }
+        // Every fault sees every message, so that its bursts keep their length.
+        let faults = self.losses.iter_mut().zip(&self.faults);
+        faults.fold(false, |is_lost, (loss, fault)| is_lost | loss.loses(fault))
+    }
+
     /// Queues the message, or returns it if it can leave immediately.
     fn send_or_queue(&mut self, message: M, class: Class, size: usize, now: Instant) -> Option<M> {
-        let at = self.leaves_at(class, size, now)?;
-        if at <= now && !self.queue.is_due(now) && !stall::stalls(&self.policy) {
+        let times = self.schedule(class, size, now)?;
+        if times.leaves <= now && !self.queue.is_due(now) && !stall::stalls(&self.policy) {
             return Some(message);
         }
-        self.hold(message, class, size, at, now);
+        self.hold(message, class, size, times, now);
         None
     }
 
-    /// Returns the time at which a message that is sent now leaves; `None` if the queue is full.
+    /// Returns the times of a message that is handed in now; `None` if the queue is full.
     /// This is checked first: a dropped message must not use up the rate, or the link would carry
     /// less than its rate.
-    fn leaves_at(&mut self, class: Class, size: usize, now: Instant) -> Option<Instant> {
+    fn schedule(&mut self, class: Class, size: usize, now: Instant) -> Option<Times> {
         if !self.queue.has_room_for(class, size) {
             self.counters.overflowed += 1;
             return None;
         }
         let sent = self.rate.sent_at(&self.policy, class, size, now);
-        let arrives = self.queue.in_order(class, sent + self.delay.draw(&self.policy));
-        let hold = self.reorder.holds_back(&self.policy);
-        self.counters.reordered += u64::from(hold.is_some());
-        Some(arrives + hold.unwrap_or_default())
+        if let (Class::Control, Some(rate)) = (class, self.policy.rate) {
+            self.borrowed += rate::time_for(size, rate);
+            if self.borrowed >= POSTPONEMENT_STEP {
+                self.queue.postpone_unsent_bulk(now, std::mem::take(&mut self.borrowed));
+            }
+        }
+        let arrives = self.arrival(class, sent);
+        let hold: Duration = self.faults.iter().filter_map(|it| self.reorder.holds_back(it)).sum();
+        self.counters.reordered += u64::from(!hold.is_zero());
+        Some(Times { sent, hold, leaves: arrives + hold })
     }
 
-    fn hold(&mut self, message: M, class: Class, size: usize, at: Instant, now: Instant) {
-        self.counters.delayed += u64::from(at > now || stall::stalls(&self.policy));
-        self.queue.push(message, class, size, at);
+    /// Returns the time at which a message arrives in order if its last byte is `sent` then.
+    fn arrival(&mut self, class: Class, sent: Instant) -> Instant {
+        let delay: Duration = self.faults.iter().map(|fault| self.delay.draw(fault)).sum();
+        self.queue.in_order(class, sent + delay)
+    }
+
+    fn hold(&mut self, message: M, class: Class, size: usize, times: Times, now: Instant) {
+        self.counters.delayed += u64::from(times.leaves > now || stall::stalls(&self.policy));
+        self.queue.push(message, class, size, times);
     }
 
     /// Returns the messages that leave by `now`, in order.
@@ -264,6 +311,11 @@ impl<M: Clone> Link<M> {
     fn update_clear(&mut self) {
         self.clear = self.policy.is_empty() && self.queue.next().is_none();
     }
+}
+
+/// Returns the least time for which `link` would delay a control message now.
+pub fn urgent_delay<M>(link: &Link<M>, now: Instant) -> Duration {
+    link.queue.last_control().max(now).since(now)
 }
 
 /// Returns the number of bulk messages that `link` holds back.

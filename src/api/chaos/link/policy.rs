@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::bursts::Bursts;
+
 /// Longest delay, jitter or hold time.
 pub const MAX_DELAY: Duration = Duration::from_secs(3600);
 
@@ -139,16 +141,22 @@ impl Policy {
 }
 
 impl Policy {
-    /// Combines two policies for the same link.
+    pub(super) fn bursts(&self) -> Bursts {
+        Bursts { share: self.loss, length: self.loss_burst }
+    }
+
+    /// Combines two policies for the same link. The result only approximates two different
+    /// distributions or hold times.
     pub fn and(self, other: &Policy) -> Policy {
         let either = |a: f64, b: f64| 1.0 - (1.0 - a) * (1.0 - b);
         let varies = |policy: &Policy| !policy.jitter.is_zero();
         let distribution = if varies(other) { other.distribution } else { self.distribution };
+        let losses = self.bursts().and(other.bursts());
         Policy {
             cut: self.cut || other.cut,
             stall: self.stall || other.stall,
-            loss: either(self.loss, other.loss),
-            loss_burst: self.loss_burst.max(other.loss_burst),
+            loss: losses.share,
+            loss_burst: losses.length.min(MAX_BURST),
             duplicate: either(self.duplicate, other.duplicate),
             rate: [self.rate, other.rate].into_iter().flatten().min(),
             delay: (self.delay + other.delay).min(MAX_DELAY),

@@ -7,6 +7,7 @@
 //! worse, because a receiver can use the entries *before* a gap, and none after it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::Class;
 use kvraft_types::Instant;
@@ -45,10 +46,23 @@ pub(super) struct Queue<M> {
 }
 
 #[derive(Clone, Debug)]
-struct DelayedMessage<M> {
+pub(super) struct DelayedMessage<M> {
     message: M,
-    class: Class,
-    size: usize,
+    /// Position in the order of arrival.
+    number: u64,
+    pub class: Class,
+    pub size: usize,
+    pub times: Times,
+}
+
+/// Schedule of one message.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Times {
+    /// Time at which its last byte has passed the rate.
+    pub sent: Instant,
+    /// Time for which it is held back, so that others overtake it.
+    pub hold: Duration,
+    pub leaves: Instant,
 }
 
 /// State of one class.
@@ -110,19 +124,53 @@ impl<M> Queue<M> {
         self.lane(class).has_room_for(size)
     }
 
-    /// Queues a message until `at`. The caller must have checked that there is space.
-    pub fn push(&mut self, message: M, class: Class, size: usize, at: Instant) {
+    /// Queues a message. The caller must have checked that there is space.
+    pub fn push(&mut self, message: M, class: Class, size: usize, times: Times) {
         let held = &mut self.lane(class).held;
         held.messages += 1;
         held.bytes = held.bytes.saturating_add(size);
         self.arrivals += 1;
-        self.waiting.insert((at, self.arrivals), DelayedMessage { message, class, size });
+        self.put_back(DelayedMessage { message, number: self.arrivals, class, size, times });
+    }
+
+    /// Returns all messages in the order of their arrival. They still count as waiting, and the
+    /// caller must [put each back](Queue::put_back).
+    pub fn take_all(&mut self) -> Vec<DelayedMessage<M>> {
+        self.control.last = Instant::default();
+        self.bulk.last = Instant::default();
+        let mut all: Vec<_> = std::mem::take(&mut self.waiting).into_values().collect();
+        all.sort_by_key(|delayed| delayed.number);
+        all
+    }
+
+    pub fn put_back(&mut self, delayed: DelayedMessage<M>) {
+        self.waiting.insert((delayed.times.leaves, delayed.number), delayed);
+    }
+
+    /// Postpones the first bulk message that has not passed the rate by `now`, and all after it.
+    pub fn postpone_unsent_bulk(&mut self, now: Instant, by: Duration) {
+        let bulk = self.waiting.values().filter(|it| it.class == Class::Bulk);
+        let unsent = bulk.filter(|it| it.times.sent > now);
+        let Some(first) = unsent.map(|it| it.number).min() else { return };
+        let is_late = |it: &DelayedMessage<M>| it.class == Class::Bulk && it.number >= first;
+        let late: Vec<_> = self.waiting.extract_if(.., |_, it| is_late(it)).collect();
+        self.bulk.last = self.bulk.last + by;
+        for (_, mut delayed) in late {
+            delayed.times.sent = delayed.times.sent + by;
+            delayed.times.leaves = delayed.times.leaves + by;
+            self.put_back(delayed);
+        }
+    }
+
+    /// Returns the time before which no further control message leaves.
+    pub fn last_control(&self) -> Instant {
+        self.control.last
     }
 
     /// Removes and returns the first message, if it leaves by `now`.
     pub fn pop(&mut self, now: Instant) -> Option<M> {
         let first = self.waiting.first_entry().filter(|first| first.key().0 <= now)?;
-        let DelayedMessage { message, class, size } = first.remove();
+        let DelayedMessage { message, class, size, .. } = first.remove();
         let held = &mut self.lane(class).held;
         held.messages -= 1;
         held.bytes = held.bytes.saturating_sub(size);
@@ -141,13 +189,11 @@ impl<M> Queue<M> {
 
     /// Makes all messages leave now, in their order.
     pub fn release(&mut self, now: Instant) {
-        let waiting = std::mem::take(&mut self.waiting);
-        self.waiting = waiting
-            .into_values()
-            .zip(self.arrivals + 1..)
-            .map(|(waiting, arrival)| ((now, arrival), waiting))
-            .collect();
-        self.arrivals += self.waiting.len() as u64;
+        for delayed in std::mem::take(&mut self.waiting).into_values() {
+            self.arrivals += 1;
+            let times = Times { sent: now, hold: Duration::ZERO, leaves: now };
+            self.put_back(DelayedMessage { number: self.arrivals, times, ..delayed });
+        }
         self.control.last = now;
         self.bulk.last = now;
     }

@@ -6,8 +6,8 @@
 //! slow link would seem dead. A heartbeat would wait behind seconds of entries, and arrive after
 //! the follower has started an election, whose winner would have the same slow links.
 //!
-//! Bulk messages that are already waiting are not delayed further. So for a moment the link may
-//! exceed its rate by a control message, but on average it keeps the rate.
+//! [`Rate`] cannot change the times that it has already given to bulk messages. A
+//! [`Link`](super::Link) postpones those itself, so that both classes together keep the rate.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ impl Rate {
 
 /// Returns the time that `size` bytes take at `rate` bytes per second, rounded up to the
 /// nanosecond.
-fn time_for(size: usize, rate: u64) -> Duration {
+pub(super) fn time_for(size: usize, rate: u64) -> Duration {
     const SECOND: u128 = 1_000_000_000;
     let nanos = (size as u128 * SECOND).div_ceil(u128::from(rate.max(1)));
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))

@@ -294,6 +294,7 @@ proptest! {
     fn every_message_is_delivered_or_counted_as_dropped(
         phases in prop::collection::vec((any_policy(), 1..80u64), 1..6),
         seed in any::<u64>(),
+        overlaps in any::<bool>(),
     ) {
         let room = QueueSize { messages: 20, bytes: 4000 };
         let bounds = QueueLimits { control: room, bulk: room };
@@ -301,8 +302,13 @@ proptest! {
         let ordered = phases.iter().all(|(policy, _)| policy.reorder == 0.0);
         let (mut now, mut sent) = (at(0), 0u64);
         let mut delivered: Vec<u64> = Vec::new();
+        let mut previous = Policy::default();
         for (policy, messages) in phases {
-            link.set_policy(policy, now).unwrap();
+            match overlaps {
+                true => set_faults(&mut link, &[previous, policy.clone()], now).unwrap(),
+                false => link.set_policy(policy.clone(), now).unwrap(),
+            }
+            previous = policy;
             for _ in 0..messages {
                 now = now + Duration::from_micros(sent % 7 * 500);
                 if let Some(deadline) = link.next_deadline().filter(|deadline| *deadline > now) {

@@ -3,7 +3,7 @@
 use super::syntax::Body::{Clients, Fault};
 use super::syntax::{Argument, FaultCommand};
 use kvraft_chaos::FaultSpec;
-use kvraft_chaos::link::Policy;
+use kvraft_chaos::link::{Policy, check_possible};
 use kvraft_text::units::{parse_duration, parse_fraction, parse_positive_duration, parse_rate};
 
 const LINKS: Argument = Argument(
@@ -99,7 +99,11 @@ fault when they do)",
   kvctl chaos delay 40ms --jitter 10ms --distribution long-tail --links leader-followers",
         arguments: &[
             Argument("TIME", "Delay of each message, in one direction"),
-            Argument("[--jitter TIME=0s]", "Variation of the delay"),
+            Argument(
+                "[--jitter TIME=0s]",
+                "Variation of the delay. Messages keep their order, so on a busy link each also \
+                 waits for slower ones before it",
+            ),
             Argument(
                 "[--distribution SHAPE=uniform]",
                 "Shape of the variation: `uniform` within delay ± jitter; `normal`; or \
@@ -111,7 +115,9 @@ fault when they do)",
             let delay = it.get("TIME", parse_duration)?;
             let jitter = it.get("--jitter", parse_duration)?;
             let distribution = it.get("--distribution", str::parse)?;
-            it.on_links(Policy { delay, jitter, distribution, ..Default::default() })
+            let policy = Policy { delay, jitter, distribution, ..Default::default() };
+            check_possible(&policy).map_err(|why| it.texts["--jitter"].error(why.to_string()))?;
+            it.on_links(policy)
         }),
     },
     FaultCommand {
@@ -122,13 +128,18 @@ fault when they do)",
   kvctl chaos loss 20% --burst 10 --links 2-3    the same share, ten in a row on average",
         arguments: &[
             Argument("SHARE", "Share of messages to drop: `5%` or `0.05`; `1` is 100%"),
-            Argument("[--burst MESSAGES=1]", "Average number of messages lost in a row"),
+            Argument(
+                "[--burst MESSAGES=1]",
+                "Average number of messages lost in a row; with 1, each loss is independent",
+            ),
             LINKS,
         ],
         body: Fault(|it| {
             let loss = it.get("SHARE", parse_fraction)?;
             let loss_burst = it.number("--burst")?;
-            it.on_links(Policy { loss, loss_burst, ..Default::default() })
+            let policy = Policy { loss, loss_burst, ..Default::default() };
+            check_possible(&policy).map_err(|why| it.texts["--burst"].error(why.to_string()))?;
+            it.on_links(policy)
         }),
     },
     FaultCommand {
