@@ -19,6 +19,11 @@ pub struct Condition {
     pub state: Option<StateSummary>,
     /// Longest time for which the member waits for a leader before it starts an election.
     pub election_timeout_max_millis: Option<u64>,
+    /// Time that a small message to each peer takes now. Fast links may be missing. Only round
+    /// trips are judged, so all members of a cluster may report the opposite direction instead.
+    pub link_latency_millis: BTreeMap<NodeId, u64>,
+    /// Time that each operation of the disk is known to take.
+    pub disk_latency_millis: u64,
 }
 
 /// Kind of alarm. Both engines have the same ones.

@@ -72,16 +72,19 @@ fn alarm_problem(alarm: Alarm) -> Problem {
 }
 
 impl ClusterObservation {
-    fn leader(&self) -> Option<&MemberObservation> {
+    pub(crate) fn leader(&self) -> Option<&MemberObservation> {
         self.members.iter().find(|member| Some(member.node) == self.leader)
     }
 
-    fn is_quorum<'m>(&self, members: impl Iterator<Item = &'m MemberObservation>) -> bool {
+    pub(crate) fn is_quorum<'m>(
+        &self,
+        members: impl Iterator<Item = &'m MemberObservation>,
+    ) -> bool {
         let voters = members.filter(|member| self.voters.contains(&member.node));
         self.model.is_quorum(voters.count(), self.voters.len())
     }
 
-    fn ready_members(&self) -> impl Iterator<Item = &MemberObservation> {
+    pub(crate) fn ready_members(&self) -> impl Iterator<Item = &MemberObservation> {
         self.members.iter().filter(|member| member.not_ready.is_none())
     }
 
@@ -121,8 +124,8 @@ impl ClusterObservation {
         observers.find_map(|it| it.condition.as_ref()?.stalled.get(&member.node).copied())
     }
 
-    /// True if a quorum can store a write, and the leader can accept and answer it. The leader's
-    /// own disk may be slow: its followers then form the quorum.
+    /// True if a quorum can store a write and serve a read in time, and the leader can accept and
+    /// answer them. The leader's own disk may be slow: its followers then form the quorum.
     fn can_commit(&self) -> bool {
         let is_blocked =
             |it: &MemberObservation| it.is_disk_full || self.stall(it) == Some(Stall::Apply);
@@ -130,9 +133,10 @@ impl ClusterObservation {
         if has_stable_leader && self.leader().is_some_and(is_blocked) {
             return false;
         }
-        self.is_quorum(
-            self.ready_members().filter(|it| !it.is_disk_full && self.stall(it).is_none()),
-        )
+        let is_able = |it: &&MemberObservation| {
+            !it.is_disk_full && self.stall(it).is_none() && self.slowness(it).is_none()
+        };
+        self.is_quorum(self.ready_members().filter(is_able))
     }
 
     fn member_problem(&self, member: &MemberObservation) -> Option<Problem> {
@@ -142,12 +146,13 @@ impl ClusterObservation {
         } else if let Some(state) = &member.not_ready {
             (ProblemKind::NodeNotReady, format!("node {node} is {state}"))
         } else {
-            let detail = match self.stall(member)? {
-                Stall::Disk => format!("the disk of node {node} does not finish its writes"),
-                Stall::Apply => format!("node {node} does not apply the committed entries"),
-                Stall::Replication => {
+            let detail = match self.stall(member) {
+                Some(Stall::Disk) => format!("the disk of node {node} does not finish its writes"),
+                Some(Stall::Apply) => format!("node {node} does not apply the committed entries"),
+                Some(Stall::Replication) => {
                     format!("the leader gets no acknowledgement from node {node}")
                 }
+                None => self.slowness(member)?,
             };
             (ProblemKind::Stalled, detail)
         };

@@ -2,8 +2,9 @@
 //!
 //! # The problem
 //! A leader with a quorum does not make a cluster usable. An alarm or a full disk makes it refuse
-//! writes. Heartbeats need no disk, so a node whose disk hangs still follows its leader. And
-//! members that have applied the same log may hold different data.
+//! writes. Heartbeats need no disk, so a node whose disk hangs still follows its leader. They also
+//! pass a congested link, although too late for any request. And members that have applied the same
+//! log may hold different data.
 //!
 //! # The rule
 //! Each member reports a [`Condition`] beside its status. [`judge`] turns these observations into
@@ -12,7 +13,7 @@
 //!
 //! # Caveats
 //! The judgement writes nothing, so it knows only what has happened. A disk that fails or hangs in
-//! an idle cluster shows with the next write.
+//! an idle cluster shows with the next write, unless an injected delay is the cause.
 //!
 //! A member's own readiness, which routes traffic to it, is not this judgement. It ignores alarms
 //! and full disks, because an operator must reach a full cluster to repair it.
@@ -20,6 +21,7 @@
 mod condition;
 mod judgement;
 mod lag;
+mod latency;
 mod report;
 mod stalls;
 

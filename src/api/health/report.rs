@@ -105,7 +105,7 @@ pub enum ProblemKind {
     /// Members that have applied the same entries hold different data.
     StatesDiffer,
     DiskFull,
-    /// A node responds, but does not store or apply new entries.
+    /// A node responds, but does not store or apply new entries, or is too slow for a request.
     Stalled,
     /// A node does not run, does not respond or has not caught up.
     NodeNotReady,

@@ -108,3 +108,34 @@ fn a_steady_backlog_is_no_stall() {
     assert_eq!(observe(14, 1000, 1100), [(NodeId(1), Stall::Disk)].into());
     assert_eq!(observe(15, 1000, 1000), BTreeMap::new(), "the entries were removed");
 }
+
+/// Gives the links between `a` and `b` this round trip.
+fn slow_down(cluster: &mut ClusterObservation, (a, b): (usize, usize), millis: u64) {
+    condition(cluster, a).link_latency_millis.insert(NodeId(b as u64), millis / 2);
+    condition(cluster, b).link_latency_millis.insert(NodeId(a as u64), millis / 2);
+}
+
+#[test]
+fn slow_links_count_once_the_fastest_quorum_needs_one() {
+    let mut cluster = cluster(5);
+    slow_down(&mut cluster, (2, 3), 60_000);
+    assert_eq!(judge(&cluster).health, Health::Ready);
+    slow_down(&mut cluster, (1, 2), 2000);
+    slow_down(&mut cluster, (1, 3), 2000);
+    assert_eq!(judge(&cluster).health, Health::Degraded { ready: 3, nodes: 5 });
+    slow_down(&mut cluster, (1, 4), 2000);
+    let report = judge(&cluster);
+    assert_eq!(report.to_string(), "not ready (stalled)");
+    assert_eq!(report.problems[0].detail, "a round trip from node 1 to a quorum takes 2.0s");
+}
+
+#[test]
+fn the_times_of_a_disk_and_a_link_add_up() {
+    let mut cluster = cluster(3);
+    (1..=3).for_each(|node| condition(&mut cluster, node).disk_latency_millis = 2000);
+    assert_eq!(judge(&cluster).health, Health::Ready);
+    slow_down(&mut cluster, (1, 2), 700);
+    assert_eq!(judge(&cluster).health, Health::Degraded { ready: 2, nodes: 3 });
+    slow_down(&mut cluster, (1, 3), 700);
+    assert_eq!(judge(&cluster).health, Health::NotReady);
+}

@@ -45,6 +45,11 @@ impl Faults {
         self.tables.subscribe()
     }
 
+    /// Returns the time that injected faults add to each sync.
+    pub fn disk_delay_millis(&self) -> u64 {
+        self.tables.borrow()[&self.node].disk_faults(unix_millis()).delay_millis
+    }
+
     /// Returns the number of the node's active faults, and the version of its table.
     pub fn summary(&self) -> (u32, u64) {
         let own = &self.tables.borrow()[&self.node];

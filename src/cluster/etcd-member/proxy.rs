@@ -21,8 +21,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::faults::Tables;
 use crate::peers::Peers;
-use kvraft_chaos::DirectedLink;
+use kvraft_chaos::link::Policy;
 use kvraft_chaos::link::delay::Delay;
+use kvraft_chaos::{DirectedLink, FaultTable, link_faults};
 use kvraft_control::LinkTraffic;
 use kvraft_net::carry::{PIECES_PER_SECOND, carry};
 use kvraft_text::unix_millis;
@@ -33,6 +34,12 @@ const MAX_CONNECTIONS: usize = 400;
 
 /// etcd's default limit for dialling a peer, which covers only the way to the proxy here.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Time by which a timer may fire late without loss of bandwidth.
+const TIMER_SLACK: Duration = Duration::from_millis(20);
+
+/// Time for which a delivery says something about the state of its link.
+const LATENCY_LIFETIME: Duration = Duration::from_secs(2);
 
 /// Codes of SOCKS5's reply.
 const SUCCEEDED: u8 = 0;
@@ -54,6 +61,14 @@ struct Link {
     /// End of the time that a limited rate has given to earlier bytes.
     busy_until: Cell<Instant>,
     traffic: RefCell<LinkTraffic>,
+    /// Delivery of the bytes that arrived last.
+    newest: Cell<Option<Delivery>>,
+}
+
+#[derive(Clone, Copy)]
+struct Delivery {
+    arrived: Instant,
+    passed: Instant,
 }
 
 impl Proxy {
@@ -66,6 +81,16 @@ impl Proxy {
         let links = self.links.borrow();
         let incoming = links.values().filter(|link| link.ends.0 != self.node);
         incoming.map(|link| link.traffic.borrow().clone()).collect()
+    }
+
+    /// Returns the time in milliseconds that bytes *from* each peer have just taken.
+    pub fn latencies(&self) -> BTreeMap<NodeId, u64> {
+        let latency = |link: &Rc<Link>| {
+            let newest = link.newest.get().filter(|it| it.passed.elapsed() < LATENCY_LIFETIME)?;
+            Some((link.ends.0, (newest.passed - newest.arrived).as_millis() as u64))
+        };
+        let links = self.links.borrow();
+        links.values().filter(|link| link.ends.0 != self.node).filter_map(latency).collect()
     }
 
     pub async fn serve(self: Rc<Self>, listener: std::net::TcpListener) -> io::Result<Infallible> {
@@ -112,6 +137,7 @@ impl Proxy {
             delay: Delay::new(Random::from_seed(rand::random())).into(),
             busy_until: Instant::now().into(),
             traffic: LinkTraffic { peer: ends.0, ..LinkTraffic::default() }.into(),
+            newest: Cell::new(None),
         };
         self.links.borrow_mut().entry(ends).or_insert_with(|| Rc::new(new())).clone()
     }
@@ -136,6 +162,9 @@ impl Link {
             traffic.sent_bytes += bytes as u64;
             traffic.deliveries += 1;
             traffic.delivery_micros += arrived.elapsed().as_micros() as u64;
+            if self.newest.get().is_none_or(|newest| newest.arrived <= arrived) {
+                self.newest.set(Some(Delivery { arrived, passed: Instant::now() }));
+            }
         }
         bytes
     }
@@ -144,21 +173,23 @@ impl Link {
         let ((from, to), mut tables) = (self.ends, self.tables.clone());
         loop {
             let (now, millis) = (Instant::now(), unix_millis());
-            let state =
-                |it: &kvraft_chaos::FaultTable| (it.policy(to, millis), it.next_change(millis));
-            let (policy, next) =
+            let state = |it: &FaultTable| (link_faults(it, to, millis), it.next_change(millis));
+            let (faults, next) =
                 tables.borrow_and_update().get(&from).map(state).unwrap_or_default();
+            let policy = faults.iter().fold(Policy::default(), Policy::and);
             let left = next.map_or(Duration::MAX, |next| Duration::from_millis(next - millis));
             let change = timeout(left, tables.changed());
             if policy.cut || policy.stall {
                 let _ = change.await;
                 continue;
             }
-            let (mut due, mut bytes) = (arrived + self.delay.borrow_mut().draw(&policy), bytes);
+            let delay: Duration = faults.iter().map(|it| self.delay.borrow_mut().draw(it)).sum();
+            let (mut due, mut bytes) = (arrived + delay, bytes);
             if let Some(rate) = policy.rate {
                 bytes = bytes.min(rate.div_ceil(PIECES_PER_SECOND) as usize);
                 let takes = Duration::from_micros(bytes as u64 * 1_000_000 / rate);
-                self.busy_until.update(|until| until.max(now) + takes);
+                let earliest = arrived.max(now - TIMER_SLACK);
+                self.busy_until.update(|until| until.max(earliest) + takes);
                 due = due.max(self.busy_until.get());
             }
             if due <= now || timeout_at(due, change).await.is_err() {

@@ -172,6 +172,8 @@ impl Member {
         let mut condition = self.condition.borrow().clone().unwrap_or_default();
         condition.stalled =
             self.stalls.borrow_mut().observe(self.started.elapsed(), &log_progress(&status));
+        condition.link_latency_millis = self.proxy.latencies();
+        condition.disk_latency_millis = self.faults.disk_delay_millis();
         condition.not_ready = match status.leader {
             _ if status.ready => None,
             Some(_) => Some("etcd does not serve its clients yet".to_owned()),

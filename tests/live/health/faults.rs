@@ -6,6 +6,7 @@ use super::{
     assert_health, assert_health_while, endpoints_option, etcd_cluster, ok, status, words,
 };
 use crate::support::kvctl_home::Home;
+use crate::support::wait::wait_for;
 use kvraft_chaos::{LIAR, LINK_KINDS, NODE_KINDS};
 
 const READY: &str = "ready";
@@ -137,6 +138,25 @@ fn the_walks_cover_every_kind_of_fault() {
 fn under_faults_of_links() {
     walk(&Home::with(3), &[""], LINK_FAULTS);
     walk(&Home::with(5), &[""], RINGS);
+}
+
+/// The leader keeps its quorum and no entry waits. Only the speed of links and disks shows these.
+#[test]
+fn in_an_idle_cluster_that_is_too_slow_for_requests() {
+    let home = Home::with(3);
+    for (fault, detail) in
+        [("rate 512B", "a round trip"), ("disk slow all 20s", "to store an entry")]
+    {
+        ok(&home, &format!("chaos {fault}"));
+        wait_for(|| {
+            let status = status(&home, "");
+            let is_named = status["problems"].to_string().contains(detail);
+            (status["health"] == NOT_READY && is_named).then_some(()).ok_or(format!("{status:#}"))
+        });
+        assert_health(&home, "", NOT_READY, fault);
+        ok(&home, "chaos heal");
+        assert_health(&home, "", READY, &format!("after {fault}"));
+    }
 }
 
 #[test]
