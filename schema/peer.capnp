@@ -64,6 +64,9 @@ struct Batch {
   optional @4 :List(Message);
   # Messages that the receiver may ignore, as an older program does. An unknown one in `messages`
   # would make it refuse the whole batch.
+  replyTo  @5 :Text;
+  # The sender's peer address, as the log writes it, for a receiver whose log lacks it. Only batches
+  # without messages have it, and each connection begins with one.
 }
 
 struct Message {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kvraft::known_bugs::{AccessBug, Bug, ByzantineBug, EnabledBug, RepairBug};
+use kvraft::known_bugs::{AccessBug, Bug, ByzantineBug, EnabledBug, PeerBug, RepairBug};
 use kvraft::sim::bug_search::{search_for, search_for_access};
 use kvraft::sim::saved_run::SavedRun;
 use kvraft::sim::swarm::FaultCategory;
@@ -182,6 +182,17 @@ fn each_repair_that_is_switched_off_is_missed() {
         let seed = catching_seed(&format!("sim/{bug:?}"), 0..search.seeds, catches);
         let honest = SimulationOptions { bugs: EnabledBug::none(), ..search.plan };
         assert_no_violation(&algorithm.run(seed, &honest));
+    }
+}
+
+#[test]
+fn each_wrong_choice_of_peers_is_detected() {
+    for bug in PeerBug::ALL {
+        let search = kvraft_sim::bug_search::search_for_peer(*bug);
+        let catches = |seed| sim::run(seed, &search.plan).broken.is_some();
+        let seed = catching_seed(&format!("sim/{bug:?}"), 0..search.seeds, catches);
+        let honest = SimulationOptions { bugs: EnabledBug::none(), ..search.plan };
+        assert_no_violation(&sim::run(seed, &honest));
     }
 }
 

@@ -19,6 +19,7 @@ mod access;
 mod byzantine;
 mod descriptions;
 mod hosts;
+mod peers;
 mod repair;
 
 use std::fmt;
@@ -28,6 +29,7 @@ pub use access::AccessBug;
 pub use byzantine::ByzantineBug;
 pub use descriptions::{BugDescription, describe};
 pub use hosts::HostBug;
+pub use peers::PeerBug;
 pub use repair::RepairBug;
 use serde::{Deserialize, Serialize};
 
@@ -148,6 +150,8 @@ pub struct EnabledBug {
     host_bug: Option<HostBug>,
     #[serde(skip)]
     repair_bug: Option<RepairBug>,
+    #[serde(skip)]
+    peer_bug: Option<PeerBug>,
 }
 
 impl EnabledBug {
@@ -159,6 +163,7 @@ impl EnabledBug {
             byzantine_bug: None,
             host_bug: None,
             repair_bug: None,
+            peer_bug: None,
         }
     }
 
@@ -185,6 +190,16 @@ impl EnabledBug {
     /// Returns true if `bug` is enabled.
     pub fn has_repair(self, bug: RepairBug) -> bool {
         self.repair_bug == Some(bug)
+    }
+
+    /// Returns a value with one enabled bug of peers' addresses.
+    pub const fn only_peer(bug: PeerBug) -> EnabledBug {
+        EnabledBug { peer_bug: Some(bug), ..EnabledBug::none() }
+    }
+
+    /// Returns true if `bug` is enabled.
+    pub fn has_peer(self, bug: PeerBug) -> bool {
+        self.peer_bug == Some(bug)
     }
 
     /// Returns a value with one enabled bug of access control.

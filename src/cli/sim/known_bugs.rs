@@ -9,14 +9,14 @@ use crate::interrupt::Interrupt;
 use crate::output::{self, Format};
 use kvraft_consensus::raft::Raft;
 use kvraft_known_bugs::{
-    AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug, RepairBug,
+    AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug, PeerBug, RepairBug,
 };
-use kvraft_sim::bug_search::{BugSearch, search_for_access, search_for_repair};
+use kvraft_sim::bug_search::{BugSearch, search_for_access, search_for_peer, search_for_repair};
 use kvraft_sim::{Algorithm, Simulate, SimulatedCore, SimulationOptions, hosts, users};
 use kvraft_simplex::Simplex;
 
-/// Known bug of Raft and storage, of access control, of Byzantine consensus, of hosts, or of
-/// repair.
+/// Known bug of Raft and storage, of access control, of Byzantine consensus, of hosts, of
+/// repair, or of peers' addresses.
 #[derive(Clone, Copy, Debug)]
 pub enum KnownBug {
     Raft(Bug),
@@ -24,6 +24,7 @@ pub enum KnownBug {
     Byzantine(ByzantineBug),
     Host(HostBug),
     Repair(RepairBug),
+    Peer(PeerBug),
 }
 
 /// Number of the first bug of access control.
@@ -38,14 +39,18 @@ const FIRST_HOST_NUMBER: u32 = 301;
 /// Number of the first bug of repair.
 const FIRST_REPAIR_NUMBER: u32 = 401;
 
+/// Number of the first bug of peers' addresses.
+const FIRST_PEER_NUMBER: u32 = 501;
+
 impl KnownBug {
     pub fn all() -> impl Iterator<Item = KnownBug> {
         let access = AccessBug::ALL.iter().copied().map(KnownBug::Access);
         let byzantine = ByzantineBug::ALL.iter().copied().map(KnownBug::Byzantine);
         let hosts = HostBug::ALL.iter().copied().map(KnownBug::Host);
         let repair = RepairBug::ALL.iter().copied().map(KnownBug::Repair);
+        let peers = PeerBug::ALL.iter().copied().map(KnownBug::Peer);
         let raft = Bug::ALL.iter().copied().map(KnownBug::Raft);
-        raft.chain(access).chain(byzantine).chain(hosts).chain(repair)
+        raft.chain(access).chain(byzantine).chain(hosts).chain(repair).chain(peers)
     }
 
     /// Returns the algorithm with which the bug is searched.
@@ -54,9 +59,11 @@ impl KnownBug {
             KnownBug::Byzantine(_) | KnownBug::Repair(RepairBug::SimplexSnapshotRefetched) => {
                 Algorithm::Bft
             }
-            KnownBug::Raft(_) | KnownBug::Access(_) | KnownBug::Host(_) | KnownBug::Repair(_) => {
-                Algorithm::Raft
-            }
+            KnownBug::Raft(_)
+            | KnownBug::Access(_)
+            | KnownBug::Host(_)
+            | KnownBug::Repair(_)
+            | KnownBug::Peer(_) => Algorithm::Raft,
         }
     }
 
@@ -67,6 +74,7 @@ impl KnownBug {
             KnownBug::Byzantine(bug) => bug.slug(),
             KnownBug::Host(bug) => bug.slug(),
             KnownBug::Repair(bug) => bug.slug(),
+            KnownBug::Peer(bug) => bug.slug(),
         }
     }
 
@@ -77,6 +85,7 @@ impl KnownBug {
             KnownBug::Byzantine(bug) => FIRST_BYZANTINE_NUMBER + bug as u32,
             KnownBug::Host(bug) => FIRST_HOST_NUMBER + bug as u32,
             KnownBug::Repair(bug) => FIRST_REPAIR_NUMBER + bug as u32,
+            KnownBug::Peer(bug) => FIRST_PEER_NUMBER + bug as u32,
         }
     }
 
@@ -87,6 +96,7 @@ impl KnownBug {
             KnownBug::Byzantine(bug) => bug.describe(),
             KnownBug::Host(bug) => bug.describe(),
             KnownBug::Repair(bug) => bug.describe(),
+            KnownBug::Peer(bug) => bug.describe(),
         }
     }
 
@@ -97,13 +107,17 @@ impl KnownBug {
             KnownBug::Byzantine(bug) => Simplex::search_for(bug),
             KnownBug::Host(bug) => hosts::search_for(bug),
             KnownBug::Repair(bug) => search_for_repair(bug),
+            KnownBug::Peer(bug) => search_for_peer(bug),
         }
     }
 
     /// Returns the first seed of the search.
     fn first_seed(self, command: &Sim) -> u64 {
         match self {
-            KnownBug::Raft(_) | KnownBug::Byzantine(_) | KnownBug::Repair(_) => command.from,
+            KnownBug::Raft(_)
+            | KnownBug::Byzantine(_)
+            | KnownBug::Repair(_)
+            | KnownBug::Peer(_) => command.from,
             KnownBug::Access(_) => super::seed_in(users::SEEDS, command.from),
             KnownBug::Host(_) => super::seed_in(hosts::SEEDS, command.from),
         }

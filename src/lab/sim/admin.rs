@@ -21,6 +21,9 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// its process some time after the removal.
 const MAX_LINGER_MILLIS: u64 = 2_000;
 
+/// In one of this many runs, the operator forgets that, and a removed node runs ten times as long.
+const FORGETFUL_SEEDS: u64 = 8;
+
 impl<C: SimulatedCore> Simulation<C> {
     /// Sends an operator's request to the leader, or to the first node if no node leads. A snapshot
     /// request goes to its target.
@@ -187,6 +190,7 @@ impl<C: SimulatedCore> Simulation<C> {
             }
             Observation::Applied { index, payload, .. } => {
                 if let Payload::Configuration(configuration) = payload {
+                    self.nodes[node_index].addresses.note_removals(self.now, configuration);
                     self.membership_applied(*index, configuration);
                 }
                 true
@@ -226,7 +230,9 @@ impl<C: SimulatedCore> Simulation<C> {
             if kind == CoverageEvent::Removed {
                 let node = (id.0 - 1) as usize;
                 self.nodes[node].removed = true;
-                let lingers = Duration::from_millis(self.digest % MAX_LINGER_MILLIS);
+                let is_forgotten = self.schedule.seed % FORGETFUL_SEEDS == FORGETFUL_SEEDS - 1;
+                let longest = MAX_LINGER_MILLIS * if is_forgotten { 10 } else { 1 };
+                let lingers = Duration::from_millis(self.digest % longest);
                 self.enqueue(self.now + lingers, ScheduledEvent::Retire { node });
             }
         }

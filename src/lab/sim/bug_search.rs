@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use super::swarm::{Bias, FaultCategory, SimulationOptions};
-use kvraft_known_bugs::{AccessBug, EnabledBug, RepairBug};
+use kvraft_known_bugs::{AccessBug, EnabledBug, PeerBug, RepairBug};
 
 /// Sizes of the clusters that can continue without one of their nodes. Most bugs need one.
 pub const WITH_MINORITY: (u64, u64) = (3, 7);
@@ -49,6 +49,17 @@ pub fn search_for_access(bug: AccessBug) -> BugSearch {
     let nodes = WITH_MINORITY;
     let plan = SimulationOptions { nodes, duration, bugs, bias, ..SimulationOptions::default() };
     BugSearch { plan, seeds: 100, bias: description }
+}
+
+/// Returns the search plan for a bug of peers' addresses.
+pub fn search_for_peer(bug: PeerBug) -> BugSearch {
+    use FaultCategory::{Membership, Partition, Transfer};
+    let kinds = &[Membership, Partition, Transfer];
+    let bias = Bias { kinds, rate: Some(4.0), ..Bias::default() };
+    let (bugs, duration) = (EnabledBug::only_peer(bug), Duration::from_secs(10));
+    let nodes = WITH_MINORITY;
+    let plan = SimulationOptions { nodes, duration, bugs, bias, ..SimulationOptions::default() };
+    BugSearch { plan, seeds: 5_000, bias: "members and leaders change while nodes are cut off" }
 }
 
 /// Returns the search plan for a bug of repair.

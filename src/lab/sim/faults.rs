@@ -279,8 +279,10 @@ impl<C: SimulatedCore> Simulation<C> {
                 for fault in self.in_force.values() {
                     overlay(&mut policy, fault, (from, to), size);
                 }
-                let policy = self.with_injected(policy, from, to);
-                self.set_policy(from, to, policy);
+                match self.schedule.scenario {
+                    Some(_) => self.set_link_faults(from, to, &self.link_faults(policy, from, to)),
+                    None => self.set_policy(from, to, policy),
+                }
             }
         }
     }

@@ -31,6 +31,7 @@
 //! simulated code has only one), the real disk and sockets (they have tests of their own), and
 //! faults that are missing from [`schedule::SimFaultKind`].
 
+mod addresses;
 pub mod admin;
 pub mod bug_search;
 mod client_step;

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::SimulatedCore;
+use super::addresses::KnownAddresses;
 use super::schedule::{CrashLoss, RunSettings};
 use super::script::{Script, ScriptEvent};
 use kvraft_chaos::SkewedClock;
@@ -85,6 +86,7 @@ pub struct Node<C: SimulatedCore> {
     pub(crate) rejected: (LogIndex, u32),
     /// Recent times at which the running process rejected a snapshot that it had asked for.
     pub(crate) refetches: Vec<Instant>,
+    pub(crate) addresses: KnownAddresses,
     random: Random,
 }
 
@@ -114,6 +116,7 @@ impl<C: SimulatedCore> Node<C> {
             damaged_snapshot: None,
             rejected: (LogIndex(0), 0),
             refetches: Vec::new(),
+            addresses: KnownAddresses::default(),
             random,
             born: false,
             damaged: false,

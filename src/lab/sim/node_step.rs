@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::addresses::KnownAddresses;
 use super::coverage::CoverageEvent;
 use super::node::Node;
 use super::properties::soundness::unsound;
@@ -12,6 +13,7 @@ use super::simulation::{ScheduledEvent, Simulation};
 use super::{SimulatedCore, format};
 use kvraft_consensus::Consensus;
 use kvraft_protocol::Request;
+use kvraft_replica::transport::has_removed;
 use kvraft_replica::{Event, Fatal, Observation, Output, PeerMessage};
 use kvraft_storage::{DiskErrorKind, LogError};
 use kvraft_types::{NodeId, RequestId};
@@ -32,6 +34,9 @@ impl<C: SimulatedCore> Simulation<C> {
             replica.set_signer(C::signer(&self.schedule, id));
         }
         let (is_repairing, is_damaged) = (node.repairing, node.damaged);
+        let existing = self.nodes.iter().filter(|node| node.born && !node.removed);
+        let given = existing.map(|node| node.id).collect();
+        self.nodes[node_index].addresses = KnownAddresses::new(given, setting.bugs);
         let report = match opened {
             // Only the snapshot needs peers, which the node's first turn reports.
             Ok(report) if is_repairing && report.damaged.is_empty() => {
@@ -306,7 +311,10 @@ impl<C: SimulatedCore> Simulation<C> {
                 self.order_done(ticket, &result);
                 Ok(())
             }
-            Output::Configuration(_) => Ok(()),
+            Output::Configuration(configuration) => {
+                self.nodes[node_index].addresses.learn_members(self.now, &configuration);
+                Ok(())
+            }
             Output::PeerRejected { from, why } if self.properties.liars.contains(&from) => {
                 let id = self.nodes[node_index].id;
                 self.story.record(self.now, || format!("{id} rejects a message of {from}: {why}"));
@@ -336,6 +344,13 @@ impl<C: SimulatedCore> Simulation<C> {
         let Some(target) = to.0.checked_sub(1).map(|to| to as usize).filter(|to| *to < size) else {
             return Ok(());
         };
+        let Node { addresses, replica, .. } = &mut self.nodes[node_index];
+        let is_removed = || replica.as_ref().is_some_and(|replica| has_removed(replica, to));
+        if !addresses.reaches(self.now, to, is_removed) {
+            self.story.record(self.now, || format!("{from} has no address for {to}"));
+            return Ok(());
+        }
+        addresses.check_receiver(self.now, from, to)?;
         self.transmit(node_index, target, message);
         Ok(())
     }

@@ -19,7 +19,7 @@ use super::script::{InFlightMessage, Script};
 use super::trace::Trace;
 use super::{SimulatedCore, format};
 use kvraft_chaos::Fault;
-use kvraft_chaos::link::{Link, Policy};
+use kvraft_chaos::link::{Link, Policy, set_faults};
 use kvraft_consensus::{Configuration, Lie};
 use kvraft_replica::{Event, PeerMessage};
 use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
@@ -336,6 +336,7 @@ impl<C: SimulatedCore> Simulation<C> {
             PeerMessage::Consensus(message) if self.nodes[to].leads => Some(message.clone()),
             _ => None,
         };
+        self.nodes[to].addresses.learn_sender(sender);
         let event = Event::Peer { from: sender, message };
         let node = &mut self.nodes[to];
         if node.paused > 0 {
@@ -368,6 +369,15 @@ impl<C: SimulatedCore> Simulation<C> {
         let link = from * self.nodes.len() + to;
         // An invalid policy would have been refused with the schedule.
         let _ = self.links[link].set_policy(policy, self.now);
+        self.arrivals[link] = None;
+        self.arrange_arrival(link);
+    }
+
+    /// Sets the faults of a link, as a real node does.
+    pub(crate) fn set_link_faults(&mut self, from: usize, to: usize, faults: &[Policy]) {
+        let link = from * self.nodes.len() + to;
+        // An invalid policy would have been refused with the scenario.
+        let _ = set_faults(&mut self.links[link], faults, self.now);
         self.arrivals[link] = None;
         self.arrange_arrival(link);
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use prometheus::IntGaugeVec;
 
 use super::hosting::ReadinessCheck;
+use super::peers::Peers;
 use super::status::NodeView;
 use kvraft_control::health::log_progress;
 use kvraft_control::{NodeStatus, ServedRequests};
@@ -23,6 +24,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) struct ConditionMonitor<C: WireFormat, D: Disk> {
     view: Rc<NodeView<C, D>>,
+    peers: Rc<RefCell<Peers<C>>>,
     readiness: ReadinessCheck,
     stalls: RefCell<StallDetector>,
     alarm_gauges: IntGaugeVec,
@@ -31,6 +33,7 @@ pub(crate) struct ConditionMonitor<C: WireFormat, D: Disk> {
 impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
     pub fn new(
         view: Rc<NodeView<C, D>>,
+        peers: Rc<RefCell<Peers<C>>>,
         readiness: ReadinessCheck,
         registry: &Registry,
     ) -> Result<Self, MetricError> {
@@ -38,7 +41,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
         let stalls = RefCell::new(StallDetector::new(election_timeout));
         let help = "1 while an alarm of this kind is raised, and writes are refused.";
         let alarm_gauges = registry.gauges("kvraft_alarm_raised", help, &["alarm"])?;
-        Ok(ConditionMonitor { view, readiness, stalls, alarm_gauges })
+        Ok(ConditionMonitor { view, peers, readiness, stalls, alarm_gauges })
     }
 
     /// Looks for stalls. Runs forever.
@@ -57,7 +60,16 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             stalled: self.stalled(status),
             state: self.view.replica.borrow().with_state(summary).flatten(),
             election_timeout_max_millis: Some(self.view.config.election_timeout_max_millis),
+            link_latency_millis: self.link_latencies(),
+            disk_latency_millis: self.view.faults.disk_delay_millis(),
         }
+    }
+
+    fn link_latencies(&self) -> BTreeMap<NodeId, u64> {
+        let peers = self.peers.borrow();
+        let latencies = peers.latencies(self.view.clock.true_now());
+        let millis = latencies.map(|(peer, latency)| (peer, latency.as_millis() as u64));
+        millis.filter(|(_, millis)| *millis > 0).collect()
     }
 
     pub fn refresh_metrics(&self) {

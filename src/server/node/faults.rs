@@ -22,7 +22,7 @@ use super::clock::Clock;
 use super::inbox::Inbox;
 use super::peers::Peers;
 use kvraft_chaos::link::Policy;
-use kvraft_chaos::{FaultId, FaultTable};
+use kvraft_chaos::{FaultId, FaultTable, link_faults};
 use kvraft_consensus::Lie;
 use kvraft_peer::WireFormat;
 use kvraft_storage::DiskFaultInjector;
@@ -38,7 +38,7 @@ pub const FAULTS_FILE: &str = "faults.json";
 const MAX_SLEEP: Duration = Duration::from_millis(500);
 
 /// Replaces the faults on the links, whichever core's messages they carry.
-type SetPolicies = Box<dyn Fn(Instant, BTreeMap<NodeId, Policy>)>;
+type SetPolicies = Box<dyn Fn(Instant, BTreeMap<NodeId, Vec<Policy>>)>;
 
 type SetLies = Box<dyn Fn(&BTreeSet<Lie>)>;
 
@@ -103,7 +103,7 @@ impl Faults {
             version: Cell::new(table.version),
             table: RefCell::new(table),
             changed: Notify::new(),
-            set_policies: Box::new(move |now, all| peers.borrow_mut().set_policies(now, all)),
+            set_policies: Box::new(move |now, all| peers.borrow_mut().set_faults(now, all)),
             clock,
             notifier: inbox.notifier().clone(),
         };
@@ -140,6 +140,11 @@ impl Faults {
     /// Returns true if the node tells this lie now.
     pub(crate) fn tells(&self, lie: Lie) -> bool {
         self.lies.borrow().contains(&lie)
+    }
+
+    /// Returns the time that injected faults add to each write.
+    pub(crate) fn disk_delay_millis(&self) -> u64 {
+        self.table.borrow().disk_faults(unix_millis()).delay_millis
     }
 
     /// Version of the current table.
@@ -183,8 +188,7 @@ impl Faults {
             set_lies(&lies);
         }
         let to = table.affected_peers();
-        let policies = to.into_iter().map(|to| (to, table.policy(to, now)));
-        let policies = policies.filter(|(_, policy)| !policy.is_empty()).collect();
+        let policies = to.into_iter().map(|to| (to, link_faults(&table, to, now))).collect();
         (self.set_policies)(self.clock.true_now(), policies);
         // Messages that a fault held back may be due, and the clock or the links may have new
         // deadlines. So the event loop must run and reset its timer.

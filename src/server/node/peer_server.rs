@@ -8,6 +8,9 @@
 //! sender. Without it, the node trusts any program that can connect to be the node that it claims
 //! to be. A Unix socket is accessible only to its owner.
 //!
+//! A sender that passes these checks may announce its address. With TLS, its certificate must name
+//! that address too.
+//!
 //! If nodes may lie, the sender must also sign a random challenge at the start of each connection.
 //! Otherwise a liar could report progress, offer snapshots and fill queues in another node's name.
 
@@ -22,9 +25,10 @@ use std::time::Instant;
 use super::inbox::Inbox;
 use super::peers::Peers;
 use delayed_returns::DelayedReturns;
+use kvraft_config::PeerUrls;
 use kvraft_net::tls::RemoteCertificate;
 use kvraft_peer::{self as peer_messages, Batch, WireFormat};
-use kvraft_schema::peer_capnp::{discovery, peer as schema};
+use kvraft_schema::peer_capnp::{batch, discovery, peer as schema};
 use kvraft_types::{ClusterId, NodeId};
 
 const LOG_TARGET: &str = "kvraft::node::peer_server";
@@ -154,10 +158,16 @@ impl<C: WireFormat> PeerServer<C> {
         params: schema::DeliverParams,
         proofs: Proofs<'_>,
     ) -> Result<usize, capnp::Error> {
-        let batch = peer_messages::read_batch(params.get()?.get_batch()?)
+        let reader = params.get()?.get_batch()?;
+        let reply_to = read_reply_to(reader);
+        let batch = peer_messages::read_batch(reader)
             .map_err(|error| self.refuse(UNKNOWN_SENDER, format!("a malformed batch: {error}")))?;
         drop(params);
         self.check(&batch, proofs).map_err(|why| self.refuse(batch.from, why))?;
+        if let Some(urls) = reply_to {
+            let (certificate, _) = proofs;
+            self.peers.borrow_mut().announce(batch.from, urls, certificate.map(|it| &it.info));
+        }
         self.peers.borrow().heard_of(batch.from);
         self.inbox.room().await;
         let (from, messages) = (batch.from, batch.messages.len() as u64);
@@ -168,6 +178,15 @@ impl<C: WireFormat> PeerServer<C> {
         }
         Ok(bytes as usize)
     }
+}
+
+/// Returns the sender's address, unless it has none or a form that only a newer program knows.
+fn read_reply_to(batch: batch::Reader<'_>) -> Option<PeerUrls> {
+    if !batch.has_reply_to() {
+        return None;
+    }
+    let text = batch.get_reply_to().ok().filter(|text| text.len() <= PeerUrls::MAX_BYTES)?;
+    text.to_str().ok()?.parse().ok()
 }
 
 impl<C: WireFormat> schema::Server for PeerServer<C> {

@@ -2,23 +2,21 @@
 //!
 //! The log determines who the peers are and where they listen. The replica reports this at its
 //! start and after every change. But a node whose log is behind may get messages from a member that
-//! it does not know, and must be able to answer. A joining node knows no members at all. A node
-//! that was down while every other member was replaced knows only the former members. `node.toml`
-//! contains addresses for these cases. They are used only if the configuration has none. A
-//! standalone node asks the listed hosts for their ids instead.
+//! it does not know, and must be able to answer. It then uses the address that the sender has
+//! announced ([`AddressBook`]). Older programs announce none. For them, `node.toml` has the
+//! addresses of the nodes that existed at the start, and a standalone node asks the listed hosts
+//! for their ids.
 //!
-//! Each peer has a [`PeerSender`] task. Before it, every message passes the fault policy of the
-//! directed link ([`link`](kvraft_chaos::link)), so no message can bypass a partition. An empty
-//! policy costs one branch.
+//! Each peer has a [`PeerSender`](super::sender::PeerSender) task. Before it, every message passes
+//! the fault policy of the directed link ([`link`](kvraft_chaos::link)), so no message can bypass a
+//! partition. An empty policy costs one branch.
 //!
 //! In slow motion, every message that has passed the policy is also delayed by a fixed time. This
 //! delay is not a fault: it is not reported as one, and clearing the faults does not remove it.
-//!
-//! A configuration applies as soon as it is in the log, but the link to a member that it removes
-//! lasts a little longer. A leader that removes itself needs the acknowledgements of that very
-//! entry, and a follower that has asked for its own removal waits for the answer.
 
+mod identity;
 mod overtaking;
+mod routes;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -32,24 +30,20 @@ use tokio::task::AbortHandle;
 use super::hosting::KnownHosts;
 use super::peer_connector::is_local;
 use super::send_queue::QueuedMessage;
-use super::sender::{PeerLink, PeerSender};
-use kvraft_chaos::link::{Class, Counters, Link, Policy, delayed_bulk};
-use kvraft_config::{Address, HostPort, PeerUrls};
-use kvraft_consensus::Configuration;
+use super::sender::PeerLink;
+use kvraft_chaos::link::{Class, Counters, Link, Policy, delayed_bulk, set_faults, urgent_delay};
+use kvraft_config::{Address, PeerUrls};
 use kvraft_control::LinkTraffic;
-use kvraft_evidence::keys::split_key;
-use kvraft_net::tls::{CertificateInfo, Credentials};
+use kvraft_net::tls::Credentials;
 use kvraft_peer::{WireFormat, size};
 use kvraft_replica::PeerMessage;
-use kvraft_replica::transport::ResendFilter;
+use kvraft_replica::transport::{AddressBook, ResendFilter};
 use kvraft_simplex::keys::Ed25519;
 use kvraft_types::{ClusterId, Instant, NodeId, Random};
 use overtaking::Overtaking;
+use routes::RemovalCheck;
 
 const LOG_TARGET: &str = "kvraft::node::peers";
-
-/// Time for which the link to a former member stays open.
-const REMOVAL_GRACE: Duration = Duration::from_secs(5);
 
 /// One peer.
 #[derive(Debug)]
@@ -62,7 +56,7 @@ struct Peer<C: WireFormat> {
     delay_link: Option<Link<QueuedMessage<C>>>,
     link: Rc<PeerLink<C>>,
     task: AbortHandle,
-    /// End of the link, if the peer is no longer a member.
+    /// End of the link, if the peer is not a member.
     ends_at: Option<Instant>,
 }
 
@@ -114,10 +108,15 @@ pub struct Peers<C: WireFormat> {
     /// Source of randomness for the links' faults.
     random: Random,
     peers: BTreeMap<NodeId, Peer<C>>,
+    addresses: AddressBook<PeerUrls>,
+    is_removed: RemovalCheck,
+    /// Address that this node announces. A node without a log has none, and only answers.
+    own_urls: Option<PeerUrls>,
+    listen_address: Option<PeerUrls>,
     /// Addresses of nodes that are missing from the configuration.
     join_addresses: BTreeMap<NodeId, Address>,
     /// Injected faults on the link to each node, including nodes that are not peers yet.
-    policies: BTreeMap<NodeId, Policy>,
+    policies: BTreeMap<NodeId, Vec<Policy>>,
     /// Number of messages to nodes that are not members or have no address.
     unroutable: u64,
     delivery: HistogramVec,
@@ -151,6 +150,10 @@ impl<C: WireFormat> Peers<C> {
             own,
             random,
             peers,
+            addresses: AddressBook::default(),
+            is_removed: RemovalCheck(Box::new(|_| false)),
+            own_urls: None,
+            listen_address: None,
             join_addresses,
             policies,
             unroutable: 0,
@@ -172,7 +175,9 @@ impl<C: WireFormat> Peers<C> {
 
     /// Restricts connections to this machine if no other machine can reach `own_address`.
     pub fn with_own_address(self, own_address: &Address) -> Peers<C> {
-        Peers { local_only: is_local(own_address), ..self }
+        let is_wildcard = matches!(own_address, Address::Tcp(at) if at.ip().is_unspecified());
+        let listen_address = (!is_wildcard).then(|| own_address.clone().into());
+        Peers { local_only: is_local(own_address), listen_address, ..self }
     }
 
     /// Connects to TCP addresses with TLS if there are credentials.
@@ -204,151 +209,9 @@ impl<C: WireFormat> Peers<C> {
         self.keys.clone()
     }
 
-    /// Checks that the holder of a verified certificate may speak as node `from`.
-    ///
-    /// Any node of this cluster may speak as a node that is not known here. A node whose log is
-    /// behind must hear a leader that joined later, and the votes of unknown nodes do not count.
-    pub fn authenticate(&self, from: NodeId, certificate: &CertificateInfo) -> Result<(), String> {
-        if let Some(hosts) = &self.hosts {
-            return self.authenticate_host(hosts, from, certificate);
-        }
-        let urls = self.peers.get(&from).map(|peer| &peer.urls);
-        let is_valid = certificate.peer_names.iter().any(|name| match urls {
-            Some(urls) => urls.iter().any(|url| name.matches(self.cluster, &url.place)),
-            None => name.cluster == self.cluster,
-        });
-        if is_valid {
-            return Ok(());
-        }
-        let at = urls.map_or(String::new(), |urls| format!(" at {urls}"));
-        Err(format!(
-            "the sender claims to be node {from} of cluster {}{at}, but its certificate \
-             {certificate} is {}",
-            self.cluster.0,
-            certificate.describe_peer_names()
-        ))
-    }
-
-    /// Same as [`Peers::authenticate`], with ordinary certificates. Clients have those too, so only
-    /// a listed host or that of a member may speak as an unknown node.
-    fn authenticate_host(
-        &self,
-        hosts: &KnownHosts,
-        from: NodeId,
-        certificate: &CertificateInfo,
-    ) -> Result<(), String> {
-        let is_for = |peer: &Peer<C>| {
-            let mut hosts = peer.urls.iter().filter_map(|url| HostPort::of(&url.place));
-            hosts.any(|host| certificate.is_for_host(&host))
-        };
-        let is_listed = || hosts.listed.borrow().iter().any(|host| certificate.is_for_host(host));
-        let claim = match self.peers.get(&from) {
-            Some(peer) if is_for(peer) => return Ok(()),
-            None if is_listed() || self.current().any(|(_, peer)| is_for(peer)) => return Ok(()),
-            Some(peer) => format!("node {from} at {}", peer.urls),
-            None => format!("node {from} on a listed host"),
-        };
-        let names = certificate.describe_hosts();
-        Err(format!(
-            "the sender claims to be {claim}, but its certificate {certificate} is {names}"
-        ))
-    }
-
-    /// Returns the address of a node that is missing from the configuration.
-    fn fallback_address(&self, node: NodeId) -> Option<PeerUrls> {
-        match &self.hosts {
-            Some(hosts) => hosts.host_of(node).as_ref().map(PeerUrls::from),
-            None => self.join_addresses.get(&node).cloned().map(PeerUrls::from),
-        }
-    }
-
-    /// Replaces the peers with the members of `configuration`. Must run in a `LocalSet`.
-    pub fn reconcile(&mut self, configuration: &Configuration) {
-        let mut others = configuration.members();
-        others.remove(&self.own);
-        for (id, peer) in &mut self.peers {
-            let end = peer.ends_at.unwrap_or(self.now + REMOVAL_GRACE);
-            peer.ends_at = (!others.contains(id)).then_some(end);
-        }
-        for id in others {
-            let urls =
-                configuration.addresses.get(&id).map(|it| split_key(it).1.parse::<PeerUrls>());
-            match urls {
-                Some(Ok(urls)) => {
-                    if self.peers.get(&id).is_none_or(|peer| peer.urls != urls) {
-                        let peer = self.start(id, urls);
-                        self.peers.insert(id, peer);
-                    }
-                }
-                Some(Err(error)) => {
-                    tracing::error!(
-                        target: LOG_TARGET, peer = %id,
-                        "invalid configuration: {error}"
-                    )
-                }
-                None => {
-                    tracing::error!(
-                        target: LOG_TARGET, peer = %id,
-                        "the configuration has no address"
-                    )
-                }
-            }
-        }
-    }
-
-    fn start(&mut self, to: NodeId, urls: PeerUrls) -> Peer<C> {
-        let delivery = self.delivery.with_label_values(&[to.to_string()]);
-        let mut link = PeerLink::measured_by(delivery);
-        link.notifier = self.notifier.clone();
-        let link = Rc::new(link);
-        let sender = PeerSender {
-            link: link.clone(),
-            cluster: self.cluster,
-            from: self.own,
-            to,
-            urls: urls.clone(),
-            local_only: self.local_only,
-            tls: self.tls.clone(),
-            keys: self.keys.clone(),
-        };
-        let task = tokio::task::spawn_local(sender.run()).abort_handle();
-        let mut faults = Link::new(Random::from_seed(self.random.bits()));
-        if let Some(policy) = self.policies.get(&to)
-            && let Err(error) = faults.set_policy(policy.clone(), Instant::default())
-        {
-            tracing::error!(
-                target: LOG_TARGET, peer = %to,
-                "cannot apply an invalid fault: {error}"
-            );
-        }
-        let delay = (!self.delay.is_zero()).then(|| self.delay_link(to));
-        let (resends, overtaking) = Default::default();
-        Peer { urls, resends, faults, overtaking, delay_link: delay, link, task, ends_at: None }
-    }
-
-    fn delay_link(&mut self, to: NodeId) -> Link<QueuedMessage<C>> {
-        let mut delay = Link::new(Random::from_seed(self.random.bits()));
-        let policy = Policy { delay: self.delay, ..Policy::default() };
-        if let Err(error) = delay.set_policy(policy, Instant::default()) {
-            tracing::error!(target: LOG_TARGET, peer = %to, "cannot enable slow motion: {error}");
-        }
-        delay
-    }
-
     /// Passes a message to the link to `to`.
     pub fn send(&mut self, now: Instant, to: NodeId, message: PeerMessage<C::Message>) {
-        if !self.peers.contains_key(&to)
-            && to != self.own
-            && let Some(urls) = self.fallback_address(to)
-        {
-            tracing::info!(
-                target: LOG_TARGET, peer = %to,
-                "peer is not in the configuration; using {urls}"
-            );
-            let peer = self.start(to, urls);
-            self.peers.insert(to, peer);
-        }
-        let Some(peer) = self.peers.get_mut(&to) else {
+        let Some(peer) = self.route(now, to) else {
             self.unroutable += 1;
             return;
         };
@@ -360,10 +223,10 @@ impl<C: WireFormat> Peers<C> {
         }
     }
 
-    /// Sends the messages whose delay has ended, and ends the links to former members.
+    /// Sends the messages whose delay has ended, and ends the unused links to other nodes.
     pub fn release(&mut self, now: Instant) {
         self.now = now;
-        self.peers.retain(|_, peer| peer.ends_at.is_none_or(|end| now < end));
+        self.expire(now);
         for peer in self.peers.values_mut() {
             if peer.next_deadline().is_none_or(|deadline| deadline > now) {
                 continue;
@@ -383,10 +246,15 @@ impl<C: WireFormat> Peers<C> {
 
     /// Replaces all injected faults on the links.
     pub fn set_policies(&mut self, now: Instant, policies: BTreeMap<NodeId, Policy>) {
+        self.set_faults(now, policies.into_iter().map(|(to, it)| (to, vec![it])).collect());
+    }
+
+    /// Same as [`Peers::set_policies`], with any number of faults on each link.
+    pub(crate) fn set_faults(&mut self, now: Instant, policies: BTreeMap<NodeId, Vec<Policy>>) {
         self.policies = policies;
         for (to, peer) in &mut self.peers {
-            let policy = self.policies.get(to).cloned().unwrap_or_default();
-            if let Err(error) = peer.faults.set_policy(policy, now) {
+            let policies = self.policies.get(to).map_or(&[][..], Vec::as_slice);
+            if let Err(error) = set_faults(&mut peer.faults, policies, now) {
                 // Policies are validated where they arrive.
                 tracing::error!(
                     target: LOG_TARGET, peer = %to,
@@ -408,7 +276,7 @@ impl<C: WireFormat> Peers<C> {
         }
     }
 
-    /// Returns the peers without the former members, which no report mentions.
+    /// Returns the peers that are members. No report mentions the others.
     fn current(&self) -> impl Iterator<Item = (&NodeId, &Peer<C>)> {
         self.peers.iter().filter(|(_, peer)| peer.ends_at.is_none())
     }
@@ -416,6 +284,14 @@ impl<C: WireFormat> Peers<C> {
     /// Returns the link to each peer.
     pub fn links(&self) -> impl Iterator<Item = (NodeId, &PeerLink<C>)> {
         self.current().map(|(id, peer)| (*id, &*peer.link))
+    }
+
+    /// Returns the time that an urgent message to each member takes now, apart from slow motion.
+    pub(crate) fn latencies(&self, now: Instant) -> impl Iterator<Item = (NodeId, Duration)> {
+        self.current().map(move |(id, peer)| {
+            let measured = peer.link.urgent_latency().saturating_sub(self.delay);
+            (*id, measured.max(urgent_delay(&peer.faults, now)))
+        })
     }
 
     /// Returns copies of the messages that have not left this node, by receiver.

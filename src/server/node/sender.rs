@@ -22,11 +22,11 @@
 //!
 //! While the peer is unreachable, the sender tries again after 10 ms, then after twice as long each
 //! time, up to half a second. If the peer sends a message, it is running, and the sender tries
-//! again at once. Every connection therefore begins with an empty batch, which only identifies the
-//! sender. It tells the peer that this node is running, so a node that has just started is
-//! connected to without delay. (Link faults do not stop this batch, because they apply to
-//! messages.) A connection also begins with a window of one, until the first return shows that the
-//! peer reads its socket. The kernel accepts connections even for a stopped process.
+//! again at once. Every connection therefore begins with an empty batch, which only has the
+//! sender's id and address. It tells the peer that this node is running, so a node that has just
+//! started is connected to without delay. (Link faults do not stop this batch, because they apply
+//! to messages.) A connection also begins with a window of one, until the first return shows that
+//! the peer reads its socket. The kernel accepts connections even for a stopped process.
 //!
 //! If a connection ends and the next attempt fails too, the peer has probably exited. The event
 //! loop passes this hint on, so that the followers of a dead leader need not wait for a timeout.
@@ -83,6 +83,9 @@ const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// Minimum interval between two log lines about the same peer.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Time for which a delivery says something about the state of its link.
+const LATENCY_LIFETIME: Duration = Duration::from_secs(2);
+
 /// Limits of a connection between peers. A message may be as large as a batch, and a single entry
 /// may be larger.
 pub const PEER_LIMITS: Limits = Limits { max_message_bytes: 16 << 20, max_outbox_bytes: 256 << 10 };
@@ -101,12 +104,22 @@ pub struct PeerLink<C: WireFormat> {
     pub(crate) has_exited: Cell<bool>,
     /// Wakes the event loop.
     pub(crate) notifier: Arc<Notify>,
+    /// Address of this node, for a peer whose log lacks it.
+    pub(crate) reply_to: RefCell<Option<PeerUrls>>,
+    /// Latest delivery of a batch that had only urgent messages.
+    urgent_delivery: Cell<Option<Delivery>>,
     pub connected: Cell<bool>,
     pub sent_messages: Cell<u64>,
     pub sent_bytes: Cell<u64>,
     pub failures: Cell<u64>,
     /// Time in seconds from a message being ready until the peer has accepted it.
     delivery: Option<Histogram>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Delivery {
+    since: Instant,
+    latency: Duration,
 }
 
 impl<C: WireFormat> Default for PeerLink<C> {
@@ -125,6 +138,8 @@ impl<C: WireFormat> PeerLink<C> {
             reconnect: Notify::new(),
             has_exited: Cell::new(false),
             notifier: Arc::default(),
+            reply_to: RefCell::new(None),
+            urgent_delivery: Cell::new(None),
             connected: Cell::new(false),
             sent_messages: Cell::new(0),
             sent_bytes: Cell::new(0),
@@ -163,6 +178,21 @@ impl<C: WireFormat> PeerLink<C> {
 
     pub(crate) fn undelivered_bulk(&self) -> usize {
         self.queue.borrow().bulk_messages() + self.bulk_in_flight.get()
+    }
+
+    /// Returns the time that urgent messages have just taken, or zero if there were none.
+    pub(crate) fn urgent_latency(&self) -> Duration {
+        let recent = self
+            .urgent_delivery
+            .get()
+            .filter(|it| it.since.elapsed() < it.latency + LATENCY_LIFETIME);
+        recent.map_or(Duration::ZERO, |delivery| delivery.latency)
+    }
+
+    /// Resets the state that a sender leaves behind if its task is aborted.
+    pub(crate) fn forget_connection(&self) {
+        self.bulk_in_flight.set(0);
+        self.connected.set(false);
     }
 
     /// Size of the waiting messages in bytes.
@@ -351,7 +381,12 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
         self.large_relays -= large_relays;
         link.bulk_in_flight.update(|count| count - bulk_messages);
         if let (Some(since), Some(delivery)) = (since, &link.delivery) {
-            delivery.observe(since.elapsed().saturating_sub(delay).as_secs_f64());
+            let latency = since.elapsed().saturating_sub(delay);
+            delivery.observe(latency.as_secs_f64());
+            // A message that later ones have overtaken says nothing about the link.
+            if bulk_messages == 0 && link.urgent_delivery.get().is_none_or(|it| it.since < since) {
+                link.urgent_delivery.set(Some(Delivery { since, latency }));
+            }
         }
         self.window = WINDOW;
         if !link.connected.replace(true) {
@@ -394,7 +429,13 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
         self.results.clear();
         let mut request = deliver_request(&self.client, bytes);
         let route = (*cluster, *from, *to);
-        peer_messages::write_batch::<C>(route, messages.iter(), request.get().init_batch());
+        let mut batch = request.get().init_batch();
+        if messages.is_empty()
+            && let Some(urls) = &*link.reply_to.borrow()
+        {
+            batch.set_reply_to(urls.to_string());
+        }
+        peer_messages::write_batch::<C>(route, messages.iter(), batch);
         link.sent_messages.set(link.sent_messages.get() + messages.len() as u64);
         link.sent_bytes.set(link.sent_bytes.get() + bytes as u64);
         link.bulk_in_flight.update(|count| count + bulk_messages);

@@ -50,6 +50,7 @@ use kvraft_observe::{
     ProbeSource, Registry, TlsMetrics,
 };
 use kvraft_peer::WireFormat;
+use kvraft_replica::transport::has_removed;
 use kvraft_rpc::{self as rpc, KeptSocket, Limits, Server, ServerOptions, Socket, listen_within};
 use kvraft_storage::Disk;
 
@@ -115,6 +116,10 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
 ) -> Result<(Vec<AbortOnDrop>, HttpServer), NodeError> {
     let mut servers = Vec::new();
     let mut sockets = Vec::new();
+    // A strong reference would keep the replica and its disk open for as long as any link.
+    let replica = Rc::downgrade(&node.view.replica);
+    let is_removed = move |id| replica.upgrade().is_some_and(|it| has_removed(&it.borrow(), id));
+    node.peers.borrow_mut().set_removal_check(is_removed);
     let peer_server = node.peer_server.clone();
     let mut peer = bind_peers(&node.config, &node.security).await?;
     kept.extend(KeptSocket::of(&mut peer));
@@ -131,8 +136,8 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         Some(host) => host.readiness.clone(),
         None => Rc::new(move || view.readiness(&view.status())),
     };
-    let condition =
-        Rc::new(ConditionMonitor::new(node.view.clone(), readiness.clone(), &node.registry)?);
+    let (view, peers) = (node.view.clone(), node.peers.clone());
+    let condition = Rc::new(ConditionMonitor::new(view, peers, readiness.clone(), &node.registry)?);
     servers.push(spawn(condition.clone().run()));
     let control = Rc::new(control_services(node, host, metrics.clone(), condition.clone())?);
     let reads = Rc::new(ReadBatcher::new(node.in_flight.clone()));

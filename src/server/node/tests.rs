@@ -11,9 +11,10 @@ use super::link_metrics::LinkMetrics;
 use super::send_queue::{QueuedMessage, SendQueue, SendQueueLimits};
 use super::sender::PeerSender;
 use kvraft_chaos::link::Policy;
-use kvraft_config::Address;
+use kvraft_config::{Address, PeerUrls};
 use kvraft_consensus::raft::{Message, Raft};
 use kvraft_consensus::{Configuration, Entry, Payload};
+use kvraft_net::tls::{CertificateInfo, PeerName};
 use kvraft_observe::Registry;
 use kvraft_peer as peer_messages;
 use kvraft_replica::PeerMessage;
@@ -301,5 +302,91 @@ fn a_join_address_is_used_until_the_configuration_has_one() {
         until(|| peer.messages.borrow().len() == 2).await;
         peers.send(Instant::default(), NodeId(9), vote(3));
         assert_eq!(peers.unroutable(), 1);
+    });
+}
+
+#[test]
+fn an_unknown_node_is_answered_at_its_announced_address_until_it_is_removed() {
+    local(async {
+        let (fixture, mut peers) = (fixture(), peers(BTreeMap::new()));
+        let is_removed = Rc::new(std::cell::Cell::new(false));
+        let check = is_removed.clone();
+        peers.set_removal_check(move |_| check.get());
+        peers.announce(THEM, fixture.address.clone().into(), None);
+        let peer = Rc::new(Peer::default());
+        peers.send(Instant::default(), THEM, vote(1));
+        let served = answer(fixture.listener.accept().await.unwrap(), &peer);
+        until(|| *peer.messages.borrow() == [vote(1)]).await;
+        assert_eq!(peers.links().count(), 0, "reports mention only members");
+
+        // The link's faults apply as they do to a member.
+        peers.set_policies(Instant::default(), [(THEM, Policy::cut())].into());
+        peers.send(Instant::default(), THEM, vote(2));
+        peers.set_policies(Instant::default(), BTreeMap::new());
+        peers.send(Instant::default(), THEM, vote(3));
+        until(|| *peer.messages.borrow() == [vote(1), vote(3)]).await;
+
+        is_removed.set(true);
+        peers.send(Instant::default(), THEM, vote(4));
+        assert_eq!(peers.unroutable(), 1);
+        peers.release(Instant::from_millis(60_000));
+        let _ = served.await.unwrap();
+    });
+}
+
+#[test]
+fn a_member_that_has_moved_is_reached_at_its_announced_address() {
+    local(async {
+        let (old, new) = (fixture().address, fixture());
+        let mut peers = peers(BTreeMap::new());
+        peers.reconcile(&Configuration {
+            voters: [US, THEM].into(),
+            addresses: [(THEM, old.to_string())].into(),
+            ..Configuration::default()
+        });
+        peers.announce(THEM, new.address.clone().into(), None);
+        peers.send(Instant::default(), THEM, vote(1));
+        let peer = Rc::new(Peer::default());
+        answer(new.listener.accept().await.unwrap(), &peer);
+        until(|| *peer.messages.borrow() == [vote(1)]).await;
+    });
+}
+
+#[test]
+fn an_announcement_needs_a_certificate_for_its_address_and_proves_no_identity() {
+    local(async {
+        let fixture = fixture();
+        let sockets = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let [own, other] = sockets.each_ref().map(|socket| socket.local_addr().unwrap());
+        let urls = |address| PeerUrls::from(Address::Tcp(address));
+        let certificate = |cluster, address: std::net::SocketAddr| CertificateInfo {
+            name: "node".to_owned(),
+            issuer: String::new(),
+            serial: String::new(),
+            not_after: 0,
+            is_ca: false,
+            peer_names: vec![PeerName::parse(cluster, &address.to_string()).unwrap()],
+            hosts: Vec::new(),
+            public_key: Vec::new(),
+        };
+        let (valid, foreign) = (certificate(CLUSTER, own), certificate(ClusterId(8), own));
+        let mut peers = peers(BTreeMap::new());
+        assert!(peers.authenticate(THEM, &foreign).is_err());
+        peers.announce(THEM, urls(own), Some(&foreign));
+        peers.announce(THEM, urls(other), Some(&valid));
+        peers.announce(THEM, fixture.address.clone().into(), Some(&valid));
+        peers.send(Instant::default(), THEM, vote(1));
+        assert_eq!(peers.unroutable(), 1);
+        peers.announce(THEM, urls(own), Some(&valid));
+        peers.send(Instant::default(), THEM, vote(1));
+        assert_eq!(peers.unroutable(), 1);
+
+        peers.reconcile(&Configuration {
+            voters: [US, THEM].into(),
+            addresses: [(THEM, urls(other).to_string())].into(),
+            ..Configuration::default()
+        });
+        assert!(peers.authenticate(THEM, &valid).is_err());
+        assert_eq!(peers.authenticate(THEM, &certificate(CLUSTER, other)), Ok(()));
     });
 }

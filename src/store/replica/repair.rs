@@ -41,6 +41,7 @@
 //! this and waits. An operator may bring it back without its data, under a new ID.
 
 mod lost_snapshot;
+mod peers;
 mod progress;
 mod report;
 
@@ -92,6 +93,8 @@ pub struct RepairingReplica<C: Consensus, D: Disk> {
     pub(super) known_commit: (Term, LogIndex),
     /// Terms of the entries in `replies` that a peer has reported as committed.
     pub(super) committed: BTreeMap<LogIndex, Term>,
+    /// Nodes that have sent messages of the core, although the log does not name them.
+    newcomers: BTreeSet<NodeId>,
     next_request: Instant,
     responder: RepairResponder,
     pub(super) fetch: SnapshotFetch,
@@ -137,6 +140,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             ahead: BTreeSet::new(),
             known_commit: (term, index.max(FOUNDING)),
             committed: BTreeMap::new(),
+            newcomers: BTreeSet::new(),
             next_request: now,
             fetch: SnapshotFetch::default(),
             lost,
@@ -174,14 +178,6 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     pub(super) fn configuration_before(&self, index: LogIndex) -> &Configuration {
         let before = self.configurations.partition_point(|(at, _)| *at < index);
         self.configurations[..before].last().map_or(&self.snapshot.configuration, |(_, c)| c)
-    }
-
-    /// Returns all nodes that were members at any time covered by the log, except this one.
-    pub(super) fn peers(&self) -> BTreeSet<NodeId> {
-        let all = self.configurations.iter().flat_map(|(_, c)| c.members());
-        let mut peers: BTreeSet<_> = all.chain(self.snapshot.configuration.members()).collect();
-        peers.remove(&self.id);
-        peers
     }
 
     /// Returns the term of an entry that is undamaged or repaired.
@@ -328,9 +324,9 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
                     PeerMessage::RelayReply { ticket: request_id, response, applied: None };
                 self.outputs.push(Output::Send { to: from, message });
             }
+            PeerMessage::Consensus(_) => self.note_sender(from),
             // These messages do not concern a replica that repairs its log.
-            PeerMessage::Consensus(_)
-            | PeerMessage::RelayReply { .. }
+            PeerMessage::RelayReply { .. }
             | PeerMessage::StateHash { .. }
             | PeerMessage::Supports { .. } => {}
         }

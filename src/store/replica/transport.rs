@@ -7,6 +7,10 @@
 //! - The time limit for a message [grows](delivery_timeout) with the bytes ahead of it.
 //! - Data is [not sent again](ResendFilter) while its first copy is still on the way.
 //! - Small requests to the leader [overtake](may_overtake) a large one.
+//!
+//! The [`AddressBook`] decides which nodes get messages at all.
+
+mod address_book;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,6 +18,8 @@ use std::time::Duration;
 use crate::PeerMessage;
 use kvraft_consensus::{Consensus, EntrySpan};
 use kvraft_protocol::Request;
+
+pub use address_book::{AddressBook, REMOVAL_GRACE, has_removed};
 
 /// Backlog that a heartbeat may wait for: a quarter of a second at 1 Mbit/s. Below it, one
 /// connection carries everything, which saves system calls.

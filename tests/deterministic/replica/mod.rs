@@ -8,6 +8,7 @@
 mod bounded_log;
 mod clients;
 mod leases;
+mod newcomers;
 mod orders;
 mod past;
 mod random_faults;

@@ -26,7 +26,7 @@ fn damaged(disk: &MemoryDisk, node: NodeId) -> Option<BTreeSet<LogIndex>> {
 
 /// Flips bits in `node`'s segments until they damage a set of entries that `fits` accepts. Returns
 /// the damaged entries.
-fn rot(
+pub fn rot(
     world: &mut World,
     node: NodeId,
     fits: impl Fn(&BTreeSet<LogIndex>) -> bool,

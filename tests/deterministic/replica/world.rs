@@ -93,10 +93,16 @@ fn describe(violation: PropertyViolation) -> String {
 /// Access to the simulation.
 impl World {
     pub fn new(size: u64, seed: u64) -> TestResult<World> {
+        World::with_spares(size, 0, seed)
+    }
+
+    /// Same as [`World::new`], with `spares` further nodes that can be added.
+    pub fn with_spares(size: u64, spares: u64, seed: u64) -> TestResult<World> {
+        let schedule = Schedule { spares, ..schedule(size, seed) };
         let mut script = Script::default();
         script.retention = Some(Retention::Revisions(20));
         Ok(World {
-            sim: Simulation::scripted(schedule(size, seed), script).map_err(describe)?,
+            sim: Simulation::scripted(schedule, script).map_err(describe)?,
             random: Random::from_seed(seed),
             clients: Clients::new(4),
             leases: Book::default(),

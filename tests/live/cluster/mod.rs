@@ -8,4 +8,5 @@ mod interrupted_test;
 mod library;
 mod lifecycle;
 mod membership;
+mod newcomers;
 mod supervisor;

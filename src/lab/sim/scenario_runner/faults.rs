@@ -83,6 +83,13 @@ impl<C: SimulatedCore> Simulation<C> {
         policy.and(&table.policy(self.nodes[to].id, millis(self.now)))
     }
 
+    /// Returns the `network` of a link, followed by each of the scenario's faults on it.
+    pub(crate) fn link_faults(&self, network: Policy, from: usize, to: usize) -> Vec<Policy> {
+        let table = self.table(from);
+        let injected = kvraft_chaos::link_faults(&table, self.nodes[to].id, millis(self.now));
+        [network].into_iter().chain(injected).collect()
+    }
+
     /// Returns the effects of the scenario's faults on a disk.
     pub fn trouble(&self, index: usize) -> DiskFaultPolicy {
         match self.injected.is_empty() {

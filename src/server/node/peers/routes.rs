@@ -1,0 +1,199 @@
+//! Creation and end of links, as the [`AddressBook`](kvraft_replica::transport::AddressBook) says.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::{LOG_TARGET, Peer, Peers};
+use crate::sender::{PeerLink, PeerSender};
+use kvraft_chaos::link::{Link, Policy, set_faults};
+use kvraft_config::PeerUrls;
+use kvraft_consensus::Configuration;
+use kvraft_evidence::keys::split_key;
+use kvraft_net::tls::CertificateInfo;
+use kvraft_peer::WireFormat;
+use kvraft_replica::transport::REMOVAL_GRACE;
+use kvraft_types::{Instant, NodeId, Random};
+use tokio::task::AbortHandle;
+
+/// Function that tells whether this node has applied the removal of another.
+pub(super) struct RemovalCheck(pub Box<dyn Fn(NodeId) -> bool>);
+
+impl std::fmt::Debug for RemovalCheck {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("RemovalCheck")
+    }
+}
+
+impl<C: WireFormat> Peers<C> {
+    /// Makes this node stop answering the nodes for which `is_removed` returns true.
+    pub(crate) fn set_removal_check(&mut self, is_removed: impl Fn(NodeId) -> bool + 'static) {
+        self.is_removed = RemovalCheck(Box::new(is_removed));
+    }
+
+    /// Replaces the peers with the members of `configuration`. Must run in a `LocalSet`.
+    pub fn reconcile(&mut self, configuration: &Configuration) {
+        let mut members = addresses_in(configuration);
+        // A leader that is removing itself still needs answers.
+        let listening = self.listen_address.clone().filter(|_| !members.is_empty());
+        let own = members.remove(&self.own).or(self.own_urls.take()).or(listening);
+        self.own_urls = own;
+        for (id, peer) in &mut self.peers {
+            let end = peer.ends_at.unwrap_or(self.now + REMOVAL_GRACE);
+            peer.ends_at = (!members.contains_key(id)).then_some(end);
+            peer.link.reply_to.replace(self.own_urls.clone());
+        }
+        for (id, urls) in &members {
+            if self.addresses.configured(*id) != Some(urls) || !self.peers.contains_key(id) {
+                self.connect(*id, urls.clone());
+            }
+        }
+        self.addresses.set_members(self.now, members);
+    }
+
+    /// Records the address that the authenticated node `from` has given as its own.
+    pub(crate) fn announce(
+        &mut self,
+        from: NodeId,
+        urls: PeerUrls,
+        certificate: Option<&CertificateInfo>,
+    ) {
+        // Members that may lie could name any address, and they never change.
+        if self.keys.is_some() {
+            return;
+        }
+        let trusted = match certificate {
+            Some(certificate) => self.certified(certificate, &urls),
+            None => Some(urls),
+        };
+        let Some(urls) = trusted else { return };
+        // The member may have moved while this node was away. The log's address stays the first.
+        if let Some(configured) = self.addresses.configured(from)
+            && self.current().any(|(id, _)| *id == from)
+        {
+            let is_new = |place: &_| configured.iter().all(|url| url.place != *place);
+            let all = configured.iter().chain(urls.iter().filter(|url| is_new(&url.place)));
+            let texts: Vec<String> = all.map(|url| url.text.clone()).collect();
+            if let Some(all) = PeerUrls::from_urls(&texts) {
+                self.connect(from, all);
+            }
+        }
+        self.addresses.announce(from, urls);
+    }
+
+    /// Returns the address that the operator has named for a node.
+    pub(super) fn given_address(&self, node: NodeId) -> Option<PeerUrls> {
+        match &self.hosts {
+            Some(hosts) => hosts.host_of(node).as_ref().map(PeerUrls::from),
+            None => self.join_addresses.get(&node).cloned().map(PeerUrls::from),
+        }
+    }
+
+    /// Returns the peer that takes messages for `to`. The link to a node that is not a member
+    /// begins here, and lasts while it is used.
+    pub(super) fn route(&mut self, now: Instant, to: NodeId) -> Option<&mut Peer<C>> {
+        let is_member = self.peers.get(&to).is_some_and(|peer| peer.ends_at.is_none());
+        if !is_member && to != self.own {
+            let is_removed = (self.is_removed.0)(to);
+            let urls = self.addresses.route(to, self.given_address(to), is_removed)?;
+            if !self.peers.contains_key(&to) {
+                tracing::info!(
+                    target: LOG_TARGET, peer = %to,
+                    "peer is not in the configuration; using {urls}"
+                );
+            }
+            self.connect(to, urls).ends_at = Some(now + REMOVAL_GRACE);
+        }
+        self.peers.get_mut(&to)
+    }
+
+    /// Ends the unused links to nodes that are not members.
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.addresses.expire(now);
+        self.peers.retain(|id, peer| {
+            let is_open = peer.ends_at.is_none_or(|end| now < end);
+            if !is_open {
+                // The only error is that the series does not exist.
+                let _ = self.delivery.remove_label_values(&[id.to_string()]);
+            }
+            is_open
+        });
+    }
+
+    /// Makes the link to `to` lead to `urls`. A link that exists keeps its faults and its messages.
+    fn connect(&mut self, to: NodeId, urls: PeerUrls) -> &mut Peer<C> {
+        let peer = match self.peers.remove(&to) {
+            Some(peer) if peer.urls == urls => peer,
+            Some(mut peer) => {
+                peer.task.abort();
+                peer.link.forget_connection();
+                peer.task = self.spawn_sender(to, &urls, &peer.link);
+                peer.urls = urls;
+                peer
+            }
+            None => self.start(to, urls),
+        };
+        self.peers.entry(to).or_insert(peer)
+    }
+
+    fn start(&mut self, to: NodeId, urls: PeerUrls) -> Peer<C> {
+        let delivery = self.delivery.with_label_values(&[to.to_string()]);
+        let mut link = PeerLink::measured_by(delivery);
+        link.notifier = self.notifier.clone();
+        link.reply_to.replace(self.own_urls.clone());
+        let link = Rc::new(link);
+        let task = self.spawn_sender(to, &urls, &link);
+        let mut faults = Link::new(Random::from_seed(self.random.bits()));
+        if let Some(policies) = self.policies.get(&to)
+            && let Err(error) = set_faults(&mut faults, policies, Instant::default())
+        {
+            tracing::error!(
+                target: LOG_TARGET, peer = %to,
+                "cannot apply an invalid fault: {error}"
+            );
+        }
+        let mut delay_link = None;
+        if !self.delay.is_zero() {
+            let link = delay_link.insert(Link::new(Random::from_seed(self.random.bits())));
+            let policy = Policy { delay: self.delay, ..Policy::default() };
+            if let Err(error) = link.set_policy(policy, Instant::default()) {
+                tracing::error!(
+                    target: LOG_TARGET, peer = %to,
+                    "cannot enable slow motion: {error}"
+                );
+            }
+        }
+        let (resends, overtaking) = Default::default();
+        Peer { urls, resends, faults, overtaking, delay_link, link, task, ends_at: None }
+    }
+
+    fn spawn_sender(&self, to: NodeId, urls: &PeerUrls, link: &Rc<PeerLink<C>>) -> AbortHandle {
+        let sender = PeerSender {
+            link: link.clone(),
+            cluster: self.cluster,
+            from: self.own,
+            to,
+            urls: urls.clone(),
+            local_only: self.local_only,
+            tls: self.tls.clone(),
+            keys: self.keys.clone(),
+        };
+        tokio::task::spawn_local(sender.run()).abort_handle()
+    }
+}
+
+/// Returns the address of each member that has a valid one.
+fn addresses_in(configuration: &Configuration) -> BTreeMap<NodeId, PeerUrls> {
+    let mut addresses = BTreeMap::new();
+    for id in configuration.members() {
+        match configuration.addresses.get(&id).map(|it| split_key(it).1.parse()) {
+            Some(Ok(urls)) => _ = addresses.insert(id, urls),
+            Some(Err(error)) => {
+                tracing::error!(target: LOG_TARGET, peer = %id, "invalid configuration: {error}")
+            }
+            None => {
+                tracing::error!(target: LOG_TARGET, peer = %id, "the configuration has no address")
+            }
+        }
+    }
+    addresses
+}
