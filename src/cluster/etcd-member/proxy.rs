@@ -61,14 +61,14 @@ struct Link {
     /// End of the time that a limited rate has given to earlier bytes.
     busy_until: Cell<Instant>,
     traffic: RefCell<LinkTraffic>,
-    /// Delivery of the bytes that arrived last.
-    newest: Cell<Option<Delivery>>,
+    /// Slowest recent delivery. An idle connection can be fast beside one with a backlog.
+    slowest: Cell<Option<Delivery>>,
 }
 
 #[derive(Clone, Copy)]
 struct Delivery {
-    arrived: Instant,
     passed: Instant,
+    latency: Duration,
 }
 
 impl Proxy {
@@ -85,10 +85,8 @@ impl Proxy {
 
     /// Returns the time in milliseconds that bytes *from* each peer have just taken.
     pub fn latencies(&self) -> BTreeMap<NodeId, u64> {
-        let latency = |link: &Rc<Link>| {
-            let newest = link.newest.get().filter(|it| it.passed.elapsed() < LATENCY_LIFETIME)?;
-            Some((link.ends.0, (newest.passed - newest.arrived).as_millis() as u64))
-        };
+        let latency =
+            |link: &Rc<Link>| Some((link.ends.0, link.recent_latency()?.as_millis() as u64));
         let links = self.links.borrow();
         links.values().filter(|link| link.ends.0 != self.node).filter_map(latency).collect()
     }
@@ -137,13 +135,18 @@ impl Proxy {
             delay: Delay::new(Random::from_seed(rand::random())).into(),
             busy_until: Instant::now().into(),
             traffic: LinkTraffic { peer: ends.0, ..LinkTraffic::default() }.into(),
-            newest: Cell::new(None),
+            slowest: Cell::new(None),
         };
         self.links.borrow_mut().entry(ends).or_insert_with(|| Rc::new(new())).clone()
     }
 }
 
 impl Link {
+    fn recent_latency(&self) -> Option<Duration> {
+        let slowest = self.slowest.get()?;
+        (slowest.passed.elapsed() < LATENCY_LIFETIME).then_some(slowest.latency)
+    }
+
     /// Waits until some of the `bytes` that `arrived` may pass, and returns their number.
     async fn admit(&self, arrived: Instant, mut bytes: usize) -> usize {
         let (from, to) = self.ends;
@@ -162,8 +165,12 @@ impl Link {
             traffic.sent_bytes += bytes as u64;
             traffic.deliveries += 1;
             traffic.delivery_micros += arrived.elapsed().as_micros() as u64;
-            if self.newest.get().is_none_or(|newest| newest.arrived <= arrived) {
-                self.newest.set(Some(Delivery { arrived, passed: Instant::now() }));
+            let latency = arrived.elapsed();
+            // The record is renewed before it expires, so that a slow link never seems fast.
+            let replaces =
+                |it: Delivery| it.latency <= latency || it.passed.elapsed() >= LATENCY_LIFETIME / 2;
+            if self.slowest.get().is_none_or(replaces) {
+                self.slowest.set(Some(Delivery { passed: Instant::now(), latency }));
             }
         }
         bytes
