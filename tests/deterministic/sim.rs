@@ -197,6 +197,13 @@ fn each_wrong_choice_of_peers_is_detected() {
 }
 
 #[test]
+fn members_that_change_behind_partitions_break_nothing() {
+    let search = kvraft_sim::bug_search::search_for_peer(PeerBug::NewMemberUnanswered);
+    let plan = SimulationOptions { bugs: EnabledBug::none(), ..search.plan };
+    (0..kvraft_sweep::size(8, 400)).for_each(|seed| assert_no_violation(&sim::run(seed, &plan)));
+}
+
+#[test]
 fn clusters_of_one_and_two_nodes_survive_damaged_disks() {
     for nodes in [1, 2] {
         let (plan, mut coverage) =
