@@ -52,6 +52,7 @@ mod log;
 mod login_options;
 mod manager;
 mod member;
+mod member_by_member;
 mod node;
 mod node_addition;
 mod node_or_directory;

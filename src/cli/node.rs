@@ -43,6 +43,9 @@ pub enum Node {
     #[command(after_help = "Examples:\n  kvctl node resume 3")]
     Resume(Targets),
     /// Stop a node and start it again
+    ///
+    /// Of several nodes, the leader restarts last. A node that was ready must be ready again before
+    /// the next one restarts.
     #[command(after_help = "Examples:\n  kvctl node restart 1\n  kvctl node restart leader")]
     Restart(Targets),
 }
@@ -95,7 +98,12 @@ pub async fn run(global: &Global, command: Node) -> CommandResult {
         acted.map_err(|error| action_failure(global, Some(unknown), error))?;
     }
     let mut nodes = Vec::new();
-    for node in resolve(&supervisor, &selectors).await? {
+    let mut selected = resolve(&supervisor, &selectors).await?;
+    if action == Action::Restart && selected.len() > 1 {
+        let ids = distinct_ids(&supervisor, std::mem::take(&mut selected)).await?;
+        nodes = cluster::restart::restart_nodes(global, &supervisor, ids, targets.yes).await?;
+    }
+    for node in selected {
         let was = if node.is_none() { " (the leader)" } else { "" };
         let acted = {
             let name = node.map_or_else(|| "the leader".to_owned(), |node| format!("node {node}"));
@@ -180,6 +188,26 @@ async fn resolve(
         }
     }
     Ok(nodes)
+}
+
+/// Replaces the leader by its ID, and keeps each node once.
+async fn distinct_ids(
+    supervisor: &SupervisorClient,
+    selected: Vec<Option<NodeId>>,
+) -> Result<Vec<NodeId>, Failure> {
+    if selected.contains(&None) {
+        launch::wait_for_election(supervisor).await;
+    }
+    let leader = supervisor.status().await?.leader;
+    let mut ids = Vec::new();
+    for node in selected {
+        let unknown = || Failure::failed("no leader is known: specify a node by its id");
+        let id = node.or(leader).ok_or_else(unknown)?;
+        if !ids.contains(&id) {
+            ids.push(id);
+        }
+    }
+    Ok(ids)
 }
 
 /// Converts an unknown ID into a usage error and everything else into a failure.

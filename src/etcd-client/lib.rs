@@ -30,6 +30,7 @@ mod auth;
 mod call;
 mod cluster;
 pub mod condition;
+pub mod defragmentation;
 mod election;
 mod endpoint_probe;
 mod error;

@@ -1,16 +1,22 @@
 //! `kvctl cluster restart`: restarts all nodes, one after the other.
 
+use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::failure::{CommandResult, Exit, Failure};
-use crate::output::{self, Format, Progress};
+use crate::member_by_member::{self, Procedure};
+use crate::output::{self, Format};
 use crate::units::parse_positive_duration;
 use crate::{Global, etcd_token};
-use kvraft_supervisor::rolling_restart::{self, RestartError};
+use kvraft_control::{Action, SupervisorClient};
+use kvraft_supervisor::rolling_restart::{self, Rank, RestartError, RestartOptions};
 use kvraft_types::NodeId;
+
+/// Time limit for a node of `kvctl node restart` to become ready again.
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Restart every node, one after the other, while the cluster continues to serve requests
 ///
@@ -26,6 +32,9 @@ pub struct Restart {
     /// Time limit for each node to become ready again
     #[arg(long, default_value = "30s", value_name = "TIME", value_parser = parse_positive_duration)]
     pub timeout: Duration,
+    /// Proceed even if a protected cluster loses its quorum
+    #[arg(long)]
+    yes: bool,
 }
 
 /// JSON output of the command.
@@ -41,7 +50,8 @@ pub async fn run(global: &Global, command: Restart) -> CommandResult {
         Format::Table => output::line(format!("node {node} restarted")),
         Format::Json | Format::Name => Ok(()),
     };
-    let restarted = restart_all(global, command.timeout, report).await?;
+    let options = RestartOptions { timeout: command.timeout, yes: command.yes };
+    let restarted = restart_all(global, options, &report).await?;
     let seconds = began.elapsed().as_secs_f64();
     match global.output {
         Format::Json => output::json(&ClusterRestartOutput { restarted, seconds })?,
@@ -51,31 +61,113 @@ pub async fn run(global: &Global, command: Restart) -> CommandResult {
     Ok(0)
 }
 
-/// Restarts the running nodes and returns them in that order. Calls `report` after each.
+/// Prints that a node has restarted.
+type Report<'a> = &'a dyn Fn(NodeId) -> Result<(), Failure>;
+
+/// Restarts the running nodes and returns them in that order.
 pub(super) async fn restart_all(
     global: &Global,
-    timeout: Duration,
-    report: impl Fn(NodeId) -> Result<(), Failure>,
+    options: RestartOptions,
+    report: Report<'_>,
 ) -> Result<Vec<NodeId>, Failure> {
-    let supervisor = super::supervisor(global).await?;
-    let mut restarted = Vec::new();
-    for node in rolling_restart::order(&supervisor.status().await?) {
-        let progress = Progress::spinner(format!("restarting node {node}"));
-        // Without a token, the leader of an etcd restarts without a transfer.
-        let _token = etcd_token::lend(global, &supervisor).await;
-        let note = |error| {
-            output::note(format!("restarting node {node} while it is still the leader: {error}"));
-        };
-        rolling_restart::restart(&supervisor, node, timeout, note).await.map_err(|error| {
-            Failure::from(error)
-                .next(format!("restarted before it: {}", output::nodes(restarted.len())))
-                .next(format!("check its log: kvctl{} cluster logs --node {node}", global.flag()))
-        })?;
-        drop(progress);
-        report(node)?;
-        restarted.push(node);
+    let supervisor = &super::supervisor(global).await?;
+    let nodes = rolling_restart::order(&supervisor.status().await?);
+    let scope = Scope::Cluster;
+    Restarts { global, supervisor, options, scope, report, done: Vec::new() }.run(nodes).await
+}
+
+/// Restarts `nodes`, or starts those that are down, and returns them in that order.
+pub async fn restart_nodes(
+    global: &Global,
+    supervisor: &SupervisorClient,
+    nodes: Vec<NodeId>,
+    yes: bool,
+) -> Result<Vec<NodeId>, Failure> {
+    let report = &|node: NodeId| match global.output {
+        Format::Table => output::line(format!("node {node} restarted")),
+        Format::Name => output::line(node.to_string()),
+        Format::Json => Ok(()),
+    };
+    let options = RestartOptions { timeout: READY_TIMEOUT, yes };
+    let scope = Scope::Nodes { count: nodes.len() };
+    Restarts { global, supervisor, options, scope, report, done: Vec::new() }.run(nodes).await
+}
+
+enum Scope {
+    /// Every node must become ready.
+    Cluster,
+    /// The user has chosen the nodes, perhaps in a cluster without a quorum. So a node must become
+    /// ready only if it was before, and if another one follows.
+    Nodes { count: usize },
+}
+
+struct Restarts<'a> {
+    global: &'a Global,
+    supervisor: &'a SupervisorClient,
+    options: RestartOptions,
+    scope: Scope,
+    report: Report<'a>,
+    done: Vec<NodeId>,
+}
+
+struct Node(NodeId);
+
+impl fmt::Display for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "node {}", self.0)
     }
-    Ok(restarted)
+}
+
+impl Restarts<'_> {
+    async fn run(mut self, nodes: Vec<NodeId>) -> Result<Vec<NodeId>, Failure> {
+        member_by_member::run(&mut self, nodes.into_iter().map(Node).collect()).await?;
+        Ok(self.done)
+    }
+
+    async fn restart(&self, node: NodeId) -> Result<(), RestartError> {
+        let Restarts { global, supervisor, options, .. } = *self;
+        let Scope::Nodes { count } = self.scope else {
+            // Without a token, the leader of an etcd restarts without a transfer.
+            let _token = etcd_token::lend(global, supervisor).await;
+            return rolling_restart::restart(supervisor, node, options, still_leads(node)).await;
+        };
+        let was_ready = supervisor.status().await?.node(node).is_some_and(|it| it.is_ready());
+        supervisor.act(Some(node), Action::Restart, options.yes).await?;
+        if was_ready && self.done.len() + 1 < count {
+            rolling_restart::wait_until_ready(supervisor, node, options.timeout).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Procedure for Restarts<'_> {
+    type Member = Node;
+    const ACTIVITY: &'static str = "restarting";
+
+    async fn rank(&self, members: &[Node]) -> Result<Vec<Rank>, Failure> {
+        let status = self.supervisor.status().await?;
+        Ok(members.iter().map(|Node(node)| Rank::of(&status, *node)).collect())
+    }
+
+    async fn step(&mut self, &Node(node): &Node) -> Result<(), Failure> {
+        self.restart(node).await.map_err(|error| {
+            let flag = self.global.flag();
+            Failure::from(error)
+                .next(format!("check the nodes: kvctl{flag} cluster status"))
+                .next(format!("check its log: kvctl{flag} cluster logs --node {node}"))
+        })?;
+        self.done.push(node);
+        Ok(())
+    }
+
+    fn report(&self, Node(node): &Node) -> Result<(), Failure> {
+        (self.report)(*node)
+    }
+}
+
+/// Returns a function that says why `node` could not transfer its leadership.
+pub(super) fn still_leads<E: fmt::Display>(node: NodeId) -> impl Fn(E) {
+    move |why| output::note(format!("restarting node {node} while it is still the leader: {why}"))
 }
 
 impl From<RestartError> for Failure {

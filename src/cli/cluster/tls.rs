@@ -14,6 +14,7 @@ use kvraft_ca::{self as certificates, SUPERVISOR};
 use kvraft_config::{ClusterConfig, ClusterDirectory, TlsMode, replace_file};
 use kvraft_net::tls::{Credentials, TlsFiles, cluster_mode};
 use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
+use kvraft_supervisor::rolling_restart::RestartOptions;
 
 /// File in `tls/` that exists while some nodes may still run in the previous mode.
 const UNFINISHED: &str = ".switch-unfinished";
@@ -39,6 +40,9 @@ pub struct Tls {
     /// Time limit for each node to become ready again
     #[arg(long, default_value = "30s", value_name = "TIME", value_parser = parse_positive_duration)]
     pub timeout: Duration,
+    /// Proceed even if a protected cluster loses its quorum
+    #[arg(long)]
+    yes: bool,
 }
 
 /// JSON output of the command.
@@ -48,13 +52,13 @@ struct ClusterTlsOutput {
     mode: TlsMode,
 }
 
-pub async fn run(global: &Global, Tls { mode, timeout }: Tls) -> CommandResult {
+pub async fn run(global: &Global, Tls { mode, timeout, yes }: Tls) -> CommandResult {
     let (directory, config) = certs::cluster(global)?;
     if mode != TlsMode::Off {
         check_certificates(global, &directory, &config)?;
     }
     let from = match launch::connect_or_adopt(&directory, &StartOptions::default()).await {
-        Ok(_) => switch(global, &directory, mode, timeout).await?,
+        Ok(_) => switch(global, &directory, mode, RestartOptions { timeout, yes }).await?,
         Err(LaunchError::NotRunning { .. }) => config.tls.mode,
         Err(error) => return Err(error.into()),
     };
@@ -98,7 +102,7 @@ async fn switch(
     global: &Global,
     directory: &ClusterDirectory,
     target: TlsMode,
-    timeout: Duration,
+    options: RestartOptions,
 ) -> Result<TlsMode, Failure> {
     let (from, marker) = (cluster_mode(directory), directory.tls().join(UNFINISHED));
     let failed = |error| Failure::failed(format!("cannot change {}: {error}", marker.display()));
@@ -111,7 +115,9 @@ async fn switch(
         }
         replace_file(&marker, b"").map_err(failed)?;
         mode.write_to(&directory.cluster_toml())?;
-        restart_all(global, timeout, |_| Ok(())).await?;
+        restart_all(global, options, &|_| Ok(())).await.map_err(|failure| {
+            failure.next(format!("finish the switch: kvctl{} cluster tls {target}", global.flag()))
+        })?;
         if cluster_mode(directory) != mode {
             let flag = global.flag();
             return Err(Failure::failed(format!("no node was restarted in the mode {mode}"))

@@ -17,6 +17,8 @@ use kvraft_types::NodeId;
 /// Writes continue meanwhile. Once a snapshot is durable, the node removes older snapshots and the
 /// log before it, except for a tail for followers that are only slightly behind (`keep_entries` and
 /// `keep_bytes` in cluster.toml). Nodes also take snapshots by themselves as their logs grow.
+///
+/// The leader comes last. If the outcome on a node is unknown, the command begins no further node.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

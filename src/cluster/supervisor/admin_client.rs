@@ -279,6 +279,10 @@ impl AdminClient {
         }
         let deadline = TokioInstant::now() + timeout;
         let first = self.wait_for_leader(deadline).await?;
+        if to == Some(first.node) {
+            let NodeStatus { node, term, .. } = first;
+            return Ok(LeaderTransfer { from: node, to: node, term, took_millis: 0 });
+        }
         self.check_transfer_target(to, &first)?;
         let began = TokioInstant::now();
         let mut view = first.clone();
@@ -339,7 +343,6 @@ impl AdminClient {
             };
         };
         match self.nodes.state_of(to).ok_or_else(|| self.cluster.no_such_node(to))? {
-            _ if to == leader.node => refuse(format!("node {to} is already the leader")),
             _ if !leader.voters.contains(&to) => {
                 refuse(format!("node {to} has no vote: only a voter can lead"))
             }
@@ -374,14 +377,15 @@ impl AdminClient {
         LeaderTransfer { from, to: to.node, term: to.term, took_millis }
     }
 
-    /// Takes snapshots on one node after the other, so that never all nodes are busy with it.
+    /// Takes snapshots on one node after the other, so that never all nodes are busy with it. The
+    /// leader comes last, and no node follows one that may still be at work.
     pub async fn take_snapshots(
         &self,
         node: Option<NodeId>,
         timeout: Duration,
     ) -> Result<Vec<SnapshotResult>, GoalError> {
         let deadline = TokioInstant::now() + timeout;
-        let ids = match node {
+        let mut pending = match node {
             Some(id) => match self.nodes.state_of(id) {
                 Some(State::Running) => [id].into(),
                 Some(state) => return Err(GoalError::Refused(format!("node {id} is {state}"))),
@@ -389,24 +393,31 @@ impl AdminClient {
             },
             None => self.nodes.in_state(State::Running),
         };
-        if ids.is_empty() {
+        if pending.is_empty() {
             return Err(GoalError::Refused("no node is running".into()));
         }
         let mut taken = Vec::new();
-        for id in ids {
-            let (done, message) =
-                match self.send(id, &AdminRequest::TakeSnapshot, time_left(deadline)).await {
-                    Ok(AdminResult::Done(message)) => (true, message),
-                    Ok(AdminResult::Refused { message, .. } | AdminResult::Unknown(message)) => {
-                        (false, message)
-                    }
-                    Err(error) => (false, error.to_string()),
-                };
+        let leads = |id: &NodeId| self.leadership.leader.get() == Some(*id);
+        while let Some(id) = pending.iter().copied().min_by_key(leads) {
+            pending.remove(&id);
+            let result = self.send(id, &AdminRequest::TakeSnapshot, time_left(deadline)).await;
+            let (done, message) = match result {
+                Ok(AdminResult::Done(message)) => (true, message),
+                Ok(AdminResult::Refused { message, .. }) => (false, message),
+                Ok(AdminResult::Unknown(message)) => {
+                    let why = format!("not begun, because node {id} may still be at work");
+                    let skip = |node| SnapshotResult { node, done: false, message: why.clone() };
+                    taken.extend(std::mem::take(&mut pending).into_iter().map(skip));
+                    (false, message)
+                }
+                Err(error) => (false, error.to_string()),
+            };
             if done {
                 self.cluster.record_event(Some(id), "snapshot-taken", &message);
             }
             taken.push(SnapshotResult { node: id, done, message });
         }
+        taken.sort_by_key(|result| result.node);
         Ok(taken)
     }
 }

@@ -24,17 +24,40 @@ pub enum RestartError {
     GivenUp { node: NodeId, problem: String },
 }
 
+/// Place of a member in work that goes member by member. Lower ranks come first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rank {
+    /// The member may lack part of the log, and the cluster needs the others until it has that.
+    NotReady,
+    Follower,
+    /// The leader's absence delays every client, so a problem should show on another member first.
+    Leader,
+}
+
+impl Rank {
+    pub fn of(status: &ClusterStatus, node: NodeId) -> Rank {
+        match (status.leader == Some(node), is_ready(status, node)) {
+            (true, _) => Rank::Leader,
+            (false, true) => Rank::Follower,
+            (false, false) => Rank::NotReady,
+        }
+    }
+}
+
 /// Returns the nodes that have a process, in the order in which to restart them.
 pub fn order(status: &ClusterStatus) -> Vec<NodeId> {
     let alive = status.nodes.iter().filter(|node| node.state.is_alive());
-    restart_order(alive.map(|node| (node.node, node.is_ready())).collect(), status.leader)
+    let mut nodes: Vec<NodeId> = alive.map(|node| node.node).collect();
+    nodes.sort_by_key(|node| (Rank::of(status, *node), *node));
+    nodes
 }
 
-/// Sorts nodes, each given with its readiness. Nodes that are not ready come first: they may lack
-/// part of the log, and the cluster needs the others until they have it. The leader comes last.
-fn restart_order(mut nodes: Vec<(NodeId, bool)>, leader: Option<NodeId>) -> Vec<NodeId> {
-    nodes.sort_by_key(|(node, is_ready)| (Some(*node) == leader, *is_ready, *node));
-    nodes.into_iter().map(|(node, _)| node).collect()
+#[derive(Clone, Copy, Debug)]
+pub struct RestartOptions {
+    /// Time limit for a node to become ready again.
+    pub timeout: Duration,
+    /// True to proceed even if a protected cluster loses its quorum meanwhile.
+    pub yes: bool,
 }
 
 /// Restarts one node and waits until it is ready and the cluster has a leader. A leader first
@@ -42,7 +65,7 @@ fn restart_order(mut nodes: Vec<(NodeId, bool)>, leader: Option<NodeId>) -> Vec<
 pub async fn restart(
     supervisor: &SupervisorClient,
     node: NodeId,
-    timeout: Duration,
+    RestartOptions { timeout, yes }: RestartOptions,
     still_leads: impl Fn(ControlError),
 ) -> Result<(), RestartError> {
     // A transfer is abandoned after an election timeout. On a busy machine, it may need a second
@@ -59,7 +82,16 @@ pub async fn restart(
             Err(_) => {}
         }
     }
-    supervisor.act(Some(node), Action::Restart, true).await?;
+    supervisor.act(Some(node), Action::Restart, yes).await?;
+    wait_until_ready(supervisor, node, timeout).await
+}
+
+/// Waits until `node` is ready and the cluster has a leader.
+pub async fn wait_until_ready(
+    supervisor: &SupervisorClient,
+    node: NodeId,
+    timeout: Duration,
+) -> Result<(), RestartError> {
     let deadline = Instant::now() + timeout;
     loop {
         let status = supervisor.status().await?;
@@ -79,16 +111,4 @@ pub async fn restart(
 
 fn is_ready(status: &ClusterStatus, node: NodeId) -> bool {
     status.node(node).is_some_and(NodeState::is_ready)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_that_lacks_some_of_the_log_is_restarted_before_those_that_have_it() {
-        let nodes = [(1, true), (2, true), (3, false), (4, true)];
-        let nodes = nodes.map(|(node, is_ready)| (NodeId(node), is_ready)).to_vec();
-        assert_eq!(restart_order(nodes, Some(NodeId(1))), [3, 2, 4, 1].map(NodeId));
-    }
 }

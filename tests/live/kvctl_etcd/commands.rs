@@ -204,8 +204,8 @@ fn listeners_see_each_elected_leader(server: &TestServer) {
 fn defrag_and_alarm_commands_work(server: &TestServer) {
     let done = server.ok(&["defrag"]);
     assert_eq!(done.lines().count(), server.addresses.len());
-    for (line, address) in done.lines().zip(&server.addresses) {
-        assert!(line.starts_with(&format!("{address} done in ")), "{line}");
+    for address in &server.addresses {
+        assert!(done.contains(&format!("{address} done in ")), "{done}");
     }
     let done = server.json(&["defrag"]);
     assert_eq!(done["endpoints"].as_array().unwrap().len(), server.addresses.len());

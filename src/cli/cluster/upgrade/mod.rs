@@ -18,6 +18,7 @@ use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress, format_ids};
 use crate::units::parse_positive_duration;
 use crate::{Global, connection, etcd_commands};
+use kvraft_config::ClusterConfig;
 use kvraft_config::etcd::{EtcdSettings, flag_name, minor_version};
 use kvraft_control::{ClusterStatus, State};
 use kvraft_supervisor::engine::{self, Feature};
@@ -70,6 +71,9 @@ pub struct Upgrade {
     /// Time limit for each member to become ready again
     #[arg(long, default_value = "60s", value_name = "TIME", value_parser = parse_positive_duration)]
     timeout: Duration,
+    /// Proceed even if a protected cluster loses its quorum
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     files: OutputFileArgs,
 }
@@ -127,9 +131,22 @@ fn check_members(
     if let Some(unknown) = command.nodes.iter().find(|node| status.node(**node).is_none()) {
         return Err(Failure::usage(format!("there is no node {unknown}")));
     }
+    check_all_run(global, status, "nothing was changed")?;
+    let config = ClusterConfig::read(&connection::directory(global)?.cluster_toml())?;
+    let voters = status.view().voters.len();
+    let has_spare = config.fault_model().is_quorum(voters.saturating_sub(1), voters);
+    if config.protected && !has_spare && !command.yes {
+        let why = "nothing was changed: each restart costs this protected cluster its quorum";
+        return Err(Failure::failed(why).next("pass --yes to proceed"));
+    }
+    Ok(())
+}
+
+/// Fails if a member is down. `outcome` begins the message.
+fn check_all_run(global: &Global, status: &ClusterStatus, outcome: &str) -> Result<(), Failure> {
     let is_down = |state: State| !matches!(state, State::Running | State::Starting);
     let Some(node) = status.nodes.iter().find(|node| is_down(node.state)) else { return Ok(()) };
-    let what = format!("nothing was changed: node {} is {}", node.node, node.state);
+    let what = format!("{outcome}: node {} is {}", node.node, node.state);
     Err(Failure::failed(what)
         .next(format!("an upgrade needs every member: kvctl{} cluster status", global.flag()))
         .next("start or remove that node first"))

@@ -5,11 +5,14 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use crate::cluster::restart::still_leads;
 use crate::cluster::{self, engine_options};
 use crate::failure::{Exit, Failure};
 use crate::{Global, connection, etcd_commands, etcd_token, output};
 use kvraft_config::etcd::EtcdSettings;
-use kvraft_supervisor::rolling_restart;
+use kvraft_control::ClusterStatus;
+use kvraft_supervisor::launch;
+use kvraft_supervisor::rolling_restart::{self, RestartOptions};
 use kvraft_types::NodeId;
 
 /// Member that is to change.
@@ -95,7 +98,7 @@ impl<'a> Rollout<'a> {
 
     async fn change_next(&self) -> Result<Step, Failure> {
         let began = Instant::now();
-        let order = rolling_restart::order(&cluster::status(self.global).await?);
+        let order = rolling_restart::order(&self.wait_for_all_members().await?);
         let next = order.iter().find_map(|node| self.pending.iter().find(|it| it.node == *node));
         let Target { node, old, new, from, to } = next.cloned().ok_or_else(|| {
             let nodes = output::format_ids(&self.remaining());
@@ -115,6 +118,14 @@ impl<'a> Rollout<'a> {
         Ok(Step { node, from, to, seconds: began.elapsed().as_secs_f64(), command })
     }
 
+    /// Waits until the cluster can spare a member. Another one may have failed since the last step.
+    async fn wait_for_all_members(&self) -> Result<ClusterStatus, Failure> {
+        let supervisor = cluster::supervisor(self.global).await?;
+        let report = launch::wait_for(&supervisor, self.timeout, launch::has_started).await?;
+        super::check_all_run(self.global, &report.status, "the upgrade has stopped")?;
+        Ok(report.status)
+    }
+
     async fn restart_with(&self, node: NodeId, own: &EtcdSettings) -> Result<(), Failure> {
         let directory = connection::directory(self.global)?;
         let supervisor = cluster::supervisor(self.global).await?;
@@ -124,9 +135,8 @@ impl<'a> Rollout<'a> {
         let mut settings = EtcdSettings::read(directory.path())?;
         settings.set_member(node, own, &members);
         engine_options::replace(&directory, settings)?;
-        let note = |error| {
-            output::note(format!("restarting node {node} while it is still the leader: {error}"));
-        };
-        Ok(rolling_restart::restart(&supervisor, node, self.timeout, note).await?)
+        // The command has checked the quorum, and nothing may prevent a rollback.
+        let options = RestartOptions { timeout: self.timeout, yes: true };
+        Ok(rolling_restart::restart(&supervisor, node, options, still_leads(node)).await?)
     }
 }
