@@ -28,7 +28,8 @@ pub enum Leader {
 ///
 /// The leader stops accepting writes, lets the target catch up and tells it to start an election at
 /// once. Writes that arrive meanwhile wait; none is lost. If the transfer does not succeed within
-/// an election timeout, the old leader continues, and the command retries until --timeout.
+/// an election timeout, the old leader continues, and the command retries until --timeout. If the
+/// target leads already, the command succeeds and changes nothing.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -94,6 +95,9 @@ fn print(global: &Global, handover: LeaderTransfer) -> CommandResult {
     match global.output {
         Format::Json => output::json(&LeaderOutput { handover })?,
         Format::Name => output::line(to.to_string())?,
+        Format::Table if from == to => {
+            output::line(format!("node {to} is already the leader (term {term})"))?;
+        }
         Format::Table => output::line(format!(
             "node {from} transferred leadership to node {to} (term {term}) in {took_millis} ms"
         ))?,

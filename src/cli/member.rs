@@ -157,9 +157,14 @@ async fn add(global: &Global, command: Add) -> CommandResult {
     let learner = if command.learner { " --learner" } else { "" };
     let retry_command = format!("kvctl{} member add{learner}", global.flag());
     local_etcd::check_quorum(global, &supervisor).await?;
+    let role = if command.learner { "learner" } else { "voter" };
+    if let Some(node) = command.id
+        && has_role(&supervisor.status().await?, node, command.learner)
+    {
+        return print_unchanged(global, "add", node, role);
+    }
     let added = add_node(global, &supervisor, command.id, command.learner, command.timeout).await;
     let node = added.map_err(|failure| add_hints(global, failure, &retry_command))?.node;
-    let role = if command.learner { "learner" } else { "voter" };
     print(global, ChangeOutput { action: "add", node, role: Some(role), seconds: seconds(began) })?;
     warn_about_size(&supervisor).await;
     Ok(0)
@@ -170,6 +175,9 @@ async fn promote(global: &Global, command: Promote) -> CommandResult {
     let began = Instant::now();
     local_etcd::check_quorum(global, &supervisor).await?;
     let node = command.node.among_nodes(global, &supervisor).await?;
+    if has_role(&supervisor.status().await?, node, false) {
+        return print_unchanged(global, "promote", node, "voter");
+    }
     let _token = etcd_token::lend(global, &supervisor).await?;
     let retry_command = format!("kvctl{} member promote {node}", global.flag());
     let call = supervisor.member_promote(node, command.timeout);
@@ -207,6 +215,29 @@ async fn remove(global: &Global, command: Remove) -> CommandResult {
         .map_err(|f| add_hints(global, f, &retry_command))?;
     print(global, ChangeOutput { action: "remove", node, role: None, seconds: seconds(began) })?;
     warn_about_size(&supervisor).await;
+    Ok(0)
+}
+
+/// True if the leader lists `node` as a learner or as a voter, and no change of it is unfinished.
+fn has_role(status: &ClusterStatus, node: NodeId, is_learner: bool) -> bool {
+    let leader = status.leader.and_then(|leader| status.node(leader)?.report.as_ref());
+    let Some(view) = leader.filter(|view| view.outgoing.is_empty()) else { return false };
+    let listed = if is_learner { &view.learners } else { &view.voters };
+    listed.contains(&node)
+        && status.node(node).is_some_and(|it| it.standing == MembershipIntent::Member)
+}
+
+/// Reports success for a change that had already happened.
+fn print_unchanged(
+    global: &Global,
+    action: &'static str,
+    node: NodeId,
+    role: &'static str,
+) -> CommandResult {
+    match global.output {
+        Format::Table => output::line(format!("node {node} is already a {role}"))?,
+        _ => print(global, ChangeOutput { action, node, role: Some(role), seconds: 0.0 })?,
+    }
     Ok(0)
 }
 

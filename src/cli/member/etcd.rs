@@ -30,7 +30,10 @@ pub async fn run(global: &Global, etcd: &EtcdCluster, command: Member) -> Comman
         Member::List(_) => return list(global, &survey).map(|()| 0),
         Member::Retain(_) => return Err(unsupported("`member retain`")),
         Member::Add(command) => ("add", Some("learner"), add(&survey, command).await),
-        Member::Promote(command) => ("promote", Some("voter"), promote(&survey, command).await),
+        Member::Promote(command) => match voter_named(&survey, &command) {
+            Some(node) => return super::print_unchanged(global, "promote", node, "voter"),
+            None => ("promote", Some("voter"), promote(&survey, command).await),
+        },
         Member::Remove(command) => ("remove", None, remove(&survey, command).await),
     };
     let hint = format!("check the members: kvctl{} member list", global.flag());
@@ -68,6 +71,12 @@ async fn add(survey: &Survey, command: Add) -> Result<NodeId, Failure> {
         Vec::from_iter(peers).join(",")
     ));
     Ok(NodeId(id))
+}
+
+/// Returns the member to promote if it has its vote already.
+fn voter_named(survey: &Survey, command: &Promote) -> Option<NodeId> {
+    let node = command.node.among_members(survey).ok()?;
+    (!etcd_cluster::member(survey, node).ok()?.listed.is_learner).then_some(node)
 }
 
 async fn promote(survey: &Survey, Promote { node, timeout }: Promote) -> Result<NodeId, Failure> {

@@ -30,12 +30,10 @@ fn members_are_listed_and_invalid_admin_requests_are_refused() {
     assert!(home.ok(&["member", "list"]).contains("voter (leader)"));
     assert_eq!(home.ok(&["member", "list", "-o", "name"]), "1\n2\n3\n");
     for (code, arguments, says) in [
-        (1, &["member", "promote", "1"][..], "is already a voter"),
-        (2, &["member", "remove", "9"], "there is no node 9"),
+        (2, &["member", "remove", "9"][..], "there is no node 9"),
         (2, &["member", "add", "--id", "9"], "there is no node 9"),
-        (1, &["member", "add", "--id", "2"], "has already been added"),
+        (1, &["member", "add", "--id", "2", "--learner"], "has already been added"),
         (2, &["leader", "transfer", "9"], "there is no node 9"),
-        (1, &["leader", "transfer", &leader], "is already the leader"),
         (2, &["snapshot", "now", "--node", "9"], "there is no node 9"),
     ] {
         let err = home.fails(code, arguments);
