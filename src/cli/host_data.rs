@@ -47,6 +47,7 @@ impl From<Refusal> for Failure {
                 failure.next("to use that cluster, start this node, which resumes or joins")
             }
             Refusal::Needless(_) => failure.next("start this node, and they elect a leader"),
+            Refusal::Outdated(host) => failure.next(format!("run this command on {host} instead")),
             Refusal::Blocked(_) => failure,
         };
         failure.next(FORCE_HINT)

@@ -1,6 +1,7 @@
 //! `kvctl cluster recover`: recovers from the loss of a quorum with the remaining data.
 
 mod etcd;
+mod newer_logs;
 
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, IsTerminal};
@@ -20,7 +21,7 @@ use kvraft_config::{HostPort, PEER_PORT, PeerUrls};
 use kvraft_node::peer_connector::PeerConnector;
 use kvraft_supervisor::engine;
 use kvraft_supervisor::recover::{
-    self, HostChanges, Neighbours, RecoverError, RecoveryPlan, RecoveryResult, Survivor,
+    self, Comparison, HostChanges, Neighbours, RecoverError, RecoveryPlan, RecoveryResult, Survivor,
 };
 use kvraft_types::{ClusterId, NodeId};
 
@@ -32,14 +33,20 @@ use kvraft_types::{ClusterId, NodeId};
 /// used again. Add new nodes with `member add`. Everything that the command changes is backed up
 /// first. The cluster must be down.
 ///
+/// The command also reads the logs of the other nodes. It refuses if one of them has writes that
+/// may have been acknowledged and would be lost, unless you pass --force.
+///
 /// A cluster of etcd is then started: the survivor with --force-new-cluster, and a new member for
 /// each other voter. The command prints etcd's command lines.
 ///
 /// With --data, the survivor is one standalone node on this machine, which may keep running. The
 /// cluster gets a new ID. The other hosts set their logs aside, and join it by themselves. The
 /// command asks them first, and so does the node when it starts: neither replaces a majority that
-/// still has its data, unless you pass --force.
+/// still has its data, unless you pass --force. Nor does the command replace a newer log.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("force", |force| force.requires(clap::builder::Resettable::Reset).help(
+    "Give up the data of other nodes even if it is newer or they serve; their newer writes are lost"
+)))]
 #[command(after_help = "\
 Examples:
   kvctl cluster recover --from 1,2 --dry-run     only show the plan
@@ -49,14 +56,14 @@ Examples:
   kvctl cluster recover --data /var/lib/kvraft/data --bump-revision 1000000000 --mark-compacted
 
 JSON fields: schema_version, survivors: node, term, last_index, last_term, committed (at least),
-goes (first and last entry that only this node has, never acknowledged), problem; chosen,
+goes (first and last entry that this node has and the chosen one lacks), problem; chosen,
 voters_before, missing, voters_after, retired, term, index (the missing nodes' entries from this
 index on are lost), acknowledged_may_be_lost, done, backup (null: dry run); for etcd also
 added (the new nodes), commands")]
 pub struct Recover {
     /// Survivors: nodes whose data is intact
     #[arg(long, required_unless_present = "data", value_delimiter = ',', value_name = "IDS",
-          conflicts_with_all = ["peers", "force"],
+          conflicts_with = "peers",
           value_parser = connection::parse_node)]
     pub from: Vec<NodeId>,
     /// Directory of the surviving standalone node
@@ -109,7 +116,7 @@ pub async fn run(global: &Global, command: &Recover) -> CommandResult {
     if engine::of(directory.path()).forces_new_cluster() {
         return etcd::run(&super::without_endpoints(global), command, &directory, &from).await;
     }
-    let recovery = recover::plan(&directory, &from, command.keep_voters)
+    let (recovery, comparison) = recover::plan_and_compare(&directory, &from, command.keep_voters)
         .map_err(|error| explain(global, error))?;
     let recovery = recover::with_bump(recovery, command.bump.amount());
     let flag = global.flag();
@@ -117,7 +124,7 @@ pub async fn run(global: &Global, command: &Recover) -> CommandResult {
         "next: kvctl{flag} cluster up\nnext: kvctl{flag} member add     for each replacement node"
     );
     let texts = (global.name.as_str(), &next[..]);
-    carry_out(global, command, &recovery.plan.clone(), texts, || recovery.carry_out())
+    carry_out(global, command, &recovery.plan.clone(), &comparison, texts, || recovery.carry_out())
 }
 
 async fn recover_host(global: &Global, command: &Recover, path: &Path) -> CommandResult {
@@ -137,9 +144,10 @@ async fn recover_host(global: &Global, command: &Recover, path: &Path) -> Comman
         }
         Neighbours::Voters(voters) => check_voters(&mut recovery.plan, &voters, is_forced).await?,
     }
+    let comparison = recover::compare_with_cluster(&mut recovery);
     let next = "next: start this node unless it runs; the other hosts join it by themselves";
     let texts = (&identity.cluster.0.to_string()[..], next);
-    carry_out(global, command, &recovery.plan.clone(), texts, || recovery.carry_out())
+    carry_out(global, command, &recovery.plan.clone(), &comparison, texts, || recovery.carry_out())
 }
 
 /// Refuses if the survivor is a majority with the other `voters` that accept connections.
@@ -168,12 +176,14 @@ fn carry_out(
     global: &Global,
     command: &Recover,
     plan: &RecoveryPlan,
+    comparison: &Comparison,
     (name, next): (&str, &str),
     recover: impl FnOnce() -> Result<RecoveryResult, RecoverError>,
 ) -> CommandResult {
     if global.output == Format::Table {
-        print_plan(plan)?;
+        print_plan(plan, comparison)?;
     }
+    newer_logs::check(global, command, plan, comparison)?;
     let can_proceed = command.dry_run || command.yes || io::stdin().is_terminal();
     if plan.acknowledged_may_be_lost && can_proceed {
         command.bump.warn_if_missing();
@@ -199,11 +209,15 @@ fn explain(global: &Global, error: RecoverError) -> Failure {
 }
 
 /// Prints the survivors and the voters. `loss` describes the entries that a survivor loses.
-fn print_survivors(plan: &RecoveryPlan, loss: &str) -> Result<(), Failure> {
+fn print_survivors(
+    plan: &RecoveryPlan,
+    comparison: &Comparison,
+    loss: &str,
+) -> Result<(), Failure> {
     let mut table =
         output::table(&["node", "term", "last entry", "its term", "committed", "verdict"]);
     for survivor in &plan.survivors {
-        table.add_row(row(plan, survivor, loss));
+        table.add_row(row(plan, comparison, survivor, loss));
     }
     output::print_table(&mut table)?;
     let (all, gone) = (plan.voters_before.len(), plan.missing.len());
@@ -214,16 +228,24 @@ fn print_survivors(plan: &RecoveryPlan, loss: &str) -> Result<(), Failure> {
     ))
 }
 
-fn print_plan(plan: &RecoveryPlan) -> Result<(), Failure> {
-    print_survivors(plan, "never acknowledged")?;
+fn print_plan(plan: &RecoveryPlan, comparison: &Comparison) -> Result<(), Failure> {
+    print_survivors(plan, comparison, "no acknowledged writes")?;
     let index = plan.index;
     let is_given_up = |node: &NodeId| {
         !plan.missing.contains(node) && plan.survivors.iter().all(|it| it.node != *node)
     };
     output::line(match plan.acknowledged_may_be_lost {
+        true if !comparison.newer.is_empty() => format!(
+            "LOST: all entries from {index} on, which the newer logs have. Acknowledged writes may \
+             be among them."
+        ),
         true if plan.voters_before.iter().any(is_given_up) => format!(
             "LOST, if the other nodes have them: all entries from {index} on. Acknowledged writes \
              may be among them, also on the nodes that still answer."
+        ),
+        true if 2 * plan.missing.len() <= plan.voters_before.len() => format!(
+            "LOST, if the missing nodes had them: all entries from {index} on. Acknowledged writes \
+             may be among them, because the members have changed since."
         ),
         true => format!(
             "LOST, if the missing nodes had them: all entries from {index} on. Acknowledged writes \
@@ -243,17 +265,27 @@ fn print_plan(plan: &RecoveryPlan) -> Result<(), Failure> {
     ))
 }
 
-fn row(plan: &RecoveryPlan, survivor: &Survivor, loss: &str) -> Vec<String> {
+fn row(
+    plan: &RecoveryPlan,
+    comparison: &Comparison,
+    survivor: &Survivor,
+    loss: &str,
+) -> Vec<String> {
     fn figure<T: ToString>(value: Option<T>) -> String {
         value.map_or_else(|| "-".to_owned(), |value| value.to_string())
     }
+    let is_newer = comparison.newer.iter().any(|log| log.node == survivor.node);
+    let end = |it: &Survivor| (it.last_term, it.last_index);
+    let is_best = plan.survivors.iter().all(|other| end(other) <= end(survivor));
     let verdict = match (&survivor.problem, survivor.goes) {
         (Some(problem), _) => problem.clone(),
-        (None, Some((first, last))) => {
-            format!("loses entries {first} to {last} ({loss})")
+        (None, _) if is_newer => format!("intact, and NEWER than node {}", plan.chosen),
+        (None, Some((first, last))) => format!("loses entries {first} to {last} ({loss})"),
+        (None, None) if survivor.node != plan.chosen => "has no extra entries".to_owned(),
+        (None, None) if is_best && comparison.newer.is_empty() => {
+            "most advanced: chosen".to_owned()
         }
-        (None, None) if survivor.node == plan.chosen => "most advanced: chosen".to_owned(),
-        (None, None) => "has no extra entries".to_owned(),
+        (None, None) => "chosen".to_owned(),
     };
     vec![
         survivor.node.to_string(),

@@ -275,6 +275,14 @@ async fn fetch(
     let (node, status) =
         wait_for_revision(global, &supervisor, command.node, newest, deadline).await?;
     let is_local = global.remote.attachment.is_none();
+    if command.stale
+        && is_local
+        && command.node.is_none()
+        && let Some(directory) = from_log::find_newer(global, &supervisor, node.node).await?
+    {
+        drop(progress);
+        return from_log::fetch(&directory, sink, passphrase).await;
+    }
     // Without a leader, the node does not apply the rest of its log.
     if command.stale && is_local && !status.ready && status.applied_index < status.last_index {
         drop(progress);

@@ -20,7 +20,7 @@ use kvraft_hosts::offline::{OfflineLog, RewriteError};
 use kvraft_kv::StateMachine;
 use kvraft_storage::{
     Completion, Disk, DiskError, FileDisk, Identity, LogError, LogOptions, Operation, OperationId,
-    Outcome, Recovered, SegmentLog,
+    Outcome, ReadOnlyDisk, Recovered, SegmentLog,
 };
 use kvraft_types::{LogIndex, Term};
 
@@ -109,6 +109,53 @@ pub fn inspect(
     let (_, recovered) = SegmentLog::open(disk, identity, LogOptions::default()).map_err(failed)?;
     LogSummary::from(recovered, format)
         .map_err(|why| OfflineError::Wrong { directory: directory.to_owned(), why })
+}
+
+/// Like [`inspect`], but the node may run. Files that change meanwhile can cause an error.
+pub(crate) fn view(
+    directory: &Path,
+    identity: Identity,
+    format: HardStateFormat,
+) -> Result<LogSummary, OfflineError> {
+    within(directory, || {
+        let recovered = open_read_only(directory, identity)?.recovered;
+        LogSummary::from(recovered, format).map_err(RewriteError::Failed)
+    })
+}
+
+/// Like [`view`], but skips damaged entries if it can identify them.
+pub(crate) fn view_damaged(
+    directory: &Path,
+    identity: Identity,
+    format: HardStateFormat,
+) -> Result<LogSummary, OfflineError> {
+    within(directory, || {
+        let disk = read_only_disk(directory)?;
+        let (_, recovered, _) = SegmentLog::open_damaged(disk, identity, LogOptions::default())?;
+        LogSummary::from(recovered, format).map_err(RewriteError::Failed)
+    })
+}
+
+/// Like [`replay`], but changes no file.
+pub(crate) fn view_state(
+    directory: &Path,
+    identity: Identity,
+) -> Result<StateMachine, OfflineError> {
+    within(directory, || open_read_only(directory, identity)?.replay())
+}
+
+fn read_only_disk(directory: &Path) -> Result<ReadOnlyDisk, LogError> {
+    match directory.exists() {
+        true => Ok(ReadOnlyDisk::open(directory)?),
+        false => Err(LogError::NotInitialised),
+    }
+}
+
+fn open_read_only(
+    directory: &Path,
+    identity: Identity,
+) -> Result<OfflineLog<ReadOnlyDisk>, RewriteError> {
+    OfflineLog::open(read_only_disk(directory)?, identity, LogOptions::default())
 }
 
 fn open_disk(directory: &Path) -> Result<FileDisk, LogError> {

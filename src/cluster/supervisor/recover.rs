@@ -15,6 +15,8 @@
 //!   entries of the remaining survivors were never acknowledged.
 //! - Uncommitted entries of the most advanced survivor become committed. The outcome of such a
 //!   write was unknown to its client, and the write now succeeds.
+//! - The operator may name too few survivors, so every other log is [compared](Comparison) with the
+//!   chosen one.
 //!
 //! # Procedure
 //!
@@ -34,6 +36,7 @@
 //! A node that was believed lost must never be started again with its old data. The supervisor
 //! prevents that. Standalone nodes have none, so their recovery starts a new generation.
 
+mod comparison;
 pub mod etcd;
 mod standalone;
 
@@ -56,7 +59,10 @@ use kvraft_storage::Identity;
 use kvraft_text::unix_millis;
 use kvraft_types::{LogIndex, NodeId, Term};
 
-pub use standalone::{HostChanges, HostRecovery, Neighbours, check_hosts, neighbours, plan_host};
+pub use comparison::{Comparison, NewerLog};
+pub use standalone::{
+    HostChanges, HostRecovery, Neighbours, check_hosts, compare_with_cluster, neighbours, plan_host,
+};
 
 const QUORUM_SURVIVES: &str = "a majority of the voters is among the survivors: nothing is lost; \
     `kvctl cluster up` starts them, and `kvctl member remove` removes the others";
@@ -98,8 +104,7 @@ pub struct Survivor {
     pub last_term: Option<Term>,
     /// Last entry that is known to be committed: the last one that the snapshot covers.
     pub committed: Option<LogIndex>,
-    /// First and last entry that this node has and the most advanced survivor does not. They were
-    /// never acknowledged, and are lost.
+    /// First and last entry that this node has and the chosen survivor does not. They are lost.
     pub goes: Option<(LogIndex, LogIndex)>,
     /// Reason why the log cannot be used.
     pub problem: Option<String>,
@@ -108,12 +113,13 @@ pub struct Survivor {
 /// Effects of a planned recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RecoveryPlan {
+    /// The named survivors, followed by the other nodes that have a log.
     pub survivors: Vec<Survivor>,
     /// Node whose log the cluster continues with.
     pub chosen: NodeId,
     /// Voters of the latest configuration that a survivor knows.
     pub voters_before: Vec<NodeId>,
-    /// Previous voters that are not among the survivors.
+    /// Previous voters without a log that can be used.
     pub missing: Vec<NodeId>,
     pub voters_after: Vec<NodeId>,
     /// Nodes that are retired together with their ids. Their data is kept.
@@ -122,7 +128,7 @@ pub struct RecoveryPlan {
     pub term: Term,
     /// Index of that entry. Entries from here on are lost if only missing voters had them.
     pub index: LogIndex,
-    /// True if the missing voters include a majority, so that acknowledged entries may be lost.
+    /// True if acknowledged entries may be lost, as when the missing voters include a majority.
     pub acknowledged_may_be_lost: bool,
 }
 
@@ -139,12 +145,23 @@ pub struct Recovery {
 }
 
 /// Inspects the survivors in `from` and plans the recovery without changing anything. With `keep`,
-/// all survivors become voters, not only the most advanced one.
+/// all survivors become voters, not only the most advanced one. Refuses if another log in the
+/// directory has writes that may have been acknowledged, and that the recovery would lose.
 pub fn plan(
     directory: &ClusterDirectory,
     from: &BTreeSet<NodeId>,
     keep: bool,
 ) -> Result<Recovery, RecoverError> {
+    let (recovery, comparison) = plan_and_compare(directory, from, keep)?;
+    comparison.objection(recovery.plan.chosen).map_or(Ok(recovery), refused)
+}
+
+/// Same as [`plan`], but leaves the decision about newer logs to the caller.
+pub fn plan_and_compare(
+    directory: &ClusterDirectory,
+    from: &BTreeSet<NodeId>,
+    keep: bool,
+) -> Result<(Recovery, Comparison), RecoverError> {
     directory.check_owner()?;
     let config = ClusterConfig::read(&directory.cluster_toml())?;
     if !config.consensus.capabilities().membership_changes {
@@ -152,20 +169,15 @@ pub fn plan(
         return refused(kvraft_protocol::unsupported(why));
     }
     let (lock, state) = lock_stopped(directory, &config, from)?;
-    let look = |id: NodeId| {
-        let identity = Identity { cluster: config.id, node: id };
-        let summary = offline_log::inspect(
-            &directory.node(id).log_directory(),
-            identity,
-            hard_state_format(),
-        );
-        (id, summary.map_err(|error| error.to_string()))
-    };
-    let logs: Vec<(NodeId, Result<LogSummary, String>)> = from.iter().copied().map(look).collect();
-    let (plan, configuration) =
-        derive_plan(&logs, &addresses(&state), (keep, false), config.fault_model())?;
+    let logs = comparison::examine_all(directory, &config, &state);
+    let named = logs.iter().filter(|log| from.contains(&log.node));
+    let named: Vec<_> = named.map(|log| (log.node, log.summary.clone())).collect();
+    let model = config.fault_model();
+    let (mut plan, configuration) = derive_plan(&named, &addresses(&state), (keep, false), model)?;
+    let comparison = comparison::compare(&mut plan, &logs, model);
     let directory = directory.clone();
-    Ok(Recovery { plan, directory, config, state, configuration, bump: 0, _lock: lock })
+    let recovery = Recovery { plan, directory, config, state, configuration, bump: 0, _lock: lock };
+    Ok((recovery, comparison))
 }
 
 /// Locks a cluster of which no process runs, and checks that it has the nodes `from`.
@@ -226,16 +238,9 @@ fn derive_plan(
         return refused(format!("node {chosen} has an empty log: it never heard from a leader"));
     }
     let survive = |id: &NodeId| readable().any(|(it, _)| it == *id);
-    let sets = [&before.voters, &before.outgoing].into_iter().filter(|set| !set.is_empty());
-    let quorums: Vec<(usize, usize)> =
-        sets.map(|set| (set.iter().filter(|id| survive(id)).count(), set.len())).collect();
-    if quorums.iter().all(|(here, all)| model.is_quorum(*here, *all)) && !is_forced {
+    if has_quorum(before, model, survive) && !is_forced {
         return refused(QUORUM_SURVIVES);
     }
-    // An acknowledged entry is on a quorum of each set of voters. It is certain to be found only if
-    // the survivors share enough witnesses with every quorum.
-    let hidden =
-        |&(here, all): &(usize, usize)| here + model.quorum(all) < all + model.witnesses(all);
     let voters: BTreeSet<NodeId> = match keep {
         true => readable().map(|(id, _)| id).collect(),
         false => [chosen].into(),
@@ -258,9 +263,38 @@ fn derive_plan(
         voters_after: voters.into_iter().collect(),
         term: newest.unwrap_or_default().next(),
         index: best.last_index.next(),
-        acknowledged_may_be_lost: quorums.iter().all(hidden),
+        acknowledged_may_be_lost: may_hide_entries(before, model, survive),
     };
     Ok((plan, configuration))
+}
+
+/// Returns the number of selected voters and of all voters, for each set of voters.
+fn count_voters(
+    configuration: &Configuration,
+    is_selected: impl Fn(&NodeId) -> bool,
+) -> impl Iterator<Item = (usize, usize)> {
+    let sets = [&configuration.voters, &configuration.outgoing].into_iter();
+    let sets = sets.filter(|set| !set.is_empty());
+    sets.map(move |set| (set.iter().filter(|id| is_selected(id)).count(), set.len()))
+}
+
+fn has_quorum(
+    configuration: &Configuration,
+    model: FaultModel,
+    is_selected: impl Fn(&NodeId) -> bool,
+) -> bool {
+    count_voters(configuration, is_selected).all(|(here, all)| model.is_quorum(here, all))
+}
+
+/// True if the survivors may lack an acknowledged entry. Such an entry is on a quorum of each set
+/// of voters. It is certain to be found only if they share enough witnesses with every quorum.
+fn may_hide_entries(
+    configuration: &Configuration,
+    model: FaultModel,
+    survives: impl Fn(&NodeId) -> bool,
+) -> bool {
+    count_voters(configuration, survives)
+        .all(|(here, all)| here + model.quorum(all) < all + model.witnesses(all))
 }
 
 fn survivor(node: NodeId, summary: &Result<LogSummary, String>, best: &LogSummary) -> Survivor {

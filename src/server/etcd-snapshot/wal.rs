@@ -43,6 +43,9 @@ struct Entry {
     term: u64,
     #[prost(uint64, tag = "3")]
     index: u64,
+    /// Empty in the first entry of a leader.
+    #[prost(bytes = "bytes", tag = "4")]
+    data: Bytes,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -70,6 +73,8 @@ pub struct LogEnd {
     pub last_term: Term,
     /// Last entry that the member knows to be committed.
     pub committed: LogIndex,
+    /// No later entry contains a request.
+    pub last_request: LogIndex,
 }
 
 /// Reads and checks the log in `directory`. Like etcd, it ignores a torn last record.
@@ -120,9 +125,13 @@ impl LogEnd {
         match record.kind {
             ENTRY => {
                 // An entry replaces those from its index on.
-                let Entry { term, index } = Entry::decode(record.data.clone()).ok()?;
+                let Entry { term, index, data } = Entry::decode(record.data.clone()).ok()?;
                 self.last_index = LogIndex(index);
                 self.last_term = Term(term);
+                self.last_request = match data.is_empty() {
+                    true => self.last_request.min(LogIndex(index.saturating_sub(1))),
+                    false => LogIndex(index),
+                };
             }
             HARD_STATE => {
                 let HardState { term, commit } = HardState::decode(record.data.clone()).ok()?;
@@ -135,6 +144,7 @@ impl LogEnd {
                 if LogIndex(index) > self.last_index {
                     self.last_index = LogIndex(index);
                     self.last_term = Term(term);
+                    self.last_request = LogIndex(index);
                 }
             }
             _ => {}
@@ -157,7 +167,7 @@ mod tests {
 
     /// Returns a file with the entries 1 to 3, of which the first two are committed.
     fn file() -> Vec<u8> {
-        let entry = |index| (ENTRY, Entry { term: 7, index }.encode_to_vec());
+        let entry = |index| (ENTRY, Entry { term: 7, index, data: Bytes::new() }.encode_to_vec());
         let state = (HARD_STATE, HardState { term: 8, commit: 2 }.encode_to_vec());
         let mut file = Vec::new();
         let mut crc = 0;

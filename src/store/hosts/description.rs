@@ -45,7 +45,8 @@ pub struct MemberState {
     pub founders: Vec<Founder>,
     pub generation: Generation,
     pub term: Term,
-    /// Last entry that each follower has acknowledged to this leader. Its term is zero if unknown.
+    /// Last entry of this member itself, and the last one that each follower has acknowledged to it
+    /// as the leader. A term is zero if unknown.
     pub acknowledged: BTreeMap<NodeId, (Term, LogIndex)>,
 }
 
@@ -60,6 +61,11 @@ impl MemberState {
     /// True if this member's cluster is a later generation of `cluster`.
     pub fn succeeds(&self, cluster: ClusterId) -> bool {
         self.generation.ancestors.contains(&cluster)
+    }
+
+    /// Returns the end of this member's log. Programs before 0.1.2 do not describe it.
+    pub fn last_entry(&self) -> Option<(Term, LogIndex)> {
+        self.acknowledged.get(&self.node).copied()
     }
 
     /// True if this proves that `node` was removed. Ids only grow, so a node that is merely too new

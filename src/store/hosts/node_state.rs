@@ -41,12 +41,14 @@ impl NodeState {
     /// Completes the description that the host gives of this member while it does not run.
     pub fn describe(&self, stopped: MemberState) -> MemberState {
         let members = self.applied.members();
+        let mut acknowledged = self.acknowledged.clone();
+        acknowledged.extend(self.last_entry().map(|last| (stopped.node, last)));
         MemberState {
             is_leader: self.status.consensus.role == Role::Leader,
             last_member: members.last().copied().unwrap_or_default().max(self.status.last_member),
             members: members.into_iter().collect(),
             term: self.status.consensus.term,
-            acknowledged: self.acknowledged.clone(),
+            acknowledged,
             ..stopped
         }
     }

@@ -18,6 +18,7 @@
 //!   operator may only have meant to repair one member.
 //! - A recovery replaces only a minority without a leader. If the cluster has a leader, the
 //!   recovery was needless, and the host joins that cluster again.
+//! - Of the hosts that answer, only one with the most advanced log is recovered.
 //! - A host that has objected counts while it is silent. Otherwise any later outage would start
 //!   the log. Other silent hosts get ten seconds.
 //! - Only the operator's `--force` overrides the data of other hosts.
@@ -31,7 +32,7 @@ use std::time::Duration;
 use super::generation::GenerationRecord;
 use super::{Answer, Description, HostState, MemberState, join, silent};
 use kvraft_config::HostPort;
-use kvraft_types::{ClusterId, NodeId};
+use kvraft_types::{ClusterId, LogIndex, NodeId, Term};
 
 /// Time for which a host waits for hosts that may be starting, or electing a leader.
 const GRACE: Duration = Duration::from_secs(10);
@@ -75,6 +76,8 @@ pub enum Refusal {
     Blocked(String),
     #[error("the quorum is not lost: this node and those on {} are a majority", join(.0))]
     Needless(Vec<HostPort>),
+    #[error("{0} has a newer log, which may contain acknowledged writes that this node lacks")]
+    Outdated(HostPort),
 }
 
 /// Member on another host.
@@ -129,6 +132,22 @@ pub fn check_quorum_is_lost(
     match votes && !fellows.is_empty() && 2 * (fellows.len() + 1) > voters.len() {
         true => Err(Refusal::Needless(hosts_of(&fellows))),
         false => Ok(()),
+    }
+}
+
+/// Refuses to recover a log of `cluster` that ends with the entry `end`, if a host that answers has
+/// a more advanced one. The error names the host with the best log.
+pub fn check_log_is_newest(
+    host: &HostPort,
+    cluster: ClusterId,
+    end: (Term, LogIndex),
+    answers: &[Answer],
+) -> Result<(), Refusal> {
+    let fellows = holders(host, answers).into_iter().filter(|(_, other)| other.cluster == cluster);
+    let ends = fellows.filter_map(|(at, other)| Some((other.last_entry()?, &at.host)));
+    match ends.max() {
+        Some((best, at)) if best > end => Err(Refusal::Outdated(at.clone())),
+        _ => Ok(()),
     }
 }
 

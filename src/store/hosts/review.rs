@@ -93,6 +93,7 @@ pub fn review(
         }
         // Only the leader of a later term makes a follower remove acknowledged entries.
         if let Some((last, &acknowledged)) = last.zip(other.acknowledged.get(&own.node))
+            && other.node != own.node
             && own.term <= other.term
             && (last < acknowledged || last.1 < acknowledged.1)
         {

@@ -87,7 +87,7 @@ fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
     drop(load);
     // The operator decides which node is right.
     it.ok("cluster down");
-    it.ok("cluster recover --from 2 --yes");
+    it.ok("cluster recover --from 2 --yes --force");
     it.ok("cluster up");
     wait_until("Prometheus does not come back", || {
         it.home.json(&["ops", "status"])["side_cars"][0]["state"] == "running"

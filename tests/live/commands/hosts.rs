@@ -136,6 +136,30 @@ fn a_recovery_replaces_a_serving_majority_only_with_force() {
 }
 
 #[test]
+fn a_recovery_does_not_replace_the_newer_log_of_another_survivor() {
+    let home = Home::new();
+    let names = [(); 5].map(|()| new_host());
+    let peers = names.each_ref().map(|name| format!("{name}:{PEER_PORT}")).join(",");
+    let start = |name: &String| StandaloneNode::start(&home, name, &["--peers", &peers]);
+    let mut running = Vec::from_iter(names.iter().map(start));
+    let run_on = |at: usize, arguments: &[&str]| {
+        let endpoint = format!("{}:{CLIENT_PORT}", names[at]);
+        let arguments = [arguments, &["--endpoints", &endpoint]].concat();
+        wait_until("a request fails", || home.run(&arguments).code == 0);
+    };
+    run_on(3, &["put", "k", "old"]);
+    running.truncate(3);
+    run_on(0, &["put", "k", "new"]);
+    running.truncate(1);
+    // Two of five hosts are no majority.
+    let data = home.path().join(&names[3]).display().to_string();
+    let recover = ["cluster", "recover", "--dry-run", "--data", &data];
+    let hint = format!("run this command on {}:{PEER_PORT}", names[0]);
+    wait_until("no refusal names the newer log", || home.run(&recover).err.contains(&hint));
+    home.ok(&[&recover[..], &["--force"]].concat());
+}
+
+#[test]
 fn a_recovered_host_joins_a_majority_that_has_returned() {
     let mut hosts = Hosts::new();
     hosts.leave_behind();

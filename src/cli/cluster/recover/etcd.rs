@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use super::{ClusterRecoverOutput, Recover, confirm, explain, print_survivors};
+use super::{ClusterRecoverOutput, Recover, confirm, explain, newer_logs, print_survivors};
 use crate::failure::{CommandResult, Failure};
 use crate::node_addition::add_node;
 use crate::output::{self, Format, Progress, format_ids};
 use crate::{Global, cluster, etcd_commands};
 use kvraft_config::ClusterDirectory;
 use kvraft_supervisor::launch::{self, StartOptions};
-use kvraft_supervisor::recover::{self, RecoveryPlan};
+use kvraft_supervisor::recover::{self, Comparison, RecoveryPlan};
 use kvraft_types::NodeId;
 
 /// JSON output of the command.
@@ -37,12 +37,14 @@ pub(super) async fn run(
     from: &BTreeSet<NodeId>,
 ) -> CommandResult {
     check_options(command)?;
-    let recovery = recover::etcd::plan(directory, from).map_err(|error| explain(global, error))?;
+    let (recovery, comparison) =
+        recover::etcd::plan(directory, from).map_err(|error| explain(global, error))?;
     let plan = recovery.plan.clone();
     let is_table = global.output == Format::Table;
     if is_table {
-        print_plan(&plan)?;
+        print_plan(&plan, &comparison)?;
     }
+    newer_logs::check(global, command, &plan, &comparison)?;
     let mut backup = None;
     let mut refill = Refill::default();
     if !command.dry_run {
@@ -87,8 +89,8 @@ fn check_options(command: &Recover) -> Result<(), Failure> {
     Ok(())
 }
 
-fn print_plan(plan: &RecoveryPlan) -> Result<(), Failure> {
-    print_survivors(plan, "not known to be committed")?;
+fn print_plan(plan: &RecoveryPlan, comparison: &Comparison) -> Result<(), Failure> {
+    print_survivors(plan, comparison, "not known to be committed")?;
     output::line(format!(
         "LOST: all entries from {} on, because etcd keeps only what node {} knows to be committed. \
          Acknowledged writes may be among them, and their revisions will be issued again.",

@@ -1,15 +1,35 @@
 //! The backup of a node on this machine, from its log.
 
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::{Fetched, unwritable};
 use crate::failure::Failure;
 use crate::snapshot::with_progress;
+use crate::{Global, connection};
 use kvraft_backup_cipher::Sink;
-use kvraft_control::SnapshotDescription;
+use kvraft_control::{SnapshotDescription, SupervisorClient};
 use kvraft_node::standalone::DataDirectory;
-use kvraft_supervisor::backup::from_log::LogState;
+use kvraft_storage::Identity;
+use kvraft_supervisor::backup::from_log::{LogState, node_ahead_of};
+use kvraft_types::NodeId;
+
+/// Returns the directory of a member, running or not, whose log is ahead of that of `node`.
+pub async fn find_newer(
+    global: &Global,
+    supervisor: &SupervisorClient,
+    node: NodeId,
+) -> Result<Option<PathBuf>, Failure> {
+    let status = supervisor.status().await?;
+    let directory = connection::directory(global)?;
+    let identity = Identity { cluster: status.cluster, node };
+    let nodes: Vec<_> = status.nodes.iter().map(|it| it.node).collect();
+    with_progress("comparing the logs", move || {
+        let newer = node_ahead_of(&directory, identity, &nodes)?;
+        Some(directory.node(newer).path().to_owned())
+    })
+    .await
+}
 
 /// Writes the state after all entries of the node in `directory`, which may run.
 pub async fn fetch(

@@ -12,11 +12,30 @@ use bytes::Bytes;
 use super::{BackupError, io_error};
 use crate::core_choice::hard_state_format;
 use crate::offline_log;
+use kvraft_config::ClusterDirectory;
 use kvraft_consensus::SnapshotMetadata;
 use kvraft_kv::StateMachine;
 use kvraft_storage::Identity;
 use kvraft_storage::snapshot_format::SnapshotEncoder;
-use kvraft_types::ClusterId;
+use kvraft_types::{ClusterId, NodeId};
+
+/// Returns the one of `nodes` with the most advanced log, if that is ahead of the log of `first`.
+/// The nodes may run. A log that cannot be read does not count.
+pub fn node_ahead_of(
+    directory: &ClusterDirectory,
+    first: Identity,
+    nodes: &[NodeId],
+) -> Option<NodeId> {
+    let end = |node: NodeId| {
+        let log = directory.node(node).log_directory();
+        let summary = offline_log::view(&log, Identity { node, ..first }, hard_state_format());
+        summary.ok().map(|summary| (summary.last_term, summary.last_index))
+    };
+    let others = nodes.iter().copied().filter(|node| *node != first.node);
+    let (best, node) = others.filter_map(|node| Some((end(node)?, node))).max()?;
+    // This log is read last, because all logs grow while the cluster has a quorum.
+    (best > end(first.node)?).then_some(node)
+}
 
 /// State after the last entry of a log.
 pub struct LogState {

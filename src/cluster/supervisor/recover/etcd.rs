@@ -12,14 +12,15 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 
 use super::{
-    QUORUM_SURVIVES, RecoverError, RecoveryPlan, RecoveryResult, Survivor, back_up, io_error,
-    lock_stopped, record_event, refused, retire,
+    Comparison, NewerLog, QUORUM_SURVIVES, RecoverError, RecoveryPlan, RecoveryResult, Survivor,
+    back_up, io_error, lock_stopped, record_event, refused, retire,
 };
 use crate::state::StateFile;
 use kvraft_config::etcd::{
     data_directory, force_new_cluster_file, has_log, log_directory, voters_file,
 };
 use kvraft_config::{ClusterConfig, ClusterDirectory, NodeDirectory, replace_file};
+use kvraft_consensus::FaultModel;
 use kvraft_etcd_snapshot::wal::{LogEnd, read_end};
 use kvraft_types::NodeId;
 
@@ -43,11 +44,12 @@ enum Unusable {
     Log(#[from] std::io::Error),
 }
 
-/// Inspects the survivors in `from` and plans the recovery without changing anything.
+/// Plans the recovery from the survivors in `from`, and compares the chosen one with the other
+/// nodes. Changes nothing.
 pub fn plan(
     directory: &ClusterDirectory,
     from: &BTreeSet<NodeId>,
-) -> Result<ForcedRecovery, RecoverError> {
+) -> Result<(ForcedRecovery, Comparison), RecoverError> {
     directory.check_owner()?;
     let config = ClusterConfig::read(&directory.cluster_toml())?;
     let (lock, state) = lock_stopped(directory, &config, from)?;
@@ -65,7 +67,7 @@ pub fn plan(
     if config.fault_model().is_quorum(voters.len() - missing.len(), voters.len()) {
         return refused(QUORUM_SURVIVES);
     }
-    let plan = RecoveryPlan {
+    let mut plan = RecoveryPlan {
         survivors: logs.iter().map(|(id, log)| survivor(*id, log, &best)).collect(),
         chosen,
         voters_before: voters,
@@ -76,7 +78,49 @@ pub fn plan(
         index: best.committed.next(),
         acknowledged_may_be_lost: true,
     };
-    Ok(ForcedRecovery { plan, directory: directory.clone(), state, _lock: lock })
+    let comparison = compare(&mut plan, &best, directory, &state);
+    Ok((ForcedRecovery { plan, directory: directory.clone(), state, _lock: lock }, comparison))
+}
+
+/// Compares `best`, the chosen log, with all others, and adds the findings to the plan.
+fn compare(
+    plan: &mut RecoveryPlan,
+    best: &LogEnd,
+    directory: &ClusterDirectory,
+    state: &StateFile,
+) -> Comparison {
+    let mut ends = Vec::new();
+    let mut intact = Vec::new();
+    for (&node, record) in &state.nodes {
+        let path = directory.node(node).path().to_owned();
+        let is_retired = record.retired.is_some();
+        // A node that the chosen member still lists was removed after that one had fallen behind.
+        if !has_log(&path) || (is_retired && !plan.voters_before.contains(&node)) {
+            continue;
+        }
+        let log = read_end(&log_directory(&path)).map_err(Unusable::Log);
+        if plan.survivors.iter().all(|it| it.node != node) {
+            plan.survivors.push(survivor(node, &log, best));
+        }
+        let Ok(end) = log else { continue };
+        plan.missing.retain(|missing| *missing != node);
+        if !is_retired && noted_voters(&directory.node(node)).is_none_or(|it| it.contains(&node)) {
+            intact.push(node);
+        }
+        ends.push((end, NewerLog { node, directory: path, is_damaged: false }));
+    }
+    ends.sort_by_key(|(end, _)| (end.committed, end.term));
+    let latest = ends.last().and_then(|(_, log)| noted_voters(&directory.node(log.node)));
+    let voters = latest.as_ref().unwrap_or(&plan.voters_before);
+    let present = voters.iter().filter(|voter| intact.contains(voter)).count();
+    let has_quorum = FaultModel::Crash.is_quorum(present, voters.len());
+    // Another survivor would keep only what it knows to be committed. A quorum keeps the rest too.
+    ends.retain(|(end, log)| {
+        log.node != plan.chosen
+            && end.last_request > best.committed
+            && (end.committed > best.committed || has_quorum)
+    });
+    Comparison { newer: ends.into_iter().map(|(_, log)| log).collect(), intact, has_quorum }
 }
 
 fn inspect(id: NodeId, node: &NodeDirectory) -> Result<LogEnd, Unusable> {

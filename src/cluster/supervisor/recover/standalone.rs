@@ -11,19 +11,25 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
+use super::comparison::{self, Comparison};
 use super::{
     RecoverError, RecoveryPlan, RecoveryResult, copy_into, derive_plan, io_error, refused,
 };
 use crate::core_choice::hard_state_format;
 use crate::offline_log;
-use kvraft_config::{HostPort, PeerUrls, json_file, new_cluster_id};
+use crate::state::StateFile;
+use kvraft_config::{
+    ClusterConfig, ClusterDirectory, HostPort, PeerUrls, json_file, new_cluster_id,
+};
 use kvraft_consensus::{Algorithm, SnapshotMetadata};
 use kvraft_hosts::Answer;
 use kvraft_hosts::generation::GenerationRecord;
-use kvraft_hosts::replacement::{Refusal, check_command, check_quorum_is_lost};
+use kvraft_hosts::replacement::{
+    Refusal, check_command, check_log_is_newest, check_quorum_is_lost,
+};
 use kvraft_storage::{Identity, LogOptions};
 use kvraft_text::unix_millis;
-use kvraft_types::NodeId;
+use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Planned recovery. The caller must keep the node from running until it is carried out.
 #[derive(Debug)]
@@ -32,6 +38,8 @@ pub struct HostRecovery {
     log: PathBuf,
     identity: Identity,
     mark: SnapshotMetadata,
+    /// Last entry of the survivor's log.
+    end: (Term, LogIndex),
     bump: u64,
     /// Record of the new log.
     record: GenerationRecord,
@@ -85,10 +93,11 @@ pub fn plan_host(
         }
     }
     nodes.extend(host.map(|host| (node, PeerUrls::from(host).to_string())));
+    let end = (summary.last_term, summary.last_index);
     let model = Algorithm::default().fault_model();
     let (plan, configuration) = derive_plan(&[(node, Ok(summary))], &nodes, (false, true), model)?;
     let mark = SnapshotMetadata { index: plan.index, term: plan.term, configuration };
-    Ok(HostRecovery { plan, log: log.to_owned(), identity, mark, bump, record, others, moves })
+    Ok(HostRecovery { plan, log: log.to_owned(), identity, mark, end, bump, record, others, moves })
 }
 
 /// Nodes that a command must ask before it carries out a recovery.
@@ -117,18 +126,41 @@ pub fn neighbours(recovery: &HostRecovery) -> Neighbours {
 
 /// Checks a recovery against the `answers` of the other hosts. Nodes that answer are not missing.
 pub fn check_hosts(recovery: &mut HostRecovery, answers: &[Answer]) -> Result<(), Refusal> {
-    let HostRecovery { plan, record, identity: Identity { cluster, node }, moves, .. } = recovery;
+    let HostRecovery { plan, record, identity: Identity { cluster, node }, end, moves, .. } =
+        recovery;
     let Some(host) = record.host.clone() else { return Ok(()) };
     check_command(&host, record, answers)?;
     if !record.is_forced && !*moves {
         let voters = plan.voters_before.iter().copied().collect();
         check_quorum_is_lost(&host, (*cluster, *node), &voters, answers)?;
     }
+    if !record.is_forced {
+        check_log_is_newest(&host, *cluster, *end, answers)?;
+    }
     let members = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()?.member());
     for member in members.filter(|member| member.cluster == *cluster) {
         plan.missing.retain(|missing| *missing != member.node);
     }
     Ok(())
+}
+
+/// Compares the survivor with the other nodes, if its directory is part of a cluster's directory.
+pub fn compare_with_cluster(recovery: &mut HostRecovery) -> Comparison {
+    let Some(logs) = logs_of_cluster(recovery) else { return Comparison::default() };
+    let model = Algorithm::default().fault_model();
+    let comparison = comparison::compare(&mut recovery.plan, &logs, model);
+    recovery.mark.term = recovery.plan.term;
+    comparison
+}
+
+fn logs_of_cluster(recovery: &HostRecovery) -> Option<Vec<comparison::ExaminedLog>> {
+    let node_directory = recovery.log.parent()?.canonicalize().ok()?;
+    let directory = ClusterDirectory::at(node_directory.parent()?.parent()?).ok()?;
+    let config = ClusterConfig::read(&directory.cluster_toml()).ok()?;
+    let state = StateFile::read(&directory).ok()??;
+    let Identity { cluster, node } = recovery.identity;
+    let is_part = config.id == cluster && directory.node(node).path() == node_directory;
+    is_part.then(|| comparison::examine_all(&directory, &config, &state))
 }
 
 impl HostRecovery {

@@ -6,7 +6,7 @@ use kvraft_consensus::raft::HardState;
 use kvraft_storage::{FileDisk, SegmentLog};
 
 /// Returns a log that consists of runs of entries, each with a term and a length.
-fn log_summary(runs: &[(u64, u64)], voters: &[u64], outgoing: &[u64]) -> LogSummary {
+pub(super) fn log_summary(runs: &[(u64, u64)], voters: &[u64], outgoing: &[u64]) -> LogSummary {
     let mut term_runs = Vec::new();
     let mut last = 0;
     for (term, entries) in runs {

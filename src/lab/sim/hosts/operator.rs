@@ -12,7 +12,9 @@ use kvraft_hosts::Answer;
 use kvraft_hosts::enrolment::voters_at;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::offline::OfflineLog;
-use kvraft_hosts::replacement::{Refusal, check_command, check_quorum_is_lost};
+use kvraft_hosts::replacement::{
+    Refusal, check_command, check_log_is_newest, check_quorum_is_lost,
+};
 use kvraft_known_bugs::HostBug;
 use kvraft_kv::StateMachine;
 use kvraft_kv::revision_bump::bump_revision;
@@ -153,7 +155,9 @@ impl<C: SimulatedCore> World<C> {
         };
         let mut log = OfflineLog::open(disk, identity, self.log_options()).expect("it is intact");
         let (index, runs) = (log.recovered.last_index.next(), &log.recovered.term_runs);
-        let term = runs.last().map_or(log.recovered.snapshot.term, |run| run.1).next();
+        let last_term = runs.last().map_or(log.recovered.snapshot.term, |run| run.1);
+        let end = (last_term, log.recovered.last_index);
+        let term = last_term.next();
         let latest = log.recovered.configurations.last().map(|(_, configuration)| configuration);
         let voters = &latest.unwrap_or(&log.recovered.snapshot.configuration).voters;
         let configuration = voters_at([(identity.node, &host.name)]);
@@ -163,7 +167,11 @@ impl<C: SimulatedCore> World<C> {
         let (name, own) = (host.name.clone(), (identity.cluster, identity.node));
         let may_proceed = self.run_command(at, "is recovered", is_forced, |answers| {
             check_command(&name, &mut next, answers)?;
-            if is_forced { Ok(()) } else { check_quorum_is_lost(&name, own, voters, answers) }
+            if is_forced {
+                return Ok(());
+            }
+            check_quorum_is_lost(&name, own, voters, answers)?;
+            check_log_is_newest(&name, identity.cluster, end, answers)
         })?;
         if !may_proceed {
             return Ok(None);

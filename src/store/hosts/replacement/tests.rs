@@ -133,3 +133,16 @@ fn a_recovery_is_needless_if_the_node_completes_a_majority() {
     assert_eq!(check(&[old(false), SILENT, SILENT, EMPTY]), Ok(()));
     assert_eq!(check(&[]), Ok(()));
 }
+
+#[test]
+fn only_the_most_advanced_log_among_the_hosts_that_answer_is_recovered() {
+    let ending = |node, term, index| {
+        let acknowledged = [(NodeId(node), (Term(term), LogIndex(index)))].into();
+        Some(HostState::Member(MemberState { cluster: OLD, acknowledged, ..Default::default() }))
+    };
+    let check = |others: &[Option<HostState>]| {
+        check_log_is_newest(&host(1), OLD, (Term(2), LogIndex(10)), &answers(others))
+    };
+    assert_eq!(check(&[ending(2, 2, 10), ending(3, 1, 99), old(false), SILENT]), Ok(()));
+    assert_eq!(check(&[ending(2, 3, 9), ending(3, 2, 11)]), Err(Refusal::Outdated(host(2))));
+}
