@@ -1,12 +1,32 @@
 //! Watches through etcd's API, on a running cluster.
 
 use crate::support::etcd_client::watch_stream::{key, prefix};
-use crate::support::etcd_client::{Client, addresses, cluster, runtime};
+use crate::support::etcd_client::{Client, addresses, cluster, put, runtime};
 use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
 use kvraft::grpc::pb::etcdserverpb as pb;
 use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
 use tonic::Code;
+
+/// A delete without an end is the only one that may overlap a put of its transaction.
+#[test]
+fn a_key_that_is_deleted_and_put_at_one_revision_is_created_without_a_previous_value() {
+    use pb::request_op::Request::{RequestDeleteRange, RequestPut};
+    let (_home, addresses) = cluster(1);
+    runtime().block_on(async {
+        let client = Client::connect(&addresses[0]).await;
+        client.set("k", "old").await;
+        let mut watching = client.watch(false).await.unwrap();
+        watching.create_and_wait(pb::WatchCreateRequest { prev_kv: true, ..key("k") }).await;
+        let delete =
+            pb::DeleteRangeRequest { key: "a".into(), range_end: "\0".into(), prev_kv: false };
+        let requests = [RequestDeleteRange(delete), RequestPut(put("k", "new"))];
+        let success = requests.map(|it| pb::RequestOp { request: Some(it) }).into();
+        client.txn(pb::TxnRequest { success, ..Default::default() }).await.unwrap();
+        let events = watching.events(2).await;
+        assert_eq!(Vec::from_iter(events.iter().map(|it| it.1.prev_kv.is_some())), [true, false]);
+    });
+}
 
 #[test]
 fn every_node_sends_the_same_events_in_the_same_order() {

@@ -57,7 +57,10 @@ fn event(machine: &StateMachine, change: &Change, prev_kv: bool) -> mvccpb::Even
     // A version that was replaced exactly at the compacted revision is unreadable, even if it was
     // not deleted yet.
     let is_kept = change.item.mod_revision > machine.compacted_revision();
-    let previous = (prev_kv && is_kept).then(|| machine.previous(change)).flatten();
+    // As in etcd, a put that creates its key replaces nothing, even if its transaction has deleted
+    // that key before.
+    let creates = !change.is_delete && change.item.create_revision == change.item.mod_revision;
+    let previous = (prev_kv && is_kept && !creates).then(|| machine.previous(change)).flatten();
     let (kind, kv) = match change.is_delete {
         false => (EventType::Put, key_value(change.item.clone())),
         true => {
