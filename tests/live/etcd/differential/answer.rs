@@ -4,6 +4,8 @@ use kvraft::grpc::pb::etcdserverpb as pb;
 use kvraft::grpc::pb::etcdserverpb::ResponseHeader;
 use tonic::{Code, Status};
 
+use super::watch::History;
+
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer {
     Range(pb::RangeResponse),
@@ -16,6 +18,7 @@ pub enum Answer {
     KeepAlive(pb::LeaseKeepAliveResponse),
     TimeToLive(pb::LeaseTimeToLiveResponse),
     Leases(pb::LeaseLeasesResponse),
+    Watches(Vec<History>),
     Error(Code, String),
 }
 
@@ -57,7 +60,7 @@ impl Answer {
             Answer::KeepAlive(it) => &it.header,
             Answer::TimeToLive(it) => &it.header,
             Answer::Leases(it) => &it.header,
-            Answer::Error(..) => return None,
+            Answer::Watches(_) | Answer::Error(..) => return None,
         };
         header.as_ref().map(|header| header.revision)
     }

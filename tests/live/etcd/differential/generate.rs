@@ -1,19 +1,34 @@
 //! Generation of random requests.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use kvraft::grpc::pb::etcdserverpb as pb;
 use kvraft::grpc::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use kvraft::grpc::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
+use kvraft::grpc::pb::etcdserverpb::watch_create_request::FilterType;
 use kvraft::grpc::pb::etcdserverpb::{RequestOp, request_op};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::answer::Answer;
 use super::request::Request;
+use super::watch::PastWatch;
 
 /// Few keys, so that requests concern the same ones.
 const KEYS: [&str; 14] =
     ["a", "aa", "ab", "b", "ba", "c", "c/1", "c/2", "c/3", "d", "e", "f", "\0", "\u{ff}\0"];
+
+/// Lengths around those at which the store changes the layout of a key or of a value.
+const KEY_BYTES: [usize; 5] = [34, 37, 38, 39, 300];
+const VALUE_BYTES: [usize; 5] = [1, 511, 512, 513, 3000];
+
+/// Number of watches that start together.
+const WATCHES: usize = 6;
+
+/// A bulk write has more keys than kvraft deletes in one step.
+const BULK_TRANSACTIONS: usize = 12;
+const BULK_PUTS: usize = 125;
 
 /// Number of different lease ids.
 const LEASES: i64 = 6;
@@ -33,6 +48,10 @@ pub struct Generator {
     granted: usize,
     /// Number of requests that were refused.
     refused: usize,
+    /// Requests that must follow each other.
+    planned: VecDeque<Request>,
+    /// Watches that start after the planned puts, which give each of them its last event.
+    watches: Vec<PastWatch>,
 }
 
 impl Generator {
@@ -45,6 +64,8 @@ impl Generator {
             puts_may_ignore: true,
             granted: 0,
             refused: 0,
+            planned: VecDeque::new(),
+            watches: Vec::new(),
         }
     }
 
@@ -82,9 +103,88 @@ impl Generator {
     }
 
     pub fn next(&mut self) -> Request {
+        if self.planned.is_empty() && self.watches.is_empty() {
+            // A fixed schedule gives even a short run both.
+            match (self.granted + self.refused) % 1000 {
+                450 => self.plan_bulk(),
+                number if number % 200 == 99 => self.plan_watches(),
+                _ => return self.single(),
+            }
+        }
+        let planned = self.planned.pop_front();
+        planned.unwrap_or_else(|| Request::Watches(std::mem::take(&mut self.watches)))
+    }
+
+    /// Plans watches from past revisions, and a put into the range of each.
+    fn plan_watches(&mut self) {
+        let mut creates = Vec::new();
+        while creates.len() < WATCHES {
+            let create = self.watch();
+            // Versions of etcd differ in how they refuse an empty key or range.
+            if !create.key.is_empty() && covers(&create, &create.key) {
+                let put = pb::PutRequest { key: create.key.clone(), ..Default::default() };
+                self.planned.push_back(Request::Put(put));
+                creates.push(create);
+            }
+        }
+        for create in &creates {
+            let last = creates.iter().rposition(|other| covers(create, &other.key)).unwrap();
+            let until = self.revision + 1 + last as i64;
+            self.watches.push(PastWatch { create: create.clone(), until });
+        }
+    }
+
+    /// Returns a watch that does not start at the revision of the compaction, where etcd 3.4 misses
+    /// a delete (etcd-io/etcd#18089).
+    fn watch(&mut self) -> pb::WatchCreateRequest {
+        let key = self.key();
+        let start_revision = match self.one_of(8) {
+            0 if self.compacted > 1 => self.compacted - 1,
+            1 => self.compacted + 1,
+            _ => self.random.random_range(self.compacted + 1..=self.revision + 1),
+        };
+        let filters = self.chance(20).then_some(FilterType::Nodelete.into());
+        pb::WatchCreateRequest {
+            range_end: self.end(&key),
+            key,
+            start_revision,
+            prev_kv: self.chance(50),
+            filters: filters.into_iter().collect(),
+            ..Default::default()
+        }
+    }
+
+    /// Plans to write many keys, to read a part of them, and to delete them at once.
+    fn plan_bulk(&mut self) {
+        let lease = LEASES + 1;
+        self.planned.push_back(Request::LeaseGrant(pb::LeaseGrantRequest { id: lease, ttl: 9000 }));
+        for transaction in 0..BULK_TRANSACTIONS {
+            let put = |number| {
+                let key = format!("c/bulk/{number:03}/{transaction}").into();
+                let put = pb::PutRequest { key, value: self.value(), lease, ..Default::default() };
+                RequestOp { request: Some(request_op::Request::RequestPut(put)) }
+            };
+            let success = (0..BULK_PUTS).map(put).collect();
+            self.planned.push_back(Request::Txn(pb::TxnRequest { success, ..Default::default() }));
+        }
+        let key = Bytes::from("c/bulk/001");
+        let range_end = Bytes::from("c/bulk/120");
+        let range =
+            pb::RangeRequest { key: key.clone(), range_end: range_end.clone(), ..self.range() };
+        self.planned.push_back(Request::Range(pb::RangeRequest { revision: 0, ..range }));
+        if self.chance(50) {
+            let delete = pb::DeleteRangeRequest { key, range_end, prev_kv: self.chance(50) };
+            self.planned.extend([Request::DeleteRange(delete), Request::all_keys()]);
+        }
+        let revoke = Request::LeaseRevoke(pb::LeaseRevokeRequest { id: lease });
+        self.planned.extend([revoke, Request::all_keys()]);
+    }
+
+    fn single(&mut self) -> Request {
         match self.one_of(100) {
             0..28 => Request::Put(self.put()),
-            28..54 => Request::Range(self.range()),
+            28..48 => Request::Range(self.range()),
+            48..54 => Request::Range(self.sorted_range()),
             54..62 => Request::DeleteRange(self.delete()),
             62..82 => {
                 self.puts_may_ignore = self.chance(50);
@@ -105,14 +205,24 @@ impl Generator {
     }
 
     fn key(&mut self) -> Bytes {
-        if self.chance(1) { Bytes::new() } else { self.pick(&KEYS).into() }
+        match self.one_of(100) {
+            0 => Bytes::new(),
+            1..12 => {
+                let mut key = vec![b'c'; self.pick(&KEY_BYTES) - 1];
+                key.push(self.pick(b"\0c"));
+                key.into()
+            }
+            _ => self.pick(&KEYS).into(),
+        }
     }
 
     fn value(&mut self) -> Bytes {
         if self.chance(5) {
             return Bytes::new();
         }
-        // Values rarely repeat, so that sorting by value gives one definite order.
+        if self.chance(5) {
+            return vec![self.random.random(); self.pick(&VALUE_BYTES)].into();
+        }
         Bytes::from(format!("v{:08x}", self.random.random::<u32>()))
     }
 
@@ -197,6 +307,13 @@ impl Generator {
         }
     }
 
+    /// Returns a range with a sort target that ranges in transactions do not use.
+    fn sorted_range(&mut self) -> pb::RangeRequest {
+        let target = self.pick(&[SortTarget::Version, SortTarget::Create, SortTarget::Value]);
+        // Only whole answers with their values show which keys are tied.
+        pb::RangeRequest { sort_target: target.into(), limit: 0, keys_only: false, ..self.range() }
+    }
+
     fn delete(&mut self) -> pb::DeleteRangeRequest {
         let key = self.key();
         pb::DeleteRangeRequest { range_end: self.end(&key), key, prev_kv: self.chance(50) }
@@ -273,5 +390,14 @@ impl Generator {
             range_end: if is_range { self.end(&key) } else { Bytes::new() },
             key,
         }
+    }
+}
+
+/// True if `key` is in the range of a watch.
+fn covers(watch: &pb::WatchCreateRequest, key: &Bytes) -> bool {
+    match &watch.range_end[..] {
+        [] => *key == watch.key,
+        [0] => *key >= watch.key,
+        _ => (&watch.key..&watch.range_end).contains(&key),
     }
 }

@@ -2,65 +2,127 @@
 //!
 //! A sequence depends on its seed and on etcd's answers: requests ask for revisions near etcd's
 //! current one. Only the responding member, the term and the remaining time of a lease may differ.
-//! Everything else must be equal, including revisions.
+//! Everything else must be equal, including revisions, errors and the events of watches. Halfway,
+//! kvraft takes snapshots, and later all its nodes are killed.
+//!
+//! `KVRAFT_DIFFERENTIAL` sets the number of requests, and `KVRAFT_DIFFERENTIAL_SEEDS` the seeds, as
+//! `7` or `1-50`.
 
 mod answer;
 mod generate;
 mod request;
+mod steps;
+mod watch;
+
+use std::ops::RangeInclusive;
+
+use kvraft_sweep::size;
 
 use super::reference::{ReferenceEtcd, in_memory};
 use crate::support::etcd_client::{self, Client, addresses, connect};
 use crate::support::kvctl_home::Home;
 use crate::support::wait::TIMEOUT;
+use answer::Answer;
 use generate::Generator;
+use request::Request;
+use steps::Steps;
+use watch::LiveWatch;
 
 #[test]
 #[ignore = "needs etcd"]
 fn one_node_answers_as_etcd_does() {
-    compare(1, 1, 5_000);
+    sweep(1, 1..=size(1, 4), 5_000);
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn each_of_three_nodes_answers_as_etcd_does() {
-    compare(3, 2, 2_000);
+    sweep(3, 5..=size(5, 8), size(1_200, 4_000));
 }
 
-/// `KVRAFT_DIFFERENTIAL` overrides the number of requests.
-fn compare(nodes: u32, seed: u64, requests: usize) {
+fn sweep(nodes: u32, seeds: RangeInclusive<u64>, requests: usize) {
     let chosen = std::env::var("KVRAFT_DIFFERENTIAL").ok();
     let requests = chosen.map_or(requests, |it| it.parse().expect("KVRAFT_DIFFERENTIAL"));
-    let etcd = ReferenceEtcd::start(1, &[]);
-    let (_home, addresses) = cluster(nodes);
-    etcd_client::runtime().block_on(async {
-        let theirs = Client::connect(&etcd.addresses[0]).await;
-        let ours = connect(&addresses).await;
-        let mut generator = Generator::new(seed);
-        for number in 0..requests {
-            let request = generator.next();
-            let asked = generator.one_of(ours.len());
-            let send = async |store, client| {
-                let answer = tokio::time::timeout(TIMEOUT, request.send(client)).await;
-                answer.unwrap_or_else(|_| panic!("{store} hangs on request {number}: {request:#?}"))
-            };
-            let (expected, found) =
-                tokio::join!(send("etcd", &theirs), send("kvraft", &ours[asked]));
-            generator.learn(&request, &expected);
-            assert_eq!(
-                found,
-                expected,
-                "request {number} of seed {seed}, to node {}: {request:#?}",
-                asked + 1
-            );
-        }
-        generator.assert_coverage(requests);
-    });
+    for seed in chosen_seeds().unwrap_or(seeds) {
+        let etcd = ReferenceEtcd::start(1, &[]);
+        let home = Home::within(in_memory("kvraft-"));
+        // The cluster must never compact its history by itself.
+        home.up_with(nodes, &["history = \"all\""]);
+        let addresses = addresses(&home);
+        etcd_client::runtime().block_on(compare(&etcd, &home, &addresses, seed, requests));
+    }
 }
 
-/// Starts a cluster at revision 1 that never compacts its history by itself.
-fn cluster(nodes: u32) -> (Home, Vec<String>) {
-    let home = Home::within(in_memory("kvraft-"));
-    home.up_with(nodes, &["history = \"all\""]);
-    let addresses = addresses(&home);
-    (home, addresses)
+fn chosen_seeds() -> Option<RangeInclusive<u64>> {
+    let text = std::env::var("KVRAFT_DIFFERENTIAL_SEEDS").ok()?;
+    let (first, last) = text.split_once('-').unwrap_or((&text, &text));
+    let parse = |seed: &str| seed.parse().expect("KVRAFT_DIFFERENTIAL_SEEDS");
+    Some(parse(first)..=parse(last))
+}
+
+async fn compare(etcd: &ReferenceEtcd, home: &Home, nodes: &[String], seed: u64, requests: usize) {
+    let mut generator = Generator::new(seed);
+    let mut steps = Steps::new(seed, requests);
+    let mut stores = Stores::connect(etcd, nodes).await;
+    for number in 0..requests {
+        if number == requests / 2 {
+            steps.note("kvctl snapshot now");
+            home.ok(&["snapshot", "now"]);
+        } else if number == requests * 2 / 3 {
+            steps.note("kvctl node kill all");
+            drop(stores);
+            home.ok(&["node", "kill", "all"]);
+            home.ok(&["cluster", "wait", "--timeout", "100s"]);
+            stores = Stores::connect(etcd, nodes).await;
+            stores.compare_keys(&mut steps).await;
+        }
+        let request = generator.next();
+        let node = generator.one_of(stores.kvraft.len());
+        let answer = stores.compare(&request, node, &mut steps).await;
+        generator.learn(&request, &answer);
+    }
+    stores.compare_keys(&mut steps).await;
+    generator.assert_coverage(requests);
+}
+
+/// Connections to etcd and to each node of kvraft, with one watch of all keys on each store.
+struct Stores {
+    etcd: Client,
+    kvraft: Vec<Client>,
+    etcd_watch: LiveWatch,
+    kvraft_watch: LiveWatch,
+}
+
+impl Stores {
+    async fn connect(etcd: &ReferenceEtcd, nodes: &[String]) -> Stores {
+        let etcd = Client::connect(&etcd.addresses[0]).await;
+        let kvraft = connect(nodes).await;
+        let etcd_watch = LiveWatch::open(&etcd).await;
+        let kvraft_watch = LiveWatch::open(&kvraft[0]).await;
+        Stores { etcd, kvraft, etcd_watch, kvraft_watch }
+    }
+
+    /// Compares the answers to `request` and the events that it causes. Returns the answer.
+    async fn compare(&mut self, request: &Request, node: usize, steps: &mut Steps) -> Answer {
+        steps.send(request, node);
+        let send = async |store, client| {
+            let answer = tokio::time::timeout(TIMEOUT, request.send(client)).await;
+            answer.unwrap_or_else(|_| panic!("{store} does not answer"))
+        };
+        let (expected, found) =
+            tokio::join!(send("etcd", &self.etcd), send("kvraft", &self.kvraft[node]));
+        steps::assert_same("answers", &expected, &found);
+        if let Some(revision) = expected.revision() {
+            let expected = self.etcd_watch.events_up_to(revision).await;
+            let found = self.kvraft_watch.events_up_to(revision).await;
+            steps::assert_same("events", &expected, &found);
+        }
+        expected
+    }
+
+    async fn compare_keys(&mut self, steps: &mut Steps) {
+        for node in 0..self.kvraft.len() {
+            self.compare(&Request::all_keys(), node, steps).await;
+        }
+    }
 }

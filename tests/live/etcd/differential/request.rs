@@ -1,11 +1,14 @@
 //! Requests, and the calls that send them.
 
+use futures::future::join_all;
 use kvraft::grpc::pb::etcdserverpb as pb;
+use kvraft::grpc::pb::etcdserverpb::range_request::SortTarget;
 use kvraft::grpc::pb::etcdserverpb::{ResponseOp, response_op};
 use kvraft::grpc::pb::mvccpb::KeyValue;
 use tonic::Status;
 
 use super::answer::Answer;
+use super::watch::PastWatch;
 use crate::support::etcd_client::Client;
 
 #[derive(Clone, Debug)]
@@ -20,18 +23,32 @@ pub enum Request {
     KeepAlive(pb::LeaseKeepAliveRequest),
     TimeToLive(pb::LeaseTimeToLiveRequest),
     Leases,
+    /// Several at once, because etcd serves past revisions only ten times per second.
+    Watches(Vec<PastWatch>),
 }
 
 impl Request {
+    pub fn all_keys() -> Request {
+        let all =
+            pb::RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+        Request::Range(all)
+    }
+
     pub async fn send(&self, client: &Client) -> Answer {
         match self.clone() {
+            Request::Watches(watches) => {
+                // A node may not have applied the last compaction yet.
+                catch_up(client).await;
+                Answer::Watches(join_all(watches.iter().map(|watch| watch.read(client))).await)
+            }
             Request::Range(request) => {
+                let target = request.sort_target();
                 let called = client.call("/etcdserverpb.KV/Range", request).await;
                 Answer::of(
                     called,
                     |it: &mut pb::RangeResponse| &mut it.header,
                     |mut response| {
-                        order_ties(&mut response.kvs);
+                        order_ties(&mut response.kvs, target);
                         Answer::Range(response)
                     },
                 )
@@ -107,12 +124,8 @@ impl Request {
                 )
             }
             Request::Leases => {
-                // A node answers this from its own state, so a linearizable read first brings that
-                // up to date.
-                let read = pb::RangeRequest { key: "x".into(), ..Default::default() };
-                let read: Result<pb::RangeResponse, _> =
-                    client.call("/etcdserverpb.KV/Range", read).await;
-                assert!(read.is_ok());
+                // A node answers this from its own state.
+                catch_up(client).await;
                 let request = pb::LeaseLeasesRequest {};
                 let called = client.call("/etcdserverpb.Lease/LeaseLeases", request).await;
                 Answer::of(
@@ -128,6 +141,11 @@ impl Request {
     }
 }
 
+/// Brings the state of the member up to date, with a linearizable read.
+async fn catch_up(client: &Client) {
+    client.range(pb::RangeRequest { key: "x".into(), ..Default::default() }).await.unwrap();
+}
+
 async fn keep_alive(
     client: &Client,
     request: pb::LeaseKeepAliveRequest,
@@ -136,9 +154,16 @@ async fn keep_alive(
     answers.message().await?.ok_or_else(|| Status::unknown("the stream ended"))
 }
 
-/// Sorts neighbouring keys with the same mod revision, which may come in any order.
-fn order_ties(items: &mut [KeyValue]) {
-    for tied in items.chunk_by_mut(|a, b| a.mod_revision == b.mod_revision) {
+/// Sorts neighbouring keys that are equal in `target`, which may come in any order.
+fn order_ties(items: &mut [KeyValue], target: SortTarget) {
+    let is_tie = |a: &KeyValue, b: &KeyValue| match target {
+        SortTarget::Key => false,
+        SortTarget::Version => a.version == b.version,
+        SortTarget::Create => a.create_revision == b.create_revision,
+        SortTarget::Mod => a.mod_revision == b.mod_revision,
+        SortTarget::Value => a.value == b.value,
+    };
+    for tied in items.chunk_by_mut(is_tie) {
         tied.sort_by(|a, b| a.key.cmp(&b.key));
     }
 }
@@ -146,7 +171,9 @@ fn order_ties(items: &mut [KeyValue]) {
 fn order_ties_within(responses: &mut [ResponseOp]) {
     for response in responses {
         match &mut response.response {
-            Some(response_op::Response::ResponseRange(range)) => order_ties(&mut range.kvs),
+            Some(response_op::Response::ResponseRange(range)) => {
+                order_ties(&mut range.kvs, SortTarget::Mod);
+            }
             Some(response_op::Response::ResponseTxn(inner)) => {
                 order_ties_within(&mut inner.responses);
             }
