@@ -247,7 +247,8 @@ impl Generator {
         match self.one_of(20) {
             0..12 => 0,
             12 => self.revision + 1,
-            13 => self.compacted - 1,
+            // In a transaction, etcd can call a negative revision compacted.
+            13 => (self.compacted - 1).max(0),
             14 => self.compacted,
             15 => self.revision,
             _ => self.random.random_range(self.compacted..=self.revision),
