@@ -48,7 +48,7 @@ struct HostDescription {
       founders   @10 :List(Founder); # nodes 1, 2, …; empty if this node joined later
       ancestors  @12 :List(UInt64);  # clusters that this one replaces, by recovery or restore
       term       @13 :UInt64;
-      acknowledged @14 :List(Acknowledged);  # of a leader: the last entry of each follower
+      acknowledged @14 :List(Acknowledged);  # own last entry; of a leader, also each follower's
     }
   }
 
