@@ -345,14 +345,28 @@ fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
 
 /// True if the command sends its requests to the nodes, and may never ask the supervisor.
 fn is_client(command: &Command) -> bool {
-    use Command as C;
-    match command {
-        C::Put(_) | C::Get(_) | C::Del(_) | C::Scan(_) | C::Cas(_) | C::Txn(_) => true,
-        C::Watch(_) | C::Lease(_) | C::Lock(_) | C::Elect(_) | C::Bench(_) => true,
-        C::Import(_) | C::Export(_) | C::Compact(_) | C::Defrag(_) | C::Alarm(_) => true,
-        C::Auth(_) | C::User(_) | C::Role(_) => true,
-        _ => false,
-    }
+    matches!(
+        command,
+        Command::Put(_)
+            | Command::Get(_)
+            | Command::Del(_)
+            | Command::Scan(_)
+            | Command::Cas(_)
+            | Command::Txn(_)
+            | Command::Watch(_)
+            | Command::Lease(_)
+            | Command::Lock(_)
+            | Command::Elect(_)
+            | Command::Bench(_)
+            | Command::Import(_)
+            | Command::Export(_)
+            | Command::Compact(_)
+            | Command::Defrag(_)
+            | Command::Alarm(_)
+            | Command::Auth(_)
+            | Command::User(_)
+            | Command::Role(_)
+    )
 }
 
 async fn dispatch(global: &Global, manager: &Manager, command: Command) -> CommandResult {
