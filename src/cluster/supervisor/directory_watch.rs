@@ -3,7 +3,7 @@
 //! Without them, no command reaches the supervisor, or the cluster cannot start again. So the
 //! supervisor looks at them every second and before it exits, and writes those that are gone again.
 //! It keeps a copy of each file of settings, which follows the user's edits. The nodes look after
-//! their own directories.
+//! their own data.
 //!
 //! If the whole directory is deleted, emptied or moved, the cluster goes down.
 
@@ -74,15 +74,25 @@ impl DirectoryWatch {
         }
     }
 
-    fn copy_settings(&mut self) {
+    /// Returns the files of settings that the cluster may have.
+    fn settings_files(&self) -> Vec<PathBuf> {
         let directory = &self.cluster.directory;
-        for path in [
+        let mut files = vec![
             directory.cluster_toml(),
             directory.members_toml(),
             settings_file(directory.path()),
             public_keys_file(directory.path()),
             directory.path().join(FORMER_PATHS_FILE),
-        ] {
+        ];
+        // Commands find the nodes by these files, and not every node runs and can restore its own.
+        files.extend(self.cluster.state().live().map(|(id, _)| directory.node(id).node_toml()));
+        files
+    }
+
+    fn copy_settings(&mut self) {
+        let files = self.settings_files();
+        self.settings.retain(|path, _| files.contains(path));
+        for path in files {
             if fs::metadata(&path).is_ok_and(|it| it.len() <= MAX_SETTINGS_BYTES)
                 && let Ok(contents) = fs::read(&path)
             {
@@ -92,9 +102,14 @@ impl DirectoryWatch {
     }
 
     fn losses(&self) -> BTreeSet<Loss> {
-        let is_missing = |path: &Path| matches!(path.try_exists(), Ok(false));
-        let settings = self.settings.keys().filter(|path| is_missing(path));
-        let mut losses: BTreeSet<Loss> = settings.cloned().map(Loss::Settings).collect();
+        let is_lost = |path: &PathBuf| {
+            let is_missing = matches!(path.try_exists(), Ok(false));
+            is_missing
+                && self.settings.contains_key(path)
+                && path.parent().is_some_and(Path::exists)
+        };
+        let settings = self.settings_files().into_iter().filter(is_lost);
+        let mut losses: BTreeSet<Loss> = settings.map(Loss::Settings).collect();
         losses.extend(self.cluster.is_state_file_lost().then_some(Loss::State));
         losses.extend(self.cluster.events.borrow().is_file_lost().then_some(Loss::History));
         losses.extend(self.socket.iter().any(KeptSocket::is_lost).then_some(Loss::Socket));

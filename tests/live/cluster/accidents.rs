@@ -90,6 +90,11 @@ fn the_supervisor_restores_its_files_while_it_runs_and_when_it_ends() {
     assert_eq!(processes(&home), running);
     assert!(home.ok(&["cluster", "events"]).contains("file-restored"));
 
+    home.ok(&["node", "stop", "1"]);
+    let node_settings = directory(&home).join("nodes/1/node.toml");
+    fs::remove_file(&node_settings).unwrap();
+    wait_until("a stopped node's settings are missing", || node_settings.exists());
+
     files.iter().for_each(|file| fs::remove_file(file).unwrap());
     home.ok(&["down"]);
     assert_eq!(fs::read(&files[0]).unwrap(), settings);

@@ -138,9 +138,9 @@ impl Checks<'_> {
         }
         let listed = self.system.shell(&format!("cd \"$cluster\" && ls -d {}", patterns.join(" ")));
         ensure(listed.code == 0, || listed.err)?;
-        for address in self.system.client_addresses(&self.model.running()) {
-            let read = client::keys(address, &new_key(), Consistency::Local);
-            read.map_err(|error| format!("the node at {address} does not answer: {error}"))?;
+        for node in self.model.running() {
+            let answer = client::metrics(self.system.addresses[&node].metrics);
+            answer.map_err(|error| format!("node {node} does not answer: {error}"))?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! A client of etcd's JSON API, which every kind of cluster serves, and a thread that keeps writing.
+//! A client of etcd's JSON API, which every cluster serves, and a thread that keeps writing.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read, Write};

@@ -28,7 +28,7 @@ const STEPS: usize = 24;
 
 #[test]
 fn unix() {
-    operate(Kind::RaftOverUnix, 1);
+    operate(Kind::RaftOverUnix, 18);
 }
 
 #[test]
@@ -38,13 +38,13 @@ fn tcp() {
 
 #[test]
 fn byzantine() {
-    operate(Kind::Byzantine, 1);
+    operate(Kind::Byzantine, 6);
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn etcd() {
-    operate(Kind::Etcd, 1);
+    operate(Kind::Etcd, 9);
 }
 
 fn number(variable: &str) -> Option<u64> {

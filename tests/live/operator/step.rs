@@ -20,7 +20,8 @@ install_programs() {
 }
 protect() {
     grep -q '^protected = true' "$cluster/cluster.toml" && return
-    kvctl down && sed -i 's/^protected = false/protected = true/' "$cluster/cluster.toml" && kvctl up
+    kvctl down && sed -i 's/^protected = false/protected = true/' "$cluster/cluster.toml"
+    kvctl up
 }
 # crash ARGUMENT: kills the process of this cluster that has the argument, and waits for its end.
 crash() {
