@@ -161,10 +161,10 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     };
     if global.output == Format::Table {
         output::note(match (running, new) {
-            (true, _) => {
+            (_, true) => format!("created and started the cluster `{}`", global.name),
+            (true, false) => {
                 format!("the cluster `{}` is already running; nothing was changed", global.name)
             }
-            (false, true) => format!("created and started the cluster `{}`", global.name),
             (false, false) => format!("started the cluster `{}`", global.name),
         });
     }

@@ -68,6 +68,11 @@ pub fn open_stderr_file(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
+/// Sends the standard error of this process to the file at `path`.
+pub fn reopen_stderr(path: &Path) -> io::Result<()> {
+    Ok(nix::unistd::dup2_stderr(open_stderr_file(path)?)?)
+}
+
 /// Starts `command` in its own session. Its standard error is appended to the file `output`;
 /// standard input and output are `/dev/null`.
 pub fn detached(mut command: Command, output: &Path) -> io::Result<Child> {

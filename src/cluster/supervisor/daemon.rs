@@ -64,7 +64,8 @@ impl Supervisor {
         let (leader, term, pending_faults, ended, lock, throughput) = Default::default();
         let (settings, acceptor) =
             (cluster.config.tls.into(), Acceptor::new(Protocol::Http1, None).into());
-        let tls = Rc::new(ClusterTls { cluster: cluster.clone(), settings, acceptor });
+        let copy = RefCell::default();
+        let tls = Rc::new(ClusterTls { cluster: cluster.clone(), settings, acceptor, copy });
         let leadership =
             Rc::new(Leadership { cluster: cluster.clone(), nodes: nodes.clone(), leader, term });
         let admin = Rc::new(AdminClient {

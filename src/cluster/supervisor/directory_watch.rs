@@ -16,9 +16,12 @@ use std::time::Duration;
 use crate::cluster::Cluster;
 use crate::events::FILE_RESTORED;
 use crate::launch::FORMER_PATHS_FILE;
+use crate::tls::ClusterTls;
 use kvraft_config::create_file;
 use kvraft_config::etcd::settings_file;
 use kvraft_evidence::keys::public_keys_file;
+use kvraft_process::inode;
+use kvraft_process::spawn::reopen_stderr;
 use kvraft_rpc::KeptSocket;
 
 const LOG_TARGET: &str = "kvraft::supervisor::files";
@@ -34,17 +37,30 @@ enum Loss {
     State,
     History,
     Socket,
+    Log,
+    Certificates,
 }
 
 pub struct DirectoryWatch {
     cluster: Rc<Cluster>,
+    tls: Rc<ClusterTls>,
+    /// True if the standard error is `supervisor.log`.
+    has_log_file: bool,
     socket: Option<KeptSocket>,
     settings: BTreeMap<PathBuf, Vec<u8>>,
 }
 
+fn is_stderr(path: &Path) -> bool {
+    inode(path).is_some() && inode(path) == inode(Path::new("/proc/self/fd/2"))
+}
+
 impl DirectoryWatch {
-    pub fn new(cluster: Rc<Cluster>, socket: Option<KeptSocket>) -> DirectoryWatch {
-        let mut watch = DirectoryWatch { cluster, socket, settings: BTreeMap::new() };
+    pub fn new(tls: Rc<ClusterTls>, socket: Option<KeptSocket>) -> DirectoryWatch {
+        let cluster = tls.cluster.clone();
+        let has_log_file = is_stderr(&cluster.directory.supervisor_log());
+        tls.update_copy();
+        let mut watch =
+            DirectoryWatch { cluster, tls, has_log_file, socket, settings: BTreeMap::new() };
         watch.copy_settings();
         watch
     }
@@ -61,7 +77,9 @@ impl DirectoryWatch {
             // A file must be gone twice in a row. Otherwise an editor may be about to replace it,
             // or `rm -r` may be at work, which fails if files come back.
             let losses = self.losses();
-            losses.intersection(&earlier).for_each(|loss| self.restore(loss));
+            for loss in losses.intersection(&earlier) {
+                self.restore(loss).await;
+            }
             earlier = &losses - &earlier;
         }
     }
@@ -69,7 +87,9 @@ impl DirectoryWatch {
     /// Restores the files that the next supervisor needs.
     pub async fn finish(&mut self) {
         if self.cluster.has_directory() {
-            self.losses().iter().filter(|it| **it != Loss::Socket).for_each(|it| self.restore(it));
+            for loss in self.losses().iter().filter(|loss| **loss != Loss::Socket) {
+                self.restore(loss).await;
+            }
             self.cluster.wait_until_saved().await;
         }
     }
@@ -113,16 +133,21 @@ impl DirectoryWatch {
         losses.extend(self.cluster.is_state_file_lost().then_some(Loss::State));
         losses.extend(self.cluster.events.borrow().is_file_lost().then_some(Loss::History));
         losses.extend(self.socket.iter().any(KeptSocket::is_lost).then_some(Loss::Socket));
+        let is_log_lost = self.has_log_file && !is_stderr(&self.cluster.directory.supervisor_log());
+        losses.extend(is_log_lost.then_some(Loss::Log));
+        losses.extend((!self.tls.update_copy()).then_some(Loss::Certificates));
         losses
     }
 
-    fn restore(&mut self, loss: &Loss) {
+    async fn restore(&mut self, loss: &Loss) {
         let directory = &self.cluster.directory;
         let (path, restored) = match loss {
             Loss::Settings(path) => (path.clone(), create_file(path, &self.settings[path])),
             // Every event makes the supervisor write its state.
             Loss::State => (directory.supervisor_json(), Ok(())),
             Loss::History => (directory.events(), self.cluster.events.borrow_mut().restore_file()),
+            Loss::Log => (directory.supervisor_log(), reopen_stderr(&directory.supervisor_log())),
+            Loss::Certificates => return self.tls.provide_certificates().await,
             Loss::Socket => (
                 directory.supervisor_socket(),
                 self.socket.iter_mut().try_for_each(KeptSocket::restore),

@@ -26,6 +26,7 @@ mod admin_client;
 pub mod backup;
 mod bit_flip;
 mod byzantine;
+mod certificate_copy;
 pub mod certificate_set;
 mod chaos;
 mod cluster;

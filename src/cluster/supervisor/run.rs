@@ -175,7 +175,7 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     let limits = Limits::default();
     let options = ServerOptions { whom: "operators", max_connections: 64, limits };
     let mut server = Server::new(listener, options);
-    let mut watch = DirectoryWatch::new(cluster.clone(), KeptSocket::of(&mut server));
+    let mut watch = DirectoryWatch::new(tls.clone(), KeptSocket::of(&mut server));
     let counters = server.counters();
     let control = supervisor.clone();
     tasks.spawn_local(server.run(move || {

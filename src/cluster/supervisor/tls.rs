@@ -3,12 +3,14 @@
 //! Unlike the other settings, `[tls]` is read again before each start of a node. A rolling restart
 //! therefore moves the cluster to the next mode.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::certificate_copy::CertificateCopy;
 use super::certificate_set;
 use super::cluster::Cluster;
+use super::events::FILE_RESTORED;
 use kvraft_ca::SUPERVISOR;
 use kvraft_config::{ClusterConfig, TlsMode, TlsSettings};
 use kvraft_net::tls::{Acceptor, ClientAuth, Credentials, ServerTls, TlsError, TlsFiles};
@@ -24,6 +26,7 @@ pub struct ClusterTls {
     pub settings: Cell<TlsSettings>,
     /// Acceptor of the HTTP port.
     pub acceptor: Rc<Acceptor>,
+    pub copy: RefCell<CertificateCopy>,
 }
 
 impl ClusterTls {
@@ -92,12 +95,42 @@ impl ClusterTls {
     /// Issues, renews and revokes the cluster's own certificates as needed. A failure is only
     /// logged: a node without a certificate reports that itself.
     pub async fn provide_certificates(&self) {
+        if !self.cluster.has_directory() {
+            return;
+        }
+        self.restore_directory();
         let (directory, config) = (self.cluster.directory.clone(), self.cluster.config.clone());
         let state = self.cluster.state().clone();
         let provide = move || certificate_set::provide(&directory, &config, Some(&state));
         if let Ok(Err(error)) = tokio::task::spawn_blocking(provide).await {
             tracing::error!(target: LOG_TARGET, "cannot issue certificates: {error}");
         }
+        self.copy.replace(CertificateCopy::of(&self.cluster.directory.tls()));
+    }
+
+    fn restore_directory(&self) {
+        let path = self.cluster.directory.tls();
+        match self.copy.borrow().restore() {
+            Ok(false) => {}
+            Ok(true) => {
+                let detail = format!("{} was deleted, and has been written again", path.display());
+                self.cluster.record_event(None, FILE_RESTORED, &detail);
+            }
+            Err(error) => {
+                tracing::error!(target: LOG_TARGET, %error, "cannot restore {}", path.display());
+            }
+        }
+    }
+
+    /// Brings the copy of the certificates up to date. Returns false instead if some are gone.
+    pub fn update_copy(&self) -> bool {
+        let copy = match self.settings.get().mode {
+            TlsMode::Off => CertificateCopy::default(),
+            _ if self.copy.borrow().is_incomplete() => return false,
+            _ => CertificateCopy::of(&self.cluster.directory.tls()),
+        };
+        self.copy.replace(copy);
+        true
     }
 
     /// Renews the cluster's own certificates before they expire. Runs forever.

@@ -103,6 +103,24 @@ fn the_supervisor_restores_its_files_while_it_runs_and_when_it_ends() {
     assert_eq!(home.ok(&["get", "k"]), "v\n");
 }
 
+/// A new authority would lock the restarted node out.
+#[test]
+fn the_certificates_and_the_supervisors_log_come_back() {
+    let home = Home::new();
+    home.ok(&["up", "-n", "1", "--transport", "tcp", "--tls"]);
+    let path = |name: &str| directory(&home).join(name);
+    let authority = fs::read(path("tls/root/ca.crt")).unwrap();
+    fs::remove_dir_all(path("tls")).unwrap();
+    home.ok(&["node", "restart", "1"]);
+    assert_eq!(fs::read(path("tls/root/ca.crt")).unwrap(), authority);
+
+    fs::remove_dir_all(path("tls/root")).unwrap();
+    fs::remove_file(path("supervisor.log")).unwrap();
+    wait_until("kvctl has no certificate", || home.run(&["put", "k", "v"]).code == 0);
+    let log = || fs::read_to_string(path("supervisor.log")).unwrap_or_default();
+    wait_until("the supervisor logs into a deleted file", || log().contains("written again"));
+}
+
 #[test]
 fn down_stops_the_nodes_if_no_supervisor_can_start() {
     for name in ["cluster.toml", "supervisor.json"] {
