@@ -39,7 +39,7 @@ fn a_deleted_snapshot_fires_an_alert() {
 fn a_violation_in_a_trial_fires_an_alert() {
     let it = MonitoredCluster::of(3);
     // The follower lags, so its reads are stale.
-    it.home.ok(&["chaos", "delay", "300ms", "--links", "leader:follower"]);
+    it.home.ok(&["chaos", "delay", "60ms", "--links", "leader:follower"]);
     let line = "verify --reads stale --workloads register --faults none --duration 3s";
     let trial = it.home.run(&Vec::from_iter(line.split(' ')));
     assert_eq!(trial.code, 4, "{}{}", trial.out, trial.err);

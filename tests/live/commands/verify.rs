@@ -208,7 +208,8 @@ fn a_violation_is_reported_and_can_be_checked_again() {
     let [history, report, xml] =
         ["history.jsonl", "report.html", "junit.xml"].map(|name| path(&home, name));
     // A follower that lags serves stale reads. That is not a bug: this test requests them.
-    home.ok(&["chaos", "delay", "300ms", "--links", "leader:follower"]);
+    // With a longer lag, its clients would spend the run in writes that time out.
+    home.ok(&["chaos", "delay", "60ms", "--links", "leader:follower"]);
     let found = home.run(&[
         "verify",
         "--duration",

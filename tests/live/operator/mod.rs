@@ -33,7 +33,7 @@ fn unix() {
 
 #[test]
 fn tcp() {
-    operate(Kind::RaftOverTcp, 1);
+    operate(Kind::RaftOverTcp, 10);
 }
 
 #[test]
