@@ -113,9 +113,8 @@ impl Checks<'_> {
 
     fn processes(&self) -> Result<(), String> {
         let all = processes::below(self.system.home());
-        let is_etcd = self.model.setup.kind == Kind::Etcd;
         let members = self.model.members();
-        let pids = Vec::from_iter(members.iter().map(|it| processes::pid_of(&all, *it, is_etcd)));
+        let pids = Vec::from_iter(members.iter().map(|it| processes::pid_of(&all, *it)));
         let states = processes::observe(&pids);
         for ((node, pid), state) in members.into_iter().zip(pids).zip(states) {
             let expected = self.model.process(node);

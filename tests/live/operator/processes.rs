@@ -28,14 +28,12 @@ pub fn below(home: &Path) -> Vec<Running> {
     all.filter(|it| it.arguments.iter().any(|it| Path::new(it).starts_with(home))).collect()
 }
 
-/// Returns the process of a node that holds its data.
-pub fn pid_of(all: &[Running], node: Node, is_etcd: bool) -> Option<u32> {
+/// Returns the main process of a node. That of an etcd begins as `kvnode`, and may be paused before
+/// it becomes etcd and leaves a `kvnode` beside it.
+pub fn pid_of(all: &[Running], node: Node) -> Option<u32> {
     let directory = format!("/default/nodes/{node}/");
-    let is_main = |it: &&Running| {
-        let is_kvnode = it.arguments[0].ends_with("/kvnode");
-        is_kvnode != is_etcd && it.arguments.iter().any(|it| it.contains(&directory))
-    };
-    all.iter().find(is_main).map(|it| it.pid)
+    let of_node = all.iter().filter(|it| it.arguments.iter().any(|it| it.contains(&directory)));
+    of_node.min_by_key(|it| it.arguments[0].ends_with("/kvnode")).map(|it| it.pid)
 }
 
 fn is_suspended(pid: u32) -> Option<bool> {
