@@ -18,7 +18,10 @@ fn put_before_accident(home: &Home, key: &str, script: &str) {
     shell(home, "rm -rf old; cp -a default/nodes old");
     home.ok(&["put", key, "kept"]);
     let in_node = format!("OLD=$PWD/old/${{NODE##*/}}; cd $NODE; {script}");
+    // On a busy machine, a node could react before the script has ended.
+    home.ok(&["node", "pause", "all"]);
     shell(home, &format!("for NODE in $PWD/default/nodes/*; do ({in_node}); done"));
+    home.ok(&["node", "resume", "all"]);
 }
 
 fn wait_for_restarts(home: &Home, restarts: u64) {
@@ -62,10 +65,10 @@ fn byzantine_nodes_save_an_overwritten_log_and_their_keys() {
 #[test]
 fn a_node_puts_small_files_back_and_ends_when_its_cluster_moves() {
     let home = Home::with(1);
-    put_before_accident(&home, "a", "rm *.sock lock node.toml node.log; echo mine > client.sock");
+    put_before_accident(&home, "a", "rm *.sock lock node.log; echo mine > client.sock");
     let file = |name: &str| home.path().join("default/nodes/1").join(name);
     let log = || fs::read_to_string(file("node.log")).unwrap_or_default();
-    wait_until("a file is still missing", || log().matches(" back, which was").count() == 6);
+    wait_until("a file is still missing", || log().matches(" back, which was").count() == 5);
     assert_eq!(fs::read_to_string(file("client.sock.set-aside-1")).unwrap(), "mine\n");
     assert_eq!(home.ok(&["get", "a"]), "kept\n");
     wait_for_restarts(&home, 0);

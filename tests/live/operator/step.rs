@@ -237,7 +237,11 @@ impl Step {
                 "rm \"$KVRAFT_HOME/bin/kvnode\" && kvctl node restart {node} && install_programs"
             ),
             Step::DeleteNodeFiles(..) | Step::DeleteClusterFile(_) => {
-                format!("(cd \"$cluster\" && rm -r {})", self.deleted_files(setup).join(" "))
+                // `rm` fails if it is so slow that a node writes a file again meanwhile.
+                format!(
+                    "cd \"$cluster\" && {{ rm -r {} || true; }}",
+                    self.deleted_files(setup).join(" ")
+                )
             }
             // The second attempt removes what a process has written meanwhile.
             Step::DeleteCluster => "rm -rf \"$cluster\" || rm -rf \"$cluster\"".to_owned(),
