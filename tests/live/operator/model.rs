@@ -30,7 +30,7 @@ pub enum Process {
     Unsteady,
 }
 
-/// What the last `kvctl node` command asked of a node.
+/// State that the last `kvctl node` command requested for a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Request {
     Run,

@@ -2,7 +2,7 @@
 
 use super::step::{LinkFault, Node, Nodes};
 
-/// What the cluster can do for a client.
+/// Service that the cluster can give its clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Service {
     /// These nodes are a quorum, reach each other and reach no other running node. All of them

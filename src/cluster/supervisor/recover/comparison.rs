@@ -61,7 +61,7 @@ impl Comparison {
     }
 }
 
-/// What clients can read of a state. Sessions and the members' names are no part of it.
+/// Part of a state that clients can read. It excludes sessions and the members' names.
 #[derive(Debug, PartialEq, Eq)]
 struct DataDigest {
     revision: Revision,

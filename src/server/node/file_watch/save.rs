@@ -31,7 +31,7 @@ const QUIET_TIME_AT_STOP: Duration = Duration::from_millis(250);
 /// Maximum number of waits for such a time.
 const MAX_WAITS: u32 = 5;
 
-/// Whether the replica's memory may replace the log.
+/// State of the replica's memory, which may replace the log only if it is sound.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MemoryState {
     Sound,

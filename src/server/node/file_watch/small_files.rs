@@ -12,7 +12,7 @@ use kvraft_storage::file_disk::watch::set_aside;
 /// Size above which a file is not kept, in bytes.
 const MAX_BYTES: u64 = 1 << 20;
 
-/// Who may change a file while the node runs.
+/// Party that may change a file while the node runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Writer {
     /// Other contents are an accident.

@@ -1,4 +1,4 @@
-//! What the disk's thread expects of each file, and the comparison with the directory.
+//! Expected state of each file of the log, and its comparison with the directory.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};

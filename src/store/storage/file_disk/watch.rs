@@ -27,7 +27,7 @@ use super::super::snapshot_format::parse_snapshot_name;
 use super::{FileDisk, Request, open_directory};
 use kvraft_config::Durability;
 
-/// What another program has done at a path.
+/// Change that another program has made at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Accident {
     /// The file was deleted, or renamed.
