@@ -52,9 +52,9 @@ use kvraft_chaos::{
     ClusterProgress, Fault, FaultId, Healed, Injection, NodeFault, for_members, without_node,
 };
 use kvraft_control::named_clients::{ClientInjectionResult, check_known};
-use kvraft_control::{Action, EndedFault, HealResult, InjectionResult, Refused, State};
+use kvraft_control::{Action, EndedFault, HealResult, InjectionResult, Refused, Role, State};
 use kvraft_text::unix_millis;
-use kvraft_types::{LogIndex, NodeId};
+use kvraft_types::NodeId;
 
 /// Maximum number of active faults.
 const MAX_FAULTS: usize = 256;
@@ -68,7 +68,7 @@ const MAX_SLEEP: Duration = Duration::from_secs(1);
 /// Maximum wait, before healing, for a fault that is still being applied.
 const INJECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Maximum wait for a node's commit index. After that, its last report counts.
+/// Maximum wait for a node's status. After that, its last report counts.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Reasons for the end of a fault that was not healed.
@@ -112,7 +112,7 @@ impl Faults {
     ) -> Result<ClientInjectionResult, Refused> {
         let names = injection.clients.iter().map(|spec| &spec.client);
         check_known(names, &self.cluster.state().clients.ports)?;
-        let commit_index = self.fetch_commit_index().await;
+        let commit_index = self.fetch_progress().await.commit_index;
         let model = self.cluster.config.fault_model();
         let mut view = self.leadership.view();
         view.standing.commit_index = commit_index;
@@ -159,7 +159,7 @@ impl Faults {
         self.cluster.wait_until_saved().await;
         let unheard = self.distributor.broadcast_faults(std::slice::from_ref(&fault)).await;
         // Entries that were committed before the fault took effect must not count for it.
-        fault.at_begin.commit_index = self.fetch_commit_index().await;
+        fault.at_begin.commit_index = self.fetch_progress().await.commit_index;
         for recorded in self.cluster.state_mut().chaos.faults.iter_mut() {
             if recorded.id == fault.id {
                 recorded.at_begin = fault.at_begin;
@@ -169,14 +169,22 @@ impl Faults {
         Ok(InjectionResult { fault, warning, unheard })
     }
 
-    /// Asks the nodes for the highest commit index. Their last reports may be 250 ms old.
-    async fn fetch_commit_index(&self) -> LogIndex {
+    /// Asks the nodes for the cluster's progress. Their last reports may be 250 ms old.
+    async fn fetch_progress(&self) -> ClusterProgress {
         let fetch = async |id| {
             let status = self.admin.fetch_status(id, STATUS_TIMEOUT);
-            Some(tokio::time::timeout(STATUS_TIMEOUT, status).await.ok()?.ok()?.commit_index)
+            tokio::time::timeout(STATUS_TIMEOUT, status).await.ok()?.ok()
         };
         let fetched = join_all(self.nodes.in_state(State::Running).into_iter().map(fetch)).await;
-        fetched.into_iter().flatten().fold(self.leadership.progress().commit_index, Ord::max)
+        let mut progress = self.leadership.progress();
+        for status in fetched.into_iter().flatten() {
+            progress.commit_index = progress.commit_index.max(status.commit_index);
+            if status.role == Role::Leader && status.term >= progress.term {
+                progress.term = status.term;
+                progress.leader = Some(status.node);
+            }
+        }
+        progress
     }
 
     /// Refuses a fault that would have no effect.
@@ -334,7 +342,7 @@ impl Faults {
     /// Ends the faults with these ids, or all faults. Fails if one of them does not exist.
     pub async fn heal(self: &Rc<Self>, ids: &[FaultId]) -> Result<HealResult, String> {
         self.distributor.check_remote_faults(None).await?;
-        let commit_index = self.fetch_commit_index().await;
+        let progress = self.fetch_progress().await;
         let is_meant = |id: &FaultId| ids.is_empty() || ids.contains(id);
         let begins = || self.effects.pending_faults.borrow().iter().any(is_meant);
         self.cluster.updates.wait_until(INJECTION_TIMEOUT, || !begins()).await;
@@ -357,7 +365,6 @@ impl Faults {
             chaos.version += 1;
             chaos.faults.extract_if(.., |fault| is_meant(&fault.id)).collect()
         };
-        let progress = ClusterProgress { commit_index, ..self.leadership.progress() };
         let mut healed: Vec<Healed> =
             ended.iter().map(|fault| fault.healed(now, progress)).collect();
         for (it, fault) in healed.iter().zip(&ended) {
