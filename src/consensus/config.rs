@@ -14,7 +14,8 @@ pub struct Config {
     pub id: NodeId,
     /// Seed of the core's only random generator.
     pub seed: u64,
-    /// Range of the random election timeout (paper §5.2; 150–300 ms by default).
+    /// Range of the random election timeout (paper §5.2; 150–300 ms by default). It is the lower
+    /// bound for a core that [adapts](crate::Consensus::adapt_timeouts) its timeouts.
     pub election_timeout: std::ops::Range<Duration>,
     /// Longest time between two heartbeats of a leader.
     pub heartbeat_interval: Duration,

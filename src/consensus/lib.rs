@@ -62,6 +62,8 @@ mod role;
 mod signed_command;
 mod signer;
 mod snapshot_transfer;
+mod status;
+mod timeouts;
 mod to_bytes;
 pub mod types;
 
@@ -74,6 +76,8 @@ pub use role::Role;
 pub use signed_command::SignedCommand;
 pub use signer::{CommandCheck, Signer};
 pub use snapshot_transfer::{SnapshotChunk, SnapshotTransfer};
+pub use status::{GroupCommit, PeerStatus, Status};
+pub use timeouts::Timeouts;
 pub use to_bytes::ToBytes;
 
 /// The part of any core's hard state that tools show and check. Raft's hard state has nothing else.
@@ -164,6 +168,16 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
     /// Returns the message that tells this core that `peer` seems to have exited, if that matters.
     /// The driver passes it in as a message from this member itself. The hint may be wrong.
     fn exit_hint(&self, _peer: NodeId) -> Option<Self::Message> {
+        None
+    }
+
+    /// Lets the core lengthen its timeouts while its links or disks are slow, with the configured
+    /// ones as the lower bound. The driver calls this before the first step, or not at all. By
+    /// default, it has no effect.
+    fn adapt_timeouts(&mut self, _now: Instant) {}
+
+    /// Returns the current timeouts, if the core [adapts](Self::adapt_timeouts) them.
+    fn timeouts(&self) -> Option<Timeouts> {
         None
     }
 
@@ -422,54 +436,6 @@ pub struct PersistedState<C: Consensus> {
     pub last_index: LogIndex,
 }
 
-/// Status of a core, for display, metrics and invariants.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Status {
-    pub id: NodeId,
-    pub role: Role,
-    pub term: Term,
-    /// Candidate for which this node voted in `term`, if the algorithm has votes.
-    pub voted_for: Option<NodeId>,
-    /// Leader that this node knows.
-    pub leader: Option<NodeId>,
-    pub commit_index: LogIndex,
-    /// Last entry that the state machine has applied.
-    pub applied_index: LogIndex,
-    pub first_index: LogIndex,
-    pub last_index: LogIndex,
-    pub last_term: Term,
-    /// Last entry that is durable on this node.
-    pub durable_index: LogIndex,
-    /// Last entry that the latest snapshot covers; zero if there is none.
-    pub snapshot_index: LogIndex,
-    pub configuration: Configuration,
-    /// All other members, as the leader sees them. Empty on followers.
-    pub peers: BTreeMap<NodeId, PeerStatus>,
-    /// Number of reads that wait for the leadership to be confirmed.
-    pub pending_reads: usize,
-    /// Target of the leadership transfer in progress.
-    pub transfer_to: Option<NodeId>,
-    /// Bytes of accepted commands that are not yet applied.
-    pub uncommitted_bytes: usize,
-    /// Number of elections that this core has started since its own start.
-    pub elections_started: u64,
-    /// Number of elections that this core has won since its own start.
-    pub elections_won: u64,
-}
-
-/// Commit index of a group, as known to one member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct GroupCommit {
-    /// Highest known commit index. The member may lack the entries up to there.
-    pub index: LogIndex,
-    /// True if the member has committed an entry of this term, and so knows all earlier commits.
-    /// Without a lasting leader: true if it has committed about as much as its peers report.
-    pub is_of_this_term: bool,
-    /// Time of a follower's last message from its leader. Without a lasting leader: the latest time
-    /// since which it has heard from a quorum.
-    pub heard: Option<Instant>,
-}
-
 /// Values that limit what the next step may change. Cheap to copy, so production checks every step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Checkpoint {
@@ -479,21 +445,4 @@ pub struct Checkpoint {
     pub commit_index: LogIndex,
     pub applied_index: LogIndex,
     pub last_index: LogIndex,
-}
-
-/// The leader's knowledge of a member.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct PeerStatus {
-    /// Last entry known to be durable on the member.
-    pub match_index: LogIndex,
-    /// Next entry to send.
-    pub next_index: LogIndex,
-    /// `probe`, `replicate` or `snapshot`.
-    pub state: &'static str,
-    /// Time of its last response.
-    pub last_heard: Option<Instant>,
-    /// Number of messages with entries that have no response yet, and their bytes.
-    pub in_flight: (usize, usize),
-    /// The member has been behind at least since this time; `None` if it lacks no entry.
-    pub behind_since: Option<Instant>,
 }

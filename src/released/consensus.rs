@@ -4,7 +4,7 @@ pub use kvraft_consensus::{
     MembershipChange, MessageSummary, Payload, PeerStatus, Persist, PersistedState as Saved,
     PersistedState, Proposal, Refusal, Role, SignedCommand, Signer, SnapshotChunk as Chunk,
     SnapshotChunk, SnapshotMetadata as SnapshotMark, SnapshotMetadata, Status, TermAndVote,
-    ToBytes,
+    Timeouts, ToBytes,
 };
 
 pub mod known_bugs {

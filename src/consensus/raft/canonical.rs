@@ -37,6 +37,8 @@
 //! An explorer must renumber its own copies of the pending writes, and of the messages that wait
 //! for them.
 
+use std::time::Duration;
+
 use super::progress::State;
 use super::state::{Leader, Raft, RoleState};
 use kvraft_types::{Instant, LogIndex, Random, WriteId};
@@ -53,10 +55,12 @@ impl Raft {
     /// that was subtracted from the numbers of its writes.
     ///
     /// # Panics
-    /// If leases are enabled, because their safety depends on the removed times.
+    /// If leases are enabled or the timeouts adapt, because both depend on the removed times.
     pub fn canonical(mut self) -> (Raft, WriteId) {
         assert!(self.config.lease.is_none(), "leases depend on clocks");
+        assert!(self.measured.is_none(), "measurements depend on clocks");
         self.random = Random::from_seed(0);
+        self.drawn_timeout = Duration::ZERO;
         self.elections_started = 0;
         self.elections_won = 0;
         self.loyal_until = Instant::default();

@@ -53,14 +53,13 @@ pub const INTERVAL: Duration = Duration::from_millis(5);
 impl Raft {
     /// Schedules messages to the followers after the commit index has advanced.
     pub(super) fn schedule_commit_notices(&mut self, now: Instant) {
-        let timeout = self.config.election_timeout.end;
         let is_busy = self.log.last_index() > self.commit_index;
-        let Some(leader) = self.leading_mut() else { return };
+        let Some((leader, timeouts)) = self.leader_and_timeouts() else { return };
         let due = if is_busy { now + INTERVAL } else { now.max(leader.last_commit + INTERVAL) };
         leader.last_commit = now;
         let since = leader.since;
-        for progress in leader.progress.values_mut() {
-            let is_alive = now.since(progress.last_heard.unwrap_or(since)) < timeout;
+        for (id, progress) in &mut leader.progress {
+            let is_alive = now.since(progress.last_heard.unwrap_or(since)) < timeouts.of(*id);
             // A follower has nothing to commit while it receives a snapshot.
             if is_alive && !matches!(progress.state, State::Snapshot(_)) {
                 progress.commit_notice_due.get_or_insert(due);

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::state::{HardState, Raft};
 use crate::ToBytes;
-use crate::{Effect, Persist};
+use crate::{Effect, Entry, Persist};
+use kvraft_known_bugs::Bug;
 use kvraft_types::{LogIndex, NodeId, Term, WriteId};
 
 /// Durable state and pending writes. See the [module](self).
@@ -127,5 +128,24 @@ impl Raft {
         effects.push(Effect::Persist(draft));
         effects.append(&mut self.effects);
         effects
+    }
+
+    /// Removes all entries from `index` on. Must be called before this step appends any.
+    pub(super) fn truncate_from(&mut self, index: LogIndex) {
+        assert!(index > self.commit_index, "a committed entry is never removed");
+        let removed = self.log.truncate_from(index);
+        if self.has_bug(Bug::TruncationKeepsConfiguration) {
+            removed.into_iter().take(1).for_each(|it| self.log.keep_configuration(it));
+        }
+        self.durability.truncate_from(index);
+        let draft = self.draft();
+        assert!(draft.entries.is_empty() && draft.truncate_from.is_none());
+        draft.truncate_from = Some(index);
+    }
+
+    /// Appends one entry.
+    pub(super) fn append(&mut self, entry: Entry) {
+        self.log.append(entry.clone());
+        self.draft().entries.push(entry);
     }
 }

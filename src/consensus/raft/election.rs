@@ -79,7 +79,8 @@
 //! it knows no leader, and never gives that election up.
 //!
 //! **Disk writes are part of an election**: first the candidate's, then the voters'. If they take
-//! longer than an election timeout, no leader can be elected (§5.6).
+//! longer than an election timeout, no leader can be elected (§5.6), unless the
+//! [`timeouts`](super::timeouts) grow.
 //!
 //! # Scripts
 //! - Up-to-date logs: `a_candidate_with_an_older_log_loses`.
@@ -93,7 +94,9 @@
 //! - All three together: `a_stale_term_and_pre_vote_do_not_deadlock`,
 //!   `a_removed_server_disturbs_nobody`.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::message::Message;
 use super::quorum::quorum;
@@ -139,9 +142,7 @@ impl Raft {
         let had_peers = voters.union(outgoing).any(|id| *id != self.id());
         let is_bound = had_peers && self.config.lease.is_some();
         let sooner = if is_bound { self.loyal_until.max(now) } else { now };
-        if let RoleState::Follower { deadline, .. } = &mut self.role {
-            *deadline = sooner.min(*deadline);
-        }
+        self.time_out_by(sooner);
     }
 
     /// Becomes a follower, because of a newer term, a leader, or both.
@@ -152,6 +153,9 @@ impl Raft {
         debug_assert!(term >= self.term());
         let changed = term > self.term() || leader != self.known_leader();
         let forgets = self.has_bug(Bug::StepDownClearsVote) && self.role().is_candidate();
+        if term > self.term() || leader.is_some() {
+            self.forget_rival();
+        }
         if term > self.term() || forgets {
             self.set_hard_state(HardState { term, voted_for: None });
         }
@@ -190,18 +194,41 @@ impl Raft {
         }
     }
 
+    /// Draws a new election timeout, and returns its end.
     pub(super) fn election_deadline(&mut self, now: Instant) -> Instant {
-        now + self.random.duration(self.config.election_timeout.clone())
+        self.drawn_timeout = self.random.duration(self.config.election_timeout.clone());
+        now + self.drawn_timeout
+    }
+
+    /// Returns the time at which the election timer ends; `None` for a leader.
+    pub(super) fn election_due(&self) -> Option<Instant> {
+        match self.role {
+            RoleState::Follower { deadline, .. }
+            | RoleState::PreCandidate { deadline, .. }
+            | RoleState::Candidate { deadline, .. } => {
+                Some(deadline + self.growth_of(self.drawn_timeout))
+            }
+            RoleState::Leader(_) => None,
+        }
+    }
+
+    /// Ends a follower's election timer at `sooner`, unless it ends before.
+    fn time_out_by(&mut self, sooner: Instant) {
+        let is_sooner = self.election_due().is_some_and(|due| sooner < due);
+        if is_sooner && let RoleState::Follower { deadline, .. } = &mut self.role {
+            *deadline = sooner;
+            self.drawn_timeout = Duration::ZERO;
+        }
     }
 
     /// Steps down if no quorum has responded for an election timeout. The others may have elected
     /// another leader, and clients would wait for this one in vain (dissertation §6.2).
     pub(super) fn check_quorum(&mut self, now: Instant) {
-        let timeout = self.config.election_timeout.end;
         let id = self.id();
         let Some(leader) = self.leading() else { return };
         let heard = |other: NodeId| {
             let progress = leader.progress.get(&other);
+            let timeout = self.response_timeout(other);
             other == id
                 || progress.is_some_and(|progress| {
                     now.since(progress.last_heard.unwrap_or(leader.since)) < timeout
@@ -221,7 +248,11 @@ impl Raft {
 
     fn is_loyal(&self, now: Instant) -> bool {
         let leads = self.leading().is_some();
-        leads || now < self.loyal_until
+        let growth = match self.known_leader() {
+            Some(_) => self.growth_of(self.config.election_timeout.start),
+            None => Duration::ZERO,
+        };
+        leads || now < self.loyal_until + growth
     }
 }
 
@@ -254,9 +285,8 @@ impl Raft {
         let delay = self.config.heartbeat_interval * (1 + 5 * rank.count() as u32) / 10;
         let sooner = self.loyal_until.max(now) + delay;
         self.become_follower(now, term, None);
-        if let RoleState::Follower { deadline, .. } = &mut self.role {
-            *deadline = sooner.min(*deadline);
-        }
+        self.forget_peer(leader);
+        self.time_out_by(sooner);
     }
 
     /// Begins a pre-vote.
@@ -272,6 +302,8 @@ impl Raft {
         let deadline = self.election_deadline(now);
         let votes = BTreeMap::from([(self.id(), true)]);
         self.role = RoleState::PreCandidate { votes, retry: now, deadline };
+        // The answers to the probes then arrive before the pre-votes, and set the timeouts in time.
+        self.send_probes(now);
         self.send_vote_requests(now);
         self.count_votes(now);
     }
@@ -285,6 +317,10 @@ impl Raft {
         last: (Term, LogIndex),
     ) {
         let granted = next_term > self.term() && self.is_up_to_date(last) && !self.is_loyal(now);
+        let own = (self.log.last_term(), self.log.last_index());
+        if granted && (last, Reverse(from)) > (own, Reverse(self.id())) {
+            self.note_rival();
+        }
         self.send(from, Message::PreVoteReply { term: self.term(), next_term, granted });
     }
 
@@ -324,6 +360,7 @@ impl Raft {
         self.abandon_forwarded_reads();
         let term = self.term().next();
         self.set_hard_state(HardState { term, voted_for: Some(self.id()) });
+        self.forget_rival();
         self.elections_started += 1;
         let deadline = self.election_deadline(now);
         self.role = RoleState::Candidate { votes: BTreeMap::new(), retry: now, deadline, transfer };
@@ -442,9 +479,18 @@ impl Raft {
             quorum(self.log.configuration(), |id| votes.get(&id) == Some(&true))
         };
         match &self.role {
-            RoleState::PreCandidate { votes, .. } if yes(votes) => self.campaign(now, false),
+            RoleState::PreCandidate { votes, .. } if yes(votes) => self.pre_vote_won(now),
             RoleState::Candidate { votes, .. } if yes(votes) => self.become_leader(now),
             _ => {}
+        }
+    }
+
+    fn pre_vote_won(&mut self, now: Instant) {
+        if self.yield_to_rival() {
+            let deadline = self.election_deadline(now);
+            self.role = RoleState::Follower { leader: None, deadline };
+        } else {
+            self.campaign(now, false);
         }
     }
 }

@@ -127,7 +127,7 @@ impl Raft {
             return Err(Refusal::ChangeUnderWay);
         }
         let mut next = apply_changes(current, changes).map_err(Refusal::Invalid)?;
-        let limit = self.config.election_timeout.end;
+        let limit = self.longest_election_timeout();
         let behind = |node: &&NodeId| {
             !leader.progress.get(node).is_some_and(|progress| progress.has_caught_up(now, limit))
         };

@@ -106,7 +106,7 @@ pub enum Message {
         term: Term,
     },
     /// Request for the read index: the index that a follower must have applied before it serves its
-    /// waiting reads (dissertation §6.4).
+    /// waiting reads (dissertation §6.4). In term 0, it is a [probe](super::probe).
     ReadIndex {
         /// The follower's current term.
         term: Term,

@@ -1,4 +1,4 @@
-//! The Raft consensus algorithm, as a course in ten chapters.
+//! The Raft consensus algorithm, as a course in eleven chapters.
 //!
 //! Raft manages a replicated log on a group of servers. The servers first elect a leader, which
 //! then has complete responsibility for the log. The leader accepts log entries from clients,
@@ -34,6 +34,7 @@
 //! 8. [`snapshot`]: log compaction (§7).
 //! 9. [`read_index`]: linearizable reads that do not write to the log (§8).
 //! 10. [`transfer`]: leadership transfer (dissertation §3.10).
+//! 11. [`timeouts`]: timeouts that follow the network and the disks (§5.6).
 //!
 //! Each chapter states the problem and the rule. It then shows what can go wrong without the rule,
 //! and names the scripts that demonstrate it.
@@ -41,7 +42,8 @@
 //! The other modules support the chapters: [`message`] (the messages between servers),
 //! [`validation`] (validation of incoming messages), [`log`] (the log in memory), [`durability`]
 //! (pending disk writes), [`apply`] (delivery of committed entries to the state machine),
-//! [`quorum`] (majorities) and [`canonical`] (state reduction for the model checker).
+//! [`quorum`] (majorities), [`probe`] (measurement of round trips) and [`canonical`] (state
+//! reduction for the model checker).
 //!
 //! # Scripts
 //! The scripts in `tests/deterministic/raft/scripts` drive a few servers by hand, one message and
@@ -78,6 +80,8 @@
 //!   committed an entry of its own term ([`membership`]).
 //! - Snapshots are sent in acknowledged chunks, and an interrupted transfer resumes. The
 //!   configuration is part of the snapshot, and not of each message ([`snapshot`]).
+//! - A node's timeouts grow while its links or disks are slow ([`timeouts`]). The scripts and the
+//!   lessons keep the paper's fixed timeouts.
 //! - There is no periodic tick: the core reports its next deadline.
 
 pub mod apply;
@@ -85,9 +89,11 @@ pub mod canonical;
 pub mod commit_index;
 pub mod durability;
 pub mod election;
+mod latency;
 pub mod log;
 pub mod membership;
 pub mod message;
+pub mod probe;
 pub mod progress;
 pub mod quorum;
 pub mod read_index;
@@ -96,6 +102,7 @@ pub mod safety;
 pub mod snapshot;
 pub mod state;
 mod status;
+pub mod timeouts;
 pub mod transfer;
 pub mod validation;
 

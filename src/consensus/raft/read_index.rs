@@ -322,6 +322,11 @@ impl ForwardedReads {
         ForwardedReads { last, waiting: Vec::new(), open: None }
     }
 
+    /// Returns the random number that identifies this run of the server.
+    pub(super) fn incarnation(&self) -> u64 {
+        self.last.incarnation
+    }
+
     /// Returns the time at which the current request is retried.
     pub fn ask_again_at(&self) -> Option<Instant> {
         self.open.as_ref().map(|request| request.again_at)

@@ -85,7 +85,7 @@ use super::message::{AppendResult, Message};
 use super::progress::{Progress, State, window_is_full};
 use super::read_index::PendingReads;
 use super::state::{Leader, Raft, RoleState};
-use crate::{Config, Consensus, Effect, Entry, Payload, Proposal, Refusal};
+use crate::{Consensus, Effect, Entry, Payload, Proposal, Refusal};
 use kvraft_known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 
@@ -244,15 +244,14 @@ impl Raft {
 
     /// Sends periodic heartbeats, and gives up on requests without a response.
     pub(super) fn heartbeat(&mut self, now: Instant) {
-        let Config { heartbeat_interval, election_timeout, .. } = &self.config;
-        let (due, timeout) = (now + *heartbeat_interval, election_timeout.end);
+        let due = now + self.config.heartbeat_interval;
         self.check_quorum(now);
         self.maintain_transfer(now);
         self.maintain_snapshot_transfers(now);
-        let Some(leader) = self.leading_mut() else { return };
+        let Some((leader, timeouts)) = self.leader_and_timeouts() else { return };
         leader.heartbeat_due = due;
-        for progress in leader.progress.values_mut() {
-            progress.give_up_overdue(now, timeout);
+        for (id, progress) in &mut leader.progress {
+            progress.give_up_overdue(now, timeouts.of(*id));
         }
         self.begin_lease_round(now);
         self.send_heartbeats();
@@ -290,14 +289,15 @@ impl Raft {
         if term < self.term() {
             return;
         }
-        let limit = self.config.election_timeout.end;
+        let timeout = self.response_timeout(from);
+        let limit = self.longest_election_timeout();
         let Raft { role: RoleState::Leader(leader), log, .. } = self else { return };
         let Some(progress) = leader.progress.get_mut(&from) else { return };
         progress.last_heard = Some(now);
         progress.acknowledged_round = progress.acknowledged_round.max(round);
         match result {
             AppendResult::Matched(index) => {
-                progress.matched(now, index, limit);
+                progress.matched(now, index, timeout);
                 progress.count_rounds(now, log.last_index(), limit);
             }
             AppendResult::Stale => {}

@@ -204,7 +204,7 @@ impl Raft {
     /// follower needs to catch up.
     pub(super) fn compact(&mut self, now: Instant, seq: WriteId) {
         while let Some((_, to)) = self.compactions.pop_front_if(|(after, _)| *after <= seq) {
-            let limit = self.config.election_timeout.end;
+            let limit = self.longest_election_timeout();
             let followers = self.leading().into_iter().flat_map(|l| l.progress.values());
             let needed = followers.filter(|it| it.is_catching_up(now, limit));
             let needed = needed.map(Progress::covered).min().unwrap_or(to);
@@ -231,7 +231,7 @@ impl Raft {
     /// Begins to send the snapshot to a follower whose next entries are discarded, if the follower
     /// responds.
     pub(super) fn begin_snapshot(&mut self, now: Instant, id: NodeId) {
-        let response_timeout = self.config.election_timeout.end;
+        let response_timeout = self.response_timeout(id);
         let Raft { role: RoleState::Leader(leader), log, .. } = self else { return };
         let Some(progress) = leader.progress.get_mut(&id) else { return };
         let SnapshotMetadata { index, term, .. } = *log.snapshot();
@@ -318,10 +318,10 @@ impl Raft {
     /// Resends chunks without a response, and gives up on followers that are silent. Called with
     /// each heartbeat.
     pub(super) fn maintain_snapshot_transfers(&mut self, now: Instant) {
-        let response_timeout = self.config.election_timeout.end;
-        let Some(leader) = self.leading_mut() else { return };
+        let Some((leader, timeouts)) = self.leader_and_timeouts() else { return };
         let mut again = Vec::new();
         for (id, progress) in &mut leader.progress {
+            let response_timeout = timeouts.of(*id);
             let silent =
                 progress.last_heard.is_none_or(|heard| now.since(heard) > response_timeout * 4);
             let State::Snapshot(sending) = &mut progress.state else { continue };
@@ -344,7 +344,7 @@ impl Raft {
         index: LogIndex,
         result: SnapshotResult,
     ) {
-        let (own_term, timeout) = (self.term(), self.config.election_timeout.end);
+        let (own_term, timeout) = (self.term(), self.response_timeout(from));
         let Some(leader) = self.leading_mut().filter(|_| term == own_term) else { return };
         let Some(progress) = leader.progress.get_mut(&from) else { return };
         progress.last_heard = Some(now);

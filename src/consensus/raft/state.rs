@@ -54,6 +54,7 @@
 //! two leaders in one term.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -61,13 +62,15 @@ use super::apply::ApplyProgress;
 use super::durability::Durability;
 use super::log::Log;
 use super::message::Message;
+use super::probe::Probe;
 use super::progress::Progress;
 use super::read_index::{ForwardedReads, PendingReads};
 use super::snapshot::SnapshotReceive;
+use super::timeouts::Measurements;
 use super::transfer::Transfer;
 use crate::{
     Checkpoint, Config, Consensus, Effect, Entry, EntrySpan, GroupCommit, Input, MessageSummary,
-    Persist, PersistedState, Refusal, Role, Status, TermAndVote,
+    Persist, PersistedState, Refusal, Role, Status, TermAndVote, Timeouts,
 };
 use kvraft_known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Term, WriteId};
@@ -97,6 +100,11 @@ pub struct Raft {
     pub(super) role: RoleState,
     /// End of the time in which this server ignores candidates, because it has heard from a leader.
     pub(super) loyal_until: Instant,
+    /// Random timeout with which the election timer was set. The timer ends later than the role's
+    /// `deadline` by the time that this timeout has [grown](super::timeouts).
+    pub(super) drawn_timeout: Duration,
+    /// `None` with fixed timeouts.
+    pub(super) measured: Option<Measurements>,
     /// Reads on a follower that wait for an answer from the leader.
     pub(super) questions: ForwardedReads,
     /// Snapshot that a leader is sending to this server.
@@ -168,7 +176,8 @@ impl Consensus for Raft {
             hard_state = HardState { term: log.last_term(), voted_for: None };
         }
         let mut random = Random::from_seed(config.seed);
-        let deadline = now + random.duration(config.election_timeout.clone());
+        let drawn_timeout = random.duration(config.election_timeout.clone());
+        let deadline = now + drawn_timeout;
         // Before its restart this server may have granted a lease that is still valid: see `reads`.
         let loyal = config.lease.map_or_else(Default::default, |_| config.election_timeout.start);
         let mut raft = Raft {
@@ -181,6 +190,8 @@ impl Consensus for Raft {
             log,
             role: RoleState::Follower { leader: None, deadline },
             loyal_until: now + loyal,
+            drawn_timeout,
+            measured: None,
             questions: ForwardedReads::new(config.seed),
             receiving: None,
             compactions: VecDeque::new(),
@@ -195,6 +206,7 @@ impl Consensus for Raft {
     }
 
     fn step(&mut self, now: Instant, input: Input<Raft>) -> Vec<Effect<Raft>> {
+        self.detect_pause(now);
         match input {
             Input::Elapsed => self.elapsed(now),
             Input::Receive { from, message } => self.receive(now, from, message),
@@ -218,6 +230,7 @@ impl Consensus for Raft {
             Input::LogRead { from, entries } => self.log_read(now, from, entries),
             Input::Compact { to } => self.discard_up_to(to),
         }
+        self.time_disk(now);
         self.take_effects()
     }
 
@@ -250,15 +263,16 @@ impl Consensus for Raft {
 
     fn next_deadline(&self) -> Option<Instant> {
         let role = match &self.role {
-            RoleState::Follower { deadline, .. } => self.may_campaign().then_some(*deadline),
-            RoleState::PreCandidate { retry, deadline, .. }
-            | RoleState::Candidate { retry, deadline, .. } => Some(*retry.min(deadline)),
+            RoleState::Follower { .. } => self.election_due().filter(|_| self.may_campaign()),
+            RoleState::PreCandidate { retry, .. } | RoleState::Candidate { retry, .. } => {
+                self.election_due().min(Some(*retry))
+            }
             RoleState::Leader(leader) => {
                 let notice = leader.next_commit_notice();
                 Some(notice.map_or(leader.heartbeat_due, |due| due.min(leader.heartbeat_due)))
             }
         };
-        [role, self.questions.ask_again_at()].into_iter().flatten().min()
+        [role, self.questions.ask_again_at(), self.next_probe()].into_iter().flatten().min()
     }
 
     fn leader(&self) -> Option<NodeId> {
@@ -271,6 +285,14 @@ impl Consensus for Raft {
 
     fn exit_hint(&self, peer: NodeId) -> Option<Message> {
         (self.known_leader() == Some(peer)).then(|| Message::TimeoutNow { term: self.term() })
+    }
+
+    fn adapt_timeouts(&mut self, now: Instant) {
+        self.begin_measuring(now);
+    }
+
+    fn timeouts(&self) -> Option<Timeouts> {
+        self.describe_timeouts()
     }
 
     fn snapshots_in_use(&self) -> BTreeSet<LogIndex> {
@@ -345,13 +367,15 @@ impl Raft {
 
     /// Handles the deadlines of the current state.
     fn elapsed(&mut self, now: Instant) {
+        if self.next_probe().is_some_and(|due| now >= due) {
+            self.send_probes(now);
+        }
+        let has_timed_out = self.election_due().is_some_and(|due| now >= due);
         match &self.role {
-            RoleState::Follower { deadline, .. } if now >= *deadline && self.may_campaign() => {
+            RoleState::Follower { .. } if has_timed_out && self.may_campaign() => {
                 self.start_pre_vote(now);
             }
-            RoleState::PreCandidate { deadline, .. } | RoleState::Candidate { deadline, .. }
-                if now >= *deadline =>
-            {
+            RoleState::PreCandidate { .. } | RoleState::Candidate { .. } if has_timed_out => {
                 self.election_timed_out(now);
             }
             RoleState::PreCandidate { retry, .. } | RoleState::Candidate { retry, .. }
@@ -372,6 +396,9 @@ impl Raft {
             && let Message::TimeoutNow { term } = message
         {
             return self.leader_exited(now, term);
+        }
+        if let Some(probe) = Probe::of(&message).filter(|_| from != self.id()) {
+            return self.receive_probe(now, from, probe);
         }
         if let Err(why) = super::validation::check_message(self, from, &message) {
             self.effect(Effect::PeerRejected { from, why });
@@ -460,24 +487,5 @@ impl Raft {
         }
         self.draft().hard_state = Some(hard_state);
         self.durability.hard_state = self.durability.asked;
-    }
-
-    /// Removes all entries from `index` on. Must be called before this step appends any.
-    pub(super) fn truncate_from(&mut self, index: LogIndex) {
-        assert!(index > self.commit_index, "a committed entry is never removed");
-        let removed = self.log.truncate_from(index);
-        if self.has_bug(Bug::TruncationKeepsConfiguration) {
-            removed.into_iter().take(1).for_each(|it| self.log.keep_configuration(it));
-        }
-        self.durability.truncate_from(index);
-        let draft = self.draft();
-        assert!(draft.entries.is_empty() && draft.truncate_from.is_none());
-        draft.truncate_from = Some(index);
-    }
-
-    /// Appends one entry.
-    pub(super) fn append(&mut self, entry: Entry) {
-        self.log.append(entry.clone());
-        self.draft().entries.push(entry);
     }
 }

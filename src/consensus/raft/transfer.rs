@@ -110,20 +110,19 @@ impl Raft {
 
     /// Returns the most advanced of the other voters that have responded recently.
     pub(super) fn best_successor(&self, now: Instant) -> Option<NodeId> {
-        let timeout = self.config.election_timeout.end;
         let leader = self.leading()?;
         let voters = self.log.configuration().voters.iter().filter(|id| **id != self.id());
         let alive = voters.filter_map(|id| {
             let progress = leader.progress.get(id)?;
             let heard = progress.last_heard?;
-            (now.since(heard) < timeout).then_some((progress.match_index, *id))
+            (now.since(heard) < self.response_timeout(*id)).then_some((progress.match_index, *id))
         });
         alive.max_by_key(|(match_index, _)| *match_index).map(|(_, id)| id)
     }
 
     /// Begins a transfer. `ticket` is `None` if no client requested it.
     pub(super) fn begin_transfer(&mut self, now: Instant, ticket: Option<RequestId>, to: NodeId) {
-        let deadline = now + self.config.election_timeout.end;
+        let deadline = now + self.longest_election_timeout();
         let Some(leader) = self.leading_mut() else { return };
         let (held, held_bytes) = (Vec::new(), 0);
         leader.transfer = Some(Transfer { to, ticket, deadline, held, held_bytes });

@@ -1,5 +1,6 @@
 //! Text descriptions of Raft's messages.
 
+use kvraft_consensus::raft::probe::Probe;
 use kvraft_consensus::raft::{AppendResult, Message, SnapshotResult};
 use kvraft_types::Term;
 
@@ -8,6 +9,12 @@ use crate::Printer;
 impl Printer {
     /// Describes a Raft message.
     pub fn raft_message(&self, message: &Message) -> String {
+        if let Some(Probe { sent, sync, .. }) = Probe::of(message) {
+            return match sync {
+                None => format!("probe of {:?}", sent.0),
+                Some(sync) => format!("answer to the probe of {:?}, sync {sync:?}", sent.0),
+            };
+        }
         match message {
             Message::PreVote { next_term, last_log_index, last_log_term } => {
                 format!("PreVote for term {next_term}, last {last_log_index}/{last_log_term}")

@@ -81,7 +81,7 @@ pub use status::*;
 
 use active::ActiveReplica;
 use context::Context;
-use kvraft_consensus::{Configuration, Consensus, GroupCommit, Signer};
+use kvraft_consensus::{Configuration, Consensus, GroupCommit, Signer, Timeouts};
 use kvraft_kv::StateMachine;
 use kvraft_storage::{Disk, Identity, LogError, Recovered, SegmentLog, snapshot_repair};
 use kvraft_types::{Instant, LeaseId, LogIndex, NodeId, Revision, Term};
@@ -98,6 +98,7 @@ pub struct Replica<C: Consensus, D: Disk> {
     recorder: Option<Box<dyn Recorder<C>>>,
     signer: Option<Box<dyn Signer<C>>>,
     version_limit: u16,
+    adapts_timeouts: bool,
 }
 
 /// Lifecycle phase of a replica.
@@ -165,6 +166,7 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
             recorder: None,
             signer: None,
             version_limit: u16::MAX,
+            adapts_timeouts: false,
         };
         Ok((replica, OpenReport { last_index, tear, damaged }))
     }
@@ -197,6 +199,9 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
                 let mut running = repairing.take_part(now)?;
                 if self.is_observed {
                     running.observe();
+                }
+                if self.adapts_timeouts {
+                    running.driver.core.adapt_timeouts(now);
                 }
                 running.driver.recorder = self.recorder.take();
                 running.driver.signer = self.signer.take();
@@ -389,6 +394,20 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
     pub fn machine(&self) -> &StateMachine {
         self.state().expect("a replica that repairs its log has no state")
     }
+}
+
+/// Lets the core of `replica` [adapt its timeouts](Consensus::adapt_timeouts). The call must come
+/// before the first event.
+pub fn adapt_timeouts(replica: &mut Replica<impl Consensus, impl Disk>) {
+    replica.adapts_timeouts = true;
+    if let Some(running) = replica.running_mut() {
+        running.driver.core.adapt_timeouts(running.cx.now);
+    }
+}
+
+/// Returns the current timeouts of the core, if it adapts them.
+pub fn timeouts(replica: &Replica<impl Consensus, impl Disk>) -> Option<Timeouts> {
+    replica.running()?.core().timeouts()
 }
 
 /// True if clients may be served from the local state of `replica`.

@@ -1,0 +1,327 @@
+//! Timeouts that follow the network and the disks (§5.6; dissertation, chapter 9).
+//!
+//! # Problem
+//! Raft elects a leader only if a round trip and the disk writes of an election take less than an
+//! election timeout. A long timeout makes every fail-over slow. A short one stops the group as soon
+//! as its links or disks are slow: each candidate gives up before its votes arrive, and each leader
+//! steps down before its first response.
+//!
+//! # Rule
+//! Servers measure the round trip to each other with [probes](super::probe), and each server times
+//! its own disk. The shortest timeout is **twice the latency of what the server waits for**:
+//!
+//! | server | waits for | latency |
+//! |---|---|---|
+//! | follower | its leader | the round trip to the leader |
+//! | leader | each follower | the round trip to that follower, and its disk |
+//! | without a leader | an election | the fastest quorum that responds, and the own disk |
+//!
+//! The configured timeout is the lower bound, and [`MAX_FACTOR`] times that the upper one. The
+//! whole range grows by the same factor. A timer that is running follows each new measurement.
+//!
+//! # What can go wrong
+//! - Silence is taken for slowness. A server that lengthens its timeout after each failed election
+//!   has a very long one after a partition, just when it should elect a leader. So only an answer
+//!   changes an estimate, and a quick answer ends the slowness at once.
+//! - One slow server sets the pace for all. So no timeout depends on the slowest server, unless the
+//!   quorum needs it.
+//! - A server that was paused takes its own pause for a round trip. So it discards the
+//!   measurements that were in progress when it missed a deadline.
+//! - Slow links split the vote. All followers lose their leader at the same time, and each grants
+//!   the others' pre-votes before it sees the result of its own. So a server on a slow network
+//!   **yields**: if it has granted a pre-vote to a better rival, it lets one timeout pass before it
+//!   becomes a candidate. It yields only once, because the rival may be unable to win.
+//!
+//! # Details
+//! **Safety does not depend on this chapter.** A lease lasts for the configured timeout, and
+//! loyalty never ends before that ([`read_index`](super::read_index)).
+//!
+//! **A sudden delay costs one election.** The leader steps down before the first late answer can
+//! tell it why the followers are silent.
+//!
+//! **The rule is off** until the driver calls
+//! [`adapt_timeouts`](crate::Consensus::adapt_timeouts). A server with fixed timeouts sends no
+//! probes, but answers them. Probes are ordinary inputs of the core, so a recording replays them.
+//!
+//! # Tests
+//! `tests/deterministic/replica/slowness.rs` tests the points above. `kvctl sim --bug
+//! fixed-timeouts` shows the outage without the rule.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::latency::{Latency, SyncTimer, next_estimate};
+use super::probe::Probe;
+use super::quorum::quorum;
+use super::state::{Leader, Raft, RoleState};
+use crate::{Config, Consensus, Timeouts};
+use kvraft_types::{Instant, NodeId};
+
+/// Factor between a latency and the shortest timeout that waits for it.
+const MARGIN: u32 = 2;
+
+/// Largest factor by which the configured timeouts grow.
+pub const MAX_FACTOR: u32 = 64;
+
+/// Number of heartbeat intervals between two probes while there is a leader. Without one, servers
+/// probe at every heartbeat interval.
+const PROBE_HEARTBEATS: u32 = 10;
+
+/// Number of heartbeat intervals for which a measured disk write counts.
+const SYNC_LIFETIME_HEARTBEATS: u32 = 100;
+
+/// Returns the longest latency with which elections succeed reliably, if the shortest election
+/// timeout is configured as `configured`.
+pub fn max_latency(configured: Duration) -> Duration {
+    configured.saturating_mul(MAX_FACTOR) / MARGIN
+}
+
+/// Returns `timeout`, a duration from the configured range, as it has grown for `latency`.
+fn grown(config: &Config, timeout: Duration, latency: Duration) -> Duration {
+    let configured = config.election_timeout.start;
+    let shortest = latency.min(max_latency(configured)) * MARGIN;
+    if shortest <= configured {
+        return timeout;
+    }
+    let nanos = timeout.as_nanos().saturating_mul(shortest.as_nanos()) / configured.as_nanos();
+    Duration::from_nanos(nanos.try_into().unwrap_or(u64::MAX))
+}
+
+/// Measurements of a server that adapts its timeouts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Measurements {
+    /// Members that have answered a probe.
+    peers: BTreeMap<NodeId, MeasuredPeer>,
+    disk: SyncTimer,
+    /// Latency of an election, as of the last probe or answer.
+    election: Latency,
+    probed_at: Instant,
+    /// End of this server's last pause. Earlier probes measure the pause, and not the link.
+    resumed_at: Instant,
+    rival: Rival,
+}
+
+impl Measurements {
+    fn latency_of(&self, peer: NodeId) -> Latency {
+        self.peers.get(&peer).map_or_else(Latency::default, |peer| peer.latency)
+    }
+}
+
+/// Times for which a leader waits for the responses of its followers.
+pub(super) struct ResponseTimeouts<'a> {
+    config: &'a Config,
+    measured: Option<&'a Measurements>,
+}
+
+impl ResponseTimeouts<'_> {
+    pub fn of(&self, peer: NodeId) -> Duration {
+        let latency = self.measured.map_or_else(Latency::default, |it| it.latency_of(peer));
+        grown(self.config, self.config.election_timeout.end, latency.total())
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct MeasuredPeer {
+    latency: Latency,
+    /// Time of its last answer to a probe.
+    answered_at: Instant,
+}
+
+/// Better candidate to which this server has granted a pre-vote since it last had a leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+enum Rival {
+    #[default]
+    None,
+    Granted,
+    /// This server has already let the rival go first.
+    Yielded,
+}
+
+/// The timeouts.
+impl Raft {
+    /// Returns the latency of what the election timer waits for.
+    fn awaited_latency(&self) -> Latency {
+        let Some(measured) = &self.measured else { return Latency::default() };
+        match self.known_leader() {
+            Some(leader) => Latency { sync: Duration::ZERO, ..measured.latency_of(leader) },
+            None => measured.election,
+        }
+    }
+
+    /// Returns the time by which `timeout`, a configured wait for a leader, has grown.
+    pub(super) fn growth_of(&self, timeout: Duration) -> Duration {
+        grown(&self.config, timeout, self.awaited_latency().total()).saturating_sub(timeout)
+    }
+
+    /// Returns the longest election timeout of the group, as a leader or a candidate sees it.
+    pub(super) fn longest_election_timeout(&self) -> Duration {
+        let configured = self.config.election_timeout.end;
+        configured + self.growth_of(configured)
+    }
+
+    /// Returns the time for which a leader waits for a response of `peer`.
+    pub(super) fn response_timeout(&self, peer: NodeId) -> Duration {
+        ResponseTimeouts { config: &self.config, measured: self.measured.as_ref() }.of(peer)
+    }
+
+    /// Returns the state of a leader that is to be changed, and its response timeouts.
+    pub(super) fn leader_and_timeouts(&mut self) -> Option<(&mut Leader, ResponseTimeouts<'_>)> {
+        let Raft { role: RoleState::Leader(leader), config, measured, .. } = self else {
+            return None;
+        };
+        Some((leader, ResponseTimeouts { config, measured: measured.as_ref() }))
+    }
+
+    pub(super) fn describe_timeouts(&self) -> Option<Timeouts> {
+        let measured = self.measured.as_ref()?;
+        let Range { start, end } = self.config.election_timeout;
+        let Latency { round_trip, sync } = self.awaited_latency();
+        let election = start + self.growth_of(start)..end + self.growth_of(end);
+        let followers = measured.peers.keys().filter(|_| self.leading().is_some());
+        let response = followers.map(|id| self.response_timeout(*id)).max().unwrap_or(end);
+        Some(Timeouts { election, round_trip, sync, response })
+    }
+
+    /// Records a pre-vote that this server has granted to a better candidate.
+    pub(super) fn note_rival(&mut self) {
+        if let Some(measured) = self.measured.as_mut().filter(|it| it.rival == Rival::None) {
+            measured.rival = Rival::Granted;
+        }
+    }
+
+    pub(super) fn forget_rival(&mut self) {
+        if let Some(measured) = &mut self.measured {
+            measured.rival = Rival::None;
+        }
+    }
+
+    /// Decides whether a server that has won its pre-vote lets a rival go first.
+    pub(super) fn yield_to_rival(&mut self) -> bool {
+        let is_slow = !self.growth_of(self.config.election_timeout.start).is_zero();
+        let Some(measured) = &mut self.measured else { return false };
+        let yields = is_slow && measured.rival == Rival::Granted;
+        if yields {
+            measured.rival = Rival::Yielded;
+        }
+        yields
+    }
+}
+
+/// The measurements.
+impl Raft {
+    pub(super) fn begin_measuring(&mut self, now: Instant) {
+        self.measured.get_or_insert(Measurements { probed_at: now, ..Measurements::default() });
+    }
+
+    /// Discards the measurements in progress if this server has missed its time to probe by more
+    /// than an election timeout. Called before each step.
+    pub(super) fn detect_pause(&mut self, now: Instant) {
+        let Some(measured) = &mut self.measured else { return };
+        let interval = self.config.heartbeat_interval * PROBE_HEARTBEATS;
+        if now.since(measured.probed_at) > interval + self.config.election_timeout.start {
+            measured.resumed_at = now;
+            measured.disk.cancel();
+        }
+    }
+
+    /// Times the disk writes that are pending. Called after each step.
+    pub(super) fn time_disk(&mut self, now: Instant) {
+        let Some(measured) = &mut self.measured else { return };
+        measured.disk.persisted(now, self.durability.done);
+        if self.durability.asked > self.durability.done {
+            measured.disk.begin(now, self.durability.asked);
+        }
+    }
+
+    /// Returns the time of the next probes; `None` with fixed timeouts.
+    pub(super) fn next_probe(&self) -> Option<Instant> {
+        let probed_at = self.measured.as_ref()?.probed_at;
+        let is_electing = self.leader().is_none() && self.may_campaign();
+        let heartbeats = if is_electing { 1 } else { PROBE_HEARTBEATS };
+        Some(probed_at + self.config.heartbeat_interval * heartbeats)
+    }
+
+    /// Sends probes to the servers that this one waits for.
+    pub(super) fn send_probes(&mut self, now: Instant) {
+        if self.measured.is_none() {
+            return;
+        }
+        let members = self.others();
+        let probe = Probe { incarnation: self.questions.incarnation(), sent: now, sync: None };
+        // Only a server with an election timer or with followers needs measurements.
+        let is_waiting = self.may_campaign() || self.leading().is_some();
+        let leader = self.known_leader();
+        for id in members.iter().filter(|id| is_waiting && leader.is_none_or(|it| it == **id)) {
+            self.send(*id, probe.into_message());
+        }
+        if let Some(measured) = &mut self.measured {
+            measured.probed_at = now;
+            measured.peers.retain(|id, _| members.contains(id));
+            measured.disk.expire(now, self.config.heartbeat_interval * SYNC_LIFETIME_HEARTBEATS);
+        }
+        self.estimate_election(now);
+    }
+
+    /// Answers a probe, or learns from an answer.
+    pub(super) fn receive_probe(&mut self, now: Instant, from: NodeId, probe: Probe) {
+        let Some(sync) = probe.sync else {
+            let own = self.measured.as_ref().map(|measured| measured.disk.estimate(now));
+            let answer = Probe { sync: Some(own.unwrap_or_default()), ..probe };
+            return self.send(from, answer.into_message());
+        };
+        let is_own = probe.incarnation == self.questions.incarnation();
+        let is_member = self.others().contains(&from);
+        let Some(measured) = &mut self.measured else { return };
+        // The time in a probe is rounded down to a microsecond.
+        let is_valid = probe.sent + Duration::from_micros(1) > measured.resumed_at;
+        if is_own && is_member && is_valid {
+            let peer = measured.peers.entry(from).or_default();
+            let round_trip = next_estimate(peer.latency.round_trip, now.since(probe.sent));
+            *peer = MeasuredPeer { latency: Latency { round_trip, sync }, answered_at: now };
+            self.estimate_election(now);
+        }
+    }
+
+    /// Drops the measurements of a server that seems to have exited.
+    pub(super) fn forget_peer(&mut self, peer: NodeId) {
+        if let Some(measured) = &mut self.measured {
+            measured.peers.remove(&peer);
+        }
+    }
+
+    /// Computes the latency of an election: this server's write, and then the request to the
+    /// slowest server of the fastest quorum. Servers that have stopped answering do not count. If
+    /// the others are no quorum, the slowest of them stands in.
+    fn estimate_election(&mut self, now: Instant) {
+        let Some(measured) = &self.measured else { return };
+        let configuration = self.log.configuration();
+        let is_voter =
+            |id| configuration.voters.contains(id) || configuration.outgoing.contains(id);
+        let interval = self.next_probe().map_or(Duration::ZERO, |at| at.since(measured.probed_at));
+        let answers = |peer: &MeasuredPeer| {
+            let timeout = self.config.election_timeout.start;
+            now.since(peer.answered_at)
+                < interval + grown(&self.config, timeout, peer.latency.round_trip)
+        };
+        let mut voters: Vec<_> =
+            measured.peers.iter().filter(|(id, peer)| is_voter(*id) && answers(peer)).collect();
+        voters.sort_by_key(|(_, peer)| peer.latency.total());
+
+        let mut asked = vec![self.id()];
+        let mut slowest = Latency::default();
+        for (id, peer) in voters {
+            if quorum(configuration, |voter| asked.contains(&voter)) {
+                break;
+            }
+            asked.push(*id);
+            slowest = peer.latency;
+        }
+        let sync = slowest.sync.saturating_add(measured.disk.estimate(now));
+        if let Some(measured) = &mut self.measured {
+            measured.election = Latency { sync, ..slowest };
+        }
+    }
+}
