@@ -43,6 +43,9 @@ use large_writes::LargeWrites;
 /// Delay before an unanswered question to a leader is repeated.
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Maximum number of questions whose answer is still awaited, including the repeated ones.
+const MAX_OPEN_PROBES: usize = 256;
+
 /// Relayed requests and open questions of a follower.
 #[derive(Clone, Debug, Default)]
 pub struct Relays {
@@ -132,11 +135,11 @@ impl Relays {
         request_id: RequestId,
         response: &Response,
     ) -> bool {
-        if let Some((leader, term)) = self.restart_probes.remove(&request_id)
-            && leader == from
-            && matches!(response, Response::Unknown(_))
-        {
-            on_leader_restart(cx, leader, term);
+        if let Some((leader, term)) = self.restart_probes.remove(&request_id) {
+            self.restart_probes.retain(|_, question| *question != (leader, term));
+            if leader == from && matches!(response, Response::Unknown(_)) {
+                on_leader_restart(cx, leader, term);
+            }
         }
         let stage = cx.pending.get(request_id).map(|pending| pending.stage);
         matches!(stage, Some(Stage::Relayed { to, .. }) if to == from)
@@ -189,18 +192,22 @@ impl Relays {
     fn send_restart_probe(&mut self, cx: &mut Context<impl Consensus>, leader: NodeId, term: Term) {
         let request_id = cx.pending.next_id();
         self.restart_probes.insert(request_id, (leader, term));
+        if self.restart_probes.len() > MAX_OPEN_PROBES {
+            self.restart_probes.pop_first();
+        }
         self.next_probe_at = None;
         cx.send(leader, question(request_id, term));
     }
 
     /// Repeats unanswered questions under new request IDs, because a leader ignores IDs that it has
-    /// seen.
+    /// seen. The earlier IDs stay open: on a slow link, their answers are still on the way.
     fn repeat_restart_probes(&mut self, cx: &mut Context<impl Consensus>) {
         if self.restart_probes.is_empty() {
             return;
         }
         if self.next_probe_at.is_some_and(|at| at <= cx.now) {
-            for (leader, term) in std::mem::take(&mut self.restart_probes).into_values() {
+            let questions: BTreeSet<_> = self.restart_probes.values().copied().collect();
+            for (leader, term) in questions {
                 self.send_restart_probe(cx, leader, term);
             }
         }
