@@ -192,7 +192,7 @@ impl EnabledBug {
         self.repair_bug == Some(bug)
     }
 
-    /// Returns a value with one enabled bug of peers' addresses.
+    /// Returns a value with one enabled bug in what nodes know of their peers.
     pub const fn only_peer(bug: PeerBug) -> EnabledBug {
         EnabledBug { peer_bug: Some(bug), ..EnabledBug::none() }
     }

@@ -1,24 +1,26 @@
-//! Known bugs in the choice of the peers that a node can answer.
+//! Known bugs in what a node knows of its peers: their addresses and their speed.
 
 use super::BugDescription;
 
-/// Known bug in the addresses that a node knows.
+/// Known bug in what a node knows of its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum PeerBug {
     NewMemberUnanswered,
     RemovedMemberAnswered,
+    FixedTimeouts,
 }
 
 impl PeerBug {
     pub const ALL: &'static [PeerBug] =
-        &[PeerBug::NewMemberUnanswered, PeerBug::RemovedMemberAnswered];
+        &[PeerBug::NewMemberUnanswered, PeerBug::RemovedMemberAnswered, PeerBug::FixedTimeouts];
 
     /// Returns its name on the command line.
     pub fn slug(self) -> &'static str {
         match self {
             PeerBug::NewMemberUnanswered => "new-member-unanswered",
             PeerBug::RemovedMemberAnswered => "removed-member-answered",
+            PeerBug::FixedTimeouts => "fixed-timeouts",
         }
     }
 
@@ -34,6 +36,11 @@ impl PeerBug {
                 "A node answers everyone whose address it knows. A removed member that keeps \
                  running can still fetch entries and snapshots.",
                 "a node sends nothing to a member whose removal it has applied",
+            ),
+            PeerBug::FixedTimeouts => (
+                "A node keeps its timeouts, however slow its links and disks are. Once an election \
+                 takes longer than they allow, every candidate gives up before its votes arrive.",
+                "timeouts follow the measured round trips and disk writes",
             ),
         };
         BugDescription { what, rule, section: "docs/architecture.md", seen: "kvraft at 504835f" }

@@ -16,7 +16,7 @@ use kvraft_sim::{Algorithm, Simulate, SimulatedCore, SimulationOptions, hosts, u
 use kvraft_simplex::Simplex;
 
 /// Known bug of Raft and storage, of access control, of Byzantine consensus, of hosts, of
-/// repair, or of peers' addresses.
+/// repair, or in what nodes know of their peers.
 #[derive(Clone, Copy, Debug)]
 pub enum KnownBug {
     Raft(Bug),
@@ -39,7 +39,7 @@ const FIRST_HOST_NUMBER: u32 = 301;
 /// Number of the first bug of repair.
 const FIRST_REPAIR_NUMBER: u32 = 401;
 
-/// Number of the first bug of peers' addresses.
+/// Number of the first bug in what nodes know of their peers.
 const FIRST_PEER_NUMBER: u32 = 501;
 
 impl KnownBug {

@@ -51,15 +51,22 @@ pub fn search_for_access(bug: AccessBug) -> BugSearch {
     BugSearch { plan, seeds: 100, bias: description }
 }
 
-/// Returns the search plan for a bug of peers' addresses.
+/// Returns the search plan for a bug in what nodes know of their peers.
 pub fn search_for_peer(bug: PeerBug) -> BugSearch {
     use FaultCategory::{Membership, Partition, Transfer};
     let kinds = &[Membership, Partition, Transfer];
-    let bias = Bias { kinds, rate: Some(4.0), ..Bias::default() };
+    let (seeds, bias, description) = match bug {
+        PeerBug::FixedTimeouts => (100, Bias::default(), ""),
+        _ => (
+            5_000,
+            Bias { kinds, rate: Some(4.0), ..Bias::default() },
+            "members and leaders change while nodes are cut off",
+        ),
+    };
     let (bugs, duration) = (EnabledBug::only_peer(bug), Duration::from_secs(10));
     let nodes = WITH_MINORITY;
     let plan = SimulationOptions { nodes, duration, bugs, bias, ..SimulationOptions::default() };
-    BugSearch { plan, seeds: 5_000, bias: "members and leaders change while nodes are cut off" }
+    BugSearch { plan, seeds, bias: description }
 }
 
 /// Returns the search plan for a bug of repair.

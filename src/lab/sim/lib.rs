@@ -21,8 +21,9 @@
 //! Reading order: [`schedule`] (description of a run), [`swarm`] (from a seed to a schedule),
 //! [`fault_patterns`] (fault sequences that chance would not produce), [`simulation`] (event loop),
 //! [`faults`], [`clients`], [`properties`] (invariants), [`liveness`] (liveness once the faults
-//! end), [`trace_logs`] (logs in the trace), [`saved_run`] (runs in files). The [`scenario_runner`]
-//! runs [scenarios](kvraft_scenario) written by users, and a [`script`] lets a test drive a run.
+//! end), `slowness` (liveness on slow links and disks), [`trace_logs`] (logs in the trace),
+//! [`saved_run`] (runs in files). The [`scenario_runner`] runs [scenarios](kvraft_scenario) written
+//! by users, and a [`script`] lets a test drive a run.
 //! Some seeds have [`users`] with different rights, and some standalone [`hosts`]. Everything that
 //! depends on the consensus core is behind [`SimulatedCore`], for [`raft`] and [`simplex`].
 //!
@@ -62,6 +63,7 @@ pub mod serde_time;
 pub mod shrink;
 pub mod simplex;
 pub mod simulation;
+mod slowness;
 mod snapshot_fault;
 pub mod swarm;
 pub mod trace;

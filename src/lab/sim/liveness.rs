@@ -93,7 +93,8 @@ impl<C: SimulatedCore> Simulation<C> {
         self.settle("there is a leader and no pending membership change (all nodes)")?;
         let all = self.live_members();
         self.probe(&all, "all nodes")?;
-        self.run_until("all replicas are equal", |simulation| simulation.are_equal())
+        self.run_until("all replicas are equal", |simulation| simulation.are_equal())?;
+        self.check_slowness()
     }
 
     /// Selects as many random nodes as the cluster can lose while keeping a quorum in every
@@ -125,6 +126,13 @@ impl<C: SimulatedCore> Simulation<C> {
         down
     }
 
+    /// Returns true if the other live members are a quorum.
+    pub(crate) fn can_lose(&self, node_index: usize) -> bool {
+        let others = self.live_members().into_iter().filter(|other| *other != node_index);
+        let left = others.map(|other| self.nodes[other].id).collect();
+        has_quorum(&self.members.1, &left, C::FAULT_MODEL)
+    }
+
     /// Waits until there is a leader whose configuration is committed.
     fn settle(&mut self, what: &str) -> PropertyResult {
         if !C::HAS_LEADER {
@@ -144,7 +152,7 @@ impl<C: SimulatedCore> Simulation<C> {
     }
 
     /// Returns the honest members that are running.
-    fn live_members(&self) -> Vec<usize> {
+    pub(crate) fn live_members(&self) -> Vec<usize> {
         let members = self.members.1.members();
         let is_live = |node_index: &usize| {
             let node = &self.nodes[*node_index];
@@ -153,14 +161,22 @@ impl<C: SimulatedCore> Simulation<C> {
         (0..self.nodes.len()).filter(is_live).collect()
     }
 
-    /// Checks that a write through each of these nodes is acknowledged.
-    fn probe(&mut self, indexes: &[usize], who: &str) -> PropertyResult {
+    /// Starts a write through each of these nodes, and returns the clients. They repeat their
+    /// writes after `timeout`.
+    pub(crate) fn start_probers(&mut self, indexes: &[usize], timeout: Duration) -> Vec<usize> {
         let keys = self.schedule.setting.keys;
         let probers: Vec<usize> =
             indexes.iter().map(|node_index| self.clients.add_prober(*node_index, keys)).collect();
         for client in &probers {
+            self.clients.clients[*client].plan.timeout = timeout;
             self.enqueue(self.now, ScheduledEvent::Client { client: *client });
         }
+        probers
+    }
+
+    /// Checks that a write through each of these nodes is acknowledged.
+    fn probe(&mut self, indexes: &[usize], who: &str) -> PropertyResult {
+        let probers = self.start_probers(indexes, Duration::from_secs(1));
         let what = format!("a write through every live node is acknowledged ({who})");
         self.run_until(&what, |simulation| {
             probers.iter().all(|client| simulation.clients.is_done(*client))

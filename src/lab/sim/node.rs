@@ -11,6 +11,7 @@ use super::script::{Script, ScriptEvent};
 use kvraft_chaos::SkewedClock;
 use kvraft_config::retention::Retention;
 use kvraft_consensus::{Config, Configuration, Lease};
+use kvraft_known_bugs::PeerBug;
 use kvraft_kv::StateMachineOptions;
 use kvraft_kv::version::{FIRST_VERSION, LATEST_VERSION};
 use kvraft_replica::{Event, OpenReport, Options, Output, Replica};
@@ -78,6 +79,8 @@ pub struct Node<C: SimulatedCore> {
     /// Time at which another node began to lead a newer term, if this one still believes that it
     /// leads.
     pub superseded: Option<Instant>,
+    /// Longest response timeout that the node has had since then.
+    pub(crate) response_timeout: Duration,
     /// Last entry that was committed when the node started.
     pub(crate) committed_at_start: LogIndex,
     /// Latest snapshot that a fault has damaged. It may have been replaced since.
@@ -112,6 +115,7 @@ impl<C: SimulatedCore> Node<C> {
             asked: BTreeSet::new(),
             leads: false,
             superseded: None,
+            response_timeout: Duration::ZERO,
             committed_at_start: LogIndex(0),
             damaged_snapshot: None,
             rejected: (LogIndex(0), 0),
@@ -187,6 +191,10 @@ impl<C: SimulatedCore> Node<C> {
             script.override_options(&mut options);
         }
         let (mut replica, report) = Replica::open(origin, options, self.disk.handle())?;
+        let is_fixed = self.is_old() || setting.bugs.has_peer(PeerBug::FixedTimeouts);
+        if !is_fixed && script.is_none_or(|script| script.adapt_timeouts) {
+            kvraft_replica::adapt_timeouts(&mut replica);
+        }
         replica.observe();
         self.repairing = replica.is_repairing();
         self.replica = Some(replica);
@@ -296,6 +304,11 @@ impl<C: SimulatedCore> Node<C> {
     /// Returns true if the node is running.
     pub fn is_up(&self) -> bool {
         self.replica.is_some()
+    }
+
+    /// Returns true if the node runs an old program, which also has fixed timeouts.
+    pub(crate) fn is_old(&self) -> bool {
+        self.supports < LATEST_VERSION
     }
 
     /// Draws the latency of the next disk operation.

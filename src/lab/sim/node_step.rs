@@ -11,7 +11,7 @@ use super::schedule::CrashLoss;
 use super::script::{InFlightMessage, ScriptEvent};
 use super::simulation::{ScheduledEvent, Simulation};
 use super::{SimulatedCore, format};
-use kvraft_consensus::Consensus;
+use kvraft_consensus::{Config, Consensus};
 use kvraft_protocol::Request;
 use kvraft_replica::transport::has_removed;
 use kvraft_replica::{Event, Fatal, Observation, Output, PeerMessage};
@@ -198,9 +198,7 @@ impl<C: SimulatedCore> Simulation<C> {
         match outputs {
             Ok(outputs) => {
                 self.track_leadership(node_index)?;
-                if let Some(since) = self.nodes[node_index].superseded {
-                    C::check_superseded(id, since, self.now)?;
-                }
+                self.check_superseded(node_index)?;
                 for output in outputs {
                     self.handle_output(node_index, output)?;
                 }
@@ -251,6 +249,21 @@ impl<C: SimulatedCore> Simulation<C> {
             }
         }
         Ok(())
+    }
+
+    /// Checks that a leader steps down after another one has replaced it. It may take longer by
+    /// the time that its timeouts have grown, on a clock of half the speed.
+    fn check_superseded(&mut self, node_index: usize) -> PropertyResult {
+        let node = &mut self.nodes[node_index];
+        let Some(since) = node.superseded else {
+            node.response_timeout = Duration::ZERO;
+            return Ok(());
+        };
+        let current = node.core().and_then(C::timeouts).map(|timeouts| timeouts.response);
+        node.response_timeout = node.response_timeout.max(current.unwrap_or_default());
+        let configured = Config::new(node.id, 0).election_timeout.end;
+        let growth = node.response_timeout.saturating_sub(configured);
+        C::check_superseded(node.id, since + growth * 2, self.now)
     }
 
     /// Detects whether a node has started or stopped leading.

@@ -26,6 +26,8 @@ pub struct Script<C: SimulatedCore> {
     pub lose_entries_to: Option<NodeId>,
     /// Leaves it to the replicas to detect that their states differ.
     pub allow_divergence: bool,
+    /// Lets the nodes that start from now on adapt their timeouts, as they do in all other runs.
+    pub adapt_timeouts: bool,
     /// Events that the test has not removed yet, oldest first.
     pub events: Vec<(NodeId, ScriptEvent<C>)>,
 }
@@ -50,6 +52,7 @@ impl<C: SimulatedCore> Default for Script<C> {
             keep_log_bytes: None,
             lose_entries_to: None,
             allow_divergence: false,
+            adapt_timeouts: false,
             events: Vec::new(),
         }
     }

@@ -15,6 +15,7 @@ mod random_faults;
 mod readiness;
 mod relays;
 mod repair;
+mod slowness;
 mod snapshot_damage;
 mod stories;
 mod world;

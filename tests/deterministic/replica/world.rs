@@ -101,6 +101,7 @@ impl World {
         let schedule = Schedule { spares, ..schedule(size, seed) };
         let mut script = Script::default();
         script.retention = Some(Retention::Revisions(20));
+        script.adapt_timeouts = true;
         Ok(World {
             sim: Simulation::scripted(schedule, script).map_err(describe)?,
             random: Random::from_seed(seed),

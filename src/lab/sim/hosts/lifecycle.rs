@@ -176,8 +176,9 @@ impl<C: SimulatedCore> World<C> {
             snapshot_log_bytes: if self.has_clients { 4 << 10 } else { 1 << 30 },
             ..Options::new(cluster, config)
         };
-        let (replica, _) = Replica::open(self.now, options, log.disk.handle())
+        let (mut replica, _) = Replica::open(self.now, options, log.disk.handle())
             .map_err(|error| unsound(format!("node {node} does not start: {error}")))?;
+        kvraft_replica::adapt_timeouts(&mut replica);
         self.hosts[at].committed_at_start = self.committed(log.history);
         self.hosts[at].replica = Some(replica);
         self.note_at(at, &format!("starts node {node} of cluster {}", cluster.0));

@@ -1,5 +1,5 @@
 //! Progress: once the faults end and a majority is up and connected, the cluster makes progress
-//! (paper §5.6, "availability").
+//! (paper §5.6, "availability"). It also does while its links and disks are slow.
 //!
 //! Why it matters: a cluster that does nothing violates no safety property. Most election bugs in
 //! real systems are of this kind.

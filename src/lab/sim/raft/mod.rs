@@ -15,6 +15,7 @@ use crate::coverage::CoverageEvent;
 use crate::format::PRINTER;
 use crate::properties::{Properties, PropertyResult, durability};
 use election_safety::ElectionSafety;
+use kvraft_consensus::raft::probe::Probe;
 use kvraft_consensus::raft::{AppendResult, HardState, Message, Raft};
 use kvraft_consensus::{Entry, Persist};
 use kvraft_known_bugs::Bug;
@@ -91,7 +92,9 @@ impl SimulatedCore for Raft {
             Message::PreVote { .. } => Some(CoverageEvent::PreVote),
             Message::TimeoutNow { .. } => Some(CoverageEvent::TransferBegun),
             Message::InstallSnapshot { .. } => Some(CoverageEvent::SnapshotSent),
-            Message::ReadIndex { .. } => Some(CoverageEvent::FollowerRead),
+            Message::ReadIndex { .. } if Probe::of(message).is_none() => {
+                Some(CoverageEvent::FollowerRead)
+            }
             _ => None,
         }
     }
@@ -116,7 +119,7 @@ impl SimulatedCore for Raft {
             Message::AppendEntriesReply { result, .. } => {
                 matches!(result, AppendResult::Conflict { .. })
             }
-            _ => true,
+            _ => Probe::of(message).is_none(),
         }
     }
 
