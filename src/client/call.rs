@@ -223,15 +223,24 @@ pub(super) async fn execute(
             silence: limit.min(left),
             answer: limit.saturating_add(slow_link_time.unwrap_or_default()).min(left),
         };
+        let began = Instant::now();
         let attempt = try_at(pool, &endpoint, message, choice, limits);
         let result = match timeout_at(deadline, attempt).await {
             Ok(Ok(result)) => result,
             Ok(Err(denied)) => return Ok(Err(denied)),
             Err(_) => AttemptResult::TimedOut,
         };
+        let has_used_its_time = began.elapsed() >= limits.answer.mul_f64(SERVER_TIMEOUT_FRACTION);
         limit = next_timeout(limit, &result);
         last = None;
         match &result {
+            // The leader is alive and has kept its quorum, so the cluster is only slow. Any other
+            // node would have to ask it too, and another short attempt would start from scratch.
+            AttemptResult::Answered(
+                Response::Unknown(_) | Response::Refused { why: RefusalReason::TimedOut, .. },
+            ) if has_used_its_time && choice == EndpointChoice::Leader && pool.leads(&endpoint) => {
+                limit = options.timeout;
+            }
             AttemptResult::Answered(Response::Refused {
                 why: RefusalReason::NoLeader { leader },
                 ..

@@ -82,8 +82,9 @@ pub struct Options {
     /// Time limit for a call with all its attempts.
     pub timeout: Duration,
     /// Time limit for the first attempt of a call. It doubles after each attempt that times out.
-    /// A request gets two more seconds for each MiB, and an answer that is arriving gets the time
-    /// that it needs.
+    /// If the leader reports that it needs longer, it gets the rest of the call's time. A request
+    /// gets two more seconds for each MiB, and an answer that is arriving gets the time that it
+    /// needs.
     pub attempt_timeout: Duration,
     /// Time limit for [`Client::connect`].
     pub connect_timeout: Duration,

@@ -308,6 +308,12 @@ impl Pool {
             .cloned()
     }
 
+    /// True if `endpoint` is the newest known leader, and still claimed so in its last `hello`.
+    pub(super) fn leads(&self, endpoint: &Rc<Endpoint>) -> bool {
+        let is_newest = self.connected_leader().is_some_and(|leader| Rc::ptr_eq(leader, endpoint));
+        is_newest && endpoint.hello().is_some_and(|hello| hello.leader == Some(hello.node))
+    }
+
     /// True if a call could move from `endpoint` to another one.
     pub(super) fn has_another(&self, endpoint: &Rc<Endpoint>) -> bool {
         self.endpoints.iter().any(|other| other.is_healthy() && !Rc::ptr_eq(other, endpoint))

@@ -1,6 +1,7 @@
 //! The client with nodes that follow a script.
 
 mod connect;
+mod slow_leader;
 mod slow_link;
 
 use std::cell::{Cell, RefCell};
@@ -28,6 +29,8 @@ enum Reaction {
     Hangup,
     /// Never answers.
     Silence,
+    /// Needs this long to answer, and reports a timeout if the request allows less.
+    Slow(Duration),
 }
 
 /// Instructions for a node, and the requests that it received.
@@ -89,7 +92,8 @@ impl client::Server for Service {
         params: client::ExecuteParams,
         mut results: client::ExecuteResults,
     ) -> Result<(), capnp::Error> {
-        let ReceivedRequest { request, .. } = read_request(params.get()?.get_request()?).unwrap();
+        let ReceivedRequest { request, timeout, .. } =
+            read_request(params.get()?.get_request()?).unwrap();
         self.script.seen.borrow_mut().push(request.clone());
         let reaction = self.script.reactions.borrow_mut().pop_front();
         let response = match reaction.unwrap_or_else(|| Reaction::Reply(default_response(&request)))
@@ -100,6 +104,11 @@ impl client::Server for Service {
                 std::future::pending().await
             }
             Reaction::Silence => std::future::pending().await,
+            Reaction::Slow(needed) if needed <= timeout => default_response(&request),
+            Reaction::Slow(_) => {
+                tokio::time::sleep(timeout).await;
+                Response::Refused { why: RefusalReason::TimedOut, message: "too slow".into() }
+            }
         };
         write_response(&response, results.get().init_response());
         Ok(())
