@@ -9,6 +9,8 @@ use clap::{Args, Parser, Subcommand, value_parser};
 
 use kvraft::config::{ConfigError, Members, NodeConfig};
 use kvraft::node::{self, EXIT_CONFIGURATION, NodeError};
+use kvraft_config::{TimeoutMode, timeout_mode};
+use kvraft_node::RunOptions;
 use kvraft_node::standalone::{self, DataDirectory, HostError, HostOptions, PeerSource, Security};
 use kvraft_node::{LostLog, StartRecord};
 use kvraft_observe::build_info;
@@ -93,6 +95,10 @@ struct Run {
     #[arg(long, value_name = "N", env = "KVRAFT_MAX_VERSION",
           value_parser = value_parser!(u16).range(1..))]
     max_version: Option<u16>,
+    /// Whether election timeouts grow while links or disks are slow.
+    #[arg(long, value_name = "adaptive|fixed", env = timeout_mode::VARIABLE,
+          default_value = "adaptive")]
+    timeouts: TimeoutMode,
     #[command(flatten)]
     host: HostArguments,
 }
@@ -149,7 +155,7 @@ fn port() -> RangedI64ValueParser<u16> {
 }
 
 impl HostArguments {
-    fn into_options(self, max_version: Option<u16>) -> Result<HostOptions, HostError> {
+    fn into_options(self, run: RunOptions) -> Result<HostOptions, HostError> {
         let refused = |why: &str| Err(HostError::Refused(why.to_owned()));
         let peers = match (self.peers, self.peers_file) {
             (Some(list), None) => PeerSource::List(list),
@@ -176,7 +182,8 @@ impl HostArguments {
         options.http_port = self.http_port;
         options.advertise_client = self.advertise_client;
         options.settings = self.settings;
-        options.max_version = max_version;
+        options.max_version = run.max_version;
+        options.timeouts = run.timeouts;
         Ok(options)
     }
 }
@@ -221,17 +228,7 @@ fn execute(command: Command) -> Result<(), Failure> {
                 None => node::join(&config),
             }?)
         }
-        Command::Run(run) => match run.config {
-            Some(file) => {
-                let config = NodeConfig::read(&file)?;
-                if let Err(error) = StartRecord::of(&config, &file).save() {
-                    eprintln!("warning: {error}; `kvnode init` cannot tell that this node has run");
-                }
-                export_former_paths(&config);
-                Ok(kvraft_node::run_up_to_version(config, run.max_version)?)
-            }
-            None => Ok(standalone::run(run.host.into_options(run.max_version)?)?),
-        },
+        Command::Run(arguments) => run(*arguments),
         Command::Etcd { config } => {
             let config = NodeConfig::read(&config)?;
             // SAFETY: no other thread is running yet.
@@ -242,6 +239,17 @@ fn execute(command: Command) -> Result<(), Failure> {
             Ok(standalone::relay_control_socket(&DataDirectory::at(&data)?)?)
         }
     }
+}
+
+fn run(Run { config, max_version, timeouts, host }: Run) -> Result<(), Failure> {
+    let options = RunOptions { max_version, timeouts };
+    let Some(file) = config else { return Ok(standalone::run(host.into_options(options)?)?) };
+    let config = NodeConfig::read(&file)?;
+    if let Err(error) = StartRecord::of(&config, &file).save() {
+        eprintln!("warning: {error}; `kvnode init` cannot tell that this node has run");
+    }
+    export_former_paths(&config);
+    Ok(kvraft_node::run_with(config, options)?)
 }
 
 /// Passes on the former paths of the cluster's directory if it was moved: the log names the other

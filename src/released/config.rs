@@ -3,9 +3,9 @@ pub use kvraft_config::{
     ClusterName, ConfigError, Durability, Endpoint, Home, HostPort, LayoutError, LimitSettings,
     LogFormat, MAX_NODES, Member, Members, NodeConfig, NodeDirectory, NodeSettings as Tuned,
     NodeSettings, NodeTls, Override, PEER_PORT, PeerEndpoint, PeerUrl, PeerUrls,
-    SlowMotion as Slow, SlowMotion, Storage, Supervision, Timings, TlsMode, TlsSettings,
-    TokenSettings, Transport, UserLimits, create_file, new_cluster_id, parse_toml, read_toml,
-    replace_file,
+    SlowMotion as Slow, SlowMotion, Storage, Supervision, TimeoutMode, Timings, TlsMode,
+    TlsSettings, TokenSettings, Transport, UserLimits, create_file, new_cluster_id, parse_toml,
+    read_toml, replace_file,
 };
 
 pub mod clients {

@@ -12,7 +12,7 @@ pub use kvraft_control::{
     VerdictReport as Judged, VerdictReport, admin_timeout as order_timeout, admin_timeout,
     read_changes, saved_messages_file, write_outcome,
 };
-pub use kvraft_health::{HealthReport, Problem, ProblemKind};
+pub use kvraft_health::{ElectionTimeout, HealthReport, Problem, ProblemKind};
 pub use kvraft_text::unix_millis;
 
 pub mod payload {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::ElectionTimeout;
 use kvraft_types::{LogIndex, NodeId, Revision};
 
 /// Facts about its health that a member reports. A node of an older version reports none.
@@ -17,8 +18,11 @@ pub struct Condition {
     /// Members that make no progress: this one and, if it leads, its followers.
     pub stalled: BTreeMap<NodeId, Stall>,
     pub state: Option<StateSummary>,
-    /// Longest time for which the member waits for a leader before it starts an election.
+    /// Longest time for which the member waits for a leader before it starts an election, as
+    /// configured.
     pub election_timeout_max_millis: Option<u64>,
+    /// `None` if the member's timeouts are fixed.
+    pub election_timeout: Option<ElectionTimeout>,
     /// Time that a small message to each peer takes now. Fast links may be missing. Only round
     /// trips are judged, so all members of a cluster may report the opposite direction instead.
     pub link_latency_millis: BTreeMap<NodeId, u64>,

@@ -1,8 +1,12 @@
 //! The judgement: from observations of the members to a report.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use crate::{Alarm, Condition, Health, HealthReport, Problem, ProblemKind, Stall, StateSummary};
+use crate::{
+    Alarm, Condition, ElectionTimeout, Health, HealthReport, Problem, ProblemKind, Stall,
+    StateSummary,
+};
 use kvraft_consensus::FaultModel;
 use kvraft_types::NodeId;
 
@@ -55,6 +59,7 @@ pub fn judge(cluster: &ClusterObservation) -> HealthReport {
         is_ready: accepts_writes && expected().all(|member| !affected.contains(&member.node)),
         has_started: cluster.leader.is_some() && expected().all(|it| it.not_ready.is_none()),
         problems,
+        grown_timeouts: cluster.grown_timeouts(),
     }
 }
 
@@ -157,6 +162,13 @@ impl ClusterObservation {
             (ProblemKind::Stalled, detail)
         };
         Some(Problem { kind, nodes: vec![node], detail })
+    }
+
+    fn grown_timeouts(&self) -> Vec<ElectionTimeout> {
+        let timeouts = self.members.iter().filter_map(|it| it.condition.as_ref()?.election_timeout);
+        let mut grown: Vec<_> = timeouts.filter(ElectionTimeout::has_grown).collect();
+        grown.sort_by_key(|timeout| Reverse(timeout.min_millis));
+        grown
     }
 
     fn states(&self) -> impl Iterator<Item = (&MemberObservation, &StateSummary)> {

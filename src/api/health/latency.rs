@@ -12,6 +12,10 @@ use kvraft_types::NodeId;
 /// for an attempt, and the next attempt needs the same round trip again.
 const ROUND_TRIP_LIMIT: Duration = Duration::from_millis(850);
 
+/// The same for nodes that adapt their timeouts. Their leader outlasts the first attempt, and then
+/// gets the rest of the client's five seconds. A read may need two round trips in that time.
+const ADAPTIVE_ROUND_TRIP_LIMIT: Duration = Duration::from_millis(2200);
+
 /// Longest time for storing an entry with which a put succeeds. Its retries wait for the first
 /// attempt, and a client gives up after five seconds by default.
 const WRITE_LIMIT: Duration = Duration::from_millis(4500);
@@ -42,7 +46,9 @@ impl ClusterObservation {
             Some(leader) if leader.node != node => (round_trip(leader, member), "the leader"),
             _ => (self.confirmation_time(member), "a quorum"),
         };
-        if trip > ROUND_TRIP_LIMIT {
+        let adapts = member.condition.as_ref().is_some_and(|it| it.election_timeout.is_some());
+        let limit = if adapts { ADAPTIVE_ROUND_TRIP_LIMIT } else { ROUND_TRIP_LIMIT };
+        if trip > limit {
             return Some(format!("a round trip from node {node} to {partner} takes {trip:.1?}"));
         }
         let rounds = if self.model.capabilities().stable_leader { 1 } else { VOTING_ROUNDS };

@@ -24,12 +24,14 @@ mod lag;
 mod latency;
 mod report;
 mod stalls;
+pub mod timeouts;
 
 pub use condition::{Alarm, Condition, Stall, StateSummary};
 pub use judgement::{ClusterObservation, MemberObservation, judge};
 pub use lag::assumed_match;
 pub use report::{Health, HealthReport, Problem, ProblemKind};
 pub use stalls::{LogProgress, PeerProgress, StallDetector};
+pub use timeouts::ElectionTimeout;
 
 #[cfg(test)]
 mod tests;

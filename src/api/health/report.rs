@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ElectionTimeout;
 use kvraft_types::NodeId;
 
 /// Health of a cluster.
@@ -51,6 +52,9 @@ pub struct HealthReport {
     pub has_started: bool,
     /// Problems of the whole cluster first.
     pub problems: Vec<Problem>,
+    /// Election timeouts that have grown because links or disks are slow, the longest first.
+    #[serde(default)]
+    pub grown_timeouts: Vec<ElectionTimeout>,
 }
 
 impl HealthReport {

@@ -46,7 +46,7 @@ impl EngineOptions {
         self.is_etcd().then(|| " --engine etcd".to_owned())
     }
 
-    fn is_etcd(&self) -> bool {
+    pub fn is_etcd(&self) -> bool {
         self.engine == Some(EngineName::Etcd)
     }
 

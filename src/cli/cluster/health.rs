@@ -7,13 +7,19 @@ use kvraft_control::SupervisorClient;
 use kvraft_control::health::cluster_report;
 use kvraft_health::{HealthReport, Problem, ProblemKind};
 
-/// Warns about the problems that the nodes' states and roles do not show.
+/// Warns about the problems that the nodes' states and roles do not show, and names the longest
+/// of the timeouts that have grown.
 pub fn warn(global: &Global, health: &HealthReport) {
     for problem in health.problems.iter().filter(|problem| problem.kind.label().is_some()) {
         match remedy(global, problem) {
             Some(remedy) => output::warn(format!("{}; {remedy}", problem.detail)),
             None => output::warn(&problem.detail),
         }
+    }
+    match health.grown_timeouts.first() {
+        Some(longest) if longest.is_at_limit() => output::warn(longest.to_string()),
+        Some(longest) => output::note(longest.to_string()),
+        None => {}
     }
 }
 

@@ -15,7 +15,7 @@ use kvraft_consensus::{Algorithm, Capabilities};
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, NodeState, Role, State};
 use kvraft_evidence::evidence_file;
-use kvraft_health::Problem;
+use kvraft_health::{ElectionTimeout, Problem};
 use kvraft_net::tls::cluster_mode;
 use kvraft_supervisor::engine;
 use kvraft_supervisor::remote::{Attachment, stray_endpoints};
@@ -36,7 +36,8 @@ JSON fields: schema_version, name, cluster, directory, transport, durability, su
 http_address, leader, term, ready (writes are accepted, and every node that should run is ready),
 health (ready, degraded: served by a majority, not-ready: a put fails), problems: kind (no-leader,
 no-quorum, alarm-corrupt, alarm-nospace, states-differ, disk-full, stalled, node-not-ready), nodes,
-detail; foreground, since_millis, build, faults (active injected faults), slow, tls, consensus
+detail; grown_timeouts: node, min_millis, max_millis, configured_min_millis, round_trip_millis,
+sync_millis; foreground, since_millis, build, faults (active injected faults), slow, tls, consensus
 (raft, or bft: the leader is then the next proposer, and the term the view), convicted (nodes that
 have provably lied), hosts (with --endpoints: peer address by node; addresses that are unknown then
 have the port 0, and paths are temporary),
@@ -73,6 +74,7 @@ pub fn print(global: &Global, report: &ClusterReport) -> Result<(), Failure> {
                 engine,
                 health: health.health.as_str(),
                 problems: &health.problems,
+                grown_timeouts: &health.grown_timeouts,
                 tls,
                 consensus: status.consensus(),
                 convicted,
@@ -91,6 +93,7 @@ struct ClusterStatusOutput<'a> {
     engine: &'static str,
     health: &'static str,
     problems: &'a [Problem],
+    grown_timeouts: &'a [ElectionTimeout],
     tls: TlsMode,
     consensus: Algorithm,
     convicted: Vec<NodeId>,

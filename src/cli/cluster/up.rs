@@ -11,7 +11,8 @@ use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::units::{parse_positive_duration, short_duration};
 use kvraft_config::{
-    ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion, TlsMode, Transport,
+    ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion,
+    TimeoutMode, TlsMode, Transport, etcd, timeout_mode,
 };
 use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_control::health::ClusterReport;
@@ -68,6 +69,10 @@ pub struct Up {
     /// new cluster)
     #[arg(long, value_name = "TIMES")]
     pub slow: Option<SlowMotion>,
+    /// Whether election timeouts grow while links or disks are slow (for a new cluster, or one that
+    /// is down; default: adaptive)
+    #[arg(long, value_name = "adaptive|fixed")]
+    pub timeouts: Option<TimeoutMode>,
     /// Log format of the nodes and the supervisor (for a new cluster; default: text)
     #[arg(long, value_name = "text|json")]
     pub log_format: Option<LogFormat>,
@@ -125,6 +130,9 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     let algorithm = command.consensus.unwrap_or_default();
     let nodes = initial_nodes(command.nodes, algorithm, launch::DEFAULT_NODES)?;
     let mut config = new_config(global, nodes)?;
+    if command.timeouts.is_some() {
+        check_has_timeout_modes(&directory, &command.engine, algorithm)?;
+    }
     directory.check_owner()?;
     if launch::prepare_directory(&directory).await? {
         output::note("ended the processes of an earlier cluster whose directory was deleted");
@@ -145,6 +153,9 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     if running && command.foreground {
         return Err(Failure::failed(format!("the cluster `{}` is already running", global.name))
             .next(format!("take it down first: kvctl{} cluster down", global.flag())));
+    }
+    if let Some(mode) = command.timeouts {
+        choose_timeouts(global, &directory, mode, running)?;
     }
     if !running {
         launch::check_ports(&directory, &config)?;
@@ -177,6 +188,42 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
             take_down(global, &directory).await
         }
     }
+}
+
+/// Refuses `--timeouts` for a cluster, new or existing, whose nodes would ignore it.
+fn check_has_timeout_modes(
+    directory: &ClusterDirectory,
+    engine: &EngineOptions,
+    requested: Algorithm,
+) -> Result<(), Failure> {
+    let existing = ClusterConfig::read(&directory.cluster_toml());
+    if engine.is_etcd() || etcd::settings_file(directory.path()).exists() {
+        Err(Failure::usage("--timeouts does not apply to etcd, whose timeouts are always fixed"))
+    } else if existing.map_or(requested, |config| config.consensus) == Algorithm::Bft {
+        Err(Failure::usage("--timeouts does not apply to bft, whose timeouts always adapt"))
+    } else {
+        Ok(())
+    }
+}
+
+fn choose_timeouts(
+    global: &Global,
+    directory: &ClusterDirectory,
+    mode: TimeoutMode,
+    is_running: bool,
+) -> Result<(), Failure> {
+    let path = directory.path();
+    let current = timeout_mode::of_cluster(path);
+    if is_running && mode != current {
+        let name = &global.name;
+        return Err(Failure::failed(format!(
+            "the cluster `{name}` is running with {current} timeouts"
+        ))
+        .next(format!("take it down first: kvctl{} cluster down", global.flag())));
+    }
+    timeout_mode::save(path, mode).map_err(|error| {
+        Failure::failed(format!("cannot save the timeouts in {}: {error}", path.display()))
+    })
 }
 
 /// Returns the number of nodes of a new cluster. `default` applies if nodes do not lie.

@@ -46,6 +46,7 @@ use super::named_clients::NamedClients;
 use super::nodes::Nodes;
 use super::process_faults::{ProcessFaults, slowed_down};
 use super::quorum_loss::Availability;
+use super::slow_faults;
 use super::state::StateFile;
 use kvraft_chaos::client::{self, ClientInjection};
 use kvraft_chaos::{
@@ -206,13 +207,14 @@ impl Faults {
         let danger = check_lies(&self.cluster, fault, &self.cluster.state().chaos.faults, yes)?;
         let refuses = self.cluster.config.protected && !yes;
         let loss = Availability::of(&self.leadership).check(|it| it.with_fault(fault), refuses)?;
+        let slowness = slow_faults::check(&self.leadership, fault);
         self.effects.check(fault)?;
         let chaos = &mut self.cluster.state_mut().chaos;
         chaos.last = fault.id;
         chaos.version += 1;
         chaos.faults.push(fault.clone());
         self.effects.pending_faults.borrow_mut().insert(fault.id);
-        Ok(loss.or(danger))
+        Ok(loss.or(danger).or(slowness))
     }
 
     /// Checks that an operator may perform `action` on a node, and gives it precedence over the

@@ -45,6 +45,9 @@ pub(crate) const HEALTH_CHANGED: &str = "health-changed";
 /// Kind of the event that names the version of a member of a real etcd.
 pub(crate) const NODE_VERSION: &str = "node-version";
 
+/// Kind of the event for a lasting change of the nodes' election timeouts.
+pub(crate) const TIMEOUTS_CHANGED: &str = "timeouts-changed";
+
 /// All kinds of events.
 pub(crate) const KINDS: &[&str] = &[
     FAULT_FIRED,
@@ -52,6 +55,7 @@ pub(crate) const KINDS: &[&str] = &[
     HEALTH_CHANGED,
     LIAR_CONVICTED,
     NODE_VERSION,
+    TIMEOUTS_CHANGED,
     "alert-fires",
     "alert-over",
     "cluster-down",

@@ -1,11 +1,12 @@
-//! Changes of the cluster's health, as events in its history.
+//! Changes of the cluster's health and of its timeouts, as events in its history.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
 use crate::daemon::Supervisor;
-use crate::events::HEALTH_CHANGED;
+use crate::events::{HEALTH_CHANGED, TIMEOUTS_CHANGED};
+use kvraft_health::timeouts::TimeoutChanges;
 use kvraft_health::{Health, HealthReport, ProblemKind};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -35,6 +36,7 @@ pub(super) async fn record_changes(supervisor: Rc<Supervisor>) {
     supervisor.cluster.updates.wait_until(STARTUP_GRACE, has_started).await;
     let mut recorded = Headline { health: Health::Ready.as_str(), causes: BTreeSet::new() };
     let mut previous = recorded.clone();
+    let mut timeouts = TimeoutChanges::default();
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
         let report = supervisor.report().health;
@@ -48,5 +50,10 @@ pub(super) async fn record_changes(supervisor: Rc<Supervisor>) {
             recorded = current.clone();
         }
         previous = current;
+        if let Some(change) = timeouts.observe(report.grown_timeouts.first().copied())
+            && supervisor.cluster.check_up().is_ok()
+        {
+            supervisor.cluster.record_event(None, TIMEOUTS_CHANGED, &change.to_string());
+        }
     }
 }

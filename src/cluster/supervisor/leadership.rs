@@ -61,7 +61,7 @@ impl Leadership {
 
     /// Returns the maximum wait for a leader.
     pub fn timeout(&self) -> Duration {
-        leader_timeout(&self.cluster.config.timings)
+        leader_timeout(&self.cluster.config.timings, &self.nodes.election_timeouts())
     }
 
     pub async fn known_leader(&self) -> Result<NodeId, String> {

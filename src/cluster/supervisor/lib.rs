@@ -61,6 +61,7 @@ pub mod remote;
 pub mod rolling_restart;
 mod run;
 mod server;
+mod slow_faults;
 pub mod state;
 mod status;
 mod status_poll;

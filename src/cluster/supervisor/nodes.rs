@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::state::NodeRecord;
 use kvraft_config::ClusterConfig;
 use kvraft_control::{NodeStatus, State};
-use kvraft_health::Condition;
+use kvraft_health::{Condition, ElectionTimeout};
 use kvraft_process::lifecycle::{Lifecycle, LifecycleAction, StartReason};
 use kvraft_process::{Notifier, Process};
 use kvraft_text::unix_millis;
@@ -107,6 +107,13 @@ impl Nodes {
 
     pub fn in_state(&self, state: State) -> BTreeSet<NodeId> {
         self.ids().into_iter().filter(|id| self.state_of(*id) == Some(state)).collect()
+    }
+
+    /// Returns the election timeouts that the nodes reported last, if they adapt them.
+    pub fn election_timeouts(&self) -> Vec<ElectionTimeout> {
+        let table = self.table.borrow();
+        let running = table.values().filter(|node| node.lifecycle.state() == State::Running);
+        running.filter_map(|node| node.condition.as_ref()?.election_timeout).collect()
     }
 
     pub fn state_of(&self, id: NodeId) -> Option<State> {

@@ -10,14 +10,18 @@ use prometheus::IntGaugeVec;
 use super::hosting::ReadinessCheck;
 use super::peers::Peers;
 use super::status::NodeView;
+use super::timeout_metrics::TimeoutMetrics;
 use kvraft_control::health::log_progress;
 use kvraft_control::{NodeStatus, ServedRequests};
-use kvraft_health::{Alarm, Condition, Stall, StallDetector, StateSummary};
+use kvraft_health::timeouts::{TimeoutChanges, election_timeout};
+use kvraft_health::{Alarm, Condition, ElectionTimeout, Stall, StallDetector, StateSummary};
 use kvraft_kv::{AlarmKind, StateMachine};
 use kvraft_observe::{MetricError, Registry};
 use kvraft_peer::WireFormat;
 use kvraft_storage::Disk;
 use kvraft_types::NodeId;
+
+const LOG_TARGET: &str = "kvraft::node::condition";
 
 /// Interval at which the node looks for stalls, so that it knows one at the first request.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -28,6 +32,7 @@ pub(crate) struct ConditionMonitor<C: WireFormat, D: Disk> {
     readiness: ReadinessCheck,
     stalls: RefCell<StallDetector>,
     alarm_gauges: IntGaugeVec,
+    timeout_metrics: TimeoutMetrics,
 }
 
 impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
@@ -41,14 +46,20 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
         let stalls = RefCell::new(StallDetector::new(election_timeout));
         let help = "1 while an alarm of this kind is raised, and writes are refused.";
         let alarm_gauges = registry.gauges("kvraft_alarm_raised", help, &["alarm"])?;
-        Ok(ConditionMonitor { view, peers, readiness, stalls, alarm_gauges })
+        let timeout_metrics = TimeoutMetrics::new(registry)?;
+        Ok(ConditionMonitor { view, peers, readiness, stalls, alarm_gauges, timeout_metrics })
     }
 
-    /// Looks for stalls. Runs forever.
+    /// Looks for stalls, and logs the changes of the election timeout. Runs forever.
     pub async fn run(self: Rc<Self>) {
+        let mut changes = TimeoutChanges::default();
         loop {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
             self.stalled(&self.view.node_status(Vec::new(), ServedRequests::default()));
+            let grown = self.election_timeout().filter(ElectionTimeout::has_grown);
+            if let Some(change) = changes.observe(grown) {
+                tracing::info!(target: LOG_TARGET, "{change}");
+            }
         }
     }
 
@@ -60,9 +71,19 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             stalled: self.stalled(status),
             state: self.view.replica.borrow().with_state(summary).flatten(),
             election_timeout_max_millis: Some(self.view.config.election_timeout_max_millis),
+            election_timeout: self.election_timeout(),
             link_latency_millis: self.link_latencies(),
             disk_latency_millis: self.view.faults.disk_delay_millis(),
         }
+    }
+
+    fn configured_timeout(&self) -> Duration {
+        Duration::from_millis(self.view.config.election_timeout_min_millis)
+    }
+
+    fn election_timeout(&self) -> Option<ElectionTimeout> {
+        let timeouts = self.view.timeouts()?;
+        Some(election_timeout(self.view.config.node, self.configured_timeout(), &timeouts))
     }
 
     fn link_latencies(&self) -> BTreeMap<NodeId, u64> {
@@ -73,6 +94,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
     }
 
     pub fn refresh_metrics(&self) {
+        self.timeout_metrics.refresh(self.configured_timeout(), self.view.timeouts().as_ref());
         let raised = self.alarms();
         for alarm in Alarm::ALL {
             let gauge = self.alarm_gauges.with_label_values(&[alarm.as_str()]);

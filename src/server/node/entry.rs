@@ -9,7 +9,7 @@ use tracing_subscriber::fmt::MakeWriter;
 use crate::file_watch::Rescue;
 use crate::run::{LOG_TARGET, Launch, RunEnd};
 use crate::{DirectoryLock, LogFile, NodeError, core_choice, sandbox};
-use kvraft_config::{LogFormat, NodeConfig};
+use kvraft_config::{LogFormat, NodeConfig, TimeoutMode};
 use kvraft_observe::VERSION;
 use kvraft_observe::log::{self, LogContext};
 use kvraft_types::NodeId;
@@ -18,9 +18,20 @@ use kvraft_types::NodeId;
 #[cfg(feature = "otel")]
 const EXPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
 
-/// Runs the node that `config` describes until it is asked to stop or fails.
+/// Options of `kvnode run` that are not part of a node's configuration.
+#[derive(Clone, Copy, Debug)]
+pub struct RunOptions {
+    /// Version above which the cluster's state machine must not rise.
+    pub max_version: Option<u16>,
+    pub timeouts: TimeoutMode,
+}
+
+/// Options of a node that a program runs through the library.
+const LIBRARY: RunOptions = RunOptions { max_version: None, timeouts: TimeoutMode::Fixed };
+
+/// Runs the node that `config` describes, with fixed timeouts, until it is asked to stop or fails.
 pub fn run(config: NodeConfig) -> Result<(), NodeError> {
-    run_after(config, None, |_| {})
+    run_after(config, LIBRARY, |_| {})
 }
 
 /// Same as [`run`], but first [restricts](sandbox) the calling thread for good.
@@ -31,13 +42,18 @@ pub fn run_in_sandbox(config: NodeConfig) -> Result<(), NodeError> {
 /// Same as [`run_in_sandbox`], but keeps the cluster's state machine from rising above
 /// `max_version`.
 pub fn run_up_to_version(config: NodeConfig, max_version: Option<u16>) -> Result<(), NodeError> {
-    run_after(config, max_version, sandbox::enter)
+    run_with(config, RunOptions { max_version, ..LIBRARY })
+}
+
+/// Same as [`run_in_sandbox`], with other options.
+pub fn run_with(config: NodeConfig, options: RunOptions) -> Result<(), NodeError> {
+    run_after(config, options, sandbox::enter)
 }
 
 /// Calls `prepare` once the log is open, and before any other thread starts.
 fn run_after(
     config: NodeConfig,
-    max_version: Option<u16>,
+    options: RunOptions,
     prepare: fn(&NodeConfig),
 ) -> Result<(), NodeError> {
     let _lock = DirectoryLock::take(&config.directory)?;
@@ -60,7 +76,7 @@ fn run_after(
     #[cfg(feature = "otel")]
     start_export(Some(config.node));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let launch = Launch { context, max_version, host: None, rescue, log_file: Some(log_file) };
+    let launch = Launch { context, options, host: None, rescue, log_file: Some(log_file) };
     let result = LocalSet::new().block_on(&runtime, core_choice::run_node(config, launch));
     let result = result.and_then(|end| match end {
         RunEnd::Stopped => Ok(()),

@@ -93,11 +93,12 @@ pub mod standalone;
 mod start_record;
 pub mod state_change_log;
 pub mod status;
+mod timeout_metrics;
 mod tls;
 pub mod watch_metrics;
 
 pub use directory_lock::{DirectoryLock, LockError};
-pub use entry::{run, run_in_sandbox, run_up_to_version};
+pub use entry::{RunOptions, run, run_in_sandbox, run_up_to_version, run_with};
 pub use error::{EXIT_CONFIGURATION, NodeError};
 pub use init::{init, join};
 pub use log_file::{LogFile, reopen_log};

@@ -10,6 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::admin_requests::InFlightAdminRequests;
 use super::audit_files::AuditFiles;
 use super::clock::{Clock, monotonic_time};
+use super::entry::RunOptions;
 use super::event_loop::{DiskWaker, EventLoop, log_throttle};
 use super::faults::{Faults, read_table};
 use super::file_watch::{Ending, FileWatch, MemoryState, Rescue};
@@ -30,7 +31,7 @@ use super::status::NodeView;
 use super::tls::{NodeSecurity, unusable_file};
 use super::{LogFile, NodeError};
 use kvraft_access::AccessControl;
-use kvraft_config::NodeConfig;
+use kvraft_config::{NodeConfig, TimeoutMode};
 use kvraft_consensus::{Config, Lease, Lie, Signer};
 use kvraft_grpc::CallMetrics;
 use kvraft_grpc::watch::{Hub, HubOptions};
@@ -57,7 +58,7 @@ const INSPECTION_INTERVAL: Duration = Duration::from_millis(100);
 /// Circumstances of one run of a node.
 pub(super) struct Launch {
     pub context: LogContext,
-    pub max_version: Option<u16>,
+    pub options: RunOptions,
     /// Set for a standalone node.
     pub host: Option<Hosting>,
     /// Set for a node of a local cluster.
@@ -86,7 +87,7 @@ async fn inspect_core<C: WireFormat>(view: Rc<NodeView<C, FileDisk>>, mut inspec
 /// Runs a node with the core `C` until it stops.
 pub(super) async fn run_node<C: WireFormat>(
     config: NodeConfig,
-    Launch { context, max_version, host, rescue, log_file }: Launch,
+    Launch { context, options, host, rescue, log_file }: Launch,
     mut parts: CoreParts<C>,
 ) -> Result<RunEnd, NodeError> {
     let inspect = parts.inspect.take();
@@ -94,7 +95,10 @@ pub(super) async fn run_node<C: WireFormat>(
     let disk_waker = DiskWaker::new(inbox.notifier().clone());
     let (node, throttle) =
         (open(config, parts, host.as_ref(), inbox, &disk_waker)?, log_throttle());
-    if let Some(version) = max_version {
+    if options.timeouts == TimeoutMode::Adaptive {
+        kvraft_replica::adapt_timeouts(&mut node.view.replica.borrow_mut());
+    }
+    if let Some(version) = options.max_version {
         tracing::info!(target: LOG_TARGET, "the state machine is held at version {version}");
         node.view.replica.borrow_mut().hold_version(version);
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::clock::Clock;
 use super::faults::Faults;
 use kvraft_config::NodeConfig;
-use kvraft_consensus::GroupCommit;
+use kvraft_consensus::{GroupCommit, Timeouts};
 use kvraft_control::{LinkTraffic, MemberAddress, NodeStatus, PeerStatus, ServedRequests};
 use kvraft_hosts::NodeState;
 use kvraft_kv::{Answer, Query};
@@ -93,9 +93,23 @@ impl<C: WireFormat, D: Disk> NodeView<C, D> {
         self.replica.borrow().status()
     }
 
+    /// Returns the timeouts of the core, if it adapts them.
+    pub(crate) fn timeouts(&self) -> Option<Timeouts> {
+        kvraft_replica::timeouts(&self.replica.borrow())
+    }
+
+    /// Returns the heartbeat interval, longer by as much as the election timeout has grown: on a
+    /// slow link, heartbeats arrive as irregularly as that timeout allows.
+    fn expected_heartbeat_interval(&self) -> Duration {
+        let configured = Duration::from_millis(self.config.election_timeout_min_millis);
+        let growth =
+            self.timeouts().map_or(1.0, |it| it.election.start.div_duration_f64(configured));
+        Duration::from_millis(self.config.heartbeat_millis).mul_f64(growth)
+    }
+
     /// Returns the reason as an error if the node with this `status` is not ready.
     pub fn readiness(&self, status: &ReplicaStatus) -> Result<(), String> {
-        let heartbeat = Duration::from_millis(self.config.heartbeat_millis);
+        let heartbeat = self.expected_heartbeat_interval();
         let commit = self.replica.borrow().group_commit();
         let check = match C::FAULT_MODEL.capabilities().stable_leader {
             true => check_readiness,

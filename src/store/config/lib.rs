@@ -21,6 +21,7 @@ mod rescue;
 pub mod retention;
 mod slow_motion;
 mod storage;
+pub mod timeout_mode;
 mod tls;
 mod transport;
 
@@ -39,5 +40,6 @@ pub use rescue::{rescue_directory, rescued_files};
 pub use slow_motion::SlowMotion;
 pub use storage::Durability;
 pub use storage::Storage;
+pub use timeout_mode::TimeoutMode;
 pub use tls::{NodeTls, TlsMode, TlsSettings};
 pub use transport::Transport;

@@ -9,4 +9,5 @@ mod links;
 mod overlap;
 mod pause;
 mod processes;
+mod slowness;
 mod support;

@@ -12,6 +12,7 @@ use super::survey::Surveyor;
 use super::systemd::Systemd;
 use super::{DataDirectory, HostError, HostOptions, LOG_TARGET, PeerSource, Security, peer_list};
 use crate::NodeError;
+use crate::RunOptions;
 use crate::hosting::KnownHosts;
 use kvraft_config::{
     Address, CLIENT_PORT, HostPort, NodeConfig, NodeTls, PEER_PORT, TlsMode, read_toml,
@@ -61,7 +62,7 @@ pub struct Host {
     pub advertised_client: HostPort,
     /// Settings of the node, without its identity.
     pub config: NodeConfig,
-    pub max_version: Option<u16>,
+    pub run_options: RunOptions,
     pub data: DataDirectory,
     pub cluster_file: ClusterFile,
     pub known: Rc<KnownHosts>,
@@ -131,7 +132,10 @@ impl Host {
             own,
             advertised_client,
             config,
-            max_version: options.max_version,
+            run_options: RunOptions {
+                max_version: options.max_version,
+                timeouts: options.timeouts,
+            },
             data,
             cluster_file,
             known: Rc::new(KnownHosts { listed: peers.into(), ..KnownHosts::default() }),

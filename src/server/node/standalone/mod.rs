@@ -59,7 +59,7 @@ pub fn run(options: HostOptions) -> Result<(), HostError> {
     let result = loop {
         let launch = Launch {
             context: context.clone(),
-            max_version: host.max_version,
+            options: host.run_options,
             host: None,
             rescue: None,
             log_file: None,

@@ -3,6 +3,8 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use kvraft_config::TimeoutMode;
+
 /// Source of the list of hosts.
 #[derive(Clone, Debug)]
 pub enum PeerSource {
@@ -37,6 +39,8 @@ pub struct HostOptions {
     pub advertise_client: Option<String>,
     pub settings: Option<PathBuf>,
     pub max_version: Option<u16>,
+    /// Fixed by default, unlike in `kvnode`.
+    pub timeouts: TimeoutMode,
 }
 
 impl HostOptions {
@@ -55,6 +59,7 @@ impl HostOptions {
             advertise_client: None,
             settings: None,
             max_version: None,
+            timeouts: TimeoutMode::Fixed,
         }
     }
 }

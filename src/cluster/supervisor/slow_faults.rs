@@ -1,0 +1,73 @@
+//! Prediction of whether injected delays make an election take longer than the nodes can wait.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::leadership::Leadership;
+use kvraft_chaos::{Fault, NodeFault};
+use kvraft_control::State;
+use kvraft_types::NodeId;
+
+/// Returns a warning if `fault` takes an election beyond the limit of the timeouts.
+pub(crate) fn check(leadership: &Leadership, fault: &Fault) -> Option<String> {
+    let model = leadership.cluster.config.fault_model();
+    // The timeouts of a Byzantine cluster have no limit.
+    if !model.capabilities().stable_leader {
+        return None;
+    }
+    let voters = leadership.view().voters;
+    let quorum = model.quorum(voters.len());
+    let running = &voters & &leadership.nodes.in_state(State::Running);
+    let limit = latency_limit(leadership);
+    let state = leadership.cluster.state();
+    let mut faults: Vec<&Fault> = state.chaos.active().collect();
+    let before = election_latency(&faults, &running, quorum)?;
+    faults.push(fault);
+    let after = election_latency(&faults, &running, quorum)?;
+    (after > before && after > limit).then(|| {
+        format!(
+            "an election now takes about {after:.1?}, but the nodes' timeouts allow for only \
+             {limit:.1?}: the cluster may be unable to elect a leader until the fault is healed"
+        )
+    })
+}
+
+/// Returns the longest latency of an election that the nodes can wait for.
+fn latency_limit(leadership: &Leadership) -> Duration {
+    let adaptive = leadership.nodes.election_timeouts().into_iter().map(|it| it.max_latency());
+    let fixed = leadership.cluster.config.node_settings(NodeId(0)).election_timeout_max_millis;
+    adaptive.max().unwrap_or(Duration::from_millis(fixed))
+}
+
+/// Returns the time that the fastest candidate among `voters` needs for the votes of a quorum, or
+/// `None` if it needs no other node or has no quorum.
+fn election_latency(
+    faults: &[&Fault],
+    voters: &BTreeSet<NodeId>,
+    quorum: usize,
+) -> Option<Duration> {
+    let of_candidate = |candidate: &NodeId| {
+        let vote = |voter: &NodeId| {
+            delay(faults, *candidate, *voter)
+                + disk_delay(faults, *voter)
+                + delay(faults, *voter, *candidate)
+        };
+        let mut votes: Vec<_> = voters.iter().filter(|id| *id != candidate).map(vote).collect();
+        votes.sort();
+        Some(disk_delay(faults, *candidate) + *votes.get(quorum.checked_sub(2)?)?)
+    };
+    voters.iter().filter_map(of_candidate).min()
+}
+
+fn delay(faults: &[&Fault], from: NodeId, to: NodeId) -> Duration {
+    let on_link = faults.iter().filter(|fault| fault.links.contains(&(from, to)));
+    on_link.map(|fault| fault.policy.delay).sum()
+}
+
+fn disk_delay(faults: &[&Fault], node: NodeId) -> Duration {
+    let millis = faults.iter().filter_map(|fault| match fault.on(node)? {
+        NodeFault::Disk(disk) => Some(disk.delay_millis),
+        _ => None,
+    });
+    Duration::from_millis(millis.max().unwrap_or_default())
+}
