@@ -18,6 +18,8 @@ lint_cargo() {
 }
 
 step "format" cargo fmt --all -- --check
+# Clippy would need protoc for this package, which is outside the workspace.
+step "format of etcdload" cargo fmt --manifest-path benches/etcdload/Cargo.toml -- --check
 step "clippy" lint_cargo check --all-targets
 # --examples selects the same features as clippy, so no dependency is checked twice.
 step "documentation" lint_cargo doc --no-deps --lib --bins --examples

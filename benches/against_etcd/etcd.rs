@@ -19,7 +19,7 @@ use crate::{network, users};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the path of etcd, which `make bench` sets.
-fn binary() -> PathBuf {
+pub fn binary() -> PathBuf {
     std::env::var_os("ETCD").map_or_else(|| "etcd".into(), PathBuf::from)
 }
 
@@ -169,6 +169,21 @@ impl Etcd {
         parent_dir: &Path,
         extra_options: &[(&str, &str)],
     ) -> Result<Etcd> {
+        // The default of 3.6. Older versions keep ten times as many entries in memory.
+        let snapshot_count = [("--snapshot-count", "10000")];
+        Etcd::launch(members, parent_dir, &[&snapshot_count, extra_options].concat()).await
+    }
+
+    /// Starts a cluster like [`System::start`], but with this version's own snapshot count.
+    pub async fn start_with_default_flags(members: usize, parent_dir: &Path) -> Result<Etcd> {
+        Etcd::launch(members, parent_dir, &[]).await
+    }
+
+    async fn launch(
+        members: usize,
+        parent_dir: &Path,
+        extra_options: &[(&str, &str)],
+    ) -> Result<Etcd> {
         let directory = tempfile::Builder::new().prefix("etcd-").tempdir_in(parent_dir)?;
         let ports = free_ports(2 * members)?;
         let (peers, clients) = ports.split_at(members);
@@ -192,8 +207,6 @@ impl Etcd {
                 ("--initial-cluster", &initial_cluster.join(",")),
                 ("--initial-cluster-state", "new"),
                 ("--logger", "zap"),
-                // The default of 3.6. Older versions keep ten times as many entries in memory.
-                ("--snapshot-count", "10000"),
             ];
             let arguments = arguments.iter().chain(extra_options);
             let arguments = arguments.flat_map(|(a, b)| [a.to_string(), b.to_string()]);
@@ -238,7 +251,7 @@ impl Etcd {
     }
 
     /// Returns the index of the leader.
-    async fn leader(&self) -> Result<usize> {
+    pub async fn leader(&self) -> Result<usize> {
         let began = Instant::now();
         while began.elapsed() < TIMEOUT {
             for (n, member) in self.members.iter().enumerate() {

@@ -89,6 +89,21 @@ impl Connection {
         revision(response.header).ok_or_else(|| "the put response has no revision".to_owned())
     }
 
+    /// Puts all `keys` in one transaction, and returns its revision.
+    pub async fn put_all(
+        &self,
+        keys: impl Iterator<Item = Bytes>,
+        value: Bytes,
+    ) -> Result<i64, String> {
+        let put = |key| {
+            let put = pb::PutRequest { key, value: value.clone(), ..Default::default() };
+            pb::RequestOp { request: Some(request_op::Request::RequestPut(put)) }
+        };
+        let request = pb::TxnRequest { success: keys.map(put).collect(), ..Default::default() };
+        let response: pb::TxnResponse = self.call(TRANSACTION, request).await?;
+        Ok(revision(response.header).ok_or("the transaction response has no revision")?)
+    }
+
     pub async fn get_one(&self, key: Bytes, serializable: bool) -> Result<Option<Bytes>, String> {
         let request = pb::RangeRequest { key, serializable, ..Default::default() };
         let mut response: pb::RangeResponse = self.call(RANGE, request).await?;

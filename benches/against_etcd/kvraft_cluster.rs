@@ -67,8 +67,7 @@ impl System for KvraftCluster {
     type Connection = Connection;
 
     async fn start(members: usize, directory: &Path) -> Result<KvraftCluster> {
-        let home = tempfile::Builder::new().prefix("kvraft-").tempdir_in(directory)?;
-        let mut ours = KvraftCluster { home, started_in: Duration::ZERO, running: true };
+        let mut ours = KvraftCluster::create(directory)?;
         let options = network::prepare_kvraft(&ours.home.path().join(NAME))?;
         let (began, members) = (Instant::now(), members.to_string());
         kvctl(ours.home.path(), &[&["cluster", "up", "-n", &members], &options[..]].concat())?;
@@ -141,6 +140,17 @@ impl System for KvraftCluster {
 }
 
 impl KvraftCluster {
+    /// Creates the home of a cluster, which the caller starts with [`KvraftCluster::kvctl`].
+    pub fn create(directory: &Path) -> Result<KvraftCluster> {
+        let home = tempfile::Builder::new().prefix("kvraft-").tempdir_in(directory)?;
+        Ok(KvraftCluster { home, started_in: Duration::ZERO, running: true })
+    }
+
+    /// Runs kvctl on this cluster.
+    pub fn kvctl(&self, arguments: &[&str]) -> Result<String> {
+        kvctl(self.home.path(), arguments)
+    }
+
     fn home_text(&self) -> String {
         self.home.path().display().to_string()
     }

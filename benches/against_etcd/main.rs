@@ -19,7 +19,10 @@
 //! and otherwise its own defaults. Its election timeout is 1 s and kvraft's is 150–300 ms, which
 //! explains most of the difference in failover.
 
+mod compaction;
 mod etcd;
+mod faults;
+mod faulty_cluster;
 mod grpc;
 mod kvraft_cluster;
 mod machine;
@@ -33,20 +36,24 @@ mod report;
 mod retention_memory;
 mod sample;
 mod system;
+mod third_party;
 mod throughput;
 mod users;
 mod watchers;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, ValueEnum};
+use kvraft::client::load_generator::{Mix, Workload};
 use kvraft::config::Transport;
 use kvraft::retention::Retention;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::etcd::Etcd;
+use crate::faults::{Case, Faults};
 use crate::kvraft_cluster::KvraftCluster;
 use crate::machine::Machine;
 use crate::over_grpc::OverGrpc;
@@ -59,9 +66,14 @@ use crate::system::System;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Measures kvraft against etcd on this machine, in interleaved rounds.
+///
+/// Without ARGS, `make bench` measures the figures of the README.
 #[derive(Parser, Clone, Debug)]
 #[command(name = "make bench ARGS=…", no_binary_name = false)]
 pub struct Options {
+    /// Parts to run.
+    #[arg(long, value_delimiter = ',', default_value = "basic", conflicts_with = "relay")]
+    parts: Vec<Part>,
     /// Protocol used to reach kvraft.
     #[arg(long, default_value = "grpc")]
     over: Protocol,
@@ -120,6 +132,19 @@ pub struct Options {
     /// Measure only the cost of the relay for named clients.
     #[arg(long)]
     relay: bool,
+    /// Cases of the parts `faults`, `stability` and `recovery`.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "kill,pause,delay-200ms,disk-400ms,delay-1s"
+    )]
+    cases: Vec<Case>,
+    /// Seconds that those parts wait for a put; the default is 15 round trips of `delay-1s`.
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    window: u64,
+    /// Number of old versions that the part `compaction` discards.
+    #[arg(long, default_value_t = 500_000, value_parser = clap::value_parser!(u64).range(1..))]
+    history: u64,
 
     /// Also write everything, round by round, to this file.
     #[arg(long)]
@@ -130,6 +155,46 @@ pub struct Options {
     /// Run as a no-op server that returns values of this many bytes.
     #[arg(long, hide = true)]
     serve_nothing: Option<usize>,
+    /// Only put the load on kvraft, through etcd's API; ops/pgo.sh trains a node with this.
+    #[arg(long, hide = true)]
+    train: bool,
+}
+
+impl Options {
+    /// Returns the size of the clusters for the measurements that use only one size.
+    fn fewest_members(&self) -> usize {
+        self.members.iter().copied().min().unwrap_or(3)
+    }
+
+    /// Returns one round of puts by 64 clients.
+    fn workload(&self) -> Workload {
+        Workload {
+            mix: Mix::Put,
+            clients: 64,
+            value_bytes: self.value_bytes,
+            keys: self.keys,
+            warm_up: Duration::ZERO,
+            duration: Duration::from_secs_f64(self.seconds),
+            seed: 1,
+        }
+    }
+}
+
+/// Measurement that can run alone.
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+enum Part {
+    /// Our own clients: --ops with --clients, --starts, --failovers and memory.
+    Basic,
+    /// Puts with 1 and 64 clients and gets with 64, through the crate etcd-client.
+    ThirdParty,
+    /// Fail-over of both stores in each of --cases.
+    Faults,
+    /// The p99 of kvraft's puts during a compaction.
+    Compaction,
+    /// Whether kvraft's leader keeps its term for a minute under each slowness.
+    Stability,
+    /// kvraft's fail-over before each slowness, and ten seconds after it.
+    Recovery,
 }
 
 /// Protocol used to reach kvraft.
@@ -222,6 +287,11 @@ async fn run_all(options: &Options) -> Result<()> {
         !only_grpc || options.over == Protocol::Grpc,
         "--forgetting, --many-keys and --watchers require --over grpc"
     );
+    let is_basic = options.parts.iter().all(|part| *part == Part::Basic);
+    ensure!(
+        is_basic || !(options.tls || options.auth || options.keep.is_some()),
+        "--tls, --auth and --keep work only with --parts basic"
+    );
     let directory = tempfile::Builder::new()
         .prefix("against-etcd-")
         .tempdir_in(std::env::current_exe()?.with_file_name(""))
@@ -230,11 +300,13 @@ async fn run_all(options: &Options) -> Result<()> {
     if options.relay {
         return relay::run(options, &directory).await;
     }
+    if options.train {
+        return throughput::train::<OverGrpc>(options, directory.path()).await;
+    }
     let mut report = Report::new(options, Machine::describe(directory.path())?, etcd::version()?);
     report.print_header();
-    match options.over {
-        Protocol::Native => run::<KvraftCluster>(options, &directory, &mut report).await?,
-        Protocol::Grpc => run::<OverGrpc>(options, &directory, &mut report).await?,
+    for &part in &options.parts {
+        run_part(part, options, &directory, &mut report).await?;
     }
     if options.forgetting > 0 {
         retention_memory::run(options, &directory, &mut report).await?;
@@ -256,7 +328,27 @@ async fn run_all(options: &Options) -> Result<()> {
     Ok(())
 }
 
-async fn run<O: System>(
+async fn run_part(
+    part: Part,
+    options: &Options,
+    directory: &tempfile::TempDir,
+    report: &mut Report,
+) -> Result<()> {
+    let faults = Faults { options, directory: directory.path() };
+    match part {
+        Part::Basic => match options.over {
+            Protocol::Native => run_basic::<KvraftCluster>(options, directory, report).await,
+            Protocol::Grpc => run_basic::<OverGrpc>(options, directory, report).await,
+        },
+        Part::ThirdParty => third_party::run(options, directory.path(), report).await,
+        Part::Faults => faults.compare_engines(report).await,
+        Part::Compaction => compaction::run(options, directory.path(), report).await,
+        Part::Stability => faults.check_stability(report).await,
+        Part::Recovery => faults.check_recovery(report).await,
+    }
+}
+
+async fn run_basic<O: System>(
     options: &Options,
     directory: &tempfile::TempDir,
     report: &mut Report,

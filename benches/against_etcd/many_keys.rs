@@ -16,7 +16,7 @@ pub async fn run(
     directory: &tempfile::TempDir,
     report: &mut Report,
 ) -> Result<()> {
-    let members = options.members.iter().copied().min().unwrap_or(3);
+    let members = options.fewest_members();
     let ours = OverGrpc::start(members, directory.path()).await?;
     let empty = ours.memory().await?;
     let workload = Workload {

@@ -21,6 +21,13 @@ impl OverGrpc {
         let all: Option<Vec<_>> = nodes.into_iter().map(|node| address(node.grpc)).collect();
         all.context("a node does not serve etcd's API")
     }
+
+    /// Returns the index of the leader.
+    pub async fn leader(&self) -> Result<usize> {
+        let status = self.0.status().await?;
+        let leads = status.nodes.iter().position(|node| Some(node.node) == status.leader);
+        leads.context("the cluster has no leader")
+    }
 }
 
 impl System for OverGrpc {
@@ -44,10 +51,7 @@ impl System for OverGrpc {
     }
 
     async fn connections(&self, clients: usize) -> Result<Vec<Connection>> {
-        let status = self.0.status().await?;
-        let leads = status.nodes.iter().position(|node| Some(node.node) == status.leader);
-        let leader = leads.context("the cluster has no leader")?;
-        grpc::connections(self.addresses().await?, leader, clients).await
+        grpc::connections(self.addresses().await?, self.leader().await?, clients).await
     }
 
     async fn pids(&self) -> Result<Vec<u32>> {

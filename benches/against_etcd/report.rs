@@ -135,6 +135,11 @@ pub struct Report {
     pub forgetting: Value,
     pub many_keys: Value,
     pub watchers: Value,
+    pub third_party: Value,
+    pub faults: Value,
+    pub compaction: Value,
+    pub stability: Value,
+    pub recovery: Value,
 }
 
 impl Report {
@@ -150,6 +155,11 @@ impl Report {
             forgetting: Value::Null,
             many_keys: Value::Null,
             watchers: Value::Null,
+            third_party: Value::Null,
+            faults: Value::Null,
+            compaction: Value::Null,
+            stability: Value::Null,
+            recovery: Value::Null,
         }
     }
 
@@ -273,6 +283,8 @@ impl Report {
             "both_keep": options.keep,
             "comparisons": self.comparisons, "times": self.times, "memory": self.memory,
             "forgetting": self.forgetting, "many_keys": self.many_keys, "watchers": self.watchers,
+            "third_party": self.third_party, "faults": self.faults, "compaction": self.compaction,
+            "stability": self.stability, "recovery": self.recovery,
         });
         let text = serde_json::to_string_pretty(&all)? + "\n";
         std::fs::write(path, text).with_context(|| format!("writing {}", path.display()))?;

@@ -26,7 +26,7 @@ pub async fn run(
     directory: &tempfile::TempDir,
     report: &mut Report,
 ) -> Result<()> {
-    let members = options.members.iter().copied().min().unwrap_or(3);
+    let members = options.fewest_members();
     let ours = OverGrpc::start_with_retention(
         members,
         directory.path(),

@@ -28,15 +28,7 @@ pub async fn run<O: System>(
     }
     let ours = start::<O>(options, members, directory.path()).await?;
     let etcd = start::<Etcd>(options, members, directory.path()).await?;
-    let mut workload = Workload {
-        mix: Mix::Put,
-        clients: 64,
-        value_bytes: options.value_bytes,
-        keys: options.keys,
-        warm_up: Duration::ZERO,
-        duration: Duration::from_secs_f64(options.seconds),
-        seed: 1,
-    };
+    let mut workload = options.workload();
     fill(&ours, &workload).await?;
     fill(&etcd, &workload).await?;
     for &op in &options.ops {
@@ -69,6 +61,19 @@ pub async fn run<O: System>(
     etcd.stop().await
 }
 
+/// Puts one round of each load on a cluster of `S` alone, and reports nothing.
+pub async fn train<S: System>(options: &Options, directory: &Path) -> Result<()> {
+    let cluster = start::<S>(options, options.fewest_members(), directory).await?;
+    fill(&cluster, &options.workload()).await?;
+    for &op in &options.ops {
+        for &clients in &options.clients {
+            let connections = cluster.connections(clients).await?;
+            round(&cluster, &connections, &Workload { clients, ..options.workload() }, op).await?;
+        }
+    }
+    cluster.stop().await
+}
+
 async fn start<S: System>(options: &Options, members: usize, directory: &Path) -> Result<S> {
     match options.keep {
         Some(kept) => S::start_with_retention(members, directory, kept).await,
@@ -77,7 +82,7 @@ async fn start<S: System>(options: &Options, members: usize, directory: &Path) -
 }
 
 /// Writes every key once.
-async fn fill<S: System>(system: &S, workload: &Workload) -> Result<()> {
+pub async fn fill<S: System>(system: &S, workload: &Workload) -> Result<()> {
     let connections = system.connections(64).await?;
     let filled = load_generator::fill(&connections, workload).await;
     filled.map_err(|error| anyhow!("filling {}: {error}", S::NAME))
