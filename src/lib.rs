@@ -54,6 +54,8 @@
 mod released;
 pub mod testing;
 
+#[cfg(all(not(doc), feature = "node"))]
+pub use released::node;
 #[cfg(not(doc))]
 pub use released::{
     chaos, client, codec, config, connection_limit, consensus, control, etcd_client, grpc,
@@ -61,7 +63,7 @@ pub use released::{
     schema, storage, supervisor, text, tls, types, units, verify,
 };
 #[cfg(all(not(doc), feature = "programs"))]
-pub use released::{cli, node, scenario, sim, trial};
+pub use released::{cli, scenario, sim, trial};
 #[doc(inline)]
 pub use {kvraft_net::login::Login, kvraft_protocol::KeyValueClient};
 // The documentation shows these modules without their former names, and omits the others.

@@ -27,7 +27,7 @@ pub mod grpc;
 pub mod known_bugs;
 pub mod kv;
 pub mod link;
-#[cfg(feature = "programs")]
+#[cfg(feature = "node")]
 pub mod node;
 pub mod observe;
 pub mod quota;
