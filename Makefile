@@ -74,7 +74,7 @@ controllers: ## Test `chaos test --kubernetes` with real controllers (TESTS="-k 
 lessons: ## Build the lessons as one playable HTML file, and test it (TESTS=none only builds)
 	@bash ops/lessons.sh
 
-packages: ## Build and test the packages, the wheel and the crates (TESTS=none only builds)
+packages: ## Build and test the packages, the wheel and the crates (TESTS=none only builds; PGO=0)
 	@bash ops/packages.sh
 
 publish: ## Release the packages on GitHub (TAG=v1.2.3)
@@ -98,7 +98,7 @@ recipes: ## Run the recipes and examples for testing an application (ROUNDS=20)
 otel: ## Test the export of traces to OpenTelemetry
 	@bash ops/otel.sh
 
-bench: ## Measure against etcd, side by side (ARGS="--members 3 --seconds 5"; ARGS=--help lists all)
+bench: ## Measure the README's figures (PGO=1 or PROGRAMS=DIR; ARGS=--help lists all parts)
 	@bash ops/bench.sh against_etcd $(ARGS)
 
 bench-housekeeping: ## Measure snapshots, catch-up and monitoring (ARGS=--help lists all)

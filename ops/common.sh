@@ -195,13 +195,28 @@ build_full() {
         ${FEATURES:+--features "$FEATURES"} "$@"
 }
 
+# build_benchmark NAME: a program of benches/, without kvraft's programs. Naming both packages
+# selects the features of the full build, whose crates it then reuses.
+build_benchmark() {
+    need_build_tools
+    bin=$target/release
+    say "building $1"
+    KVRAFT_COMMIT=$(commit) cargo build --release --locked --package kvraft --package kvraft-bench \
+        --bin "$1" ${FEATURES:+--features "$FEATURES"}
+}
+
+# compile_dist_node [CARGO_OPTION...] -- [RUSTC_OPTION...]: an incremental build would inline less.
+compile_dist_node() {
+    CARGO_INCREMENTAL=0 cargo rustc --profile dist --locked --bin kvnode --no-default-features \
+        --features "node jemalloc ${FEATURES:-}" "$@"
+}
+
 # build_dist_node PROGRAMS [RUSTC_OPTION...]: puts the fastest kvnode into that directory.
 build_dist_node() {
     if [ "${PGO:-0}" = 1 ]; then
         bash ops/pgo.sh "$@"
     else
-        cargo rustc --profile dist --locked --bin kvnode ${FEATURES:+--features "$FEATURES"} \
-            -- "${@:2}"
+        compile_dist_node -- "${@:2}"
         install "$target/dist/kvnode" "$1/kvnode"
     fi
 }

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # make packages: builds the packages into target/packages, and tests each outside the checkout.
-# PGO=1 adds profile-guided optimisation to kvnode, and PROFILE=dev builds faster.
+# PGO=0 omits the profile-guided optimisation of kvnode, and PROFILE=dev builds faster still.
 # TESTS="-k deb" selects tests, and TESTS=none runs none.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
@@ -13,12 +13,13 @@ glibc=$(getconf GNU_LIBC_VERSION)
 dpkg --compare-versions "${glibc#glibc }" ge 2.34 ||
     die "static programs need glibc 2.34 or later, and this system has $glibc: use Debian 12"
 profile=${PROFILE:-release}
+[ "$profile" != release ] || PGO=${PGO:-1}
 version=$(cargo pkgid --locked kvraft | sed 's/.*[#@]//')
 name=kvraft-$version-$(uname -m)
 out=$target/packages
 stage=$(mktemp -d "${TMPDIR:-/tmp}/kvraft-packages.XXXXXX")
 trap 'rm -rf "$stage"' EXIT
-rm -rf "$out"
+rm -rf "$out" "$target/packaged"
 mkdir -p "$out"
 umask 022
 
@@ -43,6 +44,8 @@ else
     build_static kvnode
 fi
 strip "$stage/$name"/bin/*
+# `make bench PROGRAMS=target/packaged` measures these.
+install_programs "$stage/$name/bin" "$target/packaged"
 install -m 644 LICENSE "$notices" docs/deploy.md ops/systemd/kvraft.service "$stage/$name"
 tar -C "$stage" --owner=0 --group=0 -czf "$out/$name.tar.gz" "$name"
 
