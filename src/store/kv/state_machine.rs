@@ -249,7 +249,7 @@ impl StateMachine {
         self.store.history().map_or(0, RevisionLog::bytes)
     }
 
-    /// Returns the share of past versions in [`StateMachine::size`].
+    /// Returns the bytes of all past versions, plus [`STORED_ITEM_BYTES`] for each.
     pub fn past_size(&self) -> u64 {
         let past = self.store.history().map_or(0, |history| history.counts().1);
         self.past_bytes() + past * STORED_ITEM_BYTES
@@ -262,10 +262,13 @@ impl StateMachine {
 
     /// Returns the stored bytes as a quota counts them: the keys and values of current and past
     /// versions, plus [`STORED_ITEM_BYTES`] for each version and [`STORED_LEASE_BYTES`] for each
-    /// lease. Sessions have limits of their own.
+    /// lease. Sessions have limits of their own. The deletions at the compacted revision do not
+    /// count once the sweep is done: they remain only for watches.
     pub fn size(&self) -> u64 {
         let present = self.bytes() + self.keys() * STORED_ITEM_BYTES;
-        present + self.past_size() + self.leases() * STORED_LEASE_BYTES
+        let exempt = self.store.history().map_or(0, RevisionLog::exempt_size);
+        let past = self.past_size().saturating_sub(exempt);
+        present + past + self.leases() * STORED_LEASE_BYTES
     }
 
     /// Returns the alarms and what the members have published.

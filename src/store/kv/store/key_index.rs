@@ -261,6 +261,15 @@ impl KeyIndex {
         self.tombstoned.insert(live.with_tombstone(deletion));
     }
 
+    /// Returns the past versions of a key. If unfinished deletions split them, it is the first part.
+    pub(super) fn old_versions(&self, key: &[u8]) -> Option<&OldVersions> {
+        let deleted = self.pending.iter().find_map(|it| it.keys.get(key));
+        match deleted.or_else(|| self.live.get(key)) {
+            Some(live) => Some(&live.history),
+            None => Some(&self.tombstoned.get(key)?.history),
+        }
+    }
+
     /// Drops the version that a change at `revision` replaced, and the deletion, if the change was
     /// one. No earlier change is left.
     pub fn forget(

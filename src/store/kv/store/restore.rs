@@ -129,7 +129,10 @@ impl Store {
         if at.0.0 < 2 || at.0 > self.revision || item.key().is_empty() {
             return Err("a change's numbers contradict each other");
         }
-        self.history.as_mut().ok_or("there is no history")?.restore_change(at, item)
+        let history = self.history.as_mut().ok_or("there is no history")?;
+        history.restore_change(at, item)?;
+        history.pass_restored(&self.keys);
+        Ok(())
     }
 
     /// Repeats another store's change, as number `sub` of its revision.

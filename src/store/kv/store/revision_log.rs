@@ -42,6 +42,12 @@
 //! first changes at the mark that still need it. The replica remembers the position up to which it
 //! found none, which is not part of the state.
 //!
+//! The deletions at the mark stay until the next compaction, and no client can remove them without
+//! a write. If they counted against the quota, a full store would stay nearly full after all its
+//! keys were deleted and compacted. So a deletion stops counting when the sweep has passed it
+//! ([`RevisionLog::exempt_size`]). These are the deletions of one revision at most. Only the leader
+//! uses the size, so it is not part of the state either.
+//!
 //! # Caveats
 //!
 //! Changes before version 3 are unknown. In a cluster that was raised to it, history begins as if
@@ -55,6 +61,7 @@ use super::key_index::{KeyIndex, SetResult};
 use super::key_version::KeyVersion;
 use crate::Refusal;
 use crate::hash::{self, Digest};
+use crate::limits::STORED_ITEM_BYTES;
 use kvraft_types::Revision;
 
 /// Position in the log: a revision, and the number of the change within it, from 0.
@@ -71,6 +78,11 @@ pub const MAX_SWEEP_PER_ENTRY: usize = 2048;
 /// Returns a position after all changes of a revision.
 fn end_of(revision: Revision) -> Position {
     (revision, u32::MAX)
+}
+
+/// Returns the size of a version as a quota counts it.
+fn stored_size(item: &KeyVersion) -> u64 {
+    item.bytes() + STORED_ITEM_BYTES
 }
 
 #[derive(Clone, Debug)]
@@ -93,6 +105,8 @@ pub struct RevisionLog {
     /// Position before which no change at the mark has left a version to drop. Not part of the
     /// state: a replica that does not know it searches again.
     cleared: Position,
+    /// Stored size of the deletions before `cleared`.
+    exempt_size: u64,
     /// Bytes of the keys and values of past versions.
     bytes: u64,
     /// Sum of the hashes of all changes and past versions.
@@ -133,6 +147,7 @@ impl RevisionLog {
             is_bounded,
             unfinished,
             cleared,
+            exempt_size: 0,
             bytes,
             digest,
         }
@@ -165,6 +180,12 @@ impl RevisionLog {
 
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// Returns the stored size of the deletions that are kept only for watches that begin at the
+    /// mark.
+    pub fn exempt_size(&self) -> u64 {
+        self.exempt_size
     }
 
     /// Returns the numbers of changes and of past versions.
@@ -331,8 +352,11 @@ impl RevisionLog {
             let Some((at, item)) = self.log.pop_front() else { return true };
             self.digest.remove(hash::of_change(item.hash(), at.1));
             // Earlier versions were dropped with earlier changes.
-            let forgotten = keys.forget(item.key(), at.0, item.is_tombstone());
-            self.forget(forgotten.into_iter().flatten());
+            let [replaced, deletion] = keys.forget(item.key(), at.0, item.is_tombstone());
+            if deletion.is_some() && at < self.cleared {
+                self.exempt_size = self.exempt_size.saturating_sub(stored_size(&item));
+            }
+            self.forget(replaced.into_iter().chain(deletion));
         }
         true
     }
@@ -341,6 +365,10 @@ impl RevisionLog {
     /// before it. Versions that were already dropped do not count, so the result does not depend on
     /// what this replica remembers.
     fn sweep_mark(&mut self, keys: &mut KeyIndex, budget: &mut usize) -> bool {
+        if self.cleared.0 < self.compacted() {
+            // A transaction that deleted a key twice has left a remainder.
+            self.exempt_size = 0;
+        }
         while self.clears_mark && *budget > 0 {
             let Some((at, item)) = self.next_at_mark() else {
                 if self.unfinished() == Some(self.compacted()) {
@@ -353,9 +381,34 @@ impl RevisionLog {
             let [replaced, _] = keys.forget(item.key(), at.0, false);
             *budget -= usize::from(replaced.is_some());
             self.forget(replaced);
-            self.cleared = (at.0, at.1.saturating_add(1));
+            self.pass(keys, at, &item);
         }
         true
+    }
+
+    /// Moves past a change at the mark that has no replaced version left.
+    fn pass(&mut self, keys: &KeyIndex, (revision, sub): Position, item: &KeyVersion) {
+        self.cleared = (revision, sub.saturating_add(1));
+        let kept = || keys.old_versions(item.key())?.exactly(revision);
+        if item.is_tombstone() && kept().is_some_and(KeyVersion::is_tombstone) {
+            self.exempt_size += stored_size(item);
+        }
+    }
+
+    /// Moves past the change that was restored last, if the sweep has nothing to do up to there.
+    /// Otherwise the first entry after a restore would visit millions of deletions at the mark, and
+    /// they would count against the quota until then.
+    pub(super) fn pass_restored(&mut self, keys: &KeyIndex) {
+        let mark = self.compacted();
+        let next = self.cleared.max((mark, 0));
+        let Some((at, item)) = self.log.last().filter(|(at, _)| *at == next).cloned() else {
+            return;
+        };
+        let oldest = keys.old_versions(item.key()).and_then(|versions| versions.first());
+        let has_replaced = oldest.is_some_and(|oldest| oldest.mod_revision() < mark);
+        if self.clears_mark && self.first_change() == Some((mark, 0)) && !has_replaced {
+            self.pass(keys, at, &item);
+        }
     }
 
     /// Returns the changes after `revision`, and with them their number. `None` if some of them are

@@ -221,8 +221,8 @@ fn the_size_grows_with_writes_and_shrinks_with_compaction() {
     let compact = Operation::Compact { revision: machine.revision() };
     apply(&mut machine, &unstamped(compact));
     machine.skip(machine.applied_index().next());
-    // The deletion at the mark is kept, but not the version that it deleted.
-    assert_eq!(machine.size(), STORED_ITEM_BYTES + 3);
+    // The deletion at the mark is kept, but does not count.
+    assert_eq!((machine.size(), machine.past_size()), (0, STORED_ITEM_BYTES + 3));
     apply(&mut machine, &unstamped(Operation::LeaseGrant { id: LeaseId(1), ttl: 9 }));
-    assert_eq!(machine.size(), STORED_ITEM_BYTES + 3 + 64);
+    assert_eq!(machine.size(), 64);
 }
