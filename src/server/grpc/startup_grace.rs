@@ -6,8 +6,9 @@
 //! capable" for features that work a moment later.
 //!
 //! # The rule
-//! In the startup phase, a call waits until the state machine has the newest version that this
-//! program knows. After that phase no call waits: some member runs an older program.
+//! In the startup phase, a call waits until the state machine has all features that this program
+//! knows. After that phase no call waits: some member runs an older program. No call waits for a
+//! version without new features, which a Byzantine-fault-tolerant cluster never reaches.
 //!
 //! Right after the version is raised, the members publish their names. Requests for the list of
 //! members wait for these too.
@@ -18,7 +19,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::backend::Backend;
-use kvraft_kv::version::LATEST_VERSION;
+use kvraft_kv::version::ALL_FEATURES_VERSION;
 
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
@@ -41,7 +42,8 @@ impl StartupGrace {
         while !self.is_over.get() {
             // A node that repairs its log cannot answer soon, so there is no point in waiting.
             let Some(state) = backend.state() else { return };
-            if state.version() >= LATEST_VERSION || self.started_at.elapsed() >= GRACE_PERIOD {
+            if state.version() >= ALL_FEATURES_VERSION || self.started_at.elapsed() >= GRACE_PERIOD
+            {
                 self.is_over.set(true);
             } else {
                 sleep(POLL_INTERVAL).await;

@@ -4,10 +4,10 @@ use super::auth::{AuthError, AuthOperation, Caller, EntryResult, Envelope, Requi
 use super::cluster_info::ClusterInfo;
 use super::limits::BOUNDED_WORK_VERSION;
 use super::store::Store;
-use super::version::{AUTH_VERSION, CLUSTER_INFO_VERSION, HISTORY_VERSION};
+use super::version::{AUTH_VERSION, CLUSTER_INFO_VERSION, HISTORY_VERSION, PACED_SWEEP_VERSION};
 use super::{
     AlarmKind, Command, DecodeError, Operation, OperationResult, Outcome, Refusal, SessionId,
-    SessionStamp, StateMachine,
+    SessionStamp, StateMachine, sweep_pace,
 };
 use kvraft_known_bugs::{AccessBug, Bug};
 use kvraft_types::LogIndex;
@@ -97,6 +97,9 @@ impl StateMachine {
             Ok(command) => command,
             Err(refusal) => return Ok(self.refused(refusal)),
         };
+        if self.version >= PACED_SWEEP_VERSION {
+            self.store.sweep_changes(sweep_pace::of_operation(&operation));
+        }
         let Some(stamp) = session.filter(|_| !self.has_bug(Bug::NoSessions)) else {
             self.authorize(caller, Requirement::Operation(&operation))?;
             return Ok(execute(&mut self.store, &mut self.cluster_info, operation));

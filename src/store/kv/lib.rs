@@ -61,6 +61,7 @@ pub mod session;
 pub mod snapshot;
 mod state_machine;
 pub mod store;
+mod sweep_pace;
 mod transaction;
 mod validation;
 pub mod version;

@@ -13,8 +13,11 @@ use super::limits::{
 };
 use super::session::Sessions;
 use super::store::{RevisionLog, Store};
-use super::version::{CLUSTER_INFO_VERSION, FIRST_VERSION, LATEST_VERSION, SESSION_EXPIRY_VERSION};
-use super::{Answer, CancelCheck, Change, KeyValue, LeaseStatus, Query, Refusal, hash};
+use super::version::{
+    CLUSTER_INFO_VERSION, FIRST_VERSION, LATEST_VERSION, PACED_SWEEP_VERSION,
+    SESSION_EXPIRY_VERSION,
+};
+use super::{Answer, CancelCheck, Change, KeyValue, LeaseStatus, Query, Refusal, hash, sweep_pace};
 use kvraft_known_bugs::EnabledBug;
 use kvraft_types::{LeaseId, LogIndex, NodeId, Revision};
 
@@ -115,7 +118,13 @@ impl StateMachine {
         );
         self.applied = index;
         self.expire_sessions();
-        self.store.sweep();
+        match self.version >= PACED_SWEEP_VERSION {
+            true => {
+                self.store.advance_deletions();
+                self.store.sweep_changes(sweep_pace::PER_ENTRY);
+            }
+            false => self.store.sweep(),
+        }
     }
 
     pub(super) fn expire_sessions(&mut self) {

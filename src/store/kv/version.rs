@@ -37,12 +37,14 @@
 //! 5. One entry sweeps and visits only a bounded number of keys ([`limits`](super::limits)), so
 //!    that none delays a replica's heartbeats. Members may have URLs that are not plain addresses.
 //! 6. There are users and roles, and an entry may name its caller ([`auth`](super::auth)).
+//! 7. A write sweeps only a few compacted changes for each of its puts, so that a compaction does
+//!    not slow down clients. The leader proposes entries that sweep the rest.
 
 /// Version of a new machine, before its log raises it.
 pub const FIRST_VERSION: u16 = 1;
 
 /// Newest version that this program supports.
-pub const LATEST_VERSION: u16 = 6;
+pub const LATEST_VERSION: u16 = 7;
 
 /// First version in which unused sessions expire.
 pub(super) const SESSION_EXPIRY_VERSION: u16 = 2;
@@ -58,3 +60,9 @@ pub const MEMBER_URLS_VERSION: u16 = 5;
 
 /// First version with users and roles.
 pub const AUTH_VERSION: u16 = 6;
+
+/// First version in which a write sweeps only in proportion to its own size.
+pub const PACED_SWEEP_VERSION: u16 = 7;
+
+/// Newest version that accepts requests which the one before it refuses.
+pub const ALL_FEATURES_VERSION: u16 = AUTH_VERSION;

@@ -19,12 +19,7 @@
 //! then half of the rest, and so on. This way a history that nobody requested does not use up the
 //! quota.
 //!
-//! # Sweeping an idle cluster
-//! The entries that follow a compaction sweep the compacted versions, but an idle cluster has no
-//! such entries. So a leader with unswept versions that has applied no entry for a second proposes
-//! entries that do nothing: compactions to the current compaction revision, which are refused. It
-//! proposes the next ones soon after these were applied, until everything is swept or clients write
-//! again. If writes need the space, the leader does not wait for the second either.
+//! A compaction only marks versions. The entries that follow it [sweep](super::sweeper) them.
 //!
 //! # Caveats
 //! Replicas need not agree on the retention. Two leaders with different settings compact
@@ -36,27 +31,18 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::context::Context;
+use crate::sweeper::Sweeper;
 use kvraft_config::retention::{Retention, max_history_bytes};
 use kvraft_consensus::Consensus;
+use kvraft_kv::Operation;
 use kvraft_kv::version::HISTORY_VERSION;
-use kvraft_kv::{AlarmKind, Operation};
-use kvraft_types::{Instant, LogIndex, Revision};
+use kvraft_types::{Instant, Revision};
 
 /// Number of revisions recorded within the time of a retention by time.
 const SAMPLES: u32 = 16;
 
 /// Number of revisions that a compaction must exceed, because every replica writes an entry for it.
 const MIN_REVISIONS: u64 = 64;
-
-/// Time without an applied entry after which the cluster counts as idle.
-const IDLE_AFTER: Duration = Duration::from_secs(1);
-
-/// Interval between two proposals of entries that only sweep.
-const SWEEP_INTERVAL: Duration = Duration::from_millis(10);
-
-/// Maximum number of such entries per proposal. The first proposal has one, and each has twice as
-/// many as the one before.
-const MAX_SWEEPS: u64 = 32;
 
 /// Time after which a proposal that has not been applied counts as lost.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -71,27 +57,19 @@ pub struct AutoCompactor {
     next: Instant,
     /// Revision and time of the last proposed compaction.
     proposed: Option<(Revision, Instant)>,
-    /// Next sweep by a leader that has unswept versions.
-    sweep: Option<Sweep>,
-}
-
-/// Next proposal of entries that only sweep.
-#[derive(Clone, Copy, Debug)]
-struct Sweep {
-    /// Time of the proposal. It is made only if `last` is still the last applied entry.
-    at: Instant,
-    /// Last applied entry when the sweep was scheduled.
-    last: LogIndex,
-    /// Number of entries proposed after `last`.
-    proposed: u64,
-    /// Number of entries in the previous proposal.
-    before: u64,
+    sweeper: Sweeper,
 }
 
 impl AutoCompactor {
     /// Creates the state of a replica that starts at `now`.
     pub fn starting_at(now: Instant, keep: Retention) -> AutoCompactor {
-        AutoCompactor { keep, samples: VecDeque::new(), next: now, proposed: None, sweep: None }
+        AutoCompactor {
+            keep,
+            samples: VecDeque::new(),
+            next: now,
+            proposed: None,
+            sweeper: Sweeper::default(),
+        }
     }
 
     fn sample(&mut self, now: Instant, time: Duration, revision: Revision) {
@@ -131,9 +109,9 @@ impl AutoCompactor {
 
     /// Time of the next record or sweep, if any.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        let AutoCompactor { keep, next, sweep, .. } = self;
+        let AutoCompactor { keep, next, sweeper, .. } = self;
         let note = keep.time().map(|_| *next);
-        [note, sweep.map(|sweep| sweep.at)].into_iter().flatten().min()
+        [note, sweeper.next_deadline()].into_iter().flatten().min()
     }
 
     /// Records the current revision. Proposes a compaction if this replica leads and one is due.
@@ -143,12 +121,12 @@ impl AutoCompactor {
         if let Some(time) = self.keep.time() {
             self.sample(cx.now, time, history.revision);
         }
+        self.sweeper.maintain(cx, write_waits);
         let has_history = cx.state.version() >= HISTORY_VERSION;
         if !has_history || !cx.leads() {
-            (self.proposed, self.sweep) = (None, None);
+            self.proposed = None;
             return;
         }
-        self.keep_sweeping(cx, write_waits);
         let in_flight = |(goal, when): (Revision, Instant)| {
             goal > history.compacted && cx.now.since(when) < PROPOSAL_TIMEOUT
         };
@@ -159,35 +137,6 @@ impl AutoCompactor {
         if cx.propose(Operation::Compact { revision: goal }).is_some() {
             self.proposed = Some((goal, cx.now));
         }
-    }
-
-    /// Ensures that compacted versions are swept even if the cluster is idle.
-    fn keep_sweeping(&mut self, cx: &mut Context<impl Consensus>, write_waits: &mut bool) {
-        let applied = cx.state.index();
-        let unswept = cx.state.usage().last_compaction.filter(|_| cx.state.usage().has_garbage);
-        let Some(revision) = unswept else {
-            self.sweep = None;
-            return;
-        };
-        let sweep = self.sweep;
-        // Only the entries proposed here were applied since, so the cluster is still idle.
-        let swept = sweep.filter(|it| it.last < applied && applied <= it.last + it.proposed);
-        let is_needed =
-            std::mem::take(write_waits) || cx.state.cluster_info().is_raised(AlarmKind::NoSpace);
-        let pause = if swept.is_some() || is_needed { SWEEP_INTERVAL } else { IDLE_AFTER };
-        let (at, last) = (cx.now + pause, applied);
-        self.sweep = Some(match sweep.filter(|sweep| sweep.last == applied) {
-            None => Sweep { at, last, proposed: 0, before: swept.map_or(0, |it| it.proposed) },
-            // Entries in flight get time to be applied.
-            Some(sweep) if sweep.at > cx.now && sweep.proposed > 0 => sweep,
-            Some(sweep) if sweep.at > cx.now => Sweep { at: sweep.at.min(at), ..sweep },
-            Some(sweep) => {
-                let wanted = (sweep.before * 2).clamp(1, MAX_SWEEPS);
-                let propose = |_: &u64| cx.propose(Operation::Compact { revision }).is_some();
-                let proposed = (0..wanted).take_while(propose).count() as u64;
-                Sweep { at: cx.now + IDLE_AFTER, proposed, ..sweep }
-            }
-        });
     }
 }
 

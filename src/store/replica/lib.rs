@@ -64,6 +64,7 @@ mod snapshot_notice;
 pub mod snapshots;
 pub mod start_barrier;
 mod status;
+mod sweeper;
 #[cfg(test)]
 mod tests;
 pub mod transport;

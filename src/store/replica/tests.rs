@@ -1,6 +1,7 @@
 //! Tests that the work of one turn is bounded, on a replica that leads a cluster of one.
 
 mod parts;
+mod sweeper;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

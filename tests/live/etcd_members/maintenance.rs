@@ -10,7 +10,7 @@ use kvraft::grpc::pb::grpc::reflection::v1::server_reflection_response::MessageR
 use tonic::Code;
 
 use crate::etcd_members::client::{Client, clients, cluster, leader_index};
-use crate::support::etcd_client::assert_error;
+use crate::support::etcd_client::{assert_error, put};
 use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
 
@@ -71,6 +71,43 @@ fn writes_over_the_quota_are_refused_until_the_alarm_is_disarmed() {
     assert_error(follower.put("small", "x"), Code::DataLoss, "etcdserver: corrupt cluster");
     assert_eq!(follower.alarm(AlarmAction::Deactivate, 2, corrupt), on);
     follower.put("small", "x").unwrap();
+}
+
+/// With many small keys, the deletions at the compacted revision are nearly as large as the keys.
+#[test]
+fn the_printed_remedy_empties_a_store_full_of_small_keys() {
+    let home = Home::new();
+    home.up_with(1, &["quota = \"1MiB\""]);
+    let client = clients(&home).remove(0);
+    let fill = |batch: usize| -> Result<pb::TxnResponse, tonic::Status> {
+        let put = |number| {
+            let request = pb::request_op::Request::RequestPut(put(&format!("k{number}"), "x"));
+            pb::RequestOp { request: Some(request) }
+        };
+        let success = (batch * 128..(batch + 1) * 128).map(put).collect();
+        client.call("/etcdserverpb.KV/Txn", pb::TxnRequest { success, ..Default::default() })
+    };
+    let batches = (0..100).take_while(|batch| fill(*batch).is_ok()).count();
+    assert!((30..100).contains(&batches), "{batches}");
+    wait_until("the alarm is on", || !client.status().errors.is_empty());
+
+    home.ok(&["del", "k", "--prefix"]);
+    let start_revision = client.status().header.unwrap().revision;
+    home.ok(&["compact"]);
+    home.ok(&["defrag"]);
+    wait_until("nothing counts", || client.status().db_size_in_use == 0);
+    home.ok(&["alarm", "disarm"]);
+    home.ok(&["cluster", "restart"]);
+
+    let client = clients(&home).remove(0);
+    let key = Bytes::from("k7");
+    let create = pb::WatchCreateRequest { key, start_revision, ..Default::default() };
+    let request_union = Some(pb::watch_request::RequestUnion::CreateRequest(create));
+    let answers: Vec<pb::WatchResponse> =
+        client.answers("/etcdserverpb.Watch/Watch", pb::WatchRequest { request_union }, 2);
+    let deleted = answers[1].events[0].kv.as_ref().unwrap();
+    assert_eq!((deleted.mod_revision, deleted.version), (start_revision, 0));
+    client.put("large", &"x".repeat(900 << 10)).unwrap();
 }
 
 #[test]

@@ -142,7 +142,7 @@ impl Store {
     }
 
     /// Does the share of an entry in the bookkeeping of earlier deletions.
-    pub(super) fn advance_deletions(&mut self) {
+    pub(crate) fn advance_deletions(&mut self) {
         self.finish_deletions(DELETIONS_PER_ENTRY.min(self.eager_deletions));
     }
 

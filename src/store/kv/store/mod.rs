@@ -171,13 +171,21 @@ impl Store {
         }
     }
 
-    /// Does a bounded part of the work that deletions and compaction left.
+    /// Does a bounded part of the work that deletions and compaction left: the share of an entry up
+    /// to version 6.
     pub fn sweep(&mut self) {
-        if !self.is_finished() {
-            self.advance_deletions();
-        }
+        self.advance_deletions();
+        self.sweep_within(RevisionLog::sweep_budget);
+    }
+
+    /// Sweeps up to `count` compacted changes.
+    pub(crate) fn sweep_changes(&mut self, count: usize) {
+        self.sweep_within(|_| SweepBudget::of(count));
+    }
+
+    fn sweep_within(&mut self, budget: impl FnOnce(&RevisionLog) -> SweepBudget) {
         let Some(history) = self.history.as_ref().filter(|it| !it.is_swept()) else { return };
-        let mut budget = history.sweep_budget();
+        let mut budget = budget(history);
         while let Some(history) = &mut self.history
             && !history.sweep(&mut self.keys, &mut budget)
         {

@@ -29,12 +29,11 @@
 //! each ([`RevisionLog::sweep`]). The progress of the sweep is part of the state: it depends only
 //! on the entries, is hashed, and is part of a snapshot.
 //!
-//! Each entry sweeps at least twice as many changes as the newest revision made, so that the sweep
-//! catches up whatever the entries do. Up to version 4 there is no upper limit: the entry after a
-//! deletion of a million keys sweeps two million changes. From version 5 on, the limit is
-//! [`MAX_SWEEP_PER_ENTRY`], and an entry sweeps more if the backlog is large. That is enough: an
-//! entry puts 128 keys at most, and each key must be put before it can be deleted, so the average
-//! entry makes no more than 256 changes.
+//! From version 7 on, that number depends only on the entry itself: see `sweep_pace.rs`. Before
+//! that, each entry sweeps at least twice as many changes as the newest revision made, so that the
+//! sweep catches up whatever the entries do. Up to version 4 there is no upper limit: the entry
+//! after a deletion of a million keys sweeps two million changes. In versions 5 and 6, the limit is
+//! [`MAX_SWEEP_PER_ENTRY`], and an entry sweeps more if the backlog is large.
 //!
 //! The changes *at* the mark are kept, because a watch may begin there. From version 4 on, the
 //! versions that they replaced are dropped; otherwise deleting everything and compacting there
@@ -67,11 +66,11 @@ use kvraft_types::Revision;
 /// Position in the log: a revision, and the number of the change within it, from 0.
 pub type Position = (Revision, u32);
 
-/// Number of changes that one entry sweeps if the newest revision made few: a fraction of a
-/// millisecond. Replicas must agree on it, so it may change only with the machine's version.
+/// Number of changes that one entry sweeps up to version 6, if the newest revision made few: a
+/// fraction of a millisecond. Replicas must agree on it, so it must not change.
 pub const SWEEP_PER_ENTRY: usize = 64;
 
-/// Maximum number of changes that one entry sweeps, from version 5 on: some milliseconds. Replicas
+/// Maximum number of changes that one entry sweeps in versions 5 and 6: some milliseconds. Replicas
 /// must agree on it, too.
 pub const MAX_SWEEP_PER_ENTRY: usize = 2048;
 
@@ -97,8 +96,8 @@ pub struct RevisionLog {
     old_versions: u64,
     /// From version 4 on: the versions replaced at the mark are swept, too.
     clears_mark: bool,
-    /// From version 5 on: no entry sweeps more than [`MAX_SWEEP_PER_ENTRY`] changes, or walks over
-    /// more than [`MAX_WALKED_KEYS`](crate::limits::MAX_WALKED_KEYS) keys.
+    /// From version 5 on: an entry sweeps a bounded number of changes, and walks over no more than
+    /// [`MAX_WALKED_KEYS`](crate::limits::MAX_WALKED_KEYS) keys.
     is_bounded: bool,
     /// Deletions whose changes follow those in the log: see [`deletion`](super::deletion).
     unfinished: Vec<UnfinishedDeletion>,
@@ -130,6 +129,12 @@ pub struct SweepBudget {
     before: usize,
     /// Versions that changes at the mark replaced.
     at_mark: usize,
+}
+
+impl SweepBudget {
+    pub(super) fn of(count: usize) -> SweepBudget {
+        SweepBudget { before: count, at_mark: count }
+    }
 }
 
 impl RevisionLog {
@@ -308,9 +313,9 @@ impl RevisionLog {
         next.filter(|(at, _)| at.0 == mark).cloned()
     }
 
-    /// Returns the number of items that the next entry sweeps. A transaction, a revoked lease or a
-    /// deleted range may make any number of changes at once, so with a fixed number the sweep could
-    /// fall behind forever.
+    /// Returns the number of items that the next entry sweeps, up to version 6. A transaction, a
+    /// revoked lease or a deleted range may make any number of changes at once, so with a fixed
+    /// number the sweep could fall behind forever.
     pub fn sweep_budget(&self) -> SweepBudget {
         let made = |log: &Vector<(Position, _)>| log.last().map(|((_, sub), _)| *sub as usize + 1);
         let newest = match self.unfinished.last() {
@@ -321,7 +326,7 @@ impl RevisionLog {
         if self.is_bounded {
             budget = budget.max(self.left_to_sweep() / SWEEP_PER_ENTRY).min(MAX_SWEEP_PER_ENTRY);
         }
-        SweepBudget { before: budget, at_mark: budget }
+        SweepBudget::of(budget)
     }
 
     /// Returns the number of changes before the mark, including those not yet in the log.

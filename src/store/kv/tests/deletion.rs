@@ -109,8 +109,8 @@ fn an_entry_sweeps_a_bounded_number_of_changes() {
     }
     let mut entries = 0;
     while machine.has_garbage() {
-        skip(&mut machine);
-        skip(&mut quick);
+        sweep(&mut machine);
+        sweep(&mut quick);
         entries += 1;
         if entries % 16 == 0 {
             assert_eq!(finished_hash(&machine), quick.state_hash());

@@ -3,7 +3,6 @@
 
 use super::history_model::HistoryModel;
 use super::*;
-use crate::limits::BOUNDED_WORK_VERSION;
 use crate::version::LATEST_VERSION;
 use kvraft_types::NodeId;
 
@@ -169,9 +168,13 @@ fn any_entry() -> impl Strategy<Value = Operation> {
 
 /// Returns a machine of the latest version, whose keys have a history from the beginning.
 pub fn machine_with_history() -> StateMachine {
-    let latest = BOUNDED_WORK_VERSION.max(LATEST_VERSION);
-    let mut machine = StateMachine::supporting(latest);
-    for to in 2..=latest {
+    machine_of_version(LATEST_VERSION)
+}
+
+/// Returns a new machine that its log has raised to `version`.
+pub fn machine_of_version(version: u16) -> StateMachine {
+    let mut machine = StateMachine::new();
+    for to in 2..=version {
         apply(&mut machine, &unstamped(Operation::RaiseVersion { to }));
     }
     machine
@@ -311,7 +314,7 @@ proptest! {
             apply(&mut machine, &unstamped(operation.clone()));
             model.apply(operation);
         }
-        (0..20).for_each(|_| machine.skip(machine.applied_index().next()));
+        (0..20).for_each(|_| sweep(&mut machine));
         machine.finish_deletions(usize::MAX);
         let history = machine.parts().0.history().unwrap();
         prop_assert_eq!(history.counts(), model.needed());

@@ -145,14 +145,14 @@ fn a_sweep_resumes_after_a_restore() {
     apply(&mut machine, &compact(1001));
     let steps = |machine: &StateMachine| machine.parts().0.history().unwrap().counts().0;
     machine.skip(machine.applied_index().next());
-    let swept = store::SWEEP_PER_ENTRY as u64;
+    let swept = crate::sweep_pace::PER_ENTRY as u64;
     assert_eq!(steps(&machine), 1000 - swept);
     let mut restore = machine.restore();
     machine.snapshot().for_each(|part| restore.take(&part).unwrap());
     let mut back = restore.finish().unwrap();
     while steps(&machine) > 1 {
-        machine.skip(machine.applied_index().next());
-        back.skip(back.applied_index().next());
+        sweep(&mut machine);
+        sweep(&mut back);
         assert_eq!(machine.state_hash(), back.state_hash());
         assert_eq!(machine.state_hash(), machine.recompute_state_hash());
     }

@@ -12,6 +12,8 @@ mod lease;
 mod machine;
 mod model;
 mod snapshot;
+mod stored_size;
+mod sweep_pace;
 mod sweeping;
 mod transaction;
 mod version;
@@ -53,6 +55,13 @@ fn stamped(id: u128, sequence: u64, acknowledged: u64, operation: Operation) -> 
 /// Applies a command at the next index.
 fn apply(machine: &mut StateMachine, command: &Command) -> Outcome {
     machine.apply(machine.applied_index().next(), &command.encode())
+}
+
+/// Applies an entry that only sweeps, as a leader proposes it.
+fn sweep(machine: &mut StateMachine) {
+    if let Some(revision) = machine.last_compaction() {
+        apply(machine, &unstamped(Operation::Compact { revision }));
+    }
 }
 
 /// Returns the state hash with all deletions finished.

@@ -4,7 +4,7 @@ use super::history::machine_with_history;
 use super::*;
 
 /// Returns a transaction that sets `count` keys, all with this prefix.
-fn puts(count: usize, name: &str) -> Operation {
+pub fn puts(count: usize, name: &str) -> Operation {
     let put = |number| {
         let key = bytes(&format!("{name}-{number:04}"));
         RequestOp::Put(PutRequest { key, value: bytes("x"), ..PutRequest::default() })
@@ -13,16 +13,12 @@ fn puts(count: usize, name: &str) -> Operation {
     Operation::Transaction(Transaction { success, ..Transaction::default() })
 }
 
-fn compact(machine: &mut StateMachine, at: Revision) {
+pub fn compact(machine: &mut StateMachine, at: Revision) {
     let outcome = apply(machine, &unstamped(Operation::Compact { revision: at }));
     assert_eq!(outcome.effect, OperationResult::Compacted);
 }
 
-fn skip(machine: &mut StateMachine) {
-    machine.skip(machine.applied_index().next());
-}
-
-fn restored(machine: &StateMachine) -> StateMachine {
+pub fn restored(machine: &StateMachine) -> StateMachine {
     let mut restore = machine.restore();
     machine.snapshot().in_parts_of(4000).for_each(|part| restore.take(&part).unwrap());
     restore.finish().unwrap()
@@ -43,8 +39,8 @@ fn a_snapshot_can_be_taken_during_a_sweep() {
             compact(&mut machine, last);
             for _ in 0..20 {
                 let mut back = restored(&machine);
-                skip(&mut machine);
-                skip(&mut back);
+                sweep(&mut machine);
+                sweep(&mut back);
                 assert_eq!(back.state_hash(), machine.state_hash());
                 assert_eq!(back.recompute_state_hash(), machine.state_hash());
             }
@@ -77,7 +73,7 @@ fn the_sweep_does_not_fall_behind() {
         assert!(changes <= 300 && past <= 300, "round {round}: {changes} and {past}");
         assert_eq!(machine.state_hash(), machine.recompute_state_hash());
     }
-    skip(&mut machine);
+    sweep(&mut machine);
     assert!(!machine.has_garbage());
     // A lease with many keys ends at once, and its changes are swept soon.
     let id = LeaseId(5);
@@ -96,7 +92,7 @@ fn the_sweep_does_not_fall_behind() {
     let last = machine.revision();
     compact(&mut machine, last);
     assert!(machine.has_garbage());
-    (0..4).for_each(|_| skip(&mut machine));
+    (0..50).for_each(|_| sweep(&mut machine));
     assert!(!machine.has_garbage());
 }
 
@@ -115,15 +111,15 @@ fn versions_deleted_at_the_compaction_revision_are_swept() {
         &unstamped(Operation::Transaction(Transaction { success, ..Transaction::default() })),
     );
     let last = machine.revision();
-    // A later change is kept, and makes the sweeps small again.
+    // A later change is kept.
     apply(&mut machine, &unstamped(put("later", "1")));
     compact(&mut machine, last);
     let full = machine.past_bytes();
     let mut entries = 0;
     while machine.has_garbage() {
         let mut back = restored(&machine);
-        skip(&mut machine);
-        skip(&mut back);
+        sweep(&mut machine);
+        sweep(&mut back);
         assert_eq!(back.state_hash(), machine.state_hash());
         assert_eq!(machine.state_hash(), machine.recompute_state_hash());
         entries += 1;
@@ -133,7 +129,7 @@ fn versions_deleted_at_the_compaction_revision_are_swept() {
     assert_eq!((changes, past), (401, 400), "the deletions at the mark");
     assert!(machine.past_bytes() < full);
     let (hash, mut back) = (machine.state_hash(), restored(&machine));
-    skip(&mut back);
+    sweep(&mut back);
     assert_eq!(back.state_hash(), hash, "nothing more is swept");
 }
 
@@ -175,7 +171,7 @@ fn unswept_changes_can_still_be_watched() {
                 }
             }
         }
-        skip(&mut machine);
+        sweep(&mut machine);
     }
     assert!(gone > 100, "{gone}");
     assert!(machine.changes_left(last, 0).unwrap().eq(all[900..].iter().cloned()));

@@ -9,7 +9,7 @@ use kvraft_kv::version::LATEST_VERSION;
 use kvraft_protocol::AdminResult;
 
 /// Returns the context of node 1, which leads three voters at this version of the state machine.
-fn leader(version: u16) -> Context<Raft> {
+pub fn leader(version: u16) -> Context<Raft> {
     let options = Options::new(ClusterId(7), Config::new(NodeId(1), 7));
     let mut cx = Context::new(Instant::default(), options);
     (cx.leader, cx.proposal_target, cx.room) = (Some(cx.id), Some(cx.id), u64::MAX);
@@ -18,12 +18,12 @@ fn leader(version: u16) -> Context<Raft> {
     cx
 }
 
-fn apply(cx: &mut Context<Raft>, operation: Operation) {
+pub fn apply(cx: &mut Context<Raft>, operation: Operation) {
     let payload = Payload::Command(cx.state.encode_write(operation));
     cx.state.apply(&Entry { index: cx.state.index().next(), term: cx.term, payload });
 }
 
-fn proposed(cx: &Context<Raft>) -> Vec<Operation> {
+pub fn proposed(cx: &Context<Raft>) -> Vec<Operation> {
     cx.proposals.iter().map(|it| cx.state.decode_write(&it.command).unwrap().unwrap().0).collect()
 }
 
