@@ -261,7 +261,7 @@ impl KeyIndex {
         self.tombstoned.insert(live.with_tombstone(deletion));
     }
 
-    /// Returns the past versions of a key. If unfinished deletions split them, it is the first part.
+    /// Returns the past versions of a key: the first part, if unfinished deletions split them.
     pub(super) fn old_versions(&self, key: &[u8]) -> Option<&OldVersions> {
         let deleted = self.pending.iter().find_map(|it| it.keys.get(key));
         match deleted.or_else(|| self.live.get(key)) {

@@ -220,7 +220,7 @@ fn the_size_grows_with_writes_and_shrinks_with_compaction() {
     assert_eq!(machine.size(), 3 * STORED_ITEM_BYTES + 8 + 8 + 3, "a deletion has a key");
     let compact = Operation::Compact { revision: machine.revision() };
     apply(&mut machine, &unstamped(compact));
-    machine.skip(machine.applied_index().next());
+    sweep(&mut machine);
     // The deletion at the mark is kept, but does not count.
     assert_eq!((machine.size(), machine.past_size()), (0, STORED_ITEM_BYTES + 3));
     apply(&mut machine, &unstamped(Operation::LeaseGrant { id: LeaseId(1), ttl: 9 }));

@@ -76,16 +76,14 @@ fn the_version_may_rise_during_a_sweep() {
 #[test]
 fn writes_stay_ahead_without_the_leaders_entries() {
     for keys in [1, 128] {
-        let mut machine = compacted(PACED_SWEEP_VERSION, 20);
-        for _ in 0..10 {
+        let mut machine = compacted(PACED_SWEEP_VERSION, 70);
+        for _ in 0..3 {
             let before = changes(&machine);
             for part in 0..8 {
                 apply(&mut machine, &unstamped(puts(keys, &format!("q{part}"))));
             }
             apply(&mut machine, &unstamped(delete_all("q")));
-            assert!(changes(&machine) < before || !machine.has_garbage());
-            let last = machine.revision();
-            compact(&mut machine, last);
+            assert!(changes(&machine) < before);
         }
     }
 }
