@@ -19,7 +19,7 @@
 //! then half of the rest, and so on. This way a history that nobody requested does not use up the
 //! quota.
 //!
-//! A compaction only marks versions. The entries that follow it [sweep](super::sweeper) them.
+//! A compaction only marks versions. The entries that follow it sweep them: see `sweeper.rs`.
 //!
 //! # Caveats
 //! Replicas need not agree on the retention. Two leaders with different settings compact

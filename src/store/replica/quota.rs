@@ -18,7 +18,7 @@
 //! A leader also raises the alarm if the stored size alone exceeds the quota, for example after a
 //! restart with a smaller quota.
 //!
-//! Compacted versions count until they are [swept](super::sweeper). A history that is too
+//! Compacted versions count until they are [swept](super::auto_compaction). A history that is too
 //! large and will be compacted also counts. Meanwhile the leader refuses writes as "busy" and
 //! raises no alarm. Otherwise an operator who compacts and clears the alarm at once would get it
 //! back.
