@@ -14,7 +14,7 @@ async fn a_leader_that_needs_longer_gets_the_rest_of_the_time() {
             let client = Client::connect(&endpoints, options).await.unwrap();
             one.then(Reaction::Slow(hour / 2));
             one.then(Reaction::Slow(hour / 2));
-            client.get("k").await.unwrap();
+            client.get("k", Consistency::Linearizable).await.unwrap();
             assert_eq!((one.requests(), two.requests()), (2, 0));
         })
         .await;
