@@ -58,12 +58,13 @@ load() {
 }
 
 # exercise CLUSTER_OPTION...: the compiler optimises code that never runs here for size. So the
-# clients use both APIs, and the nodes take snapshots and restart.
+# clients use both APIs, and the nodes compact, take snapshots and restart.
 exercise() {
     kvctl cluster up --timeout 60s "$@"
     kvctl verify --faults none --duration 10s --clients 32 --rate 5000 --seed 1
     kvctl bench --op mixed --clients 64 --duration 2s --keys 1000
     kvctl bench --op mixed --clients 1 --duration 2s --keys 1000
+    kvctl compact
     [[ $* = *bft* ]] || kvctl snapshot now
     kvctl node restart 1
     kvctl cluster wait --timeout 60s

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::properties::{PropertyResult, Rule};
 use kvraft_consensus::Configuration;
 use kvraft_known_bugs::{EnabledBug, PeerBug};
+use kvraft_kv::version::CLUSTER_INFO_VERSION;
 use kvraft_replica::transport::{AddressBook, REMOVAL_GRACE};
 use kvraft_types::{Instant, NodeId};
 
@@ -47,10 +48,13 @@ impl KnownAddresses {
         }
     }
 
-    /// Notes a configuration that the node has applied.
-    pub fn note_removals(&mut self, now: Instant, configuration: &Configuration) {
+    /// Notes a configuration that the node has applied with this `version` of the state machine.
+    pub fn note_removals(&mut self, now: Instant, configuration: &Configuration, version: u16) {
         let before = std::mem::replace(&mut self.applied, configuration.members());
-        self.removals.extend(before.difference(&self.applied).map(|id| (*id, now)));
+        // Older versions do not record the highest id, and so take that member for a new one.
+        if version >= CLUSTER_INFO_VERSION {
+            self.removals.extend(before.difference(&self.applied).map(|id| (*id, now)));
+        }
         self.removals.retain(|id, _| !self.applied.contains(id));
     }
 

@@ -190,7 +190,10 @@ impl<C: SimulatedCore> Simulation<C> {
             }
             Observation::Applied { index, payload, .. } => {
                 if let Payload::Configuration(configuration) = payload {
-                    self.nodes[node_index].addresses.note_removals(self.now, configuration);
+                    let node = &mut self.nodes[node_index];
+                    let state = node.replica.as_ref().and_then(|replica| replica.state());
+                    let version = state.map_or(0, |state| state.version());
+                    node.addresses.note_removals(self.now, configuration, version);
                     self.membership_applied(*index, configuration);
                 }
                 true

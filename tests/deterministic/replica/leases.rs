@@ -9,6 +9,7 @@ use kvraft::kv::{
     Answer, Command, Operation, OperationResult, Outcome, PutRequest, RequestOp, SessionId,
     SessionStamp, Transaction,
 };
+use kvraft::link::Policy;
 use kvraft::replica::{AdminRequest, LeaseRequest, RefusalReason, Request, Response};
 use kvraft::sim::schedule::{SimFaultKind, Target};
 use kvraft::types::{Instant, LeaseId, LogIndex, NodeId, Random, RequestId};
@@ -286,6 +287,11 @@ struct Totals {
 fn live(seed: u64) -> Result<Totals, String> {
     let mut world = World::at_latest_version(3, seed)?;
     world.degrade(0.01)?;
+    if seed % 3 == 1 {
+        // The timeouts grow, so a leader that is cut off steps down later.
+        let policy = Policy { delay: 100 * MILLI, ..Policy::default() };
+        world.fault(SimFaultKind::Noise { policy }, FOREVER)?;
+    }
     for _ in 0..2_300 {
         world.restless_step()?;
     }
