@@ -200,7 +200,9 @@ fn each_wrong_choice_of_peers_is_detected() {
 fn members_that_change_behind_partitions_break_nothing() {
     let search = kvraft_sim::bug_search::search_for_peer(PeerBug::NewMemberUnanswered);
     let plan = SimulationOptions { bugs: EnabledBug::none(), ..search.plan };
-    (0..kvraft_sweep::size(8, 400)).for_each(|seed| assert_no_violation(&sim::run(seed, &plan)));
+    // Seed 334 removes a node during the liveness check.
+    let seeds = (0..kvraft_sweep::size(8, 400)).chain([334]);
+    seeds.for_each(|seed| assert_no_violation(&sim::run(seed, &plan)));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::clients::SimClient;
 use crate::properties::PropertyResult;
 use crate::simulation::{ScheduledEvent, Simulation};
 use crate::{SimulatedCore, format};
@@ -19,6 +20,7 @@ impl<C: SimulatedCore> Simulation<C> {
     pub fn client_acts(&mut self, client: usize) -> PropertyResult {
         let (now, setting) = (self.now, &self.schedule.setting);
         let values = (setting.keys, setting.value_bytes);
+        self.leave_removed_node(client);
         let Some((ticket, node, mut request)) = self.clients.next(client, now, values) else {
             return Ok(());
         };
@@ -48,6 +50,15 @@ impl<C: SimulatedCore> Simulation<C> {
         let client_timeout = timeout + TIMEOUT_MARGIN;
         self.enqueue(self.now + client_timeout, ScheduledEvent::Patience { client, ticket });
         Ok(())
+    }
+
+    /// Moves a probe client to the leader once its node is removed. A membership change that was in
+    /// a log when the faults ended can still be committed.
+    fn leave_removed_node(&mut self, client: usize) {
+        let SimClient { is_prober, node, .. } = self.clients.clients[client];
+        if is_prober && self.nodes[node].removed {
+            self.clients.clients[client].node = self.leader();
+        }
     }
 
     /// Times out a client's request, unless it was answered.

@@ -56,7 +56,7 @@ pub(crate) struct SimClient {
     pub(crate) is_prober: bool,
     random: Random,
     /// Index of the node that receives the client's requests.
-    node: usize,
+    pub(crate) node: usize,
     session: Option<SessionId>,
     sequence: u64,
     begun: u64,
