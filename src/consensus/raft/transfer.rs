@@ -122,7 +122,7 @@ impl Raft {
 
     /// Begins a transfer. `ticket` is `None` if no client requested it.
     pub(super) fn begin_transfer(&mut self, now: Instant, ticket: Option<RequestId>, to: NodeId) {
-        let deadline = now + self.longest_election_timeout();
+        let deadline = now + self.config.election_timeout.end;
         let Some(leader) = self.leading_mut() else { return };
         let (held, held_bytes) = (Vec::new(), 0);
         leader.transfer = Some(Transfer { to, ticket, deadline, held, held_bytes });
@@ -143,10 +143,22 @@ impl Raft {
         }
     }
 
+    /// Returns true if a transfer has used up its time. Commands wait meanwhile, so only a target
+    /// that responds gets the time by which the [timeouts](super::timeouts) have grown.
+    fn is_transfer_overdue(&self, now: Instant) -> bool {
+        let Some(leader) = self.leading() else { return false };
+        let Some(Transfer { to, deadline, .. }) = &leader.transfer else { return false };
+        let heard = leader.progress.get(to).and_then(|progress| progress.last_heard);
+        let responds = heard.is_some_and(|heard| now.since(heard) < self.response_timeout(*to));
+        let growth = self.growth_of(self.config.election_timeout.end);
+        now >= if responds { *deadline + growth } else { *deadline }
+    }
+
     /// Repeats TimeoutNow, or gives up. Called with each heartbeat.
     pub(super) fn maintain_transfer(&mut self, now: Instant) {
+        let is_overdue = self.is_transfer_overdue(now);
         let Some(leader) = self.leading_mut() else { return };
-        let Some(transfer) = leader.transfer.take_if(|transfer| now >= transfer.deadline) else {
+        let Some(transfer) = leader.transfer.take_if(|_| is_overdue) else {
             if let Some(to) = leader.transfer.as_ref().map(|transfer| transfer.to) {
                 self.maybe_send_timeout_now(to);
             }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvraft::consensus::{Consensus, Role, Timeouts};
 use kvraft::link::Policy;
-use kvraft::replica::{Event, Response};
+use kvraft::replica::{AdminRequest, Event, Response};
 use kvraft::sim::schedule::{CrashLoss, SimFaultKind, Target};
 use kvraft::types::{NodeId, Term};
 
@@ -283,5 +283,20 @@ fn a_follower_learns_over_a_slow_link_that_its_leader_has_restarted() -> TestRes
     world.turn(leader, Event::Campaign)?;
     assert!(matches!(world.receive(5 * SECOND)?, Response::Unknown(_)));
     assert_eq!(established(&world).map(|(_, id)| id), Some(leader));
+    Ok(())
+}
+
+/// A transfer holds back all writes, and the quorum's timeout would allow it three seconds.
+#[test]
+fn a_transfer_to_a_silent_node_ends_after_the_configured_timeout() -> TestResult {
+    let (mut world, _) = group(5, 1)?;
+    slow_links(&mut world, delay(400))?;
+    let leader = successor(&mut world, 10 * SECOND)?;
+    let target = NodeId(leader.0 % 5 + 1);
+    kill(&mut world, target)?;
+    world.idle(10 * SECOND)?;
+    let ticket = world.order(leader, AdminRequest::Transfer { to: Some(target) })?;
+    world.idle(400 * MILLI)?;
+    assert!(world.orders.contains_key(&ticket));
     Ok(())
 }
