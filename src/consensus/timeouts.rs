@@ -9,6 +9,8 @@ use std::time::Duration;
 pub struct Timeouts {
     /// Range of the election timeout. It equals the configured one unless something is slow.
     pub election: Range<Duration>,
+    /// Longest `round_trip` plus `sync` that the timeouts can follow.
+    pub max_latency: Duration,
     /// Round trip from a follower to its leader, or from any other member to a quorum.
     pub round_trip: Duration,
     /// Time for the disk writes that an election would wait for. Zero on a follower that has a

@@ -8,7 +8,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use kvraft_consensus::Timeouts;
-use kvraft_consensus::raft::timeouts::max_latency;
 use kvraft_types::NodeId;
 
 /// Election timeout of a node that adapts it, and the measurements that it follows.
@@ -24,6 +23,8 @@ pub struct ElectionTimeout {
     pub round_trip_millis: u64,
     /// Time for the disk writes of an election.
     pub sync_millis: u64,
+    /// Longest sum of those two that the timeout can follow.
+    pub max_latency_millis: u64,
 }
 
 /// Returns the report of a node whose shortest election timeout is configured as `configured`.
@@ -36,6 +37,7 @@ pub fn election_timeout(node: NodeId, configured: Duration, now: &Timeouts) -> E
         configured_min_millis: millis(configured),
         round_trip_millis: millis(now.round_trip),
         sync_millis: millis(now.sync),
+        max_latency_millis: millis(now.max_latency),
     }
 }
 
@@ -45,15 +47,9 @@ impl ElectionTimeout {
         self.min_millis > self.configured_min_millis
     }
 
-    /// Returns the longest latency that the timeout can follow.
-    pub fn max_latency(&self) -> Duration {
-        max_latency(Duration::from_millis(self.configured_min_millis))
-    }
-
     /// True if the latency is longer than the timeout can follow.
     pub fn is_at_limit(&self) -> bool {
-        let latency = self.round_trip_millis.saturating_add(self.sync_millis);
-        Duration::from_millis(latency) > self.max_latency()
+        self.round_trip_millis.saturating_add(self.sync_millis) > self.max_latency_millis
     }
 }
 
@@ -136,6 +132,7 @@ mod tests {
             configured_min_millis: 150,
             round_trip_millis,
             sync_millis,
+            max_latency_millis: 4_800,
         }
     }
 

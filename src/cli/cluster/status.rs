@@ -37,10 +37,10 @@ http_address, leader, term, ready (writes are accepted, and every node that shou
 health (ready, degraded: served by a majority, not-ready: a put fails), problems: kind (no-leader,
 no-quorum, alarm-corrupt, alarm-nospace, states-differ, disk-full, stalled, node-not-ready), nodes,
 detail; grown_timeouts: node, min_millis, max_millis, configured_min_millis, round_trip_millis,
-sync_millis; foreground, since_millis, build, faults (active injected faults), slow, tls, consensus
-(raft, or bft: the leader is then the next proposer, and the term the view), convicted (nodes that
-have provably lied), hosts (with --endpoints: peer address by node; addresses that are unknown then
-have the port 0, and paths are temporary),
+sync_millis, max_latency_millis; foreground, since_millis, build, faults (active injected faults),
+slow, tls, consensus (raft, or bft: the leader is then the next proposer, and the term the view),
+convicted (nodes that have provably lied), hosts (with --endpoints: peer address by node; addresses
+that are unknown then have the port 0, and paths are temporary),
 retired: node, since_millis, purged; nodes: node, state, pid, since_millis, restarts,
 last_exit, client, peer, control, http, grpc, log, adopted, next_start_millis, problem, standing
 (member, joining, leaving), progress, report (the node's latest report: role, term, voted_for,

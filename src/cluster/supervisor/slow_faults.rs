@@ -34,9 +34,9 @@ pub(crate) fn check(leadership: &Leadership, fault: &Fault) -> Option<String> {
 
 /// Returns the longest latency of an election that the nodes can wait for.
 fn latency_limit(leadership: &Leadership) -> Duration {
-    let adaptive = leadership.nodes.election_timeouts().into_iter().map(|it| it.max_latency());
+    let adaptive = leadership.nodes.election_timeouts().into_iter().map(|it| it.max_latency_millis);
     let fixed = leadership.cluster.config.node_settings(NodeId(0)).election_timeout_max_millis;
-    adaptive.max().unwrap_or(Duration::from_millis(fixed))
+    Duration::from_millis(adaptive.max().unwrap_or(fixed))
 }
 
 /// Returns the time that the fastest candidate among `voters` needs for the votes of a quorum, or

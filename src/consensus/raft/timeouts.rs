@@ -75,17 +75,17 @@ const SYNC_LIFETIME_HEARTBEATS: u32 = 100;
 
 /// Returns the longest latency with which elections succeed reliably, if the shortest election
 /// timeout is configured as `configured`.
-pub fn max_latency(configured: Duration) -> Duration {
+fn max_latency(configured: Duration) -> Duration {
     configured.saturating_mul(MAX_FACTOR) / MARGIN
 }
 
 /// Returns `timeout`, a duration from the configured range, as it has grown for `latency`.
 fn grown(config: &Config, timeout: Duration, latency: Duration) -> Duration {
     let configured = config.election_timeout.start;
-    let shortest = latency.min(max_latency(configured)) * MARGIN;
-    if shortest <= configured {
+    if latency.saturating_mul(MARGIN) <= configured || configured.is_zero() {
         return timeout;
     }
+    let shortest = latency.min(max_latency(configured)) * MARGIN;
     let nanos = timeout.as_nanos().saturating_mul(shortest.as_nanos()) / configured.as_nanos();
     Duration::from_nanos(nanos.try_into().unwrap_or(u64::MAX))
 }
@@ -182,7 +182,7 @@ impl Raft {
         let election = start + self.growth_of(start)..end + self.growth_of(end);
         let followers = measured.peers.keys().filter(|_| self.leading().is_some());
         let response = followers.map(|id| self.response_timeout(*id)).max().unwrap_or(end);
-        Some(Timeouts { election, round_trip, sync, response })
+        Some(Timeouts { election, max_latency: max_latency(start), round_trip, sync, response })
     }
 
     /// Records a pre-vote that this server has granted to a better candidate.

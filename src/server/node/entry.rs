@@ -7,7 +7,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 
 use crate::file_watch::Rescue;
-use crate::run::{LOG_TARGET, Launch, RunEnd};
+use crate::run::{LOG_TARGET, Launch, RunEnd, RunOptions};
 use crate::{DirectoryLock, LogFile, NodeError, core_choice, sandbox};
 use kvraft_config::{LogFormat, NodeConfig, TimeoutMode};
 use kvraft_observe::VERSION;
@@ -17,14 +17,6 @@ use kvraft_types::NodeId;
 /// Time for sending the remaining traces to a collector at the end. It delays the exit of the node.
 #[cfg(feature = "otel")]
 const EXPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
-
-/// Options of `kvnode run` that are not part of a node's configuration.
-#[derive(Clone, Copy, Debug)]
-pub struct RunOptions {
-    /// Version above which the cluster's state machine must not rise.
-    pub max_version: Option<u16>,
-    pub timeouts: TimeoutMode,
-}
 
 /// Options of a node that a program runs through the library.
 const LIBRARY: RunOptions = RunOptions { max_version: None, timeouts: TimeoutMode::Fixed };

@@ -98,10 +98,11 @@ mod tls;
 pub mod watch_metrics;
 
 pub use directory_lock::{DirectoryLock, LockError};
-pub use entry::{RunOptions, run, run_in_sandbox, run_up_to_version, run_with};
+pub use entry::{run, run_in_sandbox, run_up_to_version, run_with};
 pub use error::{EXIT_CONFIGURATION, NodeError};
 pub use init::{init, join};
 pub use log_file::{LogFile, reopen_log};
+pub use run::RunOptions;
 pub use start_record::{LostLog, StartRecord};
 
 #[cfg(test)]

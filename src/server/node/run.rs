@@ -10,7 +10,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::admin_requests::InFlightAdminRequests;
 use super::audit_files::AuditFiles;
 use super::clock::{Clock, monotonic_time};
-use super::entry::RunOptions;
 use super::event_loop::{DiskWaker, EventLoop, log_throttle};
 use super::faults::{Faults, read_table};
 use super::file_watch::{Ending, FileWatch, MemoryState, Rescue};
@@ -54,6 +53,14 @@ const MESSAGES_PER_SEGMENT: usize = 4;
 
 /// Interval between two calls of [`CoreParts::inspect`].
 const INSPECTION_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Options of `kvnode run` that are not part of a node's configuration.
+#[derive(Clone, Copy, Debug)]
+pub struct RunOptions {
+    /// Version above which the cluster's state machine must not rise.
+    pub max_version: Option<u16>,
+    pub timeouts: TimeoutMode,
+}
 
 /// Circumstances of one run of a node.
 pub(super) struct Launch {

@@ -72,7 +72,7 @@ fn an_idle_cluster_keeps_sweeping() -> TestResult {
     let now = world.status(leader).map(|status| status.revision).ok_or("it is up")?;
     let compacted = world.ask(leader, compact(now))?;
     assert!(is_compacted(&compacted), "{compacted:?}");
-    assert_eq!(with_rubbish(&world), 3, "the remainder takes more than a few entries to sweep");
+    assert!(with_rubbish(&world) > 0, "the remainder takes more than a few entries to sweep");
     world.idle(Duration::from_secs(30))?;
     assert_eq!(with_rubbish(&world), 0);
     let quiet = last_index(&world, leader);

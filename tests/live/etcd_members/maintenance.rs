@@ -12,7 +12,7 @@ use tonic::Code;
 use crate::etcd_members::client::{Client, clients, cluster, leader_index};
 use crate::support::etcd_client::{assert_error, put};
 use crate::support::kvctl_home::Home;
-use crate::support::wait::wait_until;
+use crate::support::wait::{wait_for, wait_until};
 
 #[test]
 fn writes_over_the_quota_are_refused_until_the_alarm_is_disarmed() {
@@ -135,16 +135,19 @@ fn members_that_agree_have_the_same_hash_at_every_revision() {
     let future = "etcdserver: mvcc: required revision is a future revision";
     assert_error(clients[0].hash_kv(last + 1), Code::OutOfRange, future);
     assert_eq!(clients[0].hash_kv(0).unwrap(), (now[19].1.0, last));
-    let hashes: Vec<u32> = clients
-        .iter()
-        .map(|client| {
-            client.get("k1", false).unwrap();
-            let response: pb::HashResponse =
-                client.call("/etcdserverpb.Maintenance/Hash", pb::HashRequest {}).unwrap();
-            response.hash
-        })
-        .collect();
-    assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
+    // The hash of the whole state changes with each entry that sweeps the compacted versions.
+    wait_for(|| {
+        let hashes: Vec<u32> = clients
+            .iter()
+            .map(|client| {
+                client.get("k1", false).unwrap();
+                let response: pb::HashResponse =
+                    client.call("/etcdserverpb.Maintenance/Hash", pb::HashRequest {}).unwrap();
+                response.hash
+            })
+            .collect();
+        hashes.iter().all(|hash| *hash == hashes[0]).then_some(()).ok_or(format!("{hashes:?}"))
+    });
 }
 
 #[test]

@@ -12,8 +12,8 @@ use super::survey::Surveyor;
 use super::systemd::Systemd;
 use super::{DataDirectory, HostError, HostOptions, LOG_TARGET, PeerSource, Security, peer_list};
 use crate::NodeError;
-use crate::RunOptions;
 use crate::hosting::KnownHosts;
+use crate::run::RunOptions;
 use kvraft_config::{
     Address, CLIENT_PORT, HostPort, NodeConfig, NodeTls, PEER_PORT, TlsMode, read_toml,
 };
