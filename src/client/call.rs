@@ -38,6 +38,8 @@ pub(super) const MAX_BACKOFF: Duration = Duration::from_millis(40);
 /// Share of an attempt's time that the node gets. The node's own report on the outcome is more
 /// precise than a timeout, so it must still arrive in time.
 const SERVER_TIMEOUT_FRACTION: f64 = 0.9;
+/// Upper limit for the end of a call's time that is reserved for the last report of a node.
+const MAX_REPORT_TIME: Duration = Duration::from_millis(100);
 
 /// Response, and the node that sent it.
 #[derive(Debug)]
@@ -56,13 +58,15 @@ pub(super) enum AttemptResult {
     TimedOut,
 }
 
-/// Time limits of one attempt. They differ only for a large write.
+/// Time limits of one attempt. The first two differ only for a large write.
 #[derive(Clone, Copy, Debug)]
 struct AttemptLimits {
     /// Limit for a node that shows no sign of life.
     silence: Duration,
     /// Limit for the node's work, once it has the request.
     answer: Duration,
+    /// Limit that the node is told. It is shorter, so that the node's report arrives in time.
+    node: Duration,
 }
 
 /// Next step after an attempt.
@@ -216,12 +220,15 @@ pub(super) async fn execute(
             }
         };
         let left = deadline.saturating_duration_since(Instant::now());
-        if left < Duration::from_millis(1) {
+        let left_for_node = left.saturating_sub(report_time(options));
+        if left_for_node < Duration::from_millis(1) {
             return Err(attempts.give_up(pool));
         }
+        let answer = limit.saturating_add(slow_link_time.unwrap_or_default()).min(left);
         let limits = AttemptLimits {
             silence: limit.min(left),
-            answer: limit.saturating_add(slow_link_time.unwrap_or_default()).min(left),
+            answer,
+            node: answer.mul_f64(SERVER_TIMEOUT_FRACTION).min(left_for_node),
         };
         let began = Instant::now();
         let attempt = try_at(pool, &endpoint, message, choice, limits);
@@ -230,7 +237,7 @@ pub(super) async fn execute(
             Ok(Err(denied)) => return Ok(Err(denied)),
             Err(_) => AttemptResult::TimedOut,
         };
-        let has_used_its_time = began.elapsed() >= limits.answer.mul_f64(SERVER_TIMEOUT_FRACTION);
+        let has_used_its_time = began.elapsed() >= limits.node;
         limit = next_timeout(limit, &result);
         last = None;
         match &result {
@@ -273,6 +280,12 @@ pub(super) async fn execute(
     }
 }
 
+/// Returns the end of a call's time in which no node may still work. Without it, the last attempt
+/// could be so short that its answer comes too late, which would leave a refused write in doubt.
+fn report_time(options: &Options) -> Duration {
+    options.timeout.mul_f64(1.0 - SERVER_TIMEOUT_FRACTION).min(MAX_REPORT_TIME)
+}
+
 /// Returns the time limit of the first attempt.
 pub(super) fn first_timeout(options: &Options, message: Message<'_>) -> Duration {
     options.attempt_timeout.saturating_add(upload_time(message.payload_bytes()))
@@ -305,7 +318,7 @@ async fn try_at(
             false => endpoint.transfers.silence(limits.silence).await,
         }
     };
-    let answered = try_until(endpoint, message, limits.answer, timed_out);
+    let answered = try_until(endpoint, message, limits.node, timed_out);
     if choice == EndpointChoice::Any {
         return answered.await;
     }
@@ -337,21 +350,22 @@ pub(super) async fn try_once(
     message: Message<'_>,
     limit: Duration,
 ) -> Result<AttemptResult, Denied> {
-    try_until(endpoint, message, limit, endpoint.transfers.silence(limit)).await
+    let node_limit = limit.mul_f64(SERVER_TIMEOUT_FRACTION);
+    try_until(endpoint, message, node_limit, endpoint.transfers.silence(limit)).await
 }
 
-/// Makes one attempt, for which the node has about `limit`, until the answer or `timed_out`.
+/// Makes one attempt, for which the node has `node_limit`, until the answer or `timed_out`.
 async fn try_until(
     endpoint: &Endpoint,
     message: Message<'_>,
-    limit: Duration,
+    node_limit: Duration,
     timed_out: impl Future<Output = ()>,
 ) -> Result<AttemptResult, Denied> {
     let Some(connection) = endpoint.connection() else {
         return Ok(AttemptResult::Lost("the connection was lost".to_owned()));
     };
     let _upload = endpoint.transfers.upload(message.payload_bytes());
-    let answer = connection.execute(message, limit.mul_f64(SERVER_TIMEOUT_FRACTION));
+    let answer = connection.execute(message, node_limit);
     tokio::select! {
         biased;
         answer = answer => match answer {

@@ -1,6 +1,7 @@
 //! The client with nodes that follow a script.
 
 mod connect;
+mod deadline;
 mod slow_leader;
 mod slow_link;
 
@@ -31,6 +32,8 @@ enum Reaction {
     Silence,
     /// Needs this long to answer, and reports a timeout if the request allows less.
     Slow(Duration),
+    /// Waits for a leader as long as the request allows. Its refusal takes this long to arrive.
+    WaitForLeader(Duration),
 }
 
 /// Instructions for a node, and the requests that it received.
@@ -108,6 +111,11 @@ impl client::Server for Service {
             Reaction::Slow(_) => {
                 tokio::time::sleep(timeout).await;
                 Response::Refused { why: RefusalReason::TimedOut, message: "too slow".into() }
+            }
+            Reaction::WaitForLeader(delay) => {
+                tokio::time::sleep(timeout + delay).await;
+                let why = RefusalReason::NoLeader { leader: None };
+                Response::Refused { why, message: "no leader".into() }
             }
         };
         write_response(&response, results.get().init_response());
