@@ -4,7 +4,12 @@ use serde_json::Value;
 
 use super::support::scrape;
 use crate::support::kvctl_home::Home;
+use crate::support::standalone_node::{
+    CLIENT_PORT, HTTP_PORT, PEER_PORT, StandaloneNode, new_host,
+};
 use crate::support::wait::{wait_for, wait_until};
+
+const ROUND_TRIP: &str = r#"kvraft_election_latency_seconds{part="round_trip"}"#;
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -34,8 +39,8 @@ fn wait_for_event(home: &Home, detail: &str) {
 }
 
 /// Returns the value of a series in the metrics of a node.
-fn metric(node: &Value, series: &str) -> f64 {
-    let text = scrape(node["http"].as_str().unwrap().parse().unwrap());
+fn metric(address: &str, series: &str) -> f64 {
+    let text = scrape(address.parse().unwrap());
     let value = text.lines().find_map(|line| line.strip_prefix(series));
     value.unwrap().trim().parse().unwrap()
 }
@@ -54,9 +59,14 @@ fn slow_links_elect_a_leader_and_every_report_names_the_round_trip() {
     assert!(grown["round_trip_millis"].as_u64() >= Some(400), "{grown}");
     assert!(grown["min_millis"].as_u64() >= Some(800), "{grown}");
     let node = status(&home)["nodes"][0].take();
+    let address = node["http"].as_str().unwrap();
     wait_until("the metrics show the round trip", || {
-        metric(&node, r#"kvraft_election_latency_seconds{part="round_trip"}"#) >= 0.4
-            && metric(&node, r#"kvraft_election_timeout_seconds{value="current"}"#) >= 0.8
+        metric(address, ROUND_TRIP) >= 0.4
+            && metric(address, r#"kvraft_election_timeout_seconds{value="current"}"#) >= 0.8
+    });
+    wait_until("the node's log names the round trip", || {
+        let log = std::fs::read_to_string(node["log"].as_str().unwrap()).unwrap();
+        log.contains("because a round trip takes")
     });
 
     home.ok(&words("chaos heal"));
@@ -113,4 +123,27 @@ fn fixed_timeouts_last_until_they_are_turned_off() {
 
     let refusal = home.fails(2, &words("cluster up --name b --consensus bft --timeouts fixed"));
     assert!(refusal.contains("does not apply to bft"), "{refusal}");
+}
+
+#[test]
+fn a_standalone_node_measures_its_links_unless_its_timeouts_are_fixed() {
+    let home = Home::new();
+    let [fixed, first, second] = [(); 3].map(|()| new_host());
+    let hosts = [&fixed, &first, &second];
+    let peers = hosts.map(|host| format!("{host}:{PEER_PORT}")).join(",");
+    let _nodes = [
+        StandaloneNode::start(&home, &fixed, &["--peers", &peers, "--timeouts", "fixed"]),
+        StandaloneNode::start(&home, &first, &["--peers", &peers]),
+        StandaloneNode::start(&home, &second, &["--peers", &peers]),
+    ];
+    for host in hosts {
+        let put = format!("put k v --endpoints {host}:{CLIENT_PORT}");
+        wait_until("each node accepts a write", || home.run(&words(&put)).code == 0);
+    }
+
+    let round_trip = |host: &str| metric(&format!("{host}:{HTTP_PORT}"), ROUND_TRIP);
+    wait_until("the other nodes have measured a round trip", || {
+        round_trip(&first) > 0.0 && round_trip(&second) > 0.0
+    });
+    assert_eq!(round_trip(&fixed), 0.0);
 }
