@@ -118,12 +118,11 @@ impl StateMachine {
         );
         self.applied = index;
         self.expire_sessions();
-        match self.version >= PACED_SWEEP_VERSION {
-            true => {
-                self.store.advance_deletions();
-                self.store.sweep_changes(sweep_pace::PER_ENTRY);
-            }
-            false => self.store.sweep(),
+        if self.version >= PACED_SWEEP_VERSION {
+            self.store.advance_deletions();
+            self.store.sweep_changes(sweep_pace::PER_ENTRY);
+        } else {
+            self.store.sweep();
         }
     }
 

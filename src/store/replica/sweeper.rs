@@ -69,10 +69,12 @@ impl Sweeper {
         let usage = cx.state.usage();
         let Some(revision) = usage.last_compaction.filter(|_| usage.has_garbage && cx.leads())
         else {
-            (self.round, *write_waits) = (None, false);
+            self.round = None;
+            *write_waits = false;
             return;
         };
-        let (now, applied) = (cx.now, cx.state.index());
+        let now = cx.now;
+        let applied = cx.state.index();
         let next_check = now + INTERVAL;
         let next = Round { began: now, applied, proposed: 0, last_write: now, next_check };
         let round = self.round.get_or_insert(next);
