@@ -128,11 +128,10 @@ fn a_fault_on_the_leader_waits_for_an_election() {
     home.ok(&["chaos", "delay", "1ms", "--links", "leader-all"]);
     home.ok(&["chaos", "heal"]);
     home.ok(&["cluster", "wait", "--ready"]);
-    home.ok(&["node", "stop", "1"]);
-    home.ok(&["node", "stop", "2"]);
-    // The last running node may remain the leader until it notices the lost quorum.
-    let nobody_leads = || home.json(&["cluster", "status"])["leader"].is_null();
-    wait_until("no node leads", nobody_leads);
+    // A node that kept running could take over from a leader that stops. One that starts alone
+    // cannot be elected.
+    home.ok(&["node", "stop", "all"]);
+    home.ok(&["node", "start", "3"]);
     let message = home.fails(1, &["chaos", "pause", "leader"]);
     assert!(message.contains("no leader is known"), "{message}");
 }
