@@ -80,8 +80,16 @@ pub struct InspectedRecord<'a> {
 /// Fails if there is no log or if the disk fails. Damage in an existing log is not an error, but
 /// part of the result.
 pub fn inspect<D: Disk>(
-    mut disk: D,
+    disk: D,
     visit: &mut dyn FnMut(&InspectedRecord<'_>),
+) -> Result<Inspection, LogError> {
+    inspect_with_group_ends(disk, &mut |record, _| visit(record))
+}
+
+/// Same as [`inspect`], but `visit` also gets the offset at which the record's group ends.
+pub fn inspect_with_group_ends<D: Disk>(
+    mut disk: D,
+    visit: &mut dyn FnMut(&InspectedRecord<'_>, u64),
 ) -> Result<Inspection, LogError> {
     let Outcome::Files(files) = disk.execute(Operation::List)? else {
         return Err(LogError::NotInitialised);
@@ -128,7 +136,7 @@ fn walk<D: Disk>(
     header: &SegmentHeader,
     file: &str,
     length: u64,
-    visit: &mut dyn FnMut(&InspectedRecord<'_>),
+    visit: &mut dyn FnMut(&InspectedRecord<'_>, u64),
 ) -> Result<InspectedSegment, LogError> {
     let mut segment = InspectedSegment {
         file: file.to_owned(),
@@ -157,7 +165,7 @@ fn walk<D: Disk>(
             segment.entries += u64::from(matches!(record.kind, RecordKind::Entry(_)));
             let (kind, bytes) = (kind(record.kind), record.length);
             let (offset, term, index) = (record.offset, record.term, record.index);
-            visit(&InspectedRecord { file, offset, kind, term, index, bytes });
+            visit(&InspectedRecord { file, offset, kind, term, index, bytes }, next);
         }
         (offset, segment.end) = (next, next);
     }
