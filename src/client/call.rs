@@ -38,7 +38,7 @@ pub(super) const MAX_BACKOFF: Duration = Duration::from_millis(40);
 /// Share of an attempt's time that the node gets. The node's own report on the outcome is more
 /// precise than a timeout, so it must still arrive in time.
 const SERVER_TIMEOUT_FRACTION: f64 = 0.9;
-/// Upper limit for the end of a call's time that is reserved for the last report of a node.
+/// Longest time that a call reserves for the last report of a node.
 const MAX_REPORT_TIME: Duration = Duration::from_millis(100);
 
 /// Response, and the node that sent it.
@@ -280,8 +280,8 @@ pub(super) async fn execute(
     }
 }
 
-/// Returns the end of a call's time in which no node may still work. Without it, the last attempt
-/// could be so short that its answer comes too late, which would leave a refused write in doubt.
+/// Returns how long before a call's deadline every node must report. Without this margin, the
+/// answer to a very short last attempt could come too late, and leave a refused write in doubt.
 fn report_time(options: &Options) -> Duration {
     options.timeout.mul_f64(1.0 - SERVER_TIMEOUT_FRACTION).min(MAX_REPORT_TIME)
 }
