@@ -1,0 +1,1 @@
+//! The analysis of nodes' recordings.
