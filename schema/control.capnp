@@ -156,12 +156,13 @@ struct PeerStatus {
 
 interface Supervisor {
   # If a request cannot be carried out, `refused` holds a human-readable message that says what is
-  # wrong and what to do next. It is empty on success.
+  # wrong and what to do next. It is empty on success. `refusalKind` is then `no-such-node`,
+  # `guarded` or `other`; older supervisors leave it empty.
   status     @0 () -> (status :ClusterStatus, health :Text);
                                   # health: as JSON that is internal to kvraft; other programs use
                                   # `kvctl cluster status -o json`
   act        @1 (node :UInt64, action :Action, yes :Bool)
-             -> (node :UInt64, refused :Text, guarded :Bool);
+             -> (node :UInt64, refused :Text, guarded :Bool, refusalKind :Text);
                                   # Returns the affected node once the action is complete. node 0:
                                   # the leader. yes: proceed even if a protected cluster loses its
                                   # quorum. guarded: that protection was the only reason to refuse.
@@ -176,17 +177,18 @@ interface Supervisor {
   # and can be retried without repeating completed steps. `refused`: impossible in the current
   # state. `unfinished`: timed out; says what remains. A `timeoutMillis` of 0 means one minute.
   memberAdd     @4 (node :UInt64, learner :Bool, timeoutMillis :UInt32)
-                -> (node :UInt64, refused :Text, unfinished :Text);
+                -> (node :UInt64, refused :Text, unfinished :Text, refusalKind :Text);
                                   # node 0: a new node, or the one that has not finished joining
-  memberPromote @5 (node :UInt64, timeoutMillis :UInt32) -> (refused :Text, unfinished :Text);
+  memberPromote @5 (node :UInt64, timeoutMillis :UInt32)
+                -> (refused :Text, unfinished :Text, refusalKind :Text);
   memberRemove  @6 (node :UInt64, purge :Bool, timeoutMillis :UInt32)
-                -> (refused :Text, unfinished :Text);
+                -> (refused :Text, unfinished :Text, refusalKind :Text);
                                   # purge: also delete the node's data
   transfer      @7 (to :UInt64, timeoutMillis :UInt32)
-                -> (handover :Handover, refused :Text, unfinished :Text);
+                -> (handover :Handover, refused :Text, unfinished :Text, refusalKind :Text);
                                   # to 0: pick the most up-to-date member
   takeSnapshot  @8 (node :UInt64, timeoutMillis :UInt32)
-                -> (taken :List(Taken), refused :Text, unfinished :Text);
+                -> (taken :List(Taken), refused :Text, unfinished :Text, refusalKind :Text);
                                   # node 0: all running nodes
 
   # Fault injection. See the `chaos` module.
@@ -320,6 +322,7 @@ struct Event {
   detail     @4 :Text;
   fault      @5 :Text;
   typedFault @6 :Fault;           # a fault that began (as far as is visible) or ended; or null
+  cause      @7 :Text;            # request, healed or other; empty from older supervisors
 }
 
 # The structs below mirror the Rust types that document them. Readers refuse an `unset` union, and

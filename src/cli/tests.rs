@@ -5,7 +5,7 @@ use clap::{CommandFactory, Parser};
 use super::cluster::Cluster;
 use super::node::{Node, Nodes};
 use super::{Arguments, Command, Format, command_line};
-use kvraft_chaos::{LINK_KINDS, NODE_KINDS, NodeSelector};
+use kvraft_chaos::NodeSelector;
 use kvraft_types::NodeId;
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
@@ -66,18 +66,6 @@ fn examples_in_the_help_parse() {
         }
     }
     assert!(seen > 60, "{seen}");
-}
-
-#[test]
-fn every_fault_kind_is_named_after_its_command() {
-    let mut found = Vec::new();
-    commands(&command_line(), "kvctl", &mut found);
-    for kind in LINK_KINDS.iter().chain(&NODE_KINDS) {
-        let asked = |(words, _): &(String, clap::Command)| {
-            words.strip_prefix("kvctl chaos ").is_some_and(|words| words.replace(' ', "-") == *kind)
-        };
-        assert!(found.iter().any(asked), "no command injects {kind}");
-    }
 }
 
 #[test]

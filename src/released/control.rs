@@ -1,11 +1,12 @@
+pub use kvraft_control::released::{Event, InjectionResult as Injected, InjectionResult};
 pub use kvraft_control::{
     Action, AlertWindows as Windows, AlertWindows, ClusterStatus, ControlError,
-    ControlRefusal as Refusal, ControlRefusal, Event, FiringAlert, HealResult as Receipt,
-    HealResult, Health, HeldNode, IN_FLIGHT_FILE, InjectionResult as Injected, InjectionResult,
-    LeaderTransfer as Handover, LeaderTransfer, LinkTraffic, MAX_CHANGES, MAX_CHUNK, MAX_GRACE,
-    MemberAddress, MembershipIntent as Standing, MembershipIntent, MonitoringRequest as OpsOrder,
-    MonitoringRequest, MonitoringStatus as OpsStatus, MonitoringStatus, NOT_ALLOWED, NodeClient,
-    NodeState, NodeStatus, PeerStatus, Retired, Role, ServedRequests as Served, ServedRequests,
+    ControlRefusal as Refusal, ControlRefusal, FiringAlert, HealResult as Receipt, HealResult,
+    Health, HeldNode, IN_FLIGHT_FILE, LeaderTransfer as Handover, LeaderTransfer, LinkTraffic,
+    MAX_CHANGES, MAX_CHUNK, MAX_GRACE, MemberAddress, MembershipIntent as Standing,
+    MembershipIntent, MonitoringRequest as OpsOrder, MonitoringRequest,
+    MonitoringStatus as OpsStatus, MonitoringStatus, NOT_ALLOWED, NodeClient, NodeState,
+    NodeStatus, PeerStatus, Retired, Role, ServedRequests as Served, ServedRequests,
     SidecarState as SideCarState, SidecarState, SidecarStatus as SideCarStatus, SidecarStatus,
     SnapshotClient, SnapshotDescription as SnapshotFacts, SnapshotDescription,
     SnapshotResult as Taken, SnapshotResult, State, Stopped, SupervisorClient, Throughput,

@@ -7,7 +7,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use kvraft_chaos::{FaultSpec, Flap, NodeSelector};
+use kvraft_chaos::released::FaultSpec;
+use kvraft_chaos::{Flap, NodeSelector};
 use kvraft_scenario::action as current_action;
 use kvraft_scenario::command_line::{Mentions, SelectorParser};
 use kvraft_scenario::model::{self as current, ExpectationScope, Expected, Workload};
@@ -63,7 +64,7 @@ pub struct Step {
 #[derive(Clone, Debug, PartialEq)]
 pub enum StepAction {
     /// The step only marks a moment from which something is expected, or its text is a fault of
-    /// named clients, a compaction or a defragmentation.
+    /// named clients, a newer fault, a compaction or a defragmentation.
     Nothing,
     /// Injects a fault.
     Fault(FaultSpec),
@@ -199,7 +200,9 @@ pub fn to_current(scenario: &Scenario) -> current::Scenario {
 pub fn action_to_released(action: current_action::StepAction) -> StepAction {
     use current_action::{AdminStep as Admin, StepAction as Action};
     let request = match action {
-        Action::Fault(fault) => return StepAction::Fault(fault),
+        Action::Fault(fault) => {
+            return fault.try_into().map_or(StepAction::Nothing, StepAction::Fault);
+        }
         Action::Heal => return StepAction::Heal,
         Action::Admin(Admin::Kill { nodes }) => AdminStep::Kill { nodes },
         Action::Admin(Admin::Restart { nodes }) => AdminStep::Restart { nodes },
@@ -219,7 +222,7 @@ fn action_to_current(action: StepAction, text: &str) -> current_action::StepActi
     use current_action::{AdminStep as Admin, StepAction as Action};
     let request = match action {
         StepAction::Nothing => return action_in_text(text).unwrap_or(Action::Nothing),
-        StepAction::Fault(fault) => return Action::Fault(fault),
+        StepAction::Fault(fault) => return Action::Fault(fault.into()),
         StepAction::Heal => return Action::Heal,
         StepAction::Order(request) => request,
     };

@@ -25,50 +25,7 @@ pub mod console {
     pub use kvraft_console::{Token, TokenError};
 }
 
-pub mod events {
-    pub use kvraft_supervisor::events::{EventLog, LIAR_CONVICTED};
-
-    /// Kinds of events about the nodes, faults and trials of a cluster with Raft.
-    pub const KINDS: [&str; 37] = [
-        "alert-fires",
-        "alert-over",
-        "cluster-down",
-        "cluster-going-down",
-        "cluster-recovered",
-        "cluster-up",
-        "fault-began",
-        "fault-ended",
-        "leader-changed",
-        "leader-lost",
-        "leadership-transferred",
-        "log-corrupted",
-        "member-added",
-        "member-joining",
-        "member-promoted",
-        "member-removed",
-        "node-adopted",
-        "node-crash-looping",
-        "node-exited",
-        "node-killed",
-        "node-not-started",
-        "node-paused",
-        "node-responsive",
-        "node-resumed",
-        "node-running",
-        "node-started",
-        "node-stopped",
-        "node-unresponsive",
-        "port-changed",
-        "snapshot-taken",
-        "stale-state",
-        "supervisor-replaced",
-        "supervisor-started",
-        "supervisor-stopped",
-        "trial-unknown",
-        "trial-valid",
-        "trial-violation",
-    ];
-}
+pub mod events;
 
 pub mod fork {
     pub use kvraft_supervisor::fork::{ForkError, fork};
@@ -94,14 +51,7 @@ pub mod leak_check {
     };
 }
 
-pub mod lifecycle {
-    pub use kvraft_process::Exit;
-    pub use kvraft_process::Signal;
-    pub use kvraft_process::lifecycle::{
-        EXIT_REFUSED, Lifecycle, LifecycleAction as Do, LifecycleAction, StartReason as Reason,
-        StartReason,
-    };
-}
+pub mod lifecycle;
 
 pub mod monitoring {
     pub use self::alert_windows as windows;

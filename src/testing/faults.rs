@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use super::{Cluster, TestError};
-use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection};
-use kvraft_control::{HealResult, InjectionResult};
+use kvraft_chaos::FaultId;
+use kvraft_chaos::released::{Fault, FaultSpec, Injection};
+use kvraft_control::HealResult;
+use kvraft_control::released::InjectionResult;
 use kvraft_supervisor::launch;
 
 impl Cluster {

@@ -50,15 +50,15 @@ pub use kvraft_chaos::client::{
     ClientFault, ClientFaultKind, ClientFaultSpec, Direction, TransientError,
 };
 pub use kvraft_chaos::link::Policy;
-pub use kvraft_chaos::{
-    Fault, FaultId, FaultSpec, Injection, LinkSelector, Links, NodeFault, NodeSelector,
-};
+pub use kvraft_chaos::released::{Fault, FaultSpec, Injection, NodeFault};
+pub use kvraft_chaos::{FaultId, LinkSelector, Links, NodeSelector};
 pub use kvraft_config::{
     Address, ClusterConfig, ClusterDirectory, ClusterName, Durability, Transport,
 };
+pub use kvraft_control::released::{Event, InjectionResult};
 pub use kvraft_control::{
-    Action, ClusterStatus, ControlError, Event, HealResult, InjectionResult, LeaderTransfer,
-    NodeState, SnapshotResult, State, SupervisorClient,
+    Action, ClusterStatus, ControlError, HealResult, LeaderTransfer, NodeState, SnapshotResult,
+    State, SupervisorClient,
 };
 pub use kvraft_supervisor::launch::{LaunchError, ShutdownReport};
 pub use kvraft_types::NodeId;

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{
-    ClusterView, DirectedLink, Fault, FaultId, FaultTable, Injection, NodeSelector, SkewedClock,
-};
+use super::released::{Fault, Injection};
+use super::{ClusterView, DirectedLink, FaultId, FaultTable, NodeSelector, SkewedClock};
 use kvraft_consensus::FaultModel;
 use kvraft_storage::DiskFaultPolicy;
 use kvraft_types::{Instant, NodeId};

@@ -1,16 +1,20 @@
 //! Requested faults and active faults.
 
+pub mod catalog;
 mod display;
+pub mod grammar;
 pub mod members;
 mod resolved;
+pub mod selector_parser;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use self::catalog::{Effects, NodeFault};
 use super::node_selector::NodeSelector;
-use super::{DirectedLink, NodeFault, partition};
+use super::{DirectedLink, InvalidFault, partition};
 use crate::link::{MAX_DELAY, Policy};
 use kvraft_consensus::FaultModel;
 use kvraft_text::units::parse_positive_duration;
@@ -175,9 +179,13 @@ const MAX_OWNER: usize = 200;
 
 impl ClusterView {
     /// Returns the selected nodes.
-    fn resolve(&self, who: NodeSelector, model: FaultModel) -> Result<BTreeSet<NodeId>, String> {
-        let leader = || self.leader.ok_or_else(|| format!("`{who}`: no leader is known"));
-        let majority = || -> Result<BTreeSet<NodeId>, String> {
+    fn resolve(
+        &self,
+        who: NodeSelector,
+        model: FaultModel,
+    ) -> Result<BTreeSet<NodeId>, InvalidFault> {
+        let leader = || self.leader.ok_or(InvalidFault::NoLeader(who));
+        let majority = || -> Result<BTreeSet<NodeId>, InvalidFault> {
             let leader = leader()?;
             let others = self.voters.iter().copied().filter(|id| *id != leader);
             Ok(std::iter::once(leader)
@@ -187,9 +195,8 @@ impl ClusterView {
         };
         Ok(match who {
             NodeSelector::Node(id) if self.all.contains(&id) => BTreeSet::from([id]),
-            NodeSelector::Node(id) => {
-                let known: Vec<_> = self.all.iter().map(NodeId::to_string).collect();
-                return Err(format!("there is no node {id}; there are {}", known.join(", ")));
+            NodeSelector::Node(node) => {
+                return Err(InvalidFault::NoSuchNode { node, known: self.all.clone() });
             }
             NodeSelector::Leader => BTreeSet::from([leader()?]),
             NodeSelector::Followers => self.without(&[leader()?].into()),
@@ -210,21 +217,26 @@ impl ClusterView {
         whos: &[NodeSelector],
         model: FaultModel,
     ) -> Result<BTreeSet<NodeId>, String> {
+        self.resolve_any(whos, model).map_err(|error| error.to_string())
+    }
+
+    fn resolve_any(
+        &self,
+        whos: &[NodeSelector],
+        model: FaultModel,
+    ) -> Result<BTreeSet<NodeId>, InvalidFault> {
         let mut nodes = BTreeSet::new();
         for who in whos {
             nodes.extend(self.resolve(*who, model)?);
         }
-        match nodes.is_empty() {
-            true => Err("no nodes are selected".to_owned()),
-            false => Ok(nodes),
-        }
+        if nodes.is_empty() { Err(InvalidFault::EmptySelection) } else { Ok(nodes) }
     }
 
     fn resolve_links(
         &self,
         links: &Links,
         model: FaultModel,
-    ) -> Result<BTreeSet<DirectedLink>, String> {
+    ) -> Result<BTreeSet<DirectedLink>, InvalidFault> {
         let Links::These(specs) = links else {
             return Ok(partition::one_way(&self.all, &self.all));
         };
@@ -265,63 +277,63 @@ impl FaultSpec {
     /// Returns the duration of such a fault.
     pub fn natural_millis(&self) -> Option<u64> {
         match self {
-            FaultSpec::Node { fault: NodeFault::Clock(clock), .. } => clock.natural_millis(),
+            FaultSpec::Node { fault, .. } => fault.effects().clock?.natural_millis(),
             _ => None,
         }
     }
 
     /// Determines the affected links and nodes, in the current state of the cluster.
-    fn resolve(&self, view: &ClusterView, model: FaultModel) -> Result<Resolved, String> {
+    fn resolve(&self, view: &ClusterView, model: FaultModel) -> Result<Resolved, InvalidFault> {
         let cut = |links| Ok(Resolved { links, policy: Policy::cut(), ..Resolved::default() });
         match self {
             FaultSpec::Partition { groups } => {
                 let sets: Vec<_> = groups
                     .iter()
-                    .map(|group| view.select(group, model))
+                    .map(|group| view.resolve_any(group, model))
                     .collect::<Result<_, _>>()?;
                 let mut seen = BTreeSet::new();
                 let twice = sets.iter().flatten().find(|id| !seen.insert(**id));
                 if let Some(id) = twice {
-                    return Err(format!("node {id} would be in two groups"));
+                    return Err(InvalidFault::InTwoGroups(*id));
                 }
                 cut(partition::partition(&sets, &view.all))
             }
             FaultSpec::Isolate { nodes } => {
-                cut(partition::isolate(&view.select(nodes, model)?, &view.all))
+                cut(partition::isolate(&view.resolve_any(nodes, model)?, &view.all))
             }
-            FaultSpec::OneWay { from, to } => {
-                cut(partition::one_way(&view.select(from, model)?, &view.select(to, model)?))
+            FaultSpec::OneWay { from, to } => cut(partition::one_way(
+                &view.resolve_any(from, model)?,
+                &view.resolve_any(to, model)?,
+            )),
+            FaultSpec::Rings => {
+                cut(partition::rings(&view.all, model).map_err(InvalidFault::Argument)?)
             }
-            FaultSpec::Rings => cut(partition::rings(&view.all, model)?),
             FaultSpec::Bridge { node } => {
                 let nodes = view.resolve(*node, model)?;
                 let mut nodes = nodes.into_iter();
                 match (nodes.next(), nodes.next()) {
-                    (Some(node), None) => cut(partition::bridge(node, &view.all)?),
-                    _ => Err(format!("a bridge must be one node, but `{node}` is not")),
+                    (Some(node), None) => {
+                        cut(partition::bridge(node, &view.all).map_err(InvalidFault::Argument)?)
+                    }
+                    _ => Err(InvalidFault::SeveralBridges(*node)),
                 }
             }
             FaultSpec::Link { links, policy } => {
-                policy.validate().map_err(|error| error.to_string())?;
-                match policy.is_empty() {
-                    true => Err("this link policy contains no fault".to_owned()),
-                    false => {
-                        let (links, policy) = (view.resolve_links(links, model)?, policy.clone());
-                        Ok(Resolved { links, policy, ..Resolved::default() })
-                    }
+                policy.validate().map_err(InvalidFault::argument)?;
+                if policy.is_empty() {
+                    return Err(InvalidFault::EmptyPolicy);
                 }
+                let links = view.resolve_links(links, model)?;
+                Ok(Resolved { links, policy: policy.clone(), ..Resolved::default() })
             }
-            FaultSpec::Hidden => Err("a hidden fault cannot be requested".to_owned()),
+            FaultSpec::Hidden => Err(InvalidFault::Hidden),
             FaultSpec::Node { nodes, fault } => {
                 fault.validate()?;
-                let nodes = view.select(nodes, model)?;
-                match (fault, nodes.len()) {
-                    (NodeFault::Corrupt { .. }, 2..) => {
-                        Err("corrupt one node at a time: data damaged on several may be lost"
-                            .to_owned())
-                    }
-                    _ => Ok(Resolved { nodes, ..Resolved::default() }),
+                let nodes = view.resolve_any(nodes, model)?;
+                if fault.effects().corruption.is_some() && nodes.len() > 1 {
+                    return Err(InvalidFault::CorruptsSeveral);
                 }
+                Ok(Resolved { nodes, ..Resolved::default() })
             }
         }
     }
@@ -351,6 +363,11 @@ pub(crate) fn check_options(
     Ok(())
 }
 
+/// True if the node can switch the effects on and off. A clock cannot undo its past.
+fn can_flap(effects: &Effects) -> bool {
+    effects.is_enforced_by_node() && effects.clock.is_none()
+}
+
 impl Injection {
     /// Returns the fault, which starts now. The error explains why it cannot.
     pub fn start(
@@ -359,18 +376,18 @@ impl Injection {
         view: &ClusterView,
         model: FaultModel,
         now_millis: u64,
-    ) -> Result<Fault, String> {
+    ) -> Result<Fault, InvalidFault> {
         let Injection { wish, flap, duration_millis, by, blind } = self;
-        check_options(&by, flap, duration_millis)?;
+        check_options(&by, flap, duration_millis).map_err(InvalidFault::Argument)?;
         let Resolved { links, policy, nodes } = wish.resolve(view, model)?;
         if links.is_empty() && nodes.is_empty() {
-            return Err("the fault would affect no link or node".to_owned());
+            return Err(InvalidFault::NoEffect);
         }
         if let FaultSpec::Node { fault, .. } = &wish
             && flap.is_some()
-            && !matches!(fault, NodeFault::Disk(_) | NodeFault::Liar { .. })
+            && !can_flap(&fault.effects())
         {
-            return Err(format!("a {fault} fault cannot flap"));
+            return Err(InvalidFault::CannotFlap { fault: fault.description().command.name });
         }
         let duration_millis = duration_millis.or(wish.natural_millis());
         let until_millis = duration_millis.map(|millis| now_millis.saturating_add(millis));
@@ -419,10 +436,21 @@ impl Fault {
         }
     }
 
+    /// Returns the effects on `node` itself. They are empty if the fault is not one of that node.
+    pub fn effects_on(&self, node: NodeId) -> Effects {
+        self.on(node).map(NodeFault::effects).unwrap_or_default()
+    }
+
+    /// Returns the affected nodes by id, and the affected links as `FROM:TO`.
+    pub fn targets(&self) -> Vec<String> {
+        let links = self.links.iter().map(|(from, to)| format!("{from}:{to}"));
+        self.nodes.iter().map(ToString::to_string).chain(links).collect()
+    }
+
     /// Returns the nodes that cannot take part in the cluster while the fault is active.
     pub fn taken_away(&self) -> BTreeSet<NodeId> {
         match &self.wish {
-            FaultSpec::Node { fault, .. } if fault.takes_away() => self.nodes.clone(),
+            FaultSpec::Node { fault, .. } if fault.effects().takes_away() => self.nodes.clone(),
             _ => BTreeSet::new(),
         }
     }

@@ -1,5 +1,8 @@
 //! Faults that one node must enforce: those of its outgoing links, its clock and its disk.
 //!
+//! A table holds [`Effects`], each as the released fault that has only that effect. A node thus
+//! enforces a fault that is newer than its program.
+//!
 //! # Combination of faults
 //!
 //! A link with several faults is cut if any of them cuts it, and stalled if any stalls it. Each
@@ -14,7 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use super::fault::Fault;
 use super::link::Policy;
-use super::{ClockFault, FaultId, Flap, NodeFault};
+use super::released::NodeFault;
+use super::{ClockFault, Effects, FaultId, Flap};
 use kvraft_consensus::Lie;
 use kvraft_storage::DiskFaultPolicy;
 use kvraft_types::NodeId;
@@ -200,18 +204,35 @@ impl Fault {
         faults: impl IntoIterator<Item = &'f Fault>,
         of: NodeId,
     ) -> FaultTable {
-        let part = |fault: &Fault| {
-            let here = fault.links.iter().filter(|(from, _)| *from == of);
-            let to: BTreeSet<NodeId> = here.map(|(_, to)| *to).collect();
-            let own = fault.on(of).filter(|own| own.is_enforced_by_node()).cloned();
-            let own = own.filter(|_| !fault.spent.contains(&of));
-            let Fault { id, policy, flap, since_millis, until_millis, .. } = fault.clone();
-            let concerned = !to.is_empty() || own.is_some();
-            let part = FaultTableEntry { id, to, policy, own, flap, since_millis, until_millis };
-            concerned.then_some(part)
-        };
-        FaultTable { version, faults: faults.into_iter().filter_map(part).collect() }
+        let mut entries = Vec::new();
+        for fault in faults {
+            let entry = |to, own| FaultTableEntry {
+                id: fault.id,
+                to,
+                policy: fault.policy.clone(),
+                own,
+                flap: fault.flap,
+                since_millis: fault.since_millis,
+                until_millis: fault.until_millis,
+            };
+            let outgoing = fault.links.iter().filter(|(from, _)| *from == of);
+            let to: BTreeSet<NodeId> = outgoing.map(|(_, to)| *to).collect();
+            let effects =
+                if fault.spent.contains(&of) { Effects::default() } else { fault.effects_on(of) };
+            let mut own = enforced_by_node(effects);
+            let first = own.next();
+            if !to.is_empty() || first.is_some() {
+                entries.push(entry(to, first));
+            }
+            entries.extend(own.map(|own| entry(BTreeSet::new(), Some(own))));
+        }
+        FaultTable { version, faults: entries }
     }
+}
+
+fn enforced_by_node(Effects { clock, disk, lies, .. }: Effects) -> impl Iterator<Item = NodeFault> {
+    let lies = (!lies.is_empty()).then_some(NodeFault::Liar { lies });
+    [clock.map(NodeFault::Clock), disk.map(NodeFault::Disk), lies].into_iter().flatten()
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@
 //!   leave there ([`link`]). Each node therefore needs only its own part of every
 //!   fault, its [`FaultTable`].
 //! - *Faults of nodes.* A node itself enforces the faults of its clock and its disk, which are in
-//!   the same table. The supervisor stops, kills or slows down its process ([`NodeFault`]).
+//!   the same table. The supervisor stops, kills or slows down its process ([`Effects`]).
 //! - *End.* The node ends a fault by its own clock when the fault's time is over, because the
 //!   supervisor may be gone by then. `heal` ends the fault earlier.
 //! - *Persistence.* The supervisor keeps all faults in its state file. A node finds its part in
@@ -28,6 +28,8 @@
 //!   partition starts inside it.
 //! - *Roles.* A role (`leader`, `followers`, `majority`, `minority`) is resolved once, when the
 //!   fault begins. A partition that followed the leader around would be another fault.
+//!
+//! The [`catalog`] describes each fault.
 //!
 //! Faults add up: a link with two faults is cut if either cuts it, has the delays of both, and so
 //! on ([`FaultTable`]).
@@ -40,24 +42,25 @@ mod clock_fault;
 mod deprecated;
 mod fault;
 mod fault_table;
-mod grammar;
-mod labels;
+mod invalid_fault;
 pub mod link;
-mod node_fault;
 mod node_selector;
 mod partition;
+pub mod released;
 mod skewed_clock;
 
 pub use clock_fault::ClockFault;
+pub use fault::catalog;
+pub use fault::catalog::{Effects, FaultKind, NodeFault};
+pub use fault::grammar::{ParseError, SpannedSelector, groups, links, nodes};
 pub use fault::members::{for_members, without_node};
+pub use fault::selector_parser::{Mentions, SelectorParser};
 pub use fault::{
     ClusterProgress, ClusterView, Fault, FaultId, FaultSpec, Flap, Healed, Injection, LinkSelector,
     Links,
 };
 pub use fault_table::{FaultTable, FaultTableEntry, link_faults};
-pub use grammar::{ParseError, SpannedSelector, groups, links, nodes};
-pub use labels::{HIDDEN, LIAR, LINK_KINDS, NODE_KINDS, kinds_of};
-pub use node_fault::NodeFault;
+pub use invalid_fault::InvalidFault;
 pub use node_selector::NodeSelector;
 pub use skewed_clock::SkewedClock;
 

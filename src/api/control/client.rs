@@ -10,13 +10,11 @@ use std::time::Duration;
 use super::error::{ControlError, ControlRefusal};
 use super::monitoring::{MonitoringRequest, MonitoringStatus, Throughput, VerdictReport};
 use super::payload;
-use super::types::{
-    Action, ClusterStatus, Event, LeaderTransfer, NodeStatus, SnapshotResult, Stopped,
-};
+use super::types::{ClusterStatus, NodeStatus, Stopped};
 use kvraft_config::Address;
 use kvraft_rpc::{Connection, Limits, connect};
 use kvraft_schema::control_capnp as schema;
-use kvraft_types::{NodeId, Term};
+use kvraft_types::NodeId;
 
 /// Name of the supervisor in errors. Its address follows.
 const SUPERVISOR: &str = "the supervisor";
@@ -122,22 +120,6 @@ pub(super) fn guarded(
         other => other,
     })
 }
-
-/// Converts the fields `refused` and `unfinished` of a response to an error. Two empty texts mean
-/// success.
-fn unfinished(
-    refusal: capnp::Result<capnp::text::Reader<'_>>,
-    missing: capnp::Result<capnp::text::Reader<'_>>,
-) -> Result<(), ControlError> {
-    refused(refusal)?;
-    match refused(missing) {
-        Err(ControlError::Refused(missing)) => Err(ControlError::Unfinished(missing.why)),
-        other => other,
-    }
-}
-
-/// Extra time for the supervisor's response after the timeout of the request itself.
-const RESPONSE_GRACE: Duration = Duration::from_secs(10);
 
 impl NodeClient {
     pub(super) fn client(&self) -> &schema::node::Client {
@@ -247,24 +229,6 @@ impl SupervisorClient {
         ClusterStatus::read(response.get().map_err(&malformed)?.get_status().map_err(&malformed)?)
     }
 
-    /// Performs `action` on `node` (`None`: the leader). Returns the affected node when the action
-    /// is done. `yes` allows it even if a protected cluster loses its quorum.
-    pub async fn act(
-        &self,
-        node: Option<NodeId>,
-        action: Action,
-        yes: bool,
-    ) -> Result<NodeId, ControlError> {
-        let mut request = self.channel.client.act_request();
-        request.get().set_node(node.map_or(0, |node| node.0));
-        request.get().set_action(action.into());
-        request.get().set_yes(yes);
-        let response = self.call(ACTION_TIMEOUT, request.send().promise).await?;
-        let answer = response.get().map_err(ControlError::malformed("act"))?;
-        guarded(answer.get_refused(), answer.get_guarded())?;
-        Ok(NodeId(answer.get_node()))
-    }
-
     /// Stops every node and then the supervisor. `grace` is the time between SIGTERM and SIGKILL;
     /// `None` uses the cluster's configuration.
     pub async fn down(&self, grace: Option<Duration>) -> Result<Vec<Stopped>, ControlError> {
@@ -280,114 +244,9 @@ impl SupervisorClient {
         answer.get_stopped().map_err(&malformed)?.iter().map(Stopped::read).collect()
     }
 
-    /// Returns the first `limit` events after sequence number `after`, or the newest ones if
-    /// `after` is 0. If there are none, waits up to `wait` for one.
-    pub async fn events(
-        &self,
-        after: u64,
-        limit: u32,
-        wait: Duration,
-    ) -> Result<Vec<Event>, ControlError> {
-        let mut request = self.channel.client.events_request();
-        request.get().set_after(after);
-        request.get().set_limit(limit);
-        request.get().set_wait_millis(u32::try_from(wait.as_millis()).unwrap_or(u32::MAX));
-        let deadline = SHORT_TIMEOUT.saturating_add(wait);
-        let response = self.call(deadline, request.send().promise).await?;
-        let malformed = ControlError::malformed("events");
-        let answer = response.get().map_err(&malformed)?;
-        answer.get_events().map_err(&malformed)?.iter().map(Event::read).collect()
-    }
-
     /// True if the connection is closed.
     pub fn is_closed(&self) -> bool {
         self.channel.connection.is_closed()
-    }
-
-    /// Adds a node to the cluster: a new one, or `node` if it was added before but has not finished
-    /// joining. It becomes a voter once it has caught up, unless `learner` is set. Returns its id.
-    pub async fn member_add(
-        &self,
-        node: Option<NodeId>,
-        learner: bool,
-        timeout: Duration,
-    ) -> Result<NodeId, ControlError> {
-        let mut request = self.channel.client.member_add_request();
-        request.get().set_node(node.map_or(0, |node| node.0));
-        request.get().set_learner(learner);
-        request.get().set_timeout_millis(wire_millis(timeout));
-        let response = self.call(timeout + RESPONSE_GRACE, request.send().promise).await?;
-        let answer = response.get().map_err(ControlError::malformed("memberAdd"))?;
-        unfinished(answer.get_refused(), answer.get_unfinished())?;
-        Ok(NodeId(answer.get_node()))
-    }
-
-    /// Promotes a learner to a voter once it has caught up.
-    pub async fn member_promote(
-        &self,
-        node: NodeId,
-        timeout: Duration,
-    ) -> Result<(), ControlError> {
-        let mut request = self.channel.client.member_promote_request();
-        request.get().set_node(node.0);
-        request.get().set_timeout_millis(wire_millis(timeout));
-        let response = self.call(timeout + RESPONSE_GRACE, request.send().promise).await?;
-        let answer = response.get().map_err(ControlError::malformed("memberPromote"))?;
-        unfinished(answer.get_refused(), answer.get_unfinished())
-    }
-
-    /// Removes a node from the cluster and stops its process. `purge` deletes its data too.
-    pub async fn member_remove(
-        &self,
-        node: NodeId,
-        purge: bool,
-        timeout: Duration,
-    ) -> Result<(), ControlError> {
-        let mut request = self.channel.client.member_remove_request();
-        request.get().set_node(node.0);
-        request.get().set_purge(purge);
-        request.get().set_timeout_millis(wire_millis(timeout));
-        let response = self.call(timeout + RESPONSE_GRACE, request.send().promise).await?;
-        let answer = response.get().map_err(ControlError::malformed("memberRemove"))?;
-        unfinished(answer.get_refused(), answer.get_unfinished())
-    }
-
-    /// Transfers leadership to `to`, or to the most up-to-date follower.
-    pub async fn transfer(
-        &self,
-        to: Option<NodeId>,
-        timeout: Duration,
-    ) -> Result<LeaderTransfer, ControlError> {
-        let mut request = self.channel.client.transfer_request();
-        request.get().set_to(to.map_or(0, |node| node.0));
-        request.get().set_timeout_millis(wire_millis(timeout));
-        let response = self.call(timeout + RESPONSE_GRACE, request.send().promise).await?;
-        let malformed = ControlError::malformed("transfer");
-        let answer = response.get().map_err(&malformed)?;
-        unfinished(answer.get_refused(), answer.get_unfinished())?;
-        let handover = answer.get_handover().map_err(&malformed)?;
-        Ok(LeaderTransfer {
-            from: NodeId(handover.get_from()),
-            to: NodeId(handover.get_to()),
-            term: Term(handover.get_term()),
-            took_millis: handover.get_took_millis(),
-        })
-    }
-
-    /// Takes a snapshot on `node`, or on every running node.
-    pub async fn take_snapshot(
-        &self,
-        node: Option<NodeId>,
-        timeout: Duration,
-    ) -> Result<Vec<SnapshotResult>, ControlError> {
-        let mut request = self.channel.client.take_snapshot_request();
-        request.get().set_node(node.map_or(0, |node| node.0));
-        request.get().set_timeout_millis(wire_millis(timeout));
-        let response = self.call(timeout + RESPONSE_GRACE, request.send().promise).await?;
-        let malformed = ControlError::malformed("takeSnapshot");
-        let answer = response.get().map_err(&malformed)?;
-        unfinished(answer.get_refused(), answer.get_unfinished())?;
-        answer.get_taken().map_err(&malformed)?.iter().map(SnapshotResult::read).collect()
     }
 
     /// Carries out `order` and returns the resulting status. Programs that should run respond by

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use super::error::{ControlError, nonzero, not_in_schema, optional, optional_node, parse, text};
 use super::monitoring::{AlertWindows, SidecarState};
+use super::traffic;
 use super::types::*;
-use super::{payload, traffic};
 use kvraft_config::SlowMotion;
 use kvraft_schema::control_capnp as schema;
 use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
@@ -284,33 +284,6 @@ impl SnapshotResult {
     pub fn read(from: schema::taken::Reader<'_>) -> Result<SnapshotResult, ControlError> {
         let message = text("message", from.get_message())?;
         Ok(SnapshotResult { node: NodeId(from.get_node()), done: from.get_done(), message })
-    }
-}
-
-impl Event {
-    /// Writes the event to a Cap'n Proto builder.
-    pub fn write(&self, mut to: schema::event::Builder<'_>) {
-        to.set_sequence(self.sequence);
-        to.set_time_millis(self.time_millis);
-        to.set_node(self.node.map_or(0, |id| id.0));
-        to.set_kind(self.kind.as_str());
-        to.set_detail(self.detail.as_str());
-        if let Some(fault) = &self.fault {
-            payload::event_fault::write(fault, to);
-        }
-    }
-
-    /// Reads the event from a Cap'n Proto message.
-    pub fn read(from: schema::event::Reader<'_>) -> Result<Event, ControlError> {
-        let has_fault = from.has_typed_fault() || from.has_fault();
-        Ok(Event {
-            sequence: from.get_sequence(),
-            time_millis: from.get_time_millis(),
-            node: optional_node(from.get_node()),
-            kind: text("kind", from.get_kind())?,
-            detail: text("detail", from.get_detail())?,
-            fault: has_fault.then(|| payload::event_fault::read(from)).transpose()?.map(Box::new),
-        })
     }
 }
 

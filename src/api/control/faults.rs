@@ -1,13 +1,13 @@
-//! Requests to the supervisor to inject and heal faults.
+//! Requests to the supervisor to heal faults, and the results of injecting and healing.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::client::{ACTION_TIMEOUT, SHORT_TIMEOUT, SupervisorClient, guarded, refused};
+use super::client::{ACTION_TIMEOUT, SupervisorClient, refused};
 use super::error::ControlError;
 use super::{Action, State, payload};
-use kvraft_chaos::{Fault, FaultId, Healed, Injection};
+use kvraft_chaos::{Fault, FaultId, Healed};
 use kvraft_types::NodeId;
 
 /// Fault that was injected.
@@ -31,35 +31,13 @@ pub struct HealResult {
     pub resumed: Vec<NodeId>,
 }
 
-fn nodes(
+pub(crate) fn nodes(
     list: capnp::Result<capnp::primitive_list::Reader<'_, u64>>,
 ) -> Result<Vec<NodeId>, ControlError> {
     Ok(list.map_err(ControlError::malformed("unheard"))?.iter().map(NodeId).collect())
 }
 
 impl SupervisorClient {
-    /// Injects a fault. Returns when every node that responds has applied it. `yes` allows it even
-    /// if a protected cluster loses its quorum.
-    pub async fn inject(
-        &self,
-        injection: &Injection,
-        yes: bool,
-    ) -> Result<InjectionResult, ControlError> {
-        let mut request = self.supervisor().inject_request();
-        payload::injection::write(injection, request.get());
-        request.get().set_yes(yes);
-        let response = self.call(ACTION_TIMEOUT, request.send().promise).await?;
-        let malformed = ControlError::malformed("inject");
-        let answer = response.get().map_err(&malformed)?;
-        guarded(answer.get_refused(), answer.get_guarded())?;
-        let warning = answer.get_warning().map_err(&malformed)?.to_string().unwrap_or_default();
-        Ok(InjectionResult {
-            fault: payload::injected_fault::read(answer)?,
-            warning: Some(warning).filter(|warning| !warning.is_empty()),
-            unheard: nodes(answer.get_unheard())?,
-        })
-    }
-
     /// Ends the faults with these ids, or all faults if `ids` is empty.
     pub async fn heal(&self, ids: &[FaultId]) -> Result<HealResult, ControlError> {
         let mut request = self.supervisor().heal_request();
@@ -83,14 +61,6 @@ impl SupervisorClient {
             receipt.resumed.push(self.act(Some(node.node), Action::Resume, false).await?);
         }
         Ok(receipt)
-    }
-
-    /// Returns the active faults.
-    pub async fn faults(&self) -> Result<Vec<Fault>, ControlError> {
-        let request = self.supervisor().faults_request();
-        let response = self.call(SHORT_TIMEOUT, request.send().promise).await?;
-        let answer = response.get().map_err(ControlError::malformed("faults"))?;
-        Ok(payload::active_faults::read(answer)?)
     }
 }
 

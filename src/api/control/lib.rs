@@ -21,6 +21,7 @@ pub mod call_record;
 mod client;
 mod convert;
 mod error;
+mod event;
 mod faults;
 pub mod health;
 mod hold;
@@ -30,7 +31,9 @@ pub mod named_clients;
 pub mod payload;
 mod refusal;
 pub mod relay;
+pub mod released;
 mod remote;
+pub mod requests;
 mod traffic;
 mod types;
 
@@ -41,6 +44,7 @@ pub use admin::{
 pub use client::{MAX_GRACE, NodeClient, SupervisorClient};
 pub use error::NOT_ALLOWED;
 pub use error::{ControlError, ControlRefusal};
+pub use event::{Cause, Event, EventKind};
 pub use faults::{EndedFault, HealResult, InjectionResult};
 pub use hold::{HeldNode, IN_FLIGHT_FILE, saved_messages_file};
 pub use kvraft_health::Health;
@@ -49,12 +53,12 @@ pub use monitoring::VerdictReport;
 pub use monitoring::{
     AlertWindows, FiringAlert, MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus,
 };
-pub use refusal::Refused;
+pub use refusal::{RefusalKind, Refused, RequestError};
 pub use remote::MemberAddress;
 pub use traffic::{LinkTraffic, ServedRequests};
 pub use types::{
-    Action, ClusterStatus, Event, LeaderTransfer, MembershipIntent, NodeState, NodeStatus,
-    PeerStatus, Retired, Role, SnapshotResult, State, Stopped,
+    Action, ClusterStatus, LeaderTransfer, MembershipIntent, NodeState, NodeStatus, PeerStatus,
+    Retired, Role, SnapshotResult, State, Stopped,
 };
 
 #[cfg(test)]

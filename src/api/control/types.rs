@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::traffic::{LinkTraffic, ServedRequests};
-use kvraft_chaos::{ClusterView, Fault};
+use kvraft_chaos::ClusterView;
 use kvraft_config::{Address, Durability, SlowMotion, Transport};
 use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_evidence::evidence_file;
@@ -366,22 +366,4 @@ pub struct Stopped {
     pub node: NodeId,
     /// `stopped`, `killed after 5s`, `was not running`.
     pub how: String,
-}
-
-/// Event in the history of a cluster.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Event {
-    /// Sequence number, starting at 1 and consecutive for the lifetime of the cluster's directory.
-    pub sequence: u64,
-    /// Unix time of the event.
-    pub time_millis: u64,
-    /// Affected node. `None` for events of the whole cluster.
-    pub node: Option<NodeId>,
-    /// Stable word such as `node-started`, `node-exited` or `leader-changed`.
-    pub kind: String,
-    pub detail: String,
-    /// Fault that began or ended. The fault of a drill is hidden when it begins and shown when it
-    /// ends.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fault: Option<Box<Fault>>,
 }

@@ -9,6 +9,8 @@
 //! such. Legacy code pages cannot be distinguished from each other, so they are never guessed:
 //! [`why_not_text`] reports the first invalid byte.
 
+pub mod diagnostic;
+pub mod spanned;
 mod terminal;
 pub mod units;
 mod words;

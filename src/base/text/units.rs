@@ -191,6 +191,12 @@ pub fn unix_days(year: u64, month: u64, day: u64) -> u64 {
     parse_date(&format!("{year}-{month}-1")).map_or(0, |first| (first + day).saturating_sub(1))
 }
 
+/// Parses a whole number above zero. Commas may separate the thousands.
+pub fn parse_count(text: &str) -> Result<u64, String> {
+    let number = text.replace(',', "").parse().ok().filter(|number| *number > 0);
+    number.ok_or_else(|| format!("`{text}` is not a valid count: write a number above zero"))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -229,7 +229,7 @@ fn choose_subject(
         engine.require(Feature::DisasterDrills, &format!("the exercise {}", disaster.name))?;
         return Ok(Subject::Disaster(disaster));
     }
-    let check = |it: &Exercise| engine.check_fault(&(it.wish)(NodeSelector::Followers));
+    let check = |it: &Exercise| engine.check_fault(&(it.wish)(NodeSelector::Followers).into());
     let possible: Vec<_> = EXERCISES.iter().filter(|it| check(it).is_ok()).collect();
     let drawn = possible[Random::from_seed(seed).below(possible.len() as u64) as usize];
     let chosen = command.exercise.as_deref().and_then(exercise).unwrap_or(drawn);

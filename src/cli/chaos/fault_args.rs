@@ -1,4 +1,4 @@
-//! The [fault commands](fault_commands) as subcommands of `kvctl chaos`.
+//! The [fault commands](catalog::commands) as subcommands of `kvctl chaos`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,10 +8,9 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand
 
 use crate::follower;
 use crate::units::parse_positive_duration;
+use kvraft_chaos::catalog::{self, Argument, Body, Build, FaultCommand, ParsedFault, Values};
 use kvraft_chaos::{Flap, NodeSelector, ParseError, SpannedSelector};
-use kvraft_scenario::fault_commands::{
-    self, Argument, Body, Build, FaultCommand, ParsedFault, SpannedText, Values,
-};
+use kvraft_text::spanned::SpannedText;
 use kvraft_types::NodeId;
 
 /// Duration and origin of a fault.
@@ -92,7 +91,7 @@ fn arg(fault: &str, argument: Argument) -> Arg {
 }
 
 fn parse(matches: &ArgMatches, follower: Option<NodeId>) -> Result<FaultArgs, clap::Error> {
-    let parsed = parse_below("kvctl chaos", &mut fault_commands::all(), matches, follower)?;
+    let parsed = parse_below("kvctl chaos", &mut catalog::commands(), matches, follower)?;
     Ok(FaultArgs { matches: matches.clone(), ..parsed })
 }
 
@@ -169,7 +168,7 @@ impl FromArgMatches for FaultArgs {
 
 impl Subcommand for FaultArgs {
     fn augment_subcommands(chaos: Command) -> Command {
-        chaos.subcommands(fault_commands::all().map(command))
+        chaos.subcommands(catalog::commands().map(command))
     }
 
     fn augment_subcommands_for_update(chaos: Command) -> Command {
@@ -177,6 +176,6 @@ impl Subcommand for FaultArgs {
     }
 
     fn has_subcommand(name: &str) -> bool {
-        fault_commands::all().any(|it| it.name == name)
+        catalog::commands().any(|it| it.name == name)
     }
 }

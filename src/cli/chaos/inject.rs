@@ -10,11 +10,11 @@ use crate::etcd_connection::{self, EtcdConnectOptions};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Progress, WAITING_FOR_LEADER};
 use crate::{Global, cluster, command_line, follower};
+use kvraft_chaos::catalog::ParsedFault;
 use kvraft_chaos::client::{ClientFaultKind, ClientInjection};
 use kvraft_chaos::{FaultId, FaultSpec, Injection};
 use kvraft_control::named_clients::{self, check_known};
-use kvraft_control::{ControlError, InjectionResult, State, SupervisorClient};
-use kvraft_scenario::fault_commands::ParsedFault;
+use kvraft_control::{ControlError, InjectionResult, State, SupervisorClient, requests};
 use kvraft_supervisor::launch::with_leader;
 use kvraft_types::NodeId;
 
@@ -34,7 +34,7 @@ pub async fn run(global: &Global, command: FaultArgs) -> CommandResult {
     match spec {
         ParsedFault::Nodes(wish) => {
             let injection = Injection { wish, flap, duration_millis, by, blind: false };
-            let inject = || supervisor.inject(&injection, yes);
+            let inject = || requests::inject(&supervisor, &injection, yes);
             report(global, &with_progress(&supervisor, inject).await?)?;
         }
         ParsedFault::Clients(parts) => {

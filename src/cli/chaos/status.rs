@@ -10,6 +10,7 @@ use crate::units::{short_duration, since, unix_millis};
 use crate::{Global, cluster};
 use kvraft_chaos::Fault;
 use kvraft_control::named_clients::{self, ClientsStatus};
+use kvraft_control::requests;
 
 /// JSON output of the command.
 #[derive(Serialize)]
@@ -24,7 +25,7 @@ const MAX_ENDED: usize = 5;
 
 pub async fn run(global: &Global) -> CommandResult {
     let supervisor = cluster::supervisor(global).await?;
-    let faults = supervisor.faults().await?;
+    let faults = requests::faults(&supervisor).await?;
     let named = named_clients::status(&supervisor).await?;
     let (active, ended): (Vec<_>, Vec<_>) =
         named.client_faults.iter().partition(|it| it.ended_millis.is_none());

@@ -8,7 +8,7 @@ use crate::Global;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use crate::units::timestamp;
-use kvraft_control::Event;
+use kvraft_control::{Event, requests};
 
 /// Maximum time for which the supervisor may hold a request if there are no new events.
 const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -45,7 +45,7 @@ struct ClusterEventsOutput {
 
 pub async fn run(global: &Global, command: Events) -> CommandResult {
     let supervisor = super::supervisor(global).await?;
-    let events = supervisor.events(0, command.lines, Duration::ZERO).await?;
+    let events = requests::events(&supervisor, 0, command.lines, Duration::ZERO).await?;
     let mut last = events.last().map_or(0, |event| event.sequence);
     if global.output == Format::Json && !command.follow {
         output::json(&ClusterEventsOutput { events })?;
@@ -56,7 +56,7 @@ pub async fn run(global: &Global, command: Events) -> CommandResult {
         return Ok(0);
     }
     loop {
-        for event in supervisor.events(last, PAGE_SIZE, LONG_POLL_TIMEOUT).await? {
+        for event in requests::events(&supervisor, last, PAGE_SIZE, LONG_POLL_TIMEOUT).await? {
             print(global, &event)?;
             last = last.max(event.sequence);
         }
@@ -66,7 +66,7 @@ pub async fn run(global: &Global, command: Events) -> CommandResult {
 fn print(global: &Global, event: &Event) -> Result<(), Failure> {
     match global.output {
         Format::Json => output::json_line(event),
-        Format::Name => output::line(&event.kind),
+        Format::Name => output::line(event.kind.to_string()),
         Format::Table => {
             let node = event.node.map_or_else(|| "-".to_owned(), |node| format!("node {node}"));
             let time = timestamp(event.time_millis);

@@ -3,8 +3,8 @@
 use crate::Global;
 use crate::failure::Failure;
 use crate::output;
-use kvraft_control::SupervisorClient;
 use kvraft_control::health::cluster_report;
+use kvraft_control::{SupervisorClient, requests};
 use kvraft_health::{HealthReport, Problem, ProblemKind};
 
 /// Warns about the problems that the nodes' states and roles do not show, and names the longest
@@ -54,7 +54,8 @@ pub fn with_remedies(global: &Global, health: &HealthReport, failure: Failure) -
 pub async fn explain(global: &Global, supervisor: &SupervisorClient, error: Failure) -> Failure {
     let mut failure = error;
     // The operator must find the fault of a drill without help.
-    let faults = supervisor.faults().await.unwrap_or_default().into_iter().filter(|it| !it.blind);
+    let faults =
+        requests::faults(supervisor).await.unwrap_or_default().into_iter().filter(|it| !it.blind);
     let names: Vec<_> = faults.map(|fault| format!("`{fault}`")).collect();
     if !names.is_empty() {
         failure.message += &format!("\n       active faults: {}", names.join(", "));

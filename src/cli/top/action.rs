@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::{Global, cluster};
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{FaultSpec, Injection, LinkSelector, Links, NodeSelector};
-use kvraft_control::{Action, ControlError, SupervisorClient};
+use kvraft_control::{Action, ControlError, SupervisorClient, requests};
 use kvraft_types::NodeId;
 
 /// Time limit for a transfer of leadership.
@@ -111,7 +111,7 @@ async fn execute(
     };
     let by = "top".to_owned();
     let injection = Injection { wish: spec, flap: None, duration_millis: None, by, blind: false };
-    let begun = supervisor.inject(&injection, user_action.yes).await?;
+    let begun = requests::inject(supervisor, &injection, user_action.yes).await?;
     let warning = begun.warning.map_or(String::new(), |warning| format!("; {warning}"));
     Ok(format!("fault {}: {}{warning}", begun.fault.id, begun.fault))
 }

@@ -15,7 +15,7 @@ use super::view::{HISTORY_WINDOW, LogExtent, Panel, ViewState};
 use crate::units::timestamp;
 use kvraft_chaos::Fault;
 use kvraft_consensus::Capabilities;
-use kvraft_control::{Health, NodeState, Role, State, Throughput};
+use kvraft_control::{EventKind, Health, NodeState, Role, State, Throughput};
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
@@ -323,11 +323,14 @@ fn event_lines(view: &ViewState, height: u16) -> Vec<Line<'static>> {
         // Show only the time of day.
         let time = timestamp(event.time_millis);
         let time = time.split_once('T').or(time.split_once(' ')).map_or(&*time, |it| it.1);
-        let of = match event.kind.as_str() {
-            "leader-changed" => style(Color::Yellow),
-            "leader-lost" | "liar-convicted" | "node-crash-looping" | "trial-violation"
-            | "alert-fires" => style(Color::Red),
-            "fault-began" | "fault-ended" => style(Color::Magenta),
+        let of = match event.kind {
+            EventKind::LeaderChanged => style(Color::Yellow),
+            EventKind::LeaderLost
+            | EventKind::LiarConvicted
+            | EventKind::NodeCrashLooping
+            | EventKind::TrialViolation
+            | EventKind::AlertFires => style(Color::Red),
+            EventKind::FaultBegan | EventKind::FaultEnded => style(Color::Magenta),
             _ => Style::new(),
         };
         let text = format!("  {time:<13} {node:<7} {:<19} {}", event.kind, event.detail);

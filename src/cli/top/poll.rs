@@ -11,7 +11,7 @@ use crate::{Global, connection};
 use kvraft_chaos::Fault;
 use kvraft_chaos::client::ClientFault;
 use kvraft_control::health::{ClusterReport, cluster_report};
-use kvraft_control::{ControlError, Event, SupervisorClient, Throughput, named_clients};
+use kvraft_control::{ControlError, Event, SupervisorClient, Throughput, named_clients, requests};
 use kvraft_supervisor::launch::{self, StartOptions};
 
 /// Interval between requests.
@@ -105,10 +105,10 @@ async fn fetch(
     last: &PollCursor,
 ) -> Result<PollResult, ControlError> {
     let report = Box::new(cluster_report(supervisor).await?);
-    let faults = supervisor.faults().await?;
+    let faults = requests::faults(supervisor).await?;
     let mut client_faults = named_clients::status(supervisor).await?.client_faults;
     client_faults.retain(|fault| fault.ended_millis.is_none());
-    let events = supervisor.events(last.event, MAX_EVENTS, Duration::ZERO).await?;
+    let events = requests::events(supervisor, last.event, MAX_EVENTS, Duration::ZERO).await?;
     // A supervisor of an older version records no throughput.
     let moments = supervisor.throughput(last.sample_millis).await.unwrap_or_default();
     Ok(PollResult::Update { report, faults, client_faults, events, moments })

@@ -1,12 +1,12 @@
 //! Selects the kinds of fault that `--faults` names and the cluster can take.
 
 use crate::failure::Failure;
-use kvraft_chaos::LIAR;
+use kvraft_chaos::catalog::{FaultSource, RandomFault, random_faults, random_liar};
 use kvraft_consensus::Algorithm;
 use kvraft_protocol::unsupported;
 use kvraft_supervisor::engine::{Engine, EngineSettings};
 use kvraft_trial::nemesis::admin_faults::AdminFaultKind;
-use kvraft_trial::nemesis::fault_kinds::{self, FAULT_KINDS, NemesisFaultKind};
+use kvraft_trial::nemesis::fault_kinds::{for_engine, needs_processes};
 use kvraft_trial::nemesis::random_faults::Selection;
 
 /// Names of sets. A set omits the kinds that the cluster cannot take.
@@ -58,7 +58,7 @@ impl Remote {
 impl Target {
     /// Fails if a name is unknown, or names a kind that the cluster cannot take.
     pub fn select(self, names: &[String]) -> Result<Selection, Failure> {
-        let liar = fault_kinds::liar(self.algorithm);
+        let liar = random_liar(self.algorithm);
         let tolerates_liar = self.algorithm.capabilities().signatures && !self.has_liar;
         let mut selection = Selection::default();
         for name in names.iter().map(String::as_str) {
@@ -69,15 +69,14 @@ impl Target {
                     return Err(Failure::usage("`none` cannot be combined with other faults"));
                 }
                 "default" | "all" => {
-                    let kinds = FAULT_KINDS.iter().chain(tolerates_liar.then_some(liar));
+                    let kinds = random_faults().chain(tolerates_liar.then_some(liar));
                     selection.kinds.extend(kinds.flat_map(|kind| self.fit(kind)));
                     let kinds = AdminFaultKind::ALL.into_iter().filter(|_| name == "all");
                     let kinds =
                         kinds.filter(|it| *it != AdminFaultKind::Compact || !self.keeps_history);
                     selection.admin_kinds.extend(kinds.flat_map(|kind| self.fit_admin(kind)));
                 }
-                LIAR => selection.kinds.push(self.fit(liar).map_err(refuse)?),
-                _ if let Some(kind) = fault_kinds::by_name(name) => {
+                _ if let Some(kind) = random_faults().chain([liar]).find(|it| it.name == name) => {
                     selection.kinds.push(self.fit(kind).map_err(refuse)?);
                 }
                 _ => selection.admin_kinds.push(self.fit_admin(admin_kind(name)?).map_err(refuse)?),
@@ -86,10 +85,10 @@ impl Target {
         Ok(selection)
     }
 
-    fn fit(self, kind: &'static NemesisFaultKind) -> Result<&'static NemesisFaultKind, String> {
+    fn fit(self, kind: &'static RandomFault) -> Result<&'static dyn FaultSource, String> {
         match self.remote {
-            Some(it) if !it.can_inject || kind.needs_processes() => Err(it.limit().to_owned()),
-            _ => fault_kinds::for_engine(kind, self.engine).map_err(|refusal| refusal.to_string()),
+            Some(it) if !it.can_inject || needs_processes(kind) => Err(it.limit().to_owned()),
+            _ => Ok(for_engine(kind, self.engine).map_err(|refusal| refusal.to_string())?),
         }
     }
 
@@ -111,7 +110,8 @@ impl Target {
 
 fn admin_kind(name: &str) -> Result<AdminFaultKind, Failure> {
     AdminFaultKind::ALL.into_iter().find(|kind| kind.name() == name).ok_or_else(|| {
-        let known = FAULT_KINDS.iter().map(|kind| kind.name).chain([LIAR]);
+        let known =
+            random_faults().chain([random_liar(Algorithm::default())]).map(|kind| kind.name);
         let known: Vec<_> = known.chain(AdminFaultKind::ALL.map(AdminFaultKind::name)).collect();
         let known = known.join(", ");
         let sets = SETS.join(", ");
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn an_etcd_gets_only_the_kinds_that_it_can_take() {
         let etcd = Target { engine: &kvraft_supervisor::engine::Etcd, ..Target::default() };
-        let all: Vec<_> = select(etcd, "all").unwrap().kinds.iter().map(|it| it.name).collect();
+        let all: Vec<_> = select(etcd, "all").unwrap().kinds.iter().map(|it| it.name()).collect();
         assert!(all.contains(&"pause") && all.contains(&"disk"), "{all:?}");
         for name in ["loss", "dup", "reorder", "clock", "power-cut", "corrupt", "liar"] {
             assert!(!all.contains(&name) && select(etcd, name).is_none(), "{name}");

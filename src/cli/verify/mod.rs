@@ -23,12 +23,12 @@ use super::failure::{CommandResult, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Progress};
 use super::{Global, cluster, connection, units};
-use kvraft_chaos::LIAR;
+use kvraft_chaos::FaultKind;
 use kvraft_checker::judge;
 use kvraft_config::ClusterDirectory;
 use kvraft_config::retention::Retention;
 use kvraft_consensus::Algorithm;
-use kvraft_control::{ClusterStatus, SupervisorClient, VerdictReport};
+use kvraft_control::{ClusterStatus, SupervisorClient, VerdictReport, requests};
 use kvraft_protocol::unsupported;
 use kvraft_scenario::{ExpectationResult, UnknownWorkload};
 use kvraft_supervisor::engine::{self, Feature};
@@ -253,7 +253,10 @@ impl Verify {
         let target = Target {
             algorithm: status.consensus(),
             engine: engine::of_status(status),
-            has_liar: supervisor.faults().await?.iter().any(|it| it.kinds().contains(&LIAR)),
+            has_liar: requests::faults(supervisor)
+                .await?
+                .iter()
+                .any(|it| it.wish.kinds().contains(&FaultKind::Liar)),
             is_protected: !self.yes && cluster_config(status).is_some_and(|it| it.protected),
             keeps_history: cluster_config(status)
                 .is_some_and(|it| it.storage.history == Retention::All),

@@ -23,8 +23,9 @@ use tokio::sync::{mpsc, watch};
 use super::Backend;
 use super::actions::WithText;
 use super::response::{error_response, json, with_headers};
-use kvraft_chaos::Fault;
+use kvraft_chaos::catalog::Layer;
 use kvraft_chaos::client::ClientFault;
+use kvraft_chaos::{Fault, FaultSpec};
 use kvraft_consensus::Algorithm;
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, EndedFault, Event};
@@ -66,10 +67,33 @@ struct StateUpdate {
     /// Size of a quorum, by number of voters.
     quorums: Vec<usize>,
     /// Active faults.
-    faults: Vec<WithText<Fault>>,
+    faults: Vec<LabelledFault>,
     client_faults: Vec<WithText<ClientFault>>,
     /// Recently ended faults.
     ended: Vec<WithText<EndedFault>>,
+}
+
+#[derive(Serialize)]
+struct LabelledFault {
+    #[serde(flatten)]
+    fault: WithText<Fault>,
+    /// Words for the cards of the affected nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    label: Option<&'static str>,
+}
+
+impl From<Fault> for LabelledFault {
+    fn from(fault: Fault) -> LabelledFault {
+        let label = match &fault.wish {
+            FaultSpec::Node { fault, .. }
+                if let Layer::Node { label } = fault.description().layer =>
+            {
+                Some(label)
+            }
+            _ => None,
+        };
+        LabelledFault { fault: fault.into(), label }
+    }
 }
 
 /// Shared state updates for all pages. They are produced only while a page is connected.
@@ -158,7 +182,7 @@ async fn send(states: Rc<StatePublisher>, frames: mpsc::Sender<Bytes>) {
 
 fn state(supervisor: &dyn Backend) -> StateUpdate {
     let (faults, ended) = supervisor.faults();
-    let faults = faults.into_iter().map(WithText::from).collect();
+    let faults = faults.into_iter().map(LabelledFault::from).collect();
     let ended = ended.into_iter().map(WithText::from).collect();
     let ClusterReport { status: cluster, health } = supervisor.report();
     let causes = health.problems.iter().filter(|problem| problem.kind.label().is_some());

@@ -25,9 +25,13 @@
 //! - Exit code 78 means that the node refuses its configuration or data. A restart cannot help and
 //!   could hide the problem from the operator.
 
+mod event;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use self::LifecycleAction::Record;
+pub use self::event::{Actor, NodeEvent};
 use crate::{Exit, Signal};
 use kvraft_config::Supervision;
 use kvraft_control::{Action, State};
@@ -69,11 +73,16 @@ pub enum LifecycleAction {
     /// Send a signal to the process.
     Send(Signal),
     /// Append an event to the history.
-    Tell { kind: &'static str, detail: String },
+    Record(NodeEvent),
 }
 
-fn event(kind: &'static str, detail: impl Into<String>) -> LifecycleAction {
-    LifecycleAction::Tell { kind, detail: detail.into() }
+/// Reason why a node cannot take an action in its state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ActionError {
+    #[error("it has no process to {action} now: it is {state}")]
+    NoProcess { action: Action, state: State },
+    #[error("it is being stopped")]
+    Stopping,
 }
 
 /// Action after the exit of a node that is being stopped.
@@ -190,18 +199,17 @@ impl Lifecycle {
     pub fn adopted(&mut self, paused: bool) -> Vec<LifecycleAction> {
         self.process = true;
         self.state = if paused { State::Paused } else { State::Running };
-        let detail = if paused { "found running, paused" } else { "found running" };
-        vec![event("node-adopted", detail)]
+        vec![Record(NodeEvent::Adopted { is_paused: paused })]
     }
 
     /// Handles a requested action. `grace` is the time between SIGTERM and SIGKILL. An error
-    /// contains the reason and changes nothing.
+    /// changes nothing.
     pub fn act(
         &mut self,
         now: Instant,
         action: Action,
         grace: Duration,
-    ) -> Result<Vec<LifecycleAction>, String> {
+    ) -> Result<Vec<LifecycleAction>, ActionError> {
         match action {
             Action::Start => Ok(self.start(StartReason::Asked)),
             Action::Stop => Ok(self.stop(now, AfterStop::StayDown, grace)),
@@ -209,21 +217,19 @@ impl Lifecycle {
                 true => Ok(self.stop(now, AfterStop::StartAgain, grace)),
                 false => Ok(self.start(StartReason::Asked)),
             },
-            _ if !self.process => {
-                Err(format!("it has no process to {action} now: it is {}", self.state))
-            }
+            _ if !self.process => Err(ActionError::NoProcess { action, state: self.state }),
             Action::Kill => {
                 self.killed_on_purpose = true;
-                Ok(vec![LifecycleAction::Send(Signal::Kill), event("node-killed", "on request")])
+                Ok(vec![LifecycleAction::Send(Signal::Kill), Record(NodeEvent::Killed)])
             }
             Action::Pause => match self.state {
                 State::Paused => Ok(Vec::new()),
-                State::Stopping => Err("it is being stopped".into()),
+                State::Stopping => Err(ActionError::Stopping),
                 _ => {
                     self.state = State::Paused;
                     Ok(vec![
                         LifecycleAction::Send(Signal::Pause),
-                        event("node-paused", "on request"),
+                        Record(NodeEvent::Paused { by: Actor::Supervisor }),
                     ])
                 }
             },
@@ -232,7 +238,7 @@ impl Lifecycle {
                     self.state = State::Running;
                     Ok(vec![
                         LifecycleAction::Send(Signal::Continue),
-                        event("node-resumed", "on request"),
+                        Record(NodeEvent::Resumed { by: Actor::Supervisor }),
                     ])
                 }
                 _ => Ok(Vec::new()),
@@ -241,15 +247,15 @@ impl Lifecycle {
     }
 
     /// Kills the node for a fault that keeps it down.
-    pub fn kill_and_keep(&mut self) -> Result<Vec<LifecycleAction>, String> {
+    pub fn kill_and_keep(&mut self) -> Result<Vec<LifecycleAction>, ActionError> {
         if !self.process {
-            return Err(format!("it has no process to kill now: it is {}", self.state));
+            return Err(ActionError::NoProcess { action: Action::Kill, state: self.state });
         }
         self.state = State::Stopping;
         self.after_stop = AfterStop::StayDown;
         self.deadline = None;
         self.expired_grace = None;
-        Ok(vec![LifecycleAction::Send(Signal::Kill), event("node-killed", "stays down")])
+        Ok(vec![LifecycleAction::Send(Signal::Kill), Record(NodeEvent::KilledToStayDown)])
     }
 
     fn start(&mut self, reason: StartReason) -> Vec<LifecycleAction> {
@@ -284,7 +290,7 @@ impl Lifecycle {
         if !self.process {
             let report = match self.state {
                 State::Stopped => Vec::new(),
-                _ => vec![event("node-stopped", "it had no process")],
+                _ => vec![Record(NodeEvent::StoppedWithoutProcess)],
             };
             self.state = State::Stopped;
             self.deadline = None;
@@ -314,7 +320,7 @@ impl Lifecycle {
     /// Handles the start of a process.
     pub fn spawned(&mut self, pid: u32, reason: StartReason) -> Vec<LifecycleAction> {
         self.process = true;
-        vec![event("node-started", format!("pid {pid} ({})", reason.as_str()))]
+        vec![Record(NodeEvent::Started { pid, reason })]
     }
 
     /// Handles a failed start. `permanent` is true if a retry cannot help.
@@ -327,7 +333,7 @@ impl Lifecycle {
         if self.state != State::Starting {
             return Vec::new();
         }
-        let mut actions = vec![event("node-not-started", why)];
+        let mut actions = vec![Record(NodeEvent::NotStarted { why: why.to_owned() })];
         match permanent {
             true => actions.extend(self.give_up(why.to_owned())),
             false => actions.extend(self.crashed(now, why)),
@@ -342,18 +348,18 @@ impl Lifecycle {
         self.last_exit = Some(exit.to_string());
         self.deadline = None;
         if was == State::Stopping {
-            let how = match self.expired_grace {
-                Some(grace) => format!("killed because it did not exit within {grace:?}"),
-                None => exit.to_string(),
+            let stopped = match self.expired_grace {
+                Some(grace) => NodeEvent::StoppedByForce { grace, output: String::new() },
+                None => NodeEvent::Stopped { exit, output: String::new() },
             };
             self.state = State::Stopped;
-            let mut actions = vec![event("node-stopped", how)];
+            let mut actions = vec![Record(stopped)];
             if self.after_stop == AfterStop::StartAgain {
                 actions.extend(self.start(StartReason::Asked));
             }
             return actions;
         }
-        let mut actions = vec![event("node-exited", exit.to_string())];
+        let mut actions = vec![Record(NodeEvent::Exited { exit, output: String::new() })];
         if self.killed_on_purpose {
             actions.extend(self.restart(StartReason::Killed));
         } else if exit == Exit::Code(EXIT_REFUSED) {
@@ -395,16 +401,22 @@ impl Lifecycle {
         self.state = State::CrashLooping;
         self.deadline = None;
         self.problem = Some(problem.clone());
-        vec![event("node-crash-looping", problem)]
+        vec![Record(NodeEvent::GivenUp { problem })]
+    }
+
+    /// Forgets the recent crashes, because their cause has ended.
+    pub fn forget_crashes(&mut self) -> Vec<LifecycleAction> {
+        self.crashes.clear();
+        Vec::new()
     }
 
     /// Handles a response of the node.
     pub fn answered(&mut self) -> Vec<LifecycleAction> {
         let before = self.state;
         let report = match before {
-            State::Starting => event("node-running", "it answers"),
-            State::Unresponsive => event("node-responsive", "it answers again"),
-            State::Paused => event("node-resumed", "by another process"),
+            State::Starting => Record(NodeEvent::Running),
+            State::Unresponsive => Record(NodeEvent::Responsive),
+            State::Paused => Record(NodeEvent::Resumed { by: Actor::AnotherProcess }),
             _ => return Vec::new(),
         };
         if !self.process {
@@ -422,7 +434,7 @@ impl Lifecycle {
         }
         self.state = State::Unresponsive;
         self.problem = Some(format!("alive, but has not answered for over {silence:?}"));
-        vec![event("node-unresponsive", format!("no answer for over {silence:?}"))]
+        vec![Record(NodeEvent::Unresponsive { silence })]
     }
 
     /// Handles a process that was suspended without a request to the supervisor.
@@ -430,7 +442,7 @@ impl Lifecycle {
         match self.state {
             State::Starting | State::Running | State::Unresponsive if self.process => {
                 self.state = State::Paused;
-                vec![event("node-paused", "by another process")]
+                vec![Record(NodeEvent::Paused { by: Actor::AnotherProcess })]
             }
             _ => Vec::new(),
         }
@@ -473,20 +485,6 @@ fn with_output(what: &str, last_output: &str) -> String {
         "" => what.to_owned(),
         output => format!("{what}: {output}"),
     }
-}
-
-#[doc(hidden)]
-impl Lifecycle {
-    #[deprecated(note = "renamed to `expired_grace`")]
-    pub fn out_of_patience(&self) -> Option<Duration> {
-        self.expired_grace()
-    }
-}
-
-/// Forgets the recent crashes, because their cause has ended.
-pub fn forget_crashes(lifecycle: &mut Lifecycle) -> Vec<LifecycleAction> {
-    lifecycle.crashes.clear();
-    Vec::new()
 }
 
 #[cfg(test)]

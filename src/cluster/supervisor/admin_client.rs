@@ -26,14 +26,16 @@ use tokio::time::Instant as TokioInstant;
 
 use super::cluster::Cluster;
 use super::engine::RefusedChange;
+use super::events::ClusterEvent;
 use super::leadership::Leadership;
 use super::nodes::Nodes;
+use super::refusal::Refusal;
 use kvraft_config::Address;
 use kvraft_consensus::MembershipChange;
 use kvraft_control::{
     ControlError, LeaderTransfer, NodeClient, NodeStatus, Role, SnapshotResult, State,
 };
-use kvraft_protocol::{AdminRequest, AdminResult, unsupported};
+use kvraft_protocol::{AdminRequest, AdminResult};
 use kvraft_types::NodeId;
 
 /// Polling interval.
@@ -53,16 +55,16 @@ const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Reason why a goal was not reached.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) enum GoalError {
     /// The request is impossible in the current state.
-    Refused(String),
+    Refused(Refusal),
     /// The request did not finish in time. The text names what is missing.
     Unfinished(String),
 }
 
-impl From<String> for GoalError {
-    fn from(why: String) -> GoalError {
+impl From<Refusal> for GoalError {
+    fn from(why: Refusal) -> GoalError {
         GoalError::Refused(why)
     }
 }
@@ -235,7 +237,7 @@ impl AdminClient {
                         view.node
                     );
                 }
-                Err(ControlError::Refused(denial)) => return Err(GoalError::Refused(denial.why)),
+                Err(ControlError::Refused(denial)) => return Err(Refusal::passed(denial).into()),
                 Err(error) => {
                     missing = error.to_string();
                     tokio::time::sleep(POLL_INTERVAL).await;
@@ -265,7 +267,7 @@ impl AdminClient {
             learners: leader.learners.iter().map(NodeId::to_string).collect(),
         };
         let advice = self.cluster.engine.explain_lasting_refusal(&refused);
-        advice.map_or(Ok(()), |advice| Err(GoalError::Refused(advice)))
+        advice.map_or(Ok(()), |advice| Err(Refusal::Passed(advice).into()))
     }
 
     /// Transfers leadership to `to`, or to the most up-to-date follower.
@@ -275,7 +277,7 @@ impl AdminClient {
         timeout: Duration,
     ) -> Result<LeaderTransfer, GoalError> {
         if !self.cluster.config.consensus.capabilities().stable_leader {
-            return Err(unsupported("leadership transfers: its nodes propose in turn").into());
+            return Err(Refusal::NoStableLeader.into());
         }
         let deadline = TokioInstant::now() + timeout;
         let first = self.wait_for_leader(deadline).await?;
@@ -301,7 +303,7 @@ impl AdminClient {
                     missing = message;
                     true
                 }
-                Err(ControlError::Refused(denial)) => return Err(GoalError::Refused(denial.why)),
+                Err(ControlError::Refused(denial)) => return Err(Refusal::passed(denial).into()),
                 Err(error) => {
                     missing = error.to_string();
                     true
@@ -339,15 +341,13 @@ impl AdminClient {
         let Some(to) = to else {
             return match leader.voters.iter().any(|voter| *voter != leader.node) {
                 true => Ok(()),
-                false => refuse(format!("node {} is the only voter", leader.node)),
+                false => refuse(Refusal::OnlyVoter(leader.node)),
             };
         };
         match self.nodes.state_of(to).ok_or_else(|| self.cluster.no_such_node(to))? {
-            _ if !leader.voters.contains(&to) => {
-                refuse(format!("node {to} has no vote: only a voter can lead"))
-            }
+            _ if !leader.voters.contains(&to) => refuse(Refusal::NoVote(to)),
             State::Running => Ok(()),
-            state => refuse(format!("node {to} is {state}: it cannot lead now")),
+            state => refuse(Refusal::CannotLead { node: to, state }),
         }
     }
 
@@ -372,9 +372,9 @@ impl AdminClient {
     fn record_transfer(&self, from: NodeId, to: &NodeStatus, took: Duration) -> LeaderTransfer {
         let took_millis = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
         self.leadership.record_leader_status(to);
-        let detail = format!("from node {from}, in {took_millis} ms, term {}", to.term);
-        self.cluster.record_event(Some(to.node), "leadership-transferred", &detail);
-        LeaderTransfer { from, to: to.node, term: to.term, took_millis }
+        let transfer = LeaderTransfer { from, to: to.node, term: to.term, took_millis };
+        self.cluster.record_event(Some(to.node), ClusterEvent::LeadershipTransferred(&transfer));
+        transfer
     }
 
     /// Takes snapshots on one node after the other, so that never all nodes are busy with it. The
@@ -388,13 +388,13 @@ impl AdminClient {
         let mut pending = match node {
             Some(id) => match self.nodes.state_of(id) {
                 Some(State::Running) => [id].into(),
-                Some(state) => return Err(GoalError::Refused(format!("node {id} is {state}"))),
+                Some(state) => return Err(Refusal::NotRunning { node: id, state }.into()),
                 None => return Err(GoalError::Refused(self.cluster.no_such_node(id))),
             },
             None => self.nodes.in_state(State::Running),
         };
         if pending.is_empty() {
-            return Err(GoalError::Refused("no node is running".into()));
+            return Err(Refusal::NoneRunning.into());
         }
         let mut taken = Vec::new();
         let leads = |id: &NodeId| self.leadership.leader.get() == Some(*id);
@@ -413,7 +413,8 @@ impl AdminClient {
                 Err(error) => (false, error.to_string()),
             };
             if done {
-                self.cluster.record_event(Some(id), "snapshot-taken", &message);
+                self.cluster
+                    .record_event(Some(id), ClusterEvent::SnapshotTaken { report: &message });
             }
             taken.push(SnapshotResult { node: id, done, message });
         }

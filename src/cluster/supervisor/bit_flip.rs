@@ -23,18 +23,38 @@ struct Candidate {
     group_end: u64,
 }
 
-/// Flips one bit of a log entry in `directory` and returns a description of its position. `segment`
+/// Position of a flipped bit.
+#[derive(Debug)]
+pub(crate) struct FlippedBit {
+    pub index: LogIndex,
+    pub file: String,
+    pub offset: u64,
+    /// True if it is in the last group of writes.
+    pub looks_torn: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FlipError {
+    #[error("{0}")]
+    Unreadable(String),
+    #[error("there is no segment {segment}; there are {count}, numbered from 0")]
+    NoSuchSegment { segment: u64, count: usize },
+    #[error("there is no entry to corrupt")]
+    NoEntry,
+    #[error("{file}: {error}")]
+    Unwritable { file: String, error: io::Error },
+}
+
+/// Flips one bit of a log entry in `directory` and returns its position. `segment`
 /// selects a segment (0 is the oldest); `None` allows any. `random` is a random number that selects
 /// the bit. No process may be using the log.
-///
-/// # Errors
-/// Fails if the segment does not exist, contains no entry, or cannot be read or written.
 pub(super) fn flip_bit(
     directory: &Path,
     segment: Option<u64>,
     random: u64,
-) -> Result<String, String> {
-    let view = ReadOnlyDisk::open(directory).map_err(|error| error.to_string())?;
+) -> Result<FlippedBit, FlipError> {
+    let view =
+        ReadOnlyDisk::open(directory).map_err(|error| FlipError::Unreadable(error.to_string()))?;
     let mut entries: Vec<Candidate> = Vec::new();
     let mut see = |record: &InspectedRecord<'_>, group_end| {
         if matches!(record.kind, "noop" | "command") {
@@ -43,32 +63,31 @@ pub(super) fn flip_bit(
             entries.push(Candidate { file, offset, index: record.index, group_end });
         }
     };
-    let seen = inspect_with_group_ends(view, &mut see).map_err(|error| error.to_string())?;
+    let seen = inspect_with_group_ends(view, &mut see)
+        .map_err(|error| FlipError::Unreadable(error.to_string()))?;
     if let Some(number) = segment {
         let count = seen.segments.len();
         let chosen = usize::try_from(number).ok().and_then(|number| seen.segments.get(number));
-        let chosen = chosen.ok_or_else(|| {
-            format!("there is no segment {number}; there are {count}, numbered from 0")
-        })?;
+        let chosen = chosen.ok_or(FlipError::NoSuchSegment { segment: number, count })?;
         entries.retain(|entry| entry.file == chosen.file);
     }
     if entries.is_empty() {
-        return Err("there is no entry to corrupt".to_owned());
+        return Err(FlipError::NoEntry);
     }
     let is_in_last_group = |entry: &Candidate| {
         let newest = seen.segments.last();
         newest.is_some_and(|newest| entry.file == newest.file && entry.group_end == newest.end)
     };
-    let caveat = if entries.iter().all(is_in_last_group) {
-        "; the node will take that for a torn write"
-    } else {
+    let looks_torn = entries.iter().all(is_in_last_group);
+    if !looks_torn {
         entries.retain(|entry| !is_in_last_group(entry));
-        ""
-    };
-    let Candidate { file, offset, index, .. } = &entries[(random % entries.len() as u64) as usize];
-    flip(&directory.join(file), *offset, (random >> 32) as u8 % 8)
-        .map_err(|error| format!("{file}: {error}"))?;
-    Ok(format!("flipped a bit of entry {index} in {file} at offset {offset}{caveat}"))
+    }
+    let chosen = (random % entries.len() as u64) as usize;
+    let Candidate { file, offset, index, .. } = entries.swap_remove(chosen);
+    match flip(&directory.join(&file), offset, (random >> 32) as u8 % 8) {
+        Ok(()) => Ok(FlippedBit { index, file, offset, looks_torn }),
+        Err(error) => Err(FlipError::Unwritable { file, error }),
+    }
 }
 
 fn flip(path: &Path, offset: u64, bit: u8) -> io::Result<()> {
@@ -117,27 +136,27 @@ mod tests {
         }
     }
 
-    /// Returns the description of a flip in such a log, and what recovery finds afterwards.
-    fn flip_after(writes: u64, random: u64) -> (String, Inspection) {
+    /// Returns the position of a flip in such a log, and what recovery finds afterwards.
+    fn flip_after(writes: u64, random: u64) -> (FlippedBit, Inspection) {
         let temporary = tempfile::tempdir().unwrap();
         let directory = temporary.path().join("log");
         write_log(&directory, writes);
-        let description = flip_bit(&directory, None, random).unwrap();
-        (description, inspect(ReadOnlyDisk::open(&directory).unwrap(), &mut |_| {}).unwrap())
+        let flipped = flip_bit(&directory, None, random).unwrap();
+        (flipped, inspect(ReadOnlyDisk::open(&directory).unwrap(), &mut |_| {}).unwrap())
     }
 
     #[test]
     fn recovery_finds_the_damage_whichever_entry_is_chosen() {
         for random in 0..3 {
-            let (description, found) = flip_after(3, random);
-            assert!(found.is_damaged && !description.contains("torn"), "{description}");
+            let (flipped, found) = flip_after(3, random);
+            assert!(found.is_damaged && !flipped.looks_torn, "{flipped:?}");
         }
     }
 
     #[test]
     fn a_flip_in_the_only_write_is_described_as_a_torn_write() {
-        let (description, found) = flip_after(1, 0);
-        assert!(description.contains("torn write"), "{description}");
+        let (flipped, found) = flip_after(1, 0);
+        assert!(flipped.looks_torn, "{flipped:?}");
         assert!(found.recovered.unwrap().0.tear.is_some());
     }
 }

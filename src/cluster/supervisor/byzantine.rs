@@ -6,11 +6,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::cluster::Cluster;
-use super::events::LIAR_CONVICTED;
+use super::events::ClusterEvent;
+use super::refusal::{Danger, Refusal};
 use super::state::StateFile;
-use kvraft_chaos::{Fault, FaultSpec, NodeFault};
+use kvraft_chaos::Fault;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
-use kvraft_control::Refused;
 use kvraft_evidence::keys::{PublicKeys, public_keys_file};
 use kvraft_evidence::{EvidenceFile, evidence_file};
 use kvraft_types::NodeId;
@@ -49,8 +49,7 @@ pub(super) fn provide_keys(
 }
 
 fn liars_in(fault: &Fault) -> impl Iterator<Item = NodeId> {
-    let lies = matches!(fault.wish, FaultSpec::Node { fault: NodeFault::Liar { .. }, .. });
-    fault.nodes.iter().copied().filter(move |_| lies)
+    fault.nodes.iter().copied().filter(|id| !fault.effects_on(*id).lies.is_empty())
 }
 
 /// Checks a new fault against the cluster's core. Returns a warning if it can damage the data.
@@ -59,29 +58,24 @@ pub(super) fn check_lies(
     fault: &Fault,
     active: &[Fault],
     yes: bool,
-) -> Result<Option<String>, Refused> {
-    let FaultSpec::Node { fault: NodeFault::Liar { lies }, .. } = &fault.wish else {
+) -> Result<Option<Danger>, Refusal> {
+    let Some(liar) = liars_in(fault).next() else { return Ok(None) };
+    let algorithm = cluster.config.consensus;
+    let lies = fault.effects_on(liar).lies;
+    if let Some(lie) = lies.into_iter().find(|lie| !lie.applies_to(algorithm)) {
+        return Err(Refusal::LieNeedsCertificates(lie));
+    }
+    let nodes = cluster.config.nodes as usize;
+    let liars = active.iter().chain([fault]).flat_map(liars_in).collect::<BTreeSet<_>>().len();
+    let tolerated = algorithm.fault_model().tolerated(nodes);
+    let danger = if !algorithm.capabilities().signatures {
+        Danger::TrustedLiar
+    } else if liars > tolerated {
+        Danger::TooManyLiars { liars, nodes, tolerated }
+    } else {
         return Ok(None);
     };
-    let (algorithm, nodes) = (cluster.config.consensus, cluster.config.nodes as usize);
-    if let Some(lie) = lies.iter().find(|lie| !lie.applies_to(algorithm)) {
-        let why = format!("`{}` needs the certificates of `--consensus bft`", lie.slug());
-        return Err(why.into());
-    }
-    let liars: BTreeSet<_> = active.iter().chain([fault]).flat_map(liars_in).collect();
-    let (liars, tolerated) = (liars.len(), algorithm.fault_model().tolerated(nodes));
-    let why = match algorithm.capabilities().signatures {
-        true if liars <= tolerated => return Ok(None),
-        true => format!("{liars} nodes lie, but {nodes} nodes tolerate only {tolerated}"),
-        false => "Raft trusts every node".to_owned(),
-    };
-    let warning = format!("{why}: this can damage the cluster's data for good");
-    match cluster.config.protected && !yes {
-        true => Err(Refused::Guarded(format!(
-            "{warning}, and this cluster is protected: pass --yes to proceed"
-        ))),
-        false => Ok(Some(warning)),
-    }
+    danger.warn_or_refuse(cluster.config.protected && !yes)
 }
 
 /// Copies the first valid proof against each node to the cluster's directory, and records it
@@ -101,8 +95,8 @@ pub(super) async fn collect_evidence(cluster: Rc<Cluster>) {
                 && let Some((file, what)) = find_evidence(&cluster, culprit, &keys)
                 && file.write(&path).is_ok()
             {
-                let detail = format!("{what}; the evidence is in {}", path.display());
-                cluster.record_event(Some(culprit), LIAR_CONVICTED, &detail);
+                let event = ClusterEvent::LiarConvicted { offence: &what, evidence: &path };
+                cluster.record_event(Some(culprit), event);
             }
         }
         tokio::time::sleep(EVIDENCE_INTERVAL).await;

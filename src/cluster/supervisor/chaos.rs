@@ -39,21 +39,24 @@ use super::admin_client::AdminClient;
 use super::byzantine::check_lies;
 use super::cluster::Cluster;
 use super::engine::Unsupported;
+use super::events::{ClientFaultEnd, ClusterEvent, FaultEnd};
 use super::fault_distribution::FaultDistributor;
 use super::fault_ledger::{Test, pauses};
 use super::leadership::Leadership;
 use super::named_clients::NamedClients;
 use super::nodes::Nodes;
-use super::process_faults::{ProcessFaults, slowed_down};
+use super::process_faults::ProcessFaults;
 use super::quorum_loss::Availability;
+use super::refusal::Refusal;
 use super::slow_faults;
 use super::state::StateFile;
 use kvraft_chaos::client::{self, ClientInjection};
 use kvraft_chaos::{
-    ClusterProgress, Fault, FaultId, Healed, Injection, NodeFault, for_members, without_node,
+    ClusterProgress, Effects, Fault, FaultId, Healed, Injection, InvalidFault, for_members,
+    without_node,
 };
 use kvraft_control::named_clients::{ClientInjectionResult, check_known};
-use kvraft_control::{Action, EndedFault, HealResult, InjectionResult, Refused, Role, State};
+use kvraft_control::{Action, EndedFault, HealResult, InjectionResult, Role, State};
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
@@ -72,13 +75,6 @@ const INJECTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum wait for a node's status. After that, its last report counts.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Reasons for the end of a fault that was not healed.
-const EXPIRED: &str = "it expired";
-const RESUMED: &str = "the paused nodes are running again";
-const STARTED: &str = "the stopped nodes are running again";
-const STOPPED: &str = "the paused nodes were stopped";
-const REMOVED: &str = "its nodes were removed";
-
 pub struct Faults {
     pub cluster: Rc<Cluster>,
     pub nodes: Rc<Nodes>,
@@ -92,12 +88,12 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// Injects a fault. The error contains the reason if that is not possible.
+    /// Injects a fault.
     pub async fn inject(
         self: &Rc<Self>,
         injection: Injection,
         yes: bool,
-    ) -> Result<InjectionResult, Refused> {
+    ) -> Result<InjectionResult, Refusal> {
         self.distributor.check_remote_faults(Some(&injection.wish)).await?;
         let (view, model) = (self.leadership.view(), self.cluster.config.fault_model());
         let fault = injection.start(self.next_id()?, &view, model, unix_millis())?;
@@ -110,15 +106,16 @@ impl Faults {
         self: &Rc<Self>,
         injection: ClientInjection,
         yes: bool,
-    ) -> Result<ClientInjectionResult, Refused> {
+    ) -> Result<ClientInjectionResult, Refusal> {
         let names = injection.clients.iter().map(|spec| &spec.client);
-        check_known(names, &self.cluster.state().clients.ports)?;
+        check_known(names, &self.cluster.state().clients.ports).map_err(Refusal::Passed)?;
         let commit_index = self.fetch_progress().await.commit_index;
         let model = self.cluster.config.fault_model();
         let mut view = self.leadership.view();
         view.standing.commit_index = commit_index;
         let id = self.next_id()?;
-        let (fault, client_faults) = client::start(injection, id, &view, model, unix_millis())?;
+        let started = client::start(injection, id, &view, model, unix_millis());
+        let (fault, client_faults) = started.map_err(InvalidFault::Argument)?;
         let warning = fault.as_ref().map_or(Ok(None), |fault| self.prepare(fault, yes))?;
         self.cluster.state_mut().chaos.last = id;
         self.clients.begin(&client_faults);
@@ -129,17 +126,17 @@ impl Faults {
         self.cluster.wait_until_saved().await;
         if let Err(why) = self.clients.sync().await {
             let _ = self.heal(&[id]).await;
-            return Err(why.into());
+            return Err(why);
         }
         Ok(ClientInjectionResult { id, client_faults, fault, warning, unheard })
     }
 
-    fn next_id(&self) -> Result<FaultId, String> {
+    fn next_id(&self) -> Result<FaultId, Refusal> {
         self.cluster.check_up()?;
         let state = self.cluster.state();
         match state.chaos.faults.len() + state.clients.active().count() < MAX_FAULTS {
             true => Ok(FaultId(state.chaos.last.0 + 1)),
-            false => Err(format!("{MAX_FAULTS} faults are already active: heal some of them")),
+            false => Err(Refusal::TooManyFaults { limit: MAX_FAULTS }),
         }
     }
 
@@ -147,16 +144,16 @@ impl Faults {
         &self,
         mut fault: Fault,
         warning: Option<String>,
-    ) -> Result<InjectionResult, Refused> {
+    ) -> Result<InjectionResult, Refusal> {
         self.cluster.save().await;
         if let Err(why) = self.effects.begin(&fault).await {
             self.effects.end(&self.remove(|other| other.id == fault.id));
             self.cluster.save().await;
-            return Err(why.into());
+            return Err(why);
         }
         let shown = fault.shown();
         self.cluster.metrics.injected(&shown);
-        self.cluster.record_fault_event(&shown, "fault-began", &describe(&shown));
+        self.cluster.record_event(None, ClusterEvent::FaultBegan(&shown));
         self.cluster.wait_until_saved().await;
         let unheard = self.distributor.broadcast_faults(std::slice::from_ref(&fault)).await;
         // Entries that were committed before the fault took effect must not count for it.
@@ -193,16 +190,14 @@ impl Faults {
         let Cluster { engine, directory, .. } = &*self.cluster;
         engine.check_fault(&fault.wish)?;
         for node in &fault.nodes {
-            if let Some(on_node) = fault.on(*node) {
-                engine.check_machine(&directory.node(*node), on_node)?;
-            }
+            engine.check_machine(&directory.node(*node), &fault.effects_on(*node))?;
         }
         Ok(())
     }
 
     /// Adds a fault to the state. Returns a warning for the operator.
-    fn prepare(&self, fault: &Fault, yes: bool) -> Result<Option<String>, Refused> {
-        self.check_engine(fault).map_err(|refusal| refusal.to_string())?;
+    fn prepare(&self, fault: &Fault, yes: bool) -> Result<Option<String>, Refusal> {
+        self.check_engine(fault)?;
         self.end_finished_faults();
         let danger = check_lies(&self.cluster, fault, &self.cluster.state().chaos.faults, yes)?;
         let refuses = self.cluster.config.protected && !yes;
@@ -214,12 +209,12 @@ impl Faults {
         chaos.version += 1;
         chaos.faults.push(fault.clone());
         self.effects.pending_faults.borrow_mut().insert(fault.id);
-        Ok(loss.or(danger).or(slowness))
+        Ok(loss.or(danger).or(slowness).map(|danger| danger.to_string()))
     }
 
     /// Checks that an operator may perform `action` on a node, and gives it precedence over the
     /// node's faults. On a protected cluster, an action that would cost the quorum requires `yes`.
-    pub fn prepare_action(&self, id: NodeId, action: Action, yes: bool) -> Result<(), Refused> {
+    pub fn prepare_action(&self, id: NodeId, action: Action, yes: bool) -> Result<(), Refusal> {
         self.cluster.check_up()?;
         self.end_finished_faults();
         if !matches!(action, Action::Start | Action::Resume) {
@@ -229,20 +224,20 @@ impl Faults {
         let has_process = self.nodes.process(id).is_some();
         match action {
             Action::Pause if self.cluster.state().chaos.is_slowed(id) => {
-                return Err(slowed_down(id).into());
+                return Err(Refusal::SlowedDown(id));
             }
             // The node refuses these actions, so its faults stay.
             Action::Pause | Action::Resume | Action::Kill if !has_process => return Ok(()),
             Action::Start if self.nodes.state_of(id) == Some(State::Paused) => return Ok(()),
             Action::Pause => self.cluster.state_mut().chaos.leave_to_operator(id, pauses),
             Action::Stop => {
-                self.release(id, pauses, STOPPED);
-                self.cluster.state_mut().chaos.leave_to_operator(id, NodeFault::keeps_down);
+                self.release(id, pauses, FaultEnd::NodesStopped);
+                self.cluster.state_mut().chaos.leave_to_operator(id, Effects::keeps_down);
             }
-            Action::Resume | Action::Kill => self.release(id, pauses, RESUMED),
+            Action::Resume | Action::Kill => self.release(id, pauses, FaultEnd::NodesResumed),
             Action::Start | Action::Restart => {
-                self.release(id, pauses, RESUMED);
-                self.release(id, NodeFault::keeps_down, STARTED);
+                self.release(id, pauses, FaultEnd::NodesResumed);
+                self.release(id, Effects::keeps_down, FaultEnd::NodesStarted);
             }
         }
         self.effects.enforce(id);
@@ -267,22 +262,22 @@ impl Faults {
 
     /// Replaces each fault by the result of `revise`. One without a result ends for this reason.
     /// Returns the faults that have ended.
-    fn revise(&self, why: &'static str, revise: impl Fn(&Fault) -> Option<Fault>) -> Vec<Fault> {
+    fn revise(&self, end: FaultEnd, revise: impl Fn(&Fault) -> Option<Fault>) -> Vec<Fault> {
         let ended = self.remove(|fault| revise(fault).map(|revised| *fault = revised).is_none());
         for fault in &ended {
             let healed = fault.healed(unix_millis(), self.leadership.progress());
-            let detail = format!("fault {}: {fault}, {why}: {healed}", fault.id);
-            self.record_ended_fault(EndedFault { healed, why: Some(why) });
-            self.cluster.record_fault_event(fault, "fault-ended", &detail);
+            let event = ClusterEvent::FaultEnded { fault, summary: &healed, end };
+            self.cluster.record_event(None, event);
+            self.record_ended_fault(EndedFault { healed, why: Some(end.reason()) });
         }
         ended
     }
 
     /// Takes a node out of the faults that pass `test`.
-    fn release(&self, id: NodeId, test: Test, why: &'static str) {
-        let holds = |fault: &Fault| !self.is_pending(fault) && fault.on(id).is_some_and(test);
+    fn release(&self, id: NodeId, test: Test, end: FaultEnd) {
+        let holds = |fault: &Fault| !self.is_pending(fault) && test(&fault.effects_on(id));
         if self.cluster.state().chaos.faults.iter().any(holds) {
-            self.revise(why, |it| if holds(it) { without_node(it, id) } else { Some(it.clone()) });
+            self.revise(end, |it| if holds(it) { without_node(it, id) } else { Some(it.clone()) });
             self.effects.enforce(id);
             self.cluster.mark_dirty();
         }
@@ -294,15 +289,16 @@ impl Faults {
         let is_over = |fault: &Fault| fault.is_over(now) && !self.is_pending(fault);
         let mut expired = Vec::new();
         if self.cluster.state().chaos.faults.iter().any(is_over) {
-            expired = self.revise(EXPIRED, |fault| (!is_over(fault)).then(|| fault.clone()));
+            expired =
+                self.revise(FaultEnd::Expired, |fault| (!is_over(fault)).then(|| fault.clone()));
         }
         for id in self.nodes.ids() {
             let Some(state) = self.nodes.state_of(id) else { continue };
             if matches!(state, State::Running | State::Unresponsive) {
-                self.release(id, pauses, RESUMED);
+                self.release(id, pauses, FaultEnd::NodesResumed);
             }
             if state.is_alive() && state != State::Stopping {
-                self.release(id, NodeFault::keeps_down, STARTED);
+                self.release(id, Effects::keeps_down, FaultEnd::NodesStarted);
             }
         }
         if !expired.is_empty() && self.cluster.remote.is_none() {
@@ -316,7 +312,7 @@ impl Faults {
         let view = self.leadership.view();
         let model = self.cluster.config.fault_model();
         let before = self.cluster.state().chaos.faults.clone();
-        let ended = self.revise(REMOVED, |fault| for_members(fault, &view, model));
+        let ended = self.revise(FaultEnd::NodesRemoved, |fault| for_members(fault, &view, model));
         if self.cluster.state().chaos.faults != before {
             self.follow_partitions();
             self.cluster.state_mut().chaos.version += 1;
@@ -342,14 +338,14 @@ impl Faults {
     }
 
     /// Ends the faults with these ids, or all faults. Fails if one of them does not exist.
-    pub async fn heal(self: &Rc<Self>, ids: &[FaultId]) -> Result<HealResult, String> {
+    pub async fn heal(self: &Rc<Self>, ids: &[FaultId]) -> Result<HealResult, Refusal> {
         self.distributor.check_remote_faults(None).await?;
         let progress = self.fetch_progress().await;
         let is_meant = |id: &FaultId| ids.is_empty() || ids.contains(id);
         let begins = || self.effects.pending_faults.borrow().iter().any(is_meant);
         self.cluster.updates.wait_until(INJECTION_TIMEOUT, || !begins()).await;
         if begins() {
-            return Err("a fault is still being injected: try again once it is active".to_owned());
+            return Err(Refusal::FaultPending);
         }
         let now = unix_millis();
         let ended: Vec<Fault> = {
@@ -359,9 +355,11 @@ impl Faults {
                     || clients.active().any(|fault| fault.id == *id)
             };
             if let Some(missing) = ids.iter().find(|id| !there(id)) {
-                return Err(match *missing <= chaos.last && missing.0 > 0 {
-                    true => format!("fault {missing} is over"),
-                    false => format!("there is no fault {missing}"),
+                let has_existed = *missing <= chaos.last && missing.0 > 0;
+                return Err(if has_existed {
+                    Refusal::FaultOver(*missing)
+                } else {
+                    Refusal::NoSuchFault(*missing)
                 });
             }
             chaos.version += 1;
@@ -369,18 +367,15 @@ impl Faults {
         };
         let mut healed: Vec<Healed> =
             ended.iter().map(|fault| fault.healed(now, progress)).collect();
-        for (it, fault) in healed.iter().zip(&ended) {
-            self.record_ended_fault(EndedFault { healed: it.clone(), why: None });
-            let lasted = Duration::from_millis(it.lasted_millis);
-            let meanwhile = it.describe(self.cluster.config.fault_model());
-            let detail =
-                format!("fault {}: {}, healed after {lasted:?}: {meanwhile}", it.id, it.what);
-            self.cluster.record_fault_event(fault, "fault-ended", &detail);
+        let model = self.cluster.config.fault_model();
+        for (summary, fault) in healed.iter().zip(&ended) {
+            self.record_ended_fault(EndedFault { healed: summary.clone(), why: None });
+            self.cluster.record_event(None, ClusterEvent::FaultHealed { fault, summary, model });
         }
         let started = self.effects.end(&ended);
         let unheard = self.distributor.broadcast_faults(&ended).await;
         self.effects.wait_for_end(&ended, &started).await;
-        let of_clients = self.clients.end(is_meant, "healed").await;
+        let of_clients = self.clients.end(is_meant, ClientFaultEnd::Healed).await;
         self.cluster.save().await;
         for fault in of_clients? {
             let (id, what, at_begin) = (fault.id, fault.to_string(), fault.at_begin);
@@ -439,20 +434,9 @@ impl Faults {
             std::mem::take(&mut chaos.faults)
         };
         for fault in &ended {
-            let detail = format!("fault {}: {fault}, ended with the cluster", fault.id);
-            self.cluster.record_fault_event(fault, "fault-ended", &detail);
+            self.cluster.record_event(None, ClusterEvent::FaultEndedWithCluster(fault));
         }
         let ids = self.nodes.ids();
         ids.into_iter().for_each(|id| self.distributor.write_faults(id));
     }
-}
-
-/// Describes a fault for the history.
-fn describe(fault: &Fault) -> String {
-    let span = fault.until_millis.map(|until| until.saturating_sub(fault.since_millis));
-    let span = span.map_or_else(
-        || "until healed".to_owned(),
-        |millis| format!("for {:?}", Duration::from_millis(millis)),
-    );
-    format!("fault {}: {fault}, {span}, by {}", fault.id, fault.by)
 }

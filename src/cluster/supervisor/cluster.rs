@@ -14,11 +14,11 @@ use futures::future::LocalBoxFuture;
 use tokio::sync::watch;
 
 use crate::engine::{self, Engine};
-use crate::events::{EventLog, KINDS};
+use crate::events::{ClusterEvent, EventLog};
 use crate::metrics::Metrics;
+use crate::refusal::Refusal;
 use crate::remote::cluster::RemoteCluster;
 use crate::state::{NodeRecord, StateFile, addresses_in};
-use kvraft_chaos::Fault;
 use kvraft_config::{Address, ClusterConfig, ClusterDirectory};
 use kvraft_control::{Stopped, VerdictReport};
 use kvraft_monitoring::files::{Labels, Target, Targets};
@@ -29,9 +29,6 @@ use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::daemon";
-
-/// Maximum number of a trial's violations that are named in the history.
-const MAX_VIOLATIONS: usize = 8;
 
 /// Phase of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,8 +114,8 @@ impl Cluster {
         self.ports.borrow_mut().set(&addresses_in(&self.state()));
     }
 
-    pub fn check_up(&self) -> Result<(), String> {
-        (*self.phase.borrow() == Phase::Up).then_some(()).ok_or("the cluster is going down".into())
+    pub fn check_up(&self) -> Result<(), Refusal> {
+        (*self.phase.borrow() == Phase::Up).then_some(()).ok_or(Refusal::GoingDown)
     }
 
     /// False if the directory was deleted, emptied or moved. Its path may then belong to another
@@ -152,21 +149,12 @@ impl Cluster {
         self.wait_until_saved().await
     }
 
-    /// Appends an event to the history.
-    pub fn record_event(&self, node: Option<NodeId>, kind: &str, detail: &str) {
-        self.append_event(node, kind, detail, None);
-    }
-
-    /// Appends the beginning or end of a fault to the history.
-    pub fn record_fault_event(&self, fault: &Fault, kind: &str, detail: &str) {
-        self.append_event(None, kind, detail, Some(fault));
-    }
-
-    fn append_event(&self, node: Option<NodeId>, kind: &str, detail: &str, fault: Option<&Fault>) {
-        debug_assert!(KINDS.contains(&kind), "unknown event kind {kind}");
-        tracing::info!(target: LOG_TARGET, node = node.map(|node| node.0), kind, "{detail}");
-        self.events.borrow_mut().record(unix_millis(), node, kind, detail, fault);
-        self.metrics.event(kind);
+    /// Appends an event of `node`, or of the whole cluster, to the history.
+    pub fn record_event(&self, node: Option<NodeId>, event: ClusterEvent<'_>) {
+        let kind = event.kind().to_string();
+        tracing::info!(target: LOG_TARGET, node = node.map(|node| node.0), kind, "{event}");
+        self.events.borrow_mut().record(unix_millis(), node, &event);
+        self.metrics.event(&kind);
         self.mark_dirty();
     }
 
@@ -222,33 +210,27 @@ impl Cluster {
         let _ = self.saved.subscribe().wait_for(|saved| *saved >= version).await;
     }
 
-    /// Returns the message for a node id that does not exist or was removed.
-    pub fn no_such_node(&self, id: NodeId) -> String {
+    /// Returns the refusal for a node that does not exist or was removed.
+    pub fn no_such_node(&self, node: NodeId) -> Refusal {
         let state = self.state();
-        let node_list = state.describe_nodes();
-        match state.nodes.contains_key(&id) {
-            true => {
-                format!("node {id} was removed, so there is no node {id} any more: {node_list}")
-            }
-            false => format!("there is no node {id}: {node_list}"),
+        let known = state.describe_nodes();
+        if state.nodes.contains_key(&node) {
+            Refusal::RemovedNode { node, known }
+        } else {
+            Refusal::NoSuchNode { node, known }
         }
     }
 
     /// Records the result of a trial of this cluster. Fails if the verdict is invalid.
-    pub fn record_verdict(&self, result: &VerdictReport) -> Result<(), String> {
-        let VerdictReport { verdict, seed, operations, violations } = result;
-        let kind = match verdict.as_str() {
-            "valid" => "trial-valid",
-            "violation" => "trial-violation",
-            "unknown" => "trial-unknown",
-            other => return Err(format!("`{other}` is not a known result of a trial")),
+    pub fn record_verdict(&self, report: &VerdictReport) -> Result<(), Refusal> {
+        let event = match report.verdict.as_str() {
+            "valid" => ClusterEvent::TrialValid(report),
+            "violation" => ClusterEvent::TrialViolation(report),
+            "unknown" => ClusterEvent::TrialUnknown(report),
+            other => return Err(Refusal::UnknownVerdict(other.to_owned())),
         };
-        let mut detail = format!("seed {seed}, {operations} operations");
-        for (what, count) in violations.iter().take(MAX_VIOLATIONS) {
-            detail.push_str(&format!(", {what} violated ({count})"));
-        }
-        self.metrics.record_verdict(result);
-        self.record_event(None, kind, &detail);
+        self.metrics.record_verdict(report);
+        self.record_event(None, event);
         Ok(())
     }
 }
@@ -279,6 +261,10 @@ impl MonitoredCluster for Cluster {
     }
 
     fn record_alert(&self, node: Option<NodeId>, kind: &str, detail: &str) {
-        self.record_event(node, kind, detail);
+        let event = match kind {
+            "alert-fires" => ClusterEvent::AlertFires { description: detail },
+            _ => ClusterEvent::AlertOver { name: detail },
+        };
+        self.record_event(node, event);
     }
 }

@@ -25,6 +25,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use super::admin_client::AdminClient;
 use super::chaos::Faults;
 use super::cluster::{Cluster, Phase};
+use super::events::ClusterEvent;
 use super::fault_distribution::FaultDistributor;
 use super::launcher::clean_up;
 use super::leadership::Leadership;
@@ -32,12 +33,12 @@ use super::membership::Membership;
 use super::named_clients::NamedClients;
 use super::nodes::{Nodes, Start};
 use super::process_faults::ProcessFaults;
-use super::remote::cluster::NO_PROCESSES;
+use super::refusal::Refusal;
 use super::state::Mode;
 use super::throughput::ThroughputHistory;
 use super::tls::ClusterTls;
 use kvraft_control::named_clients::ClientsRequest;
-use kvraft_control::{Action, Refused, Stopped};
+use kvraft_control::{Action, Stopped};
 use kvraft_monitoring::Monitoring;
 use kvraft_net::tls::{Acceptor, Protocol};
 use kvraft_text::unix_millis;
@@ -129,9 +130,9 @@ impl Supervisor {
         node: Option<NodeId>,
         action: Action,
         yes: bool,
-    ) -> Result<NodeId, Refused> {
+    ) -> Result<NodeId, Refusal> {
         if self.cluster.remote.is_some() {
-            return Err(NO_PROCESSES.to_owned().into());
+            return Err(Refusal::RemoteProcesses);
         }
         let node = match node {
             Some(node) => node,
@@ -143,14 +144,14 @@ impl Supervisor {
     }
 
     /// Answers a request about named clients.
-    pub async fn handle_clients(&self, request: ClientsRequest) -> Result<Value, Refused> {
+    pub async fn handle_clients(&self, request: ClientsRequest) -> Result<Value, Refusal> {
         let clients = &self.faults.clients;
         Ok(match request {
             ClientsRequest::Status => json!(clients.status().await?),
             _ if self.cluster.remote.is_some() => {
-                return Err("named clients need a cluster on this machine".to_owned().into());
+                return Err(Refusal::RemoteClients);
             }
-            _ if let Err(why) = self.cluster.check_up() => return Err(why.into()),
+            _ if let Err(why) = self.cluster.check_up() => return Err(why),
             ClientsRequest::Add(name) => json!(clients.add(&name).await?),
             ClientsRequest::AddAt { name, first_port } => {
                 json!(clients.add_at(&name, first_port).await?)
@@ -179,7 +180,7 @@ impl Supervisor {
             (record.stay_down, record.given_up) = (false, None);
         }
         let leader = self.leadership.leader.get();
-        self.cluster.record_event(None, "cluster-going-down", &format!("grace {grace:?}"));
+        self.cluster.record_event(None, ClusterEvent::GoingDown { grace });
         // A start in progress either has its process by now or gives up.
         let ids = self.nodes.ids();
         let (last, first): (Vec<_>, Vec<_>) = ids.into_iter().partition(|id| Some(*id) == leader);
@@ -195,7 +196,7 @@ impl Supervisor {
             clean_up(&self.nodes);
         }
         self.faults.clear_faults();
-        self.cluster.record_event(None, "cluster-down", "all nodes have exited");
+        self.cluster.record_event(None, ClusterEvent::Down);
         self.cluster.wait_until_saved().await;
         self.cluster.phase.replace(Phase::Down(stopped.clone()));
         self.cluster.updates.notify();

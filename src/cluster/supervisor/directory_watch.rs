@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::events::FILE_RESTORED;
+use crate::events::ClusterEvent;
 use crate::launch::FORMER_PATHS_FILE;
 use crate::tls::ClusterTls;
 use kvraft_config::create_file;
@@ -153,13 +153,11 @@ impl DirectoryWatch {
                 self.socket.iter_mut().try_for_each(KeptSocket::restore),
             ),
         };
-        let path = path.display();
         match restored {
-            Ok(()) => {
-                let detail = format!("{path} was deleted or replaced, and has been written again");
-                self.cluster.record_event(None, FILE_RESTORED, &detail);
+            Ok(()) => self.cluster.record_event(None, ClusterEvent::FileRestored(&path)),
+            Err(error) => {
+                tracing::error!(target: LOG_TARGET, %error, "cannot restore {}", path.display())
             }
-            Err(error) => tracing::error!(target: LOG_TARGET, %error, "cannot restore {path}"),
         }
     }
 }

@@ -8,13 +8,16 @@
 //! event cannot be written, for example because the disk is full, it is kept in memory only. The
 //! supervisor continues, because nothing depends on the history.
 
+mod cluster_event;
+mod wording;
+
 use std::collections::VecDeque;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::PathBuf;
 
-use kvraft_chaos::Fault;
+pub(crate) use self::cluster_event::{ClientFaultEnd, ClusterEvent, FaultEnd, Removal};
 use kvraft_config::ClusterDirectory;
 use kvraft_control::Event;
 use kvraft_types::NodeId;
@@ -29,71 +32,6 @@ const FILE_BYTES: u64 = 1 << 20;
 
 /// Maximum size of an event's detail, which may contain a node's output.
 const DETAIL_BYTES: usize = 2048;
-
-/// Kind of the event that names a node which has provably lied.
-pub const LIAR_CONVICTED: &str = "liar-convicted";
-
-/// Kind of the event for the first effect of a named client's fault.
-pub(crate) const FAULT_FIRED: &str = "fault-fired";
-
-/// Kind of the event for a file of the supervisor that it had to write again.
-pub(crate) const FILE_RESTORED: &str = "file-restored";
-
-/// Kind of the event for a lasting change of the cluster's health.
-pub(crate) const HEALTH_CHANGED: &str = "health-changed";
-
-/// Kind of the event that names the version of a member of a real etcd.
-pub(crate) const NODE_VERSION: &str = "node-version";
-
-/// Kind of the event for a lasting change of the nodes' election timeouts.
-pub(crate) const TIMEOUTS_CHANGED: &str = "timeouts-changed";
-
-/// All kinds of events.
-pub(crate) const KINDS: &[&str] = &[
-    FAULT_FIRED,
-    FILE_RESTORED,
-    HEALTH_CHANGED,
-    LIAR_CONVICTED,
-    NODE_VERSION,
-    TIMEOUTS_CHANGED,
-    "alert-fires",
-    "alert-over",
-    "cluster-down",
-    "cluster-going-down",
-    "cluster-recovered",
-    "cluster-up",
-    "fault-began",
-    "fault-ended",
-    "leader-changed",
-    "leader-lost",
-    "leadership-transferred",
-    "log-corrupted",
-    "member-added",
-    "member-joining",
-    "member-promoted",
-    "member-removed",
-    "node-adopted",
-    "node-crash-looping",
-    "node-exited",
-    "node-killed",
-    "node-not-started",
-    "node-paused",
-    "node-responsive",
-    "node-resumed",
-    "node-running",
-    "node-started",
-    "node-stopped",
-    "node-unresponsive",
-    "port-changed",
-    "snapshot-taken",
-    "stale-state",
-    "supervisor-replaced",
-    "supervisor-started",
-    "supervisor-stopped",
-    "trial-unknown",
-    "trial-valid",
-    "trial-violation",
-];
 
 /// History of a cluster.
 #[derive(Debug)]
@@ -126,7 +64,7 @@ impl EventLog {
                 Err(error) => return Err(error),
             };
             for line in text.split(|byte| *byte == b'\n') {
-                if let Ok(event) = serde_json::from_slice::<Event>(line) {
+                if let Ok(event) = Event::from_line(line) {
                     log.last = log.last.max(event.sequence);
                     log.push_recent(event);
                 }
@@ -160,11 +98,11 @@ impl EventLog {
         if self.bytes == 0 {
             // The older file would repeat some of them.
             let older = fs::read(&self.older).unwrap_or_default();
-            let parse = |line| serde_json::from_slice::<Event>(line).ok();
+            let parse = |line| Event::from_line(line).ok();
             let last = older.rsplit(|byte| *byte == b'\n').find_map(parse).map(|it| it.sequence);
             let mut lines = Vec::new();
             for event in self.recent.iter().filter(|event| Some(event.sequence) > last) {
-                serde_json::to_writer(&mut lines, event)?;
+                lines.extend(event.to_line()?);
                 lines.push(b'\n');
             }
             self.append(&lines);
@@ -192,29 +130,29 @@ impl EventLog {
         }
     }
 
-    /// Appends an event of `node`, or of the whole cluster. `fault` is the fault that began or
-    /// ended, if the event is about one.
-    pub fn record(
+    /// Appends an event of `node`, or of the whole cluster.
+    pub(crate) fn record(
         &mut self,
         time_millis: u64,
         node: Option<NodeId>,
-        kind: &str,
-        detail: &str,
-        fault: Option<&Fault>,
+        event: &ClusterEvent<'_>,
     ) {
-        let mut end = detail.len().min(DETAIL_BYTES);
-        while !detail.is_char_boundary(end) {
-            end -= 1;
-        }
-        self.last += 1;
-        let event = Event {
-            sequence: self.last,
+        self.push(Event {
+            sequence: 0,
             time_millis,
             node,
-            kind: kind.to_owned(),
-            detail: detail[..end].to_owned(),
-            fault: fault.cloned().map(Box::new),
-        };
+            kind: event.kind(),
+            cause: event.cause(),
+            detail: event.to_string(),
+            fault: event.fault().cloned().map(Box::new),
+        });
+    }
+
+    /// Appends an event, and gives it the next sequence number.
+    pub fn push(&mut self, mut event: Event) {
+        self.last += 1;
+        event.sequence = self.last;
+        event.detail.truncate(event.detail.floor_char_boundary(DETAIL_BYTES));
         if self.bytes >= self.rotate_at {
             let rotated = fs::rename(&self.path, &self.older).and_then(|()| self.reopen());
             if let Err(error) = rotated {
@@ -224,7 +162,7 @@ impl EventLog {
                 );
             }
         }
-        if let Ok(mut line) = serde_json::to_vec(&event) {
+        if let Ok(mut line) = event.to_line() {
             line.push(b'\n');
             self.append(&line);
         }
@@ -257,21 +195,6 @@ impl EventLog {
     }
 }
 
-#[doc(hidden)]
-impl EventLog {
-    #[deprecated(note = "renamed to `record`")]
-    pub fn tell(
-        &mut self,
-        time_millis: u64,
-        node: Option<NodeId>,
-        kind: &str,
-        detail: &str,
-        fault: Option<&Fault>,
-    ) {
-        self.record(time_millis, node, kind, detail, fault)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -286,7 +209,11 @@ mod tests {
         let directory = ClusterDirectory::at(temporary.path()).unwrap();
         let mut log = EventLog::open(&directory).unwrap();
         for n in 1..=3 {
-            log.record(n, Some(NodeId(n)), "node-started", &"é".repeat(2000), None);
+            log.record(
+                n,
+                Some(NodeId(n)),
+                &ClusterEvent::SnapshotTaken { report: &"é".repeat(2000) },
+            );
         }
         drop(log);
         let mut text = fs::read(directory.events()).unwrap();
@@ -294,11 +221,11 @@ mod tests {
         fs::write(directory.events(), text).unwrap();
         let mut log = EventLog::open(&directory).unwrap();
         assert_eq!(log.last(), 2, "the third was torn");
-        log.record(4, None, "cluster-up", "", None);
+        log.record(4, None, &ClusterEvent::Down);
         drop(log);
         let log = EventLog::open(&directory).unwrap();
         assert_eq!(sequences(&log.after(0, 100)), [1, 2, 3]);
-        assert_eq!(log.after(0, 100)[2].kind, "cluster-up");
+        assert_eq!(log.after(0, 100)[2].kind, kvraft_control::EventKind::ClusterDown);
     }
 
     #[test]
@@ -308,7 +235,7 @@ mod tests {
         let mut log = EventLog::open(&directory).unwrap();
         log.rotate_at = 1000;
         for n in 1..=100 {
-            log.record(n, None, "kind", "detail", None);
+            log.record(n, None, &ClusterEvent::LeaderLost);
         }
         assert_eq!(sequences(&log.after(0, 2)), [99, 100]);
         assert_eq!(sequences(&log.after(98, 10)), [99, 100]);

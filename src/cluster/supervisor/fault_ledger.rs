@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use kvraft_chaos::client::ClientFault;
-use kvraft_chaos::{Fault, FaultId, FaultTable, NodeFault};
+use kvraft_chaos::{Effects, Fault, FaultId, FaultTable};
 use kvraft_control::relay::{Ports, Recording};
 use kvraft_process::Identity;
 use kvraft_text::unix_millis;
@@ -43,11 +43,11 @@ pub(super) struct WantedGuard {
     pub share: Option<f64>,
 }
 
-/// Test for a kind of fault.
-pub(super) type Test = fn(&NodeFault) -> bool;
+/// Test for an effect of a fault.
+pub(super) type Test = fn(&Effects) -> bool;
 
-pub(super) fn pauses(fault: &NodeFault) -> bool {
-    *fault == NodeFault::Pause
+pub(super) fn pauses(effects: &Effects) -> bool {
+    effects.pauses
 }
 
 impl ChaosState {
@@ -63,7 +63,7 @@ impl ChaosState {
 
     /// Returns the active faults of `id` itself that pass `test`.
     fn on(&self, id: NodeId, test: Test) -> impl Iterator<Item = &Fault> {
-        self.active().filter(move |fault| fault.on(id).is_some_and(test))
+        self.active().filter(move |fault| test(&fault.effects_on(id)))
     }
 
     pub fn has(&self, id: NodeId, test: Test) -> bool {
@@ -84,10 +84,8 @@ impl ChaosState {
             until_millis: fault.until_millis,
             share,
         };
-        let shares = self.active().filter_map(|fault| match fault.on(id)? {
-            NodeFault::SlowCpu { share } => Some((fault, *share)),
-            _ => None,
-        });
+        let shares =
+            self.active().filter_map(|fault| Some((fault, fault.effects_on(id).cpu_share?)));
         if let Some((fault, share)) = shares.min_by(|one, other| one.1.total_cmp(&other.1)) {
             return Some(guard(fault, Some(share)));
         }
@@ -103,22 +101,18 @@ impl ChaosState {
     /// True if `id` is being slowed down. Such a node is not paused, even if its process is
     /// suspended at the moment.
     pub fn is_slowed(&self, id: NodeId) -> bool {
-        self.has(id, |fault| matches!(fault, NodeFault::SlowCpu { .. }))
+        self.has(id, |effects| effects.cpu_share.is_some())
     }
 
     /// Returns the smallest limit that the active faults demand.
     pub fn memory_limit(&self, id: NodeId) -> Option<u64> {
-        let limit = |fault: &Fault| match fault.on(id)? {
-            NodeFault::Memory { bytes } => Some(*bytes),
-            _ => None,
-        };
-        self.active().filter_map(limit).min()
+        self.active().filter_map(|fault| fault.effects_on(id).memory_bytes).min()
     }
 
     /// Marks a fault that makes a single sync fail as done: the node exits when that happens.
     pub fn consume_one_shot_faults(&mut self, id: NodeId) {
         for fault in &mut self.faults {
-            if matches!(fault.on(id), Some(NodeFault::Disk(policy)) if policy.sync_error) {
+            if fault.effects_on(id).disk.is_some_and(|policy| policy.sync_error) {
                 fault.spent.insert(id);
                 self.version += 1;
             }
@@ -128,7 +122,7 @@ impl ChaosState {
     /// Records that an operator has done to `id` what the faults that pass `test` do. Their end
     /// then leaves the node as it is.
     pub fn leave_to_operator(&mut self, id: NodeId, test: Test) {
-        for fault in self.faults.iter_mut().filter(|fault| fault.on(id).is_some_and(test)) {
+        for fault in self.faults.iter_mut().filter(|fault| test(&fault.effects_on(id))) {
             fault.spent.insert(id);
         }
     }

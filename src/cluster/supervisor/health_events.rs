@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::daemon::Supervisor;
-use crate::events::{HEALTH_CHANGED, TIMEOUTS_CHANGED};
+use crate::events::ClusterEvent;
 use kvraft_health::timeouts::TimeoutChanges;
 use kvraft_health::{Health, HealthReport, ProblemKind};
 
@@ -42,18 +42,14 @@ pub(super) async fn record_changes(supervisor: Rc<Supervisor>) {
         let report = supervisor.report().health;
         let current = Headline::of(&report);
         if current == previous && current != recorded && supervisor.cluster.check_up().is_ok() {
-            let detail = match report.problems.is_empty() {
-                true => report.health.to_string(),
-                false => format!("{}; {}", report.health, report.describe_problems()),
-            };
-            supervisor.cluster.record_event(None, HEALTH_CHANGED, &detail);
+            supervisor.cluster.record_event(None, ClusterEvent::HealthChanged(&report));
             recorded = current.clone();
         }
         previous = current;
         if let Some(change) = timeouts.observe(report.grown_timeouts.first().copied())
             && supervisor.cluster.check_up().is_ok()
         {
-            supervisor.cluster.record_event(None, TIMEOUTS_CHANGED, &change.to_string());
+            supervisor.cluster.record_event(None, ClusterEvent::TimeoutsChanged(&change));
         }
     }
 }

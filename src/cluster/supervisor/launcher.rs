@@ -259,15 +259,15 @@ impl Launcher {
             stderr_tail = last_lines(&rescued_files(&rescue).join("node.stderr"), 1);
         }
         // The status forgets the reason after a restart, so the event quotes it.
-        let quotation = (!stderr_tail.is_empty()).then(|| format!(": {stderr_tail}"));
+        let quotation = stderr_tail.clone();
         if stderr_tail.is_empty() {
             stderr_tail = last_lines_from(&node_directory.log_file(), 0, 3);
         }
         let stderr_tail = with_port_holder(stderr_tail);
         self.nodes.transition(id, |node, now| {
             let mut actions = node.exited(now, exit, &stderr_tail);
-            if let Some(LifecycleAction::Tell { detail, .. }) = actions.first_mut() {
-                detail.extend(quotation);
+            if let Some(LifecycleAction::Record(event)) = actions.first_mut() {
+                event.quote(&quotation);
             }
             actions
         });

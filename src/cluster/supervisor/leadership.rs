@@ -5,8 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
+use crate::events::ClusterEvent;
 use crate::launch::leader_timeout;
 use crate::nodes::Nodes;
+use crate::refusal::Refusal;
 use kvraft_chaos::{ClusterProgress, ClusterView};
 use kvraft_control::{NodeStatus, Role, State};
 use kvraft_text::unix_millis;
@@ -39,9 +41,9 @@ impl Leadership {
         }
         if leader.is_some() {
             self.cluster.metrics.leader_changed();
-            self.cluster.record_event(leader, "leader-changed", &format!("leads in term {term}"));
+            self.cluster.record_event(leader, ClusterEvent::LeaderChanged { term });
         } else if before.0.is_some() {
-            self.cluster.record_event(before.0, "leader-lost", "no longer leads");
+            self.cluster.record_event(before.0, ClusterEvent::LeaderLost);
         }
         self.cluster.mark_dirty();
     }
@@ -64,13 +66,10 @@ impl Leadership {
         leader_timeout(&self.cluster.config.timings, &self.nodes.election_timeouts())
     }
 
-    pub async fn known_leader(&self) -> Result<NodeId, String> {
+    pub async fn known_leader(&self) -> Result<NodeId, Refusal> {
         let timeout = self.timeout();
         self.cluster.updates.wait_until(timeout, || self.leader.get().is_some()).await;
-        let leader = self.leader.get();
-        leader.ok_or_else(|| {
-            format!("no leader is known after {timeout:?}: specify a node by its id")
-        })
+        self.leader.get().ok_or(Refusal::NoLeader { waited: timeout })
     }
 
     /// Records a leader that the regular polling has not seen yet, so that the next request for the

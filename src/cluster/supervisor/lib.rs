@@ -56,6 +56,7 @@ pub mod poll_interval;
 mod process_faults;
 mod quorum_loss;
 pub mod recover;
+mod refusal;
 mod relay_process;
 pub mod remote;
 pub mod rolling_restart;

@@ -29,14 +29,15 @@ use tokio::time::Instant as TokioInstant;
 use super::admin_client::{AdminClient, GoalError, MembershipGoal, time_left};
 use super::cluster::Cluster;
 use super::engine::JoinOrder;
+use super::events::{ClusterEvent, Removal};
 use super::leadership::Leadership;
 use super::node_actions::START_TIMEOUT;
 use super::nodes::{Nodes, SupervisedNode};
 use super::quorum_loss::Availability;
+use super::refusal::Refusal;
 use super::tls::ClusterTls;
 use kvraft_config::MAX_NODES;
 use kvraft_control::{MembershipIntent, NodeStatus, State};
-use kvraft_protocol::unsupported;
 use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::membership";
@@ -87,10 +88,10 @@ impl Membership {
         deadline: TokioInstant,
     ) -> Result<tokio::sync::MutexGuard<'_, ()>, GoalError> {
         if !self.cluster.config.consensus.capabilities().membership_changes {
-            return Err(unsupported("changes of the members").into());
+            return Err(Refusal::FixedMembers.into());
         }
         let turn = tokio::time::timeout_at(deadline, self.lock.lock()).await;
-        turn.map_err(|_| GoalError::Refused("another membership change is in progress".into()))
+        turn.map_err(|_| Refusal::ChangeInProgress.into())
     }
 
     /// Adds a new node, or finishes adding `node`. Returns its id.
@@ -114,7 +115,7 @@ impl Membership {
             // Until the node runs, the others know it by this file.
             let Cluster { config, directory, .. } = &*self.cluster;
             let written = self.cluster.state().write_node_config(config, directory, id);
-            written.map_err(|error| error.to_string())?;
+            written.map_err(Refusal::passed)?;
         } else {
             self.start_joining_node(id, deadline, &progress).await?;
         }
@@ -131,7 +132,7 @@ impl Membership {
             self.start_joining_node(id, deadline, &progress).await?;
         }
         if !view.voters.contains(&id) {
-            self.cluster.record_event(Some(id), "member-added", "as a learner");
+            self.cluster.record_event(Some(id), ClusterEvent::LearnerAdded);
             self.wait_until_caught_up(&view, id, deadline, &progress).await?;
             if !learner {
                 self.promote(id, deadline, &progress).await?;
@@ -156,12 +157,10 @@ impl Membership {
         }
         let view = self.admin.wait_for_leader(deadline).await?;
         if view.voters.contains(&id) && view.outgoing.is_empty() {
-            return Err(GoalError::Refused(format!("node {id} is already a voter")));
+            return Err(Refusal::AlreadyVoter(id).into());
         }
         if !view.is_member(id) {
-            return Err(GoalError::Refused(format!(
-                "node {id} is not a member yet: finish adding it"
-            )));
+            return Err(Refusal::NotYetMember(id).into());
         }
         let progress = ProgressMessage { nodes: &self.nodes, node: id };
         self.wait_until_caught_up(&view, id, deadline, &progress).await?;
@@ -180,7 +179,7 @@ impl Membership {
         self.admin
             .reach_goal(&MembershipGoal::Voter { node: id }, deadline, |it| progress.report(it))
             .await?;
-        self.cluster.record_event(Some(id), "member-promoted", "now a voter");
+        self.cluster.record_event(Some(id), ClusterEvent::MemberPromoted);
         Ok(())
     }
 
@@ -224,11 +223,8 @@ impl Membership {
         if purge {
             self.purge_data(id)?;
         }
-        self.cluster.record_event(
-            Some(id),
-            "member-removed",
-            if purge { "with its data" } else { "" },
-        );
+        let removal = if purge { Removal::WithData } else { Removal::KeepingData };
+        self.cluster.record_event(Some(id), ClusterEvent::MemberRemoved(removal));
         self.cluster.wait_until_saved().await;
         Ok(())
     }
@@ -242,8 +238,8 @@ impl Membership {
     fn check_joining(&self, id: NodeId) -> Result<NodeId, GoalError> {
         Err(GoalError::Refused(match self.intent(id) {
             Some(MembershipIntent::Joining) => return Ok(id),
-            Some(MembershipIntent::Leaving) => format!("node {id} is being removed"),
-            Some(MembershipIntent::Member) => format!("node {id} has already been added"),
+            Some(MembershipIntent::Leaving) => Refusal::BeingRemoved(id),
+            Some(MembershipIntent::Member) => Refusal::AlreadyAdded(id),
             None => self.cluster.no_such_node(id),
         }))
     }
@@ -258,8 +254,7 @@ impl Membership {
             return Ok(id);
         }
         if self.nodes.table.borrow().len() >= MAX_NODES as usize {
-            let why = format!("the cluster already has the maximum of {MAX_NODES} nodes");
-            return Err(GoalError::Refused(why));
+            return Err(Refusal::TooManyNodes { limit: MAX_NODES }.into());
         }
         // Without a leader, the node could not join, so nothing is created.
         let view = self
@@ -272,13 +267,13 @@ impl Membership {
         let above = members.copied().max().unwrap_or_default().max(view.last_member);
 
         let reserved = self.cluster.state_mut().reserve(&self.cluster.directory, above);
-        let id = reserved.map_err(|error| error.to_string())?;
+        let id = reserved.map_err(Refusal::passed)?;
         let node = SupervisedNode::of(&self.cluster.state().nodes[&id], &self.cluster.config);
         self.nodes.table.borrow_mut().insert(id, node);
-        self.cluster.record_event(Some(id), "member-joining", "a new node");
+        self.cluster.record_event(Some(id), ClusterEvent::MemberJoining);
         // From here on the id is taken, even if the next steps fail.
         self.cluster.wait_until_saved().await;
-        self.cluster.directory.node(id).create().map_err(|error| error.to_string())?;
+        self.cluster.directory.node(id).create().map_err(Refusal::passed)?;
 
         Ok(id)
     }
@@ -292,7 +287,7 @@ impl Membership {
     ) -> Result<(), GoalError> {
         progress.report("is starting");
 
-        self.cluster.directory.node(id).create().map_err(|error| error.to_string())?;
+        self.cluster.directory.node(id).create().map_err(Refusal::passed)?;
         let state = || self.nodes.state_of(id);
         if !state().is_some_and(State::is_alive) {
             self.nodes.transition(id, |node, _| node.up());
@@ -352,32 +347,18 @@ impl Membership {
     fn check_quorum_without(&self, id: NodeId, view: &NodeStatus) -> Result<(), GoalError> {
         let rest: Vec<NodeId> = view.voters.iter().copied().filter(|it| *it != id).collect();
         if rest.is_empty() {
-            let why =
-                format!("node {id} is the last voter: `kvctl cluster down` stops the cluster");
-            return Err(GoalError::Refused(why));
+            return Err(Refusal::LastVoter(id).into());
         }
-        let down: Vec<String> = rest
-            .iter()
-            .filter(|id| self.nodes.state_of(**id) != Some(State::Running))
-            .map(NodeId::to_string)
-            .collect();
         if Availability::of(&self.leadership).with_voters(&rest).has_quorum() {
             return Ok(());
         }
-        if self.cluster.config.fault_model().is_quorum(rest.len() - down.len(), rest.len()) {
-            return Err(GoalError::Refused(format!(
-                "without node {id}, the active faults would leave no majority of the {} voters: \
-                 heal them first",
-                rest.len()
-            )));
+        let voters = rest.len();
+        let is_down = |id: &NodeId| self.nodes.state_of(*id) != Some(State::Running);
+        let down: Vec<NodeId> = rest.into_iter().filter(is_down).collect();
+        if self.cluster.config.fault_model().is_quorum(voters - down.len(), voters) {
+            return Err(Refusal::RestCutOff { node: id, voters }.into());
         }
-        Err(GoalError::Refused(format!(
-            "without node {id} there would be {} voters with only {} running, so no majority: \
-             start or remove node {} first",
-            rest.len(),
-            rest.len() - down.len(),
-            down.join(", ")
-        )))
+        Err(Refusal::RestDown { node: id, voters, down }.into())
     }
 
     /// Records the intended membership of a node.
@@ -388,8 +369,6 @@ impl Membership {
 
     /// Refuses to add or promote a member on other machines.
     pub fn refuse_if_remote(&self) -> Result<(), GoalError> {
-        let how = "a host joins and gets its vote by itself: add it to the peers of every host, \
-                   and start it";
-        self.cluster.remote.as_ref().map_or(Ok(()), |_| Err(GoalError::Refused(how.to_owned())))
+        self.cluster.remote.as_ref().map_or(Ok(()), |_| Err(Refusal::RemoteJoin.into()))
     }
 }

@@ -3,14 +3,13 @@
 //! Every series exists from the start. Those of a node exist as soon as the supervisor knows the
 //! node.
 
-use std::collections::BTreeSet;
-
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
-use super::events::KINDS;
+use kvraft_chaos::catalog::Layer;
 use kvraft_chaos::client::{CLIENT_KINDS, ClientFault};
-use kvraft_chaos::{Fault, HIDDEN, LIAR, LINK_KINDS, NODE_KINDS};
+use kvraft_chaos::{Fault, FaultKind};
 use kvraft_checker::judge::Property;
+use kvraft_control::EventKind;
 use kvraft_control::{ClusterStatus, State, VerdictReport};
 use kvraft_health::{HealthReport, ProblemKind};
 use kvraft_observe::{MetricError, Registry};
@@ -121,8 +120,8 @@ impl Metrics {
     }
 
     fn initialise_series(&self) {
-        for kind in KINDS {
-            self.events.with_label_values(&[kind]);
+        for kind in EventKind::known() {
+            self.events.with_label_values(&[kind.to_string()]);
         }
         for kind in CLIENT_KINDS.map(client_label) {
             self.injections.with_label_values(&[&kind]);
@@ -133,8 +132,8 @@ impl Metrics {
         for property in properties.chain([EXPECTATION]) {
             self.violations.with_label_values(&[property]);
         }
-        for kind in LINK_KINDS.iter().chain(&NODE_KINDS).chain(&[LIAR, HIDDEN]) {
-            self.injections.with_label_values(&[kind]);
+        for kind in FaultKind::ALL {
+            self.injections.with_label_values(&[kind.name()]);
         }
     }
 
@@ -157,7 +156,9 @@ impl Metrics {
 
     /// Counts an injected fault. A drill must be passed in its hidden form.
     pub fn injected(&self, fault: &Fault) {
-        fault.kinds().iter().for_each(|kind| self.injections.with_label_values(&[kind]).inc());
+        for kind in fault.wish.kinds() {
+            self.injections.with_label_values(&[kind.name()]).inc();
+        }
     }
 
     pub(crate) fn client_fault_injected(&self, fault: &ClientFault) {
@@ -225,32 +226,27 @@ impl Metrics {
     fn refresh_faults(&self, status: &ClusterStatus, faults: &[Fault]) {
         self.fault_active.reset();
         let ids: Vec<String> = status.nodes.iter().map(|node| node.node.to_string()).collect();
-        let links: BTreeSet<String> = ids
+        let links: Vec<String> = ids
             .iter()
             .flat_map(|from| ids.iter().map(move |to| (from, to)))
             .filter(|(from, to)| from != to)
             .map(|(from, to)| format!("{from}:{to}"))
             .collect();
-        let (ids, links): (Vec<&str>, Vec<&str>) =
-            (ids.iter().map(String::as_str).collect(), links.iter().map(String::as_str).collect());
-        let node_kinds = [&NODE_KINDS[..], &[LIAR]].concat();
-        for (kinds, targets) in [(&node_kinds[..], ids), (&LINK_KINDS[..], links)] {
-            for (kind, target) in
-                kinds.iter().flat_map(|kind| targets.iter().map(move |target| (kind, target)))
-            {
-                self.fault_active.with_label_values(&[kind, target]).set(0);
+        for kind in FaultKind::ALL {
+            let of_kind = faults.iter().filter(|fault| fault.wish.kinds().contains(kind)).count();
+            self.faults.with_label_values(&[kind.name()]).set(of_kind as i64);
+            let Some(description) = kind.description() else { continue };
+            let targets = if description.layer == Layer::Links { &links } else { &ids };
+            for target in targets {
+                self.fault_active.with_label_values(&[kind.name(), target]).set(0);
             }
         }
-        for kind in LINK_KINDS.iter().chain(&NODE_KINDS).chain(&[LIAR, HIDDEN]) {
-            let of_kind = faults.iter().filter(|fault| fault.kinds().contains(kind)).count();
-            self.faults.with_label_values(&[kind]).set(of_kind as i64);
-        }
         for fault in faults {
-            let (kinds, targets) = (fault.kinds(), fault.targets());
-            for (kind, target) in
-                kinds.iter().flat_map(|kind| targets.iter().map(move |target| (kind, target)))
-            {
-                self.fault_active.with_label_values(&[*kind, target.as_str()]).set(1);
+            let targets = fault.targets();
+            for kind in fault.wish.kinds() {
+                for target in &targets {
+                    self.fault_active.with_label_values(&[kind.name(), target]).set(1);
+                }
             }
         }
     }

@@ -14,8 +14,9 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use crate::cluster::Cluster;
-use crate::events::FAULT_FIRED;
+use crate::events::{ClientFaultEnd, ClusterEvent};
 use crate::nodes::Nodes;
+use crate::refusal::Refusal;
 use crate::relay_process;
 use crate::state::PortAllocator;
 use crate::tls::ClusterTls;
@@ -50,13 +51,13 @@ pub struct NamedClients {
 
 impl NamedClients {
     /// Creates a client unless it exists, and returns its ports once they are open.
-    pub async fn add(&self, name: &str) -> Result<Ports, String> {
+    pub async fn add(&self, name: &str) -> Result<Ports, Refusal> {
         {
             let clients = &mut self.cluster.state_mut().clients.ports;
             if clients.len() >= MAX_CLIENTS && !clients.contains_key(name) {
-                return Err(format!("a cluster has at most {MAX_CLIENTS} clients: reuse a name"));
+                return Err(Refusal::TooManyClients { limit: MAX_CLIENTS });
             }
-            clients.entry(check_client_name(name)?).or_default();
+            clients.entry(check_client_name(name).map_err(Refusal::Passed)?).or_default();
         }
         self.sync().await?;
         self.cluster.wait_until_saved().await;
@@ -64,12 +65,12 @@ impl NamedClients {
     }
 
     /// Gives a client consecutive ports. Fails if another process has one of them.
-    pub async fn add_at(&self, name: &str, first_port: u16) -> Result<Ports, String> {
+    pub async fn add_at(&self, name: &str, first_port: u16) -> Result<Ports, Refusal> {
         let nodes = self.add(name).await?;
         let mut wanted = Ports::new();
         for (index, id) in nodes.into_keys().enumerate() {
             let port = u16::try_from(usize::from(first_port) + index)
-                .map_err(|_| format!("the ports from {first_port} on exceed 65535"))?;
+                .map_err(|_| Refusal::PortsOutOfRange { first: first_port })?;
             wanted.insert(id, (Ipv4Addr::LOCALHOST, port).into());
         }
         let is_used = |address: &&SocketAddr| {
@@ -77,19 +78,19 @@ impl NamedClients {
             ports.iter().any(|(other, it)| other != name && it.values().any(|it| it == *address))
         };
         if let Some(address) = wanted.values().find(is_used) {
-            return Err(format!("{address} already belongs to another client"));
+            return Err(Refusal::PortOfAnotherClient(*address));
         }
         self.cluster.state_mut().clients.ports.insert(name.to_owned(), wanted.clone());
         self.cluster.mark_dirty();
         // The relay gets another port for each one that it cannot open.
         let opened = self.add(name).await?;
         match wanted.iter().find(|(id, address)| opened.get(id) != Some(address)) {
-            Some((_, address)) => Err(format!("{address} is taken by another process")),
+            Some((_, address)) => Err(Refusal::PortTaken(*address)),
             None => Ok(opened),
         }
     }
 
-    pub async fn status(&self) -> Result<ClientsStatus, String> {
+    pub async fn status(&self) -> Result<ClientsStatus, Refusal> {
         let clients = self.sync().await?;
         Ok(ClientsStatus { clients, client_faults: self.cluster.state().clients.faults.clone() })
     }
@@ -99,7 +100,8 @@ impl NamedClients {
         self.cluster.updates.wait_for(|| !self.cluster.state().clients.ports.is_empty()).await;
         let (mut changes, mut problem) = (self.nodes.changes.subscribe(), None);
         loop {
-            let previous = std::mem::replace(&mut problem, self.sync().await.err());
+            let current = self.sync().await.err().map(|why| why.to_string());
+            let previous = std::mem::replace(&mut problem, current);
             if let Some(why) = problem.as_ref().filter(|_| problem != previous) {
                 tracing::warn!(target: LOG_TARGET, "{why}");
             }
@@ -108,29 +110,30 @@ impl NamedClients {
     }
 
     /// Sends the relay its configuration, and takes over its counters.
-    pub async fn sync(&self) -> Result<BTreeMap<String, ClientTraffic>, String> {
+    pub async fn sync(&self) -> Result<BTreeMap<String, ClientTraffic>, Refusal> {
         let _turn = self.exchange.lock().await;
         if self.cluster.state().clients.ports.is_empty() || self.cluster.check_up().is_err() {
             return Ok(BTreeMap::new());
         }
         for _ in 0..PORT_ATTEMPTS {
-            let report = relay_process::configure(&self.cluster.directory, &self.config()?).await?;
+            let report = relay_process::configure(&self.cluster.directory, &self.config()?).await;
+            let report = report.map_err(Refusal::Passed)?;
             report.faults.iter().for_each(|fault| self.update(fault));
             if report.taken.is_empty() {
                 return Ok(report.clients);
             }
             for (name, ports) in &mut self.cluster.state_mut().clients.ports {
                 for (_, address) in ports.extract_if(.., |_, it| report.taken.contains(it)) {
-                    let detail = format!("client {name}: {address} is taken by another process");
-                    self.cluster.record_event(None, "port-changed", &detail);
+                    let event = ClusterEvent::ClientPortTaken { client: name, address };
+                    self.cluster.record_event(None, event);
                 }
             }
         }
-        Err("the relay cannot open its ports".to_owned())
+        Err(Refusal::RelayWithoutPorts)
     }
 
     /// Gives each client a port for each node, and returns the resulting configuration.
-    fn config(&self) -> Result<RelayConfig, String> {
+    fn config(&self) -> Result<RelayConfig, Refusal> {
         let mut state = self.cluster.state_mut();
         let nodes: Ports = state.live().filter_map(|(id, node)| Some((id, node.grpc?))).collect();
         let mut allocator = PortAllocator::beside(&state);
@@ -139,7 +142,7 @@ impl NamedClients {
             for id in nodes.keys() {
                 if let Entry::Vacant(entry) = ports.entry(*id) {
                     let port = allocator.allocate();
-                    entry.insert(port.map_err(|why| format!("cannot get a free port: {why}"))?);
+                    entry.insert(port.map_err(Refusal::NoFreePort)?);
                     self.cluster.mark_dirty();
                 }
             }
@@ -162,8 +165,7 @@ impl NamedClients {
         let Some(fault) = faults.iter_mut().find(is_same) else { return };
         if reported.fired > fault.fired {
             if fault.fired == 0 {
-                let detail = format!("fault {id}: {}", fault.spec);
-                self.cluster.record_event(None, FAULT_FIRED, &detail);
+                self.cluster.record_event(None, ClusterEvent::ClientFaultFired(fault));
             }
             self.cluster.metrics.client_fault_fired(fault, reported.fired - fault.fired);
             self.cluster.mark_dirty();
@@ -171,7 +173,8 @@ impl NamedClients {
         (fault.fired, fault.note) = (reported.fired, reported.note.clone());
         if fault.ended_millis.is_none() && reported.ended_millis.is_some() {
             fault.ended_millis = reported.ended_millis.into_iter().chain(fault.until_millis).min();
-            self.cluster.record_event(None, "fault-ended", &format!("fault {id}: {fault}"));
+            let end = ClientFaultEnd::ByItself;
+            self.cluster.record_event(None, ClusterEvent::ClientFaultEnded { fault, end });
         }
     }
 
@@ -182,9 +185,9 @@ impl NamedClients {
         let old = faults.extract_if(.., |it| it.ended_millis.is_some());
         old.take(ended.saturating_sub(MAX_ENDED)).for_each(drop);
         faults.extend_from_slice(added);
-        for fault @ ClientFault { id, spec, by, .. } in added {
+        for fault in added {
             self.cluster.metrics.client_fault_injected(fault);
-            self.cluster.record_event(None, "fault-began", &format!("fault {id}: {spec}, by {by}"));
+            self.cluster.record_event(None, ClusterEvent::ClientFaultBegan(fault));
         }
     }
 
@@ -192,8 +195,8 @@ impl NamedClients {
     pub async fn end(
         &self,
         is_meant: impl Fn(&FaultId) -> bool,
-        how: &str,
-    ) -> Result<Vec<ClientFault>, String> {
+        end: ClientFaultEnd,
+    ) -> Result<Vec<ClientFault>, Refusal> {
         let mut ids = Vec::new();
         for fault in &mut self.cluster.state_mut().clients.faults {
             if fault.ended_millis.is_none() && is_meant(&fault.id) {
@@ -208,8 +211,7 @@ impl NamedClients {
         let mut ended = self.cluster.state().clients.faults.clone();
         ended.retain(|fault| ids.contains(&fault.id));
         for fault in &ended {
-            let detail = format!("fault {}: {fault}, {how}", fault.id);
-            self.cluster.record_event(None, "fault-ended", &detail);
+            self.cluster.record_event(None, ClusterEvent::ClientFaultEnded { fault, end });
         }
         synced.map(|_| ended)
     }
@@ -219,7 +221,7 @@ impl NamedClients {
         if self.cluster.state().clients.ports.is_empty() {
             return;
         }
-        let _ = self.end(|_| true, "ended with the cluster").await;
+        let _ = self.end(|_| true, ClientFaultEnd::WithCluster).await;
         let _turn = self.exchange.lock().await;
         if let Err(error) = relay_process::stop(&self.cluster.directory).await {
             tracing::warn!(target: LOG_TARGET, %error, "cannot stop the relay");

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::nodes::Nodes;
+use super::refusal::Refusal;
 use kvraft_config::ignore_not_found;
 use kvraft_control::{Action, State, Stopped};
 use kvraft_process::lifecycle::Lifecycle;
@@ -21,12 +22,12 @@ pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Nodes {
     /// Begins `action` on a node, and does not wait for its effect.
-    pub fn request(&self, id: NodeId, action: Action) -> Result<(), String> {
+    pub fn request(&self, id: NodeId, action: Action) -> Result<(), Refusal> {
         self.state_of(id).ok_or_else(|| self.cluster.no_such_node(id))?;
         self.cluster.check_up()?;
         let grace = self.cluster.config.supervisor.stop_grace();
         self.try_transition(id, |node, now| node.act(now, action, grace))
-            .map_err(|why| format!("node {id}: {why}"))?;
+            .map_err(|error| Refusal::Action { node: id, error })?;
         if action == Action::Resume {
             // A paused node could not respond.
             self.update(id, |node| node.last_response = self.now());
@@ -35,7 +36,7 @@ impl Nodes {
     }
 
     /// Performs `action` on a node. Returns when it is done.
-    pub async fn act(&self, id: NodeId, action: Action) -> Result<(), String> {
+    pub async fn act(&self, id: NodeId, action: Action) -> Result<(), Refusal> {
         let identity = || self.process(id).map(|process| process.identity.clone());
         let before = identity();
         let grace = self.cluster.config.supervisor.stop_grace();
@@ -60,12 +61,10 @@ impl Nodes {
         self.cluster.wait_until_saved().await;
         match action {
             Action::Start | Action::Restart if !is(State::Running) => {
-                let (state, log) = (self.describe(id), self.cluster.directory.node(id).log_file());
-                Err(format!("node {id} was started but is {state} (its log: {})", log.display()))
+                let log = self.cluster.directory.node(id).log_file();
+                Err(Refusal::NotStarted { node: id, condition: self.describe(id), log })
             }
-            Action::Stop if is(State::Stopping) => {
-                Err(format!("node {id} was sent SIGKILL but has not exited"))
-            }
+            Action::Stop if is(State::Stopping) => Err(Refusal::NotStopped(id)),
             _ => Ok(()),
         }
     }
@@ -87,7 +86,7 @@ impl Nodes {
             ran.push((*id, self.process(*id).is_some()));
             let stop = |node: &mut Lifecycle, now| node.act(now, Action::Stop, grace);
             if let Err(why) = self.try_transition(*id, stop) {
-                tracing::error!(target: LOG_TARGET, node = %id, why, "cannot stop the node");
+                tracing::error!(target: LOG_TARGET, node = %id, %why, "cannot stop the node");
             }
         }
         let gone = || ids.iter().all(|id| self.process(*id).is_none());

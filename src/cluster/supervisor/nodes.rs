@@ -12,6 +12,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant as TokioInstant;
 
 use crate::cluster::Cluster;
+use crate::events::ClusterEvent;
 use crate::state::NodeRecord;
 use kvraft_config::ClusterConfig;
 use kvraft_control::{NodeStatus, State};
@@ -180,8 +181,8 @@ impl Nodes {
         let has_actions = !actions.is_empty();
         for action in actions {
             match action {
-                LifecycleAction::Tell { kind, detail } => {
-                    self.cluster.record_event(Some(id), kind, &detail)
+                LifecycleAction::Record(event) => {
+                    self.cluster.record_event(Some(id), ClusterEvent::Node(&event))
                 }
                 LifecycleAction::Send(signal) => {
                     let sent = process.as_ref().map_or(Ok(()), |process| process.send(signal));

@@ -20,13 +20,15 @@ use std::time::Duration;
 
 use super::bit_flip::flip_bit;
 use super::cluster::Cluster;
+use super::events::ClusterEvent;
 use super::fault_ledger::{GuardRecord, WantedGuard, pauses};
 use super::node_actions::{KILL_TIMEOUT, START_TIMEOUT};
 use super::nodes::Nodes;
-use kvraft_chaos::{Fault, FaultId, NodeFault};
+use super::refusal::Refusal;
+use kvraft_chaos::catalog::Stop;
+use kvraft_chaos::{Effects, Fault, FaultId};
 use kvraft_control::{Action, State};
 use kvraft_process::guard::{self, LOG_TARGET as GUARD_LOG};
-use kvraft_process::lifecycle::forget_crashes;
 use kvraft_process::{Exit, Identity, Process, Signal};
 use kvraft_types::NodeId;
 
@@ -44,43 +46,47 @@ pub struct ProcessFaults {
 
 impl ProcessFaults {
     /// Refuses a new fault that does not suit the state of one of its nodes.
-    pub fn check(&self, fault: &Fault) -> Result<(), String> {
-        let check = |id: &NodeId| fault.on(*id).map_or(Ok(()), |kind| self.check_node(*id, kind));
-        fault.nodes.iter().try_for_each(check)
+    pub fn check(&self, fault: &Fault) -> Result<(), Refusal> {
+        fault.nodes.iter().try_for_each(|id| self.check_node(*id, &fault.effects_on(*id)))
     }
 
-    fn check_node(&self, id: NodeId, kind: &NodeFault) -> Result<(), String> {
+    fn check_node(&self, id: NodeId, effects: &Effects) -> Result<(), Refusal> {
         let chaos = &self.cluster.state().chaos;
         let Some(node) = self.nodes.get(id) else { return Ok(()) };
         let state = node.lifecycle.state();
+        if effects.pauses && state == State::Paused && !chaos.controls(id, pauses) {
+            return Err(Refusal::PausedByHand(id));
+        }
+        if effects.pauses && chaos.is_slowed(id) {
+            return Err(Refusal::SlowedDown(id));
+        }
+        if effects.cpu_share.is_some() && (state == State::Paused || chaos.has(id, pauses)) {
+            return Err(Refusal::SlowsPausedNode(id));
+        }
+        if let Some(corruption) = &effects.corruption {
+            if chaos.has(id, Effects::keeps_down) {
+                return Err(Refusal::KeptDown(id));
+            }
+            let count = node.report.as_ref().map(|(report, _)| u64::from(report.segments));
+            if let Some((segment, count)) = corruption.segment.zip(count)
+                && segment >= count
+            {
+                return Err(Refusal::NoSuchSegment { node: id, segment, count });
+            }
+        }
         // A node that is between two processes gets the fault with its next one.
         let is_down = node.lifecycle.stays_down() || state == State::CrashLooping;
-        let segments = node.report.as_ref().map(|(report, _)| u64::from(report.segments));
-        match (kind, segments) {
-            (NodeFault::Pause, _) if state == State::Paused && !chaos.controls(id, pauses) => {
-                Err(format!("node {id} was already paused by hand: resume it first"))
-            }
-            (NodeFault::Pause, _) if chaos.is_slowed(id) => Err(slowed_down(id)),
-            (NodeFault::SlowCpu { .. }, _) if state == State::Paused || chaos.has(id, pauses) => {
-                Err(format!("node {id} is paused, so it cannot be slowed down"))
-            }
-            (NodeFault::Corrupt { .. }, _) if chaos.has(id, NodeFault::keeps_down) => {
-                Err(format!("another fault keeps node {id} down: heal that first"))
-            }
-            (NodeFault::Corrupt { segment: Some(number) }, Some(count)) if *number >= count => {
-                Err(format!("node {id} has no segment {number}; it has {count}, numbered from 0"))
-            }
-            _ if kind.keeps_down() && chaos.controls(id, NodeFault::keeps_down) => Ok(()),
-            (NodeFault::CrashLoop { .. }, _) => Ok(()),
-            _ if is_down && !kind.is_enforced_by_node() => {
-                Err(format!("node {id} has no process: it is {state}"))
-            }
-            _ => Ok(()),
+        let allows_down = effects.is_enforced_by_node()
+            || effects.kill_interval_millis.is_some()
+            || effects.keeps_down() && chaos.controls(id, Effects::keeps_down);
+        if is_down && !allows_down {
+            return Err(Refusal::NoProcess { node: id, state });
         }
+        Ok(())
     }
 
     /// Applies a pending fault, and waits for its effect. After an error, the caller must end it.
-    pub async fn begin(self: &Rc<Self>, fault: &Fault) -> Result<(), String> {
+    pub async fn begin(self: &Rc<Self>, fault: &Fault) -> Result<(), Refusal> {
         let taken_down = self.take_down(fault).await;
         self.pending_faults.borrow_mut().remove(&fault.id);
         taken_down?;
@@ -99,14 +105,16 @@ impl ProcessFaults {
     ///
     /// All signals are sent at once. Otherwise a simulated power cut would be wrong: a node that is
     /// killed later could still sync entries that an earlier one has lost.
-    async fn take_down(&self, fault: &Fault) -> Result<(), String> {
+    async fn take_down(&self, fault: &Fault) -> Result<(), Refusal> {
         self.cluster.check_up()?;
         let Some(first) = fault.nodes.first().copied() else { return Ok(()) };
-        let Some(kind) = fault.on(first).filter(|kind| kind.keeps_down()) else { return Ok(()) };
+        let effects = fault.effects_on(first);
+        let Some(stop) = effects.stop else { return Ok(()) };
         for id in fault.nodes.iter().copied() {
             match self.nodes.process(id) {
-                Some(_) if *kind != NodeFault::Terminate => {
-                    self.nodes.try_transition(id, |node, _| node.kill_and_keep())?;
+                Some(_) if stop == Stop::Kill => {
+                    let killed = self.nodes.try_transition(id, |node, _| node.kill_and_keep());
+                    killed.map_err(|error| Refusal::Action { node: id, error })?;
                 }
                 _ => self.nodes.request(id, Action::Stop)?,
             }
@@ -115,19 +123,19 @@ impl ProcessFaults {
         let timeout = self.cluster.config.supervisor.stop_grace() + KILL_TIMEOUT;
         // SIGKILL cannot be undone, so the fault is active even if a process still exists.
         self.cluster.updates.wait_until(timeout, || fault.nodes.iter().all(is_gone)).await;
-        match kind {
-            NodeFault::Corrupt { segment } => self.corrupt(first, *segment).await,
-            _ => Ok(()),
+        match effects.corruption {
+            Some(corruption) => self.corrupt(first, corruption.segment).await,
+            None => Ok(()),
         }
     }
 
-    async fn corrupt(&self, id: NodeId, segment: Option<u64>) -> Result<(), String> {
+    async fn corrupt(&self, id: NodeId, segment: Option<u64>) -> Result<(), Refusal> {
         let log = self.cluster.directory.node(id).log_directory();
         // This reads the whole log, so it runs on another thread.
         let flipped = tokio::task::spawn_blocking(move || flip_bit(&log, segment, rand::random()));
-        let flipped = flipped.await.unwrap_or_else(|error| Err(error.to_string()));
-        let position = flipped.map_err(|why| format!("node {id}: {why}"))?;
-        self.cluster.record_event(Some(id), "log-corrupted", &position);
+        let flipped = flipped.await.map_err(Refusal::passed)?;
+        let position = flipped.map_err(|error| Refusal::NotCorrupted { node: id, error })?;
+        self.cluster.record_event(Some(id), ClusterEvent::LogCorrupted(&position));
         Ok(())
     }
 
@@ -136,11 +144,11 @@ impl ProcessFaults {
         let mut started = BTreeSet::new();
         for fault in ended {
             for id in fault.nodes.difference(&fault.spent).copied() {
-                let Some(kind) = fault.on(id) else { continue };
-                self.lift_limits(id, kind);
-                let action = self.action_after(id, kind);
+                let effects = fault.effects_on(id);
+                self.lift_limits(id, &effects);
+                let action = self.action_after(id, &effects);
                 if let Some(Err(why)) = action.map(|action| self.nodes.request(id, action)) {
-                    tracing::info!(target: LOG_TARGET, node = %id, why, "nothing to undo");
+                    tracing::info!(target: LOG_TARGET, node = %id, %why, "nothing to undo");
                 }
                 started.extend((action == Some(Action::Start)).then_some(id));
             }
@@ -149,13 +157,14 @@ impl ProcessFaults {
         started
     }
 
-    fn lift_limits(&self, id: NodeId, ended: &NodeFault) {
-        if matches!(ended, NodeFault::Memory { .. } | NodeFault::Disk(_)) {
+    fn lift_limits(&self, id: NodeId, ended: &Effects) {
+        if ended.memory_bytes.is_some() || ended.disk.is_some() {
             // The fault may have struck just before its end. The crash that follows must not
             // complete a crash loop.
-            self.nodes.transition(id, |node, _| forget_crashes(node));
+            self.nodes.transition(id, |node, _| node.forget_crashes());
         }
-        if let (NodeFault::Memory { .. }, Some(process)) = (ended, self.nodes.process(id))
+        if ended.memory_bytes.is_some()
+            && let Some(process) = self.nodes.process(id)
             && let Err(why) = self.limit_memory(id, &process)
         {
             tracing::error!(target: LOG_TARGET, node = %id, "{why}");
@@ -163,10 +172,10 @@ impl ProcessFaults {
     }
 
     /// Returns the action that brings a node back after one of its faults, if the others allow it.
-    fn action_after(&self, id: NodeId, ended: &NodeFault) -> Option<Action> {
+    fn action_after(&self, id: NodeId, ended: &Effects) -> Option<Action> {
         let chaos = &self.cluster.state().chaos;
         match self.nodes.state_of(id)? {
-            _ if chaos.has(id, NodeFault::keeps_down) => None,
+            _ if chaos.has(id, Effects::keeps_down) => None,
             // A node that is still dying is started once it is dead.
             State::Stopped | State::Stopping if ended.keeps_down() => Some(Action::Start),
             // The fault may have caused the crashes.
@@ -193,11 +202,11 @@ impl ProcessFaults {
     /// Gives the process of a node the state that the active faults demand.
     pub fn enforce(self: &Rc<Self>, id: NodeId) {
         if let Err(why) = self.try_enforce(id) {
-            tracing::error!(target: LOG_TARGET, node = %id, why, "cannot apply the node's faults");
+            tracing::error!(target: LOG_TARGET, node = %id, %why, "cannot apply the node's faults");
         }
     }
 
-    fn try_enforce(self: &Rc<Self>, id: NodeId) -> Result<(), String> {
+    fn try_enforce(self: &Rc<Self>, id: NodeId) -> Result<(), Refusal> {
         let mut chaos = self.cluster.state().chaos.clone();
         chaos.faults.retain(|fault| !self.pending_faults.borrow().contains(&fault.id));
         let wanted = chaos.wanted_guard(id);
@@ -221,16 +230,18 @@ impl ProcessFaults {
         if chaos.has(id, pauses) {
             self.nodes.request(id, Action::Pause)?;
             // The guard of a shorter pause may have resumed the process just now.
-            process.send(Signal::Pause).map_err(|error| format!("node {id}: {error}"))?;
+            process
+                .send(Signal::Pause)
+                .map_err(|error| Refusal::NotSignalled { node: id, error })?;
         }
         Ok(())
     }
 
     /// Limits the memory of a process to the smallest value that the active faults demand.
-    fn limit_memory(&self, id: NodeId, process: &Process) -> Result<(), String> {
+    fn limit_memory(&self, id: NodeId, process: &Process) -> Result<(), Refusal> {
         process
             .limit_memory(self.cluster.state().chaos.memory_limit(id))
-            .map_err(|error| format!("cannot limit the memory of node {id}: {error}"))
+            .map_err(|error| Refusal::MemoryNotLimited { node: id, error })
     }
 
     /// Continues the faults and watches the guards that an earlier supervisor recorded.
@@ -248,9 +259,9 @@ impl ProcessFaults {
     }
 
     fn start_crash_loop(self: &Rc<Self>, fault: &Fault) {
-        let kind = fault.nodes.first().and_then(|id| fault.on(*id));
-        if let Some(NodeFault::CrashLoop { every_millis }) = kind {
-            let every = Duration::from_millis(*every_millis);
+        let interval =
+            fault.nodes.first().and_then(|id| fault.effects_on(*id).kill_interval_millis);
+        if let Some(every) = interval.map(Duration::from_millis) {
             tokio::task::spawn_local(self.clone().crash_loop(fault.id, every));
         }
     }
@@ -262,7 +273,7 @@ impl ProcessFaults {
             // A node that does not run yet is killed in the next round.
             for id in active.nodes.into_iter().filter(|id| self.nodes.process(*id).is_some()) {
                 if let Err(why) = self.nodes.request(id, Action::Kill) {
-                    tracing::info!(target: LOG_TARGET, node = %id, why, "cannot kill the node");
+                    tracing::info!(target: LOG_TARGET, node = %id, %why, "cannot kill the node");
                 }
             }
             tokio::time::sleep(every).await;
@@ -274,10 +285,10 @@ impl ProcessFaults {
         id: NodeId,
         node: &Process,
         WantedGuard { fault, until_millis, share }: WantedGuard,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         let guard =
             guard::start(&node.identity, until_millis, share, self.cluster.directory.path())
-                .map_err(|error| format!("cannot start a guard for node {id}: {error}"))?;
+                .map_err(|error| Refusal::NoGuard { node: id, error })?;
         let record = GuardRecord { fault, node: id, process: guard.identity.clone() };
         self.cluster.state_mut().chaos.guards.push(record.clone());
         self.cluster.mark_dirty();
@@ -306,11 +317,6 @@ impl ProcessFaults {
         self.cluster.mark_dirty();
         self.enforce(id);
     }
-}
-
-/// Returns the refusal of a pause that a guard would end within a tenth of a second.
-pub fn slowed_down(id: NodeId) -> String {
-    format!("node {id} is slowed down: heal that first")
 }
 
 fn kill_guard(guard: &Identity) {

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::leadership::Leadership;
-use kvraft_chaos::{ClusterView, DirectedLink, Fault, NodeFault};
+use super::refusal::{Danger, Refusal};
+use kvraft_chaos::{ClusterView, DirectedLink, Effects, Fault};
 use kvraft_consensus::FaultModel;
-use kvraft_control::{Refused, State};
+use kvraft_control::State;
 use kvraft_types::NodeId;
 
 /// The nodes that can acknowledge a write, and the links that block all messages.
@@ -33,7 +34,7 @@ impl Availability {
         if fault.policy.cut || fault.policy.stall || fault.policy.loss >= 1.0 {
             self.cut.extend(&fault.links);
         }
-        self.working.retain(|id| !fault.on(*id).is_some_and(disables));
+        self.working.retain(|id| !disables(&fault.effects_on(*id)));
         self
     }
 
@@ -56,31 +57,17 @@ impl Availability {
         self,
         change: impl FnOnce(Availability) -> Availability,
         refuses: bool,
-    ) -> Result<Option<String>, Refused> {
-        let quorum = match self.model {
-            FaultModel::Crash => "majority",
-            FaultModel::Byzantine => "quorum of more than two thirds",
-        };
+    ) -> Result<Option<Danger>, Refusal> {
+        let model = self.model;
         if !self.has_quorum() || change(self).has_quorum() {
             return Ok(None);
         }
-        let warning = format!(
-            "this leaves no {quorum} that can reach each other: no write will be acknowledged \
-             until it is healed"
-        );
-        if refuses {
-            let why = warning + ", and this cluster is protected: pass --yes to proceed";
-            return Err(Refused::Guarded(why));
-        }
-        Ok(Some(warning))
+        Danger::QuorumLoss(model).warn_or_refuse(refuses)
     }
 }
 
-/// True if a quorum cannot rely on a node that has this fault.
-fn disables(fault: &NodeFault) -> bool {
-    match fault {
-        NodeFault::CrashLoop { .. } => true,
-        NodeFault::Disk(disk) => disk.full || disk.write_errors >= 1.0,
-        other => other.takes_away(),
-    }
+/// True if a quorum cannot rely on a node that suffers these effects.
+fn disables(effects: &Effects) -> bool {
+    let cannot_write = effects.disk.as_ref().is_some_and(|it| it.full || it.write_errors >= 1.0);
+    effects.takes_away() || effects.kill_interval_millis.is_some() || cannot_write
 }

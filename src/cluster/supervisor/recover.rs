@@ -50,7 +50,7 @@ use serde::Serialize;
 use super::core_choice::hard_state_format;
 use super::directory_lock::{SupervisorError, lock};
 use super::engine::node_processes;
-use super::events::EventLog;
+use super::events::{ClusterEvent, EventLog};
 use super::offline_log::{self, LogSummary, OfflineError};
 use super::state::{Mode, Retirement, StateError, StateFile};
 use kvraft_config::{ClusterConfig, ClusterDirectory, ConfigError, LayoutError, ignore_not_found};
@@ -419,9 +419,8 @@ fn retire(
 
 fn record_event(directory: &ClusterDirectory, plan: &RecoveryPlan) {
     if let Ok(mut events) = EventLog::open(directory) {
-        let voters: Vec<String> = plan.voters_after.iter().map(NodeId::to_string).collect();
-        let detail = format!("from node {}; voters: {}", plan.chosen, voters.join(", "));
-        events.record(unix_millis(), None, "cluster-recovered", &detail, None);
+        let event = ClusterEvent::Recovered { from: plan.chosen, voters: &plan.voters_after };
+        events.record(unix_millis(), None, &event);
     }
 }
 

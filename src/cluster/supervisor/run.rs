@@ -34,7 +34,7 @@ use super::cluster::Cluster;
 use super::daemon::Supervisor;
 use super::directory_lock::{SupervisorError, failed, lock};
 use super::directory_watch::DirectoryWatch;
-use super::events::EventLog;
+use super::events::{ClusterEvent, EventLog};
 use super::launcher::Launcher;
 use super::metrics::Metrics;
 use super::node_actions::remove_sockets;
@@ -117,8 +117,8 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     cluster.claim_ports();
     let supervisor = Supervisor::new(cluster, starts, options.foreground);
     let Supervisor { cluster, nodes, tls, leadership, faults, membership, .. } = &*supervisor;
-    for (kind, detail) in startup_events {
-        cluster.record_event(None, kind, &detail);
+    for event in startup_events {
+        cluster.record_event(None, event);
     }
     let configured = tls.configure_tls(cluster.config.tls);
     configured.map_err(io::Error::other).map_err(failed("serve TLS"))?;
@@ -228,11 +228,7 @@ async fn handle_signal(supervisor: &Rc<Supervisor>, name: &str) -> SupervisorExi
         supervisor.down(None).await;
         return SupervisorExit::Down;
     }
-    supervisor.cluster.record_event(
-        None,
-        "supervisor-stopped",
-        &format!("{name}; the nodes keep running"),
-    );
+    supervisor.cluster.record_event(None, ClusterEvent::SupervisorStopped { signal: name });
     supervisor.cluster.wait_until_saved().await;
     SupervisorExit::NodesRunOn
 }
@@ -270,26 +266,22 @@ fn prepare(
     state: &mut StateFile,
     found: &RunningNodes,
     ports: &mut PortClaims,
-) -> Result<Vec<(&'static str, String)>, SupervisorError> {
+) -> Result<Vec<ClusterEvent<'static>>, SupervisorError> {
     let mut startup_events = Vec::new();
     let boot = process::boot().map_err(failed("read the boot id"))?;
     let runs = |id| found.iter().any(|(found, _)| *found == id);
     if let Some(last) = &state.supervisor {
         if last.boot != boot {
-            startup_events.push((
-                "stale-state",
-                "the machine was restarted: all processes are gone".to_owned(),
-            ));
+            startup_events.push(ClusterEvent::MachineRestarted);
         } else if state.mode == Mode::Up {
-            let nodes = found.len();
-            startup_events.push(("supervisor-replaced", format!("found {nodes} nodes running")));
+            startup_events.push(ClusterEvent::SupervisorReplaced { running_nodes: found.len() });
         }
     }
     let chosen = launch::chosen_addresses(directory, state);
     // The user may choose a port that another cluster has claimed for a stopped node.
     let is_lost = |at| !ports.claim(at) && (!chosen.contains(&at) || is_taken(at));
     for port in state.replace_ports(|id| !runs(id), is_lost)? {
-        startup_events.push(("port-changed", port));
+        startup_events.push(ClusterEvent::PortChanged(port));
     }
     for (id, record) in &mut state.nodes {
         if state.mode == Mode::Down {
@@ -331,7 +323,7 @@ fn prepare(
         state.write_node_config(config, directory, id)?;
     }
     byzantine::provide_keys(directory, config, state).map_err(failed("provide the nodes' keys"))?;
-    startup_events.push(("supervisor-started", format!("pid {}", std::process::id())));
+    startup_events.push(ClusterEvent::SupervisorStarted { pid: std::process::id() });
     Ok(startup_events)
 }
 

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use super::admin_client::GoalError;
 use super::daemon::Supervisor;
+use super::refusal::Refusal;
 use kvraft_chaos::FaultId;
+use kvraft_control::payload::working;
 use kvraft_control::{HealResult, MAX_GRACE, payload};
 use kvraft_schema::control_capnp::supervisor;
 use kvraft_types::NodeId;
@@ -60,7 +62,8 @@ impl supervisor::Server for SupervisorService {
             Ok(node) => results.get().set_node(node.0),
             Err(why) => {
                 results.get().set_guarded(why.can_override());
-                results.get().set_refused(why.to_string().as_str());
+                results.get().set_refusal_kind(why.kind().name());
+                results.get().set_refused(why.to_string());
             }
         }
         Ok(())
@@ -124,7 +127,10 @@ impl supervisor::Server for SupervisorService {
         let timeout = timeout(params.get_timeout_millis());
         match self.0.membership.member_add(node, learner, timeout).await {
             Ok(node) => results.get().set_node(node.0),
-            Err(GoalError::Refused(why)) => results.get().set_refused(&why),
+            Err(GoalError::Refused(why)) => {
+                results.get().set_refusal_kind(why.kind().name());
+                results.get().set_refused(why.to_string());
+            }
             Err(GoalError::Unfinished(why)) => results.get().set_unfinished(&why),
         }
         Ok(())
@@ -139,7 +145,10 @@ impl supervisor::Server for SupervisorService {
         let timeout = timeout(params.get_timeout_millis());
         match self.0.membership.member_promote(NodeId(params.get_node()), timeout).await {
             Ok(()) => {}
-            Err(GoalError::Refused(why)) => results.get().set_refused(&why),
+            Err(GoalError::Refused(why)) => {
+                results.get().set_refusal_kind(why.kind().name());
+                results.get().set_refused(why.to_string());
+            }
             Err(GoalError::Unfinished(why)) => results.get().set_unfinished(&why),
         }
         Ok(())
@@ -155,7 +164,10 @@ impl supervisor::Server for SupervisorService {
         let (node, purge) = (NodeId(params.get_node()), params.get_purge());
         match self.0.membership.member_remove(node, purge, timeout).await {
             Ok(()) => {}
-            Err(GoalError::Refused(why)) => results.get().set_refused(&why),
+            Err(GoalError::Refused(why)) => {
+                results.get().set_refusal_kind(why.kind().name());
+                results.get().set_refused(why.to_string());
+            }
             Err(GoalError::Unfinished(why)) => results.get().set_unfinished(&why),
         }
         Ok(())
@@ -176,7 +188,10 @@ impl supervisor::Server for SupervisorService {
                 to.set_term(handover.term.0);
                 to.set_took_millis(handover.took_millis);
             }
-            Err(GoalError::Refused(why)) => results.get().set_refused(&why),
+            Err(GoalError::Refused(why)) => {
+                results.get().set_refusal_kind(why.kind().name());
+                results.get().set_refused(why.to_string());
+            }
             Err(GoalError::Unfinished(why)) => results.get().set_unfinished(&why),
         }
         Ok(())
@@ -188,7 +203,7 @@ impl supervisor::Server for SupervisorService {
         mut results: supervisor::InjectResults,
     ) -> Result<(), capnp::Error> {
         let params = params.get()?;
-        let injection = payload::injection::read(params);
+        let injection = working::read_injection(params);
         let (daemon, yes) = (self.0.clone(), params.get_yes());
         let begun = match injection {
             // Runs in its own task, so that it continues even if the client disconnects.
@@ -197,12 +212,12 @@ impl supervisor::Server for SupervisorService {
                     .await
                     .map_err(|error| capnp::Error::failed(error.to_string()))?
             }
-            Err(error) => Err(format!("invalid fault: {error}").into()),
+            Err(error) => Err(Refusal::UnreadableFault(error)),
         };
         let mut results = results.get();
         match begun {
             Ok(begun) => {
-                payload::injected_fault::write(&begun.fault, results.reborrow());
+                working::write_injected_fault(&begun.fault, results.reborrow());
                 results.set_warning(begun.warning.unwrap_or_default());
                 let mut unheard = results.init_unheard(begun.unheard.len() as u32);
                 (0..).zip(&begun.unheard).for_each(|(at, id)| unheard.set(at, id.0));
@@ -231,7 +246,7 @@ impl supervisor::Server for SupervisorService {
                 let mut unheard = results.init_unheard(still.len() as u32);
                 (0..).zip(&still).for_each(|(at, id)| unheard.set(at, id.0));
             }
-            Err(why) => results.set_refused(&why),
+            Err(why) => results.set_refused(why.to_string()),
         }
         Ok(())
     }
@@ -260,9 +275,9 @@ impl supervisor::Server for SupervisorService {
         params: supervisor::JudgedParams,
         mut results: supervisor::JudgedResults,
     ) -> Result<(), capnp::Error> {
-        let judged = payload::verdict::read(params.get()?).map_err(|error| error.to_string());
+        let judged = payload::verdict::read(params.get()?).map_err(Refusal::UnreadableVerdict);
         if let Err(why) = judged.and_then(|judged| self.0.cluster.record_verdict(&judged)) {
-            results.get().set_refused(format!("invalid verdict: {why}").as_str());
+            results.get().set_refused(why.to_string());
         }
         Ok(())
     }
@@ -288,7 +303,7 @@ impl supervisor::Server for SupervisorService {
         _: supervisor::FaultsParams,
         mut results: supervisor::FaultsResults,
     ) -> Result<(), capnp::Error> {
-        payload::active_faults::write(&self.0.cluster.state().chaos.shown(), results.get());
+        working::write_active_faults(&self.0.cluster.state().chaos.shown(), results.get());
         Ok(())
     }
 
@@ -316,7 +331,10 @@ impl supervisor::Server for SupervisorService {
                     taken.write(list.reborrow().get(at));
                 }
             }
-            Err(GoalError::Refused(why)) => results.get().set_refused(&why),
+            Err(GoalError::Refused(why)) => {
+                results.get().set_refusal_kind(why.kind().name());
+                results.get().set_refused(why.to_string());
+            }
             Err(GoalError::Unfinished(why)) => results.get().set_unfinished(&why),
         }
         Ok(())

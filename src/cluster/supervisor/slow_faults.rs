@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::leadership::Leadership;
-use kvraft_chaos::{Fault, NodeFault};
+use super::refusal::Danger;
+use kvraft_chaos::Fault;
 use kvraft_control::State;
 use kvraft_types::NodeId;
 
 /// Returns a warning if `fault` takes an election beyond the limit of the timeouts.
-pub(crate) fn check(leadership: &Leadership, fault: &Fault) -> Option<String> {
+pub(crate) fn check(leadership: &Leadership, fault: &Fault) -> Option<Danger> {
     let model = leadership.cluster.config.fault_model();
     // The timeouts of a Byzantine cluster have no limit.
     if !model.capabilities().stable_leader {
@@ -24,12 +25,7 @@ pub(crate) fn check(leadership: &Leadership, fault: &Fault) -> Option<String> {
     let before = election_latency(&faults, &running, quorum)?;
     faults.push(fault);
     let after = election_latency(&faults, &running, quorum)?;
-    (after > before && after > limit).then(|| {
-        format!(
-            "an election now takes about {after:.1?}, but the nodes' timeouts allow for only \
-             {limit:.1?}: the cluster may be unable to elect a leader until the fault is healed"
-        )
-    })
+    (after > before && after > limit).then_some(Danger::SlowElections { latency: after, limit })
 }
 
 /// Returns the longest latency of an election that the nodes can wait for.
@@ -65,9 +61,6 @@ fn delay(faults: &[&Fault], from: NodeId, to: NodeId) -> Duration {
 }
 
 fn disk_delay(faults: &[&Fault], node: NodeId) -> Duration {
-    let millis = faults.iter().filter_map(|fault| match fault.on(node)? {
-        NodeFault::Disk(disk) => Some(disk.delay_millis),
-        _ => None,
-    });
+    let millis = faults.iter().filter_map(|fault| Some(fault.effects_on(node).disk?.delay_millis));
     Duration::from_millis(millis.max().unwrap_or_default())
 }

@@ -26,7 +26,7 @@ use kvraft_types::{ClusterId, NodeId};
 
 mod port_allocator;
 
-pub(super) use port_allocator::{PortAllocator, addresses_in};
+pub(super) use port_allocator::{PortAllocator, PortChange, addresses_in};
 
 /// Version of the file format.
 pub(super) const VERSION: u32 = 1;
@@ -296,7 +296,7 @@ impl StateFile {
         &mut self,
         is_down: impl Fn(NodeId) -> bool,
     ) -> Result<Vec<String>, StateError> {
-        self.replace_ports(is_down, is_taken)
+        Ok(self.replace_ports(is_down, is_taken)?.iter().map(PortChange::to_string).collect())
     }
 
     /// Same as [`StateFile::replace_taken_ports`], with another test for a taken port.
@@ -304,15 +304,13 @@ impl StateFile {
         &mut self,
         is_down: impl Fn(NodeId) -> bool,
         mut is_taken: impl FnMut(SocketAddr) -> bool,
-    ) -> Result<Vec<String>, StateError> {
+    ) -> Result<Vec<PortChange>, StateError> {
         let mut ports = PortAllocator::beside(self);
-        let mut messages = Vec::new();
-        let mut replace = |address: &mut SocketAddr, what: String| -> Result<(), StateError> {
+        let mut changes = Vec::new();
+        let mut replace = |address: &mut SocketAddr, purpose: String| -> Result<(), StateError> {
             if is_taken(*address) {
                 let new = ports.next()?;
-                messages.push(format!(
-                    "{what}: {address} is taken by another process, now using {new}"
-                ));
+                changes.push(PortChange { purpose, old: *address, new });
                 *address = new;
             }
             Ok(())
@@ -334,7 +332,7 @@ impl StateFile {
         for none in new {
             *none = Some(ports.next()?);
         }
-        Ok(messages)
+        Ok(changes)
     }
 
     /// Returns the nodes that were not removed.
@@ -362,7 +360,7 @@ impl StateFile {
         Ok(id)
     }
 
-    /// Describes the nodes for messages: `the nodes are 1 to 5`.
+    /// Describes the nodes for changes: `the nodes are 1 to 5`.
     pub fn describe_nodes(&self) -> String {
         let ids: Vec<u64> = self.live().map(|(id, _)| id.0).collect();
         match (ids.first(), ids.last()) {

@@ -184,11 +184,11 @@ impl kvraft_console::Backend for Supervisor {
     }
 
     fn act(&self, node: NodeId, action: Action, yes: bool) -> Reply<'_, NodeId> {
-        Box::pin(self.act_for_operator(Some(node), action, yes))
+        Box::pin(async move { Ok(self.act_for_operator(Some(node), action, yes).await?) })
     }
 
     fn inject(&self, injection: Injection, yes: bool) -> Reply<'_, InjectionResult> {
-        Box::pin(self.faults.inject(injection, yes))
+        Box::pin(async move { Ok(self.faults.inject(injection, yes).await?) })
     }
 
     fn heal(&self, faults: Vec<FaultId>) -> Reply<'_, HealResult> {

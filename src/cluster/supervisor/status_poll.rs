@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 use crate::cluster::Cluster;
-use crate::events::NODE_VERSION;
+use crate::events::ClusterEvent;
 use crate::fault_distribution::FaultDistributor;
 use crate::leadership::Leadership;
 use crate::membership::Membership;
@@ -176,16 +176,12 @@ impl Poller {
     fn record_version(&self, id: NodeId) {
         let change = self.nodes.update(id, |node| {
             let version = self.cluster.engine.version_of(&node.report.as_ref()?.0)?;
-            match node.version.replace(version.to_owned()) {
-                None => Some(format!("runs {version}")),
-                Some(before) if before != version => {
-                    Some(format!("runs {version}, after {before}"))
-                }
-                Some(_) => None,
-            }
+            let before = node.version.replace(version.to_owned());
+            (before.as_deref() != Some(version)).then(|| (version.to_owned(), before))
         });
-        if let Some(detail) = change.flatten() {
-            self.cluster.record_event(Some(id), NODE_VERSION, &detail);
+        if let Some((version, before)) = change.flatten() {
+            let event = ClusterEvent::NodeVersion { version: &version, before: before.as_deref() };
+            self.cluster.record_event(Some(id), event);
         }
     }
 

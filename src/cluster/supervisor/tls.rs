@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::certificate_copy::CertificateCopy;
 use super::certificate_set;
 use super::cluster::Cluster;
-use super::events::FILE_RESTORED;
+use super::events::ClusterEvent;
 use kvraft_ca::SUPERVISOR;
 use kvraft_config::{ClusterConfig, TlsMode, TlsSettings};
 use kvraft_net::tls::{Acceptor, ClientAuth, Credentials, ServerTls, TlsError, TlsFiles};
@@ -113,8 +113,7 @@ impl ClusterTls {
         match self.copy.borrow().restore() {
             Ok(false) => {}
             Ok(true) => {
-                let detail = format!("{} was deleted, and has been written again", path.display());
-                self.cluster.record_event(None, FILE_RESTORED, &detail);
+                self.cluster.record_event(None, ClusterEvent::CertificatesRestored(&path));
             }
             Err(error) => {
                 tracing::error!(target: LOG_TARGET, %error, "cannot restore {}", path.display());

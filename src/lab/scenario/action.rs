@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use super::command_line::{CommandLine, SelectorParser};
 use super::diagnostic::Diagnostic;
-use super::fault_commands::{self, Body, Build, FaultCommand, ParsedFault, Values};
 use super::program::ServiceFault;
 use super::spanned::SpannedText;
+use kvraft_chaos::catalog::{self, Body, Build, FaultCommand, ParsedFault, Values};
 use kvraft_chaos::client::ClientInjection;
 use kvraft_chaos::{FaultSpec, NodeSelector};
 
@@ -89,7 +89,7 @@ pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepA
         "snapshot" => admin(snapshot(line)?),
         "compact" => line.finish().map(|()| StepAction::Admin(AdminStep::Compact)),
         "defrag" => admin(defrag(line, reader)?),
-        name if let Some(command) = fault_commands::all().find(|it| it.name == name) => {
+        name if let Some(command) = catalog::commands().find(|it| it.name == name) => {
             Ok(match fault(command, line, reader)? {
                 ParsedFault::Nodes(spec) => StepAction::Fault(spec),
                 ParsedFault::Clients(injection) => StepAction::ClientFault(injection),
@@ -98,7 +98,7 @@ pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepA
         unknown => {
             let others =
                 ["heal", "node", "leader", "member", "snapshot", "compact", "defrag", "service"];
-            let all: Vec<_> = fault_commands::all().map(|it| it.name).chain(others).collect();
+            let all: Vec<_> = catalog::commands().map(|it| it.name).chain(others).collect();
             let error = verb.error(format!("`{unknown}` is not a valid action"));
             let mut guess = error.near(unknown, all.iter().copied());
             guess.help.get_or_insert(format!("expected one of {}", all.join(", ")));

@@ -29,16 +29,13 @@
 
 pub mod action;
 pub mod command_line;
-pub mod diagnostic;
 pub mod evaluate;
 pub mod expectation;
-pub mod fault_commands;
 pub mod lint;
 pub mod model;
 mod parse;
 pub mod program;
 pub mod scheduler;
-pub mod spanned;
 mod table_reader;
 pub mod timeline;
 pub mod trigger;
@@ -47,6 +44,7 @@ pub mod write;
 
 pub use diagnostic::{Diagnostic, Source};
 pub use evaluate::{ExpectationResult, Finding, evaluate};
+pub use kvraft_text::{diagnostic, spanned};
 pub use model::{ExpectationScope, Scenario, Step, Workload};
 pub use parse::read;
 pub use scheduler::{ClusterObservation, StepScheduler};

@@ -100,7 +100,7 @@ fn check_fault(scenario: &Scenario, step: &Step, errors: &mut Vec<Diagnostic>) {
             StepAction::Fault(wish) => {
                 let by = String::new();
                 let injection = Injection { wish, flap, duration_millis, by, blind: false };
-                injection.start(FaultId(0), &view, model, 0).err()
+                injection.start(FaultId(0), &view, model, 0).err().map(|why| why.to_string())
             }
             StepAction::ClientFault(injection) => {
                 let injection = ClientInjection { flap, duration_millis, ..injection };

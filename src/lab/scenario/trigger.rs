@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::diagnostic::Diagnostic;
 use super::spanned::{SpannedText, phrase};
+pub use kvraft_text::units::parse_count;
 
 /// Condition for which a step waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,12 +50,6 @@ pub fn parse(text: SpannedText<'_>) -> Result<Condition, Diagnostic> {
         (Condition::Writes(_), Some(count)) => Ok(Condition::Writes(count.parse(parse_count)?)),
         _ => Ok(condition),
     }
-}
-
-/// Parses a whole number above zero. Commas may separate the thousands.
-pub fn parse_count(text: &str) -> Result<u64, String> {
-    let number = text.replace(',', "").parse().ok().filter(|number| *number > 0);
-    number.ok_or_else(|| format!("`{text}` is not a valid count: write a number above zero"))
 }
 
 impl std::fmt::Display for Condition {

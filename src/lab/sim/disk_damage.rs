@@ -73,10 +73,10 @@ impl<C: SimulatedCore> Node<C> {
         if marked.is_empty() {
             return false;
         }
-        let thousandths = (fault.share * 1000.0) as usize;
+        let thousandths = (fault.position * 1000.0) as usize;
         let snapshot = marked.swap_remove(thousandths % marked.len());
         let DamagedSnapshot { file, bytes, .. } = &snapshot;
-        let offset = (fault.share * bytes.len() as f64) as usize;
+        let offset = (fault.position * bytes.len() as f64) as usize;
         match fault.damage {
             FileDamage::FlippedBit => _ = self.disk.flip_bit(file, offset as u64, offset as u32),
             FileDamage::Truncated => replace_file(&self.disk, file, &bytes[..offset]),

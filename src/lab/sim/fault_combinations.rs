@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use super::schedule::{
-    CrashLoss, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule, SimFaultKind, Target,
+    CrashLoss, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule, SimFault, Target,
 };
 use super::snapshot_fault::SnapshotFault;
 use kvraft_types::{NodeId, Random};
@@ -27,9 +27,9 @@ pub fn combine(random: &mut Random, schedule: &mut Schedule) {
     // As for random corruption, no other node may be missing permanently.
     if schedule.spares == 0 && random.chance(0.3) {
         let at = random.duration(schedule.duration / 4..schedule.duration * 3 / 4);
-        let place = random.below(1000) as f64 / 1000.0;
-        let what = SimFaultKind::Rot { target: Target::Leader, place };
-        schedule.faults.push(Fault { when: FaultTrigger::At(at), lasts: ms(300), what });
+        let position = random.below(1000) as f64 / 1000.0;
+        let what = SimFault::CorruptLog { target: Target::Leader, position };
+        schedule.faults.push(Fault::new(FaultTrigger::At(at), ms(300), what));
     }
     if random.chance(0.8) {
         interrupt_repairs(random, schedule);
@@ -63,22 +63,26 @@ pub(crate) fn damage_snapshots(random: &mut Random, schedule: &mut Schedule) {
         let taken = random.duration(schedule.duration / 4..schedule.duration * 3 / 4);
         let damaged = taken + random.duration(ms(10)..ms(500));
         let mut add = |at, lasts, what| {
-            schedule.faults.push(Fault { when: FaultTrigger::At(at), lasts, what });
+            schedule.faults.push(Fault::new(FaultTrigger::At(at), lasts, what));
         };
-        add(taken, ms(0), SimFaultKind::Operator(OperatorRequest::Snapshot { target }));
+        add(taken, ms(0), SimFault::Operator(OperatorRequest::Snapshot { target }));
         let lasts = random.duration(ms(1)..ms(300));
-        add(damaged, lasts, SimFaultKind::Rot { target, place: SnapshotFault::draw_place(random) });
+        add(
+            damaged,
+            lasts,
+            SimFault::DamageSnapshot { target, fault: SnapshotFault::draw(random) },
+        );
         if random.chance(0.3) {
             let left = random.duration(ms(0)..taken);
             let target = Target::Follower(random.below(schedule.nodes));
-            add(left, damaged - left, SimFaultKind::Isolate { target });
+            add(left, damaged - left, SimFault::Isolate { target });
         }
         let mut begins = damaged + random.duration(ms(0)..lasts * 2);
         for _ in 0..random.below(3) {
             let loss = loss(random);
             let what = match random.chance(0.5) {
-                true => SimFaultKind::PowerCut { loss },
-                false => SimFaultKind::Crash { target, loss },
+                true => SimFault::PowerCut { loss },
+                false => SimFault::Crash { target, loss },
             };
             let lasts = random.duration(ms(1)..ms(100));
             add(begins, lasts, what);
@@ -96,19 +100,19 @@ pub(crate) fn corrupt_during_power_cuts(random: &mut Random, schedule: &mut Sche
     schedule.setting.disk = ms(1)..ms(2);
     schedule.setting.value_bytes = 0;
     schedule.setting.cache_bytes = 1 << 20;
-    let what = SimFaultKind::SlowDisk { target: Target::Node(NodeId(1)), latency: ms(30)..ms(35) };
-    schedule.faults = vec![Fault { when: FaultTrigger::At(ms(0)), lasts: schedule.duration, what }];
+    let what = SimFault::SlowDisk { target: Target::Node(NodeId(1)), latency: ms(30)..ms(35) };
+    schedule.faults = vec![Fault::new(FaultTrigger::At(ms(0)), schedule.duration, what)];
     let mut add = |nth, wait, lasts, what| {
         let when = FaultTrigger::AfterElection { nth, wait: ms(wait) };
-        schedule.faults.push(Fault { when, lasts: ms(lasts), what });
+        schedule.faults.push(Fault::new(when, ms(lasts), what));
     };
     // Node 2 first gets time to catch up, so that the leader has all that it must send in memory.
     for first in (2..20).step_by(3) {
-        add(first - 1, 300, 50, SimFaultKind::PowerCut { loss: CrashLoss::Nothing });
-        add(first, 0, 700, SimFaultKind::Isolate { target: Target::Leader });
-        add(first + 1, 25, 80, SimFaultKind::PowerCut { loss: CrashLoss::Unsynced });
-        let place = (999 - random.below(200)) as f64 / 1000.0;
-        add(first + 1, 35, 80, SimFaultKind::Rot { target: Target::Node(NodeId(2)), place });
+        add(first - 1, 300, 50, SimFault::PowerCut { loss: CrashLoss::Nothing });
+        add(first, 0, 700, SimFault::Isolate { target: Target::Leader });
+        add(first + 1, 25, 80, SimFault::PowerCut { loss: CrashLoss::Unsynced });
+        let position = (999 - random.below(200)) as f64 / 1000.0;
+        add(first + 1, 35, 80, SimFault::CorruptLog { target: Target::Node(NodeId(2)), position });
     }
 }
 
@@ -122,18 +126,19 @@ fn use_large_values(setting: &mut RunSettings) {
 /// Moves corruption towards the ends of segments, where the newest votes and entries are, and makes
 /// it more frequent. Runs without corruption stay as they are.
 fn corrupt_recent_writes(random: &mut Random, schedule: &mut Schedule) {
-    if !schedule.faults.iter().any(|fault| matches!(fault.what, SimFaultKind::Rot { .. })) {
+    if !schedule.faults.iter().any(|fault| fault.kind().damages_file()) {
         return;
     }
     let thousandths = [50, 200, 500][random.below(3) as usize];
     for fault in &mut schedule.faults {
-        if let SimFaultKind::Rot { target, .. }
-        | SimFaultKind::Wipe { target }
-        | SimFaultKind::Jump { target, .. }
-        | SimFaultKind::FailedSync { target } = fault.what
+        if let SimFault::CorruptLog { target, .. }
+        | SimFault::DamageSnapshot { target, .. }
+        | SimFault::Wipe { target }
+        | SimFault::Jump { target, .. }
+        | SimFault::FailedSync { target } = fault.kind()
         {
-            let place = (999 - random.below(thousandths)) as f64 / 1000.0;
-            fault.what = SimFaultKind::Rot { target, place };
+            let position = (999 - random.below(thousandths)) as f64 / 1000.0;
+            fault.what = SimFault::CorruptLog { target, position }.into();
         }
     }
 }
@@ -155,12 +160,16 @@ fn retry_large_entries(random: &mut Random, schedule: &mut Schedule) {
 fn interrupt_repairs(random: &mut Random, schedule: &mut Schedule) {
     let mut crashes = Vec::new();
     for fault in &mut schedule.faults {
-        let (FaultTrigger::At(at), SimFaultKind::Rot { target, .. }) =
-            (fault.when, &mut fault.what)
+        let FaultTrigger::At(at) = fault.when else { continue };
+        let mut kind = fault.kind();
+        let (SimFault::CorruptLog { target: victim, .. }
+        | SimFault::DamageSnapshot { target: victim, .. }) = &mut kind
         else {
             continue;
         };
-        *target = Target::Node(NodeId(1 + random.below(schedule.nodes)));
+        let target = Target::Node(NodeId(1 + random.below(schedule.nodes)));
+        *victim = target;
+        fault.what = kind.into();
         fault.lasts = fault.lasts.min(ms(300));
         let mut begins = at + fault.lasts;
         for _ in 0..1 + random.below(3) {
@@ -168,11 +177,11 @@ fn interrupt_repairs(random: &mut Random, schedule: &mut Schedule) {
             begins += random.duration(Duration::ZERO..longest);
             let loss = loss(random);
             let what = match random.chance(0.2) {
-                true => SimFaultKind::PowerCut { loss },
-                false => SimFaultKind::Crash { target: *target, loss },
+                true => SimFault::PowerCut { loss },
+                false => SimFault::Crash { target, loss },
             };
             let lasts = random.duration(ms(1)..ms(100));
-            crashes.push(Fault { when: FaultTrigger::At(begins), lasts, what });
+            crashes.push(Fault::new(FaultTrigger::At(begins), lasts, what));
             begins += lasts;
         }
     }

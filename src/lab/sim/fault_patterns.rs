@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::schedule::{CrashLoss, Fault, FaultTrigger, RunSettings, SimFaultKind, Target};
+use super::schedule::{CrashLoss, Fault, FaultTrigger, RunSettings, SimFault, Target};
 use kvraft_chaos::link::Policy;
 use kvraft_types::{NodeId, Random};
 
@@ -75,8 +75,8 @@ fn rivals(random: &mut Random, duration: Duration, nodes: u64, delay: Duration) 
             let tries = if turn < 2 { 1 } else { 2 };
             for n in 0..tries {
                 let (when, what) =
-                    (FaultTrigger::At(at + ms(1) * n), SimFaultKind::Campaign { target });
-                faults.push(Fault { when, lasts: Duration::ZERO, what });
+                    (FaultTrigger::At(at + ms(1) * n), SimFault::Campaign { target });
+                faults.push(Fault::new(when, Duration::ZERO, what));
             }
             // An election takes about two network delays plus a fraction of one for the disk write.
             // Replicating an old entry takes six more.
@@ -88,10 +88,10 @@ fn rivals(random: &mut Random, duration: Duration, nodes: u64, delay: Duration) 
             };
             // The isolation drops messages in flight, and the crash makes the node forget that it
             // led.
-            let crash = SimFaultKind::Crash { target, loss: CrashLoss::Nothing };
-            for what in [SimFaultKind::Isolate { target }, crash] {
+            let crash = SimFault::Crash { target, loss: CrashLoss::Nothing };
+            for what in [SimFault::Isolate { target }, crash] {
                 let lasts = TURN * 2 - wait - ms(5);
-                faults.push(Fault { when: FaultTrigger::At(at + wait), lasts, what });
+                faults.push(Fault::new(FaultTrigger::At(at + wait), lasts, what));
             }
         }
         begin += TURN * 12;
@@ -115,14 +115,14 @@ fn far_leader(random: &mut Random, duration: Duration) -> Vec<Fault> {
         let policy = Policy { delay, jitter: ms(2), ..Policy::default() };
         let mute = begin + random.duration(ms(500)..ms(600));
         let mut fault =
-            |at, lasts, what| faults.push(Fault { when: FaultTrigger::At(at), lasts, what });
-        fault(begin, mute + ms(450) - begin, SimFaultKind::NoiseAround { target, policy });
-        fault(mute, ms(450), SimFaultKind::Mute { target });
+            |at, lasts, what| faults.push(Fault::new(FaultTrigger::At(at), lasts, what));
+        fault(begin, mute + ms(450) - begin, SimFault::NoiseAround { target, policy });
+        fault(mute, ms(450), SimFault::Mute { target });
         let stand = mute + random.duration(ms(145)..ms(170));
         fault(
             stand,
             Duration::ZERO,
-            SimFaultKind::Campaign { target: Target::Follower(random.below(9)) },
+            SimFault::Campaign { target: Target::Follower(random.below(9)) },
         );
         begin += ROUND;
     }

@@ -6,10 +6,9 @@ use std::time::Duration;
 use super::coverage::CoverageEvent;
 use super::liveness::limit_jitter;
 use super::properties::{PropertyResult, PropertyViolation};
-use super::schedule::{CrashLoss, Fault, FaultTrigger, Schedule, SimFaultKind, Target};
+use super::schedule::{CrashLoss, Fault, FaultTrigger, Schedule, SimFault, SimFaultKind, Target};
 use super::script::Script;
 use super::simulation::{ActiveFault, ScheduledEvent, Simulation};
-use super::snapshot_fault::SnapshotFault;
 use super::{SimulatedCore, format};
 use kvraft_chaos::link::Policy;
 use kvraft_kv::version::LATEST_VERSION;
@@ -46,7 +45,7 @@ impl<C: SimulatedCore> Simulation<C> {
         }
         let (what, lasts) = {
             let fault = &self.schedule.faults[fault];
-            (fault.what.clone(), fault.lasts)
+            (fault.kind(), fault.lasts)
         };
         let nodes = self.affected_nodes(&what);
         self.count_fault(&what);
@@ -55,65 +54,67 @@ impl<C: SimulatedCore> Simulation<C> {
             false => format!("— {what}"),
         });
         self.mix(fault as u64);
-        self.in_force.insert(fault, ActiveFault { what: what.clone(), nodes: nodes.clone() });
+        self.in_force
+            .insert(fault, ActiveFault { what: what.clone().into(), nodes: nodes.clone() });
         self.enqueue(self.now + lasts, ScheduledEvent::FaultEnds { fault });
         self.begin(&what, &nodes)
     }
 
-    fn begin(&mut self, what: &SimFaultKind, nodes: &[usize]) -> PropertyResult {
+    fn begin(&mut self, what: &SimFault, nodes: &[usize]) -> PropertyResult {
         match what {
-            SimFaultKind::Crash { loss, .. } | SimFaultKind::PowerCut { loss } => {
+            SimFault::Crash { loss, .. } | SimFault::PowerCut { loss } => {
                 for index in nodes {
                     self.nodes[*index].held_down += 1;
                     self.crash(*index, *loss);
                 }
             }
-            SimFaultKind::Pause { .. } => {
+            SimFault::Pause { .. } => {
                 nodes.iter().for_each(|index| self.nodes[*index].paused += 1);
             }
-            SimFaultKind::SlowDisk { .. }
-            | SimFaultKind::FullDisk { .. }
-            | SimFaultKind::FailedSync { .. } => {
+            SimFault::SlowDisk { .. } | SimFault::FullDisk { .. } | SimFault::FailedSync { .. } => {
                 self.apply_disks();
             }
-            SimFaultKind::Drift { rate, .. } => self.set_clocks(nodes, *rate),
-            SimFaultKind::Jump { by, .. } => {
+            SimFault::Drift { rate, .. } => self.set_clocks(nodes, *rate),
+            SimFault::Jump { by, .. } => {
                 for index in nodes {
                     self.nodes[*index].clock.jump(self.now, *by);
                     self.clock_changed(*index);
                 }
             }
-            SimFaultKind::Campaign { .. } => {
+            SimFault::Campaign { .. } => {
                 for index in nodes {
                     if self.nodes[*index].paused == 0 {
                         self.turn(*index, Event::Campaign)?;
                     }
                 }
             }
-            SimFaultKind::Upgrade { .. } => {
+            SimFault::Upgrade { .. } => {
                 for index in nodes {
                     self.nodes[*index].held_down += 1;
                     self.crash(*index, CrashLoss::Nothing);
                     self.nodes[*index].supports = LATEST_VERSION;
                 }
             }
-            SimFaultKind::Rot { place, .. } => {
+            SimFault::CorruptLog { position, .. } => {
                 for index in nodes {
-                    self.nodes[*index].held_down += u32::from(what.lasts());
-                    match SnapshotFault::at(*place) {
-                        Some(fault) => self.damage_snapshot(*index, fault),
-                        None => self.damage(*index, Some(*place)),
-                    }
+                    self.nodes[*index].held_down += 1;
+                    self.damage(*index, Some(*position));
                 }
             }
-            SimFaultKind::Wipe { .. } => {
+            SimFault::DamageSnapshot { fault, .. } => {
+                for index in nodes {
+                    self.nodes[*index].held_down += u32::from(fault.crashes);
+                    self.damage_snapshot(*index, *fault);
+                }
+            }
+            SimFault::Wipe { .. } => {
                 for index in nodes {
                     self.nodes[*index].held_down += 1;
                     self.damage(*index, None);
                 }
             }
-            SimFaultKind::Operator(errand) => self.send_admin_request(*errand)?,
-            SimFaultKind::Cut { .. } | SimFaultKind::Noise { .. } if self.script.is_none() => {
+            SimFault::Operator(errand) => self.send_admin_request(*errand)?,
+            SimFault::Cut { .. } | SimFault::Noise { .. } if self.script.is_none() => {
                 self.apply_policies();
                 self.reset_connections();
             }
@@ -125,34 +126,34 @@ impl<C: SimulatedCore> Simulation<C> {
     /// Ends a fault, unless it has already ended.
     pub fn fault_ends(&mut self, fault: usize) -> PropertyResult {
         let Some(ActiveFault { what, nodes }) = self.in_force.remove(&fault) else { return Ok(()) };
+        let what = SimFault::from(what);
         if !what.lasts() {
             return Ok(());
         }
         self.story.record(self.now, || format!("— fault ends: {what}"));
         match what {
-            SimFaultKind::Crash { .. }
-            | SimFaultKind::PowerCut { .. }
-            | SimFaultKind::Upgrade { .. }
-            | SimFaultKind::Rot { .. }
-            | SimFaultKind::Wipe { .. } => {
+            SimFault::Crash { .. }
+            | SimFault::PowerCut { .. }
+            | SimFault::Upgrade { .. }
+            | SimFault::CorruptLog { .. }
+            | SimFault::DamageSnapshot { .. }
+            | SimFault::Wipe { .. } => {
                 for index in nodes {
                     self.nodes[index].held_down -= 1;
                     self.start(index)?;
                 }
             }
-            SimFaultKind::Pause { .. } => {
+            SimFault::Pause { .. } => {
                 for index in nodes {
                     self.nodes[index].paused -= 1;
                     self.nodes[index].superseded = None;
                     self.resume(index)?;
                 }
             }
-            SimFaultKind::SlowDisk { .. }
-            | SimFaultKind::FullDisk { .. }
-            | SimFaultKind::FailedSync { .. } => {
+            SimFault::SlowDisk { .. } | SimFault::FullDisk { .. } | SimFault::FailedSync { .. } => {
                 self.apply_disks();
             }
-            SimFaultKind::Drift { .. } => self.set_clocks(&nodes, 1.0),
+            SimFault::Drift { .. } => self.set_clocks(&nodes, 1.0),
             _ => self.apply_policies(),
         }
         Ok(())
@@ -179,27 +180,29 @@ impl<C: SimulatedCore> Simulation<C> {
         Ok(())
     }
 
-    fn count_fault(&mut self, what: &SimFaultKind) {
+    fn count_fault(&mut self, what: &SimFault) {
         let kind = match what {
-            SimFaultKind::Crash { .. } => return,
-            SimFaultKind::PowerCut { .. } => CoverageEvent::PowerCut,
-            SimFaultKind::Pause { .. } => CoverageEvent::Pause,
-            SimFaultKind::Split { .. } | SimFaultKind::Isolate { .. } | SimFaultKind::Ring => {
+            SimFault::Crash { .. } => return,
+            SimFault::PowerCut { .. } => CoverageEvent::PowerCut,
+            SimFault::Pause { .. } => CoverageEvent::Pause,
+            SimFault::Split { .. } | SimFault::Isolate { .. } | SimFault::Ring => {
                 CoverageEvent::Partition
             }
-            SimFaultKind::Cut { both: true, .. } => CoverageEvent::Partition,
-            SimFaultKind::Deafen { .. } | SimFaultKind::Mute { .. } | SimFaultKind::Cut { .. } => {
+            SimFault::Cut { both: true, .. } => CoverageEvent::Partition,
+            SimFault::Deafen { .. } | SimFault::Mute { .. } | SimFault::Cut { .. } => {
                 CoverageEvent::OneWay
             }
-            SimFaultKind::Noise { .. } | SimFaultKind::NoiseAround { .. } => return,
-            SimFaultKind::SlowDisk { .. } => CoverageEvent::SlowDisk,
-            SimFaultKind::FullDisk { .. } => CoverageEvent::FullDisk,
-            SimFaultKind::FailedSync { .. } => return,
-            SimFaultKind::Drift { .. } | SimFaultKind::Jump { .. } => CoverageEvent::ClockFault,
-            SimFaultKind::Campaign { .. } => CoverageEvent::Campaign,
-            SimFaultKind::Upgrade { .. } => CoverageEvent::Upgraded,
-            SimFaultKind::Rot { .. } | SimFaultKind::Wipe { .. } => return,
-            SimFaultKind::Operator(_) => return,
+            SimFault::Noise { .. } | SimFault::NoiseAround { .. } => return,
+            SimFault::SlowDisk { .. } => CoverageEvent::SlowDisk,
+            SimFault::FullDisk { .. } => CoverageEvent::FullDisk,
+            SimFault::FailedSync { .. } => return,
+            SimFault::Drift { .. } | SimFault::Jump { .. } => CoverageEvent::ClockFault,
+            SimFault::Campaign { .. } => CoverageEvent::Campaign,
+            SimFault::Upgrade { .. } => CoverageEvent::Upgraded,
+            SimFault::CorruptLog { .. }
+            | SimFault::DamageSnapshot { .. }
+            | SimFault::Wipe { .. } => return,
+            SimFault::Operator(_) => return,
         };
         self.coverage.count(kind);
     }
@@ -207,34 +210,33 @@ impl<C: SimulatedCore> Simulation<C> {
 
 /// Targets of faults, and the combined effect of all active faults.
 impl<C: SimulatedCore> Simulation<C> {
-    fn affected_nodes(&self, what: &SimFaultKind) -> Vec<usize> {
+    fn affected_nodes(&self, what: &SimFault) -> Vec<usize> {
         let one = |target: &Target| vec![self.find(*target)];
         match what {
-            SimFaultKind::PowerCut { .. } => (0..self.nodes.len()).collect(),
-            SimFaultKind::Split { group } => group
+            SimFault::PowerCut { .. } => (0..self.nodes.len()).collect(),
+            SimFault::Split { group } => group
                 .iter()
                 .map(|id| (id.0 - 1) as usize)
                 .filter(|p| *p < self.nodes.len())
                 .collect(),
-            SimFaultKind::Cut { from, to, .. } => vec![self.find(*from), self.find(*to)],
-            SimFaultKind::Ring | SimFaultKind::Noise { .. } | SimFaultKind::Operator(_) => {
-                Vec::new()
-            }
-            SimFaultKind::Crash { target, .. }
-            | SimFaultKind::Pause { target }
-            | SimFaultKind::Isolate { target }
-            | SimFaultKind::Deafen { target }
-            | SimFaultKind::Mute { target }
-            | SimFaultKind::NoiseAround { target, .. }
-            | SimFaultKind::SlowDisk { target, .. }
-            | SimFaultKind::FullDisk { target }
-            | SimFaultKind::FailedSync { target }
-            | SimFaultKind::Drift { target, .. }
-            | SimFaultKind::Jump { target, .. }
-            | SimFaultKind::Upgrade { target }
-            | SimFaultKind::Rot { target, .. }
-            | SimFaultKind::Wipe { target }
-            | SimFaultKind::Campaign { target } => one(target),
+            SimFault::Cut { from, to, .. } => vec![self.find(*from), self.find(*to)],
+            SimFault::Ring | SimFault::Noise { .. } | SimFault::Operator(_) => Vec::new(),
+            SimFault::Crash { target, .. }
+            | SimFault::Pause { target }
+            | SimFault::Isolate { target }
+            | SimFault::Deafen { target }
+            | SimFault::Mute { target }
+            | SimFault::NoiseAround { target, .. }
+            | SimFault::SlowDisk { target, .. }
+            | SimFault::FullDisk { target }
+            | SimFault::FailedSync { target }
+            | SimFault::Drift { target, .. }
+            | SimFault::Jump { target, .. }
+            | SimFault::Upgrade { target }
+            | SimFault::CorruptLog { target, .. }
+            | SimFault::DamageSnapshot { target, .. }
+            | SimFault::Wipe { target }
+            | SimFault::Campaign { target } => one(target),
         }
     }
 
@@ -266,6 +268,11 @@ impl<C: SimulatedCore> Simulation<C> {
         }
     }
 
+    /// Returns the active faults, each with the nodes that it affects.
+    fn active_faults(&self) -> Vec<(SimFault, Vec<usize>)> {
+        self.in_force.values().map(|it| (it.what.clone().into(), it.nodes.clone())).collect()
+    }
+
     /// Sets each link to its policy under all active faults.
     pub fn apply_policies(&mut self) {
         let size = self.nodes.len();
@@ -273,11 +280,12 @@ impl<C: SimulatedCore> Simulation<C> {
         if self.peace {
             network = limit_jitter(network);
         }
+        let active = self.active_faults();
         for from in 0..size {
             for to in (0..size).filter(|to| *to != from) {
                 let mut policy = network.clone();
-                for fault in self.in_force.values() {
-                    overlay(&mut policy, fault, (from, to), size);
+                for (fault, nodes) in &active {
+                    overlay(&mut policy, fault, nodes, (from, to), size);
                 }
                 match self.schedule.scenario {
                     Some(_) => self.set_link_faults(from, to, &self.link_faults(policy, from, to)),
@@ -288,14 +296,15 @@ impl<C: SimulatedCore> Simulation<C> {
     }
 
     pub fn apply_disks(&mut self) {
+        let active = self.active_faults();
         for index in 0..self.nodes.len() {
             let mut latency: Range<Duration> = self.schedule.setting.disk.clone();
             let (mut full, mut failing) = (false, false);
-            for fault in self.in_force.values().filter(|fault| fault.nodes.contains(&index)) {
-                match &fault.what {
-                    SimFaultKind::SlowDisk { latency: slow, .. } => latency = slow.clone(),
-                    SimFaultKind::FullDisk { .. } => full = true,
-                    SimFaultKind::FailedSync { .. } => failing = true,
+            for (fault, _) in active.iter().filter(|(_, nodes)| nodes.contains(&index)) {
+                match fault {
+                    SimFault::SlowDisk { latency: slow, .. } => latency = slow.clone(),
+                    SimFault::FullDisk { .. } => full = true,
+                    SimFault::FailedSync { .. } => failing = true,
                     _ => {}
                 }
             }
@@ -313,12 +322,9 @@ impl<C: SimulatedCore> Simulation<C> {
     /// Returns true if an active fault makes the node's disk fail.
     pub fn disk_is_at_fault(&self, index: usize) -> bool {
         let DiskFaultPolicy { full, sync_error, .. } = self.trouble(index);
-        let by_chance = self.in_force.values().any(|fault| {
-            fault.nodes.contains(&index)
-                && matches!(
-                    fault.what,
-                    SimFaultKind::FullDisk { .. } | SimFaultKind::FailedSync { .. }
-                )
+        let by_chance = self.active_faults().iter().any(|(fault, nodes)| {
+            nodes.contains(&index)
+                && matches!(fault, SimFault::FullDisk { .. } | SimFault::FailedSync { .. })
         });
         full || sync_error || by_chance
     }
@@ -332,27 +338,33 @@ impl<C: SimulatedCore> Simulation<C> {
 }
 
 /// Applies the effect of one fault to a link's policy.
-fn overlay(policy: &mut Policy, fault: &ActiveFault, (from, to): (usize, usize), size: usize) {
-    let first = fault.nodes.first().copied();
+fn overlay(
+    policy: &mut Policy,
+    fault: &SimFault,
+    nodes: &[usize],
+    (from, to): (usize, usize),
+    size: usize,
+) {
+    let first = nodes.first().copied();
     let is = |index: usize| first == Some(index);
-    match &fault.what {
-        SimFaultKind::Split { .. } => {
-            policy.cut |= fault.nodes.contains(&from) != fault.nodes.contains(&to);
+    match fault {
+        SimFault::Split { .. } => {
+            policy.cut |= nodes.contains(&from) != nodes.contains(&to);
         }
-        SimFaultKind::Isolate { .. } => policy.cut |= is(from) || is(to),
-        SimFaultKind::Deafen { .. } => policy.cut |= is(to),
-        SimFaultKind::Mute { .. } => policy.cut |= is(from),
-        SimFaultKind::Cut { both, .. } => {
-            let second = fault.nodes.get(1).copied();
+        SimFault::Isolate { .. } => policy.cut |= is(from) || is(to),
+        SimFault::Deafen { .. } => policy.cut |= is(to),
+        SimFault::Mute { .. } => policy.cut |= is(from),
+        SimFault::Cut { both, .. } => {
+            let second = nodes.get(1).copied();
             policy.cut |= is(from) && second == Some(to);
             policy.cut |= *both && is(to) && second == Some(from);
         }
-        SimFaultKind::Ring => {
+        SimFault::Ring => {
             let apart = (from + size - to) % size;
             policy.cut |= apart != 1 && apart != size - 1;
         }
-        SimFaultKind::Noise { policy: noise } => add_noise(policy, noise),
-        SimFaultKind::NoiseAround { policy: noise, .. } if is(from) || is(to) => {
+        SimFault::Noise { policy: noise } => add_noise(policy, noise),
+        SimFault::NoiseAround { policy: noise, .. } if is(from) || is(to) => {
             add_noise(policy, noise)
         }
         _ => {}
@@ -405,14 +417,14 @@ mod tests {
 
     #[test]
     fn rings_and_splits_cut_the_expected_links() {
-        let cut = |what: SimFaultKind, nodes: Vec<usize>, ends| {
+        let cut = |what: SimFault, nodes: Vec<usize>, ends| {
             let mut policy = Policy::default();
-            overlay(&mut policy, &ActiveFault { what, nodes }, ends, 5);
+            overlay(&mut policy, &what, &nodes, ends, 5);
             policy.cut
         };
-        let ring = |to| cut(SimFaultKind::Ring, vec![], (0, to));
+        let ring = |to| cut(SimFault::Ring, vec![], (0, to));
         assert_eq!([1, 2, 3, 4].map(ring), [false, true, true, false]);
-        let split = |ends| cut(SimFaultKind::Split { group: vec![] }, vec![0, 1], ends);
+        let split = |ends| cut(SimFault::Split { group: vec![] }, vec![0, 1], ends);
         assert!(split((0, 2)) && split((3, 1)) && !split((0, 1)) && !split((2, 3)));
     }
 
@@ -426,7 +438,7 @@ mod tests {
     /// A crash is described even if the disk loses nothing.
     #[test]
     fn a_crash_describes_its_data_loss() {
-        let crash = SimFaultKind::Crash { target: Target::Leader, loss: CrashLoss::Nothing };
+        let crash = SimFault::Crash { target: Target::Leader, loss: CrashLoss::Nothing };
         assert_eq!(crash.to_string(), "the leader crashes, its disk keeps everything");
     }
 }

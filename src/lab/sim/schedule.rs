@@ -5,6 +5,9 @@
 //! ends by itself, so any fault can be left out. A fault may name its target by role (`the
 //! leader`), which is resolved when the fault begins.
 
+mod released_fault;
+mod sim_fault;
+
 use std::fmt;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
@@ -12,9 +15,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::released_fault::SimFaultKind;
+pub(crate) use self::sim_fault::SimFault;
 use super::released_scenario::Scenario;
 use crate::serde_time::{millis, millis_range};
-use crate::snapshot_fault::SnapshotFault;
 use kvraft_chaos::link::Policy;
 use kvraft_known_bugs::EnabledBug;
 use kvraft_types::NodeId;
@@ -147,102 +151,6 @@ pub enum CrashLoss {
     Some,
 }
 
-/// Kind of fault.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum SimFaultKind {
-    /// Crashes the node, which restarts when the fault ends.
-    Crash {
-        target: Target,
-        loss: CrashLoss,
-    },
-    /// Crashes all nodes at once.
-    PowerCut {
-        loss: CrashLoss,
-    },
-    /// Pauses the node without its knowledge.
-    Pause {
-        target: Target,
-    },
-    /// Separates these nodes from all others.
-    Split {
-        group: Vec<NodeId>,
-    },
-    /// Cuts all links from and to the node.
-    Isolate {
-        target: Target,
-    },
-    /// Cuts the links to the node.
-    Deafen {
-        target: Target,
-    },
-    /// Cuts the links from the node.
-    Mute {
-        target: Target,
-    },
-    /// Cuts one link, in one direction or both.
-    Cut {
-        from: Target,
-        to: Target,
-        both: bool,
-    },
-    /// Lets each node reach only two neighbours.
-    Ring,
-    /// Applies a policy to all links.
-    Noise {
-        policy: Policy,
-    },
-    /// Applies a policy to the links from and to the node.
-    NoiseAround {
-        target: Target,
-        policy: Policy,
-    },
-    SlowDisk {
-        target: Target,
-        #[serde(rename = "latency_millis", with = "millis_range")]
-        latency: Range<Duration>,
-    },
-    FullDisk {
-        target: Target,
-    },
-    /// Makes a sync fail, after which the node must stop.
-    FailedSync {
-        target: Target,
-    },
-    /// Makes the node's clock run at this rate.
-    Drift {
-        target: Target,
-        rate: f64,
-    },
-    /// Moves the node's clock forward.
-    Jump {
-        target: Target,
-        #[serde(rename = "by_millis", with = "millis")]
-        by: Duration,
-    },
-    /// Makes the node start an election, whatever its state.
-    Campaign {
-        target: Target,
-    },
-    /// Crashes the node and corrupts its log, at a `place` from 0 to 1. From 2 to less than 8, it
-    /// damages a snapshot instead: see `snapshot_fault.rs`. Has no effect while another node is
-    /// damaged.
-    Rot {
-        target: Target,
-        place: f64,
-    },
-    /// Crashes the node and empties its disk. Has no effect while any node is damaged.
-    Wipe {
-        target: Target,
-    },
-    /// Restarts the node with a newer program.
-    Upgrade {
-        target: Target,
-    },
-    /// Sends an operator's request.
-    Operator(OperatorRequest),
-}
-
 /// Request of an operator. Its targets are resolved when it is sent, from the leader's
 /// configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -288,40 +196,31 @@ impl Schedule {
         within("snapshot_chunk_bytes", snapshot_chunk_bytes, 1..=64 << 20)?;
         let policy = |policy: &Policy| policy.validate().map_err(|error| error.to_string());
         policy(&self.setting.network)?;
-        self.faults.iter().try_for_each(|fault| match &fault.what {
-            SimFaultKind::Noise { policy: noise }
-            | SimFaultKind::NoiseAround { policy: noise, .. } => policy(noise),
-            SimFaultKind::Split { group } if group.contains(&NodeId(0)) => {
+        self.faults.iter().try_for_each(|fault| match fault.kind() {
+            SimFault::Noise { policy: noise } | SimFault::NoiseAround { policy: noise, .. } => {
+                policy(&noise)
+            }
+            SimFault::Split { group } if group.contains(&NodeId(0)) => {
                 Err("there is no node 0".into())
             }
-            SimFaultKind::Drift { rate, .. } if !(0.01..=100.0).contains(rate) => {
+            SimFault::Drift { rate, .. } if !(0.01..=100.0).contains(&rate) => {
                 Err(format!("clock rate {rate} is not between 0.01 and 100"))
             }
-            SimFaultKind::Rot { place, .. }
-                if !(0.0..=1.0).contains(place) && SnapshotFault::at(*place).is_none() =>
-            {
-                Err(format!(
-                    "the place of a corruption must be from 0 to 1 for a log, or from 2 to less \
-                     than 8 for a snapshot, not {place}"
-                ))
+            SimFault::CorruptLog { position, .. } if !(0.0..=1.0).contains(&position) => {
+                Err(released_fault::invalid_place(position))
             }
             _ => Ok(()),
         })
     }
 }
 
-impl SimFaultKind {
-    /// Returns true if the fault has a duration, and false if it happens in one moment.
-    pub fn lasts(&self) -> bool {
-        match self {
-            SimFaultKind::Campaign { .. }
-            | SimFaultKind::Jump { .. }
-            | SimFaultKind::Operator(_) => false,
-            SimFaultKind::Rot { place, .. } => {
-                SnapshotFault::at(*place).is_none_or(|it| it.crashes)
-            }
-            _ => true,
-        }
+impl Fault {
+    pub(crate) fn new(when: FaultTrigger, lasts: Duration, kind: SimFault) -> Fault {
+        Fault { when, lasts, what: kind.into() }
+    }
+
+    pub(crate) fn kind(&self) -> SimFault {
+        self.what.clone().into()
     }
 }
 
@@ -346,61 +245,6 @@ impl fmt::Display for FaultTrigger {
     }
 }
 
-impl fmt::Display for SimFaultKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let loss = |loss: &CrashLoss| match loss {
-            CrashLoss::Nothing => "its disk keeps everything",
-            CrashLoss::Unsynced => "its disk loses unsynced writes",
-            CrashLoss::Some => "its disk loses some unsynced writes",
-        };
-        match self {
-            SimFaultKind::Crash { target, loss: lost } => {
-                write!(f, "{target} crashes, {}", loss(lost))
-            }
-            SimFaultKind::PowerCut { loss: lost } => {
-                write!(f, "every node crashes, and {}", loss(lost))
-            }
-            SimFaultKind::Pause { target } => write!(f, "{target} is paused"),
-            SimFaultKind::Split { group } => {
-                let ids: Vec<_> = group.iter().map(NodeId::to_string).collect();
-                let (s, are) = if ids.len() == 1 { ("", "is") } else { ("s", "are") };
-                write!(f, "node{s} {} {are} cut off from the others", ids.join(","))
-            }
-            SimFaultKind::Isolate { target } => write!(f, "{target} is cut off"),
-            SimFaultKind::Deafen { target } => write!(f, "nothing reaches {target}"),
-            SimFaultKind::Mute { target } => write!(f, "nothing leaves {target}"),
-            SimFaultKind::Cut { from, to, both: true } => write!(f, "{from} and {to} are cut off"),
-            SimFaultKind::Cut { from, to, both: false } => write!(f, "{from} does not reach {to}"),
-            SimFaultKind::Ring => f.write_str("each node reaches two neighbours only"),
-            SimFaultKind::Noise { policy } => write!(f, "every link {}", noise(policy)),
-            SimFaultKind::NoiseAround { target, policy } => {
-                write!(f, "each link of {target} {}", noise(policy))
-            }
-            SimFaultKind::SlowDisk { target, latency } => {
-                write!(f, "the disk of {target} takes {latency:?}")
-            }
-            SimFaultKind::FullDisk { target } => write!(f, "the disk of {target} is full"),
-            SimFaultKind::FailedSync { target } => write!(f, "the disk of {target} fails to sync"),
-            SimFaultKind::Drift { target, rate } => {
-                write!(f, "the clock of {target} runs at {rate:.2}")
-            }
-            SimFaultKind::Jump { target, by } => {
-                write!(f, "the clock of {target} jumps ahead by {by:?}")
-            }
-            SimFaultKind::Campaign { target } => write!(f, "{target} starts an election"),
-            SimFaultKind::Rot { target, place } => match SnapshotFault::at(*place) {
-                Some(fault) => write!(f, "the snapshot of {target} {}", fault.words()),
-                None => write!(f, "the disk of {target} is corrupted"),
-            },
-            SimFaultKind::Wipe { target } => write!(f, "{target} loses its disk"),
-            SimFaultKind::Upgrade { target } => {
-                write!(f, "{target} is started with a newer program")
-            }
-            SimFaultKind::Operator(request) => write!(f, "an operator wants {request}"),
-        }
-    }
-}
-
 impl fmt::Display for OperatorRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -419,28 +263,5 @@ impl fmt::Display for OperatorRequest {
             }
             OperatorRequest::Snapshot { target } => write!(f, "{target} to take a snapshot"),
         }
-    }
-}
-
-/// Describes the effects of a noisy link.
-fn noise(policy: &Policy) -> String {
-    let mut parts = Vec::new();
-    let percent = |p: f64| format!("{:.0} %", p * 100.0);
-    if policy.loss > 0.0 {
-        parts.push(format!("loses {}", percent(policy.loss)));
-    }
-    if policy.duplicate > 0.0 {
-        parts.push(format!("duplicates {}", percent(policy.duplicate)));
-    }
-    if policy.reorder > 0.0 {
-        let (share, hold) = (percent(policy.reorder), policy.reorder_hold);
-        parts.push(format!("holds {share} back for {hold:?}"));
-    }
-    if !policy.delay.is_zero() {
-        parts.push(format!("takes {:?} ± {:?}", policy.delay, policy.jitter));
-    }
-    match parts.is_empty() {
-        true => "works normally".to_owned(),
-        false => parts.join(", "),
     }
 }

@@ -20,7 +20,7 @@
 
 use std::time::Duration;
 
-use super::schedule::{OperatorRequest, Schedule, SimFaultKind, Target};
+use super::schedule::{OperatorRequest, Schedule, SimFault, Target};
 use super::{Algorithm, Report, Simulate};
 use kvraft_types::{Instant, NodeId};
 
@@ -77,8 +77,8 @@ fn failure_signature(
 }
 
 /// Replaces the nodes after `last` as a run does, so that the fault says what happens.
-fn limit_nodes(fault: &mut SimFaultKind, last: NodeId) {
-    use {OperatorRequest as Request, SimFaultKind as Kind};
+fn limit_nodes(fault: &mut SimFault, last: NodeId) {
+    use {OperatorRequest as Request, SimFault as Kind};
     let limit = |target: &mut Target| {
         if let Target::Node(id) = target {
             *id = last.min(*id);
@@ -92,7 +92,8 @@ fn limit_nodes(fault: &mut SimFaultKind, last: NodeId) {
         | Kind::SlowDisk { target, .. }
         | Kind::Drift { target, .. }
         | Kind::Jump { target, .. }
-        | Kind::Rot { target, .. }
+        | Kind::CorruptLog { target, .. }
+        | Kind::DamageSnapshot { target, .. }
         | Kind::Pause { target }
         | Kind::Isolate { target }
         | Kind::Deafen { target }
@@ -189,7 +190,11 @@ impl Shrinker<'_> {
         while model.tolerated(self.best.nodes as usize - 1) > 0 && self.best.scenario.is_none() {
             let mut candidate = Schedule { nodes: self.best.nodes - 1, ..self.best.clone() };
             let last = NodeId(candidate.nodes + candidate.spares);
-            candidate.faults.iter_mut().for_each(|fault| limit_nodes(&mut fault.what, last));
+            for fault in &mut candidate.faults {
+                let mut kind = fault.kind();
+                limit_nodes(&mut kind, last);
+                fault.what = kind.into();
+            }
             if !self.accept(candidate) {
                 break;
             }
@@ -224,10 +229,10 @@ mod tests {
     fn a_fault_names_no_dropped_node() {
         let cut = |to| {
             let [from, to] = [1, to].map(|id| Target::Node(NodeId(id)));
-            SimFaultKind::Cut { from, to, both: true }
+            SimFault::Cut { from, to, both: true }
         };
-        let mut faults = [cut(5), SimFaultKind::Split { group: vec![NodeId(2), NodeId(4)] }];
+        let mut faults = [cut(5), SimFault::Split { group: vec![NodeId(2), NodeId(4)] }];
         faults.iter_mut().for_each(|fault| limit_nodes(fault, NodeId(3)));
-        assert_eq!(faults, [cut(3), SimFaultKind::Split { group: vec![NodeId(2)] }]);
+        assert_eq!(faults, [cut(3), SimFault::Split { group: vec![NodeId(2)] }]);
     }
 }

@@ -18,8 +18,9 @@ use super::schedule::{Schedule, SimFaultKind};
 use super::script::{InFlightMessage, Script};
 use super::trace::Trace;
 use super::{SimulatedCore, format};
-use kvraft_chaos::Fault;
 use kvraft_chaos::link::{Link, Policy, set_faults};
+use kvraft_chaos::released::Fault;
+use kvraft_chaos::{FaultId, FaultSpec};
 use kvraft_consensus::{Configuration, Lie};
 use kvraft_replica::{Event, PeerMessage};
 use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
@@ -86,6 +87,8 @@ pub struct Simulation<C: SimulatedCore> {
     pub stage: Option<SimScenarioRunner>,
     /// Active faults of the scenario, each with the index of its step.
     pub injected: Vec<(usize, Fault)>,
+    /// Requests of those among them that have no released shape.
+    pub(crate) newer_faults: BTreeMap<FaultId, FaultSpec>,
     /// Members in the latest configuration that any node has applied.
     pub members: (LogIndex, Configuration),
     /// Time and winner of each election so far.
@@ -148,6 +151,7 @@ impl<C: SimulatedCore> Simulation<C> {
             in_force: BTreeMap::new(),
             stage: schedule.scenario.clone().map(SimScenarioRunner::new),
             injected: Vec::new(),
+            newer_faults: BTreeMap::new(),
             members: (LogIndex(0), initial),
             elected: Vec::new(),
             told: BTreeMap::new(),

@@ -19,7 +19,7 @@ use super::fault_combinations::{combine, corrupt_during_power_cuts, damage_snaps
 use super::fault_patterns::FaultPattern;
 use super::released_scenario::{Scenario, to_released};
 use super::schedule::{
-    ClientPlan, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule, SimFaultKind, Target,
+    ClientPlan, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule, SimFault, Target,
 };
 use kvraft_chaos::link::{Distribution, Policy};
 use kvraft_known_bugs::EnabledBug;
@@ -160,7 +160,7 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
     if options.faults && options.bias == Bias::default() {
         combine(random, &mut schedule);
     } else if options.bias.snapshots && options.bias.kinds.contains(&FaultCategory::Rot) {
-        schedule.faults.retain(|fault| !matches!(fault.what, SimFaultKind::Rot { .. }));
+        schedule.faults.retain(|fault| !fault.kind().damages_file());
         damage_snapshots(random, &mut schedule);
     } else if options.bias.kinds == [FaultCategory::PowerCut, FaultCategory::Rot] {
         corrupt_during_power_cuts(random, &mut schedule);
@@ -320,7 +320,7 @@ fn faults(
             } else {
                 FaultTrigger::At(random.duration(ms(0)..options.duration))
             };
-            Fault { when, lasts: draw_duration(random), what }
+            Fault::new(when, draw_duration(random), what)
         })
         .collect();
     faults.sort_by_key(|fault| match fault.when {
@@ -347,63 +347,61 @@ fn target(random: &mut Random, nodes: u64) -> Target {
     }
 }
 
-fn draw_fault(random: &mut Random, kind: FaultCategory, nodes: u64) -> SimFaultKind {
+fn draw_fault(random: &mut Random, kind: FaultCategory, nodes: u64) -> SimFault {
     let target = target(random, nodes);
     match kind {
-        FaultCategory::Crash => SimFaultKind::Crash { target, loss: loss(random) },
-        FaultCategory::PowerCut => SimFaultKind::PowerCut { loss: loss(random) },
-        FaultCategory::Pause => SimFaultKind::Pause { target },
+        FaultCategory::Crash => SimFault::Crash { target, loss: loss(random) },
+        FaultCategory::PowerCut => SimFault::PowerCut { loss: loss(random) },
+        FaultCategory::Pause => SimFault::Pause { target },
         FaultCategory::Partition => match random.below(4) {
-            0 => SimFaultKind::Isolate { target: Target::Leader },
-            1 => SimFaultKind::Isolate { target },
-            2 if nodes > 2 => SimFaultKind::Ring,
+            0 => SimFault::Isolate { target: Target::Leader },
+            1 => SimFault::Isolate { target },
+            2 if nodes > 2 => SimFault::Ring,
             _ => {
                 let mut group: Vec<NodeId> = (1..=nodes).map(NodeId).collect();
                 group.retain(|_| random.chance(0.5));
-                SimFaultKind::Split { group }
+                SimFault::Split { group }
             }
         },
         FaultCategory::OneWay => match random.below(4) {
-            0 => SimFaultKind::Deafen { target },
-            1 => SimFaultKind::Mute { target },
+            0 => SimFault::Deafen { target },
+            1 => SimFault::Mute { target },
             _ => {
                 let to = Target::Node(NodeId(1 + random.below(nodes)));
-                SimFaultKind::Cut { from: target, to, both: random.chance(0.3) }
+                SimFault::Cut { from: target, to, both: random.chance(0.3) }
             }
         },
         FaultCategory::Noise => {
             let policy = noise(random);
             if random.chance(0.5) {
-                SimFaultKind::Noise { policy }
+                SimFault::Noise { policy }
             } else {
-                SimFaultKind::NoiseAround { target, policy }
+                SimFault::NoiseAround { target, policy }
             }
         }
         FaultCategory::Disk => {
             let slow = ms([10, 50, 300][random.below(3) as usize]);
-            SimFaultKind::SlowDisk { target, latency: slow / 4..slow }
+            SimFault::SlowDisk { target, latency: slow / 4..slow }
         }
-        FaultCategory::FullDisk => SimFaultKind::FullDisk { target },
-        FaultCategory::FailedSync => SimFaultKind::FailedSync { target },
+        FaultCategory::FullDisk => SimFault::FullDisk { target },
+        FaultCategory::FailedSync => SimFault::FailedSync { target },
         FaultCategory::Clock if random.chance(0.7) => {
             let rate = [0.5, 0.9, 1.1, 2.0, 4.0][random.below(5) as usize];
-            SimFaultKind::Drift { target, rate }
+            SimFault::Drift { target, rate }
         }
-        FaultCategory::Clock => {
-            SimFaultKind::Jump { target, by: random.duration(ms(20)..ms(5_000)) }
-        }
-        FaultCategory::Campaign => SimFaultKind::Campaign { target },
-        FaultCategory::Upgrade => SimFaultKind::Upgrade { target },
+        FaultCategory::Clock => SimFault::Jump { target, by: random.duration(ms(20)..ms(5_000)) },
+        FaultCategory::Campaign => SimFault::Campaign { target },
+        FaultCategory::Upgrade => SimFault::Upgrade { target },
         FaultCategory::Rot => {
-            SimFaultKind::Rot { target, place: random.below(1000) as f64 / 1000.0 }
+            SimFault::CorruptLog { target, position: random.below(1000) as f64 / 1000.0 }
         }
-        FaultCategory::Wipe => SimFaultKind::Wipe { target },
-        FaultCategory::Membership => SimFaultKind::Operator(membership(random, target)),
+        FaultCategory::Wipe => SimFault::Wipe { target },
+        FaultCategory::Membership => SimFault::Operator(membership(random, target)),
         FaultCategory::Transfer => {
             let to = random.chance(0.7).then_some(Target::Follower(random.below(nodes)));
-            SimFaultKind::Operator(OperatorRequest::Transfer { to })
+            SimFault::Operator(OperatorRequest::Transfer { to })
         }
-        FaultCategory::Snapshot => SimFaultKind::Operator(OperatorRequest::Snapshot { target }),
+        FaultCategory::Snapshot => SimFault::Operator(OperatorRequest::Snapshot { target }),
     }
 }
 

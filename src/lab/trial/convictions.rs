@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use crate::check::Unmet;
-use kvraft_chaos::LIAR;
+use kvraft_chaos::FaultKind;
 use kvraft_config::Address;
-use kvraft_control::SupervisorClient;
+use kvraft_control::{EventKind, SupervisorClient, requests};
 use kvraft_evidence::evidence_file;
-use kvraft_supervisor::events::LIAR_CONVICTED;
 
 /// Number of recent events that are searched for convictions and for the faults that explain them.
 const RECENT_EVENTS: u32 = 1_000;
@@ -17,11 +16,12 @@ const RECENT_EVENTS: u32 = 1_000;
 pub async fn check(supervisor: &Address) -> Result<String, Unmet> {
     let supervisor = SupervisorClient::connect(supervisor).await?;
     let status = supervisor.status().await?;
-    let active = supervisor.faults().await?;
-    let events = supervisor.events(0, RECENT_EVENTS, Duration::ZERO).await?;
+    let active = requests::faults(&supervisor).await?;
+    let events = requests::events(&supervisor, 0, RECENT_EVENTS, Duration::ZERO).await?;
     let faults = events.iter().filter_map(|event| event.fault.as_deref()).chain(&active);
-    let lies: Vec<_> = faults.filter(|fault| fault.kinds().contains(&LIAR)).collect();
-    for event in events.iter().filter(|event| event.kind == LIAR_CONVICTED) {
+    let lies: Vec<_> =
+        faults.filter(|fault| fault.wish.kinds().contains(&FaultKind::Liar)).collect();
+    for event in events.iter().filter(|event| event.kind == EventKind::LiarConvicted) {
         if !lies.iter().any(|fault| event.node.is_some_and(|node| fault.nodes.contains(&node))) {
             return Err(Unmet::Broken(format!("no fault made it lie, but {}", event.detail)));
         }

@@ -17,7 +17,8 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::watchers::WatchPeriod;
-use kvraft_control::{Event, NodeStatus};
+use kvraft_control::released::Event;
+use kvraft_control::{EventKind, NodeStatus};
 use kvraft_types::NodeId;
 
 /// Snapshots that a node installed between two polls.
@@ -63,9 +64,13 @@ pub struct DisruptionTotals {
 impl Disruptions {
     /// Counts an event that the supervisor recorded.
     pub fn happened(&mut self, event: &Event) {
-        match event.kind.as_str() {
-            "leader-changed" => self.leader_changes += 1,
-            "node-started" => self.node_starts += 1,
+        self.count(&event.kind.as_str().into());
+    }
+
+    pub(crate) fn count(&mut self, kind: &EventKind) {
+        match kind {
+            EventKind::LeaderChanged => self.leader_changes += 1,
+            EventKind::NodeStarted => self.node_starts += 1,
             _ => {}
         }
     }

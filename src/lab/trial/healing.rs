@@ -5,7 +5,7 @@ use super::history_handle::HistoryHandle;
 use super::nemesis::InjectedFault;
 use kvraft_chaos::Fault;
 use kvraft_config::Address;
-use kvraft_control::{ControlError, SupervisorClient};
+use kvraft_control::{ControlError, SupervisorClient, requests};
 
 /// Returns the check, and the faults that are still active, so that the report shows them.
 /// `healed` is the result of ending the run's own faults.
@@ -16,7 +16,7 @@ pub(crate) async fn check_healing(
 ) -> (TrialCheck, Vec<InjectedFault>) {
     let others = async {
         healed?;
-        SupervisorClient::connect(supervisor).await?.faults().await
+        requests::faults(&SupervisorClient::connect(supervisor).await?).await
     };
     let others = others.await;
     let records = others.iter().flatten().map(|fault| record(fault, clock)).collect();
@@ -32,8 +32,10 @@ pub(crate) async fn check_healing(
 
 fn record(fault: &Fault, clock: &HistoryHandle) -> InjectedFault {
     let millis = fault.since_millis.saturating_sub(clock.began_unix_millis());
+    let kinds = fault.wish.kinds();
     InjectedFault {
-        kind: fault.kinds().join(", "),
+        kind: kinds.iter().map(|kind| kind.name()).collect::<Vec<_>>().join(", "),
+        kinds,
         what: fault.to_string(),
         id: Some(fault.id),
         begun: millis * 1_000_000,

@@ -20,7 +20,7 @@ use super::check::{TrialCheck, Unmet};
 use super::disruptions::Disruptions;
 use super::history_handle::HistoryHandle;
 use kvraft_config::Address;
-use kvraft_control::{ClusterStatus, ControlError, Event, Role, SupervisorClient};
+use kvraft_control::{ClusterStatus, ControlError, Event, Role, SupervisorClient, requests};
 use kvraft_etcd_client::survey::{Contact, leadership};
 use kvraft_types::{NodeId, Term};
 
@@ -152,8 +152,8 @@ async fn poll_supervisor(
         let last = seen.borrow().last_event;
         let events = match last {
             // The newest event from before the trial.
-            None => supervisor.events(0, 1, Duration::ZERO).await?,
-            Some(last) => supervisor.events(last, MAX_EVENTS, Duration::ZERO).await?,
+            None => requests::events(&supervisor, 0, 1, Duration::ZERO).await?,
+            Some(last) => requests::events(&supervisor, last, MAX_EVENTS, Duration::ZERO).await?,
         };
         seen.borrow_mut().record_events(&events);
         sleep(POLL_INTERVAL).await;
@@ -198,7 +198,7 @@ impl LeaderObservations {
         let newest = events.iter().map(|event| event.sequence).max();
         self.last_event = newest.max(self.last_event).or(Some(0));
         if !is_first {
-            events.iter().for_each(|event| self.disruptions.happened(event));
+            events.iter().for_each(|event| self.disruptions.count(&event.kind));
         }
     }
 
@@ -229,7 +229,8 @@ mod tests {
             sequence,
             time_millis: 0,
             node: Some(NodeId(1)),
-            kind: "node-started".to_owned(),
+            kind: kvraft_control::EventKind::NodeStarted,
+            cause: Default::default(),
             detail: String::new(),
             fault: None,
         };

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::check::{TrialCheck, Unmet};
 use kvraft_chaos::Fault;
 use kvraft_config::Address;
-use kvraft_control::{NodeState, State, SupervisorClient};
+use kvraft_control::{NodeState, State, SupervisorClient, requests};
 use kvraft_types::NodeId;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -28,7 +28,7 @@ pub async fn check_partial_recovery(
     let supervisor = SupervisorClient::connect(supervisor).await.ok()?;
     let end = Instant::now() + timeout;
     loop {
-        let mut faults = supervisor.faults().await.ok()?;
+        let mut faults = requests::faults(&supervisor).await.ok()?;
         let status = supervisor.status().await.ok()?;
         faults.retain(|fault| cuts(fault) || !fault.taken_away().is_empty());
         faults.retain(|fault| fault.since_millis <= began_millis);

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::check::{TrialCheck, Unmet};
 use kvraft_config::Address;
-use kvraft_control::SupervisorClient;
+use kvraft_control::{SupervisorClient, requests};
 use kvraft_health::{HealthReport, ProblemKind};
 use kvraft_supervisor::launch::{self, LaunchError};
 
@@ -54,7 +54,7 @@ fn is_final(health: &HealthReport) -> bool {
 /// A missing recovery is no violation if a fault from before the trial, or a full disk, explains
 /// it.
 async fn blame(supervisor: &SupervisorClient, began_millis: u64, error: LaunchError) -> Unmet {
-    let faults = supervisor.faults().await.unwrap_or_default();
+    let faults = requests::faults(supervisor).await.unwrap_or_default();
     if let Some(fault) = faults.iter().find(|fault| fault.since_millis <= began_millis) {
         return Unmet::Unseen(format!("{error}; `{fault}` is still active: kvctl chaos heal"));
     }

@@ -79,6 +79,7 @@ pub(crate) fn record(events: &[Event]) -> TrialRecording {
 
 fn injected_fault(begun: u64, ended: u64, refused: Option<&str>) -> InjectedFault {
     InjectedFault {
+        kinds: Vec::new(),
         kind: "pause".into(),
         what: "pause <leader>".into(),
         id: refused.is_none().then_some(FaultId(1)),

@@ -1,4 +1,5 @@
 mod history;
+pub mod nemesis;
 mod operations;
 mod participants;
 mod recording;
@@ -20,15 +21,17 @@ pub use self::participants::{
     LoadGenerator as Load, LoadGenerator, Nemesis,
 };
 pub use self::planned_operation as wish;
-pub use self::recording::{Statistics, TrialRecording as Record, TrialRecording};
+pub use self::recording::{
+    InjectedFault as Injury, InjectedFault, Statistics, TrialRecording as Record, TrialRecording,
+};
 pub use self::scenario_runner as performance;
 pub use self::watchers as onlookers;
 pub use self::whole_trial::{Trial, TrialOptions as Setup, TrialOptions};
 pub use self::workload::{Workload, WorkloadKind as Kind, WorkloadKind};
 pub use kvraft_trial::{
-    InjectedFault as Injury, InjectedFault, Leadership, NodeEndpoints as Site, NodeEndpoints,
-    TrialCheck as Expectation, TrialCheck, TrialError, TrialResult as Judgement, TrialResult,
-    TrialVerdict as Verdict, TrialVerdict, WorkloadReads as Reads, WorkloadReads,
+    Leadership, NodeEndpoints as Site, NodeEndpoints, TrialCheck as Expectation, TrialCheck,
+    TrialError, TrialResult as Judgement, TrialResult, TrialVerdict as Verdict, TrialVerdict,
+    WorkloadReads as Reads, WorkloadReads,
 };
 
 pub mod admin_action {
@@ -64,9 +67,22 @@ pub mod drill {
     }
 
     pub mod operator_actions {
-        pub use kvraft_trial::drill::operator_actions::{
-            OperatorAction as Deed, OperatorAction, action_from_event as deed, action_from_event,
-        };
+        pub use self::action_from_event as deed;
+        use kvraft_chaos::released::Fault;
+        use kvraft_control::released::Event;
+        use kvraft_trial::drill::exercise::Remedy;
+        use kvraft_trial::drill::operator_actions as current;
+        pub use kvraft_trial::drill::operator_actions::{OperatorAction as Deed, OperatorAction};
+
+        /// Returns the action that `event` records, if it records one. `fault` is the fault to be
+        /// repaired.
+        pub fn action_from_event(
+            event: &Event,
+            fault: &Fault,
+            remedy: Remedy,
+        ) -> Option<OperatorAction> {
+            current::action_from_event(&event.clone().into(), &fault.clone().into(), remedy)
+        }
     }
 }
 
@@ -123,25 +139,6 @@ pub mod load_generator {
 
 pub mod lock_service {
     pub use kvraft_trial::lock_service::{acquire, release};
-}
-
-pub mod nemesis {
-    pub use self::fault_kinds as table;
-    pub use super::participants::Nemesis;
-    pub use kvraft_trial::nemesis::{InjectedFault as Injury, InjectedFault, heal_all_of};
-
-    pub mod fault_kinds {
-        pub use kvraft_trial::nemesis::fault_kinds::{
-            FAULT_KINDS as TABLE, FAULT_KINDS, NemesisFaultKind as Row, NemesisFaultKind,
-            by_name as row, by_name, liar,
-        };
-    }
-
-    pub mod plan {
-        pub use kvraft_trial::nemesis::plan::{
-            NemesisPlan as Plan, NemesisPlan, PlannedFault as Planned, PlannedFault, Round,
-        };
-    }
 }
 
 pub mod node_endpoints {

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::history::HistoryHandle;
+use super::nemesis::plan::NemesisPlan;
 use super::operations::KeyPool;
+use super::recording::InjectedFault;
 use super::workload::Workload;
 use crate::scenario::{Scenario, Timeline};
 use kvraft_checker::History;
@@ -20,10 +22,9 @@ use kvraft_trial::final_checks::{self, FinalChecks};
 use kvraft_trial::generator::KeyPrefixes;
 use kvraft_trial::kubernetes::Compaction;
 use kvraft_trial::load_generator::LoadOptions;
-use kvraft_trial::nemesis::plan::NemesisPlan;
 use kvraft_trial::scenario_runner::TimedMessage;
 use kvraft_trial::watchers::{self, Aim, WatchObservations};
-use kvraft_trial::{InjectedFault, Leadership, NodeEndpoints, TrialCheck};
+use kvraft_trial::{Leadership, NodeEndpoints, TrialCheck};
 use kvraft_types::Revision;
 
 /// Interval at which a [`LiveScenarioRunner`] should be polled.
@@ -155,7 +156,7 @@ impl Nemesis {
     ) -> Nemesis {
         let history = &history_handle.0;
         Nemesis(kvraft_trial::Nemesis::start(
-            plan,
+            plan.0,
             supervisor,
             by,
             yes,
@@ -165,7 +166,7 @@ impl Nemesis {
     }
 
     pub fn injected_faults(&self) -> Vec<InjectedFault> {
-        self.0.injected_faults()
+        self.0.injected_faults().into_iter().map(InjectedFault::from_current).collect()
     }
 
     pub fn in_force(&self) -> (usize, Vec<String>) {
@@ -211,7 +212,7 @@ impl LiveScenarioRunner {
     }
 
     pub fn injected_faults(&self) -> Vec<InjectedFault> {
-        self.0.injected_faults()
+        self.0.injected_faults().into_iter().map(InjectedFault::from_current).collect()
     }
 
     pub fn timeline(self, history: &History) -> (Timeline, Option<(usize, String)>) {

@@ -6,13 +6,43 @@ use serde::Serialize;
 
 use super::history::RecordedHistory;
 use super::workload::Workload;
+use kvraft_chaos::FaultId;
 use kvraft_checker::history::Count;
 use kvraft_checker::{History, Limits};
 use kvraft_trial::disruptions::{DisruptionTotals, Disruptions};
 use kvraft_trial::statistics::{Curves, FaultKindStatistics, Gap, Latency, Leaders};
 use kvraft_trial::verdict::ClusterDescription;
 use kvraft_trial::watchers::WatchObservations;
-use kvraft_trial::{self as current, InjectedFault, Leadership, TrialCheck, TrialResult};
+use kvraft_trial::{self as current, Leadership, TrialCheck, TrialResult};
+
+/// Fault of a trial.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct InjectedFault {
+    pub kind: String,
+    /// Description of the fault.
+    pub what: String,
+    /// Id that the supervisor assigned. `None` for a refused fault or an operator's request.
+    pub id: Option<FaultId>,
+    /// Start in nanoseconds of the trial. For a refused fault, the time of the refusal.
+    pub begun: u64,
+    /// Actual or planned end.
+    pub ended: u64,
+    /// Reason of the refusal.
+    pub refused: Option<String>,
+}
+
+impl InjectedFault {
+    pub(super) fn from_current(fault: current::InjectedFault) -> InjectedFault {
+        let current::InjectedFault { kind, what, id, begun, ended, refused, kinds: _ } = fault;
+        InjectedFault { kind, what, id, begun, ended, refused }
+    }
+
+    /// Only the search for known bugs of etcd reads the kinds, and it is not released.
+    fn into_current(self) -> current::InjectedFault {
+        let InjectedFault { kind, what, id, begun, ended, refused } = self;
+        current::InjectedFault { kind, what, id, begun, ended, refused, kinds: Vec::new() }
+    }
+}
 
 /// All observations of a trial.
 #[derive(Clone, Debug)]
@@ -62,7 +92,7 @@ impl TrialRecording {
             lanes: record.lanes,
             onlookers: record.watcher_lanes,
             seen: record.watches,
-            injuries: record.injected_faults,
+            injuries: record.injected_faults.into_iter().map(InjectedFault::from_current).collect(),
             leaderships: record.leaderships,
             casualties: record.disruptions,
             expectations: record.checks,
@@ -82,7 +112,7 @@ impl TrialRecording {
             lanes: self.lanes,
             watcher_lanes: self.onlookers,
             watches: self.seen,
-            injected_faults: self.injuries,
+            injected_faults: self.injuries.into_iter().map(InjectedFault::into_current).collect(),
             leaderships: self.leaderships,
             disruptions: self.casualties,
             checks: self.expectations,

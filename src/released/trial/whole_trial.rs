@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::recording::TrialRecording;
+use super::nemesis::fault_kinds::NemesisFaultKind;
+use super::recording::{InjectedFault, TrialRecording};
 use super::workload::Workload;
+use kvraft_chaos::catalog::FaultSource;
 use kvraft_config::Address;
 use kvraft_control::{ControlError, SupervisorClient};
 use kvraft_net::login::Login;
@@ -15,9 +17,8 @@ use kvraft_trial::drill::{self, Score, check_preconditions};
 use kvraft_trial::experiment::Faults;
 use kvraft_trial::experiment::cluster::RunningCluster;
 use kvraft_trial::history_writer::TrialProgress;
-use kvraft_trial::nemesis::fault_kinds::NemesisFaultKind;
 use kvraft_trial::nemesis::random_faults::{RandomFaultOptions, RandomFaults, Selection};
-use kvraft_trial::{self as current, InjectedFault, TrialError};
+use kvraft_trial::{self as current, TrialError};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -54,7 +55,8 @@ impl Trial {
         let cluster = RunningCluster::connect(&supervisor, login).await?;
         let options = current::TrialOptions::new(seed, workload.to_current(), history);
         let trial = current::Trial::start(&cluster, options).await?;
-        let selection = Selection { kinds: faults, ..Selection::default() };
+        let kinds = faults.into_iter().map(|kind| kind as &dyn FaultSource).collect();
+        let selection = Selection { kinds, ..Selection::default() };
         let options = RandomFaultOptions { seed, selection, duration: Duration::MAX, yes };
         let faults = RandomFaults::start(&cluster, options, trial.history_handle());
         Ok(Trial { trial, faults })
@@ -159,6 +161,6 @@ impl Drill {
         let (mut score, fault) = self.drill.results().expect("the fault has begun and ended");
         let took = Duration::from_nanos(fault.ended - fault.begun);
         score.mended_seconds = repaired.then_some(took.as_secs_f64());
-        (score, self.trial, fault)
+        (score, self.trial, InjectedFault::from_current(fault))
     }
 }

@@ -6,7 +6,8 @@ use std::rc::Rc;
 use serde::{Deserialize, Serialize};
 
 use super::faults::{FAULTS_FILE, Faults};
-use kvraft_chaos::{FaultTable, NodeFault};
+use kvraft_chaos::FaultTable;
+use kvraft_chaos::released::NodeFault;
 use kvraft_config::replace_file;
 use kvraft_text::unix_millis;
 

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_for;
-use kvraft_chaos::{LIAR, LINK_KINDS, NODE_KINDS};
+use kvraft_chaos::released::{LIAR, LINK_KINDS, NODE_KINDS};
 
 const READY: &str = "ready";
 const DEGRADED: &str = "degraded";

@@ -100,7 +100,8 @@ pub fn start(
     let wish = FaultSpec::Partition { groups };
     let partition =
         splits_nodes.then_some(Injection { wish, flap, duration_millis, by, blind: false });
-    Ok((partition.map(|it| it.start(id, view, model, now_millis)).transpose()?, faults))
+    let partition = partition.map(|it| it.start(id, view, model, now_millis)).transpose();
+    Ok((partition.map_err(|error| error.to_string())?, faults))
 }
 
 /// Cuts a client off from the nodes that have joined another side of its `partition`.

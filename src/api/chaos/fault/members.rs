@@ -25,7 +25,7 @@ pub fn for_members(fault: &Fault, view: &ClusterView, model: FaultModel) -> Opti
             groups.retain(|group| !group.is_empty());
         }
         FaultSpec::Node { nodes, fault: kind } => {
-            if kind.takes_away() {
+            if kind.effects().takes_away() {
                 *nodes = fault.nodes.iter().copied().map(NodeSelector::Node).collect();
             }
             nodes.retain(is_member);
@@ -75,6 +75,7 @@ pub fn without_node(fault: &Fault, node: NodeId) -> Option<Fault> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::catalog::SlowCpu;
     use crate::link::Policy;
     use crate::{FaultId, Injection, NodeFault, groups};
     use NodeSelector::{All, Leader};
@@ -115,7 +116,7 @@ mod tests {
             (partition("1/2"), "partition 1 | 2 | the rest", 18, 0),
             (start(FaultSpec::Isolate { nodes: vec![Leader] }), "isolate 1", 10, 0),
             (start(cut_all), "cut on all links", 30, 0),
-            (on_all(NodeFault::SlowCpu { share: 0.5 }), "slow-cpu all: to 50 %", 0, 6),
+            (on_all(NodeFault::SlowCpu(SlowCpu { share: 0.5 })), "slow-cpu all: to 50 %", 0, 6),
         ] {
             let after = for_members(&fault, &view(&[1, 2, 3, 4, 5, 6]), FaultModel::Crash).unwrap();
             assert_eq!(after.to_string(), text);

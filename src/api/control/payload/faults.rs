@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::wire::{Decoded, Wire, optional, read_list, required, write_list};
 use crate::error::optional_node;
+use kvraft_chaos::released::{Fault, Injection};
 use kvraft_chaos::{
-    ClusterProgress, DirectedLink, Fault, FaultId, FaultTable, FaultTableEntry, Flap, Healed,
-    Injection,
+    ClusterProgress, DirectedLink, FaultId, FaultTable, FaultTableEntry, Flap, Healed,
 };
 use kvraft_schema::control_capnp as schema;
 use kvraft_types::{LogIndex, NodeId, Term};

@@ -8,12 +8,14 @@ mod fault_spec;
 mod faults;
 mod reports;
 mod wire;
+pub mod working;
 
 use serde::de::DeserializeOwned;
 
 use super::error::{ControlError, TextField};
 use super::{MonitoringRequest, MonitoringStatus, Throughput, VerdictReport};
-use kvraft_chaos::{Fault, FaultTable, Healed, Injection};
+use kvraft_chaos::released::{Fault, Injection};
+use kvraft_chaos::{FaultTable, Healed};
 use kvraft_schema::control_capnp::{event, node, supervisor};
 use wire::{Decoded, Wire, read_list, write_list};
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::*;
 use kvraft_chaos::link::{Distribution, Policy};
+use kvraft_chaos::released::{Fault, FaultSpec, Injection, NodeFault};
 use kvraft_chaos::*;
 use kvraft_storage::DiskFaultPolicy;
 use kvraft_types::{LogIndex, NodeId, Term};

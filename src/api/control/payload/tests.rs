@@ -5,9 +5,11 @@ use std::time::Duration;
 use capnp::message::TypedBuilder;
 
 use super::*;
-use crate::{AlertWindows, Event};
+use crate::AlertWindows;
+use crate::released::Event;
 use kvraft_chaos::link::Policy;
-use kvraft_chaos::{ClockFault, FaultSpec, Links, NodeFault, NodeSelector};
+use kvraft_chaos::released::{FaultSpec, NodeFault};
+use kvraft_chaos::{ClockFault, Links, NodeSelector};
 use kvraft_rpc::Limits;
 use kvraft_storage::DiskFaultPolicy;
 use kvraft_types::NodeId;

@@ -91,6 +91,7 @@ impl Faults for Restarts<'_, '_> {
         self.last = Instant::now();
         self.records.push(InjectedFault {
             kind: "upgrade".to_owned(),
+            kinds: Vec::new(),
             what: step.describe(),
             id: None,
             begun,

@@ -93,7 +93,8 @@ export class Ring {
     const { parts } = element;
     const isStale = node.role === "leader" && !node.leads;
     const faults = view.faults.filter((fault) =>
-      fault.nodes?.includes(node.id) && isInForce(fault, view.now)).map(faultLabel);
+      fault.nodes?.includes(node.id) && isInForce(fault, view.now))
+      .map((fault) => fault.label ?? fault.text);
     if (node.convicted) faults.unshift("convicted");
     setAttributes(element, {
       "data-role": node.role,
@@ -258,19 +259,6 @@ function describeNode(node) {
   const committed = `committed ${count(node.log.committed)}`;
   const term = `${node.period} ${node.term}`;
   return `node ${node.id}, ${node.role}, ${term}, ${node.state}, ${committed}`;
-}
-
-const FAULTS = {
-  pause: "paused", kill: "killed", terminate: "terminated", "crash-loop": "crash loop",
-  "slow-cpu": "slow CPU", memory: "low memory", clock: "wrong clock",
-  disk: "bad disk", corrupt: "corrupted log", liar: "lying",
-};
-
-// Returns a short label for a node's fault.
-function faultLabel(fault) {
-  const what = fault.wish.fault ?? fault.wish.kind;
-  const name = (typeof what === "string" ? what : Object.keys(what)[0] ?? "").replaceAll("_", "-");
-  return FAULTS[name] ?? fault.text ?? name;
 }
 
 // Returns the positions of `many` cards, and the largest scale at which they do not overlap.

@@ -19,7 +19,7 @@ fn running() -> Lifecycle {
 
 /// Returns the signals and starts in `actions`, without the events.
 fn without_events(actions: Vec<LifecycleAction>) -> Vec<LifecycleAction> {
-    actions.into_iter().filter(|action| !matches!(action, LifecycleAction::Tell { .. })).collect()
+    actions.into_iter().filter(|action| !matches!(action, LifecycleAction::Record(_))).collect()
 }
 
 fn crash(node: &mut Lifecycle, now: u64) -> Vec<LifecycleAction> {
@@ -113,7 +113,7 @@ fn a_stopped_node_stays_down_until_it_is_started() {
     assert_eq!(node.elapsed(at(1_000_000)), []);
     assert!(node.act(at(6), Action::Stop, GRACE).unwrap().is_empty(), "it is stopped");
     assert_eq!(
-        node.act(at(6), Action::Kill, GRACE).unwrap_err(),
+        node.act(at(6), Action::Kill, GRACE).unwrap_err().to_string(),
         "it has no process to kill now: it is stopped"
     );
     assert_eq!(
@@ -130,10 +130,8 @@ fn a_node_that_does_not_stop_is_killed_once_after_the_grace_period() {
     assert_eq!(node.elapsed(at(5_000)), [LifecycleAction::Send(Signal::Kill)]);
     assert_eq!(node.elapsed(at(6_000)), []);
     let actions = node.exited(at(6_000), Exit::Signal(9), "");
-    let expected = LifecycleAction::Tell {
-        kind: "node-stopped",
-        detail: "killed because it did not exit within 5s".into(),
-    };
+    let expected =
+        LifecycleAction::Record(NodeEvent::StoppedByForce { grace: GRACE, output: String::new() });
     assert_eq!(actions, [expected]);
     assert_eq!(node.expired_grace(), Some(GRACE));
 }
@@ -258,6 +256,6 @@ fn forgotten_crashes_do_not_count_towards_a_crash_loop() {
         node.elapsed(at(2000));
         node.spawned(8, StartReason::Died);
     }
-    forget_crashes(&mut node);
+    node.forget_crashes();
     assert_eq!(crash(&mut node, 2000), [LifecycleAction::Spawn(StartReason::Died)]);
 }

@@ -7,7 +7,8 @@ use std::{fs, io};
 use futures::future::LocalBoxFuture;
 
 use super::{Engine, Feature, JoinOrder, RefusedChange, Unsupported, etcd_refusal};
-use kvraft_chaos::NodeFault;
+use kvraft_chaos::Effects;
+use kvraft_chaos::catalog::Engines;
 use kvraft_config::clients::Clients;
 use kvraft_config::etcd::{PROCESS_NAME, data_directory, has_log, sync_filter_error_file};
 use kvraft_config::{
@@ -18,28 +19,6 @@ use kvraft_process::{self as process, Identity, Process, Signal};
 
 /// Time for a sidecar to copy etcd's last output, and files that were deleted under etcd.
 const SIDECAR_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Its links are TCP streams, which cannot lose, repeat or reorder bytes. Of its disk, only the
-/// syncs can be intercepted without root, and its clock not at all.
-const FAULT_KINDS: &[&str] = &[
-    "partition",
-    "isolate",
-    "one-way",
-    "rings",
-    "bridge",
-    "cut",
-    "stall",
-    "rate",
-    "delay",
-    "pause",
-    "kill",
-    "terminate",
-    "crash-loop",
-    "slow-cpu",
-    "memory",
-    "disk-slow",
-    "disk-sync-error",
-];
 
 const MISSING_FEATURES: &[Feature] = &[
     Feature::NativeApi,
@@ -67,8 +46,8 @@ impl Engine for Etcd {
         MISSING_FEATURES
     }
 
-    fn fault_kinds(&self) -> Option<&'static [&'static str]> {
-        Some(FAULT_KINDS)
+    fn is_among(&self, engines: Engines) -> bool {
+        engines == Engines::All
     }
 
     fn check_config(&self, config: &ClusterConfig) -> Result<(), Unsupported> {
@@ -90,8 +69,8 @@ impl Engine for Etcd {
         }
     }
 
-    fn check_machine(&self, node: &NodeDirectory, fault: &NodeFault) -> Result<(), Unsupported> {
-        if matches!(fault, NodeFault::Disk(_))
+    fn check_machine(&self, node: &NodeDirectory, effects: &Effects) -> Result<(), Unsupported> {
+        if effects.disk.is_some()
             && let Ok(why) = fs::read_to_string(sync_filter_error_file(node.path()))
         {
             let needs = "seccomp notifications";

@@ -6,7 +6,8 @@ use std::time::Duration;
 use futures::future::LocalBoxFuture;
 
 use super::{Engine, Feature, JoinOrder, RefusedChange, Unsupported};
-use kvraft_chaos::NodeFault;
+use kvraft_chaos::Effects;
+use kvraft_chaos::catalog::Engines;
 use kvraft_config::{ClusterConfig, NodeDirectory};
 use kvraft_control::{ClusterStatus, NodeState, NodeStatus};
 use kvraft_process::{self as process, Identity, Process};
@@ -23,15 +24,15 @@ impl Engine for Kvraft {
         &[Feature::ProgramPerNode, Feature::DisasterDrills]
     }
 
-    fn fault_kinds(&self) -> Option<&'static [&'static str]> {
-        None
+    fn is_among(&self, _: Engines) -> bool {
+        true
     }
 
     fn check_config(&self, _: &ClusterConfig) -> Result<(), Unsupported> {
         Ok(())
     }
 
-    fn check_machine(&self, _: &NodeDirectory, _: &NodeFault) -> Result<(), Unsupported> {
+    fn check_machine(&self, _: &NodeDirectory, _: &Effects) -> Result<(), Unsupported> {
         Ok(())
     }
 

@@ -17,7 +17,8 @@ use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 
-use kvraft_chaos::{FaultSpec, NodeFault, kinds_of};
+use kvraft_chaos::catalog::Engines;
+use kvraft_chaos::{Effects, FaultKind, FaultSpec};
 use kvraft_config::{ClusterConfig, NodeDirectory};
 use kvraft_control::{ClusterStatus, NodeState, NodeStatus};
 use kvraft_process::{Identity, Process};
@@ -45,15 +46,14 @@ pub trait Engine: Debug + Sync {
 
     fn missing_features(&self) -> &'static [Feature];
 
-    /// Returns the supported [kinds](kvraft_chaos::Fault::kinds) of link and node faults, or `None`
-    /// for all.
-    fn fault_kinds(&self) -> Option<&'static [&'static str]>;
+    /// True if it is among the engines that the description of a fault names.
+    fn is_among(&self, engines: Engines) -> bool;
 
     /// Refuses the settings that its nodes cannot follow.
     fn check_config(&self, config: &ClusterConfig) -> Result<(), Unsupported>;
 
-    /// Refuses a supported fault that this machine does not allow on a node.
-    fn check_machine(&self, node: &NodeDirectory, fault: &NodeFault) -> Result<(), Unsupported>;
+    /// Refuses the effects of a supported fault that this machine does not allow on a node.
+    fn check_machine(&self, node: &NodeDirectory, effects: &Effects) -> Result<(), Unsupported>;
 
     // Starting and stopping a node.
 
@@ -127,10 +127,12 @@ impl dyn Engine {
     }
 
     pub fn check_fault(&self, fault: &FaultSpec) -> Result<(), Unsupported> {
-        let Some(supported) = self.fault_kinds() else { return Ok(()) };
-        match kinds_of(fault).into_iter().find(|kind| !supported.contains(kind)) {
-            None => Ok(()),
-            Some(kind) => Err(Unsupported::Fault { engine: self.name(), kind, supported }),
-        }
+        let supports = |kind: &FaultKind| kind.engines().map(|engines| self.is_among(engines));
+        let Some(kind) = fault.kinds().into_iter().find(|kind| supports(kind) == Some(false))
+        else {
+            return Ok(());
+        };
+        let supported = FaultKind::ALL.iter().copied().filter(|kind| supports(kind) == Some(true));
+        Err(Unsupported::Fault { engine: self.name(), kind, supported: supported.collect() })
     }
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use kvraft_chaos::FaultKind;
+
 /// Something that one engine offers, and another may not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
@@ -36,9 +38,9 @@ pub enum Unsupported {
     #[error(
         "the engine {engine} does not support the fault `{kind}`; it supports {} and all faults of \
          clients",
-        supported.join(", ")
+        supported.iter().map(|kind| kind.name()).collect::<Vec<_>>().join(", ")
     )]
-    Fault { engine: &'static str, kind: &'static str, supported: &'static [&'static str] },
+    Fault { engine: &'static str, kind: FaultKind, supported: Vec<FaultKind> },
     #[error("{what} of {engine} need {needs}, which this system refused: {why}")]
     Machine { engine: &'static str, what: &'static str, needs: &'static str, why: String },
 }

@@ -7,6 +7,7 @@ use tokio::time::Instant as TokioInstant;
 
 use super::{LOG_TARGET, Membership};
 use crate::admin_client::GoalError;
+use crate::events::{ClusterEvent, Removal};
 use crate::launch::removal;
 use crate::node_actions::remove_sockets;
 use crate::state::Retirement;
@@ -57,7 +58,7 @@ impl Membership {
             return;
         }
         self.set_membership_intent(id, MembershipIntent::Leaving).await;
-        self.cluster.record_event(Some(id), "member-removed", "by a client of etcd's API");
+        self.cluster.record_event(Some(id), ClusterEvent::MemberRemoved(Removal::ByEtcdClient));
         if let Err(unmet) = self.retire(id).await {
             tracing::warn!(target: LOG_TARGET, node = %id, ?unmet, "cannot stop a removed node");
         }
@@ -123,7 +124,7 @@ impl Membership {
         self.purge_data(id)?;
         self.cluster.state_mut().nodes.remove(&id);
         self.cluster.claim_ports();
-        self.cluster.record_event(Some(id), "member-removed", "the cluster refused to add it");
+        self.cluster.record_event(Some(id), ClusterEvent::MemberRemoved(Removal::NeverAdded));
         self.cluster.wait_until_saved().await;
         Ok(())
     }

@@ -11,11 +11,6 @@ use kvraft_control::{ControlError, NodeClient};
 use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Refusal of a request that needs a node's process.
-pub(crate) const NO_PROCESSES: &str = "kvctl does not manage the processes of a cluster that it \
-                                       reaches through --endpoints: use systemctl or kubectl, such \
-                                       as `systemctl kill --signal=KILL kvraft` on the host, or \
-                                       `kubectl delete pod POD --now`";
-
 /// The supervisor's view of a cluster on other machines.
 pub(crate) struct RemoteCluster {
     pub(crate) options: Rc<RemoteOptions>,

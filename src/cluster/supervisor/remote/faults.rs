@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use super::cluster::{NO_PROCESSES, RemoteCluster};
+use super::cluster::RemoteCluster;
 use super::place::{NEEDS_EXEC, Place};
 use crate::fault_distribution::FaultDistributor;
+use crate::refusal::Refusal;
 use kvraft_chaos::FaultSpec;
 use kvraft_control::State;
 use kvraft_types::NodeId;
@@ -22,22 +23,22 @@ const SAVE_TIMEOUT: Duration = Duration::from_secs(3);
 impl FaultDistributor {
     /// Checks that the nodes' faults can be changed, and that they can enforce `wish` themselves.
     /// Does nothing for a cluster on this machine.
-    pub async fn check_remote_faults(&self, wish: Option<&FaultSpec>) -> Result<(), String> {
+    pub async fn check_remote_faults(&self, wish: Option<&FaultSpec>) -> Result<(), Refusal> {
         let Some(cluster) = self.cluster.remote.as_ref() else { return Ok(()) };
         if let Some(FaultSpec::Node { fault, .. }) = wish
-            && !fault.is_enforced_by_node()
+            && !fault.effects().is_enforced_by_node()
         {
-            return Err(format!("cannot inject `{fault}`: {NO_PROCESSES}"));
+            return Err(Refusal::RemoteFault(fault.clone()));
         }
-        cluster.options.exec.as_ref().ok_or(NEEDS_EXEC)?;
+        cluster.options.exec.as_ref().ok_or_else(|| Refusal::passed(NEEDS_EXEC))?;
         // A wrong command must fail now, instead of leaving a fault that no node has.
         let nodes = self.nodes.in_state(State::Running).into_iter();
         let reach = async |id| cluster.place(id)?.control().await.map(drop);
         let reached = join_all(nodes.map(reach)).await;
-        match reached.iter().any(Result::is_ok) {
-            true => Ok(()),
-            false => reached.into_iter().next().unwrap_or(Err("no node answers".to_owned())),
+        if reached.iter().any(Result::is_ok) {
+            return Ok(());
         }
+        Err(reached.into_iter().find_map(Result::err).map_or(Refusal::NoneAnswers, Refusal::Passed))
     }
 
     /// Makes `id` save its faults. Returns false if it has not confirmed them.

@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use super::cluster::RemoteCluster;
 use super::place::{Answer, Place};
 use crate::cluster::Cluster;
+use crate::events::{ClusterEvent, Removal};
 use crate::fault_distribution::FaultDistributor;
 use crate::leadership::Leadership;
 use crate::nodes::{Nodes, SupervisedNode};
@@ -82,7 +83,7 @@ impl RemotePoller {
         for id in ids.difference(&known) {
             self.add_member(*id);
             if !known.is_empty() {
-                self.cluster.record_event(Some(*id), "member-added", "by the cluster");
+                self.cluster.record_event(Some(*id), ClusterEvent::MemberAppeared);
             }
         }
         for member in members.iter().filter(|member| ids.contains(&member.node)) {
@@ -130,7 +131,7 @@ impl RemotePoller {
         self.cluster.state_mut().nodes.remove(&id);
         self.endpoints.place_of.borrow_mut().remove(&id);
         self.endpoints.hosts.borrow_mut().remove(&id);
-        self.cluster.record_event(Some(id), "member-removed", "");
+        self.cluster.record_event(Some(id), ClusterEvent::MemberRemoved(Removal::KeepingData));
     }
 
     /// Records the answer of the node at `place`. Other members that are expected there are silent.
@@ -204,7 +205,7 @@ impl RemotePoller {
         };
         if has_restarted {
             self.cluster.state_mut().chaos.consume_one_shot_faults(id);
-            self.cluster.record_event(Some(id), "node-started", "on its host");
+            self.cluster.record_event(Some(id), ClusterEvent::NodeRestartedOnHost);
         }
         self.nodes.transition(id, |node, _| node.answered());
         self.leadership.update_leader();

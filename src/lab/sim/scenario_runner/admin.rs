@@ -8,7 +8,7 @@ use crate::properties::{PropertyResult, PropertyViolation};
 use crate::scenario_state::{PendingStep, SimScenarioRunner};
 use crate::schedule::{OperatorRequest, Target};
 use crate::simulation::{ScheduledEvent, Simulation};
-use kvraft_chaos::{NodeFault, NodeSelector};
+use kvraft_chaos::{Effects, NodeSelector};
 use kvraft_scenario::action::{AdminStep, StepAction};
 use kvraft_types::NodeId;
 
@@ -66,7 +66,7 @@ impl<C: SimulatedCore> Simulation<C> {
                 Ok(indexes) => {
                     for index in indexes {
                         let by_faults =
-                            self.release_from_faults(runner, index, NodeFault::keeps_down);
+                            self.release_from_faults(runner, index, Effects::keeps_down);
                         let by_hand = u32::from(runner.stopped.remove(&index));
                         if by_faults + by_hand > 0 {
                             self.nodes[index].held_down -= by_faults + by_hand;
@@ -103,7 +103,7 @@ impl<C: SimulatedCore> Simulation<C> {
 
     /// Ends the pauses of a node whose process has ended.
     fn clear_pauses(&mut self, runner: &mut SimScenarioRunner, index: usize) {
-        let pauses = self.release_from_faults(runner, index, |fault| *fault == NodeFault::Pause);
+        let pauses = self.release_from_faults(runner, index, |effects| effects.pauses);
         self.nodes[index].paused -= pauses;
     }
 

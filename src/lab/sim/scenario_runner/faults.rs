@@ -16,7 +16,7 @@ use crate::scenario_state::SimScenarioRunner;
 use crate::schedule::CrashLoss;
 use crate::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::link::Policy;
-use kvraft_chaos::{Fault, FaultId, FaultSpec, FaultTable, Injection, NodeFault};
+use kvraft_chaos::{Effects, Fault, FaultId, FaultSpec, FaultTable, Injection};
 use kvraft_scenario::action::{AdminStep, StepAction};
 use kvraft_scenario::{Diagnostic, Scenario, Step};
 use kvraft_storage::DiskFaultPolicy;
@@ -29,7 +29,7 @@ const PERIOD: u64 = 100;
 pub fn unsupported_steps(scenario: &Scenario) -> Vec<Diagnostic> {
     let why = |step: &Step| match &step.action {
         _ if step.needs_program() => Some("it runs no program of yours"),
-        StepAction::Fault(FaultSpec::Node { fault, .. }) => unsupported_reason(fault),
+        StepAction::Fault(FaultSpec::Node { fault, .. }) => unsupported_reason(&fault.effects()),
         StepAction::Admin(AdminStep::Compact | AdminStep::Defragment { .. }) => {
             Some("its nodes do not serve etcd's API")
         }
@@ -49,20 +49,34 @@ pub fn unsupported_steps(scenario: &Scenario) -> Vec<Diagnostic> {
     scenario.steps.iter().filter_map(refusal).collect()
 }
 
-fn unsupported_reason(fault: &NodeFault) -> Option<&'static str> {
-    match fault {
-        NodeFault::Memory { .. } => Some("its nodes have no memory that could be limited"),
-        NodeFault::Liar { .. } => Some("the seed decides which nodes lie"),
-        NodeFault::Corrupt { segment: Some(_) } => Some("the seed decides where the bit flips"),
-        NodeFault::Disk(trouble) if trouble.read_errors > 0.0 || trouble.write_errors > 0.0 => {
-            Some("its disks can fail syncs, but not reads or writes")
-        }
-        _ => None,
+fn unsupported_reason(effects: &Effects) -> Option<&'static str> {
+    // This pattern names every effect, so that a new one cannot be forgotten here.
+    let Effects {
+        memory_bytes,
+        lies,
+        corruption,
+        disk,
+        stop: _,
+        pauses: _,
+        kill_interval_millis: _,
+        cpu_share: _,
+        clock: _,
+    } = effects;
+    if memory_bytes.is_some() {
+        Some("its nodes have no memory that could be limited")
+    } else if !lies.is_empty() {
+        Some("the seed decides which nodes lie")
+    } else if corruption.as_ref().is_some_and(|it| it.segment.is_some()) {
+        Some("the seed decides where the bit flips")
+    } else if disk.as_ref().is_some_and(|it| it.read_errors > 0.0 || it.write_errors > 0.0) {
+        Some("its disks can fail syncs, but not reads or writes")
+    } else {
+        None
     }
 }
 
-/// Predicate that selects faults of a node.
-type FaultFilter = fn(&NodeFault) -> bool;
+/// Predicate that selects faults of a node by their effects.
+type FaultFilter = fn(&Effects) -> bool;
 
 fn index_of(id: NodeId) -> usize {
     (id.0 - 1) as usize
@@ -70,7 +84,7 @@ fn index_of(id: NodeId) -> usize {
 
 impl<C: SimulatedCore> Simulation<C> {
     fn table(&self, of: usize) -> FaultTable {
-        Fault::table(0, self.injected.iter().map(|(_, fault)| fault), self.nodes[of].id)
+        Fault::table(0, &self.injected_faults(), self.nodes[of].id)
     }
 
     /// Adds the effects of the scenario's faults to a link's policy.
@@ -78,9 +92,7 @@ impl<C: SimulatedCore> Simulation<C> {
         if self.injected.is_empty() {
             return policy;
         }
-        let faults = self.injected.iter().map(|(_, fault)| fault);
-        let table = Fault::table(0, faults, self.nodes[from].id);
-        policy.and(&table.policy(self.nodes[to].id, millis(self.now)))
+        policy.and(&self.table(from).policy(self.nodes[to].id, millis(self.now)))
     }
 
     /// Returns the `network` of a link, followed by each of the scenario's faults on it.
@@ -124,12 +136,12 @@ impl<C: SimulatedCore> Simulation<C> {
         let (id, view) = (FaultId(runner.faults), self.view());
         let fault = match injection.start(id, &view, C::FAULT_MODEL, millis(self.now)) {
             Ok(fault) => fault,
-            Err(why) => return Ok(Some(why)),
+            Err(why) => return Ok(Some(why.to_string())),
         };
         runner.faults += 1;
         self.story.record(self.now, || format!("— {fault}"));
         self.mix(runner.faults);
-        self.injected.push((index, fault.clone()));
+        self.add_injected(index, &fault);
         self.begin_on_nodes(&fault);
         self.apply_injected(runner);
         Ok(None)
@@ -138,23 +150,21 @@ impl<C: SimulatedCore> Simulation<C> {
     fn begin_on_nodes(&mut self, fault: &Fault) {
         for index in fault.nodes.iter().map(|id| index_of(*id)) {
             let loss = self.loss(index);
-            match fault.on(self.nodes[index].id) {
-                Some(NodeFault::Pause) => self.nodes[index].paused += 1,
-                Some(NodeFault::Kill | NodeFault::Terminate) => {
-                    self.nodes[index].held_down += 1;
-                    self.crash(index, loss);
-                }
-                Some(NodeFault::Corrupt { .. }) => {
-                    self.nodes[index].held_down += 1;
+            let effects = fault.effects_on(self.nodes[index].id);
+            if effects.pauses {
+                self.nodes[index].paused += 1;
+            }
+            if effects.keeps_down() {
+                self.nodes[index].held_down += 1;
+                if effects.corruption.is_some() {
                     // The seed determines the position of the flipped bit.
                     let share = (self.digest % 1000) as f64 / 1000.0;
                     self.damage(index, Some(share));
-                    self.crash(index, loss);
                 }
-                Some(NodeFault::Disk(DiskFaultPolicy { sync_error: true, .. })) => {
-                    self.nodes[index].disk.fail_one_sync_after(0);
-                }
-                _ => {}
+                self.crash(index, loss);
+            }
+            if effects.disk.is_some_and(|disk| disk.sync_error) {
+                self.nodes[index].disk.fail_one_sync_after(0);
             }
         }
     }
@@ -208,8 +218,8 @@ impl<C: SimulatedCore> Simulation<C> {
     ) -> Result<bool, PropertyViolation> {
         let now = millis(self.now);
         let before = self.injected.len();
-        while let Some(over) = self.injected.iter().position(|(_, fault)| fault.is_over(now)) {
-            let (step, fault) = self.injected.remove(over);
+        while let Some(over) = self.injected_faults().iter().position(|fault| fault.is_over(now)) {
+            let (step, fault) = self.remove_injected(over);
             runner.timeline.ended(step, at);
             self.end_on_nodes(runner, &fault)?;
             self.apply_injected(runner);
@@ -232,14 +242,19 @@ impl<C: SimulatedCore> Simulation<C> {
         index: usize,
         is: FaultFilter,
     ) -> u32 {
-        let (id, now) = (self.nodes[index].id, self.now);
-        let hinders = |fault: &mut Fault| fault.on(id).is_some_and(is) && fault.nodes.remove(&id);
-        let count = self.injected.iter_mut().map(|(_, it)| u32::from(hinders(it))).sum();
-        for (step, _) in self.injected.extract_if(.., |(_, it)| {
-            matches!(it.wish, FaultSpec::Node { .. }) && it.nodes.is_empty()
-        }) {
-            let at = runner.began.map_or(Duration::ZERO, |began| now.since(began));
-            runner.timeline.ended(step, at);
+        let id = self.nodes[index].id;
+        let at = runner.began.map_or(Duration::ZERO, |began| self.now.since(began));
+        let mut count = 0;
+        while let Some(position) =
+            self.injected_faults().iter().position(|it| is(&it.effects_on(id)))
+        {
+            count += 1;
+            let nodes = &mut self.injected[position].1.nodes;
+            nodes.remove(&id);
+            if nodes.is_empty() {
+                let (step, _) = self.remove_injected(position);
+                runner.timeline.ended(step, at);
+            }
         }
         count
     }
@@ -251,13 +266,13 @@ impl<C: SimulatedCore> Simulation<C> {
             self.unpause(index)?;
         }
         for index in fault.nodes.iter().map(|id| index_of(*id)) {
-            match fault.on(self.nodes[index].id) {
-                Some(NodeFault::Pause) => self.unpause(index)?,
-                Some(fault) if fault.keeps_down() => {
-                    self.nodes[index].held_down -= 1;
-                    self.start(index)?;
-                }
-                _ => {}
+            let effects = fault.effects_on(self.nodes[index].id);
+            if effects.pauses {
+                self.unpause(index)?;
+            }
+            if effects.keeps_down() {
+                self.nodes[index].held_down -= 1;
+                self.start(index)?;
             }
         }
         Ok(())
@@ -275,22 +290,21 @@ impl<C: SimulatedCore> Simulation<C> {
         runner: &mut SimScenarioRunner,
     ) -> PropertyResult {
         let now = millis(self.now);
-        for (_, fault) in self.injected.clone() {
+        for fault in self.injected_faults() {
             let after = now.saturating_sub(fault.since_millis);
-            let first = fault.nodes.iter().next().and_then(|id| fault.on(*id));
-            match first {
-                Some(NodeFault::CrashLoop { every_millis }) => {
-                    let due = after / every_millis + 1;
-                    let killed = runner.kills.insert(fault.id, due).unwrap_or(0);
-                    if killed < due {
-                        self.kill_again(&fault);
-                    }
+            let Some(effects) = fault.nodes.first().map(|id| fault.effects_on(*id)) else {
+                continue;
+            };
+            if let Some(interval) = effects.kill_interval_millis {
+                let due = after / interval + 1;
+                let killed = runner.kills.insert(fault.id, due).unwrap_or(0);
+                if killed < due {
+                    self.kill_again(&fault);
                 }
-                Some(NodeFault::SlowCpu { share }) => {
-                    let pause = (after % PERIOD) as f64 >= share * PERIOD as f64;
-                    self.throttle(runner, &fault, pause)?;
-                }
-                _ => {}
+            }
+            if let Some(share) = effects.cpu_share {
+                let pause = (after % PERIOD) as f64 >= share * PERIOD as f64;
+                self.throttle(runner, &fault, pause)?;
             }
         }
         Ok(())
@@ -325,7 +339,8 @@ impl<C: SimulatedCore> Simulation<C> {
     }
 
     pub(super) fn heal_injected(&mut self, runner: &mut SimScenarioRunner) -> PropertyResult {
-        for (step, fault) in std::mem::take(&mut self.injected) {
+        let all: Vec<_> = (0..self.injected.len()).map(|_| self.remove_injected(0)).collect();
+        for (step, fault) in all {
             if let Some(began) = runner.began {
                 runner.timeline.ended(step, self.now.since(began));
             }

@@ -10,6 +10,7 @@
 
 mod admin;
 pub mod faults;
+mod injected;
 mod verdict;
 
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Schedule;
-use crate::schedule::{FaultTrigger, OperatorRequest, SimFaultKind};
+use crate::schedule::{FaultTrigger, OperatorRequest, SimFault};
 use kvraft_consensus::{FaultModel, Lie};
 use kvraft_types::{NodeId, Random};
 
@@ -32,9 +32,9 @@ pub(crate) fn adapt(schedule: &mut Schedule) {
     schedule.setting.segment_bytes = SEGMENT_BYTES;
     schedule.clients.iter_mut().for_each(|client| client.session = true);
     schedule.faults.retain(|fault| {
-        let is_supported = match &fault.what {
-            SimFaultKind::Wipe { .. } | SimFaultKind::Upgrade { .. } => false,
-            SimFaultKind::Operator(request) => {
+        let is_supported = match fault.kind() {
+            SimFault::Wipe { .. } | SimFault::Upgrade { .. } => false,
+            SimFault::Operator(request) => {
                 matches!(
                     request,
                     OperatorRequest::Transfer { .. } | OperatorRequest::Snapshot { .. }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use kvraft_chaos::link::Policy;
-use kvraft_chaos::{FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
+use kvraft_chaos::released::{FaultSpec, NodeFault};
+use kvraft_chaos::{LinkSelector, Links, NodeSelector};
 use kvraft_storage::DiskFaultPolicy;
 
 /// Remedy for a fault.
@@ -150,7 +151,8 @@ pub fn exercise(name: &str) -> Option<&'static Exercise> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_chaos::{ClusterView, FaultId, Injection};
+    use kvraft_chaos::released::Injection;
+    use kvraft_chaos::{ClusterView, FaultId};
     use kvraft_consensus::FaultModel;
     use kvraft_types::NodeId;
 

@@ -9,13 +9,16 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::verdict::TrialRecording;
+use kvraft_chaos::FaultKind;
 use kvraft_checker::history::{Call, Found, History, Outcome};
 use kvraft_checker::judge::{Limits, Subject, SubjectVerdict, check_history};
 use kvraft_etcd_client::known_bugs::{KnownBug, PAUSED_LESSOR, STALLED_LESSOR};
 
 /// Each bug with the kinds of fault that keep a leader from noticing its successor.
-const CAUSES: [(&KnownBug, &[&str]); 2] =
-    [(&STALLED_LESSOR, &["disk", "slow-cpu"]), (&PAUSED_LESSOR, &["pause"])];
+const CAUSES: [(&KnownBug, &[FaultKind]); 2] = [
+    (&STALLED_LESSOR, &[FaultKind::DiskSlow, FaultKind::DiskSyncError, FaultKind::SlowCpu]),
+    (&PAUSED_LESSOR, &[FaultKind::Pause]),
+];
 
 /// Time after a fault in which the old leader still acts, and its successor is observed.
 const AFTERMATH: Duration = Duration::from_secs(2);
@@ -59,9 +62,10 @@ pub fn explain(
 }
 
 /// Returns the periods of the faults of these kinds during which the leader changed.
-fn depositions(record: &TrialRecording, kinds: &[&str]) -> Vec<Period> {
+fn depositions(record: &TrialRecording, kinds: &[FaultKind]) -> Vec<Period> {
     let faults = record.injected_faults.iter();
-    let faults = faults.filter(|it| it.refused.is_none() && kinds.contains(&it.kind.as_str()));
+    let faults = faults
+        .filter(|it| it.refused.is_none() && it.kinds.iter().any(|kind| kinds.contains(kind)));
     let periods = faults.map(|it| it.begun..=it.ended.saturating_add(nanos(AFTERMATH)));
     // The first leadership is the one that the trial found.
     let changes = || record.leaderships.iter().skip(1);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::*;
 use crate::check::Unmet;
 use crate::{InjectedFault, Leadership, TrialVerdict};
+use kvraft_chaos::FaultKind;
 use kvraft_checker::history::Reader;
 
 const SECOND: u64 = 1_000_000_000;
@@ -56,10 +57,11 @@ fn outcome(record: &TrialRecording, accepted: &[&'static str]) -> (TrialVerdict,
 
 #[test]
 fn a_lease_matches_only_after_its_fault_and_only_if_nothing_else_is_wrong() {
-    let of = |build, operations: &[&str], kind: &str, begun: u64, new_leader: u64| {
+    let of = |build, operations: &[&str], kind: FaultKind, begun: u64, new_leader: u64| {
         let mut record = record(build, operations, &[]);
         record.injected_faults = vec![InjectedFault {
-            kind: kind.to_owned(),
+            kind: kind.to_string(),
+            kinds: vec![kind],
             what: String::new(),
             id: None,
             begun: begun * SECOND,
@@ -71,17 +73,28 @@ fn a_lease_matches_only_after_its_fault_and_only_if_nothing_else_is_wrong() {
         outcome(&record, &["stalled-lessor", "paused-lessor"])
     };
     let accepted = |name: &str| (TrialVerdict::Valid, name.to_owned());
-    assert_eq!(of("etcd 3.4.23", &EARLY_END, "disk", 3, 4), accepted("stalled-lessor"));
-    assert_eq!(of("etcd 3.5.30", &EARLY_END, "pause", 3, 4), accepted("paused-lessor"));
+    assert_eq!(
+        of("etcd 3.4.23", &EARLY_END, FaultKind::DiskSlow, 3, 4),
+        accepted("stalled-lessor")
+    );
+    assert_eq!(of("etcd 3.5.30", &EARLY_END, FaultKind::Pause, 3, 4), accepted("paused-lessor"));
 
     let unnamed = (TrialVerdict::Violation, String::new());
-    assert_eq!(of("etcd 3.5.30", &EARLY_END, "disk", 3, 4), unnamed, "this version has the fix");
-    assert_eq!(of("3.4.23", &EARLY_END, "pause", 3, 4), unnamed, "this is no etcd");
-    assert_eq!(of("etcd 3.4.23", &EARLY_END, "kill", 3, 4), unnamed, "another fault");
-    assert_eq!(of("etcd 3.4.23", &EARLY_END, "pause", 3, 30), unnamed, "the leader stayed");
-    assert_eq!(of("etcd 3.4.23", &EARLY_END, "pause", 20, 21), unnamed, "a later fault");
+    assert_eq!(
+        of("etcd 3.5.30", &EARLY_END, FaultKind::DiskSlow, 3, 4),
+        unnamed,
+        "this version has the fix"
+    );
+    assert_eq!(of("3.4.23", &EARLY_END, FaultKind::Pause, 3, 4), unnamed, "this is no etcd");
+    assert_eq!(of("etcd 3.4.23", &EARLY_END, FaultKind::Kill, 3, 4), unnamed, "another fault");
+    assert_eq!(
+        of("etcd 3.4.23", &EARLY_END, FaultKind::Pause, 3, 30),
+        unnamed,
+        "the leader stayed"
+    );
+    assert_eq!(of("etcd 3.4.23", &EARLY_END, FaultKind::Pause, 20, 21), unnamed, "a later fault");
     let twice_wrong = [&EARLY_END[..], &[RETURN]].concat();
-    assert_eq!(of("etcd 3.4.23", &twice_wrong, "pause", 3, 4), unnamed);
+    assert_eq!(of("etcd 3.4.23", &twice_wrong, FaultKind::Pause, 3, 4), unnamed);
 }
 
 #[test]

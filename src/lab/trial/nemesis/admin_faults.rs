@@ -65,6 +65,7 @@ impl Shared {
         let index = self.injected.borrow().len();
         self.injected.borrow_mut().push(InjectedFault {
             kind: name.to_owned(),
+            kinds: Vec::new(),
             what: name.to_owned(),
             id: None,
             begun,

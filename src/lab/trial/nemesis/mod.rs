@@ -27,9 +27,10 @@ use self::pace::Pace;
 use self::plan::{NemesisPlan, PlannedFault};
 use super::credentials::ClientCredentials;
 use super::history_handle::{ClockFaultGuard, HistoryHandle};
-use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection, NodeFault};
+use kvraft_chaos::catalog::Symptom;
+use kvraft_chaos::{Fault, FaultId, FaultKind, Injection};
 use kvraft_config::Address;
-use kvraft_control::{ControlError, SupervisorClient};
+use kvraft_control::{ControlError, SupervisorClient, requests};
 
 /// Time for which a refused fault is retried. For example, a fault that targets the leader is
 /// refused while there is none.
@@ -40,7 +41,11 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Fault of a trial.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct InjectedFault {
+    /// Name under which the report counts it.
     pub kind: String,
+    /// Empty for an operator's request, and for a fault of named clients.
+    #[serde(skip)]
+    pub kinds: Vec<FaultKind>,
     /// Description of the fault.
     pub what: String,
     /// Id that the supervisor assigned. `None` for a refused fault or an operator's request.
@@ -174,8 +179,8 @@ impl Shared {
             return;
         }
         let end = Instant::now() + self.pace.timeout(RETRY_TIMEOUT);
-        let is_clock = matches!(&planned.wish, FaultSpec::Node { fault: NodeFault::Clock(_), .. });
-        let clock_guard = is_clock.then(|| self.history_handle.begin_clock_fault());
+        let shortens_leases = planned.wish.lets_clients_see(Symptom::ShortLeases);
+        let clock_guard = shortens_leases.then(|| self.history_handle.begin_clock_fault());
         let injected_fault = loop {
             match self.inject(planned).await {
                 Ok(fault) => break self.injected_fault(planned, &fault),
@@ -204,6 +209,7 @@ impl Shared {
         let ends = planned.lasts.as_millis() as u64 + fault.since_millis;
         InjectedFault {
             kind: planned.kind.to_owned(),
+            kinds: planned.wish.kinds(),
             what: fault.to_string(),
             id: Some(fault.id),
             begun: trial_nanos(fault.since_millis),
@@ -216,6 +222,7 @@ impl Shared {
         let now = self.history_handle.now();
         InjectedFault {
             kind: planned.kind.to_owned(),
+            kinds: planned.wish.kinds(),
             what: planned.wish.to_string(),
             id: None,
             begun: now,
@@ -234,14 +241,14 @@ impl Shared {
             by: self.by.clone(),
             blind: false,
         };
-        Ok(supervisor.inject(&injection, self.yes).await?.fault)
+        Ok(requests::inject(&supervisor, &injection, self.yes).await?.fault)
     }
 }
 
 /// Ends all active faults of this owner, including those whose response was lost.
 pub async fn heal_all_of(supervisor: &Address, by: &str) -> Result<(), ControlError> {
     let supervisor = SupervisorClient::connect(supervisor).await?;
-    let faults = supervisor.faults().await?;
+    let faults = requests::faults(&supervisor).await?;
     for fault in faults.iter().filter(|fault| fault.by == by) {
         match supervisor.heal(&[fault.id]).await {
             // The fault has ended by itself meanwhile.

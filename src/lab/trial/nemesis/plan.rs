@@ -7,16 +7,16 @@
 use std::time::Duration;
 
 use super::admin_faults::{AdminFaultKind, PlannedAdminFault};
-use super::fault_kinds::NemesisFaultKind;
 use super::pace::Pace;
 use kvraft_chaos::FaultSpec;
+use kvraft_chaos::catalog::FaultSource;
 use kvraft_config::Timings;
 use kvraft_types::{NodeId, Random};
 
 /// Planned fault.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PlannedFault {
-    /// Name of the kind in the table.
+    /// Name of its source.
     pub kind: &'static str,
     pub wish: FaultSpec,
     /// Delay after the start of the round.
@@ -35,7 +35,7 @@ pub struct Round {
 #[derive(Clone, Debug)]
 pub struct NemesisPlan {
     random: Random,
-    kinds: Vec<&'static NemesisFaultKind>,
+    kinds: Vec<&'static dyn FaultSource>,
     admin_kinds: Vec<AdminFaultKind>,
     nodes: Vec<NodeId>,
     pub(super) pace: Pace,
@@ -58,13 +58,13 @@ impl NemesisPlan {
     /// Plans faults of the kinds in `fault_kinds`, except those that need more nodes.
     pub fn new(
         seed: u64,
-        fault_kinds: &[&'static NemesisFaultKind],
+        fault_kinds: &[&'static dyn FaultSource],
         nodes: &[NodeId],
     ) -> NemesisPlan {
         let fault_kinds = fault_kinds
             .iter()
             .copied()
-            .filter(|fault_kind| fault_kind.least_nodes <= nodes.len())
+            .filter(|fault_kind| fault_kind.min_nodes() <= nodes.len())
             .collect();
         let random = Random::from_seed(seed ^ u64::from_le_bytes(*b"nemesis!"));
         let (admin_kinds, pace) = Default::default();
@@ -108,20 +108,19 @@ impl NemesisPlan {
     /// Draws a fault, preceded by the other fault that its kind requires, if any.
     fn fault(&mut self, after: Duration) -> Vec<PlannedFault> {
         let fault_kind = self.kinds[self.random.below(self.kinds.len() as u64) as usize];
-        let spec = (fault_kind.draw)(&mut self.random, &self.nodes);
+        let spec = fault_kind.draw(&mut self.random, &self.nodes);
         let lasts =
             if self.random.chance(LONG_PROBABILITY) { self.pace.long() } else { self.pace.short() };
         let lasts = whole_millis(self.random.duration(lasts));
-        let fault = PlannedFault { kind: fault_kind.name, wish: spec, after, lasts };
-        match fault_kind.under {
-            None => vec![fault],
-            Some(under) => {
-                let before = whole_millis(self.random.duration(PREREQUISITE_LEAD));
-                let spec = under(&mut self.random);
-                let under = PlannedFault { wish: spec, lasts: before + lasts, ..fault.clone() };
-                vec![under, PlannedFault { after: after + before, ..fault }]
-            }
+        let fault = PlannedFault { kind: fault_kind.name(), wish: spec, after, lasts };
+        if !fault_kind.has_prerequisite() {
+            return vec![fault];
         }
+        let lead = whole_millis(self.random.duration(PREREQUISITE_LEAD));
+        let prerequisite = fault_kind.draw_prerequisite(&mut self.random);
+        let prerequisite =
+            prerequisite.map(|wish| PlannedFault { wish, lasts: lead + lasts, ..fault.clone() });
+        prerequisite.into_iter().chain([PlannedFault { after: after + lead, ..fault }]).collect()
     }
 }
 
@@ -151,11 +150,11 @@ fn whole_millis(time: Duration) -> Duration {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::super::fault_kinds::FAULT_KINDS;
     use super::*;
+    use kvraft_chaos::catalog::random_faults;
 
     fn plan(seed: u64, nodes: u64) -> NemesisPlan {
-        let fault_kinds: Vec<&NemesisFaultKind> = FAULT_KINDS.iter().collect();
+        let fault_kinds: Vec<_> = random_faults().map(|it| it as &dyn FaultSource).collect();
         NemesisPlan::new(seed, &fault_kinds, &(1..=nodes).map(NodeId).collect::<Vec<_>>())
     }
 
@@ -166,7 +165,7 @@ mod tests {
         assert_ne!(rounds(7), rounds(8));
         let seen: BTreeSet<&str> =
             rounds(7).iter().flat_map(|round| &round.faults).map(|fault| fault.kind).collect();
-        assert_eq!(seen.len(), FAULT_KINDS.len(), "every kind occurs");
+        assert_eq!(seen.len(), random_faults().count(), "every kind occurs");
     }
 
     #[test]

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::Nemesis;
 use super::admin_faults::AdminFaultKind;
-use super::fault_kinds::NemesisFaultKind;
 use super::plan::NemesisPlan;
 use crate::experiment::cluster::{RunningCluster, cluster_config};
 use crate::experiment::{ExperimentError, FaultLog, Faults};
@@ -12,12 +11,13 @@ use crate::healing::check_healing;
 use crate::history_handle::HistoryHandle;
 use crate::kubernetes::Compaction;
 use crate::scenario_runner::TimedMessage;
+use kvraft_chaos::catalog::FaultSource;
 use kvraft_config::Address;
 
 /// Kinds of faults that a nemesis may inject.
 #[derive(Default)]
 pub struct Selection {
-    pub kinds: Vec<&'static NemesisFaultKind>,
+    pub kinds: Vec<&'static dyn FaultSource>,
     pub admin_kinds: Vec<AdminFaultKind>,
 }
 
@@ -37,7 +37,7 @@ impl Selection {
 
     fn names(&self) -> Vec<String> {
         let admin_names = self.admin_kinds.iter().map(|kind| kind.name());
-        self.kinds.iter().map(|kind| kind.name).chain(admin_names).map(String::from).collect()
+        self.kinds.iter().map(|kind| kind.name()).chain(admin_names).map(String::from).collect()
     }
 }
 

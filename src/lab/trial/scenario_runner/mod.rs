@@ -30,7 +30,9 @@ use kvraft_chaos::client::ClientInjection;
 use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection};
 use kvraft_checker::history::History;
 use kvraft_config::Address;
-use kvraft_control::{Action, ClusterStatus, ControlError, SupervisorClient, named_clients};
+use kvraft_control::{
+    Action, ClusterStatus, ControlError, SupervisorClient, named_clients, requests,
+};
 use kvraft_net::login::Login;
 use kvraft_scenario::action::StepAction;
 use kvraft_scenario::{ClusterObservation, Scenario, Step, StepScheduler, Timeline};
@@ -301,7 +303,7 @@ impl LiveScenarioRunner {
             None => {
                 // Until the response arrives, it is unknown whether the fault has begun.
                 self.is_unsure = true;
-                let injected = client.inject(&injection, self.yes).await;
+                let injected = requests::inject(client, &injection, self.yes).await;
                 self.is_unsure = !matches!(&injected, Ok(_) | Err(ControlError::Refused(_)));
                 let injected = injected?;
                 (injected.fault, injected.unheard)
@@ -373,6 +375,10 @@ impl LiveScenarioRunner {
         let ends = self.elapsed() + Duration::from_millis(left);
         self.injected_faults.push(InjectedFault {
             kind: step.text.split(' ').next().unwrap_or_default().to_owned(),
+            kinds: match &step.action {
+                StepAction::Fault(spec) => spec.kinds(),
+                _ => Vec::new(),
+            },
             what: what.clone(),
             id,
             begun: self.history_handle.now(),
@@ -398,7 +404,7 @@ impl LiveScenarioRunner {
                     .iter()
                     .any(|injected_fault| injected_fault.id == Some(fault.id))
         };
-        Ok(client.faults().await?.into_iter().find(is_new))
+        Ok(requests::faults(client).await?.into_iter().find(is_new))
     }
 
     fn begin_admin_action(&mut self, admin_action: ResolvedAdminAction, text: &str) {

@@ -19,7 +19,7 @@ use crate::drill::hidden_fault::FAULT_OWNER;
 use kvraft_chaos::{FaultSpec, Injection, NodeFault, NodeSelector};
 use kvraft_config::etcd::{data_directory, has_log};
 use kvraft_config::ignore_not_found;
-use kvraft_control::{Action, SupervisorClient};
+use kvraft_control::{Action, SupervisorClient, requests};
 use kvraft_supervisor::launch::with_leader;
 use kvraft_types::{NodeId, Random};
 
@@ -58,7 +58,8 @@ impl LostDisks {
             by: FAULT_OWNER.to_owned(),
             blind: true,
         };
-        let injected = with_leader(&supervisor, || supervisor.inject(&injection, true)).await?;
+        let injected =
+            with_leader(&supervisor, || requests::inject(&supervisor, &injection, true)).await?;
         let nodes = injected.fault.nodes;
         for node in &nodes {
             let data = data_directory(members.directory.node(*node).path());

@@ -214,6 +214,7 @@ impl DisasterDrill {
             |at: Instant| self.clock.elapsed().saturating_sub(at.elapsed()).as_nanos() as u64;
         Some(InjectedFault {
             kind: self.options.disaster.name.to_owned(),
+            kinds: Vec::new(),
             what: damage.describe(),
             id: None,
             begun: nanos(*begun),

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::LinkSelector;
-use super::node_selector::NodeSelector;
+use crate::node_selector::NodeSelector;
 use kvraft_types::NodeId;
 
 /// Error in a text, with its position.

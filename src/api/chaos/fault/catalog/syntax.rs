@@ -1,15 +1,14 @@
-//! Description of a fault command, and the values of its arguments.
+//! Syntax of the command that injects a fault, and the values of its arguments.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use crate::command_line::SelectorParser;
-use crate::diagnostic::Diagnostic;
-use crate::spanned::SpannedText;
-use kvraft_chaos::client::ClientInjection;
-use kvraft_chaos::link::Policy;
-use kvraft_chaos::{FaultSpec, Links, NodeFault, NodeSelector};
+use crate::client::ClientInjection;
+use crate::link::Policy;
+use crate::{FaultSpec, Links, NodeFault, NodeSelector, SelectorParser};
 use kvraft_storage::DiskFaultPolicy;
+use kvraft_text::diagnostic::Diagnostic;
+use kvraft_text::spanned::SpannedText;
 use kvraft_text::units::parse_positive_duration;
 
 pub struct FaultCommand {
@@ -41,6 +40,12 @@ pub type Build<'b> = &'b dyn Fn(&mut Values<'_>) -> Result<ParsedFault, Diagnost
 /// brackets if the argument is optional: `[--all]`, or with a default, `[--every TIME=1s]`.
 #[derive(Clone, Copy, Debug)]
 pub struct Argument(pub &'static str, pub &'static str);
+
+/// The nodes that a fault affects.
+pub(super) const NODES: Argument = Argument(
+    "NODES",
+    "Affected nodes: IDs separated by commas, or leader, followers, majority, minority, all",
+);
 
 impl Argument {
     fn words(self) -> impl Iterator<Item = &'static str> {

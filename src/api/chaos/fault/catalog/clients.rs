@@ -2,13 +2,12 @@
 
 use super::syntax::Body::{Clients, Group};
 use super::syntax::{Argument, FaultCommand, ParsedFault, Values};
-use crate::diagnostic::Diagnostic;
-use crate::spanned::SpannedText;
-use crate::trigger::parse_count;
-use kvraft_chaos::FaultSpec;
-use kvraft_chaos::client::ClientFaultKind::{self, *};
-use kvraft_chaos::client::{ClientFaultSpec, ClientInjection, check_client_name, method, validate};
-use kvraft_text::units::{parse_duration, parse_rate};
+use crate::FaultSpec;
+use crate::client::ClientFaultKind::{self, *};
+use crate::client::{ClientFaultSpec, ClientInjection, check_client_name, method, validate};
+use kvraft_text::diagnostic::Diagnostic;
+use kvraft_text::spanned::SpannedText;
+use kvraft_text::units::{parse_count, parse_duration, parse_rate};
 
 const CLIENT: Argument = Argument("CLIENT", "Name from `kvctl env --client NAME`");
 const NODES: Argument =
