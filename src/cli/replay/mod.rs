@@ -1,25 +1,16 @@
 //! `kvctl replay`: replays the recorded steps of a node's core.
-//!
-//! [`state`](crate::state) defines the recording and its replay. This module finds and reads the
-//! files, converts the times given by the user into times of the recording and prints the verdict.
-//! The replay runs in its own thread, where a panic of the core is a finding.
 
-mod core_choice;
-mod files;
 mod render;
 mod time_argument;
-mod trace;
-mod verdict;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::failure::{CommandResult, Failure};
+use super::failure::{CommandResult, Exit, Failure};
 use super::units::parse_positive_duration;
 use super::{Global, node_or_directory, output};
-use files::RecordingFiles;
-use time_argument::{TimeArgument, TimeWindow};
-use trace::ReplayTrace;
+use kvraft_replay::{Analysis, RecordingTime, ReplayError, TimeSelection};
+use time_argument::parse_time;
 
 /// Replay the last minutes of a node step by step, and verify that the results are the same
 ///
@@ -53,43 +44,49 @@ pub struct Replay {
     #[arg(value_name = "NODE|DIR")]
     pub what: String,
     /// Time around which to show the events
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true,
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_time,
           conflicts_with_all = ["from", "to"])]
-    pub at: Option<TimeArgument>,
+    pub at: Option<RecordingTime>,
     /// Time span to show on each side of --at
     #[arg(long, value_name = "DURATION", default_value = "1s", requires = "at",
           value_parser = parse_positive_duration)]
     pub around: Duration,
     /// Start of the time window to show
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
-    pub from: Option<TimeArgument>,
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_time)]
+    pub from: Option<RecordingTime>,
     /// End of the time window to show
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
-    pub to: Option<TimeArgument>,
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_time)]
+    pub to: Option<RecordingTime>,
     /// Show every step, including heartbeats; without a time, show the whole recording
     #[arg(long)]
     pub trace: bool,
 }
 
 pub async fn run(global: &Global, command: Replay) -> CommandResult {
-    let files = RecordingFiles::of(directory(global, &command.what)?)?;
-    output::quiet_panics(THREAD);
-    let work = move || {
-        let times = command.requested_times(&files)?;
-        let mut events = ReplayTrace::new(command.window(&times)?, command.trace);
-        let verdict = core_choice::replay_all(&files, &mut events)?;
-        Ok::<_, Failure>((verdict, events, times))
-    };
-    let thread = std::thread::Builder::new().name(THREAD.into()).spawn(work);
-    let thread = thread.map_err(|e| Failure::failed(format!("cannot start a thread: {e}")))?;
-    let (verdict, events, times) =
-        thread.join().map_err(|_| Failure::failed("the replay itself failed"))??;
-    render::verdict(global, &verdict, &events, &times.all())?;
-    Ok(verdict.exit())
+    let Replay { what, at, around, from, to, trace: is_verbose } = command;
+    let directory = directory(global, &what)?;
+    let selection = TimeSelection { at, around, from, to };
+    output::quiet_panics(kvraft_replay::THREAD);
+    let Analysis { result, trace, named_times } =
+        kvraft_replay::analyse(directory, selection, is_verbose)?;
+    render::verdict(global, &result, &trace, &named_times)?;
+    Ok(if result.divergence.is_some() {
+        Exit::Violated as u8
+    } else if result.damaged.is_empty() {
+        0
+    } else {
+        Exit::Failed as u8
+    })
 }
 
-/// Name of the thread in which a panic is a finding and not a crash.
-const THREAD: &str = "replay";
+impl From<ReplayError> for Failure {
+    fn from(error: ReplayError) -> Failure {
+        match error {
+            ReplayError::ReversedWindow => Failure::usage("--from is later than --to"),
+            error => Failure::failed(error.to_string()),
+        }
+    }
+}
 
 /// Returns the directory of the selected recording.
 fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
@@ -106,50 +103,4 @@ fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
             (_, false) => Err(Failure::usage(format!("there is no node {node}"))),
         }
     })
-}
-
-/// Times given by the user, in nanoseconds of Unix time.
-#[derive(Clone, Copy, Debug, Default)]
-struct RequestedTimes {
-    at: Option<u64>,
-    from: Option<u64>,
-    to: Option<u64>,
-}
-
-impl RequestedTimes {
-    fn all(&self) -> Vec<u64> {
-        [self.at, self.from, self.to].into_iter().flatten().collect()
-    }
-}
-
-impl Replay {
-    fn requested_times(&self, files: &RecordingFiles) -> Result<RequestedTimes, Failure> {
-        if self.at.is_none() && self.from.is_none() && self.to.is_none() {
-            return Ok(RequestedTimes::default());
-        }
-        let Some(end) = core_choice::end(files)? else { return Ok(RequestedTimes::default()) };
-        let resolve = |argument: &Option<TimeArgument>| {
-            argument.as_ref().map(|argument| argument.resolve(end))
-        };
-        Ok(RequestedTimes {
-            at: resolve(&self.at),
-            from: resolve(&self.from),
-            to: resolve(&self.to),
-        })
-    }
-
-    /// Returns the time window to show.
-    fn window(&self, times: &RequestedTimes) -> Result<Option<TimeWindow>, Failure> {
-        if let Some(at) = times.at {
-            return Ok(Some(TimeWindow::around(at, self.around)));
-        }
-        if times.all().is_empty() {
-            return Ok(self.trace.then_some(TimeWindow::ALL));
-        }
-        let (from, to) = (times.from.unwrap_or(0), times.to.unwrap_or(u64::MAX));
-        match from <= to {
-            true => Ok(Some(TimeWindow { from, to })),
-            false => Err(Failure::usage("--from is later than --to")),
-        }
-    }
 }

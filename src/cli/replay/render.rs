@@ -4,12 +4,11 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::trace::ReplayTrace;
-use super::verdict::{self, NotRecorded, ReplayResult};
 use crate::Global;
 use crate::failure::Failure;
 use crate::output::{self, Format};
 use crate::units::timestamp;
+use kvraft_replay::{End, Gap, NotRecorded, ReplayResult, ReplayTrace};
 
 #[derive(Serialize)]
 struct ReplayJson<'a> {
@@ -118,9 +117,18 @@ pub fn verdict(
     }
 }
 
-fn describe_gap(gap: &verdict::Gap) -> String {
-    let (from, to) = (format_time(gap.from), format_time(gap.to));
-    format!("nothing is recorded from {from} to {to}: {}", gap.why)
+fn describe_gap(gap: &Gap) -> String {
+    let from = format_time(gap.from);
+    let to = format_time(gap.to);
+    format!("nothing is recorded from {from} to {to}: {}", reason(gap))
+}
+
+fn reason(gap: &Gap) -> &'static str {
+    match gap.why {
+        End::Stopped => "the node was down",
+        End::Open => "the node was killed",
+        End::Missing => "steps are missing",
+    }
 }
 
 fn to_json<'a>(
@@ -153,7 +161,7 @@ fn to_json<'a>(
             .map(|gap| GapJson {
                 from_millis: millis(gap.from),
                 to_millis: millis(gap.to),
-                why: gap.why,
+                why: reason(gap),
             })
             .collect(),
         not_recorded,

@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use super::files::RecordingFiles;
-use super::trace::ReplayTrace;
-use crate::failure::{Exit, Failure};
+use crate::error::ReplayError;
+use crate::files::RecordingFiles;
+use crate::trace::ReplayTrace;
 use kvraft_record::{
     Damage, Divergence, Ending, Header, Reader, Replayed, State, Unreadable, replay,
 };
@@ -67,7 +67,8 @@ pub enum End {
 pub struct Gap {
     pub from: u64,
     pub to: u64,
-    pub why: &'static str,
+    /// Reason why the recording before it ends.
+    pub why: End,
 }
 
 /// Position of a time that is not covered by the recording.
@@ -93,10 +94,10 @@ pub struct FirstDivergence {
 pub fn replay_all<C: SimulatedCore>(
     files: &RecordingFiles,
     trace: &mut ReplayTrace,
-) -> Result<ReplayResult, Failure> {
+) -> Result<ReplayResult, ReplayError> {
     let mut verdict: Option<ReplayResult> = None;
     let mut skipped = Vec::new();
-    for path in files.paths() {
+    for path in &files.paths {
         let Some(file) = files.read(path)? else { continue };
         let (header, reader) = match Reader::<C>::open(&file) {
             Ok(open) => open,
@@ -194,12 +195,7 @@ impl ReplayResult {
     pub fn gaps(&self) -> Vec<Gap> {
         let gap = |pair: &[Recorded]| {
             let [before, after] = pair else { return None };
-            let why = match before.end {
-                End::Stopped => "the node was down",
-                End::Open => "the node was killed",
-                End::Missing => "steps are missing",
-            };
-            Some(Gap { from: before.to, to: after.from, why })
+            Some(Gap { from: before.to, to: after.from, why: before.end })
         };
         self.recorded.windows(2).filter_map(gap).collect()
     }
@@ -215,14 +211,6 @@ impl ReplayResult {
             return Some(NotRecorded::After(last.to));
         }
         self.gaps().into_iter().find(|gap| gap.from < time && time < gap.to).map(NotRecorded::In)
-    }
-
-    pub fn exit(&self) -> u8 {
-        match (&self.divergence, self.damaged.is_empty()) {
-            (Some(_), _) => Exit::Violated as u8,
-            (None, false) => Exit::Failed as u8,
-            (None, true) => 0,
-        }
     }
 }
 
@@ -258,11 +246,7 @@ mod tests {
             verdict.add(Path::new("f"), header, replayed);
         }
         let gaps: Vec<_> = verdict.gaps().iter().map(|it| (it.from, it.to, it.why)).collect();
-        let expected = [
-            (300, 400, "the node was killed"),
-            (500, 600, "steps are missing"),
-            (700, 800, "the node was down"),
-        ];
+        let expected = [(300, 400, End::Open), (500, 600, End::Missing), (700, 800, End::Stopped)];
         assert_eq!(gaps, expected);
         assert!(
             [100, 200, 250, 300, 450, 900].iter().all(|at| verdict.why_not_recorded(*at).is_none())

@@ -1,6 +1,6 @@
 //! Description of the replayed steps in the format of the simulator's traces.
 
-use super::time_argument::TimeWindow;
+use crate::times::TimeWindow;
 use kvraft_consensus::{Consensus, Effect, Entry, Input, Role};
 use kvraft_record::ReplayedStep;
 use kvraft_sim::properties::with_term_and_vote;
@@ -35,7 +35,7 @@ pub struct TraceLine {
 }
 
 impl ReplayTrace {
-    pub fn new(window: Option<TimeWindow>, verbose: bool) -> ReplayTrace {
+    pub(crate) fn new(window: Option<TimeWindow>, verbose: bool) -> ReplayTrace {
         ReplayTrace { window, verbose, lines: Vec::new(), is_truncated: false, leader: None }
     }
 
@@ -45,7 +45,7 @@ impl ReplayTrace {
     }
 
     /// Adds a replayed step.
-    pub fn add_step<C: SimulatedCore>(&mut self, step: &ReplayedStep<'_, C>) {
+    pub(crate) fn add_step<C: SimulatedCore>(&mut self, step: &ReplayedStep<'_, C>) {
         let leader = step.core.leader();
         let previous_leader = std::mem::replace(&mut self.leader, leader);
         if !self.window.is_some_and(|window| window.contains(step.unix)) {

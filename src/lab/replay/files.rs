@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use crate::failure::Failure;
+use crate::error::ReplayError;
 use kvraft_consensus::Consensus;
 use kvraft_node::recorder::spool::{Part, UnwrittenParts};
 use kvraft_node::recorder::{self, ring};
@@ -17,18 +17,14 @@ pub struct RecordingFiles {
 }
 
 impl RecordingFiles {
-    pub fn of(directory: PathBuf) -> Result<RecordingFiles, Failure> {
-        let files = ring::files(&directory).map_err(|error| cannot_read(&directory, &error))?;
+    pub fn of(directory: PathBuf) -> Result<RecordingFiles, ReplayError> {
+        let files = ring::files(&directory).map_err(|error| cannot_read(&directory, error))?;
         let paths = files.into_iter().map(|(_, path)| path).collect();
         Ok(RecordingFiles { directory, paths })
     }
 
-    pub fn paths(&self) -> &[PathBuf] {
-        &self.paths
-    }
-
     /// Returns the time of the last readable step, in nanoseconds of Unix time.
-    pub fn end<C: Consensus>(&self) -> Result<Option<u64>, Failure> {
+    pub fn end<C: Consensus>(&self) -> Result<Option<u64>, ReplayError> {
         for path in self.paths.iter().rev() {
             let Some(file) = self.read(path)? else { continue };
             let Ok((_, records)) = Reader::<C>::open(&file) else { continue };
@@ -53,7 +49,7 @@ impl RecordingFiles {
 
     /// Reads a whole file and appends the steps that its node had no time to write. Returns `None`
     /// if the node has deleted the file.
-    pub fn read(&self, path: &Path) -> Result<Option<Vec<u8>>, Failure> {
+    pub fn read(&self, path: &Path) -> Result<Option<Vec<u8>>, ReplayError> {
         let Some(mut bytes) = read(path)? else { return Ok(None) };
         // Only the last file of a process can be incomplete. That is the newest file, and also the
         // one before it if a process was killed and restarted.
@@ -64,7 +60,7 @@ impl RecordingFiles {
         // was read.
         let left = recorder::unwritten_parts(&self.directory);
         for UnwrittenParts { mark, parts } in
-            left.map_err(|error| cannot_read(&self.directory, &error))?
+            left.map_err(|error| cannot_read(&self.directory, error))?
         {
             let length = mark.filter(|mark| Some(mark.file) == ring::number(path));
             let length = length.and_then(|mark| usize::try_from(mark.length).ok());
@@ -80,23 +76,19 @@ impl RecordingFiles {
         Ok(Some(bytes))
     }
 
-    /// Creates the failure for a recording without anything to replay. `last` is an unreadable
+    /// Creates the error for a recording without anything to replay. `last` is an unreadable
     /// file, if there is one, and the reason.
-    pub fn nothing_to_replay(&self, last: Option<(PathBuf, Unreadable)>) -> Failure {
+    pub fn nothing_to_replay(&self, last: Option<(PathBuf, Unreadable)>) -> ReplayError {
         match last {
-            Some((path, why)) => {
-                Failure::failed(format!("cannot replay {}: {why}", path.display()))
-            }
-            None => {
-                Failure::failed(format!("there is no recording in {}", self.directory.display()))
-            }
+            Some((path, why)) => ReplayError::Unreadable { path, why },
+            None => ReplayError::NoRecording { directory: self.directory.clone() },
         }
     }
 }
 
 /// Reads a whole file, if it exists.
-fn read(path: &Path) -> Result<Option<Vec<u8>>, Failure> {
-    let failed = |error: io::Error| cannot_read(path, &error);
+fn read(path: &Path) -> Result<Option<Vec<u8>>, ReplayError> {
+    let failed = |error: io::Error| cannot_read(path, error);
     let file = match File::open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -104,12 +96,12 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, Failure> {
     };
     let mut bytes = Vec::new();
     file.take(MAX_FILE + 1).read_to_end(&mut bytes).map_err(failed)?;
-    match bytes.len() as u64 > MAX_FILE {
-        true => Err(Failure::failed(format!("{} is too large for a recording", path.display()))),
-        false => Ok(Some(bytes)),
+    if bytes.len() as u64 > MAX_FILE {
+        return Err(ReplayError::TooLarge { path: path.to_owned() });
     }
+    Ok(Some(bytes))
 }
 
-fn cannot_read(path: &Path, error: &io::Error) -> Failure {
-    Failure::failed(format!("cannot read {}: {error}", path.display()))
+fn cannot_read(path: &Path, error: io::Error) -> ReplayError {
+    ReplayError::Read { path: path.to_owned(), error }
 }
