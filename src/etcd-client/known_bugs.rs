@@ -4,41 +4,14 @@
 //! (`tests/robustness/README.md`), and those that kvctl reproduces. The fixed versions are those of
 //! etcd's change logs. `docs/etcd-versions.md` has the same list.
 
-use std::fmt;
-
-/// Version of etcd. A release candidate counts as its release.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Version {
-    major: u32,
-    minor: u32,
-    patch: u32,
-}
+pub use kvraft_config::etcd::Version;
 
 const fn v3(minor: u32, patch: u32) -> Version {
-    Version { major: 3, minor, patch }
+    Version::new(3, minor, patch)
 }
 
 /// Oldest version that the list covers. Older ones count as this one.
 const OLDEST: Version = v3(4, 0);
-
-impl Version {
-    /// Parses a version such as `3.5.30` or `3.6.0-rc.1`.
-    pub fn parse(text: &str) -> Option<Version> {
-        let mut numbers = text.split(['-', '+']).next()?.split('.').map(str::parse);
-        let mut next = || numbers.next()?.ok();
-        Some(Version { major: next()?, minor: next()?, patch: next()? })
-    }
-
-    fn series(self) -> (u32, u32) {
-        (self.major, self.minor)
-    }
-}
-
-impl fmt::Display for Version {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}.{}", self.major, self.minor, self.patch)
-    }
-}
 
 /// Bug of etcd.
 #[derive(Debug, PartialEq, Eq)]
@@ -208,12 +181,5 @@ mod tests {
         assert_eq!(affected("crash-under-load"), "3.5.2");
         assert!(affected("failed-transaction").ends_with(" 3.6.2"));
         assert!(affected("paused-lessor").ends_with(" 4.0.0"));
-    }
-
-    #[test]
-    fn a_version_has_three_numbers() {
-        for wrong in ["", "3.5", "3.5.x", "etcd"] {
-            assert_eq!(Version::parse(wrong), None, "{wrong}");
-        }
     }
 }

@@ -1,19 +1,16 @@
 //! Facts that a member shows at its client port outside etcd's API: its metrics and its
 //! certificate. Neither needs a user or a quorum.
 
+mod sample;
+
 use std::io;
 use std::time::Duration;
 
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::{Request, StatusCode, header};
-use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::Bytes;
-use kvraft_net::resolver::resolve;
+use kvraft_net::http_client::{Request, StatusCode, connect};
 use kvraft_net::tls::{CertificateInfo, Credentials, Protocol};
+pub use sample::Sample;
 
 /// Time limit for a connection with its request.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -49,35 +46,31 @@ impl Metrics {
     /// Reads the page of the member at `endpoint` (`host:port`).
     pub async fn fetch(endpoint: &str, tls: Option<&Credentials>) -> Result<Metrics, ScrapeError> {
         let exchange = async {
-            let (host, socket) = connect(endpoint).await.map_err(connection_error)?;
-            match tls {
-                None => get_metrics(socket, endpoint).await,
-                Some(tls) => {
-                    let stream = tls.connect(socket, host, Protocol::Http1).await;
-                    get_metrics(stream.map_err(connection_error)?, endpoint).await
-                }
+            let request = Request { tls, ..Request::get(endpoint, "/metrics") };
+            let response = request.send().await.map_err(connection_error)?;
+            if response.status != StatusCode::OK {
+                return Err(ScrapeError::Status(response.status));
             }
+            let page = response.body(MAX_PAGE_BYTES).await.map_err(connection_error)?;
+            Ok(Metrics(String::from_utf8_lossy(&page).into_owned()))
         };
         timeout(TIMEOUT, exchange).await.unwrap_or(Err(ScrapeError::Timeout))
     }
 
-    /// Returns the labels and the value of each series of a metric.
-    fn series<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
-        self.0.lines().filter_map(move |line| {
-            let (labels, value) = line.strip_prefix(name)?.rsplit_once(' ')?;
-            let is_whole_name = labels.is_empty() || labels.starts_with('{');
-            is_whole_name.then_some((labels, value.parse().ok()?))
-        })
+    /// Returns the sample of each series of a metric.
+    fn series<'a>(&'a self, name: &'a str) -> impl Iterator<Item = Sample<'a>> {
+        let lines = self.0.lines().filter(move |line| line.starts_with(name));
+        lines.filter_map(Sample::parse).filter(move |sample| sample.name == name)
     }
 
     /// Returns the value of a metric that has one series.
     pub fn value(&self, name: &str) -> Option<f64> {
-        self.series(name).next().map(|(_, value)| value)
+        self.series(name).next().map(|sample| sample.value)
     }
 
     /// Returns a label of a metric that has one series.
     pub fn label<'a>(&'a self, name: &'a str, label: &str) -> Option<&'a str> {
-        self.series(name).find_map(|(labels, _)| label_value(labels, label))
+        self.series(name).find_map(|sample| sample.label(label))
     }
 
     /// Returns the ID of the member whose page this is.
@@ -88,18 +81,13 @@ impl Metrics {
     /// Returns the number of a histogram's observations that are certainly above `limit`.
     pub fn count_above(&self, histogram: &str, limit: f64) -> Option<u64> {
         let buckets = format!("{histogram}_bucket");
-        let covers_limit = |labels| {
-            let bound = label_value(labels, "le").and_then(|bound| bound.parse::<f64>().ok());
+        let covers_limit = |sample: &Sample<'_>| {
+            let bound = sample.label("le").and_then(|bound| bound.parse::<f64>().ok());
             bound.is_some_and(|bound| bound >= limit)
         };
-        let (_, within) = self.series(&buckets).find(|(labels, _)| covers_limit(labels))?;
+        let within = self.series(&buckets).find(covers_limit)?.value;
         Some((self.value(&format!("{histogram}_count"))? - within) as u64)
     }
-}
-
-fn label_value<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
-    let value = |pair: &'a str| pair.strip_prefix(name)?.strip_prefix("=\"")?.strip_suffix('"');
-    labels.split(['{', ',', '}']).find_map(value)
 }
 
 /// Returns the certificate that the member at `endpoint` (`host:port`) presents to its clients.
@@ -113,33 +101,6 @@ pub async fn certificate(
         presented.map(|it| it.info.clone()).ok_or_else(|| io::Error::other("it has no certificate"))
     };
     timeout(TIMEOUT, handshake).await.map_err(|_| ScrapeError::Timeout)?.map_err(connection_error)
-}
-
-/// Returns the host of an endpoint, and a connection to it.
-async fn connect(endpoint: &str) -> io::Result<(&str, TcpStream)> {
-    let (host, port) = endpoint.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
-    let host = host.trim_matches(['[', ']']);
-    let addresses = resolve(host, port.parse().map_err(io::Error::other)?).await?;
-    Ok((host, TcpStream::connect(&addresses[..]).await?))
-}
-
-async fn get_metrics(
-    stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
-    endpoint: &str,
-) -> Result<Metrics, ScrapeError> {
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) = handshake.map_err(connection_error)?;
-    // The task ends with `sender`.
-    tokio::task::spawn_local(connection);
-    let request = Request::get("/metrics").header(header::HOST, endpoint);
-    let request = request.body(Empty::<Bytes>::new()).map_err(connection_error)?;
-    let response = sender.send_request(request).await.map_err(connection_error)?;
-    if response.status() != StatusCode::OK {
-        return Err(ScrapeError::Status(response.status()));
-    }
-    let body = Limited::new(response.into_body(), MAX_PAGE_BYTES).collect().await;
-    let page = body.map_err(connection_error)?.to_bytes();
-    Ok(Metrics(String::from_utf8_lossy(&page).into_owned()))
 }
 
 #[cfg(test)]

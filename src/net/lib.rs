@@ -1,7 +1,10 @@
 //! Connections, below any protocol: who is at the other end, and how much it may use.
+//!
+//! The [`http_client`] makes single requests over such connections.
 
 pub mod carry;
 pub mod connection_limit;
+pub mod http_client;
 pub mod login;
 pub mod rate_limit;
 pub mod resolver;

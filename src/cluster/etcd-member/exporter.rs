@@ -12,10 +12,11 @@ use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 
-use crate::metrics::{Metrics, WRITE, kind, label};
+use crate::metrics::{CallKind, Metrics};
 use crate::status::Member;
 use kvraft_control::health::NodeReport;
 use kvraft_control::{NodeStatus, Role};
+use kvraft_etcd_client::scrape::Sample;
 use kvraft_health::{Alarm, Condition, assumed_match};
 use kvraft_observe::{ExtraRoutes, HttpLimits, HttpServer, ProbeSource, Registry, RouteBody};
 
@@ -100,13 +101,15 @@ fn equivalents(status: &NodeStatus, alarms: &BTreeSet<Alarm>, metrics: &Metrics)
         if let Some(rest) = line.strip_prefix("etcd_disk_wal_fsync_") {
             lines.push(format!("kvraft_log_fsync_{rest}"));
         } else if let Some(rest) = line.strip_prefix("grpc_server_handling_")
-            && kind(rest) == Some(WRITE)
+            && let Some(sample) = Sample::parse(line)
+            && CallKind::of(&sample) == Some(CallKind::Write)
         {
             lines.push(format!("kvraft_commit_duration_{rest}"));
         } else if let Some(rest) = line.strip_prefix("grpc_server_handled_total{")
-            && let Some(kind) = kind(rest)
+            && let Some(sample) = Sample::parse(line)
+            && let Some(kind) = CallKind::of(&sample)
         {
-            let outcome = match label(rest, "grpc_code") {
+            let outcome = match sample.label("grpc_code").unwrap_or_default() {
                 "OK" => "ok",
                 "ResourceExhausted" => "busy",
                 "Unavailable" | "DeadlineExceeded" | "Canceled" | "Unknown" => "unknown",

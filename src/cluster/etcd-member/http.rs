@@ -3,13 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Context, Error, Result};
+use anyhow::{Context, Result};
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::{Method, Request, header};
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use tokio::net::TcpStream;
+
+use kvraft_net::http_client::Request;
 
 const MAX_BYTES: usize = 8 << 20;
 
@@ -31,22 +29,9 @@ pub async fn fetch_as(
     body: Option<Value>,
     timeout: Duration,
 ) -> Result<Bytes> {
-    let mut request = Request::builder();
-    if let Some(token) = token {
-        request = request.header(header::AUTHORIZATION, token);
-    }
-    let request = request
-        .method(if body.is_some() { Method::POST } else { Method::GET })
-        .uri(path)
-        .header(header::HOST, address.to_string())
-        .header(header::CONNECTION, "close")
-        .body(Full::<Bytes>::from(body.map(|it| it.to_string()).unwrap_or_default()))?;
-    let exchange = async {
-        let stream = TokioIo::new(TcpStream::connect(address).await?);
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
-        tokio::task::spawn_local(connection);
-        let body = Limited::new(sender.send_request(request).await?.into_body(), MAX_BYTES);
-        Ok(body.collect().await.map_err(Error::from_boxed)?.to_bytes())
-    };
+    let endpoint = address.to_string();
+    let body = body.map(|json| json.to_string());
+    let request = Request { authorization: token, body, ..Request::get(&endpoint, path) };
+    let exchange = async { Ok(request.send().await?.body(MAX_BYTES).await?) };
     tokio::time::timeout(timeout, exchange).await.context("etcd does not answer")?
 }

@@ -1,6 +1,7 @@
 //! Figures that etcd reports only in its metrics.
 
 use kvraft_control::ServedRequests;
+use kvraft_etcd_client::scrape::Sample;
 
 #[derive(Default)]
 pub struct Metrics {
@@ -14,51 +15,60 @@ pub struct Metrics {
 
 impl Metrics {
     pub fn parse(text: String) -> Metrics {
-        let mut it = Metrics::default();
+        let mut metrics = Metrics::default();
         // Most of the lines count errors that never happened.
-        for line in text.lines().filter(|line| !line.ends_with(" 0") && !line.starts_with('#')) {
-            let Some((series, value)) = line.rsplit_once(' ') else { continue };
-            let (name, labels) = series.split_once('{').unwrap_or((series, ""));
-            let value: f64 = value.parse().unwrap_or_default();
-            let (count, served) = (value as u64, &mut it.served);
-            match name {
-                "etcd_server_version" => it.version = label(labels, "server_version").to_owned(),
-                "etcd_debugging_mvcc_keys_total" => it.keys = count,
-                "etcd_debugging_mvcc_current_revision" => it.revision = count,
-                "etcd_network_snapshot_receive_success" => it.snapshots_received += count,
-                "grpc_server_handled_total" => match (kind(labels), label(labels, "grpc_code")) {
-                    (Some(READ), "OK") => served.reads += count,
-                    (Some(_), "OK") => served.writes += count,
+        for sample in text.lines().filter(|line| !line.ends_with(" 0")).filter_map(Sample::parse) {
+            metrics.add(&sample);
+        }
+        Metrics { text, ..metrics }
+    }
+
+    fn add(&mut self, sample: &Sample<'_>) {
+        let count = sample.value as u64;
+        let served = &mut self.served;
+        let is_write = || CallKind::of(sample) == Some(CallKind::Write);
+        match sample.name {
+            "etcd_server_version" => {
+                self.version = sample.label("server_version").unwrap_or_default().to_owned();
+            }
+            "etcd_debugging_mvcc_keys_total" => self.keys = count,
+            "etcd_debugging_mvcc_current_revision" => self.revision = count,
+            "etcd_network_snapshot_receive_success" => self.snapshots_received += count,
+            "grpc_server_handled_total" => {
+                match (CallKind::of(sample), sample.label("grpc_code")) {
+                    (Some(CallKind::Read), Some("OK")) => served.reads += count,
+                    (Some(CallKind::Write), Some("OK")) => served.writes += count,
                     (Some(_), _) => served.failed += count,
                     (None, _) => {}
-                },
-                "grpc_server_handling_seconds_count" if kind(labels) == Some(WRITE) => {
-                    served.commits += count
                 }
-                "grpc_server_handling_seconds_sum" if kind(labels) == Some(WRITE) => {
-                    served.commit_micros += (value * 1e6) as u64
-                }
-                _ => {}
             }
+            "grpc_server_handling_seconds_count" if is_write() => served.commits += count,
+            "grpc_server_handling_seconds_sum" if is_write() => {
+                served.commit_micros += (sample.value * 1e6) as u64;
+            }
+            _ => {}
         }
-        Metrics { text, ..it }
     }
 }
 
-const READ: &str = "read";
-pub const WRITE: &str = "write";
-
-/// Returns kvraft's word for the call in a series, unless the call concerns no keys.
-pub fn kind(series: &str) -> Option<&'static str> {
-    match label(series, "grpc_method") {
-        "Range" => Some(READ),
-        "Put" | "DeleteRange" | "Txn" => Some(WRITE),
-        _ => None,
-    }
+/// Kind of a call, as kvraft's own metrics name it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum CallKind {
+    Read,
+    Write,
 }
 
-pub fn label<'a>(series: &'a str, name: &str) -> &'a str {
-    series.split_once(name).and_then(|(_, rest)| rest.split('"').nth(1)).unwrap_or_default()
+kvraft_text::impl_words!(CallKind: Read = "read", Write = "write");
+
+impl CallKind {
+    /// Returns `None` unless the sample counts calls that concern keys.
+    pub fn of(sample: &Sample<'_>) -> Option<CallKind> {
+        match sample.label("grpc_method")? {
+            "Range" => Some(CallKind::Read),
+            "Put" | "DeleteRange" | "Txn" => Some(CallKind::Write),
+            _ => None,
+        }
+    }
 }
 
 /// Returns the totals at `share` of the way between two scrapes. The supervisor asks more often

@@ -3,15 +3,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use http_body_util::Empty;
-use hyper::body::Bytes;
-use hyper::client::conn::http1;
-use hyper::{Request, header};
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use kvraft_net::tls::{Credentials, Protocol};
+use kvraft_net::http_client::Request;
+use kvraft_net::tls::Credentials;
 
 /// Time limit of a request. The server accepts connections long before it serves them.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,18 +20,14 @@ pub struct Probe {
 impl Probe {
     /// Returns true if `GET path` succeeds. Must run on a `LocalSet`.
     pub async fn succeeds(&self, path: &str) -> bool {
-        let exchange = async {
-            let socket = TcpStream::connect(self.address).await.ok()?;
-            let host = self.address.ip().to_string();
-            let stream = self.authority.connect(socket, &host, Protocol::Http1).await.ok()?;
-            let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
-            tokio::task::spawn_local(connection);
-            let request = Request::get(path)
-                .header(header::HOST, self.address.to_string())
-                .header(header::AUTHORIZATION, format!("Bearer {}", self.token))
-                .body(Empty::<Bytes>::new());
-            Some(sender.send_request(request.ok()?).await.ok()?.status().is_success())
+        let endpoint = self.address.to_string();
+        let bearer = format!("Bearer {}", self.token);
+        let request = Request {
+            tls: Some(&self.authority),
+            authorization: Some(&bearer),
+            ..Request::get(&endpoint, path)
         };
-        timeout(TIMEOUT, exchange).await == Ok(Some(true))
+        let answer = timeout(TIMEOUT, request.send()).await;
+        matches!(answer, Ok(Ok(response)) if response.status.is_success())
     }
 }

@@ -15,6 +15,7 @@ use crate::call::{Call, Route};
 use crate::upstream::Target;
 use crate::wire::{Codec, Format};
 use kvraft_chaos::client::TransientError;
+use kvraft_config::etcd::Version;
 use kvraft_grpc::proxy::{http_status, no_leader, stream_json, timed_out, too_many_requests};
 
 /// Error of Go that etcd passes on when no leader takes a proposal in time.
@@ -38,11 +39,14 @@ impl From<Status> for Failure {
 #[derive(Clone, Copy)]
 pub enum Engine {
     Kvraft,
-    Etcd { version: [u32; 3] },
+    /// A member that does not say its version counts as the newest.
+    Etcd {
+        version: Option<Version>,
+    },
 }
 
 impl Engine {
-    /// Asks a member of etcd for its version. One that does not say counts as the newest.
+    /// Asks a member of etcd for its version.
     pub async fn of(target: &Target, runs_etcd: bool) -> Engine {
         if !runs_etcd {
             return Engine::Kvraft;
@@ -50,22 +54,21 @@ impl Engine {
         let version = async {
             let reply = target.fetch(Verb::GET, "/version", "").await.ok()?;
             let versions: Value = serde_json::from_slice(&reply.data).ok()?;
-            let mut numbers = versions["etcdserver"].as_str()?.split(['.', '-']).map(str::parse);
-            let mut next = || numbers.next()?.ok();
-            Some([next()?, next()?, next()?])
+            Version::parse(versions["etcdserver"].as_str()?)
         };
-        Engine::Etcd { version: version.await.unwrap_or([u32::MAX; 3]) }
+        Engine::Etcd { version: version.await }
     }
 
     fn is_before_3_5(self) -> bool {
-        matches!(self, Engine::Etcd { version } if version < [3, 5, 0])
+        matches!(self, Engine::Etcd { version: Some(version) } if version < Version::new(3, 5, 0))
     }
 
     /// True if the node's gRPC library gives Go's deadline its own code. These two releases brought
     /// such a library.
     fn knows_deadlines(self) -> bool {
-        matches!(self, Engine::Etcd { version } if version >= [3, 5, 10]
-            || (self.is_before_3_5() && version >= [3, 4, 28]))
+        let first =
+            if self.is_before_3_5() { Version::new(3, 4, 28) } else { Version::new(3, 5, 10) };
+        matches!(self, Engine::Etcd { version } if version.is_none_or(|version| version >= first))
     }
 
     /// Returns the error that the node gives `call` in `situation`, or `None` if it serves it.

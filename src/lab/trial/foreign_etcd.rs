@@ -26,6 +26,7 @@ use super::verdict::ClusterDescription;
 use super::workload::WorkloadKind;
 use kvraft_client::prefix_end;
 use kvraft_config::Address;
+use kvraft_config::etcd::Version;
 use kvraft_etcd_client::survey::{Contact, Survey};
 use kvraft_etcd_client::{Client, Error, pb};
 use kvraft_protocol::KeyValueClient;
@@ -34,8 +35,8 @@ use kvraft_types::NodeId;
 
 /// Returns the damage that a workload can do to a version of etcd.
 pub fn danger(kind: WorkloadKind, version: &str) -> Option<String> {
-    let patch: u32 = version.strip_prefix("3.5.")?.split(['-', '+']).next()?.parse().ok()?;
-    (kind == WorkloadKind::Transaction && patch < 7).then(|| {
+    let affected = Version::new(3, 5, 0)..Version::new(3, 5, 7);
+    (kind == WorkloadKind::Transaction && affected.contains(&Version::parse(version)?)).then(|| {
         format!(
             "a read-only transaction that times out can crash etcd {version} \
              (etcd-io/etcd#14110, #14895)"

@@ -1,5 +1,7 @@
 //! `etcd.toml`: marks a cluster whose members are a real etcd, and says how to run them.
 
+mod version;
+
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs;
@@ -11,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::quota::DEFAULT_BYTES;
 use crate::{ClusterConfig, ConfigError, Transport, read_toml};
 use kvraft_types::NodeId;
+pub use version::{Version, minor_version};
 
 /// First argument of a member's process, by which the supervisor finds it.
 pub const PROCESS_NAME: &str = "kvraft-etcd";
@@ -101,11 +104,6 @@ pub fn voters_file(node_directory: &Path) -> PathBuf {
 /// once the member leads alone.
 pub fn force_new_cluster_file(node_directory: &Path) -> PathBuf {
     node_directory.join("force-new-cluster")
-}
-
-/// Returns the 5 of `3.5.30`.
-pub fn minor_version(version: &str) -> Option<u32> {
-    version.strip_prefix("3.")?.split('.').next()?.parse().ok()
 }
 
 /// Returns the name of a flag, without its dashes and its value.
