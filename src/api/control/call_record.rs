@@ -3,22 +3,18 @@
 use serde::{Deserialize, Serialize};
 
 use kvraft_chaos::FaultId;
+use kvraft_chaos::client::Method;
 
 /// Size of the file at which the recording stops.
 pub const MAX_RECORDING_BYTES: u64 = 64 << 20;
 
 const MAX_TEXT_BYTES: usize = 256;
 
-/// Methods of the records that stand for the messages of a watch.
-pub const WATCH: &str = "Watch";
-pub const WATCH_EVENTS: &str = "WatchEvents";
-pub const WATCH_CANCEL: &str = "WatchCancel";
-
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct CallRecord {
     pub client: String,
     pub node: u64,
-    pub method: String,
+    pub method: Method,
     /// Unix times.
     pub began_micros: u64,
     pub ended_micros: u64,

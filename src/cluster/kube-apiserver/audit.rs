@@ -12,11 +12,10 @@ use serde::Deserialize;
 pub(crate) const MAX_MEGABYTES: u32 = 64;
 
 /// Request for objects. Times are Unix microseconds.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiRequest {
     pub user: String,
-    /// Kubernetes' verb, such as `create` or `watch`.
-    pub verb: String,
+    pub verb: Verb,
     pub target: Target,
     /// True for a watch, and for a read that accepts any version of the objects.
     pub uses_cache: bool,
@@ -24,6 +23,39 @@ pub struct ApiRequest {
     pub began_micros: u64,
     /// For a watch, the time at which it was established.
     pub ended_micros: u64,
+}
+
+/// Kubernetes' verb of a request.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Verb {
+    Get,
+    List,
+    Watch,
+    Create,
+    Delete,
+    /// Any other write, such as `patch`.
+    #[serde(untagged)]
+    Other(String),
+}
+
+impl Verb {
+    pub fn is_read(&self) -> bool {
+        matches!(self, Verb::Get | Verb::List | Verb::Watch)
+    }
+}
+
+impl fmt::Display for Verb {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Verb::Get => "get",
+            Verb::List => "list",
+            Verb::Watch => "watch",
+            Verb::Create => "create",
+            Verb::Delete => "delete",
+            Verb::Other(verb) => verb,
+        })
+    }
 }
 
 /// Objects that a request names. A part that it does not name is empty.
@@ -65,7 +97,7 @@ impl fmt::Display for ApiRequest {
 #[serde(rename_all = "camelCase")]
 struct Event {
     stage: String,
-    verb: String,
+    verb: Verb,
     #[serde(rename = "requestURI")]
     uri: String,
     user: User,
@@ -97,7 +129,7 @@ pub fn read(path: &Path) -> io::Result<Vec<ApiRequest>> {
 /// Returns `None` for a line that is incomplete or about no objects, and for the end of a watch.
 fn parse(line: &[u8]) -> Option<ApiRequest> {
     let event: Event = serde_json::from_slice(line).ok()?;
-    let is_watch = event.verb == "watch";
+    let is_watch = event.verb == Verb::Watch;
     if event.stage != if is_watch { "ResponseStarted" } else { "ResponseComplete" } {
         return None;
     }
@@ -138,5 +170,12 @@ mod tests {
             |query| parse(&line("ResponseComplete", "list", query)).unwrap().uses_cache;
         assert!(watch.uses_cache && uses_cache("?limit=5&resourceVersion=0"));
         assert!(!uses_cache("") && !uses_cache("?resourceVersion=07"));
+    }
+
+    #[test]
+    fn any_verb_keeps_its_name() {
+        for verb in ["get", "list", "create", "delete", "deletecollection"] {
+            assert_eq!(parse(&line("ResponseComplete", verb, "")).unwrap().verb.to_string(), verb);
+        }
     }
 }

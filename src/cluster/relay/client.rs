@@ -13,7 +13,7 @@ use crate::recorder::Recorder;
 use crate::tls::RelayTls;
 use crate::upstream::Upstream;
 use kvraft_chaos::FaultId;
-use kvraft_chaos::client::{ClientFaultKind, Direction};
+use kvraft_chaos::client::{ClientFaultKind, Direction, Method};
 use kvraft_config::ClusterDirectory;
 use kvraft_config::etcd::settings_file;
 use kvraft_control::call_record::{CallRecord, unix_micros};
@@ -108,11 +108,11 @@ impl Connection {
     }
 
     /// Begins the record of a call, if calls are recorded.
-    pub fn new_record(&self, method: &str) -> Option<CallRecord> {
+    pub fn new_record(&self, method: &Method) -> Option<CallRecord> {
         self.client.shared.recorder.is_on().then(|| CallRecord {
             client: self.client.name.clone(),
             node: self.node.0,
-            method: method.to_owned(),
+            method: method.clone(),
             began_micros: unix_micros(),
             ..CallRecord::default()
         })

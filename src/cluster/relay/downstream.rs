@@ -26,7 +26,7 @@ use crate::client::{Client, Connection, LinkControl};
 use crate::shutdown::{Event, SETTLE_TIME, Shutdown};
 use crate::upstream::{REQUEST_TIMEOUT, Target};
 use crate::wire::Format;
-use crate::{calls, websocket};
+use crate::{dispatch, websocket};
 use kvraft_grpc::Unvectored;
 use kvraft_grpc::proxy::{FrameFilter, http2_builder, is_upgrade_request};
 use kvraft_net::tls::Protocol;
@@ -62,7 +62,7 @@ async fn serve_http2(stream: DuplexStream, connection: Rc<Connection>, shutdown:
     let service = service_fn(|request: Request<Incoming>| {
         let (connection, shutdown) = (connection.clone(), shutdown.clone());
         async move {
-            let (head, body) = match calls::answer(connection, request.map(Body::new)).await {
+            let (head, body) = match dispatch::answer(connection, request.map(Body::new)).await {
                 Ok(response) => response.into_parts(),
                 Err(broken) => return Err(reset_for(broken, shutdown).await),
             };
@@ -141,7 +141,7 @@ async fn serve_http1(stream: DuplexStream, connection: Rc<Connection>, shutdown:
             let (head, body) = request.into_parts();
             upstream.send(head, body).await
         } else {
-            calls::answer(connection.clone(), request).await
+            dispatch::answer(connection.clone(), request).await
         }
     });
     let mut builder = http1::Builder::new();

@@ -11,10 +11,10 @@ use serde_json::Value;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use crate::call::{Call, Route};
+use crate::call_summary::{Call, Route};
 use crate::upstream::Target;
 use crate::wire::{Codec, Format};
-use kvraft_chaos::client::TransientError;
+use kvraft_chaos::client::{Method, TransientError};
 use kvraft_config::etcd::Version;
 use kvraft_grpc::proxy::{http_status, no_leader, stream_json, timed_out, too_many_requests};
 
@@ -75,7 +75,7 @@ impl Engine {
     pub fn error(self, situation: TransientError, call: &Call) -> Option<Status> {
         use TransientError::{LeaderChanged, NoLeader, TooManyRequests};
         let route = match call.method {
-            "MemberList" if self.is_before_3_5() => Route::Local,
+            Method::MemberList if self.is_before_3_5() => Route::Local,
             _ => call.route,
         };
         let status = match (situation, route) {
@@ -100,7 +100,7 @@ impl Engine {
             _ => timed_out(),
         };
         let loses_code =
-            call.is_built_on_others || (call.method == "Alarm" && self.is_before_3_5());
+            call.is_built_on_others || (call.method == Method::Alarm && self.is_before_3_5());
         Some(if loses_code { Status::new(Code::Unknown, status.message()) } else { status })
     }
 }

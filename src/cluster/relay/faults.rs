@@ -12,7 +12,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use kvraft_chaos::client::{
-    ClientFault, ClientFaultKind, ClientFaultSpec, Direction, is_on, next_change,
+    CallSelector, ClientFault, ClientFaultKind, ClientFaultSpec, Direction, is_on, next_change,
+    selected_calls,
 };
 use kvraft_process::Notifier;
 use kvraft_text::unix_millis;
@@ -30,6 +31,8 @@ pub struct Faults {
 
 pub struct ActiveFault {
     pub fault: ClientFault,
+    /// `None` if the fault acts on no single calls.
+    pub selected_calls: Option<CallSelector>,
     pub note: RefCell<Option<String>>,
     /// The fault's current nodes, which follow the members.
     nodes: RefCell<BTreeSet<NodeId>>,
@@ -89,7 +92,7 @@ impl Faults {
 
     /// Counts a call for each fault that `selects` it, and claims the oldest one that is due.
     pub fn claim(&self, node: NodeId, selects: impl Fn(&ClientFaultSpec) -> bool) -> Option<Claim> {
-        self.claim_unless(node, selects, |_| None)
+        self.claim_unless(node, |active| selects(&active.fault.spec), |_| None)
     }
 
     /// Like [`claim`](Self::claim), but passes over a fault for which `obstacle` gives a reason.
@@ -97,11 +100,11 @@ impl Faults {
     pub fn claim_unless(
         &self,
         node: NodeId,
-        selects: impl Fn(&ClientFaultSpec) -> bool,
+        selects: impl Fn(&ActiveFault) -> bool,
         obstacle: impl Fn(ClientFaultKind) -> Option<String>,
     ) -> Option<Claim> {
         let mut faults = self.on_link(node, Direction::Both);
-        faults.retain(|it| selects(&it.fault.spec));
+        faults.retain(|it| selects(it));
         faults.iter().for_each(|it| it.selected.update(|count| count + 1));
         faults.retain(|it| {
             let ClientFaultSpec { skip, count, .. } = it.fault.spec;
@@ -128,6 +131,7 @@ impl ActiveFault {
         let (claimed, fired, fault) = (fault.fired.into(), fault.fired.into(), fault.clone());
         Rc::new(Self {
             nodes: fault.nodes.clone().into(),
+            selected_calls: selected_calls(&fault.spec),
             fault,
             note,
             is_on,

@@ -14,16 +14,16 @@
 //! the relay from the node, whether that is kvraft or etcd.
 //!
 //! ```text
-//!   client ─► port ─► link ─► downstream ─► calls, keep_alive, watch ─► upstream ─► node
-//!                                 └─ native protocol, as bytes ────────────┘
+//!   client ─► port ─► link ─► downstream ─► dispatch, keep_alive, watch ─► upstream ─► node
+//!                                 └─ native protocol, as bytes ───────────────┘
 //! ```
 //!
 //! The relay is a process of its own, so connections and faults outlive the supervisor.
 
 mod body;
-mod call;
-mod calls;
+mod call_summary;
 mod client;
+mod dispatch;
 mod downstream;
 mod errors;
 mod faults;

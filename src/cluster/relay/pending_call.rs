@@ -18,13 +18,13 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::call::{Call, Route, has_changed_keys, lease_of, record_response};
+use crate::call_summary::{Call, Route, has_changed_keys, lease_of, record_response};
 use crate::client::{Client, Connection, cost};
 use crate::errors::{Failure, requires_leader};
-use crate::faults::Claim;
+use crate::faults::{ActiveFault, Claim};
 use crate::upstream::{REQUEST_TIMEOUT, token};
 use crate::wire::{Codec, Reply};
-use kvraft_chaos::client::{ClientFaultKind, TransientError};
+use kvraft_chaos::client::{ClientFaultKind, Method, TransientError};
 use kvraft_control::call_record::CallRecord;
 use kvraft_grpc::proxy::timed_out;
 
@@ -74,8 +74,8 @@ impl PendingCall {
             _ => {}
         }
         match call.method {
-            "LeaseKeepAlive" => connection.client.leases.until_renewable(call.lease).await,
-            "LeaseRevoke" => connection.client.leases.forget(call.lease),
+            Method::LeaseKeepAlive => connection.client.leases.until_renewable(call.lease).await,
+            Method::LeaseRevoke => connection.client.leases.forget(call.lease),
             _ => {}
         }
         let token = token(&head.headers);
@@ -90,13 +90,13 @@ impl PendingCall {
     pub async fn succeed(self, response: &Bytes) -> Result<(), Failure> {
         let PendingCall { connection, call, token, mut record, claim } = self;
         let Connection { client, upstream, .. } = &*connection;
-        if let Some((lease, ttl)) = lease_of(call.method, response) {
+        if let Some((lease, ttl)) = lease_of(&call.method, response) {
             client.leases.renewed(lease, ttl, &upstream.target, token);
         }
         let is_write = !call.writes.is_empty();
         client.traffic.borrow_mut().writes += u64::from(is_write);
         // A write that has changed nothing is not the commit that the fault waits for.
-        let claim = claim.filter(|_| !is_write || has_changed_keys(call.method, response));
+        let claim = claim.filter(|_| !is_write || has_changed_keys(&call.method, response));
         let Some(mut claim) = claim else {
             record.record.iter_mut().for_each(|it| it.fault = connection.response_cut());
             record.finish(Ok(response));
@@ -126,7 +126,11 @@ async fn claim_fault(connection: &Connection, call: &Call) -> Option<Claim> {
         }
         _ => None,
     };
-    faults.claim_unless(connection.node, |spec| call.is_selected_by(spec), obstacle)
+    let selects = |active: &ActiveFault| {
+        let selector = active.selected_calls.as_ref();
+        selector.is_some_and(|selector| call.is_selected_by(selector, &active.fault.spec))
+    };
+    faults.claim_unless(connection.node, selects, obstacle)
 }
 
 /// Returns the error of a call that is known to be subject to `situation`.
@@ -201,7 +205,7 @@ struct PendingRecord {
 impl PendingRecord {
     fn new(connection: &Connection, call: &Call, request: &[u8]) -> PendingRecord {
         let client = connection.client.clone();
-        let mut record = connection.new_record(call.method).map(Box::new);
+        let mut record = connection.new_record(&call.method).map(Box::new);
         if let Some(record) = &mut record {
             client.shared.recorder.describe(record, call, request);
             record.error = Some("the client gave up".to_owned());

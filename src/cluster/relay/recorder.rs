@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use crate::LOG_TARGET;
-use crate::call::{Call, Route};
+use crate::call_summary::{Call, Route};
 use kvraft_control::call_record::{CallRecord, MAX_RECORDING_BYTES, recorded_text, unix_micros};
 use kvraft_control::relay::Recording;
 

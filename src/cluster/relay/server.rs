@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::client::{Client, Shared};
 use crate::{LOG_TARGET, leases, port};
-use kvraft_chaos::client::ClientFaultKind;
+use kvraft_chaos::client::{Target, describe};
 use kvraft_config::{Address, ClusterDirectory};
 use kvraft_control::relay::{RelayConfig, RelayReport, receive, send};
 
@@ -56,7 +56,8 @@ pub async fn run(socket: &Path) -> io::Result<()> {
 
 impl Relay {
     async fn apply(&mut self, mut config: RelayConfig) -> RelayReport {
-        let (mut report, mut faults) = (RelayReport::default(), Vec::new());
+        let mut report = RelayReport::default();
+        let mut faults = Vec::new();
         let used: BTreeSet<_> = config.clients.values().flat_map(|ports| ports.values()).collect();
         self.ports.extract_if(.., |at, _| !used.contains(at)).for_each(|(_, task)| task.abort());
         for (name, ports) in &config.clients {
@@ -71,10 +72,9 @@ impl Relay {
                 }
             }
             faults.extend(client.faults.all());
-            let own = config.faults.iter().filter(|it| it.spec.client == *name).collect();
+            let own = config.faults.iter().filter(|fault| fault.spec.client == *name).collect();
             for fault in client.faults.replace(own) {
-                let kind = fault.kind();
-                if matches!(kind, ClientFaultKind::ExpireLeases | ClientFaultKind::RevokeLeases) {
+                if describe(fault.kind()).target == Target::Leases {
                     spawn_local(leases::end(client.leases.clone(), fault.clone()));
                 }
                 faults.push(fault);
@@ -90,11 +90,13 @@ impl Relay {
 
         // The ports and connections must react before the supervisor reports the change as made.
         yield_now().await;
-        let removed = faults.iter().filter(|it| it.is_removed()).map(|it| it.until_idle());
+        let removed =
+            faults.iter().filter(|fault| fault.is_removed()).map(|fault| fault.until_idle());
         let _ = timeout(TIMEOUT, futures::future::join_all(removed)).await;
         self.shared.recorder.flush();
-        report.faults = faults.iter().map(|it| it.report()).collect();
-        let traffic = self.clients.iter().map(|(name, it)| (name.clone(), *it.traffic.borrow()));
+        report.faults = faults.iter().map(|fault| fault.report()).collect();
+        let traffic =
+            self.clients.iter().map(|(name, client)| (name.clone(), *client.traffic.borrow()));
         report.clients = traffic.collect();
         report
     }

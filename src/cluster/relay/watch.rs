@@ -24,7 +24,7 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 
 use crate::body::{Output, streaming};
-use crate::call::{decode, selects_range};
+use crate::call_summary::{decode, selects_range};
 use crate::client::{Connection, cost};
 use crate::faults::Claim;
 use crate::upstream::{POLL_INTERVAL, token};
@@ -33,8 +33,8 @@ use kvraft_chaos::FaultId;
 use kvraft_chaos::client::ClientFaultKind::{
     CompactWatch, DelayWatch, HalfOpen, LagWatch, StallWatch,
 };
-use kvraft_chaos::client::ClientFaultSpec;
-use kvraft_control::call_record::{WATCH, WATCH_CANCEL, WATCH_EVENTS, recorded_text};
+use kvraft_chaos::client::{ClientFaultSpec, Method};
+use kvraft_control::call_record::recorded_text;
 use kvraft_schema::pb::etcdserverpb::{self as pb, watch_request::RequestUnion};
 use kvraft_schema::pb::mvccpb::{Event, event::EventType};
 
@@ -303,7 +303,11 @@ async fn hold(
             () = active.until_off() => {}
             compacted = compact_beyond(&connection, token, revision) => match compacted {
                 Ok(at) => compact_revision = Some(at),
-                Err(why) => active.give_up(why),
+                Err(status) => {
+                    let why = status.message();
+                    let advice = "inject the fault with --user root";
+                    active.give_up(format!("cannot compact: {why}; {advice}"));
+                }
             },
         }
         compact_revision.inspect(|_| claim.fire());
@@ -316,7 +320,7 @@ async fn compact_beyond(
     connection: &Connection,
     token: Option<HeaderValue>,
     missed: i64,
-) -> Result<i64, String> {
+) -> Result<i64, Status> {
     let operator = connection.client.shared.config.borrow().token.clone();
     let token = operator.and_then(|it| it.parse().ok()).or(token);
     let attempt = async || {
@@ -339,10 +343,7 @@ async fn compact_beyond(
     loop {
         match attempt().await {
             Ok(revision) => return Ok(revision),
-            Err(status) if status.code() != Code::Unavailable => {
-                let why = status.message();
-                return Err(format!("cannot compact: {why}; inject the fault with --user root"));
-            }
+            Err(status) if status.code() != Code::Unavailable => return Err(status),
             _ => sleep(POLL_INTERVAL).await,
         }
     }
@@ -356,13 +357,15 @@ fn record(
 ) {
     let current = response.header.map_or(0, |it| it.revision);
     let (method, revision) = match response.events.last().and_then(|it| it.kv.as_ref()) {
-        Some(last) => (WATCH_EVENTS, last.mod_revision),
-        None if response.created && watch.start_revision > 0 => (WATCH, watch.start_revision - 1),
-        None if response.created => (WATCH, current),
-        None if response.canceled && !watch.is_compacted => (WATCH_CANCEL, 0),
+        Some(last) => (Method::WatchEvents, last.mod_revision),
+        None if response.created && watch.start_revision > 0 => {
+            (Method::Watch, watch.start_revision - 1)
+        }
+        None if response.created => (Method::Watch, current),
+        None if response.canceled && !watch.is_compacted => (Method::WatchCancel, 0),
         None => return,
     };
-    let Some(mut record) = connection.new_record(method) else { return };
+    let Some(mut record) = connection.new_record(&method) else { return };
     (record.keys, record.range_end) = (vec![watch.key.clone()], watch.range_end.clone());
     record.has_start_revision = watch.start_revision > 0;
     let cut = connection.response_cut();

@@ -16,8 +16,8 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::body::channel;
-use crate::calls;
 use crate::client::Connection;
+use crate::dispatch;
 use crate::socket_lines::{open, receive, send};
 use crate::upstream::Upstream;
 use crate::wire::Format;
@@ -57,7 +57,7 @@ async fn serve(
     let (to_client, from_client) = client.split();
     let (requests, body) = channel();
     let answer = async {
-        let response = calls::answer(connection, Request::from_parts(as_post(head), body)).await;
+        let response = dispatch::answer(connection, Request::from_parts(as_post(head), body)).await;
         if let Ok(response) = response {
             let _ = send(response.into_body(), to_client).await;
         }

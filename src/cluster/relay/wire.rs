@@ -16,6 +16,7 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 
 use crate::body::frames_of;
+use kvraft_chaos::client::Method;
 use kvraft_grpc::proxy::{
     ApiMethod, BoundaryScanner, MAX_MESSAGE_BYTES, MAX_VALUE_BYTES, PREFIX_BYTES,
     check_transaction_size, decompress, descriptors, framed, from_json, method_at, to_json,
@@ -48,9 +49,9 @@ impl Codec {
         is_call.then_some(Codec { format, method })
     }
 
-    /// Returns the method's name without its service, such as `Put`.
-    pub fn name(self) -> &'static str {
-        self.method.path.rsplit('/').next().unwrap_or_default()
+    /// Returns the method at the end of the call's path.
+    pub fn called_method(self) -> Method {
+        Method::named(self.method.path.rsplit('/').next().unwrap_or_default())
     }
 
     pub fn requests(self, body: Body) -> Reader {
@@ -78,7 +79,7 @@ impl Codec {
             Format::Json => from_json(self.method.input, wire)?,
         };
         let is_too_large = message.len() > MAX_MESSAGE_BYTES
-            || (self.name() == "Txn" && check_transaction_size(&message).is_err());
+            || (self.called_method() == Method::Txn && check_transaction_size(&message).is_err());
         (!is_too_large).then_some(message)
     }
 

@@ -6,11 +6,10 @@
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
 use kvraft_chaos::catalog::Layer;
-use kvraft_chaos::client::{CLIENT_KINDS, ClientFault};
+use kvraft_chaos::client::{self, ClientFault};
 use kvraft_chaos::{Fault, FaultKind};
 use kvraft_checker::judge::Property;
-use kvraft_control::EventKind;
-use kvraft_control::{ClusterStatus, State, VerdictReport};
+use kvraft_control::{ClusterStatus, EventKind, State, VerdictReport};
 use kvraft_health::{HealthReport, ProblemKind};
 use kvraft_observe::{MetricError, Registry};
 use kvraft_process::lifecycle::StartReason;
@@ -123,7 +122,7 @@ impl Metrics {
         for kind in EventKind::known() {
             self.events.with_label_values(&[kind.to_string()]);
         }
-        for kind in CLIENT_KINDS.map(client_label) {
+        for kind in client::ALL.map(|fault| client_label(fault.name)) {
             self.injections.with_label_values(&[&kind]);
             self.fired.with_label_values(&[&kind]);
         }
@@ -171,9 +170,9 @@ impl Metrics {
 
     /// Adds the faults of clients to the gauges, after [`refresh`](Self::refresh).
     pub(crate) fn refresh_clients<'f>(&self, active: impl Iterator<Item = &'f ClientFault>) {
-        CLIENT_KINDS
-            .iter()
-            .for_each(|it| self.faults.with_label_values(&[client_label(it)]).set(0));
+        for fault in client::ALL {
+            self.faults.with_label_values(&[client_label(fault.name)]).set(0);
+        }
         for fault in active {
             let kind = client_label(fault.spec.kind.name());
             self.faults.with_label_values(&[&kind]).inc();

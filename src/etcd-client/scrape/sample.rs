@@ -1,6 +1,6 @@
 //! Parser for the lines of Prometheus's text format, as etcd writes them.
 //!
-//! etcd writes no timestamps, and the labels that kvraft reads contain no commas, braces or escapes.
+//! etcd writes no timestamps, and the labels that kvraft reads have no commas, braces or escapes.
 
 /// Line such as `grpc_server_handled_total{grpc_code="OK"} 7`.
 #[derive(Clone, Copy, Debug)]

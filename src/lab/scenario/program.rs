@@ -7,17 +7,17 @@ use super::command_line::CommandLine;
 use super::diagnostic::Diagnostic;
 use super::spanned::SpannedText;
 use super::trigger::parse_count;
-use kvraft_chaos::client::{check_client_name, method};
+use kvraft_chaos::client::{CallSelector, Method, check_client_name};
 
-/// Names of a watch's creation and of its messages, which are no methods that a fault can select.
-const WATCH_METHODS: [&str; 2] = ["Watch", "WatchEvents"];
+/// A watch's creation and its messages, which a condition can count but no fault can select.
+const WATCH_METHODS: [Method; 2] = [Method::Watch, Method::WatchEvents];
 
 /// Condition that a client has made this many more successful calls.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallCondition {
     pub count: u64,
     /// `None` counts the calls of every method.
-    pub method: Option<String>,
+    pub method: Option<Method>,
     pub client: String,
 }
 
@@ -41,19 +41,19 @@ impl CallCondition {
     }
 
     /// Returns true if a condition can name `method`.
-    pub fn can_count(method: &str) -> bool {
-        parse_method(method).is_ok()
+    pub fn can_count(method: &Method) -> bool {
+        method.is_selectable() || WATCH_METHODS.contains(method)
     }
 }
 
-fn parse_method(text: &str) -> Result<String, String> {
-    let name = match WATCH_METHODS.into_iter().find(|it| it.eq_ignore_ascii_case(text)) {
-        Some(name) => name,
-        None => method::parse(text)?,
-    };
-    match name {
-        method::WRITE | method::READ | method::ANY => Err("name one method, or none".to_owned()),
-        name => Ok(name.to_owned()),
+fn parse_method(text: &str) -> Result<Method, String> {
+    if let Some(method) = WATCH_METHODS.into_iter().find(|it| it.name().eq_ignore_ascii_case(text))
+    {
+        return Ok(method);
+    }
+    match text.parse()? {
+        CallSelector::Method(method) => Ok(method),
+        _ => Err("name one method, or none".to_owned()),
     }
 }
 

@@ -1,1 +1,59 @@
-//! The search for faults that break a user's program.
+//! The search for faults that break a user's own program: `kvctl chaos test`.
+//!
+//! A [run](run()) starts the [`Application`] under a scenario, and collects a [`RunRecord`] of its
+//! calls, its output and the store's changes. The [search](search()) makes many runs:
+//!
+//! 1. The first run has no faults, and shows the phases of each client (`phases.rs`).
+//! 2. The catalogue has a plan for each fault that can meet a phase (`catalogue/`), and the planner
+//!    decides their order (`planner.rs`).
+//! 3. After a failure, another run without faults shows that a fault is to blame.
+//! 4. The reduction removes the steps that the failure does not need (`reduction.rs`).
+//!
+//! The exit code is the verdict, because only the program knows what it must guarantee. The
+//! [`FailureKind`], each [`Finding`] and the [`Report`] help to explain it.
+//!
+//! A controller of Kubernetes reaches the store through an API server, which then is the only
+//! client. Its plans and findings refer to resources and requests instead of keys and calls
+//! (`kubernetes/`).
+//!
+//! The caller provides a new cluster for each run, as a [`Runner`]. It learns of the [`Progress`],
+//! and words the [`Results`].
+
+mod catalogue;
+mod causes;
+mod classification;
+mod findings;
+mod kubernetes;
+mod options;
+mod phases;
+mod plan;
+mod planner;
+mod preparation;
+mod program;
+mod rank;
+mod record;
+mod reduction;
+mod report;
+mod results;
+mod run;
+mod runner;
+mod scenarios;
+mod search;
+mod services;
+mod store_changes;
+mod timeline;
+
+pub use causes::{Cause, Group, Groups};
+pub use classification::FailureKind;
+pub use findings::{Finding, FindingKind};
+pub use options::SearchOptions;
+pub use plan::PlannedKind;
+pub use planner::Coverage;
+pub use preparation::{PreparationError, TestProgram, Variables};
+pub use record::{Ending, Outcome, RunRecord};
+pub use report::Report;
+pub use results::{Conclusion, Counts, Reproduced, Results, ShownRun, Verdict};
+pub use run::{Application, run};
+pub use runner::{Progress, RunName, RunRequest, Runner};
+pub use scenarios::{InvalidScenario, check_services, describe, empty_scenario};
+pub use search::search;

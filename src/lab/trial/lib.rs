@@ -46,7 +46,6 @@
 //! effects depend on the cluster and differ from run to run.
 
 pub mod admin_action;
-pub mod application;
 pub mod check;
 pub mod client;
 mod completion;

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 
 use tokio::time::Instant;
 
+use kvraft_chaos::client::Method;
 use kvraft_control::call_record::CallRecord;
 use kvraft_process::Notifier;
 use kvraft_scenario::program::{CallCondition, ServiceFault, ServiceFaultKind};
@@ -35,7 +36,7 @@ struct CallCounts {
     line: Vec<u8>,
     is_relevant: fn(&CallRecord) -> bool,
     /// Successful calls by client and method.
-    counts: BTreeMap<(String, String), u64>,
+    counts: BTreeMap<(String, Method), u64>,
 }
 
 impl CallCounts {
@@ -87,7 +88,7 @@ impl ProgramLink {
     pub fn count(&self, condition: &CallCondition) -> u64 {
         let mut calls = self.calls.borrow_mut();
         calls.update();
-        let is_counted = |(client, method): &(String, String)| {
+        let is_counted = |(client, method): &(String, Method)| {
             *client == condition.client && condition.method.as_ref().is_none_or(|it| it == method)
         };
         calls.counts.iter().filter(|(key, _)| is_counted(key)).map(|(_, count)| count).sum()

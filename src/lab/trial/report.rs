@@ -24,7 +24,7 @@ use kvraft_observe::VERSION;
 use kvraft_types::NodeId;
 
 const TEMPLATE: &str = include_str!("report.html");
-pub(crate) const STYLE: &str = include_str!("report.css");
+pub const STYLE: &str = include_str!("report.css");
 const SCRIPT: &str = include_str!("report.js");
 
 /// Maximum number of operations drawn.

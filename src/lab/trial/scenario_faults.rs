@@ -21,9 +21,9 @@ use kvraft_scenario::{ExpectationResult, Finding, Scenario, Timeline, evaluate};
 /// Scenario in progress.
 pub struct ScenarioFaults {
     scenario: Arc<Scenario>,
-    pub(crate) runner: LiveScenarioRunner,
+    pub runner: LiveScenarioRunner,
     /// All messages so far.
-    pub(crate) messages: Vec<TimedMessage>,
+    pub messages: Vec<TimedMessage>,
     /// Set if the faults could not be healed.
     healing: Option<TrialCheck>,
 }

@@ -10,7 +10,7 @@ const ADAPTERS: &[(&str, &str)] = &[
     ("src/lab/sim/raft/", "checks its properties"),
     ("src/learn/stepper/", "explains its steps, and checks its properties"),
     ("src/cli/sim/known_bugs.rs", "lists its known bugs"),
-    ("src/cli/replay/core_choice.rs", "chooses the core"),
+    ("src/lab/replay/core_choice.rs", "chooses the core"),
     ("src/server/node/core_choice.rs", "chooses the core"),
     ("src/server/node/core_choice/raft_liar.rs", "alters its messages"),
     ("src/lab/sim/core_choice.rs", "chooses the core"),

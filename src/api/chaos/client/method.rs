@@ -1,46 +1,240 @@
-//! Names by which a fault selects calls of etcd's API.
+//! Methods of etcd's API, and the names by which a fault selects calls.
 
-/// Selects the calls that may change keys.
-pub const WRITE: &str = "write";
-/// Selects the calls that only read keys.
-pub const READ: &str = "read";
-pub const ANY: &str = "any";
+use std::cmp::Ordering;
+use std::fmt;
+use std::str::FromStr;
 
-/// Methods that go through the log. Only these can commit late.
-pub const PROPOSALS: [&str; 11] = [
-    "Put",
-    "DeleteRange",
-    "Txn",
-    "Compact",
-    "LeaseGrant",
-    "LeaseRevoke",
-    "Lock",
-    "Unlock",
-    "Campaign",
-    "Proclaim",
-    "Resign",
+use serde::{Deserialize, Serialize};
+
+/// Declares [`Method`], so that the name of each variant is its name in etcd's API.
+macro_rules! methods {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        /// Method of a call, without its service. Files and JSON contain its name.
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(from = "String", into = "String")]
+        pub enum Method {
+            $($(#[$doc])* $name,)*
+            /// Method that needs no treatment of its own, or that this program does not know.
+            Other(String),
+        }
+
+        impl Method {
+            /// Returns the method with exactly this name.
+            pub fn named(name: &str) -> Method {
+                match name {
+                    $(stringify!($name) => Method::$name,)*
+                    other => Method::Other(other.to_owned()),
+                }
+            }
+
+            pub fn name(&self) -> &str {
+                match self {
+                    $(Method::$name => stringify!($name),)*
+                    Method::Other(name) => name,
+                }
+            }
+        }
+    };
+}
+
+methods! {
+    Range,
+    Put,
+    DeleteRange,
+    Txn,
+    Compact,
+    /// In a record, the creation of one watch.
+    Watch,
+    /// Only in a record: a message with events of a watch.
+    WatchEvents,
+    /// Only in a record: the end of a watch.
+    WatchCancel,
+    LeaseGrant,
+    LeaseRevoke,
+    LeaseKeepAlive,
+    LeaseTimeToLive,
+    LeaseLeases,
+    Lock,
+    Unlock,
+    Campaign,
+    Proclaim,
+    Leader,
+    Resign,
+    MemberAdd,
+    MemberRemove,
+    MemberUpdate,
+    MemberList,
+    MemberPromote,
+    Alarm,
+    Status,
+    Authenticate,
+}
+
+/// Methods that a fault can select, and that go through the log. Only these can commit late.
+pub const PROPOSALS: [Method; 11] = [
+    Method::Put,
+    Method::DeleteRange,
+    Method::Txn,
+    Method::Compact,
+    Method::LeaseGrant,
+    Method::LeaseRevoke,
+    Method::Lock,
+    Method::Unlock,
+    Method::Campaign,
+    Method::Proclaim,
+    Method::Resign,
 ];
 
-const OTHERS: [&str; 8] = [
-    "Range",
-    "LeaseKeepAlive",
-    "LeaseTimeToLive",
-    "LeaseLeases",
-    "Leader",
-    "MemberList",
-    "Status",
-    "Authenticate",
+/// The other methods that a fault can select.
+const QUERIES: [Method; 8] = [
+    Method::Range,
+    Method::LeaseKeepAlive,
+    Method::LeaseTimeToLive,
+    Method::LeaseLeases,
+    Method::Leader,
+    Method::MemberList,
+    Method::Status,
+    Method::Authenticate,
 ];
 
-/// Returns the name as etcd spells it. Case and separators do not matter.
-pub fn parse(text: &str) -> Result<&'static str, String> {
-    let all = || [WRITE, READ, ANY].into_iter().chain(PROPOSALS).chain(OTHERS);
-    match text.replace(['-', '_'], "").to_lowercase().as_str() {
-        "get" => Ok("Range"),
-        "del" | "delete" => Ok("DeleteRange"),
-        "watch" => Err("watches have their own faults, such as stall-watch".to_owned()),
-        name => all().find(|it| it.eq_ignore_ascii_case(name)).ok_or_else(|| {
-            format!("`{text}` is not a method; there are {}", Vec::from_iter(all()).join(", "))
-        }),
+impl Method {
+    /// Returns true for one of the [`PROPOSALS`].
+    pub fn is_proposal(&self) -> bool {
+        PROPOSALS.contains(self)
+    }
+
+    /// Returns true if a fault can select the calls of this method by its name.
+    pub fn is_selectable(&self) -> bool {
+        self.is_proposal() || QUERIES.contains(self)
+    }
+}
+
+/// The default is a method without a name.
+impl Default for Method {
+    fn default() -> Method {
+        Method::Other(String::new())
+    }
+}
+
+/// Methods are ordered by name, so a new variant does not change the plans that a seed gives.
+impl Ord for Method {
+    fn cmp(&self, other: &Method) -> Ordering {
+        self.name().cmp(other.name())
+    }
+}
+
+impl PartialOrd for Method {
+    fn partial_cmp(&self, other: &Method) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl fmt::Display for Method {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+impl From<String> for Method {
+    fn from(name: String) -> Method {
+        Method::named(&name)
+    }
+}
+
+impl From<Method> for String {
+    fn from(method: Method) -> String {
+        method.name().to_owned()
+    }
+}
+
+/// Calls that a fault selects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CallSelector {
+    /// The calls that may change keys.
+    Writes,
+    /// The calls that only read keys.
+    Reads,
+    Any,
+    Method(Method),
+}
+
+impl CallSelector {
+    const GROUPS: [CallSelector; 3] =
+        [CallSelector::Writes, CallSelector::Reads, CallSelector::Any];
+
+    /// Returns the selector with exactly this name. Parsing accepts what a user may type instead.
+    pub(super) fn named(name: &str) -> CallSelector {
+        let group = CallSelector::GROUPS.into_iter().find(|group| group.name() == name);
+        group.unwrap_or_else(|| CallSelector::Method(Method::named(name)))
+    }
+
+    pub fn name(&self) -> &str {
+        match self {
+            CallSelector::Writes => "write",
+            CallSelector::Reads => "read",
+            CallSelector::Any => "any",
+            CallSelector::Method(method) => method.name(),
+        }
+    }
+
+    /// Returns true if it selects only calls that may go through the log.
+    pub(super) fn selects_only_writes(&self) -> bool {
+        match self {
+            CallSelector::Writes => true,
+            CallSelector::Reads | CallSelector::Any => false,
+            CallSelector::Method(method) => method.is_proposal(),
+        }
+    }
+}
+
+/// Case and separators do not matter.
+impl FromStr for CallSelector {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<CallSelector, String> {
+        let methods = PROPOSALS.into_iter().chain(QUERIES).map(CallSelector::Method);
+        let all = Vec::from_iter(CallSelector::GROUPS.into_iter().chain(methods));
+        match text.replace(['-', '_'], "").to_lowercase().as_str() {
+            "get" => Ok(CallSelector::Method(Method::Range)),
+            "del" | "delete" => Ok(CallSelector::Method(Method::DeleteRange)),
+            "watch" => Err("watches have their own faults, such as stall-watch".to_owned()),
+            name => {
+                let found = all.iter().find(|selector| selector.name().eq_ignore_ascii_case(name));
+                found.cloned().ok_or_else(|| {
+                    let names = Vec::from_iter(all.iter().map(CallSelector::name)).join(", ");
+                    format!("`{text}` is not a method; there are {names}")
+                })
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_keeps_the_name_of_any_method() {
+        let unknown = Method::Other("put".to_owned());
+        for (json, method) in [("\"Put\"", Method::Put), ("\"put\"", unknown)] {
+            assert_eq!(serde_json::from_str::<Method>(json).unwrap(), method);
+            assert_eq!(serde_json::to_string(&method).unwrap(), json);
+        }
+    }
+
+    #[test]
+    fn methods_are_ordered_by_name() {
+        assert!(Method::DeleteRange < Method::Put && Method::Put < Method::Range);
+        assert!(Method::named("Hash") < Method::Put);
+    }
+
+    #[test]
+    fn a_user_may_spell_a_selector_freely() {
+        for (text, name) in [("lease_grant", "LeaseGrant"), ("GET", "Range"), ("Write", "write")] {
+            assert_eq!(text.parse(), Ok(CallSelector::named(name)));
+        }
+        for text in ["Watch", "WatchEvents", "Alarm", ""] {
+            assert!(text.parse::<CallSelector>().is_err(), "{text}");
+        }
     }
 }

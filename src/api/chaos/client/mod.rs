@@ -4,12 +4,16 @@
 //! that a correct etcd on a bad network could do. A program that fails under one therefore has a
 //! bug, and has not merely met an impossible server.
 
+mod catalog;
+mod description;
 mod fault;
-pub mod method;
+mod kind;
+mod method;
 mod spec;
 
+pub use catalog::{ALL, describe};
+pub use description::{Description, Filter, Parameter, Symptom, Target};
 pub use fault::{ClientFault, ClientInjection, follow_partition, is_on, next_change, start};
-pub use spec::{
-    CLIENT_KINDS, ClientFaultKind, ClientFaultSpec, Direction, TransientError, check_client_name,
-    default_method, validate,
-};
+pub use kind::{ClientFaultKind, TransientError};
+pub use method::{CallSelector, Method, PROPOSALS};
+pub use spec::{ClientFaultSpec, Direction, check_client_name, selected_calls, validate};

@@ -5,148 +5,21 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::method;
+use super::catalog::describe;
+use super::description::{Filter, Target};
+use super::kind::{ClientFaultKind, TransientError};
+use super::method::{CallSelector, Method, PROPOSALS};
 use crate::NodeSelector;
 use crate::link::MAX_DELAY;
 
 const MAX_NAME_BYTES: usize = 40;
 const MAX_KEY_BYTES: usize = 1024;
 
-/// Names of the kinds, as in `kvctl chaos client`.
-pub const CLIENT_KINDS: [&str; 16] = [
-    "cut",
-    "reset",
-    "refuse",
-    "delay",
-    "rate",
-    "lose-request",
-    "lose-response",
-    "hold-write",
-    "error",
-    "stall-watch",
-    "compact-watch",
-    "expire-leases",
-    "half-open",
-    "revoke-leases",
-    "delay-watch",
-    "lag-watch",
-];
-
-/// Effect of a fault. `kvctl chaos client KIND --help` has the details.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "kind", rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum ClientFaultKind {
-    /// Connections stay open, but carry nothing.
-    Cut,
-    /// Open and new connections are reset.
-    Reset,
-    /// Open connections are reset, and new ones refused.
-    Refuse,
-    Delay {
-        millis: u64,
-    },
-    Rate {
-        bytes_per_second: u64,
-    },
-    /// A call never reaches the node. It times out, or with `reset` loses its connection.
-    LoseRequest {
-        reset: bool,
-    },
-    /// A call takes effect, and then ends as if its request had been lost.
-    LoseResponse {
-        reset: bool,
-    },
-    /// A write commits this long after its client has given up, or when the fault ends.
-    HoldWrite {
-        late_millis: u64,
-    },
-    /// A call fails without effect.
-    Error {
-        error: TransientError,
-    },
-    /// Events arrive only when the fault ends.
-    StallWatch,
-    /// A watch misses its next event, which is compacted after one more write.
-    CompactWatch,
-    /// Renewals are held back until the client's leases have expired.
-    ExpireLeases,
-    /// The connection that carries the next event of a watch goes silent. Others still work.
-    HalfOpen,
-    /// The client's leases are revoked, as by an operator.
-    RevokeLeases,
-    /// The request that creates a watch reaches the node this much later.
-    DelayWatch {
-        millis: u64,
-    },
-    /// An event arrives this much later. Those that follow it on its watch keep their order.
-    LagWatch {
-        millis: u64,
-    },
-}
-
 impl ClientFaultKind {
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Cut => "cut",
-            Self::Reset => "reset",
-            Self::Refuse => "refuse",
-            Self::Delay { .. } => "delay",
-            Self::Rate { .. } => "rate",
-            Self::LoseRequest { .. } => "lose-request",
-            Self::LoseResponse { .. } => "lose-response",
-            Self::HoldWrite { .. } => "hold-write",
-            Self::Error { .. } => "error",
-            Self::StallWatch => "stall-watch",
-            Self::CompactWatch => "compact-watch",
-            Self::ExpireLeases => "expire-leases",
-            Self::HalfOpen => "half-open",
-            Self::RevokeLeases => "revoke-leases",
-            Self::DelayWatch { .. } => "delay-watch",
-            Self::LagWatch { .. } => "lag-watch",
-        }
-    }
-
-    fn is_countable(self) -> bool {
-        default_method(self).is_some()
-            || matches!(self, Self::DelayWatch { .. })
-            || (self.selects_events() && self != Self::StallWatch)
-    }
-
-    fn selects_events(self) -> bool {
-        use ClientFaultKind::{CompactWatch, HalfOpen, LagWatch, StallWatch};
-        matches!(self, StallWatch | CompactWatch | HalfOpen | LagWatch { .. })
-    }
-
-    fn ends_leases(self) -> bool {
-        matches!(self, Self::ExpireLeases | Self::RevokeLeases)
+        describe(self).name
     }
 }
-
-/// Returns the calls that a fault selects unless it names a method, or `None` if it selects none.
-pub fn default_method(kind: ClientFaultKind) -> Option<&'static str> {
-    use ClientFaultKind::{Error, HoldWrite, LoseRequest, LoseResponse};
-    match kind {
-        LoseRequest { .. } | LoseResponse { .. } | HoldWrite { .. } => Some(method::WRITE),
-        Error { error: TransientError::TooManyRequests } => Some(method::WRITE),
-        Error { .. } => Some(method::ANY),
-        _ => None,
-    }
-}
-
-/// Error of etcd after which a later attempt may succeed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum TransientError {
-    NoLeader,
-    LeaderChanged,
-    Timeout,
-    TooManyRequests,
-}
-
-kvraft_text::impl_words!(TransientError: NoLeader = "no-leader", LeaderChanged = "leader-changed",
-    Timeout = "timeout", TooManyRequests = "too-many-requests");
 
 /// Direction of the bytes that a cut, a delay or a rate affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -200,9 +73,27 @@ impl ClientFaultSpec {
             prefix: None,
             only_deletions: false,
             skip: 0,
-            count: (kind.is_countable() || kind.ends_leases()).then_some(1),
+            count: describe(kind).target.default_count(),
         }
     }
+}
+
+/// Returns the calls that a fault selects, or `None` if it acts on no single calls.
+///
+/// The released [`ClientFaultSpec::method`] is text. All other code reads it through this function.
+pub fn selected_calls(spec: &ClientFaultSpec) -> Option<CallSelector> {
+    let default = match describe(spec.kind).target {
+        Target::Calls if !needs_proposal(spec.kind) => CallSelector::Any,
+        Target::Calls | Target::Writes => CallSelector::Writes,
+        _ => return None,
+    };
+    Some(spec.method.as_deref().map_or(default, CallSelector::named))
+}
+
+/// Returns true if only a call that goes through the log can have this fault.
+fn needs_proposal(kind: ClientFaultKind) -> bool {
+    use ClientFaultKind::{Error, HoldWrite};
+    matches!(kind, HoldWrite { .. } | Error { error: TransientError::TooManyRequests })
 }
 
 /// Formats the fault as the arguments of `kvctl chaos`.
@@ -227,6 +118,7 @@ impl fmt::Display for ClientFaultSpec {
         }
         let nodes: Vec<_> = self.nodes.iter().map(ToString::to_string).collect();
         let count = self.count.map_or("all".to_owned(), |it| it.to_string());
+        let is_countable = describe(self.kind).target.takes(Filter::Count);
         let options = [
             ("nodes", (!nodes.is_empty()).then(|| nodes.join(","))),
             ("direction", (self.direction != Direction::Both).then(|| self.direction.to_string())),
@@ -234,7 +126,7 @@ impl fmt::Display for ClientFaultSpec {
             ("key", self.key.as_ref().map(|it| it.escape_debug().to_string())),
             ("prefix", self.prefix.as_ref().map(|it| it.escape_debug().to_string())),
             ("skip", (self.skip > 0).then(|| self.skip.to_string())),
-            ("count", (self.kind.is_countable() && self.count != Some(1)).then_some(count)),
+            ("count", (is_countable && self.count != Some(1)).then_some(count)),
         ];
         let mut present = options.into_iter().filter_map(|(name, value)| Some((name, value?)));
         present.try_for_each(|(name, value)| write!(f, " --{name} {value}"))
@@ -259,33 +151,34 @@ pub fn check_client_name(name: &str) -> Result<String, String> {
 /// Checks the fields, and corrects the spelling of the method.
 pub fn validate(spec: &mut ClientFaultSpec) -> Result<(), String> {
     use ClientFaultKind::*;
-    let (kind, keys) = (spec.kind, || spec.key.iter().chain(&spec.prefix));
-    let is_selective = kind.is_countable() || kind == StallWatch;
-    let is_directed = matches!(kind, Cut | Delay { .. } | Rate { .. });
-    for (field, is_set, is_allowed) in [
-        ("method", spec.method.is_some(), default_method(kind).is_some()),
-        ("key", keys().count() > 0, is_selective),
-        ("deletions", spec.only_deletions, kind.selects_events()),
-        ("skip", spec.skip > 0, is_selective),
-        ("count", spec.count != ClientFaultSpec::new("", kind).count, kind.is_countable()),
-        ("direction", spec.direction != Direction::Both, is_directed),
-        ("nodes", spec.nodes.len() + spec.except.len() > 0, !kind.ends_leases()),
+    let kind = spec.kind;
+    let keys = || spec.key.iter().chain(&spec.prefix);
+    let target = describe(kind).target;
+    for (filter, is_set) in [
+        (Filter::Method, spec.method.is_some()),
+        (Filter::Key, keys().count() > 0),
+        (Filter::Deletions, spec.only_deletions),
+        (Filter::Skip, spec.skip > 0),
+        (Filter::Count, spec.count != target.default_count()),
+        (Filter::Direction, spec.direction != Direction::Both),
+        (Filter::Nodes, spec.nodes.len() + spec.except.len() > 0),
     ] {
-        if is_set && !is_allowed {
-            return Err(format!("`{}` takes no {field}", kind.name()));
+        if is_set && !target.takes(filter) {
+            return Err(format!("`{}` takes no {filter}", kind.name()));
         }
     }
-    let name = spec.method.as_deref().map(method::parse).transpose()?;
-    spec.method = name.map(str::to_owned);
-    let is_write = name.is_none_or(|it| it == method::WRITE || method::PROPOSALS.contains(&it));
+    let selector = spec.method.as_deref().map(str::parse::<CallSelector>).transpose()?;
+    spec.method = selector.as_ref().map(|selector| selector.name().to_owned());
+    let is_write = selector.is_none_or(|selector| selector.selects_only_writes());
     Err(match kind {
         _ if spec.count == Some(0) => "the count must be at least 1".to_owned(),
         _ if keys().count() > 1 => "select a key or a prefix, not both".to_owned(),
         _ if keys().any(|it| !(1..=MAX_KEY_BYTES).contains(&it.len())) => {
             format!("a key or prefix must have 1 to {MAX_KEY_BYTES} bytes")
         }
-        HoldWrite { .. } | Error { error: TransientError::TooManyRequests } if !is_write => {
-            format!("this can only happen to a write: {}", method::PROPOSALS.join(", "))
+        _ if needs_proposal(kind) && !is_write => {
+            let names = Vec::from_iter(PROPOSALS.iter().map(Method::name)).join(", ");
+            format!("this can only happen to a write: {names}")
         }
         Delay { millis }
         | DelayWatch { millis }

@@ -5,14 +5,15 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::builder::PossibleValuesParser;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use crate::cluster::options::ClusterOptions;
 use crate::command_line::quote;
 use crate::failure::Failure;
 use crate::units::parse_positive_duration;
 use kvraft_chaos::client::check_client_name;
-use kvraft_trial::application::planner;
+use kvraft_control::relay::Recording;
+use kvraft_search::{PlannedKind, SearchOptions, TestProgram};
 
 const PROGRAM: &str = "Your program";
 const SEARCH: &str = "Search";
@@ -111,9 +112,9 @@ pub struct Test {
     pub seed: Option<u64>,
 
     /// Kinds of faults to try; kill, pause and isolate hit the store's nodes [default: all]
-    #[arg(long, value_name = "KIND,…", value_delimiter = ',',
-          value_parser = PossibleValuesParser::new(planner::kinds()), help_heading = SEARCH)]
-    pub faults: Vec<String>,
+    #[arg(long, value_name = "KIND,…", value_delimiter = ',', value_parser = kind_parser(),
+          help_heading = SEARCH)]
+    pub faults: Vec<PlannedKind>,
 
     /// Fail if a run has a suspicious finding, even if the command passes
     #[arg(long, help_heading = VERDICT)]
@@ -149,6 +150,11 @@ pub struct Test {
 
     #[command(flatten)]
     pub cluster: ClusterOptions,
+}
+
+fn kind_parser() -> impl TypedValueParser<Value = PlannedKind> {
+    PossibleValuesParser::new(PlannedKind::all().map(PlannedKind::name))
+        .try_map(|name| PlannedKind::all().find(|kind| kind.name() == name).ok_or("unknown kind"))
 }
 
 #[derive(Clone, Debug)]
@@ -198,9 +204,41 @@ impl Test {
         Ok(())
     }
 
+    /// Returns the options of the search, with a random seed unless the user has given one.
+    pub fn search_options(&self) -> SearchOptions {
+        SearchOptions {
+            has_given_faults: self.scenario.is_some(),
+            seed: self.seed.unwrap_or_else(|| rand::random::<u32>().into()),
+            kinds: self.faults.clone(),
+            services: self.services.iter().map(|service| service.name.clone()).collect(),
+            timeout: self.timeout,
+            time: self.time,
+            runs: self.runs,
+            jobs: self.jobs,
+            repeat: self.repeat,
+            keep_going: self.keep_going,
+            fail_on_findings: self.fail_on_findings,
+            allows_giving_up: self.allows_giving_up(),
+        }
+    }
+
+    pub fn program(&self) -> TestProgram {
+        let service = |ServiceOption { name, command }| (name, command);
+        let port = |PortOption { client, port }| (client.unwrap_or(self.client.clone()), port);
+        TestProgram {
+            command: self.command.clone(),
+            client: self.client.clone(),
+            services: self.services.iter().cloned().map(service).collect(),
+            setup: self.setup.clone(),
+            final_check: self.final_check.clone(),
+            fixed_ports: self.client_ports.iter().cloned().map(port).collect(),
+            recording: if self.values { Recording::KeysAndValues } else { Recording::Keys },
+        }
+    }
+
     /// Returns true if a command that stops at an injected error does not fail the test. Beneath an
     /// API server, a fault for a service can hit the command, which is not the program under test.
-    pub fn allows_giving_up(&self) -> bool {
+    fn allows_giving_up(&self) -> bool {
         self.allow_giving_up || (self.cluster.kubernetes && !self.services.is_empty())
     }
 

@@ -12,7 +12,7 @@
 //! | `verify` | a [`Trial`] | [random ones](crate::nemesis::random_faults) | its time is over |
 //! | `chaos run` | a [`Trial`] | a [scenario's](crate::scenario_faults) | the scenario ends |
 //! | `chaos drill` | a [`Trial`] | a [hidden one](crate::drill) | an operator has repaired it |
-//! | `chaos test` | a [program](crate::application) | a scenario's | the program exits |
+//! | `chaos test` | a user's program | a scenario's | the program exits |
 //!
 //! # What can go wrong
 //!

@@ -477,7 +477,7 @@ impl LiveScenarioRunner {
     }
 
     /// Returns the index of the next step, with the reason why it has not begun.
-    pub(crate) fn waits_for(&self) -> Option<(usize, String)> {
+    pub fn waits_for(&self) -> Option<(usize, String)> {
         self.scheduler.waits_for(&self.scenario)
     }
 

@@ -12,7 +12,7 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(250);
 
 impl LiveScenarioRunner {
     /// Lets the steps refer to a program under test.
-    pub(crate) fn link(&mut self, program: Rc<ProgramLink>) {
+    pub fn link(&mut self, program: Rc<ProgramLink>) {
         self.program = Some(program);
     }
 

@@ -12,7 +12,7 @@ use super::client::{BROKEN, Caller, FORMATS, Format, full};
 use crate::named_clients::Fixture;
 use crate::support::etcd_client::runtime;
 use crate::support::wait::{eventually, wait_for_async};
-use kvraft_chaos::client::method::PROPOSALS;
+use kvraft_chaos::client::PROPOSALS;
 use kvraft_grpc::proxy::method_at;
 
 const CANDIDATE: &str = r#"{"leader":{"name":"ZQ==","key":"ZS83","rev":2,"lease":7}}"#;
@@ -155,7 +155,7 @@ impl Member {
 fn every_method_that_goes_through_the_log_is_compared() {
     let paths = CALLS.iter().map(|(path, _)| &method_at(&format!("/v3/{path}")).unwrap().path);
     let names: Vec<_> = paths.filter_map(|it| it.rsplit('/').next()).collect();
-    assert!(PROPOSALS.iter().all(|name| names.contains(name)));
+    assert!(PROPOSALS.iter().all(|method| names.contains(&method.name())));
 }
 
 #[test]

@@ -1,10 +1,14 @@
-//! Commands for faults of named clients.
+//! Commands for faults of named clients. Each follows from the fault's [`Description`].
+
+use std::sync::LazyLock;
 
 use super::syntax::Body::{Clients, Group};
 use super::syntax::{Argument, FaultCommand, ParsedFault, Values};
 use crate::FaultSpec;
-use crate::client::ClientFaultKind::{self, *};
-use crate::client::{ClientFaultSpec, ClientInjection, check_client_name, method, validate};
+use crate::client::{
+    self, CallSelector, ClientFaultKind, ClientFaultSpec, ClientInjection, Description, Filter,
+    Parameter, check_client_name, validate,
+};
 use kvraft_text::diagnostic::Diagnostic;
 use kvraft_text::spanned::SpannedText;
 use kvraft_text::units::{parse_count, parse_duration, parse_rate};
@@ -25,8 +29,14 @@ const DELETIONS: Argument = Argument("[--deletions]", "Select only the events th
 const SKIP: Argument = Argument("[--skip N=0]", "Let this many selected messages pass first");
 const COUNT: Argument = Argument("[--count N=1]", "End after firing this many times, or `all`");
 const RESET: Argument = Argument("[--reset]", "Reset the connection at once, instead of waiting");
+const SIZE: Argument = Argument("SIZE", "Bytes per second");
+const LATE: Argument =
+    Argument("[--late TIME=1s]", "Time from the client's giving up until the commit");
+const ERROR: Argument =
+    Argument("ERROR", "`no-leader`, `leader-changed`, `timeout` or `too-many-requests`");
 
-pub const COMMAND: FaultCommand = FaultCommand {
+/// It is built once and never freed, so its parts can be static like those of the other commands.
+pub static COMMAND: LazyLock<FaultCommand> = LazyLock::new(|| FaultCommand {
     name: "client",
     about: "Disturb the connections or single calls of your own program\n\n\
             The program must use the endpoints from `kvctl env --client NAME`. The first five \
@@ -40,191 +50,63 @@ pub const COMMAND: FaultCommand = FaultCommand {
 JSON fields: schema_version, id, client_faults (as in `kvctl chaos status`); for a partition with
 clients also fault, warning, unheard",
     arguments: &[],
-    body: Group(FAULTS),
-};
+    body: Group(subcommands().leak()),
+});
 
-const FAULTS: &[FaultCommand] = &[
-    FaultCommand {
-        name: "cut",
-        about: "Silence the client's connections; their bytes arrive when the fault ends",
-        examples: "\
-  kvctl chaos client cut worker-a --for 10s
-  kvctl chaos client cut worker-a --nodes leader --direction responses",
-        arguments: &[CLIENT, NODES, DIRECTION],
-        body: Clients(|it| fault(Cut, it)),
-    },
-    FaultCommand {
-        name: "reset",
-        about: "Reset the client's open connections, and each new one",
-        examples: "kvctl chaos client reset worker-a --for 100ms",
-        arguments: &[CLIENT, NODES],
-        body: Clients(|it| fault(Reset, it)),
-    },
-    FaultCommand {
-        name: "refuse",
-        about: "Reset the client's open connections, and refuse new ones\n\n\
-                The fault counts as fired when the ports close.",
-        examples: "kvctl chaos client refuse worker-a --nodes 1,2 --for 5s",
-        arguments: &[CLIENT, NODES],
-        body: Clients(|it| fault(Refuse, it)),
-    },
-    FaultCommand {
-        name: "delay",
-        about: "Delay the bytes of the client's connections",
-        examples: "kvctl chaos client delay worker-a 200ms",
-        arguments: &[CLIENT, Argument("DELAY", "Delay in each direction"), NODES, DIRECTION],
-        body: Clients(|it| fault(Delay { millis: it.millis("DELAY")? }, it)),
-    },
-    FaultCommand {
-        name: "rate",
-        about: "Limit the bandwidth of each of the client's connections",
-        examples: "kvctl chaos client rate worker-a 16KiB --direction responses",
-        arguments: &[CLIENT, Argument("SIZE", "Bytes per second"), NODES, DIRECTION],
-        body: Clients(|it| {
-            fault(Rate { bytes_per_second: it.get("SIZE", parse_rate)? as u64 }, it)
-        }),
-    },
-    FaultCommand {
-        name: "lose-request",
-        about: "Lose a call before it reaches the node\n\n\
-                The call stays unanswered until the client gives up. After seven seconds, it fails \
-                with etcd's `request timed out`.",
-        examples: "kvctl chaos client lose-request worker-a --method Txn --count 3",
-        arguments: &[CLIENT, METHOD, KEY, PREFIX, SKIP, COUNT, RESET, NODES],
-        body: Clients(|it| fault(LoseRequest { reset: it.has("--reset") }, it)),
-    },
-    FaultCommand {
-        name: "lose-response",
-        about: "Let a write commit, and lose its response\n\n\
-                The client sees the same as with `lose-request`. A write that fails or changes \
-                nothing is answered, and the fault waits for the next one.",
-        examples: "\
-  kvctl chaos client lose-response worker-a --key jobs/7
-  kvctl chaos client lose-response worker-a --prefix jobs/ --skip 2 --reset",
-        arguments: &[CLIENT, METHOD, KEY, PREFIX, SKIP, COUNT, RESET, NODES],
-        body: Clients(|it| fault(LoseResponse { reset: it.has("--reset") }, it)),
-    },
-    FaultCommand {
-        name: "hold-write",
-        about: "Hold a write, and let it commit after the client has given up\n\n\
-                The client sees the same as with `lose-request`. The fault fires when the write \
-                arrives, and ends after its commit. `heal` commits it at once.",
-        examples: "\
-  kvctl chaos client hold-write worker-a --key jobs/7
-  kvctl chaos client hold-write worker-a --late 1h     choose the moment with `heal`",
-        arguments: &[
-            CLIENT,
-            Argument("[--late TIME=1s]", "Time from the client's giving up until the commit"),
-            METHOD,
-            KEY,
-            PREFIX,
-            SKIP,
-            COUNT,
-            NODES,
-        ],
-        body: Clients(|it| {
-            let late = it.get("--late", parse_duration)?.as_millis();
-            fault(HoldWrite { late_millis: late.try_into().unwrap_or(u64::MAX) }, it)
-        }),
-    },
-    FaultCommand {
-        name: "error",
-        about: "Answer a call with one of etcd's transient errors; the call has no effect",
-        examples: "kvctl chaos client error worker-a no-leader --count all --for 3s",
-        arguments: &[
-            CLIENT,
-            Argument("ERROR", "`no-leader`, `leader-changed`, `timeout` or `too-many-requests`"),
-            METHOD,
-            KEY,
-            PREFIX,
-            SKIP,
-            COUNT,
-            NODES,
-        ],
-        body: Clients(|it| fault(Error { error: it.get("ERROR", str::parse)? }, it)),
-    },
-    FaultCommand {
-        name: "delay-watch",
-        about: "Delay the request that creates the next watch\n\n\
-                A watch without a start revision misses what is written in the meantime. This \
-                tests a program that reads first, and then watches.",
-        examples: "kvctl chaos client delay-watch worker-a 2s --prefix jobs/",
-        arguments: &[
-            CLIENT,
-            Argument("DELAY", "Time until the node gets the request, such as 500ms"),
-            KEY,
-            PREFIX,
-            SKIP,
-            COUNT,
-            NODES,
-        ],
-        body: Clients(|it| fault(DelayWatch { millis: it.millis("DELAY")? }, it)),
-    },
-    FaultCommand {
-        name: "lag-watch",
-        about: "Deliver the next event of a watch late\n\n\
-                Later events of that watch wait behind it. With --count all, each event is late, \
-                so a cache that the watch fills is always behind by that time.",
-        examples: "kvctl chaos client lag-watch worker-a 1s --prefix jobs/ --count all --for 1m",
-        arguments: &[
-            CLIENT,
-            Argument("DELAY", "Time until the client gets the event, such as 500ms"),
-            KEY,
-            PREFIX,
-            DELETIONS,
-            SKIP,
-            COUNT,
-            NODES,
-        ],
-        body: Clients(|it| fault(LagWatch { millis: it.millis("DELAY")? }, it)),
-    },
-    FaultCommand {
-        name: "stall-watch",
-        about: "Hold the events of a watch back until the fault ends",
-        examples: "kvctl chaos client stall-watch worker-a --prefix jobs/ --for 5s",
-        arguments: &[CLIENT, KEY, PREFIX, DELETIONS, SKIP, NODES],
-        body: Clients(|it| fault(StallWatch, it)),
-    },
-    FaultCommand {
-        name: "compact-watch",
-        about: "Let a watch fall behind a real compaction\n\n\
-                The watch misses its next event. After one more write to any key, the history of \
-                the whole store is compacted, and the watch ends with etcd's error. With \
-                authentication, pass --user root, because only root may compact.",
-        examples: "kvctl chaos client compact-watch worker-a --prefix jobs/",
-        arguments: &[CLIENT, KEY, PREFIX, DELETIONS, SKIP, COUNT, NODES],
-        body: Clients(|it| fault(CompactWatch, it)),
-    },
-    FaultCommand {
-        name: "expire-leases",
-        about: "Hold the client's renewals back until its leases have expired\n\n\
-                This takes the rest of their time to live, because etcd never ends a lease early. \
-                Other calls continue. If the client has no lease, the fault waits for one.",
-        examples: "kvctl chaos client expire-leases worker-a",
-        arguments: &[CLIENT],
-        body: Clients(|it| fault(ExpireLeases, it)),
-    },
-    FaultCommand {
-        name: "revoke-leases",
-        about: "Revoke the client's leases at once, as an operator could\n\n\
-                This stands for an expiry when a lease is too long to wait for. etcd itself never \
-                ends a lease early. If the client has no lease, the fault waits for one.",
-        examples: "kvctl chaos client revoke-leases worker-a",
-        arguments: &[CLIENT],
-        body: Clients(|it| fault(RevokeLeases, it)),
-    },
-    FaultCommand {
-        name: "half-open",
-        about: "Silence the one connection that carries a watch; other connections work\n\n\
-                The connection stops at its next event, without a reset, as when a firewall \
-                forgets it. Only a client with keepalives of gRPC or TCP notices that.",
-        examples: "kvctl chaos client half-open worker-a --prefix jobs/",
-        arguments: &[CLIENT, KEY, PREFIX, DELETIONS, SKIP, COUNT, NODES],
-        body: Clients(|it| fault(HalfOpen, it)),
-    },
-];
+fn subcommands() -> Vec<FaultCommand> {
+    let mut all = client::ALL;
+    all.sort_by_key(|description| description.help_position);
+    let command = |description: &'static Description| FaultCommand {
+        name: description.name,
+        about: description.about,
+        examples: description.examples,
+        arguments: arguments(description).leak(),
+        body: Clients(Box::leak(Box::new(|values: &mut Values<'_>| fault(description, values)))),
+    };
+    all.into_iter().map(command).collect()
+}
 
-fn fault(kind: ClientFaultKind, values: &mut Values<'_>) -> Result<ParsedFault, Diagnostic> {
+fn arguments(description: &Description) -> Vec<Argument> {
+    let mut arguments = vec![CLIENT];
+    for filter in description.target.filters() {
+        arguments.extend_from_slice(match filter {
+            Filter::Method => &[METHOD],
+            Filter::Key => &[KEY, PREFIX],
+            Filter::Deletions => &[DELETIONS],
+            Filter::Skip => &[SKIP],
+            Filter::Count => &[COUNT],
+            Filter::Nodes => &[NODES],
+            Filter::Direction => &[DIRECTION],
+        });
+    }
+    match description.parameter {
+        Parameter::None(_) => {}
+        Parameter::Delay { help, .. } => arguments.insert(1, Argument("DELAY", help)),
+        Parameter::Rate(_) => arguments.insert(1, SIZE),
+        Parameter::Late(_) => arguments.insert(1, LATE),
+        Parameter::Error(_) => arguments.insert(1, ERROR),
+        // The help lists it after the options that select the calls, and before `--nodes`.
+        Parameter::Reset(_) => arguments.insert(arguments.len() - 1, RESET),
+    }
+    arguments
+}
+
+fn kind(parameter: Parameter, values: &Values<'_>) -> Result<ClientFaultKind, Diagnostic> {
+    Ok(match parameter {
+        Parameter::None(kind) => kind,
+        Parameter::Delay { kind, .. } => kind(values.millis("DELAY")?),
+        Parameter::Rate(kind) => kind(values.get("SIZE", parse_rate)? as u64),
+        Parameter::Reset(kind) => kind(values.has("--reset")),
+        Parameter::Late(kind) => {
+            let millis = values.get("--late", parse_duration)?.as_millis();
+            kind(millis.try_into().unwrap_or(u64::MAX))
+        }
+        Parameter::Error(kind) => kind(values.get("ERROR", str::parse)?),
+    })
+}
+
+fn fault(description: &Description, values: &mut Values<'_>) -> Result<ParsedFault, Diagnostic> {
+    let kind = kind(description.parameter, values)?;
     let client = values.texts["CLIENT"];
     let mut spec = ClientFaultSpec::new(client.parse(check_client_name)?, kind);
     spec.only_deletions = values.has("--deletions");
@@ -233,7 +115,9 @@ fn fault(kind: ClientFaultKind, values: &mut Values<'_>) -> Result<ParsedFault, 
         match name {
             "--nodes" => spec.nodes = values.nodes(name)?,
             "--direction" => spec.direction = word.parse(str::parse)?,
-            "--method" => spec.method = Some(word.parse(method::parse)?.to_owned()),
+            "--method" => {
+                spec.method = Some(word.parse(str::parse::<CallSelector>)?.name().to_owned())
+            }
             "--key" => spec.key = Some(word.text.to_owned()),
             "--prefix" => spec.prefix = Some(word.text.to_owned()),
             "--skip" => spec.skip = values.number(name)?,
@@ -282,7 +166,7 @@ pub fn partition(values: &mut Values<'_>) -> Result<ParsedFault, Diagnostic> {
         }
     }
     let cut = |(name, group): (String, usize)| {
-        let mut spec = ClientFaultSpec::new(name, Cut);
+        let mut spec = ClientFaultSpec::new(name, ClientFaultKind::Cut);
         spec.except = groups[group].clone();
         spec
     };

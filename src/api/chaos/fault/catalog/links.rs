@@ -36,7 +36,7 @@ JSON fields: schema_version, fault (id, wish, links, policy, nodes, flap, since_
 until_millis, by, at_begin), warning, unheard (running nodes that did not answer: they get the
 fault when they do)",
         arguments: &[Argument("GROUPS...", "Groups of nodes, separated by `|`, `/` or a space")],
-        body: Clients(super::clients::partition),
+        body: Clients(&super::clients::partition),
     },
     layer: Layer::Links,
     kinds: &[(FaultKind::Partition, Engines::All)],

@@ -283,7 +283,7 @@ impl FaultSpec {
 
 /// Returns the commands that inject faults, for both `kvctl chaos` and the steps of scenarios.
 pub fn commands() -> impl Iterator<Item = &'static FaultCommand> + Clone {
-    FAULTS.iter().map(|fault| &fault.command).chain([&clients::COMMAND])
+    FAULTS.iter().map(|fault| &fault.command).chain([&*clients::COMMAND])
 }
 
 /// Returns the faults that `kvctl verify` injects by default.

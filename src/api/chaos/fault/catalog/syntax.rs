@@ -23,7 +23,7 @@ pub struct FaultCommand {
 pub enum Body {
     Fault(fn(&mut Values<'_>) -> Result<FaultSpec, Diagnostic>),
     /// Fault that may affect named clients.
-    Clients(fn(&mut Values<'_>) -> Result<ParsedFault, Diagnostic>),
+    Clients(&'static (dyn Fn(&mut Values<'_>) -> Result<ParsedFault, Diagnostic> + Sync)),
     Group(&'static [FaultCommand]),
 }
 

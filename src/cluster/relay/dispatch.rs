@@ -1,0 +1,121 @@
+//! Dispatch of a client's requests.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use http::header::CONTENT_LENGTH;
+use http::request::Parts as Head;
+use http::{Request, Response};
+use tonic::Status;
+use tonic::body::Body;
+
+use crate::call_summary::decode;
+use crate::client::{Client, Connection, cost};
+use crate::errors::{self, Failure};
+use crate::pending_call::PendingCall;
+use crate::wire::{Codec, Format, Piece, Reply};
+use crate::{keep_alive, watch};
+use kvraft_chaos::client::Method;
+use kvraft_config::{CLIENT_PORT, HostPort};
+use kvraft_grpc::proxy::too_many_requests;
+use kvraft_schema::pb::etcdserverpb as pb;
+
+/// Returns an error if the call's stream or connection has broken.
+pub async fn answer(
+    connection: Rc<Connection>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Status> {
+    let (head, body) = request.into_parts();
+    let upstream = &connection.upstream;
+    let codec = Codec::of(upstream.format(), &head);
+    let is_call = codec.is_some() || upstream.format() == Format::Grpc;
+    connection.client.traffic.borrow_mut().calls += u64::from(is_call);
+    let Some(codec) = codec else { return upstream.send(head, body).await };
+    let answered = match codec.called_method() {
+        Method::Watch => return watch::forward(connection, codec, head, body).await,
+        Method::LeaseKeepAlive => keep_alive::forward(&connection, codec, head, body).await,
+        _ if codec.method.server_streaming => return upstream.send(head, body).await,
+        _ => forward_unary(&connection, codec, head, body).await,
+    };
+    match answered {
+        Ok(response) => Ok(response),
+        Err(Failure::Injected(status)) => errors::response(&upstream.target, codec, status).await,
+        Err(Failure::Broken(status)) => Err(status),
+    }
+}
+
+async fn forward_unary(
+    connection: &Rc<Connection>,
+    codec: Codec,
+    head: Head,
+    body: Body,
+) -> Result<Response<Body>, Failure> {
+    let Connection { client, upstream, .. } = &**connection;
+    let mut requests = codec.requests(body);
+    let first = requests.next().await?;
+    // The gateway takes an empty body for an empty message.
+    let wire = first.as_ref().map_or(Some(Bytes::new()), |it| Piece::message(it).cloned());
+    let message = wire.as_ref().and_then(|wire| codec.decode_request(wire));
+    let body = requests.restore(first);
+    let Some((wire, message)) = wire.zip(message) else {
+        return Ok(upstream.send(head, body).await?);
+    };
+    let permit = client.shared.request_bytes.try_acquire_many(cost(&wire));
+    let _permit = permit.map_err(|_| Failure::Injected(too_many_requests()))?;
+
+    let call = PendingCall::begin(connection, codec, &head, wire, message).await?;
+    let reply = async { Reply::collect(upstream.send(head, body).await?).await };
+    let mut reply = match reply.await {
+        Ok(reply) => reply,
+        Err(broken) => {
+            call.fail(&broken);
+            return Err(Failure::Broken(broken));
+        }
+    };
+    match reply.decode(codec) {
+        Ok(response) => {
+            call.succeed(&response).await?;
+            if let Some(data) = rewrite_members(client, codec, &response) {
+                reply.data = data?;
+                reply.head.headers.remove(CONTENT_LENGTH);
+            }
+        }
+        Err(refusal) => call.fail(&refusal),
+    }
+    Ok(reply.into_response())
+}
+
+/// Replaces the nodes' URLs by the client's own, so that discovery does not lead past the relay.
+/// Returns `None` for a response without members.
+fn rewrite_members(
+    client: &Client,
+    codec: Codec,
+    response: &Bytes,
+) -> Option<Result<Bytes, Status>> {
+    let config = client.shared.config.borrow();
+    let own_url = |url: &String| {
+        let port = HostPort::parse(url, CLIENT_PORT).ok()?.port();
+        let (node, _) = config.nodes.iter().find(|(_, address)| address.port() == port)?;
+        let address = config.clients.get(&client.name)?.get(node)?;
+        Some(format!("{}://{address}", url.split_once("://")?.0))
+    };
+    let rewrite = |member: &mut pb::Member| {
+        member.client_ur_ls = member.client_ur_ls.iter().filter_map(own_url).collect();
+    };
+    match codec.called_method() {
+        Method::MemberAdd => {
+            let mut response: pb::MemberAddResponse = decode(response);
+            response.members.iter_mut().for_each(rewrite);
+            Some(codec.encode_response(&response))
+        }
+        Method::MemberList
+        | Method::MemberRemove
+        | Method::MemberUpdate
+        | Method::MemberPromote => {
+            let mut response: pb::MemberListResponse = decode(response);
+            response.members.iter_mut().for_each(rewrite);
+            Some(codec.encode_response(&response))
+        }
+        _ => None,
+    }
+}

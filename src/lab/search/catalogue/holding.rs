@@ -1,0 +1,85 @@
+//! Plans for a client that holds a lock or a leased key.
+
+use std::time::Duration;
+
+use super::{BRIEF, Builder, EXPIRY_MARGIN, MIN_TIME_TO_MEET, TRIGGER_DELAY};
+use crate::phases::{ClientProfile, Hold, IdleTime, MAX_TTL, Phase};
+use crate::plan::{Fault, PlannedFault, Start};
+use crate::rank::Rank;
+use crate::rank::Tier::{ChangesBelief, NeedsRecovery};
+use kvraft_chaos::client::{ClientFaultKind as Kind, ClientFaultSpec};
+
+/// Shortest time between two requests at which a pause is aimed.
+const MIN_IDLE_TIME: Duration = TRIGGER_DELAY.checked_div(2).unwrap();
+
+/// Last part of an idle time, in which the pause of a holder begins. The pause does harm between a
+/// check and the request that relies on it:
+///
+/// 1. The holder checks its lock.
+/// 2. It is paused.
+/// 3. Its lease ends, and another client takes the lock.
+/// 4. It continues, and writes.
+const PAUSE_WINDOW: Duration = TRIGGER_DELAY.saturating_mul(4);
+
+/// The pauses begin a half, a quarter and a third of that window before the request. The calls do
+/// not show when the holder makes its check, so each plan tries another moment.
+const LEAD_DIVISORS: [u32; 3] = [2, 4, 3];
+
+impl Builder<'_> {
+    pub(super) fn add_holding(&mut self, hold: &Hold, is_deferred: bool) {
+        let start = self.start_at(hold.call);
+        let kind = match (hold.ttl > MAX_TTL, hold.has_long_lease) {
+            (true, _) => Some(Kind::RevokeLeases).filter(|_| hold.lasted > MIN_TIME_TO_MEET),
+            (false, false) => Some(Kind::ExpireLeases).filter(|_| hold.lasted > hold.ttl + BRIEF),
+            // An outage ends the short leases first, and the long cut does just that.
+            (false, true) => None,
+        };
+        if let Some(kind) = kind {
+            let fault = Fault::Client(self.spec(kind));
+            self.add(
+                Phase::Holding,
+                Rank { tier: ChangesBelief, is_deferred },
+                vec![PlannedFault { start, fault, lasts: None }],
+            );
+        }
+        if let Some(fault) = self.service_faults().into_iter().next() {
+            for start in self.starts_before_calls(hold) {
+                let lasts = Some(self.beyond_leases());
+                let planned = PlannedFault { start, fault: fault.clone(), lasts };
+                self.add(Phase::Holding, Rank { tier: ChangesBelief, is_deferred }, vec![planned]);
+            }
+        }
+        self.add_timed(Phase::Holding, hold.call, is_deferred);
+    }
+
+    /// Returns a moment shortly before the end of each of the holder's first idle times.
+    fn starts_before_calls(&self, hold: &Hold) -> Vec<Start> {
+        let profile = self.profile;
+        let idle_times = profile.idle_times(hold.call, MIN_IDLE_TIME);
+        let start = |(idle, divisor): (&IdleTime, u32)| Start {
+            calls: Some(profile.condition_after(idle.after)),
+            wait: idle.usual - idle.usual.min(PAUSE_WINDOW) / divisor,
+        };
+        idle_times.iter().zip(LEAD_DIVISORS).map(start).collect()
+    }
+
+    /// Adds plans that cut off the holder, and then the client that takes over.
+    pub(super) fn add_holders_in_turn(&mut self, hold: &Hold, profiles: &[ClientProfile<'_>]) {
+        let cut = |name: &str| Fault::Client(ClientFaultSpec::new(name, Kind::Cut));
+        let own_cut = cut(self.profile.name);
+        let Some(start) = self.start_after(hold.call, &own_cut, self.long) else { return };
+        let takeover = hold.ttl + EXPIRY_MARGIN;
+        if hold.ttl > MAX_TTL || hold.lasted < takeover + BRIEF {
+            return;
+        }
+        let lasts = Some(self.long);
+        let first = PlannedFault { start, fault: own_cut, lasts };
+        for other in
+            profiles.iter().filter(|it| it.name != self.profile.name && !it.calls.is_empty())
+        {
+            let start = Start { calls: None, wait: takeover };
+            let second = PlannedFault { start, fault: cut(other.name), lasts };
+            self.add(Phase::Holding, NeedsRecovery.deferred(), vec![first.clone(), second]);
+        }
+    }
+}

@@ -1,0 +1,355 @@
+//! All plans for a program: each kind of fault alone, for each client and phase, and then
+//! sequences.
+//!
+//! A plan exists only if the run without faults shows traffic that its fault would meet. Its
+//! [`Rank`] decides how soon it runs.
+
+mod controllers;
+mod holding;
+mod tiers;
+mod watches;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::phases::{CallGroup, ClientProfile, Hold, Keys, MAX_TTL, Phase};
+use crate::plan::{Fault, Plan, PlannedFault, Start, StoreFault};
+use crate::rank::Rank;
+use crate::rank::Tier::{ChangesBelief, MayChangeBelief, NeedsRecovery, NeedsRetry};
+use crate::record::RunRecord;
+use kvraft_chaos::NodeSelector;
+use kvraft_chaos::client::{
+    ClientFaultKind as Kind, ClientFaultSpec, Direction, Method, TransientError,
+};
+use kvraft_scenario::program::{ServiceFault, ServiceFaultKind};
+use kvraft_types::{NodeId, Random};
+use tiers::Length;
+
+/// Duration of a fault that ends before usual timeouts do.
+pub const BRIEF: Duration = Duration::from_millis(500);
+
+/// Shortest duration of a long fault, which outlasts usual timeouts.
+const MIN_LONG: Duration = Duration::from_secs(3);
+
+/// Time that a run should still last after a fault.
+const RECOVERY: Duration = Duration::from_secs(2);
+
+/// Duration of a fault that is not meant to end, but needs one in a scenario.
+const UNTIL_THE_END: Duration = Duration::from_secs(1800);
+
+/// Time from a call until a fault that it triggers is in place, on a busy machine.
+const TRIGGER_DELAY: Duration = Duration::from_millis(150);
+
+/// Time for which a phase must go on after a call, so that a fault which it triggers meets it.
+const MIN_TIME_TO_MEET: Duration = TRIGGER_DELAY.saturating_mul(2);
+
+/// Shortest run of a native client that a fault can meet after a third of its time.
+const MIN_NATIVE_RUN: Duration = MIN_TIME_TO_MEET.saturating_mul(3);
+
+/// Delay in each direction, and bandwidth, of a link that is slow but lets calls succeed.
+const SLOW_LINK_MILLIS: u64 = 300;
+const SLOW_LINK_BYTES_PER_SECOND: u64 = 2048;
+
+/// Time beyond the end of a lease, in which the store and the clients notice that end.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(1);
+
+/// Time to live that stands in for that of a program without short leases.
+const MIN_TTL: Duration = Duration::from_secs(1);
+
+/// Number of groups of calls per client and phase that get faults.
+const MAX_GROUPS: usize = 4;
+
+/// Facts about the cluster and the program that the calls do not show.
+pub struct Setting {
+    pub nodes: u32,
+    /// Time that outlasts an election. `None` if the store has no leader to select.
+    pub election: Option<Duration>,
+    pub services: Vec<String>,
+    /// Clients that have used another node than the first in some run, and so know several.
+    pub with_failover: BTreeSet<String>,
+}
+
+/// Returns a duration that outlasts the program's leases, and the time that a client library may
+/// need to notice that.
+pub fn long_duration(reference: &RunRecord) -> Duration {
+    let ttls = reference.calls.iter().map(|call| Duration::from_secs(call.ttl.unsigned_abs()));
+    ttls.filter(|ttl| *ttl <= MAX_TTL).fold(MIN_TTL, Duration::max) * 2 + EXPIRY_MARGIN
+}
+
+pub fn plans(reference: &RunRecord, setting: &Setting, random: &mut Random) -> Vec<Plan> {
+    if let Some(kubernetes) = &reference.kubernetes {
+        return controllers::plans(reference, kubernetes, &setting.services);
+    }
+    let mut profiles: Vec<_> =
+        reference.clients.iter().map(|name| ClientProfile::new(reference, name)).collect();
+    profiles.sort_by_key(|it| match &it.hold {
+        Some(hold) => (!hold.is_lock, it.time_of(hold.call)),
+        None => (true, Duration::MAX),
+    });
+    let long = long_duration(reference);
+    let mut plans = Vec::new();
+    for (index, profile) in profiles.iter().enumerate() {
+        let earlier = &profiles[..index];
+        let plans = &mut plans;
+        let mut builder = Builder { reference, setting, profile, earlier, long, random, plans };
+        builder.add_connecting();
+        builder.add_failing_node();
+        builder.add_groups();
+        if let Some(hold) = &profile.hold {
+            // A later holder often only waits for an earlier one, or only registers beside it.
+            let is_ahead = |other: &Hold| other.is_lock || other.keys == hold.keys;
+            let is_behind = earlier.iter().filter_map(|it| it.hold.as_ref()).any(is_ahead);
+            builder.add_holding(hold, is_behind);
+            builder.add_holders_in_turn(hold, &profiles);
+        }
+    }
+    plans
+}
+
+/// Adds the plans for one client.
+struct Builder<'a> {
+    reference: &'a RunRecord,
+    setting: &'a Setting,
+    profile: &'a ClientProfile<'a>,
+    /// Clients whose plans have already been added.
+    earlier: &'a [ClientProfile<'a>],
+    long: Duration,
+    random: &'a mut Random,
+    plans: &'a mut Vec<Plan>,
+}
+
+impl Builder<'_> {
+    fn spec(&self, kind: Kind) -> ClientFaultSpec {
+        ClientFaultSpec::new(self.profile.name, kind)
+    }
+
+    fn add(&mut self, phase: Phase, rank: Rank, faults: Vec<PlannedFault>) {
+        if self.plans.iter().all(|plan| plan.faults != faults) {
+            let client = self.profile.name.to_owned();
+            self.plans.push(Plan { client, phase, resource: None, rank, faults });
+        }
+    }
+
+    /// Adds a fault that is in place from the start, and selects its call by counting.
+    fn add_counted(&mut self, phase: Phase, rank: Rank, spec: ClientFaultSpec) {
+        let fault =
+            PlannedFault { start: Start::default(), fault: Fault::Client(spec), lasts: None };
+        self.add(phase, rank, vec![fault]);
+    }
+
+    /// Returns the faults of whole connections.
+    fn connection_faults(&self) -> Vec<Fault> {
+        let mut one_way = self.spec(Kind::Cut);
+        one_way.direction = Direction::Responses;
+        let kinds = [
+            Kind::Cut,
+            Kind::Reset,
+            Kind::Refuse,
+            Kind::Delay { millis: SLOW_LINK_MILLIS },
+            Kind::Rate { bytes_per_second: SLOW_LINK_BYTES_PER_SECOND },
+        ];
+        kinds.map(|kind| self.spec(kind)).into_iter().chain([one_way]).map(Fault::Client).collect()
+    }
+
+    /// Returns the faults of the leader, of the followers and of the quorum.
+    fn store_faults(&self) -> Vec<Fault> {
+        use NodeSelector::{All, Leader, Majority, Minority};
+        use StoreFault::{Isolate, Kill, Pause};
+        let faults: &[_] = match (self.setting.election, self.setting.nodes) {
+            (None, _) => &[(Kill, All), (Pause, All)],
+            (_, 1) => &[(Kill, Leader), (Pause, Leader)],
+            (_, 2) => &[(Kill, Leader), (Pause, Leader), (Isolate, Leader)],
+            _ => &[
+                (Kill, Leader),
+                (Pause, Leader),
+                (Isolate, Leader),
+                (Kill, Minority),
+                (Isolate, Minority),
+                (Kill, Majority),
+            ],
+        };
+        faults.iter().map(|(fault, nodes)| Fault::Store(*fault, *nodes)).collect()
+    }
+
+    fn service_faults(&self) -> Vec<Fault> {
+        use ServiceFaultKind::{Kill, Pause, Terminate};
+        let service = self.setting.services.iter().find(|name| *name == self.profile.name);
+        let fault = |kind| Some(Fault::Service(ServiceFault { kind, service: service?.clone() }));
+        [Pause, Kill, Terminate].into_iter().filter_map(fault).collect()
+    }
+
+    /// Returns the shortest duration after which the leases have certainly ended.
+    fn beyond_leases(&self) -> Duration {
+        (self.long / 2 + EXPIRY_MARGIN).max(MIN_LONG)
+    }
+
+    /// Returns the brief and the long duration of a fault that begins at `start`. If the leases
+    /// allow it, the long one leaves the program time to recover before its run ends.
+    fn durations(&self, fault: &Fault, start: Duration) -> [Duration; 2] {
+        let election = self.setting.election.filter(|_| matches!(fault, Fault::Store(..)));
+        let available = self.reference.lasted.saturating_sub(start + RECOVERY);
+        let long = self.long.min(available.max(self.beyond_leases()));
+        [BRIEF, long].map(|time| time.max(election.unwrap_or_default()))
+    }
+
+    /// Adds faults that are in place before the first call, which nothing can trigger.
+    fn add_connecting(&mut self) {
+        let is_native = self.profile.calls.is_empty();
+        let until_connected =
+            if is_native { self.reference.lasted / 2 } else { self.profile.time_of(0) };
+        let mut faults = self.connection_faults();
+        faults.extend(self.store_faults());
+        for fault in faults {
+            for time in self.durations(&fault, until_connected) {
+                let lasts = Some(until_connected + time);
+                let planned = PlannedFault { start: Start::default(), fault: fault.clone(), lasts };
+                self.add(Phase::Connecting, NeedsRetry.first(), vec![planned.clone()]);
+                if is_native && self.reference.lasted > MIN_NATIVE_RUN {
+                    let start = Start { calls: None, wait: self.reference.lasted / 3 };
+                    let planned = PlannedFault { start, lasts: Some(time), ..planned };
+                    self.add(Phase::Running, NeedsRecovery.first(), vec![planned]);
+                }
+            }
+        }
+    }
+
+    /// Adds a node that fails every call until the end, for a client that could use another.
+    fn add_failing_node(&mut self) {
+        let Some(call) = self.profile.calls.first() else { return };
+        if !self.setting.with_failover.contains(self.profile.name) {
+            return;
+        }
+        let mut spec = self.spec(Kind::Error { error: TransientError::Timeout });
+        spec.nodes = vec![NodeSelector::Node(NodeId(call.node))];
+        spec.count = None;
+        let fault = Fault::Client(spec);
+        let Some(start) = self.start_after(0, &fault, self.long) else { return };
+        let planned = PlannedFault { start, fault, lasts: Some(UNTIL_THE_END) };
+        self.add(Phase::Connecting, ChangesBelief.deferred(), vec![planned]);
+    }
+
+    /// Returns the start at the end of call `index`.
+    fn start_at(&self, index: usize) -> Start {
+        Start { calls: Some(self.profile.condition_after(index)), wait: Duration::ZERO }
+    }
+
+    /// Returns the start after call `index` at which a fault of this duration meets the client.
+    fn start_after(&self, index: usize, fault: &Fault, lasts: Duration) -> Option<Start> {
+        let profile = self.profile;
+        let time = profile.time_of(index);
+        let later =
+            (index + 1..profile.calls.len()).map(|it| profile.time_of(it).saturating_sub(time));
+        let next = later.into_iter().find(|gap| *gap > TRIGGER_DELAY);
+        let needs_traffic = matches!(fault, Fault::Client(spec) if spec.kind != Kind::Refuse);
+        let wait = match next {
+            Some(gap) if gap + TRIGGER_DELAY > lasts => gap.saturating_sub(lasts / 2),
+            Some(_) => Duration::ZERO,
+            None if needs_traffic || time + MIN_TIME_TO_MEET > self.reference.lasted => {
+                return None;
+            }
+            None => Duration::ZERO,
+        };
+        Some(Start { wait, ..self.start_at(index) })
+    }
+
+    /// Adds each fault with a duration, briefly and for long, after call `index`.
+    fn add_timed(&mut self, phase: Phase, index: usize, is_deferred: bool) {
+        let mut faults = self.connection_faults();
+        faults.extend(self.store_faults());
+        faults.extend(self.service_faults());
+        for fault in faults {
+            let durations = self.durations(&fault, self.profile.time_of(index));
+            for (lasts, length) in durations.into_iter().zip([Length::Brief, Length::Long]) {
+                let Some(start) = self.start_after(index, &fault, lasts) else { continue };
+                let rank = Rank { tier: tiers::tier(phase, &fault, length), is_deferred };
+                let planned = PlannedFault { start, fault: fault.clone(), lasts: Some(lasts) };
+                self.add(phase, rank, vec![planned]);
+            }
+        }
+    }
+
+    fn add_groups(&mut self) {
+        let groups = &self.profile.groups;
+        for (position, group) in groups.iter().enumerate() {
+            let is_alike = |other: &&CallGroup| {
+                other.phase == group.phase
+                    && (other.method == Method::Watch) == (group.method == Method::Watch)
+            };
+            let larger = groups[..position].iter().filter(is_alike).count();
+            if larger >= MAX_GROUPS {
+                continue;
+            }
+            // An early call leaves time for the consequences, and also occurs in a shorter run.
+            let choice = self.random.below(group.calls.len().div_ceil(2) as u64) as usize;
+            let index = group.calls[choice];
+            // Clients that make the same calls probably run the same code.
+            let mut of_others = self.earlier.iter().flat_map(|it| &it.groups);
+            let is_deferred = larger > 0 || of_others.any(|other| other.is_like(group));
+            match (group.phase, &group.method) {
+                (Phase::Watching, Method::WatchEvents) => {
+                    self.add_watch_events(group, choice, is_deferred)
+                }
+                (Phase::Watching, _) if larger == 0 => {
+                    self.add_timed(Phase::Watching, index, is_deferred);
+                    self.add_late_watch(group, is_deferred);
+                }
+                (Phase::Watching, _) => {}
+                _ => self.add_call_faults(group, index, is_deferred),
+            }
+            if larger == 0 && !matches!(group.phase, Phase::Watching | Phase::Holding) {
+                self.add_timed(group.phase, index, false);
+            }
+        }
+    }
+
+    fn selecting(&self, kind: Kind, keys: &Keys, skip: usize) -> ClientFaultSpec {
+        let mut spec = self.spec(kind);
+        match keys {
+            Keys::Any => {}
+            Keys::Key(key) => spec.key = Some(key.clone()),
+            Keys::Prefix(prefix) => spec.prefix = Some(prefix.clone()),
+        }
+        spec.skip = skip as u64;
+        spec
+    }
+
+    /// Adds the faults of the single call `index`.
+    fn add_call_faults(&mut self, group: &CallGroup, index: usize, is_deferred: bool) {
+        use TransientError::{LeaderChanged, NoLeader, Timeout};
+        if !group.method.is_selectable() {
+            return;
+        }
+        let mut kinds = vec![
+            (Kind::LoseRequest { reset: false }, NeedsRetry),
+            (Kind::LoseRequest { reset: true }, NeedsRetry),
+        ];
+        let errors: &[_] = match group.method {
+            _ if self.profile.calls[index].is_local => &[],
+            // A node passes these on to the next leader.
+            Method::LeaseKeepAlive | Method::LeaseTimeToLive => {
+                &[(NoLeader, NeedsRecovery), (Timeout, NeedsRetry)]
+            }
+            _ => &[(NoLeader, NeedsRecovery), (LeaderChanged, NeedsRetry), (Timeout, NeedsRetry)],
+        };
+        kinds.extend(errors.iter().map(|(error, tier)| (Kind::Error { error: *error }, *tier)));
+        if matches!(group.phase, Phase::Acquiring | Phase::Writing | Phase::Releasing)
+            && group.method.is_proposal()
+        {
+            let tier = if group.phase == Phase::Writing { ChangesBelief } else { MayChangeBelief };
+            let late = |time: Duration| Kind::HoldWrite { late_millis: time.as_millis() as u64 };
+            kinds.extend([
+                (Kind::LoseResponse { reset: true }, tier),
+                (Kind::LoseResponse { reset: false }, tier.weaker()),
+                (late(BRIEF), tier.weaker()),
+                (late(self.long), NeedsRecovery),
+            ]);
+        }
+        let earlier = self.profile.calls[..index].iter();
+        let skip = earlier.filter(|it| it.method == group.method && group.keys.selects(it)).count();
+        for (kind, tier) in kinds {
+            let mut spec = self.selecting(kind, &group.keys, skip);
+            spec.method = Some(group.method.to_string());
+            self.add_counted(group.phase, Rank { tier, is_deferred }, spec);
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Writes that took effect twice.
+
+use super::{Finding, FindingKind, MAX_EXAMINED, MAX_FINDINGS, range_of};
+use crate::record::RunRecord;
+use kvraft_chaos::client::Method;
+use kvraft_control::call_record::CallRecord;
+
+pub fn repetitions(run: &RunRecord) -> Vec<Finding> {
+    let lost = run.calls.iter().filter(|call| call.is_applied && call.is_lost).take(MAX_EXAMINED);
+    lost.filter_map(|call| repetition(run, call)).take(MAX_FINDINGS).collect()
+}
+
+fn repetition(run: &RunRecord, lost: &CallRecord) -> Option<Finding> {
+    let is_alike = |it: &&CallRecord| {
+        (&it.client, &it.method, &it.keys) == (&lost.client, &lost.method, &lost.keys)
+            && it.is_applied
+            && it.revision != lost.revision
+    };
+    // A repeated campaign or lock finds its key, and writes nothing.
+    if matches!(lost.method, Method::Lock | Method::Campaign) {
+        return None;
+    }
+    let again = run.calls.iter().filter(is_alike).find(|it| it.began_micros > lost.began_micros)?;
+    let is_same = again.fingerprint == lost.fingerprint;
+    // A heartbeat sends the same request again and again.
+    let copies = run.calls.iter().filter(is_alike).filter(|it| it.fingerprint == lost.fingerprint);
+    let suspicious = is_same && copies.count() == 1 && lost.lease == 0;
+    let (client, key, _) = range_of(lost);
+    let first = lost.revision;
+    let second = again.revision;
+    let conclusion = match is_same {
+        true => format!("the same request was applied twice, also at revision {second}"),
+        false => format!("if its write at revision {second} was a retry, that was applied twice"),
+    };
+    let text = format!(
+        "{client} got no response to its write of `{key}` at revision {first}; {conclusion}"
+    );
+    let micros = again.ended_micros.max(lost.ended_micros);
+    Some(Finding { kind: FindingKind::AppliedTwice, text, suspicious, micros })
+}

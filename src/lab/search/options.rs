@@ -1,0 +1,40 @@
+//! Options of a search.
+
+use std::time::Duration;
+
+use crate::classification::FailureKind;
+use crate::plan::PlannedKind;
+
+pub struct SearchOptions {
+    /// True to run only the scenario's own steps, and to plan no faults.
+    pub has_given_faults: bool,
+    /// Seed that decides the order of equally promising plans.
+    pub seed: u64,
+    /// Kinds of faults to plan. Empty for all.
+    pub kinds: Vec<PlannedKind>,
+    /// Names of the program's services.
+    pub services: Vec<String>,
+    /// Time after which a run counts as hung. By default, it follows from the first run.
+    pub timeout: Option<Duration>,
+    /// Time after which no further run begins.
+    pub time: Option<Duration>,
+    /// Number of runs with faults. By default, each plan runs once.
+    pub runs: Option<u32>,
+    /// Number of runs at the same time.
+    pub jobs: u32,
+    /// Number of runs that measure how often a reduced failure reproduces.
+    pub repeat: u32,
+    /// True to continue after a wrong result or a hang.
+    pub keep_going: bool,
+    /// True if a suspicious finding fails the test.
+    pub fail_on_findings: bool,
+    /// True if a command that stops at an injected error does not fail the test.
+    pub allows_giving_up: bool,
+}
+
+impl SearchOptions {
+    /// Returns true if a failure of this kind does not fail the test.
+    pub fn allows(&self, failure: FailureKind) -> bool {
+        failure == FailureKind::GaveUp && self.allows_giving_up
+    }
+}

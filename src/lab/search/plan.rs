@@ -1,0 +1,162 @@
+//! Plan of one run: its faults, their triggers, and the part of the program that they aim at.
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::phases::Phase;
+use crate::rank::Rank;
+use kvraft_chaos::client::{self, ClientFaultSpec, ClientInjection, Description};
+use kvraft_chaos::{FaultSpec, NodeFault, NodeSelector};
+use kvraft_scenario::Step;
+use kvraft_scenario::action::StepAction;
+use kvraft_scenario::program::{CallCondition, ServiceFault, ServiceFaultKind};
+use kvraft_scenario::trigger::{Condition, Trigger};
+
+#[derive(Clone)]
+pub struct Plan {
+    pub client: String,
+    pub phase: Phase,
+    /// Resource of Kubernetes that the faults aim at.
+    pub resource: Option<String>,
+    pub rank: Rank,
+    pub faults: Vec<PlannedFault>,
+}
+
+impl Plan {
+    /// Returns true if the plans differ at most in the calls and times that they aim at.
+    pub(crate) fn is_like(&self, other: &Plan) -> bool {
+        let kinds = |plan: &Plan| Vec::from_iter(plan.faults.iter().map(|it| it.fault.kind()));
+        (&self.client, self.phase, self.rank) == (&other.client, other.phase, other.rank)
+            && self.resource == other.resource
+            && kinds(self) == kinds(other)
+    }
+
+    /// Returns the steps for [`with_steps`](crate::scenarios::with_steps).
+    pub fn steps(&self) -> Vec<Step> {
+        self.faults.iter().map(PlannedFault::to_step).collect()
+    }
+}
+
+#[derive(Clone, PartialEq)]
+pub struct PlannedFault {
+    pub start: Start,
+    pub fault: Fault,
+    /// `None` for a fault that ends when it has fired, or with the run.
+    pub lasts: Option<Duration>,
+}
+
+/// Start of a fault. The default is before the program starts.
+#[derive(Clone, Default, PartialEq)]
+pub struct Start {
+    pub calls: Option<CallCondition>,
+    pub wait: Duration,
+}
+
+#[derive(Clone, PartialEq)]
+pub enum Fault {
+    Client(ClientFaultSpec),
+    Service(ServiceFault),
+    Store(StoreFault, NodeSelector),
+}
+
+/// Fault of the store's own nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoreFault {
+    Kill,
+    Pause,
+    Isolate,
+}
+
+kvraft_text::impl_words!(StoreFault: Kill = "kill", Pause = "pause", Isolate = "isolate");
+
+/// Kind of a planned fault, as `--faults` selects it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlannedKind {
+    Client(&'static Description),
+    Store(StoreFault),
+    Service(ServiceFaultKind),
+}
+
+impl PlannedKind {
+    pub fn all() -> impl Iterator<Item = PlannedKind> {
+        let of_store = [StoreFault::Kill, StoreFault::Pause, StoreFault::Isolate];
+        let of_services =
+            [ServiceFaultKind::Pause, ServiceFaultKind::Kill, ServiceFaultKind::Terminate];
+        client::ALL
+            .into_iter()
+            .map(PlannedKind::Client)
+            .chain(of_store.map(PlannedKind::Store))
+            .chain(of_services.map(PlannedKind::Service))
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            PlannedKind::Client(description) => description.name,
+            PlannedKind::Store(fault) => fault.as_str(),
+            PlannedKind::Service(ServiceFaultKind::Pause) => "service-pause",
+            PlannedKind::Service(ServiceFaultKind::Kill) => "service-kill",
+            PlannedKind::Service(ServiceFaultKind::Terminate) => "service-terminate",
+        }
+    }
+}
+
+impl Fault {
+    pub fn kind(&self) -> PlannedKind {
+        match self {
+            Fault::Client(spec) => PlannedKind::Client(client::describe(spec.kind)),
+            Fault::Service(fault) => PlannedKind::Service(fault.kind),
+            Fault::Store(fault, _) => PlannedKind::Store(*fault),
+        }
+    }
+
+    fn to_action(&self) -> StepAction {
+        match self {
+            Fault::Client(spec) => StepAction::ClientFault(ClientInjection {
+                clients: vec![spec.clone()],
+                ..ClientInjection::default()
+            }),
+            Fault::Service(fault) => StepAction::ServiceFault(fault.clone()),
+            Fault::Store(fault, nodes) => {
+                let nodes = vec![*nodes];
+                StepAction::Fault(match fault {
+                    StoreFault::Kill => FaultSpec::Node { nodes, fault: NodeFault::Kill },
+                    StoreFault::Pause => FaultSpec::Node { nodes, fault: NodeFault::Pause },
+                    StoreFault::Isolate => FaultSpec::Isolate { nodes },
+                })
+            }
+        }
+    }
+}
+
+/// Formats the fault as the action of a step.
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Fault::Client(spec) => spec.fmt(f),
+            Fault::Service(fault) => fault.fmt(f),
+            Fault::Store(fault, nodes) => write!(f, "{fault} {nodes}"),
+        }
+    }
+}
+
+impl PlannedFault {
+    fn to_step(&self) -> Step {
+        Step {
+            at: 0..0,
+            line: 0,
+            trigger: Trigger { condition: Condition::Next, wait: whole_millis(self.start.wait) },
+            calls: self.start.calls.clone(),
+            action: self.fault.to_action(),
+            text: self.fault.to_string(),
+            lasts: self.lasts.map(whole_millis),
+            flap: None,
+            expect: Vec::new(),
+            then: Vec::new(),
+        }
+    }
+}
+
+/// Rounds a time down to what a scenario file keeps.
+fn whole_millis(time: Duration) -> Duration {
+    Duration::from_millis(time.as_millis() as u64)
+}

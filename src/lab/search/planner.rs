@@ -1,0 +1,360 @@
+//! Order of the plans, and the share of them that has run.
+//!
+//! A search rarely has time for all plans. So it goes by rank, and within a rank takes turns among
+//! the kinds of faults. A plan that makes the program send calls that no run has shown yet has
+//! reached its code for recovery, and gets a second fault there early.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::catalogue::{self, BRIEF, Setting};
+use crate::phases::{Keys, Phase, condition_for};
+use crate::plan::{Fault, Plan, PlannedFault, PlannedKind, Start};
+use crate::rank::{Rank, Tier};
+use crate::record::{Outcome, RunRecord};
+use kvraft_chaos::client::{self, ClientFaultKind, ClientFaultSpec, Method};
+use kvraft_control::call_record::CallRecord;
+use kvraft_trial::program_link::is_successful;
+use kvraft_types::Random;
+
+/// Time that a program must still run after a call, so that a second fault can meet it.
+const MIN_REMAINDER: Duration = Duration::from_millis(500);
+
+/// Least share of the first run's calls that a later run must have to become the reference. A run
+/// with fewer was cut short by a busy machine.
+const TYPICAL_SHARE: f64 = 2.0 / 3.0;
+
+/// Client, method and keys of a call.
+type Signature = (String, Method, Keys);
+
+fn signature(call: &CallRecord) -> Signature {
+    (call.client.clone(), call.method.clone(), Keys::of_call(call))
+}
+
+/// Number of plans for one client and phase, and of those whose faults have fired in a run.
+#[derive(Serialize)]
+pub struct PhaseCoverage {
+    pub client: String,
+    pub phase: Phase,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resource: Option<String>,
+    pub planned: usize,
+    pub tried: usize,
+}
+
+#[derive(Serialize)]
+pub struct Coverage {
+    pub phases: Vec<PhaseCoverage>,
+    /// Kinds that could meet the program, but have fired in no run.
+    pub untried_kinds: Vec<&'static str>,
+}
+
+pub struct Planner {
+    /// Latest run that no fault has affected.
+    reference: RunRecord,
+    /// Number of calls in the first reference.
+    first_calls: usize,
+    setting: Setting,
+    /// Empty if all kinds are allowed.
+    allowed: Vec<PlannedKind>,
+    random: Random,
+    /// Plans that have not run, in their order.
+    queue: Vec<Plan>,
+    /// Plans that have run, and whether all of their faults fired.
+    done: Vec<(Plan, bool)>,
+    seen: BTreeSet<Signature>,
+}
+
+impl Planner {
+    pub fn new(
+        reference: &RunRecord,
+        setting: Setting,
+        seed: u64,
+        allowed: &[PlannedKind],
+    ) -> Self {
+        let mut planner = Planner {
+            reference: reference.clone(),
+            first_calls: reference.calls.len(),
+            setting,
+            allowed: allowed.to_vec(),
+            random: Random::from_seed(seed),
+            queue: Vec::new(),
+            done: Vec::new(),
+            seen: reference.calls.iter().map(signature).collect(),
+        };
+        planner.note_failover(reference);
+        planner.refill();
+        planner
+    }
+
+    /// Returns the number of plans that have not run.
+    pub fn remaining(&self) -> usize {
+        self.queue.len()
+    }
+
+    /// Queues all plans, aimed at other calls than before where there is a choice.
+    pub fn refill(&mut self) {
+        let mut plans = catalogue::plans(&self.reference, &self.setting, &mut self.random);
+        plans.retain(|plan| plan.faults.iter().all(|it| self.allows(&it.fault)));
+        let mut turns: BTreeMap<(Rank, &str), usize> = BTreeMap::new();
+        let mut ordered = Vec::new();
+        while !plans.is_empty() {
+            let plan = plans.swap_remove(self.random.below(plans.len() as u64) as usize);
+            let turn = turns.entry((plan.rank, plan.faults[0].fault.kind().name())).or_default();
+            *turn += 1;
+            ordered.push(((plan.rank, *turn), plan));
+        }
+        ordered.sort_by_key(|(order, _)| *order);
+        self.queue = ordered.into_iter().map(|(_, plan)| plan).collect();
+    }
+
+    fn allows(&self, fault: &Fault) -> bool {
+        // A revocation stands for the expiry of a long lease.
+        let stands_for = match fault {
+            Fault::Client(spec) if spec.kind == ClientFaultKind::RevokeLeases => {
+                PlannedKind::Client(client::describe(ClientFaultKind::ExpireLeases))
+            }
+            _ => fault.kind(),
+        };
+        let is_allowed = |kind| self.allowed.contains(&kind);
+        self.allowed.is_empty() || is_allowed(fault.kind()) || is_allowed(stands_for)
+    }
+
+    pub fn take_next(&mut self) -> Option<Plan> {
+        (!self.queue.is_empty()).then(|| self.queue.remove(0))
+    }
+
+    /// Records the run of a plan, and plans a second fault for the recovery from the first.
+    pub fn learn(&mut self, plan: Plan, run: &RunRecord) {
+        let has_fired = run.faults.iter().all(|fault| fault.fired);
+        if has_fired
+            && run.exit_code == Some(0)
+            && let Some(sequence) = self.during_recovery(&plan, run)
+        {
+            let position = self.queue.iter().position(|it| it.rank > sequence.rank);
+            self.queue.insert(position.unwrap_or(self.queue.len()), sequence);
+        }
+        self.seen.extend(run.calls.iter().map(signature));
+        self.done.push((plan, has_fired));
+        // The reference may have been untypical: with cold caches, another client wins the lock.
+        let is_missed = run.outcome() == Outcome::NotFired && run.faults.iter().all(|it| !it.fired);
+        let is_reference = is_missed && self.is_typical(run);
+        if is_reference {
+            self.reference = run.clone();
+        }
+        if self.note_failover(run) || is_reference {
+            self.plan_again();
+        }
+    }
+
+    fn is_typical(&self, run: &RunRecord) -> bool {
+        run.calls.len() as f64 >= self.first_calls as f64 * TYPICAL_SHARE
+    }
+
+    /// Returns true if `run` is the first to show that some client knows several nodes.
+    fn note_failover(&mut self, run: &RunRecord) -> bool {
+        let known = self.setting.with_failover.len();
+        let elsewhere = run.calls.iter().filter(|call| call.node > 1);
+        self.setting.with_failover.extend(elsewhere.map(|call| call.client.clone()));
+        self.setting.with_failover.len() > known
+    }
+
+    /// Replaces the remaining plans with those that follow from what is known now.
+    fn plan_again(&mut self) {
+        self.refill();
+        for (done, _) in &self.done {
+            let same = self.queue.iter().position(|plan| plan.faults == done.faults);
+            let similar = || self.queue.iter().position(|plan| plan.is_like(done));
+            if let Some(position) = same.or_else(similar) {
+                self.queue.remove(position);
+            }
+        }
+    }
+
+    fn during_recovery(&self, plan: &Plan, run: &RunRecord) -> Option<Plan> {
+        let [first] = &plan.faults[..] else { return None };
+        // The calls after the fault are the API server's own recovery, and not the controller's.
+        if run.kubernetes.is_some() {
+            return None;
+        }
+        let (began, _) = run.faults.first()?.span?;
+        let hit = run.first_hit()?;
+        let since_start =
+            run.calls.iter().filter(|it| it.ended_micros > began && is_successful(it));
+        let since_start: Vec<_> = since_start.collect();
+        let is_recovery = |call: &&CallRecord| {
+            call.began_micros > hit && run.offset(call.ended_micros) + MIN_REMAINDER < run.lasted
+        };
+        let is_new =
+            |call: &&CallRecord| is_recovery(call) && !self.seen.contains(&signature(call));
+        let is_own = |call: &&CallRecord| is_recovery(call) && call.client == plan.client;
+        let (index, rank) = match since_start.iter().position(is_new) {
+            Some(index) => (index, Tier::MayChangeBelief.first()),
+            None => (since_start.iter().position(is_own)?, Tier::NeedsRetry.deferred()),
+        };
+        let call = since_start[index];
+        let mut counted = since_start[..=index].to_vec();
+        counted.retain(|it| it.client == call.client);
+        // A refusal needs no traffic to fire, and breaks whatever the client has just rebuilt.
+        let fault = Fault::Client(ClientFaultSpec::new(&call.client, ClientFaultKind::Refuse));
+        let holds = call.lease != 0;
+        let lasts = Some(if holds { catalogue::long_duration(&self.reference) } else { BRIEF });
+        let start = Start { calls: Some(condition_for(call, &counted)), ..Start::default() };
+        let second = PlannedFault { start, fault, lasts };
+        let is_allowed = self.allows(&second.fault);
+        is_allowed.then(|| Plan { rank, faults: vec![first.clone(), second], ..plan.clone() })
+    }
+
+    pub fn coverage(&self) -> Coverage {
+        let waiting = self.queue.iter().map(|plan| (plan, false));
+        let all = self.done.iter().map(|(plan, has_fired)| (plan, *has_fired)).chain(waiting);
+        let mut phases = BTreeMap::new();
+        let mut kinds: BTreeMap<&str, bool> = BTreeMap::new();
+        for (plan, is_tried) in all {
+            let Plan { client, phase, resource, .. } = plan;
+            let empty = PhaseCoverage {
+                client: client.clone(),
+                phase: *phase,
+                resource: resource.clone(),
+                planned: 0,
+                tried: 0,
+            };
+            let coverage = phases.entry((client, phase, resource)).or_insert(empty);
+            coverage.planned += 1;
+            coverage.tried += usize::from(is_tried);
+            for planned in &plan.faults {
+                *kinds.entry(planned.fault.kind().name()).or_default() |= is_tried;
+            }
+        }
+        kinds.retain(|_, is_tried| !*is_tried);
+        Coverage {
+            phases: phases.into_values().collect(),
+            untried_kinds: kinds.into_keys().collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cmp::Ordering;
+
+    use super::*;
+    use crate::record::sample;
+    use crate::scenarios::{assert_reads_back, describe, empty_scenario, with_steps};
+
+    const HOLDER: &str = "a LeaseGrant - 1 7; a Txn lock 2 7; a Watch config/ 2; \
+        store Put config/x 3; a WatchEvents config/ 3; a LeaseKeepAlive - 3 7; a Put data 4; \
+        b Range lock 4; a LeaseKeepAlive - 4 7; b Range lock 4; a LeaseRevoke - 5 7; \
+        store Put other 6";
+
+    fn planner(reference: &RunRecord, seed: u64, allowed: &[&str]) -> Planner {
+        let election = Some(BRIEF);
+        let setting = Setting {
+            nodes: 3,
+            election,
+            services: vec!["a".to_owned()],
+            with_failover: BTreeSet::new(),
+        };
+        let allowed = PlannedKind::all().filter(|kind| allowed.contains(&kind.name()));
+        Planner::new(reference, setting, seed, &Vec::from_iter(allowed))
+    }
+
+    #[test]
+    fn every_plan_reads_back_from_its_file_and_every_kind_runs_alone() {
+        let reference = sample(HOLDER);
+        let mut planner = planner(&reference, 1, &[]);
+        planner.setting.with_failover.insert("a".to_owned());
+        planner.refill();
+        let mut alone = BTreeSet::new();
+        while let Some(plan) = planner.take_next() {
+            assert_reads_back(&with_steps(&empty_scenario(3), plan.steps()).unwrap());
+            alone.extend((plan.faults.len() == 1).then(|| plan.faults[0].fault.kind().name()));
+        }
+        let missing: Vec<_> = PlannedKind::all()
+            .map(PlannedKind::name)
+            .filter(|kind| !alone.contains(kind))
+            .collect();
+        assert_eq!(missing, ["revoke-leases"]);
+    }
+
+    #[test]
+    fn faults_that_change_what_a_client_may_believe_come_first_with_any_seed() {
+        let reference = sample(HOLDER);
+        for seed in 0..20 {
+            let mut planner = planner(&reference, seed, &[]);
+            let first = (0..8).map(|_| describe(&planner.take_next().unwrap().steps()[0]));
+            let first: Vec<_> = first.collect();
+            for fault in ["expire-leases a", "cut a --for 3.0s, after 1 Txn call by a", "pause a"] {
+                assert!(first.iter().any(|it| it.contains(fault)), "{fault}: {first:#?}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_holders_that_are_independent_of_each_other_have_the_same_rank() {
+        for (first, second, expected) in [
+            ("Txn lock", "Txn lock", Ordering::Less),
+            ("Put member", "Txn lock", Ordering::Greater),
+            ("Put member", "Put member", Ordering::Less),
+            ("Put member", "Put other", Ordering::Equal),
+        ] {
+            let calls = format!("{first} 2 7; b LeaseGrant - 2 8; b {second} 3 8");
+            let calls = HOLDER.replacen("Txn lock 2 7", &calls, 1) + "; b LeaseKeepAlive - 5 8";
+            let planner = planner(&sample(&calls), 1, &["expire-leases"]);
+            let rank = |client| planner.queue.iter().find(|it| it.client == client).unwrap().rank;
+            assert_eq!(rank("a").cmp(&rank("b")), expected, "{first}, {second}");
+        }
+    }
+
+    #[test]
+    fn a_long_lease_is_revoked_in_place_of_its_expiry() {
+        let mut reference = sample(HOLDER);
+        reference.calls.iter_mut().filter(|call| call.ttl > 0).for_each(|call| call.ttl = 60);
+        let mut planner = planner(&reference, 1, &["expire-leases"]);
+        assert_eq!(planner.take_next().unwrap().faults[0].fault.kind().name(), "revoke-leases");
+        assert_eq!(planner.remaining(), 0);
+    }
+
+    #[test]
+    fn a_client_that_also_has_a_short_lease_loses_that_one() {
+        let mut reference = sample(&format!("a LeaseGrant - 1 9; a Txn info 1 9; {HOLDER}"));
+        reference.calls[0].ttl = 60;
+        assert_eq!(planner(&reference, 1, &["expire-leases"]).remaining(), 0);
+        let first = planner(&reference, 1, &["cut"]).take_next().unwrap();
+        assert!(describe(&first.steps()[0]).contains("after 2 Txn calls by a"));
+    }
+
+    #[test]
+    fn a_new_call_during_recovery_gets_a_second_fault_and_coverage_counts_what_fired() {
+        let reference = sample("a Put k 2; a Put k 3");
+        let mut planner = planner(&reference, 1, &["lose-response", "refuse"]);
+        let plan = planner.take_next().unwrap();
+        let mut run = sample("a Put! k 2; a Range k 2; a Put k 3; a Put k 4");
+        run.faults.push(sample_fault());
+        planner.learn(plan, &run);
+        let sequence = planner.queue.iter().find(|plan| plan.faults.len() == 2).unwrap();
+        assert_eq!(sequence.rank, Tier::MayChangeBelief.first());
+        assert!(describe(&sequence.steps()[1]).ends_with("after 1 Range call by a"));
+        let coverage = planner.coverage();
+        assert_eq!(coverage.phases.iter().map(|it| it.tried).sum::<usize>(), 1);
+        assert_eq!(coverage.untried_kinds, ["refuse"]);
+    }
+
+    #[test]
+    fn a_run_that_its_fault_has_missed_becomes_the_reference_unless_it_was_cut_short() {
+        for (calls, writer) in [("a Put k 2; b Range k 2", "a"), ("a Put k 2", "b")] {
+            let mut planner = planner(&sample("b Put k 2; a Range k 2"), 1, &["lose-response"]);
+            let plan = planner.take_next().unwrap();
+            let mut run = sample(calls);
+            run.faults.push(Default::default());
+            planner.learn(plan, &run);
+            assert!(planner.remaining() > 0 && planner.queue.iter().all(|it| it.client == writer));
+        }
+    }
+
+    fn sample_fault() -> crate::record::FaultRecord {
+        crate::record::FaultRecord { fired: true, span: Some((0, 1)), ..Default::default() }
+    }
+}

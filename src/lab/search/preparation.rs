@@ -1,0 +1,131 @@
+//! Preparation of a new cluster for the program: its setup, its named clients and its environment.
+
+use std::env;
+use std::ffi::OsString;
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::program::Program;
+use crate::record::Ending;
+use crate::run::{Application, Kubernetes};
+use kvraft_control::relay::Recording;
+use kvraft_control::{ControlError, SupervisorClient, named_clients};
+use kvraft_kube_apiserver::ApiServer;
+
+/// Time limit of the first run, and of the setup.
+pub const FIRST_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Number of a failed setup's last lines that are kept.
+const SETUP_LINES: usize = 5;
+
+/// Environment variables, by their names.
+pub type Variables = Vec<(&'static str, OsString)>;
+
+/// Program under test, as the user has described it.
+pub struct TestProgram {
+    pub command: Vec<OsString>,
+    /// Name of the command's client.
+    pub client: String,
+    /// Name and shell command of each service.
+    pub services: Vec<(String, String)>,
+    /// Shell command that runs before the services, without faults.
+    pub setup: Option<String>,
+    /// Shell command that runs when the faults have ended.
+    pub final_check: Option<String>,
+    /// Clients with a fixed port for the first node.
+    pub fixed_ports: Vec<(String, u16)>,
+    pub recording: Recording,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum PreparationError {
+    /// A client cannot have its fixed ports.
+    #[error(transparent)]
+    FixedPort(ControlError),
+    #[error(transparent)]
+    Control(ControlError),
+    #[error("cannot run --setup: {0}")]
+    SetupNotRun(io::Error),
+    #[error("--setup {ending}")]
+    SetupFailed { ending: Ending, last_lines: Vec<String> },
+}
+
+impl TestProgram {
+    /// Returns the names of the services, and then that of the command's client.
+    pub fn users(&self) -> Vec<&str> {
+        let services = self.services.iter().map(|(name, _)| name.as_str());
+        services.chain([self.client.as_str()]).collect()
+    }
+
+    /// Runs the setup. Then gives the command and each service a named client whose calls are
+    /// recorded, or else a user of the API server.
+    ///
+    /// `cluster_variables` returns the variables with which a process finds the cluster, through
+    /// the name and the ports of a client if it has one.
+    pub async fn prepare<E: From<PreparationError>>(
+        &self,
+        supervisor: &SupervisorClient,
+        server: Option<&ApiServer>,
+        timeout: Duration,
+        cluster_variables: impl Fn(Option<(&str, &[SocketAddr])>) -> Result<Variables, E>,
+    ) -> Result<Application, E> {
+        for (client, port) in &self.fixed_ports {
+            let added = named_clients::add_at(supervisor, client, *port).await;
+            added.map_err(PreparationError::FixedPort)?;
+        }
+        let program = |name: &str, ports: Option<&[SocketAddr]>, words: Vec<OsString>| {
+            let mut variables = cluster_variables(ports.map(|ports| (name, ports)))?;
+            variables.extend(server.iter().flat_map(|server| server.variables(name)));
+            variables.extend(path_with_kvctl().map(|path| ("PATH", path)));
+            // Python would buffer its output, which would then appear at the end of the timeline.
+            variables.push(("PYTHONUNBUFFERED", "1".into()));
+            Ok::<_, E>(Program { words, variables })
+        };
+        if let Some(setup) = &self.setup {
+            run_setup(&program(&self.client, None, in_shell(setup))?).await?;
+        }
+
+        named_clients::record(supervisor, self.recording)
+            .await
+            .map_err(PreparationError::Control)?;
+        let tested = async |name: &str, words| {
+            if server.is_some() {
+                return program(name, None, words);
+            }
+            let ports = named_clients::add(supervisor, name).await;
+            program(name, Some(&ports.map_err(PreparationError::Control)?), words)
+        };
+        let command = tested(&self.client, self.command.clone()).await?;
+        let final_check = self.final_check.as_deref().map(in_shell);
+        let final_check = final_check.map(|words| Program { words, ..command.clone() });
+        let mut services = Vec::new();
+        for (name, command) in &self.services {
+            services.push((name.clone(), tested(name, in_shell(command)).await?));
+        }
+        let kubernetes = server.map(|server| Kubernetes {
+            command_user: self.client.clone(),
+            audit_log: server.audit_log(),
+        });
+        Ok(Application { services, command, final_check, timeout, kubernetes })
+    }
+}
+
+fn in_shell(command: &str) -> Vec<OsString> {
+    vec!["sh".into(), "-c".into(), command.into()]
+}
+
+async fn run_setup(setup: &Program) -> Result<(), PreparationError> {
+    let run = setup.run(FIRST_TIMEOUT).await.map_err(PreparationError::SetupNotRun)?;
+    if run.exit_code == Some(0) {
+        return Ok(());
+    }
+    let last_lines = run.last_lines(None, SETUP_LINES);
+    Err(PreparationError::SetupFailed { ending: run.ending(), last_lines })
+}
+
+/// Lets the command call kvctl even if that is not installed.
+fn path_with_kvctl() -> Option<OsString> {
+    let own = env::current_exe().ok()?.parent()?.to_owned();
+    env::join_paths(env::split_paths(&env::var_os("PATH")?).chain([own])).ok()
+}

@@ -1,0 +1,91 @@
+//! Reduction of a failing scenario to the steps that the failure needs.
+
+use crate::record::RunRecord;
+use crate::scenarios::with_steps;
+use kvraft_scenario::{Scenario, Step};
+
+/// Number of runs without a step that must succeed before the step counts as needed.
+const ATTEMPTS: usize = 2;
+
+/// Runs of the program, and the receiver of what they show.
+#[allow(async_fn_in_trait, reason = "experiments run on one thread")]
+pub trait Runner {
+    type Error;
+
+    /// Runs the program with `scenario`, which lacks the step `removed`.
+    async fn run_without(
+        &mut self,
+        removed: &Step,
+        scenario: &Scenario,
+    ) -> Result<RunRecord, Self::Error>;
+
+    /// Takes a smaller scenario with which the program still fails. The reduction may be
+    /// interrupted later.
+    fn reduced(&mut self, scenario: &Scenario, run: RunRecord);
+}
+
+/// Removes the steps without which the program still ends with `exit_code`. At least one stays.
+pub async fn reduce<R: Runner>(
+    mut scenario: Scenario,
+    exit_code: Option<i32>,
+    runner: &mut R,
+) -> Result<Scenario, R::Error> {
+    for index in (0..scenario.steps.len()).rev() {
+        let mut steps = scenario.steps.clone();
+        let removed = steps.remove(index);
+        let Some(smaller) = with_steps(&scenario, steps).ok().filter(|it| !it.steps.is_empty())
+        else {
+            continue;
+        };
+        for _ in 0..ATTEMPTS {
+            let run = runner.run_without(&removed, &smaller).await?;
+            if run.exit_code == exit_code {
+                runner.reduced(&smaller, run);
+                scenario = smaller;
+                break;
+            }
+        }
+    }
+    Ok(scenario)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+    use kvraft_scenario::{Source, read};
+
+    /// Program that needs two faults to fail, and then fails in every other run.
+    #[derive(Default)]
+    struct Flaky {
+        fails: bool,
+    }
+
+    impl Runner for Flaky {
+        type Error = ();
+
+        async fn run_without(&mut self, _: &Step, scenario: &Scenario) -> Result<RunRecord, ()> {
+            let has = |text: &str| scenario.steps.iter().any(|step| step.text == text);
+            let can_fail = has("isolate 1") && has("pause 3");
+            self.fails ^= can_fail;
+            Ok(RunRecord {
+                exit_code: Some((can_fail && !self.fails).into()),
+                ..Default::default()
+            })
+        }
+
+        fn reduced(&mut self, _: &Scenario, _: RunRecord) {}
+    }
+
+    #[test]
+    fn only_the_needed_steps_stay_although_the_failure_is_flaky() {
+        let steps = ["isolate 1", "pause 2", "pause 3", "isolate 2"];
+        let steps = steps.map(|text| format!("{{ do = '{text}', for = '1s' }}")).join(",");
+        let text = &format!("name = 'a'\nteaches = 'b'\nlasts = '9s'\nstep = [{steps}]");
+        let scenario = read(Source { name: "", text }).unwrap();
+        let reduced = reduce(scenario, Some(1), &mut Flaky::default()).now_or_never();
+        let texts: Vec<_> = reduced.unwrap().unwrap().steps.into_iter().map(|it| it.text).collect();
+        assert_eq!(texts, ["isolate 1", "pause 3"]);
+    }
+}

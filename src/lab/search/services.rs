@@ -1,0 +1,116 @@
+//! Services: processes of the program that run until its test has ended.
+//!
+//! A service that exits starts again, as under systemd or Kubernetes. Many programs exit on purpose
+//! when they lose their lease.
+
+use std::cell::RefCell;
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout_at};
+
+use crate::program::{Program, RunningProgram};
+use crate::record::{RunRecord, ServiceExit};
+use kvraft_control::call_record::unix_micros;
+use kvraft_process::Signal;
+use kvraft_scenario::program::ServiceFaultKind;
+use kvraft_trial::program_link::ProgramLink;
+
+/// Time from an exit that no fault has caused until the next start.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
+
+/// Name and program of a service. The name is also that of its client.
+pub type Service = (String, Program);
+
+pub struct Services {
+    tasks: JoinSet<io::Result<()>>,
+    is_stopping: watch::Sender<bool>,
+}
+
+impl Services {
+    /// Starts the services in their order. Must run on a `LocalSet`.
+    pub fn start(
+        services: &[Service],
+        link: &Rc<ProgramLink>,
+        record: &Rc<RefCell<RunRecord>>,
+    ) -> io::Result<Services> {
+        let is_stopping = watch::Sender::new(false);
+        let mut tasks = JoinSet::new();
+        for (name, program) in services.iter().cloned() {
+            let running = Some(program.start(Some(&name), record)?);
+            let keeper =
+                Keeper { name, program, running, link: link.clone(), record: record.clone() };
+            tasks.spawn_local(keeper.run(is_stopping.subscribe()));
+        }
+        Ok(Services { tasks, is_stopping })
+    }
+
+    /// Returns when none of their processes is left.
+    pub async fn stop(self) -> io::Result<()> {
+        self.is_stopping.send_replace(true);
+        self.tasks.join_all().await.into_iter().collect()
+    }
+}
+
+/// Keeps one service running, and applies its faults.
+struct Keeper {
+    name: String,
+    program: Program,
+    running: Option<RunningProgram>,
+    link: Rc<ProgramLink>,
+    record: Rc<RefCell<RunRecord>>,
+}
+
+impl Keeper {
+    async fn run(mut self, mut is_stopping: watch::Receiver<bool>) -> io::Result<()> {
+        let kept = tokio::select! {
+            failed = self.keep() => failed,
+            _ = is_stopping.wait_for(|it| *it) => Ok(()),
+        };
+        match self.running {
+            Some(running) => running.stop().await.and(kept),
+            None => kept,
+        }
+    }
+
+    /// Runs until a process cannot be started or signalled.
+    async fn keep(&mut self) -> io::Result<()> {
+        let Keeper { name, program, running, link, record } = self;
+        loop {
+            let process = match running {
+                Some(process) => process,
+                None => running.insert(program.start(Some(name), record)?),
+            };
+            tokio::select! {
+                code = process.ended() => {
+                    let service = name.clone();
+                    let exit = ServiceExit { service, code: code?, micros: unix_micros() };
+                    record.borrow_mut().service_exits.push(exit);
+                    link.changes.notify();
+                    sleep(RESTART_DELAY).await;
+                }
+                () = link.changes.wait_for(|| link.fault_of(name).is_some()) => {
+                    let Some((kind, until)) = link.fault_of(name) else { continue };
+                    process.signal(match kind {
+                        ServiceFaultKind::Pause => Signal::Pause,
+                        ServiceFaultKind::Kill => Signal::Kill,
+                        ServiceFaultKind::Terminate => Signal::Terminate,
+                    })?;
+                    let healed = link.changes.wait_for(|| link.fault_of(name).is_none());
+                    let _ = timeout_at(until, healed).await;
+                    if kind == ServiceFaultKind::Pause {
+                        process.signal(Signal::Continue)?;
+                        continue;
+                    }
+                }
+            }
+            // The wait for its end can be cancelled only while `running` still has the process.
+            process.signal(Signal::Kill)?;
+            process.ended().await?;
+            *running = None;
+        }
+    }
+}
