@@ -1,6 +1,7 @@
 //! Requested faults and active faults.
 
 pub mod catalog;
+pub mod client;
 mod display;
 pub mod grammar;
 pub mod members;

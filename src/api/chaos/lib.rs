@@ -37,7 +37,6 @@
 //! This module uses neither a clock nor a socket. Times are Unix milliseconds, because faults
 //! outlive processes.
 
-pub mod client;
 mod clock_fault;
 mod deprecated;
 mod fault;
@@ -50,7 +49,6 @@ pub mod released;
 mod skewed_clock;
 
 pub use clock_fault::ClockFault;
-pub use fault::catalog;
 pub use fault::catalog::{Effects, FaultKind, NodeFault};
 pub use fault::grammar::{ParseError, SpannedSelector, groups, links, nodes};
 pub use fault::members::{for_members, without_node};
@@ -59,6 +57,7 @@ pub use fault::{
     ClusterProgress, ClusterView, Fault, FaultId, FaultSpec, Flap, Healed, Injection, LinkSelector,
     Links,
 };
+pub use fault::{catalog, client};
 pub use fault_table::{FaultTable, FaultTableEntry, link_faults};
 pub use invalid_fault::InvalidFault;
 pub use node_selector::NodeSelector;

@@ -81,7 +81,8 @@ pub trait MonitoredCluster {
     fn targets(&self) -> Option<Targets>;
     /// False once the cluster's directory is gone. No file may bring it back.
     fn has_directory(&self) -> bool;
-    fn record_alert(&self, node: Option<NodeId>, kind: &str, detail: &str);
+    fn record_firing_alert(&self, node: Option<NodeId>, description: &str);
+    fn record_ended_alert(&self, node: Option<NodeId>, name: &str);
 }
 
 /// Supervisor of the sidecars.
@@ -478,10 +479,10 @@ impl Monitoring {
             let Some(now) = response.and_then(|response| firing(&response)) else { continue };
             if let Some(before) = &known {
                 for (_, alert) in now.iter().filter(|(labels, _)| !before.contains_key(*labels)) {
-                    self.cluster.record_alert(alert.node(), "alert-fires", &alert.describe());
+                    self.cluster.record_firing_alert(alert.node(), &alert.describe());
                 }
                 for (_, alert) in before.iter().filter(|(labels, _)| !now.contains_key(*labels)) {
-                    self.cluster.record_alert(alert.node(), "alert-over", alert.name());
+                    self.cluster.record_ended_alert(alert.node(), alert.name());
                 }
             }
             known = Some(now);

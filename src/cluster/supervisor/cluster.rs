@@ -260,11 +260,11 @@ impl MonitoredCluster for Cluster {
         Cluster::has_directory(self)
     }
 
-    fn record_alert(&self, node: Option<NodeId>, kind: &str, detail: &str) {
-        let event = match kind {
-            "alert-fires" => ClusterEvent::AlertFires { description: detail },
-            _ => ClusterEvent::AlertOver { name: detail },
-        };
-        self.record_event(node, event);
+    fn record_firing_alert(&self, node: Option<NodeId>, description: &str) {
+        self.record_event(node, ClusterEvent::AlertFires { description });
+    }
+
+    fn record_ended_alert(&self, node: Option<NodeId>, name: &str) {
+        self.record_event(node, ClusterEvent::AlertOver { name });
     }
 }

@@ -33,7 +33,7 @@ use kvraft_trial::experiment::{
 use kvraft_trial::program_link::ProgramLink;
 use kvraft_trial::scenario_faults::ScenarioFaults;
 use kvraft_trial::scenario_runner::TimedMessage;
-use kvraft_trial::{HistoryHandle, LiveScenarioRunner, TrialError};
+use kvraft_trial::{HistoryHandle, InjectedFault, LiveScenarioRunner, TrialError};
 use kvraft_types::Revision;
 
 /// Everything that a run starts.
@@ -237,7 +237,9 @@ fn fault_records(
     of_clients: &[ClientFault],
 ) -> Vec<FaultRecord> {
     let micros = |nanos: u64| began_millis * 1000 + nanos / 1000;
-    let of_processes = runner.injected_faults().into_iter().filter(|it| it.kind != "client");
+    // A service's fault has no id, because the supervisor does not know it.
+    let is_of_process = |fault: &InjectedFault| fault.id.is_none() || !fault.kinds.is_empty();
+    let of_processes = runner.injected_faults().into_iter().filter(is_of_process);
     let mut faults: Vec<_> = of_processes
         .map(|it| FaultRecord {
             what: it.what,

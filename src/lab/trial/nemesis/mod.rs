@@ -43,7 +43,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 pub struct InjectedFault {
     /// Name under which the report counts it.
     pub kind: String,
-    /// Empty for an operator's request, and for a fault of named clients.
+    /// Empty for an operator's request, and for a fault of only clients or services.
     #[serde(skip)]
     pub kinds: Vec<FaultKind>,
     /// Description of the fault.
