@@ -9,6 +9,8 @@ use super::call::{Method, TOKEN_RENEWALS, request, unary};
 use super::error::needs_login;
 use super::pool::EndpointChannel;
 use super::{Client, Error, Permission, pb};
+use crate::reason::Reason;
+use kvraft_kv::auth::AuthError;
 use kvraft_net::login::{
     Login, PLACEHOLDER_TOKEN, forget_token_for_server, password, token_for_server,
 };
@@ -192,7 +194,9 @@ async fn log_in(target: &EndpointChannel, login: &Login, left: Duration) -> Resu
     let answer = tokio::time::timeout(limit, unary(target, AUTHENTICATE, request, limit)).await;
     match answer.map_err(|_| Status::deadline_exceeded("the server did not answer in time"))? {
         Ok(pb::AuthenticateResponse { token, .. }) => Ok(token.into()),
-        Err(status) if status.message() == "etcdserver: authentication is not enabled" => {
+        Err(status)
+            if Reason::of_text(status.message()) == Some(Reason::Auth(AuthError::NotEnabled)) =>
+        {
             // etcd 3.4 refuses any token now, so it is sent only where a certificate may exist.
             Ok(if target.has_tls { PLACEHOLDER_TOKEN } else { Bytes::new() })
         }

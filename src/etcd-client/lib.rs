@@ -44,6 +44,7 @@ mod lock;
 mod maintenance;
 mod pool;
 mod raw_watch;
+mod reason;
 pub mod scrape;
 pub mod survey;
 mod watch;
@@ -63,6 +64,7 @@ pub use identify::is_etcd;
 pub use keep_alive::{KeepAlive, LeaseLost};
 pub use lease::{GrantedLease, TimeToLive};
 pub use raw_watch::RawWatch;
+pub use reason::Reason;
 pub use watch::{
     Event, WatchError, WatchOptions, WatchResponse, Watcher, event_revision, is_delete, unfiltered,
 };

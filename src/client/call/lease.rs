@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{Attempts, ClientError, EndpointChoice};
 use crate::Client;
-use kvraft_kv::{Answer, LeaseStatus, Query, Refusal};
+use kvraft_kv::{Answer, LeaseStatus, Query, Refusal, refusal_text};
 use kvraft_protocol::{Consistency, LeaseRequest, Request, Response};
 use kvraft_types::LeaseId;
 
@@ -32,7 +32,11 @@ impl Client {
         let query = Query::Lease { id, keys: false, after: Bytes::new() };
         match self.query(&query, Consistency::Stale).await {
             Ok((answer, _)) => Ok(answer.leases.into_iter().next()),
-            Err(ClientError::Refused(why)) if why == Refusal::LeaseNotFound.to_string() => Ok(None),
+            Err(ClientError::Refused(why))
+                if refusal_text::refusal(&why) == Some(Refusal::LeaseNotFound) =>
+            {
+                Ok(None)
+            }
             Err(error) => Err(error),
         }
     }

@@ -15,6 +15,7 @@ use super::node_client::{self, token_of, with_token};
 use super::response::json;
 use kvraft_client::{ClientError, Consistency, KeyValue, Operation, Query, Revision};
 use kvraft_kv::auth::AuthError;
+use kvraft_kv::refusal_text;
 use kvraft_net::login::Login;
 use kvraft_observe::RouteBody;
 use kvraft_store_client::StoreClient;
@@ -164,8 +165,8 @@ fn failure(error: ClientError, has_login: bool) -> Outcome {
 
 /// True for the refusals of a caller who is not logged in. Clients get them only as text.
 fn is_about_login(why: &str) -> bool {
-    let errors = [AuthError::NoUser, AuthError::InvalidToken, AuthError::LoginFailed];
-    errors.iter().any(|error| why.contains(&error.to_string()))
+    use AuthError::{InvalidToken, LoginFailed, NoUser};
+    matches!(refusal_text::auth_error(why), Some(NoUser | InvalidToken | LoginFailed))
 }
 
 impl Outcome {

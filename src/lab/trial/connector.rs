@@ -10,8 +10,7 @@ use super::planned_operation::PlannedOperation;
 use super::workload::WorkloadReads;
 use super::{client, etcd};
 use kvraft_checker::history::Outcome;
-use kvraft_etcd_client::{Client, Options};
-use kvraft_kv::Refusal;
+use kvraft_etcd_client::{Client, Options, Reason};
 use kvraft_supervisor::engine::{Engine, Feature};
 use kvraft_types::NodeId;
 
@@ -81,7 +80,7 @@ impl NodeClients {
             (None, Some(etcd)) => {
                 let mut ended = etcd::perform(etcd, planned, reads).await;
                 // Unlike kvraft, etcd may apply a write that it answers with this error.
-                let is_full = |why: &String| why.ends_with(&Refusal::NoSpace.to_string());
+                let is_full = |why: &String| Reason::of_text(why) == Some(Reason::NoSpace);
                 if self.native.is_none() && ended.error.as_ref().is_some_and(is_full) {
                     ended.outcome = Outcome::Unknown;
                 }

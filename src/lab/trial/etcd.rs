@@ -25,7 +25,7 @@ use super::lock_service;
 use super::planned_operation::PlannedOperation;
 use super::workload::{WorkloadKind, WorkloadReads};
 use kvraft_checker::history::{Call, Found, Outcome, Step, TxnAction};
-use kvraft_etcd_client::{Client, Error, pb};
+use kvraft_etcd_client::{Client, Error, Reason, pb};
 use kvraft_types::LeaseId;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
@@ -246,7 +246,7 @@ fn revision(header: Option<&pb::ResponseHeader>) -> Option<u64> {
 }
 
 fn is_lease_not_found(error: &Error) -> bool {
-    error.is_without_effect() && error.text == "etcdserver: requested lease not found"
+    error.is_without_effect() && Reason::LeaseNotFound.caused(error)
 }
 
 fn failed(why: String) -> OperationEnd {

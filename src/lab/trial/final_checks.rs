@@ -24,7 +24,7 @@ use kvraft_checker::history::{Call, Outcome};
 use kvraft_client::prefix_end;
 use kvraft_config::Address;
 use kvraft_control::{ClusterStatus, NodeStatus, SupervisorClient};
-use kvraft_etcd_client::{Client, Options, pb};
+use kvraft_etcd_client::{Client, Options, Reason, pb};
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::engine::Feature;
 use kvraft_types::{LogIndex, NodeId, Revision};
@@ -40,8 +40,6 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for leases to end without keep-alives. They live for up to four seconds, and a new
 /// leader restarts their time.
 const LEASE_EXPIRY_TIMEOUT: Duration = Duration::from_secs(15);
-/// Error message of a learner that refuses a request through etcd's API.
-const LEARNER_ERROR: &str = "etcdserver: rpc not supported for learner";
 const OTHER_WRITER: &str = "cannot compare the replicas: another client keeps writing";
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -206,7 +204,7 @@ async fn check_leases_expire(
             let all = match member.leases().await {
                 Ok(all) => all,
                 // A learner refuses this request.
-                Err(error) if error.text == LEARNER_ERROR => continue,
+                Err(error) if Reason::Learner.caused(&error) => continue,
                 Err(error) => return Err(Unmet::Unseen(error.to_string())),
             };
             living.extend(all.into_iter().filter(|lease| ours.contains(&lease.0)));

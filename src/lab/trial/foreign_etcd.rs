@@ -28,7 +28,7 @@ use kvraft_client::prefix_end;
 use kvraft_config::Address;
 use kvraft_config::etcd::Version;
 use kvraft_etcd_client::survey::{Contact, Survey};
-use kvraft_etcd_client::{Client, Error, pb};
+use kvraft_etcd_client::{Client, Error, Reason, pb};
 use kvraft_protocol::KeyValueClient;
 use kvraft_supervisor::engine::Etcd;
 use kvraft_types::NodeId;
@@ -140,7 +140,7 @@ impl ForeignEtcd {
         let revision = revisions.max().unwrap_or_default();
         let all = match self.read_from_all(pb::RangeRequest { revision, ..keys.range() }).await {
             // Before a linearizable read, a member applies everything that was committed.
-            Err(error) if error.text.ends_with("future revision") => {
+            Err(error) if Reason::FutureRevision.caused(&error) => {
                 let member = error.endpoint;
                 return Err(Unmet::Broken(format!("{member} lacks the revision {revision}")));
             }

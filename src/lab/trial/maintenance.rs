@@ -6,8 +6,7 @@ use super::credentials::ClientCredentials;
 use super::kubernetes::Compaction;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_control::{ClusterStatus, ControlError};
-use kvraft_etcd_client::{Client, Options, pb};
-use kvraft_kv::Refusal;
+use kvraft_etcd_client::{Client, Options, Reason, pb};
 use kvraft_net::login::Login;
 use kvraft_scenario::action::{AdminStep, StepAction};
 use kvraft_scenario::{Scenario, Step};
@@ -38,9 +37,7 @@ impl Target {
         let status = self.client.status().await.map_err(|error| error.to_string())?;
         let revision = (status.header.unwrap_or_default().revision - keep).max(1);
         match self.client.compact(pb::CompactionRequest { revision, physical: true }).await {
-            Err(error) if !error.text.ends_with(&Refusal::Compacted.to_string()) => {
-                Err(error.to_string())
-            }
+            Err(error) if !Reason::Compacted.caused(&error) => Err(error.to_string()),
             _ => Ok(format!("the history before revision {revision} is compacted")),
         }
     }

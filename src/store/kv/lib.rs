@@ -55,6 +55,7 @@ pub mod limits;
 mod pending_deletions;
 mod prefix;
 mod query;
+pub mod refusal_text;
 mod restore;
 pub mod revision_bump;
 pub mod session;

@@ -16,6 +16,7 @@ use crate::history_writer::OperationEnd;
 use crate::planned_operation::PlannedOperation;
 use crate::workload::{Workload, WorkloadKind};
 use kvraft_checker::history::{Call, Found, Outcome, TxnAction};
+use kvraft_etcd_client::Reason;
 use kvraft_types::{LeaseId, Random};
 
 /// Maximum number of operations on a group.
@@ -229,8 +230,8 @@ impl KeySlot {
 
 /// Returns true if the operation failed because its lease does not exist.
 pub(super) fn is_lease_gone(ended: &OperationEnd) -> bool {
-    let says = |what| ended.error.as_ref().is_some_and(|error| error.contains(what));
-    says("requested lease not found") || says("session is expired")
+    let reason = ended.error.as_deref().and_then(Reason::of_text);
+    matches!(reason, Some(Reason::LeaseNotFound | Reason::SessionExpired))
 }
 
 /// Draws the lifetime of a lease.

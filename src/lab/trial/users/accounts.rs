@@ -13,7 +13,7 @@ use crate::check::TrialError;
 use crate::credentials::ClientCredentials;
 use crate::node_endpoints::NodeEndpoints;
 use kvraft_config::replace_file;
-use kvraft_etcd_client::{Client, Error, Kind, Options};
+use kvraft_etcd_client::{Client, Error, Kind, Options, Reason};
 use kvraft_kv::auth::{AuthError, ROOT};
 use kvraft_net::login::Login;
 
@@ -156,7 +156,7 @@ impl Record {
 }
 
 pub fn is(error: &Error, reason: AuthError) -> bool {
-    error.text.ends_with(&reason.to_string())
+    Reason::Auth(reason).caused(error)
 }
 
 /// Makes a change, and repeats it once if its outcome is unknown. The error `done` means that the

@@ -13,7 +13,9 @@ use crate::node_endpoints::NodeEndpoints;
 use kvraft_checker::access::{Decision, Observation, Right};
 use kvraft_client::{self as client, Consistency, Operation, Range};
 use kvraft_etcd_client::pb::request_op::Request;
-use kvraft_etcd_client::{self as etcd_client, WatchError, WatchOptions, WatchResponse, pb};
+use kvraft_etcd_client::{
+    self as etcd_client, Reason, WatchError, WatchOptions, WatchResponse, pb,
+};
 use kvraft_kv::auth::AuthError;
 use kvraft_kv::{PutRequest, RequestOp, Transaction};
 use kvraft_types::Random;
@@ -157,7 +159,7 @@ impl Tenant {
 }
 
 fn is(text: &str, error: AuthError) -> bool {
-    text.ends_with(&error.to_string())
+    Reason::of_text(text) == Some(Reason::Auth(error))
 }
 
 fn revision(header: Option<pb::ResponseHeader>) -> u64 {

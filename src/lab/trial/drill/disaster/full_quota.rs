@@ -7,8 +7,7 @@ use super::members::{Members, failed};
 use crate::check::TrialError;
 use kvraft_config::etcd::EtcdSettings;
 use kvraft_control::ClusterStatus;
-use kvraft_etcd_client::{Kind, pb};
-use kvraft_kv::Refusal;
+use kvraft_etcd_client::{Kind, Reason, pb};
 use kvraft_protocol::KeyValueClient;
 use kvraft_text::units::short_size;
 
@@ -52,7 +51,7 @@ impl FullQuota {
         let client = members.client(&status)?;
         for writes in 0..MAX_WRITES {
             match client.put_value(KEY, value.clone()).await {
-                Err(error) if error.text.ends_with(&Refusal::NoSpace.to_string()) => {
+                Err(error) if Reason::NoSpace.caused(&error) => {
                     return Ok(FullQuota { value, writes });
                 }
                 Err(error) if error.kind != Kind::Unknown => return Err(failed(error)),
@@ -81,7 +80,7 @@ pub async fn undo(members: &Members) -> Result<(), TrialError> {
         // Each member answers only after it has compacted its own database, even if another one
         // has begun the compaction.
         match member.compact(pb::CompactionRequest { revision, physical: true }).await {
-            Err(error) if !error.text.ends_with(&Refusal::Compacted.to_string()) => {
+            Err(error) if !Reason::Compacted.caused(&error) => {
                 return Err(failed(error));
             }
             _ => member.defragment().await.map_err(failed)?,
