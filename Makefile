@@ -1,5 +1,5 @@
 # Two commands matter: `make up` and `make test`. All of them work on a Debian with only Rust;
-# the scripts behind them are in ops/.
+# the scripts behind them are in ops/make/.
 
 PREFIX ?= $(HOME)/.local
 NAME ?= default
@@ -17,104 +17,104 @@ $(error the scripts need bash; on Alpine, run `apk add bash`)
 endif
 
 install: ## Install the full build (FEATURES=otel) under PREFIX (~/.local)
-	@bash ops/install.sh
+	@bash ops/make/run/install.sh
 
 up: ## Start five nodes (N=5) with sample data, and show what to try next
-	@bash ops/up.sh
+	@bash ops/make/run/up.sh
 
 ops: ## Start Prometheus with alerts and dashboards (ARGS="--windows short")
-	@bash ops/ops.sh $(ARGS)
+	@bash ops/make/run/ops.sh $(ARGS)
 
 down: ## Stop the cluster and keep its data
-	@bash ops/down.sh
+	@bash ops/make/run/down.sh
 
 test: ## Run the tests that need only Rust (CRATE=replica, TESTS="raft::")
-	@bash ops/test.sh
+	@bash ops/make/test/test.sh
 
 lint: ## Check format, lints and documentation
-	@bash ops/lint.sh
+	@bash ops/make/lint/lint.sh
 
 test-system: ## Run the tests that need etcd, Prometheus, a browser, namespaces or other languages
-	@bash ops/test-system.sh
+	@bash ops/make/test/test-system.sh
 
 test-full: ## Run all tests, with every sweep in full
-	@SWEEPS=full bash ops/test.sh
-	@SWEEPS=full bash ops/test-system.sh
+	@SWEEPS=full bash ops/make/test/test.sh
+	@SWEEPS=full bash ops/make/test/test-system.sh
 
 stress: ## Repeat the live tests beside busy processes (ROUNDS=5 BUSY=2 TESTS="chaos::")
-	@bash ops/stress.sh
+	@bash ops/make/test/stress.sh
 
 ci: ## Run what continuous integration runs: test, lint and test-system
 	@bash .ci/run
 
 dashboards: ## Check the dashboards against Grafana's published types
-	@bash ops/dashboards.sh
+	@bash ops/make/test/dashboards.sh
 
 soak: ## Run long simulations, known bugs, model checking and fuzzing (SEEDS=20000 FROM=0)
-	@bash ops/soak.sh
+	@bash ops/make/test/soak.sh
 
 operator: ## Run random kvctl commands and accidents on real clusters (MINUTES=10, SEED=7)
-	@bash ops/operator.sh
+	@bash ops/make/test/operator.sh
 
 museum: ## Check that kvctl verify catches known bugs in real nodes (BUGS="…")
-	@bash ops/museum.sh
+	@bash ops/make/test/museum.sh
 
 upgrade: ## Upgrade a running cluster under load (RELEASE=504835f, or an older one)
-	@bash ops/upgrade.sh
+	@bash ops/make/test/upgrade.sh
 
 hosts: ## Test standalone nodes on hosts that are network namespaces (TESTS="-k wiped")
-	@bash ops/hosts.sh
+	@bash ops/make/test/hosts.sh
 
 kubernetes: ## Run a real Kubernetes on kvraft, and the Helm chart on it (needs root)
-	@bash ops/kubernetes.sh
+	@bash ops/make/test/kubernetes.sh
 
 controllers: ## Test `chaos test --kubernetes` with real controllers (TESTS="-k public")
-	@bash ops/controllers.sh
+	@bash ops/make/test/controllers.sh
 
 lessons: ## Build the lessons as one playable HTML file, and test it (TESTS=none only builds)
-	@bash ops/lessons.sh
+	@bash ops/make/package/lessons.sh
 
 packages: ## Build and test the packages, the wheel and the crates (TESTS=none only builds; PGO=0)
-	@bash ops/packages.sh
+	@bash ops/make/package/packages.sh
 
 publish: ## Release the packages on GitHub (TAG=v1.2.3)
-	@bash ops/publish.sh
+	@bash ops/make/package/publish.sh
 
 schemas: ## Compile schema/ again after a change
-	@bash ops/schemas.sh
+	@bash ops/make/generate/schemas.sh
 
 fuzz: ## Fuzz every decoder and the core (SECONDS_EACH=60, TARGETS="raft_step …")
-	@bash ops/fuzz.sh
+	@bash ops/make/test/fuzz.sh
 
 watch-tests: ## Run the tests again on every change
-	@bash ops/watch-tests.sh
+	@bash ops/make/test/watch-tests.sh
 
 clients: ## Run other languages' etcd clients, from their registries, against a cluster
-	@bash ops/clients.sh
+	@bash ops/make/test/clients.sh
 
 recipes: ## Run the recipes and examples for testing an application (ROUNDS=20)
-	@bash ops/recipes.sh
+	@bash ops/make/test/recipes.sh
 
 otel: ## Test the export of traces to OpenTelemetry
-	@bash ops/otel.sh
+	@bash ops/make/test/otel.sh
 
 bench: ## Measure the README's figures (PGO=1 or PROGRAMS=DIR; ARGS=--help lists all parts)
-	@bash ops/bench.sh against_etcd $(ARGS)
+	@bash ops/make/bench/bench.sh against_etcd $(ARGS)
 
 bench-housekeeping: ## Measure snapshots, catch-up and monitoring (ARGS=--help lists all)
-	@bash ops/bench.sh housekeeping $(ARGS)
+	@bash ops/make/bench/bench.sh housekeeping $(ARGS)
 
 bench-links: ## Measure catch-up over slow links (TESTS="-k 100mbit")
-	@bash ops/bench-links.sh
+	@bash ops/make/bench/bench-links.sh
 
 bench-engine: ## Measure what the supervisor costs a real etcd (ARGS go to kvctl bench)
-	@bash ops/bench-engine.sh $(ARGS)
+	@bash ops/make/bench/bench-engine.sh $(ARGS)
 
 instructions: ## Compare the instructions per put and get with the checked-in figures
-	@bash ops/instructions.sh
+	@bash ops/make/bench/instructions.sh
 
 docs: ## Build the documentation and say where it is
-	@bash ops/docs.sh
+	@bash ops/make/generate/docs.sh
 
 help: ## Show this list
 	@awk -F ': ## ' '/^[a-z-]+: ## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)

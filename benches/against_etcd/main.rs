@@ -155,7 +155,7 @@ pub struct Options {
     /// Run as a no-op server that returns values of this many bytes.
     #[arg(long, hide = true)]
     serve_nothing: Option<usize>,
-    /// Only put the load on kvraft, through etcd's API; ops/pgo.sh trains a node with this.
+    /// Only put the load on kvraft, through etcd's API; pgo.sh trains a node with this.
     #[arg(long, hide = true)]
     train: bool,
 }

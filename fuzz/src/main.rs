@@ -1,4 +1,4 @@
-//! libFuzzer program for all targets. `FUZZ_TARGET` selects one; see `ops/fuzz.sh`.
+//! libFuzzer program for all targets. `FUZZ_TARGET` selects one; see `ops/make/test/fuzz.sh`.
 
 #![no_main]
 

@@ -86,8 +86,8 @@ class Runbooks(HostsTest):
             (shutil.which("kvctl"), "usr/bin/kvctl"),
             (shutil.which("kvnode"), "usr/bin/kvnode"),
             (ROOT / "ops/systemd/kvraft.service", "usr/lib/systemd/system/kvraft.service"),
-            (ROOT / "ops/debian/default", "etc/default/kvraft"),
-            (ROOT / "ops/debian/postinst", "root/postinst"),
+            (ROOT / "ops/make/package/debian/default", "etc/default/kvraft"),
+            (ROOT / "ops/make/package/debian/postinst", "root/postinst"),
             # These two say nothing about kvraft.
             (shutil.which("true"), "usr/local/bin/apt"),
             (shutil.which("true"), "usr/local/bin/iostat"),

@@ -51,7 +51,7 @@ class Service(HostsTest):
         self.assertEqual([it.name for it in self.data("h1").iterdir()], ["member"])
 
     def test_a_purge_keeps_volumes(self):
-        script = (ROOT / "ops/debian/postrm").read_text().replace("userdel", "true")
+        script = (ROOT / "ops/make/package/debian/postrm").read_text().replace("userdel", "true")
         for path in "/var/lib/kvraft", "/etc/kvraft":
             script = script.replace(path, f"{self.directory}{path}")
         top = self.directory / "var/lib/kvraft"

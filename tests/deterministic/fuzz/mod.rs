@@ -10,7 +10,7 @@
 //! libFuzzer and kept with the source), on its own well-formed samples, and on thousands of inputs
 //! that a seeded generator derives from both. They are always the same, so a failure can be
 //! reproduced everywhere. `make soak` runs the same targets for any length of time under libFuzzer,
-//! which sees the branches that an input takes (`ops/fuzz.sh`).
+//! which sees the branches that an input takes (`ops/make/test/fuzz.sh`).
 //!
 //! A failing input is printed as an array of bytes. Add it to the corpus as a new file, and this
 //! test repeats it in every run.

@@ -36,7 +36,7 @@ fn assert_stops_with(machine: Machine, message: &str) {
         fs::set_permissions(checkout.join(name), fs::Permissions::from_mode(0o755)).unwrap();
     }
     let path = format!("{}:{}", checkout.display(), std::env::var("PATH").unwrap());
-    for script in ["ops/up.sh", "ops/test.sh"] {
+    for script in ["ops/make/run/up.sh", "ops/make/test/test.sh"] {
         let mut bash = Command::new("bash");
         bash.arg(script).current_dir(checkout).env_clear().env("PATH", &path);
         let ended = decode_output(bash.output().unwrap());

@@ -5,7 +5,7 @@
 //! traffic between the nodes, with real requests and with what kvctl reports.
 //!
 //! A seed fixes the steps but not their timing, so a failure may need several runs to recur.
-//! `ops/operator.sh` explains the variables that select other seeds and programs.
+//! `ops/make/test/operator.sh` explains the variables that select other seeds and programs.
 
 mod checks;
 mod client;

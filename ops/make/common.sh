@@ -1,0 +1,331 @@
+# shellcheck shell=bash
+# Shared by the scripts below this directory: finds and installs what a build needs.
+#
+# Every make target must work on a Debian system that has only Rust. Missing tools come from Debian's
+# packages; where that is impossible, the error says what to install.
+
+set -euo pipefail
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+cd "$root"
+target=${CARGO_TARGET_DIR:-target}
+[[ $target = /* ]] || target=$root/$target
+
+say() { printf '\033[1m==> %s\033[0m\n' "$*" >&2; }
+die() {
+    printf 'error: %s\n' "$*" >&2
+    exit 1
+}
+have() { command -v "$1" >/dev/null 2>&1; }
+
+# step NAME COMMAND...: runs one step of a check, and prints how long it took.
+step() {
+    local name=$1 began=$SECONDS
+    shift
+    say "$name"
+    "$@"
+    say "$name: $((SECONDS - began)) s"
+}
+
+# as_root COMMAND...: runs it as root, through sudo if need be.
+as_root() {
+    if [ "$(id -u)" = 0 ]; then
+        "$@"
+    elif have sudo; then
+        sudo "$@"
+    else
+        die "this needs root, and there is no sudo; as root, run: $*"
+    fi
+}
+
+apt() {
+    as_root env DEBIAN_FRONTEND=noninteractive \
+        apt-get -qq -o DPkg::Lock::Timeout=120 -o Dpkg::Use-Pty=0 "$@" </dev/null >&2
+}
+
+# apt_install PACKAGE...: a machine's package lists may be empty or old, so try twice.
+apt_install() {
+    have apt-get || die "please install $* (this system has no apt-get)"
+    [ "$(id -u)" = 0 ] || have sudo ||
+        die "$* is missing; as root, run: apt-get install $*"
+    say "installing $*"
+    apt install -y --no-install-recommends "$@" 2>/dev/null || {
+        apt update
+        apt install -y --no-install-recommends "$@"
+    } || die "could not install $*; see above"
+}
+
+# manifest_value KEY: a value of the workspace's package, such as its version.
+manifest_value() { sed -n "s/^$1 = \"\(.*\)\"$/\1/p" Cargo.toml; }
+
+# check_machine: stops with advice where the build would fail minutes later.
+check_machine() {
+    [ "$(uname -s)" = Linux ] || die "kvraft runs only on Linux, and this system is $(uname -s)
+next: use a Linux virtual machine that forwards its loopback ports, such as Lima or WSL2"
+    [ -d src/base/schema/schema ] || die "this checkout has plain files instead of symbolic links
+next: clone it again on a Linux file system, with \`git clone -c core.symlinks=true\`"
+    have cargo || die "Rust is missing; install it from https://rustup.rs and try again"
+    local needed found
+    needed=$(manifest_value rust-version)
+    found=$(cargo --version | cut -d ' ' -f 2)
+    [ "$(printf '%s\n' "$needed" "$found" | sort -V | sed -n 1p)" = "$needed" ] ||
+        die "kvraft needs Rust $needed or later, and this is Rust $found
+next: run \`rustup update stable && rustup override set stable\`, or see https://rustup.rs"
+}
+
+# need_build_tools: Rust itself and a linker.
+need_build_tools() {
+    # A shell that was open while rustup ran does not have its directory on the path yet.
+    have cargo || PATH="${CARGO_HOME:-$HOME/.cargo}/bin:$PATH"
+    check_machine
+    # Only the programs read this, so a new commit recompiles neither the library nor its tests.
+    KVRAFT_PROGRAM_COMMIT=${KVRAFT_PROGRAM_COMMIT:-$(commit)}
+    export KVRAFT_PROGRAM_COMMIT
+    local missing=()
+    have cc || missing+=(gcc libc6-dev)
+    [ ${#missing[@]} = 0 ] || apt_install "${missing[@]}"
+}
+
+# unpack PLACE PACKAGE...: Debian's packages, unpacked there and not installed: installing some
+# would start a service on its usual ports.
+unpack() {
+    local place=$1 package
+    shift
+    have apt-get || die "please install $* (this system has no apt-get)"
+    say "fetching $*"
+    mkdir -p "$place"
+    fetch() (cd "$place" && rm -f ./*.deb && apt-get -qq download "$@" >&2)
+    fetch "$@" 2>/dev/null || {
+        apt update
+        fetch "$@"
+    } || die "could not fetch Debian's packages: $*"
+    for package in "$place"/*.deb; do dpkg-deb -x "$package" "$place"; done
+}
+
+# need_etcd: exports ETCD and ETCDCTL, the reference for tests and benchmarks.
+need_etcd() {
+    local place=$target/etcd
+    PATH="$PATH:$place/usr/bin"
+    have "${ETCD:-etcd}" && have "${ETCDCTL:-etcdctl}" || unpack "$place" etcd-server etcd-client
+    ETCD=$(command -v "${ETCD:-etcd}")
+    ETCDCTL=$(command -v "${ETCDCTL:-etcdctl}")
+    export ETCD ETCDCTL PATH
+}
+
+# need_prometheus: exports PROMETHEUS and PROMTOOL, which check metrics and rules in tests.
+need_prometheus() {
+    local place=$target/prometheus
+    PATH="$PATH:$place/usr/bin"
+    have "${PROMETHEUS:-prometheus}" && have "${PROMTOOL:-promtool}" || unpack "$place" prometheus
+    PROMETHEUS=$(command -v "${PROMETHEUS:-prometheus}")
+    PROMTOOL=$(command -v "${PROMTOOL:-promtool}")
+    export PROMETHEUS PROMTOOL PATH
+}
+
+# need_node: node and npm, for the JavaScript checks.
+need_node() {
+    local missing=()
+    have node || missing+=(nodejs)
+    have npm || missing+=(npm)
+    [ ${#missing[@]} = 0 ] || apt_install "${missing[@]}"
+}
+
+has_venv() { python3 -c 'import venv, ensurepip' 2>/dev/null; }
+
+# pip_install PLACE REQUIREMENTS: a virtual environment, updated when the requirements change.
+pip_install() {
+    cmp -s "$2" "$1/installed" && return
+    has_venv || apt_install python3 python3-venv
+    say "installing $2"
+    python3 -m venv "$1"
+    "$1/bin/pip" install --quiet --disable-pip-version-check --no-compile -r "$2"
+    cp "$2" "$1/installed"
+}
+
+# npm_install PLACE DIRECTORY: that directory's packages, updated when its lock file changes.
+npm_install() {
+    need_node
+    cmp -s "$2/package-lock.json" "$1/installed" && return
+    say "installing $2/package.json"
+    mkdir -p "$1"
+    cp "$2"/package*.json "$1/"
+    (cd "$1" && npm ci --loglevel error --no-audit --no-fund >&2)
+    cp "$2/package-lock.json" "$1/installed"
+}
+
+# need_component BINARY NAME: a part of the Rust toolchain that a minimal install leaves out.
+need_component() {
+    cargo "$1" --version >/dev/null 2>&1 && return
+    have rustup || die "\`cargo $1\` is missing; install the component $2 of your Rust toolchain"
+    say "adding $2 to the Rust toolchain"
+    rustup component add "$2"
+}
+
+commit() {
+    local id
+    id=$(git rev-parse --short=12 HEAD 2>/dev/null) || {
+        echo unknown
+        return
+    }
+    git diff --quiet HEAD 2>/dev/null || id=$id-modified
+    echo "$id"
+}
+
+# Each build_* function sets this to the directory of the programs.
+bin=
+
+# The default features without jemalloc, which takes minutes to build.
+without_jemalloc=(--no-default-features --features kvraft/programs)
+
+# announce_build NAME MINUTES
+announce_build() {
+    if compgen -G "$bin/deps/kvnode-*" >/dev/null; then
+        say "building ($1)"
+    else
+        say "building ($1): the first build takes $2 minutes on two cores"
+    fi
+}
+
+# build_full [CARGO_OPTION...]: optimised programs.
+# shellcheck disable=SC2120
+build_full() {
+    need_build_tools
+    bin=$target/release
+    announce_build full "8 to 16"
+    KVRAFT_COMMIT=$(commit) cargo build --release --locked --bin kvctl --bin kvnode --bin kvsupd \
+        ${FEATURES:+--features "$FEATURES"} "$@"
+}
+
+# build_benchmark NAME: a program of benches/, without kvraft's programs. Naming both packages
+# selects the features of the full build, whose crates it then reuses.
+build_benchmark() {
+    need_build_tools
+    bin=$target/release
+    say "building $1"
+    KVRAFT_COMMIT=$(commit) cargo build --release --locked --package kvraft --package kvraft-bench \
+        --bin "$1" ${FEATURES:+--features "$FEATURES"}
+}
+
+# compile_dist_node [CARGO_OPTION...] -- [RUSTC_OPTION...]: an incremental build would inline less.
+compile_dist_node() {
+    CARGO_INCREMENTAL=0 cargo rustc --profile dist --locked --bin kvnode --no-default-features \
+        --features "node jemalloc ${FEATURES:-}" "$@"
+}
+
+# build_dist_node PROGRAMS [RUSTC_OPTION...]: puts the fastest kvnode into that directory.
+build_dist_node() {
+    if [ "${PGO:-0}" = 1 ]; then
+        bash ops/make/package/pgo.sh "$@"
+    else
+        compile_dist_node -- "${@:2}"
+        install "$target/dist/kvnode" "$1/kvnode"
+    fi
+}
+
+# build_quick [CARGO_OPTION...]: the programs of `make up` and of all tests.
+# shellcheck disable=SC2120
+build_quick() {
+    need_build_tools
+    bin=$target/debug
+    announce_build quick "4 to 8"
+    # Building an example too selects the features of `make test`, which then reuses every crate.
+    cargo build --locked "${without_jemalloc[@]}" --bins --example test_cluster \
+        ${FEATURES:+--features "$FEATURES"} "$@"
+}
+
+# build_for_user: the quick build replaces the programs of the full one, so that one directory on
+# the user's PATH serves both.
+build_for_user() {
+    build_quick
+    install_programs "$bin" "$target/release"
+    bin=$target/release
+}
+
+# install_programs FROM TO: a running program cannot be overwritten, but a rename can replace it.
+install_programs() {
+    local program
+    mkdir -p "$2"
+    for program in kvctl kvnode kvsupd; do
+        cmp -s "$1/$program" "$2/$program" && continue
+        install -m 755 "$1/$program" "$2/.$program.new"
+        mv "$2/.$program.new" "$2/$program"
+    done
+}
+
+is_full_tier() { [ "${SWEEPS:-}" = full ]; }
+
+# skipped_tests: prints the names of the slow tests, unless the caller has asked for them.
+skipped_tests() {
+    is_full_tier || [ -n "${TESTS:-}" ] || grep '^[a-z]' "$root/tests/slow.txt"
+}
+
+# run_tests CARGO_OPTION... -- TEST_OPTION...: most tests of real processes wait, so more run at
+# once than there are cores. cargo-nextest is optional: it overlaps the test binaries, and
+# ends a test that hangs.
+run_tests() {
+    local threads=${THREADS:-$(($(nproc) + 6))} name
+    while read -r name; do set -- "$@" --skip "$name"; done < <(skipped_tests)
+    if cargo nextest --version >/dev/null 2>&1; then
+        cargo nextest run --test-threads "$threads" --locked --no-fail-fast \
+            "${without_jemalloc[@]}" "$@"
+    else
+        RUST_TEST_THREADS=$threads cargo test --locked --no-fail-fast "${without_jemalloc[@]}" "$@"
+    fi
+}
+
+# need_kubernetes: the programs of Kubernetes, and Helm.
+need_kubernetes() {
+    local place=$target/kubernetes/programs
+    PATH="$place/bin:$PATH"
+    [ ! -x "$place/bin/kubelet" ] || return 0
+    have micromamba || die "please install micromamba: Debian packages neither Kubernetes nor Helm"
+    micromamba create --quiet --yes --prefix "$place" --channel conda-forge \
+        kubernetes-{server,node,client}=1.34.3 kubernetes-helm
+}
+
+# has_namespaces: true if this user may create network namespaces.
+has_namespaces() { unshare --map-root-user --net --mount true 2>/dev/null; }
+
+has_faketime() { compgen -G '/usr/lib/*/faketime' >/dev/null; }
+
+# need_namespaces: the tools with which tests create hosts.
+need_namespaces() {
+    PATH="$PATH:/usr/sbin:/sbin"
+    has_namespaces || die "this user cannot create network namespaces: run this as root"
+    local missing=()
+    have ip || missing+=(iproute2)
+    have nft || missing+=(nftables)
+    have python3 || missing+=(python3)
+    [ ${#missing[@]} = 0 ] || apt_install "${missing[@]}"
+}
+
+# test_on_hosts PYTHON MODULE...: runs tests of tests/hosts with the programs in $bin. They get
+# their own network, mounts and process ids, so every process ends with them.
+test_on_hosts() {
+    local python=$1 user=(--map-root-user)
+    shift
+    [ "$(id -u)" != 0 ] || user=()
+    # shellcheck disable=SC2016
+    (cd tests/hosts && PATH="$bin:$PATH" KVRAFT_TEST_NAMESPACES=1 PYTHONDONTWRITEBYTECODE=1 \
+        unshare "${user[@]}" --net --mount --pid --fork --kill-child --mount-proc \
+        bash -c 'mount -t tmpfs run /run && ip link set lo up && "$0" -m unittest -v "$@"; exit' \
+        "$python" "$@")
+}
+
+# Exports ETCD: the newest one that Debian has, unless the caller has chosen one.
+need_newest_etcd() {
+    [ -z "${ETCD:-}" ] || return 0
+    local place=$target/newest-etcd mirror
+    export ETCD=$place/usr/bin/etcd
+    [ ! -x "$ETCD" ] || return 0
+    have apt-get || die "set ETCD to the path of an etcd program"
+    mirror=$(apt-get download --print-uris base-files | sed -n "s|^'\(.*\)/pool/.*|\1|p")
+    mkdir -p "$place/lists/partial"
+    echo "deb $mirror sid main" >"$place/sources.list"
+    # Private lists leave the system's packages as they are.
+    local apt=(apt-get -qq -o "Dir::Etc::SourceList=$place/sources.list" -o Dir::Etc::SourceParts=-
+        -o "Dir::State::Lists=$place/lists" -o "Dir::Cache=$place")
+    say "fetching etcd from Debian unstable"
+    (cd "$place" && "${apt[@]}" update && "${apt[@]}" download etcd-server &&
+        dpkg-deb -x etcd-server_*.deb . && "$ETCD" --version >/dev/null) ||
+        die "could not fetch a current etcd: set ETCD to the path of one"
+}

@@ -1,0 +1,11 @@
+#!/usr/bin/env bash
+# make dashboards: checks each dashboard against Grafana's published types. See
+# tests/grafana_schema/dashboard.ts.
+# shellcheck source=ops/make/common.sh
+. "$(dirname "$0")/../common.sh"
+
+place=$target/grafana_schema
+npm_install "$place" tests/grafana_schema
+# TypeScript resolves types relative to the importing file.
+cp tests/grafana_schema/* "$place/"
+node "$place/check.js" dashboards/*.json

@@ -1,0 +1,33 @@
+#!/usr/bin/env bash
+# make recipes: runs the recipes of docs/testing-your-application.md ROUNDS times, and then the
+# other tests in tests/application. They use the wheel, in a new environment outside the checkout.
+# WHEEL names a wheel that is already built.
+# shellcheck source=ops/make/common.sh
+. "$(dirname "$0")/../common.sh"
+
+place=$(mktemp -d)
+trap 'rm -rf "$place"' EXIT
+if [ -z "${WHEEL:-}" ]; then
+    build_quick
+    bash ops/make/package/wheel.sh "$bin" "$place"
+    WHEEL=$(echo "$place"/*.whl)
+fi
+need_etcd
+npm_install "$target/clients/node" tests/clients/node
+pip_install "$place/venv" tests/application/requirements.txt
+"$place/venv/bin/pip" install --quiet --disable-pip-version-check --no-index "$WHEEL"
+cp "$WHEEL" "$place/venv"
+cp -r tests/application/. "$place"
+awk '/^```/ { inside = /python/; next } inside' docs/testing-your-application.md >"$place/recipes.py"
+
+cd "$place" || exit
+unset KVRAFT_BIN_DIR
+export PYTEST_ADDOPTS="--quiet --disable-warnings"
+export KVRAFT_HOME=$place/home NODE_PATH=$target/clients/node/node_modules
+for _ in $(seq "${ROUNDS:-1}"); do
+    venv/bin/pytest recipes.py
+    PATH=$place/venv/bin:$PATH kvctl cluster run -- timeout 120 node recipes.js
+done
+mapfile -t skipped < <(skipped_tests)
+PATH=$place/venv/bin:$PATH pytest "${skipped[@]/#/--deselect=}"
+venv/bin/python "$root/tests/released/5bed07a/python_api.py"

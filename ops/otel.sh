@@ -1,7 +1,0 @@
-#!/usr/bin/env bash
-# make otel: tests the feature `otel`, which exports request traces.
-# shellcheck source=ops/common.sh
-. "$(dirname "$0")/common.sh"
-
-need_build_tools
-run_tests --features otel --test request_path --
