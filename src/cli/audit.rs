@@ -11,6 +11,7 @@ use super::failure::{CommandResult, Failure};
 use super::output::{self, Format, Progress};
 use super::{Global, connection, units};
 use kvraft_access::{AuditLog, AuditRecord};
+use kvraft_handle::HandleError;
 use kvraft_text::units::timestamp;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
@@ -106,11 +107,12 @@ fn node_directories(global: &Global, command: &Audit) -> Result<Vec<PathBuf>, Fa
         fs::metadata(data.join("host.json")).map_err(|error| Failure::failed(failed(error)))?;
         return Ok(vec![data.clone()]);
     }
-    let directory = connection::directory(global)?;
-    if !directory.cluster_toml().exists() {
-        let standalone = "on the host of a standalone node: kvctl audit --data DIR";
-        return Err(connection::no_cluster(global, &directory).next(standalone));
-    }
+    let directory = global.cluster().existing_directory().map_err(|error| match error {
+        HandleError::NoCluster { .. } => {
+            Failure::from(error).next("on the host of a standalone node: kvctl audit --data DIR")
+        }
+        other => other.into(),
+    })?;
     match command.node.map(|id| (id, directory.node(id).path().to_owned())) {
         None => Ok(entries(directory.nodes()).collect()),
         Some((_, path)) if path.exists() => Ok(vec![path]),

@@ -14,6 +14,7 @@ use super::units::{self, short_duration};
 use kvraft_client::Options;
 use kvraft_client::load_generator::{self, Mix, Report, Workload};
 use kvraft_control::State;
+use kvraft_handle::error::SupervisorView;
 use kvraft_observe::build_info;
 use kvraft_supervisor::engine::{self, Feature};
 
@@ -170,11 +171,11 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
         max_in_flight: max_in_flight.max(32),
         ..Options::default()
     };
-    let cluster = connection::connect_with(global, &command.reach, None, options.clone()).await?;
+    let cluster = connection::connect_with(global, None, options.clone()).await?;
     let mut measured = describe_cluster(&cluster).await;
     let mut clients = vec![cluster.client.clone()];
     for _ in 1..command.connections.min(command.clients) {
-        clients.push(cluster.connect_again(&options).await?);
+        clients.push(cluster.route.another_client(&options).await?);
     }
     let workload = Workload {
         mix: command.op.mix(),
@@ -223,7 +224,7 @@ fn cleanup_command(global: &Global) -> String {
 }
 
 async fn describe_cluster(cluster: &ClusterConnection<'_>) -> MeasuredCluster {
-    let servers = cluster.client.servers(cluster.tls.as_ref()).await;
+    let servers = cluster.client.servers(cluster.route.tls()).await;
     let mut measured = MeasuredCluster {
         name: None,
         nodes: servers.nodes,
@@ -232,7 +233,7 @@ async fn describe_cluster(cluster: &ClusterConnection<'_>) -> MeasuredCluster {
         transport: servers.transport.map(String::from),
         build: servers.build,
     };
-    if let Some(status) = cluster.status().await
+    if let SupervisorView::Status(status) = cluster.route.supervisor_view().await
         && engine::of_status(&status).supports(Feature::NodeSettings)
     {
         let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());

@@ -10,10 +10,8 @@ use procfs::ProcResult;
 use procfs::process::Process;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use super::connection::etcd_api;
 use super::failure::Failure;
 use super::{Global, output};
-use kvraft_etcd_client::{Options, is_etcd};
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct Confirmation {
@@ -25,17 +23,10 @@ pub struct Confirmation {
 impl Confirmation {
     /// Describes the `risk` and waits for a yes, if the cluster is an etcd at `--endpoints`.
     pub async fn ask(self, global: &Global, risk: &str) -> Result<(), Failure> {
-        if self.yes || global.remote.endpoints.is_empty() || !is_typed_by_a_person() {
+        if self.yes || !is_typed_by_a_person() {
             return Ok(());
         }
-        // Other endpoints speak only kvraft's own protocol.
-        let Ok((client, _)) = etcd_api::client(global, Options::default().timeout) else {
-            return Ok(());
-        };
-        if !is_etcd(&client).await {
-            return Ok(());
-        }
-        let endpoint = client.endpoint();
+        let Some(endpoint) = global.cluster().endpoint_to_confirm().await else { return Ok(()) };
         output::note(format!("{risk}\nContinue on the etcd at {endpoint}? [y/N]"));
         read_answer(|answer| matches!(answer.to_lowercase().as_str(), "y" | "yes")).await
     }

@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::failure::{CommandResult, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Format};
-use super::{Global, browser, cluster, connection};
+use super::{Global, browser};
 use kvraft_ca::SUPERVISOR;
 use kvraft_console::Token;
 use kvraft_net::tls::{TlsFiles, cluster_mode};
@@ -38,9 +38,10 @@ struct ConsoleOutput<'u> {
 }
 
 pub async fn run(global: &Global, command: Console) -> CommandResult {
-    let mut interrupt = global.remote.attachment.as_ref().map(|_| Interrupt::new()).transpose()?;
-    let directory = connection::directory(global)?;
-    let status = cluster::status(global).await?;
+    let must_serve = global.cluster().is_supervisor_temporary();
+    let mut interrupt = must_serve.then(Interrupt::new).transpose()?;
+    let directory = global.cluster().directory()?;
+    let status = global.cluster().status().await?;
     let token = Token::read(&directory.console_token())
         .map_err(|error| Failure::failed(error.to_string()))?;
     let mode = cluster_mode(&directory);

@@ -8,7 +8,6 @@ use serde::Serialize;
 
 use super::Global;
 use super::confirmation::Confirmation;
-use super::etcd_cluster::with_timeout;
 use super::etcd_connection::{self, EtcdConnectOptions};
 use super::failure::{CommandResult, Failure};
 use super::member_by_member::{self, Procedure};
@@ -16,6 +15,7 @@ use super::output::{self, Format};
 use super::units::{parse_positive_duration, short_duration};
 use kvraft_etcd_client::defragmentation::{defragment, read_from};
 use kvraft_etcd_client::{Client, Error, Kind};
+use kvraft_handle::with_timeout;
 use kvraft_supervisor::rolling_restart::Rank;
 
 /// Time limit for a call that a healthy member answers at once.

@@ -1,38 +1,11 @@
-//! `kvctl doctor`: checks whether this machine is fit for a cluster, and finds leftovers.
-//! [`endpoints`] examines a running cluster instead.
+//! `kvctl doctor`: prints the findings of [`kvraft_doctor`].
 
-mod disk;
-pub mod endpoints;
-mod host;
-pub mod report;
+use serde::{Deserialize, Serialize};
 
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
-
-use nix::sys::resource::{Resource, getrlimit};
-
-use self::report::DoctorCheck;
 use super::Global;
-use super::failure::CommandResult;
-use super::output::{self, Progress};
-use super::units::{short_duration, unix_millis};
-use kvraft_ca as certificates;
-use kvraft_config::{ClusterDirectory, Home};
-use kvraft_control::SupervisorClient;
-use kvraft_node::sandbox::{self, SANDBOX_VARIABLE, SandboxSupport};
-use kvraft_process::kernel;
-use kvraft_process::spawn::program;
-use kvraft_supervisor::{cluster_processes, leak_check};
-
-pub use host::DATA_VARIABLE;
-
-/// Number of open files that a node with many clients may need.
-const MIN_OPEN_FILES: u64 = 1_024;
-/// Remaining validity below which a certificate is reported, as in the alert.
-const EXPIRY_WARN: Duration = Duration::from_hours(14 * 24);
-/// Maximum length of a Unix socket's path in the kernel.
-const MAX_SOCKET_PATH_BYTES: usize = 107;
+use super::failure::{CommandResult, Failure};
+use super::output::{self, Format, Progress};
+use kvraft_doctor::{CheckStatus, DoctorCheck};
 
 /// Check this machine, or examine the kvraft or etcd at --endpoints
 ///
@@ -63,219 +36,61 @@ pub struct Doctor {}
 
 pub async fn run(global: &Global, _: &Doctor) -> CommandResult {
     let progress = Progress::spinner("running checks");
-    let home = Home::from_environment();
-    let data = host::data_directory();
-    let mut checks = Vec::new();
-    if let Some(data) = &data {
-        checks.extend(host::check(data).await);
-    }
-    // A host needs neither a supervisor nor a home, unless it has local clusters too.
-    let has_clusters = |home: &Home| home.list().is_ok_and(|clusters| !clusters.is_empty());
-    match data.is_none() || home.as_ref().is_ok_and(has_clusters) {
-        true => checks.extend(check_machine(global, &home?).await),
-        false => checks.push(check_sandbox()),
-    }
+    let checks = kvraft_doctor::check_machine(&global.name, &global.flag()).await?;
     drop(progress);
-    if data.is_none() && global.remote.replaces_local_cluster() {
+    if kvraft_doctor::data_directory().is_none() && global.remote.replaces_local_cluster() {
         output::note("these checks are of this machine; --endpoints or --ssh checks the cluster");
     }
-    report::print(global, checks)
+    print(global, checks)
 }
 
-/// Checks what the clusters of `kvctl cluster up` need.
-async fn check_machine(global: &Global, home: &Home) -> Vec<DoctorCheck> {
-    const MOVE: &str = "set KVRAFT_HOME to a directory on another disk";
-    let mut checks = vec![check_programs(), check_open_files(), check_pidfd(), check_sandbox()];
-    checks.push(check_home(home));
-    match existing_ancestor(home.path()) {
-        Some(dir) => checks.extend(disk::check(&dir, MOVE)),
-        None => checks.push(DoctorCheck::fail(
-            "disk",
-            format!("no part of {} exists", home.path().display()),
-            "set KVRAFT_HOME to a directory on a disk",
-        )),
-    }
-    checks.push(check_socket_path(&home.cluster(&global.name)));
-    checks.extend(check_certificates(global, &home.cluster(&global.name)));
-    checks.extend(check_leftovers(home).await);
-    checks
+/// JSON output of the command.
+#[derive(Serialize, Deserialize)]
+pub struct DoctorOutput {
+    pub checks: Vec<DoctorCheck>,
 }
 
-fn check_programs() -> DoctorCheck {
-    const NAME: &str = "programs";
-    let missing: Vec<String> = ["kvsupd", "kvnode"]
-        .iter()
-        .filter_map(|name| program(name).err())
-        .map(|error| error.to_string())
-        .collect();
-    match missing.is_empty() {
-        true => DoctorCheck::ok(NAME, "found kvsupd and kvnode"),
-        false => DoctorCheck::fail(
-            NAME,
-            missing.join("; "),
-            "install all three programs in one directory, or point KVRAFT_BIN_DIR to them",
-        ),
-    }
-}
-
-fn check_open_files() -> DoctorCheck {
-    const NAME: &str = "open-files";
-    match getrlimit(Resource::RLIMIT_NOFILE) {
-        Ok((soft, _)) if soft >= MIN_OPEN_FILES => {
-            DoctorCheck::ok(NAME, format!("up to {soft} per process"))
-        }
-        Ok((soft, hard)) => DoctorCheck::warn(
-            NAME,
-            format!("only {soft} per process"),
-            format!("raise it: ulimit -n {}", MIN_OPEN_FILES.min(hard)),
-        ),
-        Err(error) => DoctorCheck::warn(NAME, format!("unknown: {error}"), "check it: ulimit -n"),
-    }
-}
-
-fn check_pidfd() -> DoctorCheck {
-    const NAME: &str = "kernel";
-    match kernel::check() {
-        Ok(()) => DoctorCheck::ok(NAME, format!("Linux {}, with pidfd", kernel::release())),
-        Err(error) => DoctorCheck::fail(
-            NAME,
-            error.to_string(),
-            "upgrade the kernel, or the container runtime whose filter refuses the call",
-        ),
-    }
-}
-
-fn check_sandbox() -> DoctorCheck {
-    const NAME: &str = "sandbox";
-    match sandbox::support() {
-        SandboxSupport::Full => {
-            DoctorCheck::ok(NAME, "Landlock restricts files, ports and signals")
-        }
-        SandboxSupport::Partial => {
-            DoctorCheck::ok(NAME, "Landlock restricts files; the rest needs Linux 6.12")
-        }
-        SandboxSupport::Unavailable => DoctorCheck::warn(
-            NAME,
-            "nodes can reach all your files, because Landlock is not available",
-            "use Linux 5.13 or later, with landlock in the boot parameter lsm=",
-        ),
-        SandboxSupport::TurnedOff => {
-            DoctorCheck::warn(NAME, "it is turned off", format!("unset {SANDBOX_VARIABLE}"))
-        }
-    }
-}
-
-/// Checks the installed certificates of the selected cluster, if it has any.
-fn check_certificates(global: &Global, directory: &ClusterDirectory) -> Option<DoctorCheck> {
-    const NAME: &str = "certificates";
-    let advice = format!("see kvctl{0} certs list, and kvctl{0} certs rotate", global.flag());
-    let mut rows = match certificates::list(directory) {
-        Ok(rows) => rows,
-        Err(error) => return Some(DoctorCheck::fail(NAME, error.to_string(), advice)),
-    };
-    rows.retain(|it| {
-        it.status == "authority" || (it.directory.is_some() && it.status != "revoked")
-    });
-    if let Some((name, why)) = rows.iter().find_map(|it| Some((&it.name, it.problem.as_ref()?))) {
-        return Some(DoctorCheck::warn(NAME, format!("{name}: {why}"), advice));
-    }
-    let first = rows.iter().min_by_key(|it| it.expires_millis)?;
-    let left = Duration::from_millis(first.expires_millis?.saturating_sub(unix_millis()));
-    let finding = format!("the first to expire is {}, in {}", first.name, short_duration(left));
-    Some(match left < EXPIRY_WARN {
-        true => DoctorCheck::warn(NAME, finding, advice),
-        false => DoctorCheck::ok(NAME, finding),
-    })
-}
-
-fn check_home(home: &Home) -> DoctorCheck {
-    const NAME: &str = "home";
-    let path = home.path().display();
-    let advice = "set KVRAFT_HOME to a directory of your own";
-    let clusters = match home.list() {
-        Ok(clusters) => clusters,
-        Err(error) => return DoctorCheck::fail(NAME, error.to_string(), advice),
-    };
-    match clusters.iter().find_map(|(_, directory)| directory.check_owner().err()) {
-        Some(error) => DoctorCheck::warn(NAME, error.to_string(), advice),
-        None if clusters.len() == 1 => DoctorCheck::ok(NAME, format!("{path}, 1 cluster")),
-        None => DoctorCheck::ok(NAME, format!("{path}, {} clusters", clusters.len())),
-    }
-}
-
-/// Returns the deepest part of `path` that exists.
-fn existing_ancestor(path: &Path) -> Option<PathBuf> {
-    path.ancestors().find(|part| part.is_dir()).map(Path::to_owned)
-}
-
-fn check_socket_path(directory: &ClusterDirectory) -> DoctorCheck {
-    const NAME: &str = "sockets";
-    let longest = directory.path().join("nodes/31/control.sock");
-    let length = longest.as_os_str().len();
-    match length > MAX_SOCKET_PATH_BYTES {
-        false => {
-            DoctorCheck::ok(NAME, format!("paths use {length} of {MAX_SOCKET_PATH_BYTES} bytes"))
-        }
-        true if Path::new("/proc/self/fd").is_dir() => DoctorCheck::ok(
-            NAME,
-            format!("paths use {length} bytes, reached through /proc/self/fd"),
-        ),
-        true => DoctorCheck::fail(
-            NAME,
-            format!("paths use {length} bytes, and /proc is not mounted"),
-            "mount /proc, or set KVRAFT_HOME to a shorter path",
-        ),
-    }
-}
-
-/// Finds clusters that have no supervisor but still have processes, sockets, ports or locks.
-async fn check_leftovers(home: &Home) -> Vec<DoctorCheck> {
-    const NAME: &str = "leftovers";
-    let mut found = Vec::new();
-    let listed = home.list().unwrap_or_default().into_iter().map(|(name, _)| name);
-    // A cluster whose directory was deleted is not listed, but may still have processes.
-    let running = cluster_processes::clusters_in(home).unwrap_or_default();
-    for name in BTreeSet::from_iter(listed.chain(running)) {
-        let directory = home.cluster(&name);
-        if SupervisorClient::connect(&directory.supervisor_address()).await.is_ok() {
-            continue;
-        }
-        let advice = format!("clean up: kvctl --name {name} cluster down");
-        match leak_check::find_leaks(&directory) {
-            Ok(left) if left.is_clean() => {}
-            Ok(left) => found.push(DoctorCheck::warn(
-                NAME,
-                format!(
-                    "cluster `{name}` has no supervisor, but left behind: processes {}, \
-                     sockets {}, ports {}, locks {}",
-                    left.processes.len(),
-                    left.sockets.len(),
-                    left.ports.len(),
-                    left.locks.len()
-                ),
-                advice,
-            )),
-            Err(error) => {
-                found.push(DoctorCheck::warn(NAME, format!("cluster `{name}`: {error}"), advice));
+/// Prints the checks. Fails if one of them has failed.
+pub fn print(global: &Global, checks: Vec<DoctorCheck>) -> CommandResult {
+    let failed = checks.iter().filter(|check| check.verdict == CheckStatus::Fail).count();
+    match global.output {
+        Format::Json => output::json(&DoctorOutput { checks })?,
+        Format::Name => checks
+            .iter()
+            .filter(|check| check.verdict != CheckStatus::Ok)
+            .try_for_each(|check| match &check.host {
+                Some(host) => output::line(format!("{host}/{}", check.name)),
+                None => output::line(&check.name),
+            })?,
+        Format::Table => {
+            for of_host in checks.chunk_by(|one, other| one.host == other.host) {
+                if let Some(host) = &of_host[0].host {
+                    output::line(format!("\n{host}:"))?;
+                }
+                of_host.iter().try_for_each(print_check)?;
             }
         }
     }
-    if found.is_empty() {
-        found.push(DoctorCheck::ok(NAME, "none"));
+    match failed {
+        0 => Ok(0),
+        1 => Err(Failure::failed("1 check failed")),
+        _ => Err(Failure::failed(format!("{failed} checks failed"))),
     }
-    found
 }
 
-#[cfg(test)]
-mod tests {
-    use super::report::CheckStatus;
-    use super::*;
-
-    #[test]
-    fn a_long_path_passes_if_proc_is_mounted() {
-        let home = Home::at(format!("/{}", "x".repeat(200))).unwrap();
-        let check = check_socket_path(&home.cluster(&Default::default()));
-        assert_eq!(check.verdict, CheckStatus::Ok);
-        assert!(check.finding.contains("/proc/self/fd"));
+fn print_check(check: &DoctorCheck) -> Result<(), Failure> {
+    use anstyle::{AnsiColor, Style};
+    let (word, colour) = match check.verdict {
+        CheckStatus::Ok => ("ok  ", AnsiColor::Green),
+        CheckStatus::Warn => ("warn", AnsiColor::Yellow),
+        CheckStatus::Fail => ("FAIL", AnsiColor::Red),
+    };
+    let style = Style::new().fg_color(Some(colour.into()));
+    let name = output::escaped(&check.name);
+    let finding = output::escaped(&check.finding);
+    output::styled_line(format!("{style}{word}{style:#}  {name:<13} {finding}"))?;
+    match &check.advice {
+        Some(advice) => output::line(format!("                     → {advice}")),
+        None => Ok(()),
     }
 }

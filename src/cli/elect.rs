@@ -13,7 +13,7 @@ use super::key_encoding::{Encoding, JsonItem, printable};
 use super::output::{self, Format};
 use super::{Global, held_lease};
 use kvraft_etcd_client::{ElectionEvent, KeyValue};
-use kvraft_store_client::messages::key_value;
+use kvraft_handle::key_value;
 
 /// Campaign in an election and lead until Ctrl-C, or watch the leader
 ///

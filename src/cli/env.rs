@@ -6,7 +6,7 @@ use futures::future::join_all;
 use serde::Serialize;
 
 use super::Global;
-use super::connection::{CLIENT_VARIABLE, is_named_client, local_etcd};
+use super::connection::{CLIENT_VARIABLE, is_named_client};
 use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format};
 use super::variables::{
@@ -53,25 +53,24 @@ pub async fn run(global: &Global, command: Env) -> CommandResult {
                 "--client needs a cluster on this machine: omit the endpoints",
             ));
         }
-        let supervisor = super::cluster::supervisor(global).await?;
+        let supervisor = global.cluster().supervisor().await?;
         let ports = named_clients::add_by_node(&supervisor, name).await?;
         let status = supervisor.status().await?;
         let ports: Vec<_> = voters(&status).filter_map(|it| ports.get(&it.node).copied()).collect();
         let tls = tls_files(&status)?;
         native = client_variables(name, &ports, tls.as_ref());
-        if local_etcd::is_named(global) {
-            // The endpoints alone would make kvctl use the native protocol.
-            native.push(Variable { name: "KVRAFT_NAME", value: global.name.to_string() });
+        if let Some(cluster) = global.cluster().name_for_clients() {
+            native.push(Variable { name: "KVRAFT_NAME", value: cluster.to_string() });
         }
         (urls(ports.iter(), tls.is_some()), tls)
     } else if global.remote.replaces_local_cluster() {
         let tls = global.tls.credentials(None)?;
-        global.remote.check_schemes(tls.as_ref())?;
+        global.cluster().selection().check_schemes(tls.as_ref())?;
         let hosts = global.remote.endpoints.iter().filter_map(|endpoint| endpoint.host());
         let endpoints = without_learners(urls(hosts, tls.is_some()), tls.as_ref()).await;
         (endpoints, tls.map(|it| it.files()))
     } else {
-        let status = super::cluster::status(global).await?;
+        let status = global.cluster().status().await?;
         let tls = tls_files(&status)?;
         (endpoints(&status, tls.is_some()), tls)
     };

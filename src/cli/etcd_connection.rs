@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use super::failure::Failure;
-use super::{Global, connection, units};
-use kvraft_config::ClusterDirectory;
+use super::failure::request::{add_missing_nodes, add_quota_hints};
+use super::{Global, units};
 use kvraft_etcd_client::{Client, Code, Error, WatchError};
+use kvraft_handle::error::SupervisorView;
+use kvraft_handle::{Connection, HandleError, Route};
 
 /// Options for reaching etcd's API.
 #[derive(Clone, Debug, clap::Args)]
@@ -23,9 +25,7 @@ pub struct EtcdConnectOptions {
 /// Client with the context needed to explain its failures.
 pub struct EtcdConnection<'a> {
     pub client: Client,
-    global: &'a Global,
-    /// Directory of the cluster, if it belongs to this machine.
-    directory: Option<ClusterDirectory>,
+    route: Route<'a>,
 }
 
 /// Creates the client for the cluster without connecting.
@@ -33,8 +33,8 @@ pub fn client<'a>(
     global: &'a Global,
     reach: &EtcdConnectOptions,
 ) -> Result<EtcdConnection<'a>, Failure> {
-    let (client, directory) = connection::etcd_api::client(global, reach.timeout)?;
-    Ok(EtcdConnection { client, global, directory })
+    let Connection { client, route } = global.cluster().api_client(reach.timeout)?;
+    Ok(EtcdConnection { client, route })
 }
 
 impl EtcdConnection<'_> {
@@ -58,10 +58,17 @@ impl EtcdConnection<'_> {
         if error.code == Code::Unimplemented {
             return failure.next("the server does not support this call: check its version");
         }
-        let Some(directory) = &self.directory else { return failure };
-        let failure = connection::add_quota_hints(self.global, failure);
-        connection::explain_missing_nodes(self.global, directory, failure, error.is_unreachable())
-            .await
+        let cluster = self.route.selection();
+        match self.route.supervisor_view().await {
+            SupervisorView::Elsewhere => failure,
+            SupervisorView::Silent if error.is_unreachable() => {
+                HandleError::NotRunning(cluster.clone()).into()
+            }
+            SupervisorView::Silent => add_quota_hints(cluster, failure),
+            SupervisorView::Status(status) => {
+                add_missing_nodes(cluster, add_quota_hints(cluster, failure), &status)
+            }
+        }
     }
 
     pub async fn explain_watch(&self, error: WatchError) -> Failure {

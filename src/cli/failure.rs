@@ -14,7 +14,13 @@
 //!
 //! A command that wraps another returns the exit code of the wrapped command.
 
-use std::fmt::Display;
+mod backup;
+mod cluster;
+pub mod maintenance;
+mod member;
+pub mod request;
+
+use std::fmt::{self, Display};
 use std::io;
 
 use kvraft_client::ClientError;
@@ -95,6 +101,20 @@ impl Failure {
     }
 }
 
+impl Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Failure {}
+
+/// Next step for what an etcd does not support.
+const SEE_REAL_ETCD: &str = "docs/real-etcd.md lists what works with an etcd";
+
+/// Next step for what does not work through a proxy.
+const NAME_MEMBERS: &str = "name the members themselves in --endpoints";
+
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Failure {
         let exit = match &error {
@@ -132,7 +152,7 @@ impl From<ControlError> for Failure {
 
 impl From<Unsupported> for Failure {
     fn from(refusal: Unsupported) -> Failure {
-        Failure::usage(refusal.to_string()).next("docs/real-etcd.md lists what works with an etcd")
+        Failure::usage(refusal.to_string()).next(SEE_REAL_ETCD)
     }
 }
 

@@ -23,7 +23,7 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
 use super::Global;
-use super::connection::{self, ClusterConnection, ConnectOptions};
+use super::connection::{self, ClusterConnection};
 use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Format, Progress};
@@ -95,7 +95,6 @@ struct ImportSummary {
 }
 
 pub async fn run(global: &Global, command: Import) -> CommandResult {
-    let reach = ConnectOptions { timeout: command.timeout };
     let options = Options {
         timeout: command.timeout,
         max_in_flight: command.in_flight.into(),
@@ -119,7 +118,7 @@ pub async fn run(global: &Global, command: Import) -> CommandResult {
         let length = metadata.is_file().then_some(metadata.len());
         (Box::new(BufReader::with_capacity(256 << 10, TextReader::new(file))), length)
     };
-    let cluster = connection::connect_with(global, &reach, None, options).await?;
+    let cluster = connection::connect_with(global, None, options).await?;
     let began = Instant::now();
     let mut import = Importer {
         progress: Progress::bytes("importing", total),

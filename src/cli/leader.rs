@@ -1,18 +1,15 @@
 //! `kvctl leader`: leadership transfer without an interruption for clients.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::Serialize;
 
-use super::etcd_cluster::{self, EtcdCluster, with_timeout};
-use super::failure::{CommandResult, Failure};
-use super::member::name::{MemberName, parse_name};
+use super::Global;
+use super::failure::CommandResult;
 use super::output::{self, Format};
-use super::supervisor_call::with_progress;
 use super::units::parse_positive_duration;
-use super::{Global, cluster, etcd_token};
 use kvraft_control::LeaderTransfer;
-use kvraft_types::Term;
+use kvraft_handle::member::MemberName;
 
 /// Subcommands of `kvctl leader`.
 #[derive(Debug, clap::Subcommand)]
@@ -42,7 +39,7 @@ the new leader reported its leadership; the time without a leader was shorter)")
 pub struct Transfer {
     /// Node to become leader; for etcd also its name or hexadecimal ID [default: the voter with the
     /// most advanced log]
-    #[arg(value_name = "ID", value_parser = parse_name)]
+    #[arg(value_name = "ID")]
     pub to: Option<MemberName>,
     /// Time limit for the transfer
     #[arg(long, default_value = "10s", value_name = "TIME", value_parser = parse_positive_duration)]
@@ -58,39 +55,7 @@ struct LeaderOutput {
 
 pub async fn run(global: &Global, command: Leader) -> CommandResult {
     let Leader::Transfer(Transfer { to, timeout }) = command;
-    let supervisor = cluster::supervisor(global).await?;
-    let to = match to {
-        Some(name) => Some(name.among_nodes(global, &supervisor).await?),
-        None => None,
-    };
-    let _token = etcd_token::lend(global, &supervisor).await?;
-    let call = supervisor.transfer(to, timeout);
-    let handover = with_progress(&supervisor, "transferring leadership", call)
-        .await
-        .map_err(|failure| add_hints(global, failure))?;
-    print(global, handover)
-}
-
-pub async fn run_on_etcd(global: &Global, etcd: &EtcdCluster, command: Leader) -> CommandResult {
-    let Leader::Transfer(Transfer { to, timeout }) = command;
-    let survey = etcd.survey().await?;
-    let from = etcd_cluster::leader(&survey)?;
-    // A leader drops writes while it waits for the target, so the target must have answered.
-    let target = match to {
-        Some(to) => etcd_cluster::contact(&survey, to.among_members(&survey)?)?,
-        None => etcd_cluster::voter(&survey, Some(from))?,
-    };
-    let leader = with_timeout(&etcd_cluster::contact(&survey, from)?.client, timeout);
-    let (to, began) = (target.node(), Instant::now());
-    leader.move_leader(to).await.map_err(|error| add_hints(global, error.into()))?;
-    let took_millis = began.elapsed().as_millis() as u64;
-    let status = target.client.status().await.map_err(|error| {
-        Failure::from(error).with_context(format!("node {to} became leader, but its status failed"))
-    })?;
-    print(global, LeaderTransfer { from, to, term: Term(status.raft_term), took_millis })
-}
-
-fn print(global: &Global, handover: LeaderTransfer) -> CommandResult {
+    let handover = global.cluster().members().transfer_leadership(to.as_ref(), timeout).await?;
     let LeaderTransfer { from, to, term, took_millis } = handover;
     match global.output {
         Format::Json => output::json(&LeaderOutput { handover })?,
@@ -103,8 +68,4 @@ fn print(global: &Global, handover: LeaderTransfer) -> CommandResult {
         ))?,
     }
     Ok(0)
-}
-
-fn add_hints(global: &Global, failure: Failure) -> Failure {
-    failure.next(format!("check the leader and the voters: kvctl{} member list", global.flag()))
 }

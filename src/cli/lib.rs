@@ -1,10 +1,10 @@
 //! Command line of kvctl.
 //!
 //! Each command has its own file. A command parses its arguments, calls the library and prints the
-//! result. The state of nodes comes from [`control`](kvraft_control), the outcome of requests
-//! from [`client`](kvraft_client). This crate decides only what users and scripts see. That
-//! is a contract: the output formats in `output`, the exit codes in `failure` and the fields
-//! documented in the help of each command.
+//! result. It reaches its cluster through a [handle](kvraft_handle), which hides the kind of that
+//! cluster. This crate decides only what users and scripts see. That is a contract: the output
+//! formats in `output`, the exit codes in `failure` and the fields documented in the help of each
+//! command.
 
 mod alarm;
 mod audit;
@@ -27,11 +27,7 @@ mod del;
 mod doctor;
 mod elect;
 mod env;
-mod etcd_cluster;
-mod etcd_commands;
 mod etcd_connection;
-mod etcd_nodes;
-mod etcd_token;
 mod experiment;
 mod export;
 mod failure;
@@ -50,17 +46,17 @@ mod listing;
 mod lock;
 mod log;
 mod login_options;
-mod manager;
 mod member;
 mod member_by_member;
 mod node;
-mod node_addition;
 mod node_or_directory;
+mod operator;
 mod ops;
 mod output;
 mod put;
 mod remote;
 mod replay;
+mod requirements;
 mod revision_bump;
 mod scan;
 mod sim;
@@ -84,6 +80,7 @@ mod tests;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
+use std::rc::Rc;
 
 use clap::{Args, Parser, Subcommand};
 use tokio::task::LocalSet;
@@ -92,8 +89,9 @@ use cluster::Cluster;
 use command_line::Parsed;
 use failure::{CommandResult, Failure};
 use kvraft_config::ClusterName;
+use kvraft_handle::{ClusterHandle, Selection};
 use login_options::LoginOptions;
-use manager::Manager;
+use operator::TerminalOperator;
 use output::Format;
 use remote::{Remote, RemoteArguments};
 use snapshot::Snapshot;
@@ -181,6 +179,20 @@ impl Global {
             true => self.remote.flags(),
             false => format!(" --name {}", self.name),
         }
+    }
+
+    /// Returns the handle on the selected cluster. The first call resolves it.
+    pub(crate) fn cluster(&self) -> &ClusterHandle {
+        self.remote.handle.get_or_init(|| {
+            let selection = Selection {
+                name: self.name.clone(),
+                endpoints: self.remote.endpoints.clone(),
+                replaces_local_cluster: self.remote.replaces_local_cluster(),
+                is_named_client: connection::is_named_client(),
+                flag: self.flag(),
+            };
+            Rc::new(ClusterHandle::new(selection, Rc::new(TerminalOperator::new(self))))
+        })
     }
 }
 
@@ -369,18 +381,18 @@ fn is_client(command: &Command) -> bool {
     )
 }
 
-async fn dispatch(global: &Global, manager: &Manager, command: Command) -> CommandResult {
-    manager.check(global, &command)?;
+async fn dispatch(global: &Global, command: Command) -> CommandResult {
+    requirements::check_engine(global, &command)?;
     if is_client(&command) {
-        cluster::replace_dead_supervisor(global).await;
+        global.cluster().replace_dead_supervisor().await;
     }
     match command {
         Command::Cluster(command) => match command {
             Cluster::Up(command) => cluster::up::run(global, command).await,
             Cluster::Run(command) => cluster::run::run(global, command).await,
             Cluster::Down(command) => cluster::down::run(global, command).await,
-            Cluster::Status(command) => manager.status(global, command).await,
-            Cluster::Wait(command) => manager.wait(global, command).await,
+            Cluster::Status(command) => cluster::status::run(global, command).await,
+            Cluster::Wait(command) => cluster::wait::run(global, command).await,
             Cluster::List(command) => cluster::list::run(global, command).await,
             Cluster::Restart(command) => cluster::restart::run(global, command).await,
             Cluster::Upgrade(command) => cluster::upgrade::run(global, command).await,
@@ -392,11 +404,11 @@ async fn dispatch(global: &Global, manager: &Manager, command: Command) -> Comma
         },
         Command::Node(command) => node::run(global, command).await,
         Command::Chaos(command) => chaos::run(global, command).await,
-        Command::Member(command) => manager.member(global, command).await,
-        Command::Leader(command) => manager.leader(global, command).await,
+        Command::Member(command) => member::run(global, command).await,
+        Command::Leader(command) => leader::run(global, command).await,
         Command::Snapshot(command) => match command {
             Snapshot::Now(command) => snapshot::now::run(global, command).await,
-            Snapshot::Save(command) => manager.save(global, command).await,
+            Snapshot::Save(command) => snapshot::save::run(global, command).await,
             Snapshot::Inspect(command) => snapshot::inspect::run(global, &command).await,
             Snapshot::Restore(command) => snapshot::restore::run(global, command).await,
             Snapshot::Convert(command) => snapshot::convert::run(global, command).await,
@@ -424,11 +436,11 @@ async fn dispatch(global: &Global, manager: &Manager, command: Command) -> Comma
         Command::Sim(command) => sim::run(global, command).await,
         Command::Replay(command) => replay::run(global, command).await,
         Command::Check(command) => check::run(global, command).await,
-        Command::Verify(command) => manager.verify(global, command).await,
+        Command::Verify(command) => verify::run(global, command).await,
         Command::Ops(command) => ops::run(global, command).await,
         Command::Console(command) => console::run(global, command).await,
         Command::Top(command) => top::run(global, command).await,
-        Command::Doctor(command) => manager.doctor(global, &command).await,
+        Command::Doctor(command) => doctor::run(global, &command).await,
         Command::Defrag(command) => defrag::run(global, command).await,
         Command::Alarm(command) => alarm::run(global, command).await,
         Command::Env(command) => env::run(global, command).await,

@@ -12,7 +12,7 @@ use super::interrupt::Interrupt;
 use super::key_encoding::Encoding;
 use super::{Global, output, subprocess};
 use kvraft_etcd_client::pb;
-use kvraft_store_client::messages::key_value;
+use kvraft_handle::key_value;
 use kvraft_types::Revision;
 
 /// Time between SIGTERM and SIGKILL for a command whose lock is lost. The lock counts as lost this

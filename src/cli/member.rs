@@ -1,25 +1,23 @@
 //! `kvctl member`: shows and changes the members of a running cluster.
 
-pub mod etcd;
-mod local_etcd;
-pub mod name;
 mod retain;
+mod surveyed;
 
 use std::time::Duration;
 
 use serde::Serialize;
-use tokio::time::Instant;
 
-use super::failure::{CommandResult, Exit, Failure};
-use super::node_addition::add_node;
+use super::failure::{CommandResult, Failure};
 use super::output::{self, Format};
-use super::supervisor_call::with_progress;
+use super::standalone::refusal;
 use super::units::{parse_positive_duration, short_duration, since};
-use super::{Global, cluster, connection, etcd_token};
+use super::{Global, cluster, connection};
 use kvraft_config::{Address, HostPort};
-use kvraft_control::{ClusterStatus, MembershipIntent, NodeStatus, State, SupervisorClient};
+use kvraft_control::{ClusterStatus, MembershipIntent, NodeStatus, State};
+use kvraft_handle::error::MemberError;
+use kvraft_handle::member::{Addition, Change, MemberList, MemberName, Removal};
+use kvraft_handle::{HandleError, Hosts, best_view};
 use kvraft_types::{LogIndex, NodeId, Term};
-use name::{MemberName, parse_name};
 
 /// Subcommands of `kvctl member`.
 #[derive(Debug, clap::Subcommand)]
@@ -93,7 +91,7 @@ Examples:
 JSON fields: schema_version, action, node, role, seconds")]
 pub struct Promote {
     /// Learner to promote; for etcd also its name or hexadecimal ID
-    #[arg(value_name = "ID", value_parser = parse_name)]
+    #[arg(value_name = "ID")]
     pub node: MemberName,
     /// Time limit for the command
     #[arg(long, default_value = "60s", value_name = "TIME", value_parser = parse_positive_duration)]
@@ -116,7 +114,7 @@ Examples:
 JSON fields: schema_version, action, node, role (null), seconds")]
 pub struct Remove {
     /// Node to remove; for etcd also its name or hexadecimal ID
-    #[arg(value_name = "ID|leader", value_parser = parse_name)]
+    #[arg(value_name = "ID|leader")]
     pub node: MemberName,
     /// For an etcd at --endpoints: do not ask for confirmation
     #[arg(long)]
@@ -139,145 +137,78 @@ pub async fn run(global: &Global, command: Member) -> CommandResult {
     }
 }
 
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Action {
+    Add,
+    Promote,
+    Remove,
+}
+
 /// JSON output for a membership change.
 #[derive(Serialize)]
 struct ChangeOutput {
-    action: &'static str,
+    action: Action,
     node: NodeId,
     role: Option<&'static str>,
     seconds: f64,
 }
 
 async fn add(global: &Global, command: Add) -> CommandResult {
-    if command.peer_url.is_some() {
-        return Err(Failure::usage("--peer-url needs the --endpoints of an etcd"));
-    }
-    let supervisor = cluster::supervisor(global).await?;
-    let began = Instant::now();
-    let learner = if command.learner { " --learner" } else { "" };
-    let retry_command = format!("kvctl{} member add{learner}", global.flag());
-    local_etcd::check_quorum(global, &supervisor).await?;
-    let role = if command.learner { "learner" } else { "voter" };
-    if let Some(node) = command.id
-        && has_role(&supervisor.status().await?, node, command.learner)
-    {
-        return print_unchanged(global, "add", node, role);
-    }
-    let added = add_node(global, &supervisor, command.id, command.learner, command.timeout).await;
-    let node = added.map_err(|failure| add_hints(global, failure, &retry_command))?.node;
-    print(global, ChangeOutput { action: "add", node, role: Some(role), seconds: seconds(began) })?;
-    warn_about_size(&supervisor).await;
-    Ok(0)
+    let Add { learner, id, peer_url, timeout } = command;
+    let addition = Addition { node: id, is_learner: learner, peer_url, timeout };
+    let change = global.cluster().members().add(addition).await.map_err(|error| match error {
+        HandleError::Member(MemberError::JoinsByItself) => {
+            refusal::of_addition(global, error.into())
+        }
+        other => other.into(),
+    })?;
+    print_change(global, Action::Add, Some(if learner { "learner" } else { "voter" }), change)
 }
 
 async fn promote(global: &Global, command: Promote) -> CommandResult {
-    let supervisor = cluster::supervisor(global).await?;
-    let began = Instant::now();
-    local_etcd::check_quorum(global, &supervisor).await?;
-    let node = command.node.among_nodes(global, &supervisor).await?;
-    if has_role(&supervisor.status().await?, node, false) {
-        return print_unchanged(global, "promote", node, "voter");
-    }
-    let _token = etcd_token::lend(global, &supervisor).await?;
-    let retry_command = format!("kvctl{} member promote {node}", global.flag());
-    let call = supervisor.member_promote(node, command.timeout);
-    let what = format!("promoting node {node}");
-    with_progress(&supervisor, &what, call)
-        .await
-        .map_err(|f| add_hints(global, f, &retry_command))?;
-    print(
-        global,
-        ChangeOutput { action: "promote", node, role: Some("voter"), seconds: seconds(began) },
-    )?;
-    warn_about_size(&supervisor).await;
-    Ok(0)
+    let change = global.cluster().members().promote(&command.node, command.timeout).await?;
+    print_change(global, Action::Promote, Some("voter"), change)
 }
 
 async fn remove(global: &Global, command: Remove) -> CommandResult {
-    if command.purge && global.remote.attachment.is_some() {
-        return Err(Failure::usage("--purge cannot delete data on another machine: omit it"));
-    }
-    let supervisor = cluster::supervisor(global).await?;
-    let began = Instant::now();
-    let node = command.node.among_nodes(global, &supervisor).await?;
-    // The data of a removed node can be purged without a quorum.
-    let mut _token = None;
-    if supervisor.status().await?.node(node).is_some() {
-        local_etcd::check_quorum(global, &supervisor).await?;
-        _token = etcd_token::lend(global, &supervisor).await?;
-    }
-    let purge = if command.purge { " --purge" } else { "" };
-    let retry_command = format!("kvctl{} member remove {node}{purge}", global.flag());
-    let call = supervisor.member_remove(node, command.purge, command.timeout);
-    let what = format!("removing node {node}");
-    with_progress(&supervisor, &what, call)
-        .await
-        .map_err(|f| add_hints(global, f, &retry_command))?;
-    print(global, ChangeOutput { action: "remove", node, role: None, seconds: seconds(began) })?;
-    warn_about_size(&supervisor).await;
-    Ok(0)
+    let Remove { node, yes, purge, timeout } = command;
+    let removal = Removal { member: node, purges: purge, is_confirmed: yes, timeout };
+    let change = global.cluster().members().remove(removal).await?;
+    print_change(global, Action::Remove, None, change)
 }
 
-/// True if the leader lists `node` as a learner or as a voter, and no change of it is unfinished.
-fn has_role(status: &ClusterStatus, node: NodeId, is_learner: bool) -> bool {
-    let leader = status.leader.and_then(|leader| status.node(leader)?.report.as_ref());
-    let Some(view) = leader.filter(|view| view.outgoing.is_empty()) else { return false };
-    let listed = if is_learner { &view.learners } else { &view.voters };
-    listed.contains(&node)
-        && status.node(node).is_some_and(|it| it.standing == MembershipIntent::Member)
-}
-
-/// Reports success for a change that had already happened.
-fn print_unchanged(
+/// `role` is the one that the node has afterwards.
+fn print_change(
     global: &Global,
-    action: &'static str,
-    node: NodeId,
-    role: &'static str,
+    action: Action,
+    role: Option<&'static str>,
+    change: Change,
 ) -> CommandResult {
+    let (node, took) = match change {
+        Change::Made { node, took, .. } => (node, Some(took)),
+        Change::Unneeded(node) => (node, None),
+    };
     match global.output {
-        Format::Table => output::line(format!("node {node} is already a {role}"))?,
-        _ => print(global, ChangeOutput { action, node, role: Some(role), seconds: 0.0 })?,
+        Format::Json => {
+            let seconds = took.unwrap_or_default().as_secs_f64();
+            output::json(&ChangeOutput { action, node, role, seconds })?;
+        }
+        Format::Name => output::line(node.to_string())?,
+        Format::Table => {
+            let role = role.unwrap_or_default();
+            output::line(match (took.map(short_duration), action) {
+                (None, _) => format!("node {node} is already a {role}"),
+                (Some(time), Action::Add) => format!("node {node} added as a {role} in {time}"),
+                (Some(time), Action::Promote) => format!("node {node} promoted to voter in {time}"),
+                (Some(time), Action::Remove) => format!("node {node} removed in {time}"),
+            })?;
+        }
+    }
+    if let Change::Made { voters: Some(voters), .. } = change {
+        cluster::warn_about_size(voters.count, voters.model);
     }
     Ok(0)
-}
-
-/// Warns if the change leaves the cluster with a voter that adds no fault tolerance.
-async fn warn_about_size(supervisor: &SupervisorClient) {
-    if let Ok(status) = supervisor.status().await
-        && let Some(view) = connection::best_view(&status)
-    {
-        cluster::warn_about_size(view.voters.len(), status.fault_model());
-    }
-}
-
-fn seconds(began: Instant) -> f64 {
-    began.elapsed().as_secs_f64()
-}
-
-fn print(global: &Global, changed: ChangeOutput) -> Result<(), Failure> {
-    let node = changed.node;
-    let time = short_duration(Duration::from_secs_f64(changed.seconds));
-    match global.output {
-        Format::Json => output::json(&changed)?,
-        Format::Name => output::line(node.to_string())?,
-        Format::Table => output::line(match (changed.action, changed.role) {
-            ("add", Some(role)) => format!("node {node} added as a {role} in {time}"),
-            ("promote", _) => format!("node {node} promoted to voter in {time}"),
-            _ => format!("node {node} removed in {time}"),
-        })?,
-    }
-    Ok(())
-}
-
-/// Suggests next steps. `retry_command` is the command that continues an unfinished change.
-fn add_hints(global: &Global, failure: Failure, retry_command: &str) -> Failure {
-    let failure = match failure.exit {
-        Exit::NoQuorum | Exit::Interrupted => {
-            failure.next(format!("resume the change: {retry_command}"))
-        }
-        _ => failure,
-    };
-    failure.next(format!("check the members: kvctl{} member list", global.flag()))
 }
 
 /// JSON output for the list of members.
@@ -305,10 +236,13 @@ struct MemberRow {
 }
 
 async fn list(global: &Global) -> CommandResult {
-    let status = cluster::status(global).await?;
-    let view = connection::best_view(&status);
+    let status = match global.cluster().members().list().await? {
+        MemberList::Reported(status) => status,
+        MemberList::Surveyed(survey) => return surveyed::list(global, &survey).map(|()| 0),
+    };
+    let view = best_view(&status);
     let mut members = rows(&status, view);
-    let hosts = global.remote.attachment.as_ref().map(|it| it.hosts()).unwrap_or_default();
+    let hosts = global.cluster().hosts().map(Hosts::of_members).unwrap_or_default();
     members.iter_mut().for_each(|row| row.host = hosts.get(&row.node).cloned());
     let in_progress = view.is_some_and(|view| !view.outgoing.is_empty());
     match global.output {

@@ -87,7 +87,7 @@ pub async fn run(global: &Global, command: Node) -> CommandResult {
         Node::Resume(targets) => (Action::Resume, targets, "resumed"),
         Node::Restart(targets) => (Action::Restart, targets, "restarted"),
     };
-    let supervisor = cluster::supervisor(global).await?;
+    let supervisor = global.cluster().supervisor().await?;
     let mut selectors =
         targets.targets.into_iter().flat_map(|Nodes(selectors)| selectors).collect::<Vec<_>>();
     resolve_follower(&supervisor, action, &mut selectors).await?;

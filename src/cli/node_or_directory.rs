@@ -17,10 +17,7 @@ pub fn resolve(
     of_node: impl FnOnce(&ClusterDirectory, NodeId) -> Result<PathBuf, Failure>,
 ) -> Result<PathBuf, Failure> {
     if let Ok(node) = connection::parse_node(argument) {
-        let cluster = connection::directory(global)?;
-        if !cluster.cluster_toml().exists() {
-            return Err(connection::no_cluster(global, &cluster));
-        }
+        let cluster = global.cluster().existing_directory()?;
         engine::of(cluster.path())
             .require(Feature::ReadableFiles, "reading a node's log or recording")?;
         return of_node(&cluster, node);

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
+use super::Global;
 use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format, Progress};
 use super::units::{short_duration, since};
-use super::{Global, cluster};
 use kvraft_control::{
     AlertWindows, FiringAlert, MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus,
 };
@@ -93,7 +93,7 @@ pub async fn run(global: &Global, command: Ops) -> CommandResult {
         Ops::Status(_) => MonitoringRequest::Look,
         Ops::Down(_) => MonitoringRequest::Down,
     };
-    let supervisor = cluster::supervisor(global).await?;
+    let supervisor = global.cluster().supervisor().await?;
     let progress = Progress::spinner(match request {
         MonitoringRequest::Up { .. } => "waiting until Prometheus monitors every node",
         MonitoringRequest::Down => "stopping the monitoring",

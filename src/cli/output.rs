@@ -122,6 +122,11 @@ pub fn note(text: impl AsRef<str>) {
     anstream::eprintln!("{}", escaped(text));
 }
 
+/// Prints the command of another program that has run, to standard error.
+pub fn command(line: &str) {
+    note(format!("$ {line}"));
+}
+
 /// Prints a warning to standard error.
 pub fn warn(text: impl AsRef<str>) {
     let yellow = anstyle::Style::new().bold().fg_color(Some(anstyle::AnsiColor::Yellow.into()));

@@ -1,36 +1,26 @@
 //! Clusters that are named by their endpoints instead of by a directory on this machine.
 
+use std::cell::OnceCell;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
-
-use tokio::time::Instant;
 
 use super::chaos::Chaos;
 use super::cluster::Cluster;
 use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
-use super::manager::Manager;
 use super::member::Member;
-use super::output::{self, Progress};
+use super::output;
 use super::snapshot::Snapshot;
 use super::standalone::{self, refusal};
-use super::{Command, Global, connection, dispatch};
+use super::{Command, Global, connection, dispatch, requirements};
 use kvraft_config::{CLIENT_PORT, Endpoint, HostPort};
-use kvraft_net::tls::Credentials;
-use kvraft_store_client::probe::{self, Connected};
-use kvraft_supervisor::remote::{AttachError, Attachment, RemoteOptions};
+use kvraft_handle::ClusterHandle;
 
 const HEADING: &str = "Global options";
 
 /// Command for `--ssh`. It runs beside the terminal, so it cannot ask for a password.
 const SSH: &str = "ssh -T -o BatchMode=yes {host} kvnode control";
-
-/// Time limit for an etcd to show that it is one.
-const ETCD_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Pause between two attempts to reach a cluster that may still be starting.
-const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct RemoteArguments {
@@ -55,8 +45,8 @@ pub struct RemoteArguments {
 pub struct Remote {
     pub endpoints: Vec<Endpoint>,
     arguments: RemoteArguments,
-    /// Set for commands that need a supervisor.
-    pub attachment: Option<Rc<Attachment>>,
+    /// Result of [`Global::cluster`]. It is here because that released struct gains no field.
+    pub(crate) handle: OnceCell<Rc<ClusterHandle>>,
 }
 
 impl Remote {
@@ -70,7 +60,7 @@ impl Remote {
             let listed = list.split(',').map(str::trim).filter(|it| !it.is_empty());
             endpoints = listed.map(str::parse).collect::<Result<_, _>>()?;
         }
-        Ok(Remote { endpoints, arguments, attachment: None })
+        Ok(Remote { endpoints, arguments, handle: OnceCell::new() })
     }
 
     pub(crate) fn is_on_command_line(&self) -> bool {
@@ -111,19 +101,6 @@ impl Remote {
             Some(format!(" --{name} {quoted}"))
         };
         options.into_iter().filter_map(flag).collect()
-    }
-
-    /// Checks that the endpoints' schemes agree with the presence of `tls`.
-    pub fn check_schemes(&self, tls: Option<&Credentials>) -> Result<(), Failure> {
-        let differs = |it: &&Endpoint| match it {
-            Endpoint::Host { has_tls: Some(has_tls), .. } => *has_tls != tls.is_some(),
-            _ => false,
-        };
-        let Some(endpoint) = self.endpoints.iter().find(differs) else { return Ok(()) };
-        Err(Failure::usage(match tls {
-            None => format!("`{endpoint}` needs TLS: name the authority to trust (--cacert)"),
-            Some(_) => format!("`{endpoint}` has no TLS: write https://, or omit --cacert"),
-        }))
     }
 
     pub(crate) fn exec(&self) -> Result<Option<Vec<String>>, Failure> {
@@ -193,7 +170,7 @@ fn use_of(global: &Global, command: &Command) -> Use {
 /// True if the selected cluster exists on this machine. Commands that need a cluster's files then
 /// ignore the endpoints in the environment, as they did in every release, and say so.
 fn prefers_local(global: &Global) -> bool {
-    let exists = connection::directory(global).is_ok_and(|it| it.path().exists());
+    let exists = global.cluster().directory().is_ok_and(|it| it.path().exists());
     if exists {
         output::note(format!(
             "this command ignores KVRAFT_ENDPOINTS, and uses the cluster `{}` of this machine",
@@ -217,7 +194,7 @@ pub async fn run(global: &Global, command: Command) -> CommandResult {
     let exit = if remote.is_explicit() { Exit::Usage } else { Exit::Failed };
     let refuse = |failure| Failure { exit, ..failure };
     let timeout = match usage {
-        Use::Client => return dispatch(global, &Manager::Supervisor, command).await,
+        Use::Client => return dispatch(global, command).await,
         Use::Refused => return Err(refuse(refusal::of_local_command(global, &command))),
         Use::Supervisor(timeout) => timeout,
         Use::Session => Duration::ZERO,
@@ -229,15 +206,15 @@ pub async fn run(global: &Global, command: Command) -> CommandResult {
     // A signal must not kill the process, because the supervisor has a temporary directory.
     let mut interrupt = Interrupt::new()?;
     let interrupted = || Failure::new(Exit::Interrupted, "interrupted");
-    let store = tokio::select! {
-        store = attach(global, timeout) => store,
+    let attached = tokio::select! {
+        attached = attach(global, timeout) => attached,
         () = interrupt.signalled() => return Err(interrupted()),
     };
     let is_change = matches!(&command, Command::Member(it) if !matches!(it, Member::List(_)))
         || matches!(command, Command::Leader(_));
     tokio::select! {
         biased;
-        outcome = run_attached(global.clone(), store, usage, command) => outcome,
+        outcome = run_attached(global.clone(), attached, usage, command) => outcome,
         () = interrupt.signalled(), if usage != Use::Session => Err(match is_change {
             true => interrupted()
                 .next(format!("the change may still happen: kvctl{} member list", global.flag())),
@@ -246,53 +223,30 @@ pub async fn run(global: &Global, command: Command) -> CommandResult {
     }
 }
 
+async fn attach(global: &Global, timeout: Duration) -> Result<ClusterHandle, Failure> {
+    Ok(global.cluster().attach(global.remote.exec()?, timeout).await?)
+}
+
 async fn run_attached(
     mut global: Global,
-    store: Result<Connected<Attachment>, Failure>,
+    attached: Result<ClusterHandle, Failure>,
     usage: Use,
     command: Command,
 ) -> CommandResult {
-    let store = match store {
+    let cluster = match attached {
         Err(failure) if usage == Use::Hosts && failure.exit != Exit::Usage => {
             return standalone::run(&global, command, Some(failure)).await;
         }
-        store => store?,
+        attached => attached?,
     };
-    let manager = Manager::of(&mut global, store)?;
-    manager.check(&global, &command)?;
+    global.remote.handle = OnceCell::from(Rc::new(cluster));
+    requirements::check_supervisor(&global, &command)?;
     if matches!(&command, Command::Cluster(Cluster::Events(events)) if !events.follow) {
         output::note("events begin with this command; `kvctl cluster logs` shows earlier ones");
     }
-    match (usage, &manager) {
-        (Use::Hosts, Manager::Supervisor) => standalone::run(&global, command, None).await,
-        _ => dispatch(&global, &manager, command).await,
-    }
-}
-
-async fn attach(global: &Global, timeout: Duration) -> Result<Connected<Attachment>, Failure> {
-    let remote = &global.remote;
-    let tls = global.tls.credentials(None)?;
-    remote.check_schemes(tls.as_ref())?;
-    let endpoints = remote.endpoints.clone();
-    let login = global.login.get()?;
-    let exec = remote.exec()?;
-    let options = RemoteOptions { endpoints, tls, login, exec };
-    let deadline = Instant::now() + timeout;
-    let _progress = Progress::spinner("connecting");
-    loop {
-        let native = Attachment::open(options.clone());
-        match probe::connect(&remote.endpoints, options.tls.as_ref(), ETCD_TIMEOUT, native).await {
-            Ok(store) => return Ok(store),
-            Err(AttachError::Unreachable(_)) if Instant::now() < deadline => {
-                tokio::time::sleep(RETRY_DELAY).await;
-            }
-            Err(error @ AttachError::Unreachable(_)) => {
-                return Err(Failure::new(Exit::NoQuorum, error.to_string()).next(
-                    "a host that waits for the others says why in its log, and at :2381/ready",
-                ));
-            }
-            Err(error) => return Err(Failure::failed(error.to_string())),
-        }
+    match usage {
+        Use::Hosts => standalone::run(&global, command, None).await,
+        _ => dispatch(&global, command).await,
     }
 }
 

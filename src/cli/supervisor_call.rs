@@ -10,14 +10,26 @@ use kvraft_control::{ControlError, SupervisorClient};
 /// Interval between updates of the progress line.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Waits for `call` and shows the progress that the supervisor reports. Ctrl-C cancels the wait and
-/// the call.
+/// Waits for `call` and [follows](follow) it.
 pub async fn with_progress<T>(
     supervisor: &SupervisorClient,
     what: &str,
     call: impl Future<Output = Result<T, ControlError>>,
 ) -> Result<T, Failure> {
-    let mut interrupt = Interrupt::new()?;
+    tokio::select! {
+        // Ctrl-C must be handled before the call begins.
+        biased;
+        failure = follow(supervisor, what) => Err(failure),
+        done = call => done.map_err(Failure::of_long_call),
+    }
+}
+
+/// Shows the progress that the supervisor reports, until Ctrl-C cancels the call.
+pub async fn follow(supervisor: &SupervisorClient, what: &str) -> Failure {
+    let mut interrupt = match Interrupt::new() {
+        Ok(interrupt) => interrupt,
+        Err(failure) => return failure,
+    };
     let spinner = Progress::spinner(what);
     let watch = async || -> std::convert::Infallible {
         loop {
@@ -30,16 +42,9 @@ pub async fn with_progress<T>(
         }
     };
     tokio::select! {
-        done = call => done.map_err(|error| match error {
-            // As in `kvctl node`, an unknown node is a usage error.
-            ControlError::Refused(it) if it.why.contains("there is no node") => {
-                Failure::usage(it.why)
-            }
-            other => other.into(),
-        }),
         never = watch() => match never {},
         () = interrupt.wait() => {
-            Err(Failure::new(Exit::Interrupted, format!("interrupted while {what}")))
+            Failure::new(Exit::Interrupted, format!("interrupted while {what}"))
         }
     }
 }

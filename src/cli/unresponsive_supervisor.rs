@@ -1,7 +1,7 @@
 //! Diagnosis of a supervisor that runs but does not answer.
 
+use super::Global;
 use super::failure::Failure;
-use super::{Global, connection};
 use kvraft_supervisor::leak_check;
 
 /// Adds the cause and a remedy to a failure caused by a silent supervisor.
@@ -9,7 +9,7 @@ pub fn explain(global: &Global, mut failure: Failure) -> Failure {
     if !failure.supervisor_is_unresponsive {
         return failure;
     }
-    let directory = connection::directory(global).ok();
+    let directory = global.cluster().directory().ok();
     let found =
         directory.and_then(|directory| leak_check::supervisor_of(&directory).ok().flatten());
     let Some(supervisor) = found else { return failure };

@@ -10,7 +10,7 @@ use super::key_encoding::{Encoding, JsonItem, JsonKey, printable};
 use super::key_range::KeyRangeArgs;
 use super::output::{self, Format};
 use kvraft_etcd_client::{Event, WatchOptions, WatchResponse, is_delete};
-use kvraft_store_client::messages::key_value;
+use kvraft_handle::key_value;
 use kvraft_types::Revision;
 
 /// Print each change of a key, or of a range of keys, as it happens

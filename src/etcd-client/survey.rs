@@ -174,6 +174,12 @@ pub fn is_list_of_proxies(listed: &[pb::Member]) -> bool {
     listed.iter().any(|member| member.id == 0)
 }
 
+/// True if etcd has refused a call because of its user. Some versions give their status only to
+/// the role root.
+pub fn lacks_role(error: &Error) -> bool {
+    ["permission denied", "user name not found"].iter().any(|it| error.text.ends_with(it))
+}
+
 /// Returns the members that answer through `proxies`, sorted by ID.
 async fn members_behind(proxies: impl Iterator<Item = &Contact>) -> Vec<SurveyedMember> {
     let mut contacts = BTreeMap::new();

@@ -4,10 +4,10 @@ mod arguments;
 
 use serde::Serialize;
 
+use super::Global;
 use super::failure::{CommandResult, Failure};
 use super::output::{self, Format};
 use super::units::timestamp;
-use super::{Global, connection};
 use arguments::{Certs, Hosts, Issue, Revoke, Rotate};
 use kvraft_ca::{
     self as certificates, Authority, CertificateError, CertificateName, CertificateRow, SUPERVISOR,
@@ -35,10 +35,7 @@ struct Outcome {
 
 /// Returns the directory and the settings of the selected cluster, which need not run.
 pub fn cluster(global: &Global) -> Result<(ClusterDirectory, ClusterConfig), Failure> {
-    let directory = connection::directory(global)?;
-    if !directory.cluster_toml().exists() {
-        return Err(connection::no_cluster(global, &directory));
-    }
+    let directory = global.cluster().existing_directory()?;
     directory.check_owner()?;
     let config = ClusterConfig::read(&directory.cluster_toml())?;
     Ok((directory, config))

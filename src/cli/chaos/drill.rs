@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
+use crate::Global;
 use crate::experiment::impact::ClientImpact;
 use crate::experiment::output_files::{self, OutputFileArgs, OutputFiles};
 use crate::experiment::{Terminal, Wording};
@@ -13,7 +14,6 @@ use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format};
 use crate::units::{self, short_duration};
-use crate::{Global, connection};
 use kvraft_chaos::NodeSelector;
 use kvraft_config::ClusterDirectory;
 use kvraft_supervisor::engine::{Engine, Feature, Unsupported};
@@ -111,11 +111,11 @@ struct Session<'a> {
 
 pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
     let seed = command.seed.unwrap_or_else(|| rand::random::<u32>().into());
-    let directory = connection::directory(global)?;
-    let subject = choose_subject(&command, seed, connection::engine(global))
+    let directory = global.cluster().directory()?;
+    let subject = choose_subject(&command, seed, global.cluster().engine())
         .map_err(|refusal| Failure::usage(refusal.to_string()))?;
     // Start a supervisor if none runs, and check that the cluster is healthy.
-    check_preconditions(&crate::cluster::supervisor(global).await?).await?;
+    check_preconditions(&global.cluster().supervisor().await?).await?;
     let supervisor = directory.supervisor_address();
     let cluster = RunningCluster::connect(&supervisor, global.login.get()?).await?;
     if let Subject::Disaster(disaster) = subject {

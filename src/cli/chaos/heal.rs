@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use crate::Global;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use crate::units::short_duration;
-use crate::{Global, cluster};
 
 pub async fn run(global: &Global, command: super::Heal) -> CommandResult {
-    let supervisor = cluster::supervisor(global).await?;
+    let supervisor = global.cluster().supervisor().await?;
     let next = format!("list the active faults: kvctl{} chaos status", global.flag());
     let healed = match command.faults.is_empty() {
         true => supervisor.heal_all().await,

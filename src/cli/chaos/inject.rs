@@ -9,7 +9,7 @@ use super::fault_args::{FaultArgs, FaultOptions};
 use crate::etcd_connection::{self, EtcdConnectOptions};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Progress, WAITING_FOR_LEADER};
-use crate::{Global, cluster, command_line, follower};
+use crate::{Global, command_line, follower};
 use kvraft_chaos::catalog::ParsedFault;
 use kvraft_chaos::client::{ClientFaultKind, ClientInjection};
 use kvraft_chaos::{FaultId, FaultSpec, Injection};
@@ -21,7 +21,7 @@ use kvraft_types::NodeId;
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub async fn run(global: &Global, command: FaultArgs) -> CommandResult {
-    let supervisor = cluster::supervisor(global).await?;
+    let supervisor = global.cluster().supervisor().await?;
     let command = resolve_follower(&supervisor, command).await?;
     let status = supervisor.status().await?;
     let members = status.nodes.iter().map(|node| node.node).collect();

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::Global;
 use crate::failure::CommandResult;
 use crate::output::{self, Format};
 use crate::units::{short_duration, since, unix_millis};
-use crate::{Global, cluster};
 use kvraft_chaos::Fault;
 use kvraft_control::named_clients::{self, ClientsStatus};
 use kvraft_control::requests;
@@ -24,7 +24,7 @@ struct FaultListJson {
 const MAX_ENDED: usize = 5;
 
 pub async fn run(global: &Global) -> CommandResult {
-    let supervisor = cluster::supervisor(global).await?;
+    let supervisor = global.cluster().supervisor().await?;
     let faults = requests::faults(&supervisor).await?;
     let named = named_clients::status(&supervisor).await?;
     let (active, ended): (Vec<_>, Vec<_>) =

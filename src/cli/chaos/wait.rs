@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use crate::units::parse_duration;
-use crate::{Global, cluster};
 use kvraft_chaos::FaultId;
 use kvraft_control::ControlError;
 use kvraft_control::named_clients::wait_until_fired;
@@ -40,7 +40,7 @@ pub struct Wait {
 }
 
 pub async fn run(global: &Global, Wait { fault, fired, ended, timeout }: Wait) -> CommandResult {
-    let supervisor = cluster::supervisor(global).await?;
+    let supervisor = global.cluster().supervisor().await?;
     let progress = Progress::spinner(format!("waiting for fault {fault}"));
     let parts = match wait_until_fired(&supervisor, fault, fired, ended, timeout).await {
         Err(ControlError::Refused(it)) => return Err(Failure::new(Exit::Violated, it.why)),

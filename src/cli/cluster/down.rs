@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::Global;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Progress};
 use crate::units::parse_positive_duration;
-use crate::{Global, connection};
 use kvraft_supervisor::launch::{self, LaunchError, ShutdownReport};
 
 /// Stop every node and the supervisor, and verify that nothing is left running
@@ -42,7 +42,7 @@ struct ClusterDownOutput<'a> {
 }
 
 pub async fn run(global: &Global, command: Down) -> CommandResult {
-    let directory = connection::directory(global)?;
+    let directory = global.cluster().directory()?;
     let progress = Progress::spinner(format!("taking the cluster `{}` down", global.name));
     if let Ok(Some(pid)) = launch::kill_paused_supervisor(&directory).await {
         output::note(format!("the supervisor (process {pid}) was stopped; a new one takes over"));
@@ -57,7 +57,7 @@ pub async fn run(global: &Global, command: Down) -> CommandResult {
             }
             ShutdownReport { stopped: Vec::new(), left }
         }
-        Err(error) => return Err(super::explain(global, &directory, error)),
+        Err(error) => return Err(global.cluster().launch_error(&directory, error).into()),
     };
     drop(progress);
     let purged = command.purge && receipt.left.is_clean();

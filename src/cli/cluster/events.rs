@@ -44,7 +44,7 @@ struct ClusterEventsOutput {
 }
 
 pub async fn run(global: &Global, command: Events) -> CommandResult {
-    let supervisor = super::supervisor(global).await?;
+    let supervisor = global.cluster().supervisor().await?;
     let events = requests::events(&supervisor, 0, command.lines, Duration::ZERO).await?;
     let mut last = events.last().map_or(0, |event| event.sequence);
     if global.output == Format::Json && !command.follow {

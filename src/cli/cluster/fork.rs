@@ -48,7 +48,7 @@ struct ForkOutput<'a> {
 }
 
 pub async fn run(global: &Global, command: Fork) -> CommandResult {
-    let (supervisor, mut interrupt) = (super::supervisor(global).await?, Interrupt::new()?);
+    let (supervisor, mut interrupt) = (global.cluster().supervisor().await?, Interrupt::new()?);
     let (name, copy) = (command.new.as_str(), Home::from_environment()?.cluster(&command.new));
     let progress = Progress::spinner("copying");
     let work = async {

@@ -3,6 +3,7 @@
 use crate::Global;
 use crate::failure::Failure;
 use crate::output;
+use kvraft_chaos::Fault;
 use kvraft_control::health::cluster_report;
 use kvraft_control::{SupervisorClient, requests};
 use kvraft_health::{HealthReport, Problem, ProblemKind};
@@ -51,18 +52,28 @@ pub fn with_remedies(global: &Global, health: &HealthReport, failure: Failure) -
 
 /// Adds the likely causes to a failure of a cluster that is not ready: the active faults, and the
 /// remedies for its problems.
-pub async fn explain(global: &Global, supervisor: &SupervisorClient, error: Failure) -> Failure {
-    let mut failure = error;
+pub async fn explain(global: &Global, supervisor: &SupervisorClient, failure: Failure) -> Failure {
+    let faults = requests::faults(supervisor).await.unwrap_or_default();
+    let health = cluster_report(supervisor).await.ok().map(|report| report.health);
+    with_causes(global, &faults, health.as_ref(), failure)
+}
+
+/// Same as [`explain`], for facts that are known already.
+pub fn with_causes(
+    global: &Global,
+    faults: &[Fault],
+    health: Option<&HealthReport>,
+    mut failure: Failure,
+) -> Failure {
     // The operator must find the fault of a drill without help.
-    let faults =
-        requests::faults(supervisor).await.unwrap_or_default().into_iter().filter(|it| !it.blind);
+    let faults = faults.iter().filter(|it| !it.blind);
     let names: Vec<_> = faults.map(|fault| format!("`{fault}`")).collect();
     if !names.is_empty() {
         failure.message += &format!("\n       active faults: {}", names.join(", "));
         failure = failure.next(format!("end the faults: kvctl{} chaos heal", global.flag()));
     }
-    match cluster_report(supervisor).await {
-        Ok(report) => with_remedies(global, &report.health, failure),
-        Err(_) => failure,
+    match health {
+        Some(health) => with_remedies(global, health, failure),
+        None => failure,
     }
 }

@@ -1,9 +1,8 @@
 //! `kvctl cluster recover`: recovers from the loss of a quorum with the remaining data.
 
-mod etcd;
 mod newer_logs;
+mod refill;
 
-use std::collections::BTreeSet;
 use std::io::{self, BufRead, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,6 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde::Serialize;
 
+use crate::failure::maintenance::of_recovery;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::host_data::{FORCE_HINT, HostData, Replacement};
 use crate::output::{self, Format, format_ids};
@@ -18,10 +18,11 @@ use crate::revision_bump::RevisionBump;
 use crate::units::parse_positive_duration;
 use crate::{Global, connection};
 use kvraft_config::{HostPort, PEER_PORT, PeerUrls};
+use kvraft_handle::error::Runbook;
+use kvraft_handle::recovery::{Kept, PlannedRecovery, Proposal, RecoveryRequest};
 use kvraft_node::peer_connector::PeerConnector;
-use kvraft_supervisor::engine;
 use kvraft_supervisor::recover::{
-    self, Comparison, HostChanges, Neighbours, RecoverError, RecoveryPlan, RecoveryResult, Survivor,
+    self, Comparison, HostChanges, Neighbours, RecoveryPlan, RecoveryResult, Survivor,
 };
 use kvraft_types::{ClusterId, NodeId};
 
@@ -108,23 +109,28 @@ pub async fn run(global: &Global, command: &Recover) -> CommandResult {
     if let Some(path) = &command.data {
         return recover_host(global, command, path).await;
     }
-    let directory = connection::directory(global)?;
-    if !directory.cluster_toml().exists() {
-        return Err(connection::no_cluster(global, &directory));
+    let global = &super::without_endpoints(global);
+    let request = RecoveryRequest {
+        survivors: command.from.iter().copied().collect(),
+        keeps_voters: command.keep_voters,
+        bump: command.bump.amount(),
+    };
+    let PlannedRecovery { proposal, change, refill } = global.cluster().plan_recovery(&request)?;
+    review(global, command, &proposal)?;
+    let mut done = None;
+    if !command.dry_run {
+        change.prepare()?;
+        confirm(global.name.as_str(), command)?;
+        done = Some(change.carry_out()?);
     }
-    let from: BTreeSet<NodeId> = command.from.iter().copied().collect();
-    if engine::of(directory.path()).forces_new_cluster() {
-        return etcd::run(&super::without_endpoints(global), command, &directory, &from).await;
+    if let Some(refill) = refill {
+        return refill::run(global, command, &proposal.plan, &refill, done).await;
     }
-    let (recovery, comparison) = recover::plan_and_compare(&directory, &from, command.keep_voters)
-        .map_err(|error| explain(global, error))?;
-    let recovery = recover::with_bump(recovery, command.bump.amount());
     let flag = global.flag();
     let next = format!(
         "next: kvctl{flag} cluster up\nnext: kvctl{flag} member add     for each replacement node"
     );
-    let texts = (global.name.as_str(), &next[..]);
-    carry_out(global, command, &recovery.plan.clone(), &comparison, texts, || recovery.carry_out())
+    finish(global, &proposal.plan, done.as_ref(), &next)
 }
 
 async fn recover_host(global: &Global, command: &Recover, path: &Path) -> CommandResult {
@@ -135,7 +141,8 @@ async fn recover_host(global: &Global, command: &Recover, path: &Path) -> Comman
     let (host, is_forced) = (command.host.as_ref(), command.replacement.force);
     let changes = HostChanges { host, bump: command.bump.amount(), is_forced };
     let recovery = recover::plan_host(&data.directory.log(), identity, changes);
-    let mut recovery = recovery.map_err(|error| explain(global, error))?;
+    let explain = |error| of_recovery(&error, Runbook::QuorumLoss, &global.flag());
+    let mut recovery = recovery.map_err(explain)?;
     match recover::neighbours(&recovery) {
         Neighbours::Hosts { own, others } => {
             let answers = command.replacement.ask(global, &data, &own, &others).await?;
@@ -145,9 +152,15 @@ async fn recover_host(global: &Global, command: &Recover, path: &Path) -> Comman
         Neighbours::Voters(voters) => check_voters(&mut recovery.plan, &voters, is_forced).await?,
     }
     let comparison = recover::compare_with_cluster(&mut recovery);
+    let proposal = Proposal::of_whole_log(recovery.plan.clone(), comparison);
+    review(global, command, &proposal)?;
+    let mut done = None;
+    if !command.dry_run {
+        confirm(&identity.cluster.0.to_string(), command)?;
+        done = Some(recovery.carry_out().map_err(explain)?);
+    }
     let next = "next: start this node unless it runs; the other hosts join it by themselves";
-    let texts = (&identity.cluster.0.to_string()[..], next);
-    carry_out(global, command, &recovery.plan.clone(), &comparison, texts, || recovery.carry_out())
+    finish(global, &proposal.plan, done.as_ref(), next)
 }
 
 /// Refuses if the survivor is a majority with the other `voters` that accept connections.
@@ -171,41 +184,21 @@ async fn check_voters(
         .next(FORCE_HINT))
 }
 
-/// Shows the plan, and calls `recover` once the user has typed `name`. `next` says what follows.
-fn carry_out(
-    global: &Global,
-    command: &Recover,
-    plan: &RecoveryPlan,
-    comparison: &Comparison,
-    (name, next): (&str, &str),
-    recover: impl FnOnce() -> Result<RecoveryResult, RecoverError>,
-) -> CommandResult {
+/// Shows the plan, and refuses one that gives up a newer log.
+fn review(global: &Global, command: &Recover, proposal: &Proposal) -> Result<(), Failure> {
+    let Proposal { plan, comparison, .. } = proposal;
     if global.output == Format::Table {
-        print_plan(plan, comparison)?;
+        match proposal.kept {
+            Kept::WholeLog => print_whole_log_plan(plan, comparison)?,
+            Kept::CommittedEntries => print_committed_plan(plan, comparison)?,
+        }
     }
-    newer_logs::check(global, command, plan, comparison)?;
+    newer_logs::check(global, command, proposal)?;
     let can_proceed = command.dry_run || command.yes || io::stdin().is_terminal();
-    if plan.acknowledged_may_be_lost && can_proceed {
+    if plan.acknowledged_may_be_lost && proposal.can_bump && can_proceed {
         command.bump.warn_if_missing();
     }
-    if command.dry_run {
-        return finish(global, plan, None, next);
-    }
-    confirm(name, command)?;
-    let recovered = recover().map_err(|error| explain(global, error))?;
-    finish(global, plan, Some(&recovered), next)
-}
-
-fn explain(global: &Global, error: RecoverError) -> Failure {
-    let flag = global.flag();
-    let down = matches!(error, RecoverError::Running | RecoverError::NodeRuns { .. });
-    let failure = Failure::failed(error.to_string());
-    let is_forced = connection::engine(global).forces_new_cluster();
-    match down {
-        true => failure.next(format!("take it down (no quorum needed): kvctl{flag} cluster down")),
-        false if is_forced => failure.next("see ops/runbooks/etcd-disasters.md"),
-        false => failure.next("see ops/runbooks/quorum-loss.md"),
-    }
+    Ok(())
 }
 
 /// Prints the survivors and the voters. `loss` describes the entries that a survivor loses.
@@ -228,7 +221,7 @@ fn print_survivors(
     ))
 }
 
-fn print_plan(plan: &RecoveryPlan, comparison: &Comparison) -> Result<(), Failure> {
+fn print_whole_log_plan(plan: &RecoveryPlan, comparison: &Comparison) -> Result<(), Failure> {
     print_survivors(plan, comparison, "no acknowledged writes")?;
     let index = plan.index;
     let is_given_up = |node: &NodeId| {
@@ -261,6 +254,21 @@ fn print_plan(plan: &RecoveryPlan, comparison: &Comparison) -> Result<(), Failur
     output::line(format!(
         "after recovery: voters {}; retired (data kept): {}",
         format_ids(&plan.voters_after),
+        format_ids(&plan.retired)
+    ))
+}
+
+fn print_committed_plan(plan: &RecoveryPlan, comparison: &Comparison) -> Result<(), Failure> {
+    print_survivors(plan, comparison, "not known to be committed")?;
+    output::line(format!(
+        "LOST: all entries from {} on, because etcd keeps only what node {} knows to be committed. \
+         Acknowledged writes may be among them, and their revisions will be issued again.",
+        plan.index, plan.chosen
+    ))?;
+    output::line(format!(
+        "after recovery: node {} and {} to add; retired (data kept): {}",
+        plan.chosen,
+        output::nodes(plan.voters_before.len() - 1),
         format_ids(&plan.retired)
     ))
 }

@@ -6,13 +6,14 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::failure::{CommandResult, Exit, Failure};
+use crate::Global;
+use crate::failure::{CommandResult, Failure};
 use crate::member_by_member::{self, Procedure};
 use crate::output::{self, Format};
 use crate::units::parse_positive_duration;
-use crate::{Global, etcd_token};
 use kvraft_control::{Action, SupervisorClient};
-use kvraft_supervisor::rolling_restart::{self, Rank, RestartError, RestartOptions};
+use kvraft_handle::HandleError;
+use kvraft_supervisor::rolling_restart::{self, Rank, RestartOptions};
 use kvraft_types::NodeId;
 
 /// Time limit for a node of `kvctl node restart` to become ready again.
@@ -70,7 +71,7 @@ pub(super) async fn restart_all(
     options: RestartOptions,
     report: Report<'_>,
 ) -> Result<Vec<NodeId>, Failure> {
-    let supervisor = &super::supervisor(global).await?;
+    let supervisor = &global.cluster().supervisor().await?;
     let nodes = rolling_restart::order(&supervisor.status().await?);
     let scope = Scope::Cluster;
     Restarts { global, supervisor, options, scope, report, done: Vec::new() }.run(nodes).await
@@ -124,12 +125,10 @@ impl Restarts<'_> {
         Ok(self.done)
     }
 
-    async fn restart(&self, node: NodeId) -> Result<(), RestartError> {
+    async fn restart(&self, node: NodeId) -> Result<(), HandleError> {
         let Restarts { global, supervisor, options, .. } = *self;
         let Scope::Nodes { count } = self.scope else {
-            // Without a token, the leader of an etcd restarts without a transfer.
-            let _token = etcd_token::lend(global, supervisor).await;
-            return rolling_restart::restart(supervisor, node, options, still_leads(node)).await;
+            return global.cluster().restart_node(supervisor, node, options).await;
         };
         let was_ready = supervisor.status().await?.node(node).is_some_and(|it| it.is_ready());
         supervisor.act(Some(node), Action::Restart, options.yes).await?;
@@ -162,21 +161,5 @@ impl Procedure for Restarts<'_> {
 
     fn report(&self, Node(node): &Node) -> Result<(), Failure> {
         (self.report)(*node)
-    }
-}
-
-/// Returns a function that says why `node` could not transfer its leadership.
-pub(super) fn still_leads<E: fmt::Display>(node: NodeId) -> impl Fn(E) {
-    move |why| output::note(format!("restarting node {node} while it is still the leader: {why}"))
-}
-
-impl From<RestartError> for Failure {
-    fn from(error: RestartError) -> Failure {
-        match error {
-            RestartError::Control(error) => error.into(),
-            RestartError::NotReady { .. } | RestartError::GivenUp { .. } => {
-                Failure::new(Exit::NoQuorum, error.to_string())
-            }
-        }
     }
 }

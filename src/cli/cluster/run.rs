@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::engine_options;
 use super::kubernetes::{self, Launcher};
 use super::options::ClusterOptions;
 use super::up::warn_about_size;
@@ -123,7 +122,7 @@ impl TemporaryCluster {
         })?;
         let home = Home::at(temp_dir.path())?;
         let directory = home.cluster(&config.name);
-        engine_options::save(&directory, engine)?;
+        kvraft_handle::save_engine(&directory, engine)?;
         launch::create(&home, config, &RequestedSettings::default())?;
         Ok(TemporaryCluster { temp_dir, home, directory, is_kept: false })
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anstyle::{AnsiColor, Style};
 use serde::Serialize;
 
-use super::{disk, ports};
+use super::{disk, ports, surveyed};
 use crate::Global;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
@@ -15,10 +15,10 @@ use kvraft_consensus::{Algorithm, Capabilities};
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, NodeState, Role, State};
 use kvraft_evidence::evidence_file;
+use kvraft_handle::{Hosts, StatusView};
 use kvraft_health::{ElectionTimeout, Problem};
 use kvraft_net::tls::cluster_mode;
 use kvraft_supervisor::engine;
-use kvraft_supervisor::remote::{Attachment, stray_endpoints};
 use kvraft_types::NodeId;
 
 /// Show the nodes: state, role, progress, endpoints
@@ -53,21 +53,28 @@ commit_micros), report_millis; engine (kvraft, etcd). For an etcd, see docs/real
 pub struct Status {}
 
 pub async fn run(global: &Global, _: Status) -> CommandResult {
-    print(global, &super::report(global).await?)?;
+    print_view(global, &global.cluster().observe().await?)?;
     Ok(0)
+}
+
+pub fn print_view(global: &Global, view: &StatusView) -> Result<(), Failure> {
+    match view {
+        StatusView::Reported(report) => print(global, report),
+        StatusView::Surveyed(survey, health) => surveyed::print(global, survey, health),
+    }
 }
 
 /// Prints the status in the selected output format.
 pub fn print(global: &Global, report: &ClusterReport) -> Result<(), Failure> {
     let ClusterReport { status, health } = report;
-    let remote = global.remote.attachment.as_deref();
-    let tls = match remote.map(Attachment::has_tls) {
+    let remote = global.cluster().hosts();
+    let tls = match remote.map(Hosts::have_tls) {
         Some(true) => TlsMode::Require,
         _ => cluster_mode(&ClusterDirectory::at(&status.directory)?),
     };
     match global.output {
         Format::Json => {
-            let (convicted, hosts) = (status.convicted(), remote.map(Attachment::hosts));
+            let (convicted, hosts) = (status.convicted(), remote.map(Hosts::of_members));
             let engine = engine::of_status(status).name();
             output::json(&ClusterStatusOutput {
                 status,
@@ -109,7 +116,7 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
         Some(leader) => format!("node {leader} leads in term {}", status.term),
         None => "no leader".to_owned(),
     };
-    let remote = global.remote.attachment.as_deref();
+    let remote = global.cluster().hosts();
     output::line(format!(
         "cluster {}: {running} of {} nodes running, {leader}, {}, transport {}{}{}{}{}",
         remote.map_or_else(|| status.name.clone(), |_| status.cluster.0.to_string()),
@@ -145,7 +152,7 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
     }
     output::print_rows(&mut table, |row| output::styled_line(row))?;
     if let Some(remote) = remote {
-        stray_endpoints(remote).into_iter().for_each(output::warn);
+        remote.stray_endpoints().into_iter().for_each(output::warn);
     } else {
         output::line(format!(
             "supervisor: pid {}, {}://{}/metrics   directory: {}",

@@ -9,7 +9,7 @@ use super::restart::restart_all;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use crate::units::parse_positive_duration;
-use crate::{Global, certs, connection};
+use crate::{Global, certs};
 use kvraft_ca::{self as certificates, SUPERVISOR};
 use kvraft_config::{ClusterConfig, ClusterDirectory, TlsMode, replace_file};
 use kvraft_net::tls::{Credentials, TlsFiles, cluster_mode};
@@ -83,7 +83,7 @@ fn check_certificates(
 ) -> Result<(), Failure> {
     certs::provide(global, directory, config)?;
     let nodes = match directory.nodes().exists() {
-        true => connection::configurations(global, directory)?,
+        true => global.cluster().configurations()?,
         false => Vec::new(),
     };
     let names = nodes.iter().map(|it| certificates::node_name(it.node));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::engine_options::{self, EngineOptions};
+use super::engine_options::EngineOptions;
 use super::settings::new_config;
 use super::{down, health, status};
 use crate::Global;
@@ -12,11 +12,13 @@ use crate::output::{self, Format, Progress};
 use crate::units::{parse_positive_duration, short_duration};
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion,
-    TimeoutMode, TlsMode, Transport, etcd, timeout_mode,
+    TimeoutMode, TlsMode, Transport, timeout_mode,
 };
 use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, State, SupervisorClient};
+use kvraft_handle::{check_config, save_engine};
+use kvraft_supervisor::engine::{self, Feature};
 use kvraft_supervisor::launch::{
     self, LaunchError, PortList, Ports, RequestedSettings, StartOptions,
 };
@@ -141,8 +143,8 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
         command.engine.check_existing(&directory)?;
     } else {
         let settings = command.engine.resolve(&mut config).await?;
-        engine_options::check_config(settings.engine(), &launch::with_requested(&config, &wanted))?;
-        engine_options::save(&directory, &settings)?;
+        check_config(settings.engine(), &launch::with_requested(&config, &wanted))?;
+        save_engine(&directory, &settings)?;
     }
     let (config, new) = launch::create(&home, &config, &wanted)?;
     warn_about_size(config.nodes as usize, config.fault_model());
@@ -193,12 +195,16 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
 /// Refuses `--timeouts` for a cluster, new or existing, whose nodes would ignore it.
 fn check_has_timeout_modes(
     directory: &ClusterDirectory,
-    engine: &EngineOptions,
+    options: &EngineOptions,
     requested: Algorithm,
 ) -> Result<(), Failure> {
     let existing = ClusterConfig::read(&directory.cluster_toml());
-    if engine.is_etcd() || etcd::settings_file(directory.path()).exists() {
-        Err(Failure::usage("--timeouts does not apply to etcd, whose timeouts are always fixed"))
+    let engines = [options.engine(), engine::of(directory.path())];
+    if let Some(engine) = engines.into_iter().find(|it| !it.supports(Feature::TimeoutModes)) {
+        let name = engine.name();
+        Err(Failure::usage(format!(
+            "--timeouts does not apply to {name}, whose timeouts are always fixed"
+        )))
     } else if existing.map_or(requested, |config| config.consensus) == Algorithm::Bft {
         Err(Failure::usage("--timeouts does not apply to bft, whose timeouts always adapt"))
     } else {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{health, status};
+use super::{health, status, surveyed};
 use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
@@ -10,10 +10,11 @@ use crate::units::parse_positive_duration;
 use kvraft_config::{HostPort, PEER_PORT};
 use kvraft_control::health::{ClusterReport, cluster_report};
 use kvraft_control::{ClusterStatus, SupervisorClient};
-use kvraft_supervisor::launch::{self, Until};
+use kvraft_handle::{StatusView, Unready, WaitError};
+use kvraft_supervisor::launch::Until;
 use kvraft_types::NodeId;
 
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Wait until the cluster has a leader, or until every node is ready
 ///
@@ -47,8 +48,10 @@ pub struct Wait {
 }
 
 pub async fn run(global: &Global, command: Wait) -> CommandResult {
-    let supervisor = super::supervisor(global).await?;
+    let cluster = global.cluster();
     if let Some(host) = command.can_stop {
+        cluster.require_supervisor("--can-stop")?;
+        let supervisor = cluster.supervisor().await?;
         let host = host.or_else(|| std::env::var("KVRAFT_HOST").ok());
         let host = host.ok_or_else(|| Failure::usage("--can-stop needs a host"))?;
         let host = &HostPort::parse(&host, PEER_PORT).map_err(Failure::usage)?;
@@ -60,31 +63,32 @@ pub async fn run(global: &Global, command: Wait) -> CommandResult {
         }
         return Ok(0);
     }
-    let (until, what) = match command.leader {
-        true => (Until::Leader, "a leader"),
-        false => (Until::Ready, "every node to be ready"),
-    };
-    let progress = Progress::spinner(format!("waiting for {what}"));
-    let waited = launch::wait_for(&supervisor, command.timeout, |it| launch::is_reached(until, it));
-    let waited = waited.await;
-    drop(progress);
-    let report = match waited {
-        Ok(report) => report,
-        Err(error) => {
-            let failure = health::explain(global, &supervisor, error.into()).await;
+    let until = if command.leader { Until::Leader } else { Until::Ready };
+    let view = match cluster.wait(until, command.timeout).await {
+        Ok(view) => view,
+        Err(WaitError::Failed(error)) => return Err(error.into()),
+        Err(WaitError::Unready(unready)) => {
+            let Unready { error, faults, health } = *unready;
+            let failure = health::with_causes(global, &faults, health.as_ref(), error.into());
             let next = format!("check the nodes: kvctl{} cluster status", global.flag());
             return Err(failure.next(next));
         }
     };
-    let status = &report.status;
     match global.output {
-        Format::Table => output::line(match status.leader {
-            Some(leader) => format!("node {leader} leads in term {}", status.term),
-            None => "ready".to_owned(),
-        })?,
-        Format::Json | Format::Name => status::print(global, &report)?,
+        Format::Table => output::line(describe_leader(&view))?,
+        Format::Json | Format::Name => status::print_view(global, &view)?,
     }
     Ok(0)
+}
+
+fn describe_leader(view: &StatusView) -> String {
+    match view {
+        StatusView::Reported(report) => match report.status.leader {
+            Some(leader) => format!("node {leader} leads in term {}", report.status.term),
+            None => "ready".to_owned(),
+        },
+        StatusView::Surveyed(survey, _) => surveyed::describe_leader(survey),
+    }
 }
 
 async fn wait_until_spare(
@@ -93,8 +97,8 @@ async fn wait_until_spare(
     host: &HostPort,
     timeout: Duration,
 ) -> Result<ClusterReport, Failure> {
-    let attachment = global.remote.attachment.as_ref();
-    let hosts = attachment.ok_or_else(|| Failure::usage("--can-stop needs --endpoints"))?.hosts();
+    let hosts = global.cluster().hosts();
+    let hosts = hosts.ok_or_else(|| Failure::usage("--can-stop needs --endpoints"))?.of_members();
     let Some((&node, _)) = hosts.iter().find(|(_, it)| *it == host) else {
         return Err(Failure::usage(format!("{host} is not a member"))
             .next(format!("check the hosts: kvctl{} member list", global.flag())));

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use tokio::sync::OnceCell;
 
 use kvraft_client::ClientError;
+use kvraft_handle::StoreClient;
 use kvraft_kv::{Operation, PutRequest, Refusal, RequestOp, Transaction};
-use kvraft_store_client::StoreClient;
 use kvraft_types::LeaseId;
 
 /// New leases by the IDs of the old ones.

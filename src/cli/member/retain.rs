@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::Global;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use crate::supervisor_call::with_progress;
 use crate::units::parse_positive_duration;
-use crate::{Global, cluster};
 use kvraft_config::{HostPort, PEER_PORT};
 use kvraft_types::NodeId;
 
@@ -39,11 +39,7 @@ struct RetainOutput {
 }
 
 pub async fn run(global: &Global, command: Retain) -> CommandResult {
-    let Some(attachment) = &global.remote.attachment else {
-        return Err(Failure::usage("this command needs --endpoints")
-            .next("on this machine, use: kvctl member remove ID"));
-    };
-    let members = attachment.hosts();
+    let members = global.cluster().members().hosts().await?;
     let mut leaving = members.clone();
     leaving.retain(|_, host| !command.hosts.contains(host));
     // A list that both adds and removes hosts probably has a misspelt name.
@@ -52,7 +48,7 @@ pub async fn run(global: &Global, command: Retain) -> CommandResult {
         return Err(Failure::usage(format!("{unknown} is not a member, so nothing was removed"))
             .next(format!("check the hosts: kvctl{} member list", global.flag())));
     }
-    let supervisor = cluster::supervisor(global).await?;
+    let supervisor = global.cluster().supervisor().await?;
     for (node, host) in leaving.iter().rev() {
         let call = supervisor.member_remove(*node, false, command.timeout);
         with_progress(&supervisor, &format!("removing node {node}"), call).await?;

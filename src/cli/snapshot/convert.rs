@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::contents::{Contents, Summary};
+use super::decryption::{Decryption, warn};
 use super::save::{persist, refuse_to_overwrite, temp_file_beside};
-use super::source::{Decryption, Source};
 use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format};
 use crate::units::short_size;
+use kvraft_backup_file::{Contents, Source, Summary};
 use kvraft_supervisor::backup::{BackupError, BackupInfo};
 use kvraft_types::Revision;
 
@@ -68,7 +68,7 @@ pub async fn run(global: &Global, command: Convert) -> CommandResult {
     let write_failure = |error: std::io::Error| {
         Failure::failed(format!("cannot write {}: {error}", path.display()))
     };
-    let source = Source::open(&command.file, &command.decryption)?;
+    let source = command.decryption.open(&command.file)?;
     let mut interrupt = Interrupt::new()?;
     // The file is deleted unless it gets its final name, even after Ctrl-C.
     let file = temp_file_beside(path)?;
@@ -105,6 +105,8 @@ fn convert(
     mut output: File,
 ) -> Result<std::io::Result<ConversionSummary>, BackupError> {
     let contents = Contents::load(source)?;
+    warn(contents.summary.caveat());
+    warn(contents.summary.conversion_caveat());
     let written = contents
         .write_for_etcd(source, &mut output)
         .and_then(|bytes| output.sync_all().map(|()| bytes));

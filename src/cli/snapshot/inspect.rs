@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::contents::{Contents, Summary};
-use super::source::{Decryption, Source};
+use super::decryption::{Decryption, warn};
 use crate::Global;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, format_ids};
 use crate::units::short_size;
+use kvraft_backup_file::{Contents, Summary};
 use kvraft_etcd_snapshot::EtcdFacts;
 use kvraft_supervisor::backup::BackupInfo;
 
@@ -45,9 +45,10 @@ struct SnapshotInspectOutput<'a> {
 }
 
 pub async fn run(global: &Global, command: &Inspect) -> CommandResult {
-    let source = Source::open(&command.file, &command.decryption)?;
+    let source = command.decryption.open(&command.file)?;
     let load = move || Contents::load(&source).map(|contents| contents.summary);
     let facts = super::with_progress("checking the snapshot", load).await??;
+    warn(facts.caveat());
     match global.output {
         Format::Json => {
             output::json(&SnapshotInspectOutput { file: &command.file, facts: &facts })?

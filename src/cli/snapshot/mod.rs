@@ -1,21 +1,14 @@
 //! `kvctl snapshot`: the whole state as of one log entry, in one file.
 
-mod archive;
-mod contents;
 pub mod convert;
-mod etcd;
+mod decryption;
 pub mod inspect;
-mod memory_copy;
 pub mod now;
 pub mod restore;
-mod retention;
 pub mod save;
-mod source;
-mod stream;
 
 use super::failure::Failure;
 use super::output::Progress;
-use kvraft_supervisor::backup::BackupError;
 
 /// Subcommands of `kvctl snapshot`.
 #[derive(Debug, clap::Subcommand)]
@@ -32,12 +25,6 @@ pub enum Snapshot {
     Inspect(inspect::Inspect),
     Restore(restore::Restore),
     Convert(convert::Convert),
-}
-
-impl From<BackupError> for Failure {
-    fn from(error: BackupError) -> Failure {
-        Failure::failed(error.to_string())
-    }
 }
 
 /// Does `work` on another thread, so that this one can show progress and notice signals.

@@ -8,7 +8,7 @@ use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use crate::supervisor_call::with_progress;
 use crate::units::parse_positive_duration;
-use crate::{Global, cluster, connection};
+use crate::{Global, connection};
 use kvraft_control::SnapshotResult;
 use kvraft_types::NodeId;
 
@@ -58,7 +58,7 @@ struct SnapshotNowOutput {
 }
 
 pub async fn run(global: &Global, command: Now) -> CommandResult {
-    let supervisor = cluster::supervisor(global).await?;
+    let supervisor = global.cluster().supervisor().await?;
     let node = match command.node {
         SnapshotTarget::All => None,
         SnapshotTarget::Node(node) => Some(node),

@@ -1,43 +1,33 @@
 //! `kvctl snapshot restore`: creates a new cluster from a saved snapshot.
 
-mod etcd;
-
-use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde::Serialize;
 
-use super::contents::{Contents, Summary};
-use super::source::{Decryption, Source};
+use super::decryption::Decryption;
 use super::with_progress;
-use crate::cluster::engine_options::{EngineOptions, check_config};
+use crate::cluster::engine_options::EngineOptions;
 use crate::cluster::settings::new_config;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::host_data::{HostData, Replacement};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::revision_bump::RevisionBump;
-use crate::units::{parse_positive_duration, short_size};
-use crate::{Global, cluster, etcd_commands};
+use crate::units::parse_positive_duration;
+use crate::{Global, cluster};
+use kvraft_backup_file::Summary;
 use kvraft_config::quota::Quota;
-use kvraft_config::retention::Retention;
 use kvraft_config::{
-    ClusterConfig, Durability, Home, HostPort, MAX_NODES, PEER_PORT, TlsMode, Transport,
+    ClusterConfig, Durability, HostPort, MAX_NODES, PEER_PORT, TlsMode, Transport,
 };
+use kvraft_handle::check_config;
+use kvraft_handle::restore::{RestoreRequest, Restored, last_term};
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::replacement::check_command;
-use kvraft_kv::revision_bump::bump_revision;
-use kvraft_supervisor::backup::{self, BackupError, NewNode};
+use kvraft_supervisor::backup;
 use kvraft_supervisor::engine::{EngineSettings, Feature};
 use kvraft_supervisor::launch::{self, StartOptions};
-use kvraft_types::Term;
-
-/// Term that stands for the one that etcd 3.4 does not store. Clients distrust a lower term than
-/// they have seen, and etcd needs weeks of failed elections to reach this one.
-const ASSUMED_ETCD_TERM: Term = Term(1_000_000);
 
 /// Start a new cluster from a saved snapshot
 ///
@@ -137,34 +127,34 @@ struct SnapshotRestoreOutput<'a> {
     commands: &'a [String],
 }
 
-/// Cluster that was created, and has not started yet.
-struct Restored {
-    /// `None` if only etcd's tool could read the snapshot.
-    summary: Option<Summary>,
-    /// Commands of etcd's programs that have run.
-    commands: Vec<String>,
-    /// Handler of Ctrl-C, from the moment at which the first file was created.
-    interrupt: Interrupt,
+impl Restore {
+    fn request(&self) -> RestoreRequest {
+        RestoreRequest {
+            file: self.file.clone(),
+            passphrase_file: self.decryption.passphrase_file.clone(),
+            bump: self.bump.amount(),
+            quota: self.quota.unwrap_or_default(),
+            defragments: self.defrag,
+            skips_hash_check: self.skip_hash_check,
+        }
+    }
 }
 
 pub async fn run(global: &Global, command: Restore) -> CommandResult {
     if let Some((path, host)) = command.data.as_ref().zip(command.host.as_ref()) {
         return restore_host(global, &command, path, host).await;
     }
-    let home = Home::from_environment()?;
-    let (mut config, settings) = configure(global, &command).await?;
-    backup::check_destination(&home, &config).map_err(|error| explain(global, error))?;
-    let Restored { summary, mut commands, mut interrupt } = match &settings {
-        EngineSettings::Kvraft => restore_logs(global, &command, &home, &mut config).await?,
-        EngineSettings::Etcd(etcd) => etcd::restore(global, &command, &home, &config, etcd).await?,
-    };
+    let (config, settings) = configure(global, &command).await?;
+    let restore = global.cluster().restore(command.request());
+    let verified = restore.verify(config.clone(), settings).await?;
+    let mut interrupt = Interrupt::new()?;
+    let Restored { summary, mut commands } = verified.create(interrupt.wait()).await?;
     command.bump.warn_if_missing();
     cluster::warn_about_size(config.nodes as usize, config.fault_model());
     if !command.no_start {
         tokio::select! {
-            started = start(global, &home, command.timeout) => {
-                let directory = home.cluster(&global.name);
-                commands.extend(etcd_commands::print_starts(&directory, config.node_ids()));
+            started = start(global, command.timeout) => {
+                commands.extend(global.cluster().report_start_commands(config.node_ids()));
                 started?
             }
             () = interrupt.wait() => {
@@ -211,30 +201,7 @@ async fn configure(
     config.tls.mode = if command.tls { TlsMode::Require } else { TlsMode::Off };
     config.storage.quota = command.quota.unwrap_or_default();
     check_config(settings.engine(), &config)?;
-    if (command.defrag || command.skip_hash_check) && matches!(settings, EngineSettings::Kvraft) {
-        return Err(Failure::usage("--defrag and --skip-hash-check need --engine etcd"));
-    }
     Ok((config, settings))
-}
-
-/// Creates a cluster of kvraft.
-async fn restore_logs(
-    global: &Global,
-    command: &Restore,
-    home: &Home,
-    config: &mut ClusterConfig,
-) -> Result<Restored, Failure> {
-    let contents = load(global, command).await?;
-    check_for_kvraft(command, &contents)?;
-    let Contents { summary, machine } = contents;
-    if summary.etcd.is_some() {
-        config.storage.history = Retention::All;
-    }
-    let term = last_term(&summary);
-    let seed = move |node: &NewNode<'_>| node.write_log(&machine, term);
-    let mut interrupt = Interrupt::new()?;
-    create(global, home, config, EngineSettings::Kvraft, seed, &mut interrupt).await?;
-    Ok(Restored { summary: Some(summary), commands: Vec::new(), interrupt })
 }
 
 async fn restore_host(
@@ -243,8 +210,8 @@ async fn restore_host(
     path: &Path,
     host: &HostPort,
 ) -> CommandResult {
-    let contents = load(global, command).await?;
-    check_for_kvraft(command, &contents)?;
+    let restore = global.cluster().restore(command.request());
+    let contents = restore.load_for_host().await?;
     HostData::create(path)?;
     let data = HostData::take(path, &command.replacement).await?;
     if data.directory.identity()?.is_some() {
@@ -261,7 +228,7 @@ async fn restore_host(
     check_command(host, &mut record, &answers)?;
     let term = last_term(snapshot);
     let create = move || backup::create_host(&log, &address, &contents.machine, &record, term);
-    with_progress("restoring", create).await?.map_err(|error| explain(global, error))?;
+    with_progress("restoring", create).await?.map_err(|error| restore.failed(error))?;
     command.replacement.report(host, &answers);
     command.bump.warn_if_missing();
     let file = &command.file;
@@ -284,110 +251,10 @@ async fn restore_host(
     Ok(0)
 }
 
-/// Reads the snapshot and bumps its revision.
-async fn load(global: &Global, command: &Restore) -> Result<Contents, Failure> {
-    let source = Source::open(&command.file, &command.decryption)?;
-    let loaded = with_progress("checking the snapshot", move || Contents::load(&source)).await?;
-    let mut contents = loaded.map_err(|error| explain(global, error))?;
-    let bumped = bump_revision(&mut contents.machine, command.bump.amount());
-    bumped.map_err(|why| refuse(command, &why))?;
-    for alarm in contents.summary.etcd.iter().flat_map(|etcd| &etcd.alarms) {
-        output::warn(format!("etcd had raised the alarm {alarm}, which is not restored"));
-    }
-    Ok(contents)
-}
-
-fn refuse(command: &Restore, why: &str) -> Failure {
-    Failure::failed(format!("cannot restore {}: {why}", command.file.display()))
-        .next("nothing was created")
-}
-
-/// Refuses a state that kvraft cannot hold, and reports what will differ from its origin.
-fn check_for_kvraft(command: &Restore, contents: &Contents) -> Result<(), Failure> {
-    let size = contents.machine.size();
-    let quota = command.quota.unwrap_or_default();
-    let etcd = contents.summary.etcd.as_ref();
-    let is_standalone = command.data.is_some();
-    if quota.bytes().is_some_and(|quota| size > quota) {
-        let what = format!("the state takes {}, but the quota is {quota}", short_size(size));
-        if etcd.is_some() && !is_standalone {
-            return Err(refuse(command, &what).next("raise the setting `quota` with --quota"));
-        }
-        // A host has its own settings, and scripts rely on restoring any backup of kvraft.
-        output::warn(format!("{what}: writes fail unless the setting `quota` is higher"));
-    }
-    let Some(etcd) = etcd else { return Ok(()) };
-    if let Some(why) = &etcd.unsupported {
-        return Err(refuse(command, why));
-    }
-    if etcd.detached_keys > 0 {
-        output::warn(format!("keys that stay because their lease is gone: {}", etcd.detached_keys));
-    }
-    output::note(match is_standalone {
-        true => "unlike etcd, the nodes will compact the history, unless you set history = \"all\"",
-        false => "as in etcd, the history stays until you compact it: history = \"all\"",
-    });
-    Ok(())
-}
-
-/// Returns the term after which the new cluster holds its first election.
-fn last_term(summary: &Summary) -> Term {
-    summary.etcd.as_ref().map_or(summary.info.term, |etcd| etcd.term.unwrap_or(ASSUMED_ETCD_TERM))
-}
-
-/// Creates the cluster. After Ctrl-C, it finishes the current node and then removes everything.
-async fn create(
-    global: &Global,
-    home: &Home,
-    config: &ClusterConfig,
-    settings: EngineSettings,
-    seed: impl Fn(&NewNode<'_>) -> Result<(), BackupError> + Send + 'static,
-    interrupt: &mut Interrupt,
-) -> Result<(), Failure> {
-    let is_interrupted = Arc::new(AtomicBool::new(false));
-    let home = home.clone();
-    let config = config.clone();
-    let must_stop = is_interrupted.clone();
-    let work = with_progress("writing the data of the nodes", move || {
-        backup::create_cluster(&home, &config, &settings, &mut |node| {
-            seed(&node)?;
-            if must_stop.load(Ordering::Relaxed) {
-                let path = home.path().into();
-                let source = io::ErrorKind::Interrupted.into();
-                return Err(BackupError::Io { what: "restore into", path, source });
-            }
-            Ok(())
-        })
-    });
-    tokio::pin!(work);
-    tokio::select! {
-        biased;
-        () = interrupt.wait() => {
-            is_interrupted.store(true, Ordering::Relaxed);
-            let what = if matches!(work.await, Ok(Ok(()))) { "the cluster" } else { "nothing" };
-            Err(Failure::new(Exit::Interrupted, format!("interrupted: {what} was created")))
-        }
-        done = &mut work => done?.map_err(|error| explain(global, error)),
-    }
-}
-
-fn explain(global: &Global, error: BackupError) -> Failure {
-    let another = "a snapshot is restored into a new cluster: name one with --name NEW";
-    match error {
-        BackupError::Exists { .. } => Failure::from(error).next(another).next(format!(
-            "or delete the old cluster and its data: kvctl{} cluster down --purge",
-            global.flag()
-        )),
-        BackupError::Occupied { .. } => {
-            Failure::from(error).next(another).next("or move that directory away first")
-        }
-        other => Failure::from(other).next("nothing was created"),
-    }
-}
-
-async fn start(global: &Global, home: &Home, timeout: Duration) -> Result<(), Failure> {
+async fn start(global: &Global, timeout: Duration) -> Result<(), Failure> {
     let progress = Progress::spinner("starting");
-    let supervisor = launch::start(&home.cluster(&global.name), &StartOptions::default()).await?;
+    let supervisor =
+        launch::start(&global.cluster().directory()?, &StartOptions::default()).await?;
     let started = launch::wait_for(&supervisor, timeout, launch::has_started).await;
     drop(progress);
     let report = started.map_err(|error| {

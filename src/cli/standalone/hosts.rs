@@ -34,10 +34,10 @@ pub struct Hosts(Vec<Host>);
 impl Hosts {
     pub fn of(global: &Global) -> Hosts {
         let mut hosts = Vec::new();
-        if let Some(attachment) = &global.remote.attachment {
-            for (node, peer) in attachment.hosts() {
+        if let Some(known) = global.cluster().hosts() {
+            for (node, peer) in known.of_members() {
                 // The operator may know the host by another name than its peers do.
-                let address = attachment.endpoint(node).and_then(|it| it.host()).unwrap_or(peer);
+                let address = known.endpoint(node).and_then(|it| it.host()).unwrap_or(peer);
                 hosts.push(Host { address, node: Some(node) });
             }
         }

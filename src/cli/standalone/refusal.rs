@@ -6,8 +6,8 @@ use super::files::{audit_arguments, log_arguments};
 use super::hosts::{Host, Hosts};
 use super::service::Services;
 use super::shell::{MissingShell, command_line};
+use crate::cluster::Cluster;
 use crate::cluster::logs::Logs;
-use crate::cluster::{self, Cluster};
 use crate::failure::Failure;
 use crate::node::Node;
 use crate::snapshot::Snapshot;
@@ -132,8 +132,7 @@ pub fn of_local_command(global: &Global, command: &Command) -> Failure {
 }
 
 /// Refuses `kvctl member add`.
-pub fn of_addition(global: &Global) -> Failure {
-    let failure = Failure::failed("a host joins and gets its vote by itself");
+pub fn of_addition(global: &Global, failure: Failure) -> Failure {
     with_hints(failure, Services::of(global).add(&Hosts::of(global)))
 }
 
@@ -178,7 +177,7 @@ async fn selected_hosts<'a>(
     | Node::Pause(targets)
     | Node::Resume(targets)
     | Node::Restart(targets)) = command;
-    let supervisor = cluster::supervisor(global).await?;
+    let supervisor = global.cluster().supervisor().await?;
     let status = supervisor.status().await?;
     // From here, a node that is stopped or paused only looks silent.
     let brings_back = matches!(action, Action::Start | Action::Resume);

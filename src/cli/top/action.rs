@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{Global, cluster};
+use crate::Global;
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{FaultSpec, Injection, LinkSelector, Links, NodeSelector};
 use kvraft_control::{Action, ControlError, SupervisorClient, requests};
@@ -57,10 +57,10 @@ pub enum ActionOutcome {
 
 /// Performs the action.
 pub async fn perform(global: &Global, user_action: UserAction) -> ActionOutcome {
-    let supervisor = match cluster::supervisor(global).await {
+    let supervisor = match global.cluster().supervisor().await {
         Ok(supervisor) => supervisor,
-        Err(failure) => {
-            return ActionOutcome::Refused(format!("{}: {}", user_action.kind, failure.message));
+        Err(error) => {
+            return ActionOutcome::Refused(format!("{}: {}", user_action.kind, error));
         }
     };
     match execute(&supervisor, &user_action).await {

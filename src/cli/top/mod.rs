@@ -25,9 +25,9 @@ use self::action::UserAction;
 use self::key_bindings::KeyCommand;
 use self::poll::PollResult;
 use self::view::ViewState;
+use super::Global;
 use super::failure::{CommandResult, Failure};
 use super::interrupt::Interrupt;
-use super::{Global, cluster};
 use kvraft_control::SupervisorClient;
 
 /// Monitor the cluster and inject faults in the terminal
@@ -55,7 +55,7 @@ pub async fn run(global: &Global, command: Top) -> CommandResult {
     if !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
         return Err(Failure::usage("`kvctl top` needs a terminal").next("kvctl cluster status"));
     }
-    let supervisor = cluster::supervisor(global).await?;
+    let supervisor = global.cluster().supervisor().await?;
     let mut interrupt = Interrupt::new()?;
     let mut terminal = ratatui::try_init().map_err(terminal_error)?;
     let watched = watch(global, &command, supervisor, &mut terminal, &mut interrupt).await;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
+use crate::Global;
 use crate::failure::Failure;
-use crate::{Global, connection};
 use kvraft_chaos::Fault;
 use kvraft_chaos::client::ClientFault;
 use kvraft_control::health::{ClusterReport, cluster_report};
@@ -95,7 +95,7 @@ async fn poll_once(
 }
 
 async fn reconnect(global: &Global) -> Result<SupervisorClient, Failure> {
-    let directory = connection::directory(global)?;
+    let directory = global.cluster().directory()?;
     let found = launch::connect_or_adopt(&directory, &StartOptions::default()).await;
     found.map(|(supervisor, _)| supervisor).map_err(Failure::from)
 }

@@ -123,6 +123,7 @@ fn admin_kind(name: &str) -> Result<AdminFaultKind, Failure> {
 mod tests {
     use super::AdminFaultKind::Compact;
     use super::*;
+    use kvraft_handle::{EngineChoice, EngineName};
 
     fn select(target: Target, names: &str) -> Option<Selection> {
         target.select(&names.split(',').map(String::from).collect::<Vec<_>>()).ok()
@@ -130,7 +131,9 @@ mod tests {
 
     #[test]
     fn an_etcd_gets_only_the_kinds_that_it_can_take() {
-        let etcd = Target { engine: &kvraft_supervisor::engine::Etcd, ..Target::default() };
+        let name = EngineName::ALL.into_iter().find(|name| name.as_str() == "etcd");
+        let engine = EngineChoice { name, binary: None, flags: &[] }.engine();
+        let etcd = Target { engine, ..Target::default() };
         let all: Vec<_> = select(etcd, "all").unwrap().kinds.iter().map(|it| it.name()).collect();
         assert!(all.contains(&"pause") && all.contains(&"disk"), "{all:?}");
         for name in ["loss", "dup", "reorder", "clock", "power-cut", "corrupt", "liar"] {

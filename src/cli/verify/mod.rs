@@ -3,8 +3,8 @@
 //! This module configures an [experiment](kvraft_trial::experiment) with random faults, and prints
 //! the results.
 
-pub mod etcd;
 mod faults;
+mod own_keys;
 pub mod render;
 
 use std::collections::BTreeMap;
@@ -22,13 +22,14 @@ use super::experiment::{Terminal, Wording, exit_code, start};
 use super::failure::{CommandResult, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Progress};
-use super::{Global, cluster, connection, units};
+use super::{Global, cluster, units};
 use kvraft_chaos::FaultKind;
 use kvraft_checker::judge;
 use kvraft_config::ClusterDirectory;
 use kvraft_config::retention::Retention;
 use kvraft_consensus::Algorithm;
 use kvraft_control::{ClusterStatus, SupervisorClient, VerdictReport, requests};
+use kvraft_handle::TrialScope;
 use kvraft_protocol::unsupported;
 use kvraft_scenario::{ExpectationResult, UnknownWorkload};
 use kvraft_supervisor::engine::{self, Feature};
@@ -249,7 +250,6 @@ impl Verify {
         supervisor: &SupervisorClient,
         status: &ClusterStatus,
     ) -> Result<Selection, Failure> {
-        let attachment = global.remote.attachment.as_ref();
         let target = Target {
             algorithm: status.consensus(),
             engine: engine::of_status(status),
@@ -260,7 +260,7 @@ impl Verify {
             is_protected: !self.yes && cluster_config(status).is_some_and(|it| it.protected),
             keeps_history: cluster_config(status)
                 .is_some_and(|it| it.storage.history == Retention::All),
-            remote: attachment.map(|it| Remote { can_inject: it.can_inject() }),
+            remote: global.cluster().hosts().map(|it| Remote { can_inject: it.accept_faults() }),
         };
         let selection = target.select(&self.faults)?;
         if let Some(remote) = target.remote {
@@ -278,10 +278,13 @@ impl Verify {
 }
 
 pub async fn run(global: &Global, command: Verify) -> CommandResult {
+    if let TrialScope::OwnKeys(access) = global.cluster().trial_scope().await? {
+        return own_keys::run(global, &access, command).await;
+    }
     // A misspelt name is reported even if there is no cluster.
     Target::default().select(&command.faults).and(command.workload(Algorithm::default()))?;
-    let directory = connection::directory(global)?;
-    let supervisor = cluster::supervisor(global).await?;
+    let directory = global.cluster().directory()?;
+    let supervisor = global.cluster().supervisor().await?;
     let status = supervisor.status().await?;
     let algorithm = status.consensus();
     let workload = command.workload(algorithm)?;
@@ -341,7 +344,7 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     let judgement = terminal.judge(record, command.check_timeout, &mut interrupt).await?;
     command.print(global, &judgement, &files, observed.end)?;
     // Add the verdict to the cluster's history and metrics. A cluster that is gone has neither.
-    if let Ok(supervisor) = cluster::supervisor(global).await
+    if let Ok(supervisor) = global.cluster().supervisor().await
         && let Err(error) = supervisor.judged(&verdict_report(&judgement)).await
     {
         output::warn(format!("cannot add the verdict to the cluster's history: {error}"));

@@ -18,7 +18,7 @@ use kvraft_client::{Client, ClientError, EndpointState, Options};
 use kvraft_config::{ClusterConfig, PeerEndpoint};
 use kvraft_net::login::{Login, PLACEHOLDER_TOKEN, token_or_log_in};
 use kvraft_net::tls::Credentials;
-use kvraft_store_client::{EtcdStore, StoreClient};
+use kvraft_store_client::StoreClient;
 use kvraft_types::NodeId;
 
 /// Time limit for a request. A node without a quorum uses all of it before it refuses.
@@ -69,12 +69,12 @@ pub async fn connect(
                 return Err(ConnectError::OtherNode(node));
             }
             client.set_login(login);
-            Ok(StoreClient::Kvraft(client))
+            Ok(client.into())
         }
         ClientPort::Grpc(address) => {
             let options = kvraft_etcd_client::Options { timeout, ..Default::default() };
             let client = kvraft_etcd_client::Client::new([address.to_string()], options);
-            Ok(StoreClient::Etcd(EtcdStore::new(client.map_err(unreachable)?.with_login(login))))
+            Ok(client.map_err(unreachable)?.with_login(login).into())
         }
     }
 }

@@ -7,7 +7,7 @@ pub mod probe;
 
 use bytes::Bytes;
 
-pub use etcd::EtcdStore;
+use etcd::EtcdStore;
 use kvraft_client::load_generator::Target;
 use kvraft_client::{CasResponse, Client, ClientError, DeleteResponse, Range, RangeResponse};
 use kvraft_kv::{Answer, Expected, LeaseStatus, Operation, Outcome, Query, RangeRequest};
@@ -26,51 +26,66 @@ pub struct Servers {
 }
 
 #[derive(Clone)]
-pub enum StoreClient {
-    Kvraft(Client),
+pub struct StoreClient(Api);
+
+#[derive(Clone)]
+enum Api {
+    Native(Client),
     Etcd(EtcdStore),
+}
+
+impl From<Client> for StoreClient {
+    fn from(client: Client) -> StoreClient {
+        StoreClient(Api::Native(client))
+    }
+}
+
+impl From<kvraft_etcd_client::Client> for StoreClient {
+    fn from(client: kvraft_etcd_client::Client) -> StoreClient {
+        StoreClient(Api::Etcd(EtcdStore::new(client)))
+    }
 }
 
 impl StoreClient {
     /// Describes the nodes. Those of kvraft count as running once their greetings have arrived.
     pub async fn servers(&self, tls: Option<&Credentials>) -> Servers {
-        match self {
-            Self::Kvraft(client) => {
+        match &self.0 {
+            Api::Native(client) => {
                 let hellos = client.hellos();
                 let build = hellos.first().map(|hello| hello.build.clone());
                 let nodes = client.endpoints().len();
                 Servers { nodes, running: hellos.len(), build, transport: None }
             }
-            Self::Etcd(etcd) => etcd.servers(tls).await,
+            Api::Etcd(etcd) => etcd.servers(tls).await,
         }
     }
 
     /// Returns the number of greetings so far. etcd sends none.
     pub fn greetings(&self) -> usize {
-        match self {
-            Self::Kvraft(client) => client.hellos().len(),
-            Self::Etcd(_) => 0,
+        match &self.0 {
+            Api::Native(client) => client.hellos().len(),
+            Api::Etcd(_) => 0,
         }
     }
 
     pub async fn write(&self, operation: Operation) -> Result<Outcome, ClientError> {
-        match self {
-            Self::Kvraft(client) => client.write(operation).await,
-            Self::Etcd(etcd) => etcd.write(operation).await,
+        match &self.0 {
+            Api::Native(client) => client.write(operation).await,
+            Api::Etcd(etcd) => etcd.write(operation).await,
         }
     }
 
     pub async fn put(&self, key: Bytes, value: Bytes) -> Result<(), ClientError> {
-        match self {
-            Self::Kvraft(client) => client.put(key, value).await.map(drop),
-            Self::Etcd(etcd) => etcd.put(key, value).await,
+        match &self.0 {
+            Api::Native(client) => client.put(key, value).await.map(drop),
+            Api::Etcd(etcd) => etcd.put(key, value).await,
         }
     }
 
     pub async fn delete(&self, key: Bytes) -> Result<DeleteResponse, ClientError> {
-        match self {
-            Self::Kvraft(client) => client.delete(key).await,
-            Self::Etcd(etcd) => etcd.delete(key).await,
+        match &self.0 {
+            Api::Native(client) => client.delete(key).await,
+            Api::Etcd(etcd) => etcd.delete(key).await,
         }
     }
 
@@ -80,9 +95,9 @@ impl StoreClient {
         expected: Expected,
         value: Bytes,
     ) -> Result<CasResponse, ClientError> {
-        match self {
-            Self::Kvraft(client) => client.compare_and_swap(key, expected, value).await,
-            Self::Etcd(etcd) => etcd.compare_and_swap(key, expected, value).await,
+        match &self.0 {
+            Api::Native(client) => client.compare_and_swap(key, expected, value).await,
+            Api::Etcd(etcd) => etcd.compare_and_swap(key, expected, value).await,
         }
     }
 
@@ -91,9 +106,9 @@ impl StoreClient {
         query: &Query,
         consistency: Consistency,
     ) -> Result<(Answer, Option<NodeId>), ClientError> {
-        match self {
-            Self::Kvraft(client) => client.query(query, consistency).await,
-            Self::Etcd(etcd) => etcd.query(query, consistency).await,
+        match &self.0 {
+            Api::Native(client) => client.query(query, consistency).await,
+            Api::Etcd(etcd) => etcd.query(query, consistency).await,
         }
     }
 
@@ -110,9 +125,9 @@ impl StoreClient {
     }
 
     pub async fn grant_lease(&self, id: LeaseId, ttl: u64) -> Result<(), ClientError> {
-        match self {
-            Self::Kvraft(client) => client.write(Operation::LeaseGrant { id, ttl }).await.map(drop),
-            Self::Etcd(etcd) => etcd.grant_lease(id, ttl).await,
+        match &self.0 {
+            Api::Native(client) => client.write(Operation::LeaseGrant { id, ttl }).await.map(drop),
+            Api::Etcd(etcd) => etcd.grant_lease(id, ttl).await,
         }
     }
 
@@ -121,11 +136,11 @@ impl StoreClient {
         id: LeaseId,
         consistency: Consistency,
     ) -> Result<Option<LeaseStatus>, ClientError> {
-        match (self, consistency) {
-            (Self::Kvraft(client), Consistency::Linearizable) => client.lease(id).await,
-            (Self::Kvraft(client), Consistency::Stale) => client.stale_lease(id).await,
-            (Self::Etcd(etcd), Consistency::Linearizable) => etcd.lease(id).await,
-            (Self::Etcd(_), Consistency::Stale) => Err(ClientError::Invalid(
+        match (&self.0, consistency) {
+            (Api::Native(client), Consistency::Linearizable) => client.lease(id).await,
+            (Api::Native(client), Consistency::Stale) => client.stale_lease(id).await,
+            (Api::Etcd(etcd), Consistency::Linearizable) => etcd.lease(id).await,
+            (Api::Etcd(_), Consistency::Stale) => Err(ClientError::Invalid(
                 "only etcd's leader reports the time of a lease: omit --stale".to_owned(),
             )),
         }
@@ -138,9 +153,9 @@ impl Target for StoreClient {
     }
 
     async fn get(&self, key: Bytes, stale: bool) -> Result<(), String> {
-        match self {
-            Self::Kvraft(client) => Target::get(client, key, stale).await,
-            Self::Etcd(etcd) => {
+        match &self.0 {
+            Api::Native(client) => Target::get(client, key, stale).await,
+            Api::Etcd(etcd) => {
                 let reads = if stale { Consistency::Stale } else { Consistency::Linearizable };
                 etcd.client.get_value(key, reads).await.map(drop).map_err(|it| it.to_string())
             }

@@ -13,7 +13,7 @@ use std::{fs, io};
 use futures::future::LocalBoxFuture;
 use tokio::sync::watch;
 
-use crate::engine::{self, Engine};
+use crate::engine::{self, Driver};
 use crate::events::{ClusterEvent, EventLog};
 use crate::metrics::Metrics;
 use crate::refusal::Refusal;
@@ -41,7 +41,7 @@ pub(super) enum Phase {
 pub struct Cluster {
     pub directory: ClusterDirectory,
     pub config: ClusterConfig,
-    pub engine: &'static dyn Engine,
+    pub engine: &'static dyn Driver,
     pub metrics: Metrics,
     /// Set if the nodes run on other machines.
     pub remote: Option<Rc<RemoteCluster>>,
@@ -79,7 +79,7 @@ impl Cluster {
         let (state, events, phase) = (state.into(), events.into(), Phase::Up.into());
         let (remote, ports, updates, saved, version) = Default::default();
         Cluster {
-            engine: engine::of(directory.path()),
+            engine: engine::driver_of(directory.path()),
             inode: kvraft_process::inode(directory.path()),
             written: version_of(&directory.supervisor_json()).into(),
             directory,

@@ -20,7 +20,7 @@
 //!
 //! Start with `daemon`, which shows the parts, and with [`state`]. `run` is the supervisor's main
 //! function. [`launch`] starts a supervisor and connects to it. [`remote`] watches a cluster on
-//! other machines. [`engine`] holds all that differs if the nodes run a real etcd.
+//! other machines. [`kvraft_engine`] holds all that differs if the nodes run a real etcd.
 
 mod admin_client;
 pub mod backup;

@@ -249,7 +249,7 @@ fn find_nodes(
     directory: &ClusterDirectory,
     state: &StateFile,
 ) -> Result<RunningNodes, SupervisorError> {
-    let engine = engine::of(directory.path());
+    let engine = engine::driver_of(directory.path());
     let mut found = Vec::new();
     for (id, record) in state.live() {
         let process = engine.main_process(record.process.as_ref(), &directory.node(id));

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::daemon::Supervisor;
-use super::engine::Feature;
 use super::nodes::SupervisedNode;
 use super::state::StateFile;
 use kvraft_chaos::client::ClientFault;
@@ -147,7 +146,7 @@ impl kvraft_console::Backend for Supervisor {
         if state.pid.is_none() {
             return Err(format!("node {node} is not running").into());
         }
-        if !self.cluster.engine.supports(Feature::NativeApi) {
+        if !self.cluster.engine.has_native_api() {
             let address = state.grpc.ok_or_else(|| format!("node {node} serves no clients"))?;
             return Ok(ClientPort::Grpc(address));
         }

@@ -10,14 +10,14 @@ use super::planned_operation::PlannedOperation;
 use super::workload::WorkloadReads;
 use super::{client, etcd};
 use kvraft_checker::history::Outcome;
+use kvraft_engine::Driver;
 use kvraft_etcd_client::{Client, Options, Reason};
-use kvraft_supervisor::engine::{Engine, Feature};
 use kvraft_types::NodeId;
 
 #[derive(Clone, Debug)]
 pub struct Connector {
     pub credentials: ClientCredentials,
-    pub engine: &'static dyn Engine,
+    pub(crate) engine: &'static dyn Driver,
     /// Hosts and ports that replace the addresses in [`NodeEndpoints`], which cannot hold the name
     /// that a certificate is issued for.
     pub hosts: BTreeMap<NodeId, String>,
@@ -52,7 +52,7 @@ impl Connector {
         connect_timeout: Duration,
     ) -> Option<NodeClients> {
         let etcd = self.etcd_client([node], Options { timeout, attempt_timeout: timeout / 3 }).ok();
-        let native = match self.engine.supports(Feature::NativeApi) {
+        let native = match self.engine.has_native_api() {
             true => Some(connect(&node.client, &self.credentials, timeout, connect_timeout).await?),
             false => {
                 // Every write to a paused member would have an unknown outcome.

@@ -8,11 +8,11 @@ use super::node_endpoints::NodeEndpoints;
 use kvraft_client::{ClientError, Consistency, Range};
 use kvraft_config::{Address, ClusterDirectory, HostPort, PeerEndpoint};
 use kvraft_control::ClusterStatus;
+use kvraft_engine::{Driver, Kvraft, driver_of};
 use kvraft_etcd_client::{Client, Kind, Options};
 use kvraft_net::login::Login;
 use kvraft_net::tls::{Credentials, cluster_credentials};
 use kvraft_protocol::KeyValueClient;
-use kvraft_supervisor::engine::{self, Engine, EngineSettings, Feature};
 use kvraft_supervisor::remote::ClientAccess;
 use kvraft_types::ClusterId;
 
@@ -43,7 +43,7 @@ impl ClientCredentials {
             Some(access) => access.credentials(),
             None => directory.as_ref().map_or(Ok(None), cluster_credentials),
         };
-        let has_native_api = engine::of_status(status).supports(Feature::NativeApi);
+        let has_native_api = driver_of(&status.directory).has_native_api();
         Ok(ClientCredentials {
             cluster: Some(status.cluster),
             remote: directory.filter(|_| remote.is_some() || !has_native_api),
@@ -56,9 +56,9 @@ impl ClientCredentials {
         })
     }
 
-    pub(crate) fn engine(&self) -> &'static dyn Engine {
+    pub(crate) fn engine(&self) -> &'static dyn Driver {
         let directory = self.remote.as_ref();
-        directory.map_or(EngineSettings::default().engine(), |it| engine::of(it.path()))
+        directory.map_or(&Kvraft, |it| driver_of(it.path()))
     }
 
     /// Returns the host that has or had `address`, if the cluster runs on other machines.
@@ -76,7 +76,7 @@ impl ClientCredentials {
     /// of refusals, and prove nothing.
     pub async fn test(&self, nodes: &[NodeEndpoints], prefix: &str) -> Result<(), TrialError> {
         let denied = |why: String| TrialError::NotNow(format!("cannot read {prefix}: {why}"));
-        if !self.engine().supports(Feature::NativeApi) {
+        if !self.engine().has_native_api() {
             let endpoints = nodes.iter().filter_map(|node| Some(node.grpc?.to_string()));
             let client = self.etcd_client(endpoints, Options::default()).map_err(denied)?;
             return match client.get_value(prefix.to_owned(), Consistency::Stale).await {

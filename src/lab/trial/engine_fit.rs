@@ -35,8 +35,8 @@ fn check_step(step: &Step, engine: &'static dyn Engine) -> Option<Diagnostic> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kvraft_engine::{Etcd, Kvraft};
     use kvraft_scenario::{Source, read};
-    use kvraft_supervisor::engine::{Etcd, Kvraft};
 
     #[test]
     fn etcd_gets_its_flags_and_refuses_by_name_what_it_lacks() {

@@ -27,10 +27,10 @@ use super::workload::WorkloadKind;
 use kvraft_client::prefix_end;
 use kvraft_config::Address;
 use kvraft_config::etcd::Version;
+use kvraft_engine::Etcd;
 use kvraft_etcd_client::survey::{Contact, Survey};
 use kvraft_etcd_client::{Client, Error, Reason, pb};
 use kvraft_protocol::KeyValueClient;
-use kvraft_supervisor::engine::Etcd;
 use kvraft_types::NodeId;
 
 /// Returns the damage that a workload can do to a version of etcd.

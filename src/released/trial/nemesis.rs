@@ -22,7 +22,8 @@ pub mod fault_kinds {
         pub least_nodes: usize,
         /// Draws a fault of this kind.
         pub draw: fn(&mut Random, &[NodeId]) -> FaultSpec,
-        /// Draws another fault, which must be active before this one begins and as long as it lasts.
+        /// Draws another fault, which must be active before this one begins and as long as it
+        /// lasts.
         pub under: Option<fn(&mut Random) -> FaultSpec>,
     }
 

@@ -3,7 +3,7 @@
 //! - Crates depend on each other in the documented order, and modules form no cycles.
 //! - Deterministic code uses no clock, thread, socket, file, global randomness or hash order.
 //! - Outside `consensus`, only a few adapter files name Raft.
-//! - Only a few files name an engine.
+//! - Commands do not get the means to tell the engines apart.
 //! - Only the simulator, scripts, and nodes built with the feature `museum`, enable a known bug.
 //! - Log statements name their target, so that moving a file does not break `KVRAFT_LOG` filters.
 //! - Lines have at most 100 columns. A file of more than 500 lines gives its reason in the first

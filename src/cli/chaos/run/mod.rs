@@ -12,14 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::lint::load;
+use crate::cluster::TemporaryCluster;
 use crate::cluster::engine_options::EngineOptions;
-use crate::cluster::{self, TemporaryCluster};
 use crate::experiment::accept::AcceptArgs;
 use crate::experiment::output_files::{self, OutputFileArgs, OutputFiles};
 use crate::experiment::{READY_TIMEOUT, Terminal, Wording, exit_code, on_new_cluster, start};
 use crate::failure::{CommandResult, Failure};
 use crate::interrupt::Interrupt;
-use crate::{Global, connection, output};
+use crate::{Global, output};
 use kvraft_config::{ClusterConfig, ClusterDirectory, Home};
 use kvraft_consensus::Algorithm;
 use kvraft_control::ClusterStatus;
@@ -101,7 +101,7 @@ pub const CLOCK_ERROR_MILLIS: u64 = 5;
 
 pub async fn run(global: &Global, mut command: Run) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
-    let engine = if command.up { command.engine.engine() } else { connection::engine(global) };
+    let engine = if command.up { command.engine.engine() } else { global.cluster().engine() };
     let fits_core = |scenario: &Scenario, algorithms: &[Algorithm]| {
         let mut errors = check_engine(scenario, engine);
         errors.extend(check_without_program(scenario));
@@ -117,10 +117,10 @@ pub async fn run(global: &Global, mut command: Run) -> CommandResult {
         output::warn("the scenario's etcd_flags apply only to a new cluster: add --engine etcd");
     }
     if !command.up {
-        let directory = connection::directory(global)?;
-        let running = cluster::supervisor(global).await;
+        let directory = global.cluster().directory()?;
+        let running = global.cluster().supervisor().await;
         let hint = "or start a temporary cluster for the scenario: kvctl chaos run FILE --up";
-        let supervisor = running.map_err(|failure| failure.next(hint))?;
+        let supervisor = running.map_err(|error| Failure::from(error).next(hint))?;
         command.engine.check_existing(&directory)?;
         let status = supervisor.status().await?;
         let nodes: BTreeSet<NodeId> = status.nodes.iter().map(|state| state.node).collect();

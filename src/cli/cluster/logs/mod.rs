@@ -70,7 +70,7 @@ fn parse_level(text: &str) -> Result<Level, String> {
 }
 
 pub async fn run(global: &Global, command: Logs) -> CommandResult {
-    let directory = connection::directory(global)?;
+    let directory = global.cluster().directory()?;
     let mut files = LogFiles::default();
     files.update(global, &directory, command.node)?;
     if let (true, Some(node)) = (files.0.is_empty(), command.node) {
@@ -109,7 +109,7 @@ impl LogFiles {
         directory: &ClusterDirectory,
         only: Option<NodeId>,
     ) -> Result<(), Failure> {
-        let nodes = connection::configurations(global, directory)?.into_iter().map(|it| it.node);
+        let nodes = global.cluster().configurations()?.into_iter().map(|it| it.node);
         let nodes = nodes.map(|node| (Some(node), directory.node(node).log_file()));
         let all = nodes.chain([(None, directory.supervisor_log())]);
         for (source, path) in all.filter(|(source, _)| only.is_none() || *source == only) {

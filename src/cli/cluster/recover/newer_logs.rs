@@ -2,28 +2,31 @@
 
 use super::Recover;
 use crate::failure::Failure;
-use crate::{Global, connection, output};
-use kvraft_supervisor::recover::{Comparison, NewerLog, RecoveryPlan};
+use crate::{Global, output};
+use kvraft_handle::recovery::Proposal;
+use kvraft_supervisor::recover::NewerLog;
 
-/// Refuses the `plan` if there are newer logs. With `--force`, only warns.
+/// Refuses the `proposal` if there are newer logs. With `--force`, only warns.
 pub(super) fn check(
     global: &Global,
     command: &Recover,
-    plan: &RecoveryPlan,
-    comparison: &Comparison,
+    proposal: &Proposal,
 ) -> Result<(), Failure> {
-    let Some(objection) = comparison.objection(plan.chosen) else { return Ok(()) };
+    let Some(objection) = proposal.comparison.objection(proposal.plan.chosen) else {
+        return Ok(());
+    };
     if command.replacement.force {
         output::warn(objection);
         return Ok(());
     }
     let mut failure = Failure::failed(format!("nothing was changed: {objection}"));
-    failure.hints.extend(alternative(global, command, comparison));
+    failure.hints.extend(alternative(global, command, proposal));
     Err(failure.next("to give up those writes, pass --force"))
 }
 
 /// Suggests a step that keeps the writes.
-fn alternative(global: &Global, command: &Recover, comparison: &Comparison) -> Option<String> {
+fn alternative(global: &Global, command: &Recover, proposal: &Proposal) -> Option<String> {
+    let comparison = &proposal.comparison;
     let kvctl = format!("kvctl{}", global.flag());
     let is_local = command.data.is_none();
     if comparison.has_quorum {
@@ -47,7 +50,7 @@ fn alternative(global: &Global, command: &Recover, comparison: &Comparison) -> O
         (true, false) => {
             Some(format!("use the best log: kvctl cluster recover --data {directory}"))
         }
-        (false, true) if connection::engine(global).forces_new_cluster() => None,
+        (false, _) if !proposal.can_back_up_logs => None,
         (false, _) => Some(format!(
             "node {node} was removed, but you can restore a backup of its log: kvctl snapshot save \
              removed.snap --data {directory}"

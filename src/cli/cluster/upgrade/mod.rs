@@ -1,6 +1,5 @@
 //! `kvctl cluster upgrade`: gives the members of an etcd another program or other flags.
 
-mod rollout;
 mod under_load;
 
 use std::path::PathBuf;
@@ -8,21 +7,16 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use self::rollout::{Rollout, Step, Target};
 use self::under_load::LoadResult;
-use super::engine_options::{check_program, find_program};
 use crate::experiment::exit_code;
 use crate::experiment::output_files::OutputFileArgs;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress, format_ids};
 use crate::units::parse_positive_duration;
-use crate::{Global, connection, etcd_commands};
-use kvraft_config::ClusterConfig;
-use kvraft_config::etcd::{EtcdSettings, flag_name, minor_version};
-use kvraft_control::{ClusterStatus, State};
-use kvraft_supervisor::engine::{self, Feature};
-use kvraft_supervisor::launch;
+use crate::{Global, connection};
+use kvraft_control::ClusterStatus;
+use kvraft_handle::upgrade::{Rollout, Step, UpgradeRequest};
 use kvraft_types::NodeId;
 
 /// Give the members of an etcd another program or other flags, one after the other, under load
@@ -95,107 +89,55 @@ struct NodeVersion<'a> {
 
 pub async fn run(global: &Global, command: Upgrade) -> CommandResult {
     let global = &super::without_endpoints(global);
-    let supervisor = super::supervisor(global).await?;
-    let supported = connection::engine(global).require(Feature::ProgramPerNode, "this command");
-    supported.map_err(|refusal| {
-        Failure::usage(refusal.to_string()).next("to upgrade kvraft, see ops/runbooks/upgrade.md")
-    })?;
-    check_members(global, &command, &supervisor.status().await?)?;
-    let status = launch::wait_for(&supervisor, command.timeout, launch::has_started).await?.status;
-    let targets = targets(&command, &status).await?;
-    let limit = command.stop_after.map_or(usize::MAX, usize::from);
-    let mut rollout = Rollout::new(global, targets, limit, command.timeout);
+    let request = UpgradeRequest {
+        binary: command.binary,
+        flags: command.etcd_flag,
+        dropped_flags: command.drop_etcd_flag,
+        nodes: command.nodes,
+        stop_after: command.stop_after.map(usize::from),
+        timeout: command.timeout,
+        may_lose_quorum: command.yes,
+    };
+    let mut rollout = global.cluster().plan_upgrade(&request).await?;
     let mut interrupt = Interrupt::new()?;
     let mut load = None;
     if command.no_load || rollout.is_over() {
-        run_without_load(&mut rollout, &mut interrupt).await?;
+        run_without_load(global, &mut rollout, &mut interrupt).await?;
     } else {
         load = Some(under_load::run(global, &mut rollout, &command.files, &mut interrupt).await?);
     }
     let was_interrupted = !rollout.is_over();
-    print(global, &rollout, &super::status(global).await?, load.as_ref())?;
+    print(global, &rollout, &global.cluster().status().await?, load.as_ref())?;
     match rollout.failure {
-        Some(failure) => Err(failure),
+        Some(error) => Err(error.into()),
         None if was_interrupted => Err(Failure::new(Exit::Interrupted, "interrupted")
             .next("run the command again to continue")),
         None => Ok(load.map_or(0, |load| exit_code(&[load.impact.verdict]))),
     }
 }
 
-/// Refuses unknown nodes, and a cluster that might lose its quorum with one more member.
-fn check_members(
-    global: &Global,
-    command: &Upgrade,
-    status: &ClusterStatus,
-) -> Result<(), Failure> {
-    if let Some(unknown) = command.nodes.iter().find(|node| status.node(**node).is_none()) {
-        return Err(Failure::usage(format!("there is no node {unknown}")));
-    }
-    check_all_run(global, status, "nothing was changed")?;
-    let config = ClusterConfig::read(&connection::directory(global)?.cluster_toml())?;
-    let voters = status.view().voters.len();
-    let has_spare = config.fault_model().is_quorum(voters.saturating_sub(1), voters);
-    if config.protected && !has_spare && !command.yes {
-        let why = "nothing was changed: each restart costs this protected cluster its quorum";
-        return Err(Failure::failed(why).next("pass --yes to proceed"));
-    }
-    Ok(())
+fn summarize(rollout: &Rollout<'_>) -> String {
+    format!("upgrading: {} of {} members done", rollout.done.len(), rollout.steps())
 }
 
-/// Fails if a member is down. `outcome` begins the message.
-fn check_all_run(global: &Global, status: &ClusterStatus, outcome: &str) -> Result<(), Failure> {
-    let is_down = |state: State| !matches!(state, State::Running | State::Starting);
-    let Some(node) = status.nodes.iter().find(|node| is_down(node.state)) else { return Ok(()) };
-    let what = format!("{outcome}: node {} is {}", node.node, node.state);
-    Err(Failure::failed(what)
-        .next(format!("an upgrade needs every member: kvctl{} cluster status", global.flag()))
-        .next("start or remove that node first"))
-}
-
-/// Returns the members that do not run the requested program with the requested flags yet.
-async fn targets(command: &Upgrade, status: &ClusterStatus) -> Result<Vec<Target>, Failure> {
-    let binary = command.binary.as_deref().map(|given| find_program(Some(given))).transpose()?;
-    let current = EtcdSettings::read(&status.directory)?;
-    let replaced = command.etcd_flag.iter().chain(&command.drop_etcd_flag);
-    let replaced: Vec<_> = replaced.map(|flag| flag_name(flag)).collect();
-    let mut targets = Vec::new();
-    for state in &status.nodes {
-        let node = state.node;
-        if !command.nodes.is_empty() && !command.nodes.contains(&node) {
-            continue;
-        }
-        let old = current.of_member(node);
-        let mut flags = old.flags.clone();
-        flags.retain(|it| command.etcd_flag.contains(it) || !replaced.contains(&flag_name(it)));
-        flags.extend(command.etcd_flag.iter().filter(|it| !old.flags.contains(it)).cloned());
-        let new = EtcdSettings::new(binary.clone().unwrap_or(old.binary.clone()), flags);
-        new.check_flags().map_err(Failure::usage)?;
-        let to = check_program(&new).await?;
-        let build = state.report.as_ref().map_or("", |report| &report.build);
-        let from = build.rsplit(' ').next().unwrap_or_default().to_owned();
-        // A package manager replaces the program under its old name.
-        if new != old || from != to {
-            targets.push(Target { node, old, new, from, to });
-        }
+fn describe(Step { node, from, to, .. }: &Step) -> String {
+    if from == to {
+        format!("node {node} restarted with etcd {to}")
+    } else {
+        format!("node {node} went from etcd {from} to {to}")
     }
-    let skips = |it: &&Target| minor_version(&it.to) > minor_version(&it.from).map(|it| it + 1);
-    if let Some(Target { from, to, .. }) = targets.iter().find(skips) {
-        output::warn(format!(
-            "etcd supports no upgrade that skips a minor version: {from} to {to}"
-        ));
-    }
-    Ok(targets)
 }
 
 async fn run_without_load(
+    global: &Global,
     rollout: &mut Rollout<'_>,
     interrupt: &mut Interrupt,
 ) -> Result<(), Failure> {
     while !rollout.is_over() {
-        let progress = Progress::spinner(rollout.summary());
-        let step = rollout.advance().await.map(Step::describe);
+        let progress = Progress::spinner(summarize(rollout));
+        let step = rollout.advance().await.map(describe);
         drop(progress);
-        if let Some(line) = step.filter(|_| rollout.global.output == Format::Table) {
+        if let Some(line) = step.filter(|_| global.output == Format::Table) {
             output::line(line)?;
         }
         if tokio::time::timeout(Duration::ZERO, interrupt.signalled()).await.is_ok() {
@@ -212,8 +154,8 @@ fn print(
     load: Option<&LoadResult>,
 ) -> Result<(), Failure> {
     let upgraded = &rollout.done[..];
-    upgraded.iter().flat_map(|step| &step.command).for_each(|line| etcd_commands::print(line));
-    let engine = engine::of_status(status);
+    upgraded.iter().flat_map(|step| &step.command).for_each(|line| output::command(line));
+    let engine = global.cluster().engine();
     let versions = status.nodes.iter().map(|state| NodeVersion {
         node: state.node,
         version: state.report.as_ref().and_then(|report| engine.version_of(report)),

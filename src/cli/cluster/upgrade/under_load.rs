@@ -6,13 +6,14 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::rollout::Rollout;
+use super::{describe, summarize};
 use crate::experiment::impact::ClientImpact;
 use crate::experiment::output_files::{OutputFileArgs, OutputFiles, runs_directory};
 use crate::experiment::{Terminal, Wording};
 use crate::failure::Failure;
 use crate::interrupt::Interrupt;
-use crate::{Global, connection, output};
+use crate::{Global, output};
+use kvraft_handle::upgrade::Rollout;
 use kvraft_trial::experiment::cluster::RunningCluster;
 use kvraft_trial::experiment::{Experiment, ExperimentError, FaultLog, Faults};
 use kvraft_trial::scenario_runner::TimedMessage;
@@ -48,7 +49,7 @@ pub async fn run(
     files: &OutputFileArgs,
     interrupt: &mut Interrupt,
 ) -> Result<LoadResult, Failure> {
-    let directory = connection::directory(global)?;
+    let directory = global.cluster().directory()?;
     let seed = rand::random::<u32>().into();
     let files = OutputFiles::choose(files, &runs_directory(&directory), seed)?;
     let options = TrialOptions::new(seed, drill::workload(), Some(files.create_files()?));
@@ -91,14 +92,14 @@ impl Faults for Restarts<'_, '_> {
         self.last = Instant::now();
         self.records.push(InjectedFault {
             kind: "upgrade".to_owned(),
-            kinds: Vec::new(),
-            what: step.describe(),
+kinds: Vec::new(),
+what: describe(step),
             id: None,
             begun,
             ended: self.clock.now(),
             refused: None,
         });
-        Ok(vec![(self.clock.elapsed(), step.describe())])
+        Ok(vec![(self.clock.elapsed(), describe(step))])
     }
 
     fn is_over(&self) -> bool {
@@ -106,7 +107,7 @@ impl Faults for Restarts<'_, '_> {
     }
 
     fn summary(&self) -> Option<String> {
-        Some(self.rollout.summary())
+        Some(summarize(self.rollout))
     }
 
     async fn heal(&mut self) {}

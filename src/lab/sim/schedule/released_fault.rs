@@ -1,9 +1,9 @@
 //! A simulated fault as schedules and saved runs hold it, and its conversions.
 //!
 //! The released `Simulation` has its `Schedule` as a public field, so a schedule cannot get another
-//! type of fault, and [`SimFaultKind`] cannot get another variant. Damage to a snapshot is therefore
-//! stored as a `Rot` whose `place` is above 1. Only this file knows that encoding. The whole part
-//! selects the damage, and the fraction its position in the file:
+//! type of fault, and [`SimFaultKind`] cannot get another variant. Damage to a snapshot is
+//! therefore stored as a `Rot` whose `place` is above 1. Only this file knows that encoding. The
+//! whole part selects the damage, and the fraction its position in the file:
 //!
 //! | damage | the node crashes first | the node keeps running |
 //! |---|---|---|

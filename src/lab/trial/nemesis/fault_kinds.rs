@@ -3,8 +3,8 @@
 //! The [catalog](kvraft_chaos::catalog) says how each one is drawn, and the [plan](super::plan)
 //! when it occurs.
 
-use kvraft_chaos::FaultSpec;
-use kvraft_chaos::catalog::{Engines, FaultSource, RandomFault};
+use kvraft_chaos::{FaultKind, FaultSpec};
+use kvraft_chaos::catalog::{FaultSource, RandomFault};
 use kvraft_supervisor::engine::{Engine, Unsupported};
 use kvraft_types::{NodeId, Random};
 
@@ -22,7 +22,10 @@ pub fn for_engine(
     kind: &'static RandomFault,
     engine: &'static dyn Engine,
 ) -> Result<&'static RandomFault, Unsupported> {
-    let kind = kind.portable.filter(|_| !engine.is_among(Engines::OnlyKvraft)).unwrap_or(kind);
+    let sample = kind.draw(&mut Random::from_seed(0), &SAMPLE_NODES);
+    let descriptions = sample.kinds().into_iter().filter_map(FaultKind::description);
+    let lacks_some = descriptions.flat_map(|it| it.kinds).any(|(it, _)| !engine.supports_fault(*it));
+    let kind = kind.portable.filter(|_| lacks_some).unwrap_or(kind);
     check_one(kind, engine, &mut Random::from_seed(0)).map(|()| kind)
 }
 
@@ -40,7 +43,7 @@ fn check_one(
 mod tests {
     use super::*;
     use kvraft_chaos::catalog::random_faults;
-    use kvraft_supervisor::engine::Etcd;
+    use kvraft_engine::Etcd;
 
     #[test]
     fn etcd_can_take_every_fault_of_its_kinds() {

@@ -1,0 +1,108 @@
+//! Exit codes and next steps for the errors of a cluster's handle.
+
+use super::{Exit, Failure, SEE_REAL_ETCD};
+use kvraft_control::ControlError;
+use kvraft_handle::HandleError;
+use kvraft_handle::error::{EngineError, SchemeError};
+use kvraft_supervisor::remote::AttachError;
+
+const HOW_TO_GET_ETCD: &str = "install etcd 3.4 or later (apt install etcd-server, or \
+                               https://etcd.io/docs/latest/install/), or name one with --binary";
+
+impl From<HandleError> for Failure {
+    fn from(error: HandleError) -> Failure {
+        let message = error.to_string();
+        match error {
+            HandleError::NoCluster { cluster, .. } => Failure::failed(message)
+                .next(format!("start one: kvctl{} cluster up -n 5", cluster.flag))
+                .next("or list the existing clusters: kvctl cluster list"),
+            HandleError::NotRunning(cluster) => {
+                Failure::failed(message).next(format!("start it: kvctl{} cluster up", cluster.flag))
+            }
+            HandleError::NodesDown { cluster, .. } => Failure::new(Exit::NoQuorum, message)
+                .next(format!("check the nodes: kvctl{} cluster status", cluster.flag)),
+            HandleError::NoEtcdApi(cluster) => Failure::failed(message).next(format!(
+                "restart it: kvctl{0} cluster down, kvctl{0} cluster up",
+                cluster.flag
+            )),
+            HandleError::NoSuchNode(_)
+            | HandleError::NotAmong { .. }
+            | HandleError::NotAnEndpoint { .. }
+            | HandleError::NativeEndpoint(_)
+            | HandleError::InvalidEndpoints(_) => Failure::usage(message),
+            HandleError::NeedsKvraft { .. } => Failure::usage(message).next(SEE_REAL_ETCD),
+            HandleError::TimedOut { .. } => Failure::new(Exit::NoQuorum, message),
+            HandleError::Attach(AttachError::Unreachable(_)) => {
+                Failure::new(Exit::NoQuorum, message).next(
+                    "a host that waits for the others says why in its log, and at :2381/ready",
+                )
+            }
+            HandleError::Attach(_) | HandleError::WriteInto { .. } | HandleError::Thread(_) => {
+                Failure::failed(message)
+            }
+            HandleError::Operator(error) => {
+                error.downcast().map_or_else(|_| Failure::failed(message), |failure| *failure)
+            }
+            HandleError::LongCall(error) => Failure::of_long_call(error),
+            HandleError::Request(request) => (*request).into(),
+            HandleError::Engine(error) => error.into(),
+            HandleError::Member(error) => error.into(),
+            HandleError::Recovery(error) => error.into(),
+            HandleError::Restore(error) => error.into(),
+            HandleError::Save(error) => error.into(),
+            HandleError::Scheme(error) => error.into(),
+            HandleError::Survey(error) => error.into(),
+            HandleError::Upgrade(error) => error.into(),
+            HandleError::Client(error) => error.into(),
+            HandleError::Config(error) => error.into(),
+            HandleError::Control(error) => error.into(),
+            HandleError::Etcd(error) => error.into(),
+            HandleError::Host(error) => error.into(),
+            HandleError::Launch(error) => error.into(),
+            HandleError::Layout(error) => error.into(),
+            HandleError::Restart(error) => error.into(),
+            HandleError::Unpack(error) => error.into(),
+            HandleError::Unsupported(error) => error.into(),
+        }
+    }
+}
+
+impl Failure {
+    /// Converts the error of a call of the supervisor that names a node.
+    pub fn of_long_call(error: ControlError) -> Failure {
+        match error {
+            // As in `kvctl node`, an unknown node is a usage error.
+            ControlError::Refused(it) if it.why.contains("there is no node") => {
+                Failure::usage(it.why)
+            }
+            other => other.into(),
+        }
+    }
+}
+
+impl From<SchemeError> for Failure {
+    fn from(error: SchemeError) -> Failure {
+        Failure::usage(error.to_string())
+    }
+}
+
+impl From<EngineError> for Failure {
+    fn from(error: EngineError) -> Failure {
+        let message = error.to_string();
+        match error {
+            EngineError::SettingsWithoutEtcd
+            | EngineError::InvalidSettings(_)
+            | EngineError::Config(_)
+            | EngineError::RefusesFlags { .. } => Failure::usage(message),
+            EngineError::OtherEngine(_) => Failure::usage(message)
+                .next("choose another --name, or remove it with `kvctl cluster down --purge`"),
+            EngineError::OtherSettings => Failure::usage(message)
+                .next("start it without them, and change them with `kvctl cluster upgrade`"),
+            EngineError::Save { .. } => Failure::failed(message),
+            EngineError::NotFound(_)
+            | EngineError::DoesNotRun { .. }
+            | EngineError::TooOld { .. }
+            | EngineError::OtherProgram { .. } => Failure::failed(message).next(HOW_TO_GET_ETCD),
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! `kvctl member list` for members that have told their own state.
+
+use serde_json::json;
+
+use crate::Global;
+use crate::cluster::surveyed::state;
+use crate::failure::Failure;
+use crate::output::{self, Format};
+use kvraft_etcd_client::survey::{Survey, SurveyedMember};
+use kvraft_types::NodeId;
+
+pub fn list(global: &Global, survey: &Survey) -> Result<(), Failure> {
+    let ((leader, term), mut members) = (survey.leadership(), survey.members.iter());
+    let role = |it: &SurveyedMember| if it.listed.is_learner { "learner" } else { "voter" };
+    match global.output {
+        Format::Json => output::json(&json!({
+            "engine": "etcd",
+            "leader": leader,
+            "term": term,
+            "members": Vec::from_iter(members.map(|it| json!({
+                "node": it.listed.id,
+                "name": it.listed.name,
+                "role": role(it),
+                "state": state(it),
+                "peer_urls": it.listed.peer_ur_ls,
+                "client_urls": it.listed.client_ur_ls,
+            }))),
+        })),
+        Format::Name => members.try_for_each(|it| output::line(it.listed.id.to_string())),
+        Format::Table => {
+            let mut table = output::table(&["id", "hex", "name", "role", "state", "address"]);
+            for member @ SurveyedMember { listed, .. } in members {
+                let leads = if leader == Some(NodeId(listed.id)) { " (leader)" } else { "" };
+                table.add_row([
+                    listed.id.to_string(),
+                    format!("{:x}", listed.id),
+                    output::escaped(&listed.name),
+                    format!("{}{leads}", role(member)),
+                    state(member).to_owned(),
+                    output::escaped(listed.peer_ur_ls.join(",")),
+                ]);
+            }
+            output::print_table(&mut table)
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! The option for the passphrase of a backup that a command reads.
+
+use std::path::{Path, PathBuf};
+
+use crate::failure::Failure;
+use crate::output;
+use kvraft_backup_file::{Caveat, Source};
+
+#[derive(Debug, clap::Args)]
+pub struct Decryption {
+    /// File whose first line is the passphrase of an encrypted snapshot
+    #[arg(long, value_name = "FILE")]
+    pub passphrase_file: Option<PathBuf>,
+}
+
+impl Decryption {
+    /// Opens the backup at `path`, or standard input for `-`.
+    pub(super) fn open(&self, path: &Path) -> Result<Source, Failure> {
+        let source = Source::open(path, self.passphrase_file.as_deref())?;
+        warn(source.caveat());
+        Ok(source)
+    }
+}
+
+pub fn warn(caveat: Option<Caveat>) {
+    if let Some(caveat) = caveat {
+        output::warn(caveat.to_string());
+    }
+}

@@ -1,0 +1,117 @@
+//! The one snapshot in a zip or tar archive.
+//!
+//! Only the beginning of the other files is examined, and nothing is written to a disk, so the
+//! paths in an archive are only ever shown.
+
+use std::fs::File;
+use std::io::{self, Read};
+
+use flate2::read::DeflateDecoder;
+use rawzip::{CompressionMethod, MAX_CENTRAL_DIRECTORY_RECORD_SIZE, ZipArchive};
+
+use super::error::{NameList, UnpackError};
+use super::memory_copy::MAX_TRAILING_BYTES;
+use super::stream::{FileFormat, Stream};
+
+/// Function that copies a snapshot out of its archive.
+pub type Extract<'a> = &'a mut dyn FnMut(Stream<'_>) -> Result<File, UnpackError>;
+
+/// Search for the snapshot in one archive.
+pub struct ArchiveSearch<'a> {
+    /// Name of the archive.
+    name: &'a str,
+    extract: Extract<'a>,
+    /// The first snapshot. Its error waits, because it matters only if there is no second one.
+    first: Option<Result<File, UnpackError>>,
+    snapshots: NameList,
+    others: NameList,
+}
+
+impl<'a> ArchiveSearch<'a> {
+    pub fn new(name: &'a str, extract: Extract<'a>) -> ArchiveSearch<'a> {
+        let snapshots = NameList::default();
+        ArchiveSearch { name, extract, first: None, snapshots, others: NameList::default() }
+    }
+
+    pub fn in_zip(mut self, archive: File) -> Result<File, UnpackError> {
+        self.visit_zip(archive)
+            .map_err(|source| UnpackError::DamagedZip { name: self.name.to_owned(), source })?;
+        self.finish()
+    }
+
+    pub fn in_tar(mut self, archive: Stream<'_>) -> Result<File, UnpackError> {
+        self.visit_tar(archive)
+            .map_err(|source| UnpackError::DamagedTar { name: self.name.to_owned(), source })?;
+        self.finish()
+    }
+
+    fn visit_zip(&mut self, archive: File) -> Result<(), rawzip::Error> {
+        let mut buffer = vec![0; MAX_CENTRAL_DIRECTORY_RECORD_SIZE];
+        let archive = ZipArchive::from_file(archive, &mut buffer)?;
+        let mut records = archive.entries(&mut buffer);
+        while let Some(record) = records.next_entry()? {
+            if record.is_dir() {
+                continue;
+            }
+            let path = record.file_path().as_bytes();
+            let entry = archive.get_entry(record.wayfinder())?;
+            match record.compression_method() {
+                _ if record.flags().is_encrypted() => self.others.add(path, Some("has a password")),
+                CompressionMethod::STORE => {
+                    self.visit(path, entry.verifying_reader(entry.reader()))
+                }
+                CompressionMethod::DEFLATE => {
+                    self.visit(path, entry.verifying_reader(DeflateDecoder::new(entry.reader())));
+                }
+                method => {
+                    let method = method.name().unwrap_or("an unknown method");
+                    self.others.add(path, Some(&format!("compressed with {method}")));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn visit_tar(&mut self, archive: Stream<'_>) -> io::Result<()> {
+        let mut archive = tar::Archive::new(archive);
+        // Otherwise the library would read each long name into memory, whatever its size.
+        for entry in archive.entries()?.raw(true) {
+            let entry = entry?;
+            if entry.header().entry_type().is_file() {
+                let path = entry.path_bytes().into_owned();
+                self.visit(&path, entry);
+            }
+        }
+        // The checksum of gzip comes after the end of the archive.
+        io::copy(&mut archive.into_inner().take(MAX_TRAILING_BYTES), &mut io::sink()).map(drop)
+    }
+
+    fn visit(&mut self, path: &[u8], contents: impl Read) {
+        let stream = match Stream::open(contents) {
+            Ok(stream) => stream,
+            Err(error) => return self.others.add(path, Some(&error.to_string())),
+        };
+        match stream.format {
+            format if format.is_snapshot() => {
+                self.snapshots.add(path, None);
+                self.first.get_or_insert_with(|| (self.extract)(stream));
+            }
+            FileFormat::Unsupported(program) => {
+                self.others.add(path, Some(&format!("compressed with {program}")));
+            }
+            FileFormat::Unknown => self.others.add(path, None),
+            _ => self.others.add(path, Some("another archive")),
+        }
+    }
+
+    fn finish(self) -> Result<File, UnpackError> {
+        let ArchiveSearch { name, first, snapshots, others, .. } = self;
+        let name = name.to_owned();
+        match first {
+            Some(first) if snapshots.count == 1 => first,
+            Some(_) => Err(UnpackError::SeveralSnapshots { name, snapshots }),
+            None if others.count == 0 => Err(UnpackError::EmptyArchive { name }),
+            None => Err(UnpackError::OtherFiles { name, others }),
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Backup that a command reads.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+
+use super::archive::ArchiveSearch;
+use super::caveat::Caveat;
+use super::error::UnpackError;
+use super::memory_copy::MemoryCopy;
+use super::passphrase::read_passphrase;
+use super::stream::{FileFormat, Stream};
+use kvraft_backup_cipher::{MAGIC, decrypt};
+use kvraft_supervisor::backup::BackupError;
+
+/// Snapshot that can be read as a plain file.
+pub struct Source {
+    given: PathBuf,
+    /// Copy in memory, unless the given file is a plain snapshot.
+    copy: Option<File>,
+    is_passphrase_unused: bool,
+}
+
+impl Source {
+    /// Opens the file at `path`, or standard input for `-`. Unpacks and decrypts it if necessary.
+    pub fn open(path: &Path, passphrase_file: Option<&Path>) -> Result<Source, UnpackError> {
+        let name = path.display().to_string();
+        if ["member/snap", "snap/db", "db"].iter().any(|inside| path.join(inside).exists()) {
+            return Err(UnpackError::DataDirectory { name });
+        }
+        let mut unpacker = Unpacker { name: &name, passphrase_file, has_decrypted: false };
+        let copy = if path == Path::new("-") {
+            unpacker.unpack(io::stdin(), None)?
+        } else if let Some(file) = File::open(path).ok().filter(|_| !path.is_dir()) {
+            unpacker.unpack(&file, path.is_file().then_some(&file))?
+        } else {
+            // The reader of the snapshot reports this error.
+            return Ok(Source { given: path.to_owned(), copy: None, is_passphrase_unused: false });
+        };
+        let is_passphrase_unused = passphrase_file.is_some() && !unpacker.has_decrypted;
+        Ok(Source { given: path.to_owned(), copy, is_passphrase_unused })
+    }
+
+    pub fn caveat(&self) -> Option<Caveat> {
+        self.is_passphrase_unused.then(|| Caveat::NotEncrypted(self.given.clone()))
+    }
+
+    /// Returns the format that the beginning of the snapshot shows, even if the rest is damaged.
+    pub fn format(&self) -> io::Result<FileFormat> {
+        Ok(Stream::open(File::open(self.path())?)?.format)
+    }
+
+    /// Returns a path at which this process can read the snapshot.
+    pub fn path(&self) -> PathBuf {
+        self.copy.as_ref().map_or(self.given.clone(), path_of)
+    }
+
+    /// Returns the path at which other processes can read the snapshot, unless it is a copy.
+    pub fn shared_path(&self) -> Option<PathBuf> {
+        // The given path may be a link that only this process can follow, such as /dev/stdin.
+        self.given.canonicalize().ok().filter(|path| self.copy.is_none() && path.is_file())
+    }
+
+    /// Calls `read` with a path of the snapshot. Its errors name the file that the user gave.
+    pub fn read<T>(
+        &self,
+        read: impl FnOnce(&Path) -> Result<T, BackupError>,
+    ) -> Result<T, BackupError> {
+        read(&self.path()).map_err(|it| match it {
+            BackupError::Damaged { what, .. } => {
+                BackupError::Damaged { path: self.given.clone(), what }
+            }
+            other => other,
+        })
+    }
+}
+
+/// Turns what the user gave into a plain snapshot.
+struct Unpacker<'a> {
+    name: &'a str,
+    passphrase_file: Option<&'a Path>,
+    has_decrypted: bool,
+}
+
+impl Unpacker<'_> {
+    /// Returns a copy of the snapshot in `input`, or `None` if it needs none. `file` is the same as
+    /// `input`, unless that is a pipe.
+    fn unpack(
+        &mut self,
+        input: impl Read,
+        file: Option<&File>,
+    ) -> Result<Option<File>, UnpackError> {
+        let name = self.name;
+        let mut stream = Stream::open(input).map_err(cannot("read", name))?;
+        let mut extract = |stream: Stream<'_>| self.copy(stream, "unpack");
+        let copy = match (stream.format, stream.is_unpacked) {
+            (FileFormat::Kvraft | FileFormat::Etcd | FileFormat::Unknown, false) => match file {
+                Some(_) => return Ok(None),
+                None => self.copy(stream, "read"),
+            },
+            (FileFormat::Kvraft | FileFormat::Etcd | FileFormat::Encrypted, _) => extract(stream),
+            (FileFormat::Tar, _) => ArchiveSearch::new(name, &mut extract).in_tar(stream),
+            (FileFormat::Zip, false) => {
+                // The list of a zip archive's files is at its end.
+                let archive = file.map_or_else(|| copy_whole(&mut stream), File::try_clone);
+                let archive = archive.map_err(cannot("read", name))?;
+                ArchiveSearch::new(name, &mut extract).in_zip(archive)
+            }
+            (FileFormat::Unsupported(program), false) => {
+                Err(UnpackError::OtherCompression { name: name.to_owned(), program })
+            }
+            (FileFormat::Unsupported(_) | FileFormat::Zip | FileFormat::Gzip, _) => {
+                Err(UnpackError::CompressedTwice { name: name.to_owned() })
+            }
+            (FileFormat::Unknown, true) => {
+                Err(UnpackError::OtherContents { name: name.to_owned() })
+            }
+        };
+        copy.map(Some)
+    }
+
+    /// Copies one snapshot into memory, and decrypts it. `action` is the verb for an error.
+    fn copy(&mut self, mut stream: Stream<'_>, action: &'static str) -> Result<File, UnpackError> {
+        let name = self.name;
+        let mut copy = MemoryCopy::new().map_err(cannot(action, name))?;
+        if stream.format != FileFormat::Encrypted {
+            copy.fill(stream).map_err(cannot(action, name))?;
+            return Ok(copy.into_file());
+        }
+        let Some(passphrase_file) = self.passphrase_file else {
+            return Err(UnpackError::Encrypted { name: name.to_owned() });
+        };
+        let passphrase = read_passphrase(passphrase_file)?;
+        stream.read_exact(&mut [0; MAGIC.len()]).map_err(cannot("decrypt", name))?;
+        decrypt(&passphrase, stream, &mut copy).map_err(cannot("decrypt", name))?;
+        self.has_decrypted = true;
+        Ok(copy.into_file())
+    }
+}
+
+fn cannot(action: &'static str, name: &str) -> impl Fn(io::Error) -> UnpackError {
+    move |source| UnpackError::Io { action, name: name.to_owned(), source }
+}
+
+fn copy_whole(input: &mut impl Read) -> io::Result<File> {
+    let mut copy = MemoryCopy::new()?;
+    io::copy(input, &mut copy)?;
+    Ok(copy.into_file())
+}
+
+fn path_of(file: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+}
+
+/// Returns the file, positioned after its magic, if it is encrypted.
+pub fn open_encrypted(path: &Path) -> Option<File> {
+    // Reading from a pipe would take bytes away from its next reader.
+    let mut file = path.is_file().then(|| File::open(path).ok())??;
+    let mut magic = [0; MAGIC.len()];
+    file.read_exact(&mut magic).ok()?;
+    (magic == MAGIC).then_some(file)
+}

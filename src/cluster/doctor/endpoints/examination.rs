@@ -1,0 +1,165 @@
+//! Facts about the members, from which the checks start.
+//!
+//! Some versions of etcd give their status only to the role root. Most facts are also in the
+//! metrics, so without a status the endpoints stand in for the members.
+
+use futures::future::join_all;
+
+use super::Endpoints;
+use crate::finding::DoctorCheck;
+use kvraft_etcd_client::scrape::{Metrics, ScrapeError};
+use kvraft_etcd_client::survey::{Contact, Survey, lacks_role};
+use kvraft_etcd_client::{Client, Code, Error, Kind, pb};
+
+/// Reason why a check cannot run, and the way around it.
+#[derive(Clone)]
+pub struct Obstacle {
+    pub why: String,
+    pub advice: String,
+    /// True if the cluster has not answered, as opposed to refusing.
+    pub is_outage: bool,
+}
+
+impl Obstacle {
+    /// Explains the failure of the call that asked for `what`.
+    pub fn of_call(what: &str, error: &Error) -> Obstacle {
+        let is_anonymous = error.text.ends_with("user name is empty");
+        let advice = match error.kind {
+            _ if lacks_role(error) || is_anonymous => {
+                "log in as a user with the role root: --user NAME"
+            }
+            Kind::Refused if error.code == Code::InvalidArgument => {
+                "check the user's name and password"
+            }
+            Kind::Refused => "check the endpoints, and run the command again",
+            Kind::Unavailable | Kind::Unknown => {
+                "start the members that are down, and check their links"
+            }
+        };
+        Obstacle {
+            why: format!("cannot get {what}: {error}"),
+            advice: advice.to_owned(),
+            is_outage: error.kind != Kind::Refused,
+        }
+    }
+
+    /// Explains why the metrics of a member lack what a check needs.
+    pub fn of_metrics(member: &Member, metrics: &Result<Metrics, ScrapeError>) -> Obstacle {
+        let why = match metrics {
+            Ok(_) => format!("the metrics of {} do not show it", member.name),
+            Err(error) => format!("cannot get the metrics of {}: {error}", member.name),
+        };
+        let advice = "this check needs /metrics at the client port, without a token; or see these \
+                      figures in your monitoring";
+        Obstacle { why, advice: advice.to_owned(), is_outage: false }
+    }
+
+    /// Returns the finding of a check that did not run.
+    pub fn skip(&self, name: &str) -> DoctorCheck {
+        DoctorCheck::warn(name, format!("not checked: {}", self.why), &self.advice)
+    }
+}
+
+/// Member that has answered, or an endpoint in its place.
+pub struct Member {
+    pub name: String,
+    pub endpoint: String,
+    pub status: Option<pb::StatusResponse>,
+    pub metrics: Result<Metrics, ScrapeError>,
+}
+
+impl Member {
+    /// Returns the value of a metric.
+    pub fn metric(&self, name: &str) -> Option<i64> {
+        Some(self.metrics.as_ref().ok()?.value(name)? as i64)
+    }
+
+    pub fn is_hidden(&self) -> bool {
+        matches!(self.metrics, Err(ScrapeError::Hidden))
+    }
+
+    /// Explains why a fact is unknown that the metrics should have had.
+    pub fn obstacle(&self) -> Obstacle {
+        Obstacle::of_metrics(self, &self.metrics)
+    }
+}
+
+pub struct Examination<'a> {
+    pub cluster: Endpoints<'a>,
+    pub survey: Result<Survey, Obstacle>,
+    /// In the order of the survey's contacts, or else of the endpoints.
+    pub members: Vec<Member>,
+}
+
+impl Examination<'_> {
+    pub async fn of(cluster: Endpoints<'_>) -> Examination<'_> {
+        let survey = Survey::take(cluster.client, cluster.tls).await;
+        let survey = survey.map_err(|error| Obstacle::of_call("the members' status", &error));
+        let mut examination = Examination { cluster, survey, members: Vec::new() };
+        let pages = examination.scrape().await;
+        examination.members = match &examination.survey {
+            Ok(survey) => {
+                let member = |(contact, metrics): (&Contact, _)| Member {
+                    name: name_of(survey, contact.node().0),
+                    endpoint: contact.client.endpoint().to_owned(),
+                    status: Some(contact.status.clone()),
+                    metrics,
+                };
+                survey.contacts().zip(pages).map(member).collect()
+            }
+            Err(_) => {
+                let member = |(client, metrics): (Client, _)| {
+                    let endpoint = client.endpoint().to_owned();
+                    Member { name: endpoint.clone(), endpoint, status: None, metrics }
+                };
+                cluster.client.each().into_iter().zip(pages).map(member).collect()
+            }
+        };
+        examination
+    }
+
+    /// Returns the current metrics, in the order of the members.
+    pub async fn scrape(&self) -> Vec<Result<Metrics, ScrapeError>> {
+        let tls = self.cluster.tls;
+        let clients = match &self.survey {
+            Ok(survey) => survey.contacts().map(|it| it.client.clone()).collect(),
+            Err(_) => self.cluster.client.each(),
+        };
+        let mut pages = join_all(clients.iter().map(|it| Metrics::fetch(it.endpoint(), tls))).await;
+        // A proxy always passes on the page of the same member.
+        if let Ok(survey @ Survey { is_proxied: true, .. }) = &self.survey {
+            for (contact, page) in survey.contacts().zip(&mut pages) {
+                if page.as_ref().is_ok_and(|it| it.member_id() != Some(contact.node().0)) {
+                    *page = Err(ScrapeError::Hidden);
+                }
+            }
+        }
+        pages
+    }
+
+    /// Returns the members whose metrics no proxy hides, or all if it hides all.
+    pub fn visible_members(&self) -> impl Iterator<Item = &Member> {
+        let are_all_hidden = self.members.iter().all(Member::is_hidden);
+        self.members.iter().filter(move |member| are_all_hidden || !member.is_hidden())
+    }
+
+    /// Returns the beginning of a command that must reach every member, such as `defrag`.
+    pub fn kvctl(&self) -> String {
+        let endpoints: Vec<_> = self.members.iter().map(|it| it.endpoint.as_str()).collect();
+        match &self.survey {
+            Ok(survey) if !survey.is_proxied => {
+                format!("kvctl --endpoints {}", endpoints.join(","))
+            }
+            _ => "kvctl --endpoints ALL-MEMBERS".to_owned(),
+        }
+    }
+}
+
+/// Returns the name of a member, or its ID if the name is unknown.
+pub fn name_of(survey: &Survey, id: u64) -> String {
+    let listed = survey.members.iter().map(|member| &member.listed).find(|it| it.id == id);
+    match listed.filter(|it| !it.name.is_empty()) {
+        Some(listed) => listed.name.clone(),
+        None => format!("node {id}"),
+    }
+}

@@ -1,0 +1,45 @@
+//! Findings of the checks.
+
+use serde::{Deserialize, Serialize};
+
+/// Result of a check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CheckStatus {
+    Ok,
+    Warn,
+    Fail,
+}
+
+/// Finding of a check.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct DoctorCheck {
+    pub name: String,
+    pub verdict: CheckStatus,
+    pub finding: String,
+    pub advice: Option<String>,
+    /// Host on which the check ran, unless that is this machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+}
+
+impl DoctorCheck {
+    pub fn ok(name: &str, finding: impl Into<String>) -> DoctorCheck {
+        DoctorCheck {
+            name: name.to_owned(),
+            verdict: CheckStatus::Ok,
+            finding: finding.into(),
+            advice: None,
+            host: None,
+        }
+    }
+
+    pub fn warn(name: &str, finding: impl Into<String>, advice: impl Into<String>) -> DoctorCheck {
+        let advice = Some(advice.into());
+        DoctorCheck { verdict: CheckStatus::Warn, advice, ..DoctorCheck::ok(name, finding) }
+    }
+
+    pub fn fail(name: &str, finding: impl Into<String>, advice: impl Into<String>) -> DoctorCheck {
+        DoctorCheck { verdict: CheckStatus::Fail, ..DoctorCheck::warn(name, finding, advice) }
+    }
+}

@@ -1,0 +1,27 @@
+//! The checks of `kvctl doctor`. Each returns a [`DoctorCheck`], and none changes what it examines.
+//!
+//! | function | examines |
+//! |---|---|
+//! | [`check_machine`] | this machine, and the standalone node on it |
+//! | [`check_standalone`] | a running kvraft on other machines |
+//! | [`check_etcd`] | a running etcd |
+//!
+//! Their argument `flag` holds the options that select the cluster in a suggested command.
+
+mod disk;
+mod endpoints;
+mod finding;
+mod host;
+mod machine;
+mod standalone;
+
+use std::time::Duration;
+
+pub use endpoints::{Endpoints, check_etcd};
+pub use finding::{CheckStatus, DoctorCheck};
+pub use host::{DATA_VARIABLE, data_directory};
+pub use machine::check_machine;
+pub use standalone::check_standalone;
+
+/// Remaining validity below which a certificate is reported, as in the alert.
+const EXPIRY_WARN: Duration = Duration::from_hours(14 * 24);

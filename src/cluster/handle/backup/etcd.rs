@@ -1,0 +1,106 @@
+//! Download of etcd's snapshot: a bbolt database, followed by its SHA-256.
+
+use std::time::Duration;
+
+use sha2::{Digest, Sha256};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{BackupRequest, Destination, Fetched};
+use crate::error::{DownloadProblem, SaveError};
+use crate::etcd_cluster::{self, EtcdCluster, with_timeout};
+use crate::{Activity, ClusterHandle, HandleError};
+use kvraft_backup_cipher::Sink;
+use kvraft_control::SnapshotDescription;
+use kvraft_etcd_client::{Client, pb};
+use kvraft_etcd_snapshot::CHECKSUM_BYTES;
+use kvraft_kv::Query;
+use kvraft_protocol::Consistency;
+use kvraft_protocol::etcd::unsigned;
+use kvraft_store_client::StoreClient;
+use kvraft_types::{LogIndex, Revision, Term};
+
+/// Pause between two surveys of members that are behind.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Waits until every member behind a proxy has applied the writes that are acknowledged by now.
+/// The proxy may take a backup from any of them.
+pub async fn catch_up_behind_proxy(etcd: &EtcdCluster, limit: Duration) -> Result<(), HandleError> {
+    let deadline = Instant::now() + limit;
+    let read = pb::RangeRequest { key: "\0".into(), count_only: true, ..Default::default() };
+    let answer = with_timeout(&etcd.client, limit).range(read).await;
+    let revision = answer.map_err(SaveError::RevisionOfProxy)?.header.unwrap_or_default().revision;
+    loop {
+        let survey = etcd.survey().await?;
+        let Some(behind) = survey.voters().find(|it| it.header().revision < revision) else {
+            return Ok(());
+        };
+        if Instant::now() >= deadline {
+            return Err(SaveError::BehindAtProxy(behind.node()).into());
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// etcd does not describe its snapshot, so the index, like the revision, is a lower bound.
+pub async fn fetch(
+    cluster: &ClusterHandle,
+    etcd: &EtcdCluster,
+    request: &BackupRequest,
+    destination: Destination<'_>,
+) -> Result<Fetched, HandleError> {
+    let survey = etcd.survey().await?;
+    let member = match request.node {
+        Some(node) => etcd_cluster::contact(&survey, node)?,
+        None => etcd_cluster::voter(&survey, None)?,
+    };
+    if member.status.is_learner {
+        return Err(SaveError::Learner.into());
+    }
+    let client = with_timeout(&member.client, request.timeout);
+    let mut revision = Revision(unsigned(member.header().revision));
+    if !request.is_stale {
+        // The member answers this read only after it has applied every acknowledged write.
+        let store = StoreClient::from(client.clone());
+        let read = store.query(&Query::Revision, Consistency::Linearizable).await;
+        revision = read.map_err(|error| SaveError::Revision(Box::new(error.into())))?.0.revision;
+    }
+    let status = client.status().await?;
+    let index = LogIndex(status.raft_applied_index);
+    let term = Term(status.raft_term);
+    let mut sink = destination.open()?;
+    let bytes = copy(cluster, &client, &mut sink, request.timeout).await?;
+    sink.finish().map_err(SaveError::Unwritable)?;
+    let snapshot = SnapshotDescription { index, term, bytes };
+    Ok(Fetched { node: member.node(), revision, snapshot })
+}
+
+/// Copies a member's snapshot, verifies it and returns its size. Each piece has the time `limit`.
+async fn copy(
+    cluster: &ClusterHandle,
+    client: &Client,
+    sink: &mut Sink<'_>,
+    limit: Duration,
+) -> Result<u64, HandleError> {
+    let broken = |problem| {
+        HandleError::from(SaveError::Download { endpoint: client.endpoint().to_owned(), problem })
+    };
+    let mut stream = client.snapshot().await?;
+    let progress = cluster.operator.begin(Activity::Copying { bytes: None });
+    let mut hash = Sha256::new();
+    let mut tail = Vec::new();
+    let mut bytes = 0;
+    loop {
+        let piece = match timeout(limit, stream.message()).await {
+            Ok(Ok(Some(piece))) => piece.blob,
+            Ok(Ok(None)) if hash.finalize_reset()[..] == tail[..] => return Ok(bytes),
+            Ok(Ok(None)) => return Err(broken(DownloadProblem::Checksum)),
+            Ok(Err(status)) => return Err(broken(DownloadProblem::Ended(status.message().into()))),
+            Err(_) => return Err(broken(DownloadProblem::Stalled)),
+        };
+        sink.push(&piece).map_err(|error| broken(DownloadProblem::Unwritable(error)))?;
+        tail.extend_from_slice(&piece);
+        hash.update(tail.drain(..tail.len().saturating_sub(CHECKSUM_BYTES)));
+        bytes += piece.len() as u64;
+        progress.copied(bytes);
+    }
+}

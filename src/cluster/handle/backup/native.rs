@@ -1,0 +1,175 @@
+//! The backup of a running kvraft, through the control socket of one node.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::{BackupRequest, Destination, Fetched, from_log};
+use crate::error::SaveError;
+use crate::{Activity, ClusterHandle, HandleError, Selection};
+use kvraft_client::Options;
+use kvraft_control::{
+    ControlError, NodeClient, NodeState, NodeStatus, SnapshotDescription, State, SupervisorClient,
+};
+use kvraft_kv::Query;
+use kvraft_protocol::{AdminRequest, AdminResult, Consistency};
+use kvraft_supervisor::backup::SnapshotVerifier;
+use kvraft_types::{NodeId, Revision};
+
+/// Interval between checks of a node that has not applied enough yet.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Time limit for the status of a node.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub async fn fetch(
+    cluster: &ClusterHandle,
+    request: &BackupRequest,
+    destination: Destination<'_>,
+) -> Result<Fetched, HandleError> {
+    let is_stale = request.is_stale;
+    let deadline = Instant::now() + request.timeout;
+    let progress = cluster.operator.begin(Activity::ReadingRevision);
+    let mut newest = None;
+    if !is_stale {
+        let read = newest_revision(cluster, request.timeout).await;
+        newest = Some(read.map_err(|error| SaveError::Revision(Box::new(error)))?);
+    }
+    progress.continue_with(Activity::WaitingForRevision);
+    let supervisor = cluster.supervisor().await?;
+    let (state, status) =
+        wait_for_revision(cluster, &supervisor, request.node, newest, deadline).await?;
+    let node = state.node;
+    let reads_logs = is_stale && cluster.attachment().is_none();
+    if reads_logs
+        && request.node.is_none()
+        && let Some(directory) = from_log::find_newer(cluster, &supervisor, node).await?
+    {
+        drop(progress);
+        return from_log::fetch(cluster, &directory, destination).await;
+    }
+    // Without a leader, the node does not apply the rest of its log.
+    if reads_logs && !status.ready && status.applied_index < status.last_index {
+        drop(progress);
+        let directory = cluster.directory()?.node(node);
+        return from_log::fetch(cluster, directory.path(), destination).await;
+    }
+    progress.continue_with(Activity::TakingSnapshot(node));
+    let client = node_client(cluster, &state).await?;
+    let left = deadline.saturating_duration_since(Instant::now());
+    match client.order(&AdminRequest::TakeSnapshot, left).await {
+        Ok(AdminResult::Done(_)) => {}
+        Ok(AdminResult::Refused { message, .. }) => {
+            return Err(SaveError::Refused { node, message }.into());
+        }
+        Ok(AdminResult::Unknown(why)) => return Err(SaveError::NotTaken { node, why }.into()),
+        Err(error) if is_stale => return Err(SaveError::StaleOrder(error).into()),
+        Err(error) => return Err(error.into()),
+    }
+    drop(progress);
+    let snapshot = copy(cluster, &client, &status, destination).await?;
+    Ok(Fetched { node, revision: newest.unwrap_or(status.revision), snapshot })
+}
+
+/// Reads the revision that the file must contain.
+async fn newest_revision(
+    cluster: &ClusterHandle,
+    timeout: Duration,
+) -> Result<Revision, HandleError> {
+    let mut selection = Selection::clone(&cluster.selection);
+    if cluster.attachment().is_none() {
+        // Sockets in KVRAFT_ENDPOINTS may belong to another cluster than the supervisor does.
+        selection.endpoints.clear();
+    }
+    let supervised = ClusterHandle::new(selection, cluster.operator.clone());
+    let connect_timeout = timeout.min(Options::default().connect_timeout);
+    let options = Options { timeout, connect_timeout, ..Options::default() };
+    let connection = supervised.client(None, options).await?;
+    match connection.client.query(&Query::Revision, Consistency::Linearizable).await {
+        Ok((answer, _)) => Ok(answer.revision),
+        Err(error) => Err(connection.route.diagnose(error).await),
+    }
+}
+
+/// Returns the node that is to take the snapshot, once it has applied everything up to `revision`.
+/// Without one, any node that answers will do.
+async fn wait_for_revision(
+    cluster: &ClusterHandle,
+    supervisor: &SupervisorClient,
+    wanted: Option<NodeId>,
+    revision: Option<Revision>,
+    deadline: Instant,
+) -> Result<(NodeState, NodeStatus), HandleError> {
+    loop {
+        let status = supervisor.status().await?;
+        if let Some(wanted) = wanted.filter(|wanted| status.node(*wanted).is_none()) {
+            return Err(HandleError::NoSuchNode(wanted));
+        }
+        // The leader may be out of reach, as through a tunnel to one node.
+        let running = status.nodes.iter().filter(|node| node.state == State::Running);
+        let rank = |it: &&NodeState| {
+            // Only on this machine can the entries be read that a node has not applied.
+            let reads_log = revision.is_none() && cluster.attachment().is_none();
+            let log = it.report.as_ref().filter(|_| reads_log).map(|it| (it.term, it.last_index));
+            (Some(it.node) == status.leader, log, it.report.as_ref().map(|report| report.revision))
+        };
+        let node = wanted.map_or(running.max_by_key(rank), |id| status.node(id));
+        if let Some(node) = node
+            && let Ok(client) = node_client(cluster, node).await
+            && let Ok(fresh) = client.status(STATUS_TIMEOUT).await
+            && Some(fresh.revision) >= revision
+        {
+            return Ok((node.clone(), fresh));
+        }
+        if Instant::now() >= deadline {
+            return Err(match revision {
+                Some(_) => SaveError::NotApplied(wanted).into(),
+                None => SaveError::NoAnswer(wanted).into(),
+            });
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Connects to `node` for admin requests.
+async fn node_client(
+    cluster: &ClusterHandle,
+    node: &NodeState,
+) -> Result<Rc<NodeClient>, ControlError> {
+    match cluster.attachment() {
+        Some(attachment) => attachment.admin(node.node).await,
+        None => NodeClient::connect(node.node, &node.control).await.map(Rc::new),
+    }
+}
+
+/// Copies the newest snapshot of the node and verifies it on the way.
+async fn copy(
+    cluster: &ClusterHandle,
+    client: &NodeClient,
+    status: &NodeStatus,
+    destination: Destination<'_>,
+) -> Result<SnapshotDescription, HandleError> {
+    let (snapshot, facts) = client.open_snapshot().await?;
+    if facts.index < status.applied_index {
+        return Err(SaveError::Outdated { ends: facts.index, needed: status.applied_index }.into());
+    }
+    let progress = cluster.operator.begin(Activity::Copying { bytes: Some(facts.bytes) });
+    let damaged = |what| SaveError::Damaged { node: status.node, what };
+    let mut sink = destination.open()?;
+    let mut check = SnapshotVerifier::default();
+    let mut offset = 0;
+    while offset < facts.bytes {
+        let chunk = snapshot.read(offset).await?;
+        if chunk.is_empty() {
+            return Err(damaged(format!("it ends after {offset} bytes")).into());
+        }
+        check.push(&chunk, &mut |_| Ok(())).map_err(damaged)?;
+        sink.push(&chunk).map_err(SaveError::Unwritable)?;
+        offset += chunk.len() as u64;
+        progress.copied(offset);
+    }
+    check.finish().map_err(damaged)?;
+    sink.finish().map_err(SaveError::Unwritable)?;
+    Ok(facts)
+}

@@ -1,0 +1,171 @@
+//! Clients of a cluster, and the facts that explain their errors.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::error::{FailedRequest, SupervisorView};
+use super::etcd_cluster::{self, EtcdCluster, with_timeout};
+use super::nodes::select_addresses;
+use super::{ClusterHandle, HandleError, Selection, etcd_api, local_etcd, supervision};
+use kvraft_client::{Client, ClientError, EndpointState, Options};
+use kvraft_config::{ClusterDirectory, Endpoint, PeerEndpoint};
+use kvraft_control::SupervisorClient;
+use kvraft_evidence::keys::public_keys_file;
+use kvraft_net::tls::Credentials;
+use kvraft_store_client::StoreClient;
+use kvraft_store_client::probe::{self, Connected};
+use kvraft_types::NodeId;
+
+/// Time limit for connecting to a cluster whose supervisor is gone, and which is probably down.
+const DOWN_CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
+
+pub struct Connection<'a, C> {
+    pub client: C,
+    pub route: Route<'a>,
+}
+
+/// The way by which a client has reached its cluster.
+pub struct Route<'a> {
+    cluster: &'a ClusterHandle,
+    /// Directory of the cluster, if it belongs to this machine.
+    directory: Option<ClusterDirectory>,
+    /// The only node to contact, if one was named.
+    node: Option<NodeId>,
+    tls: Option<Credentials>,
+    /// The client, if it speaks the native protocol.
+    native: Option<Client>,
+}
+
+impl<'a> Route<'a> {
+    fn new(cluster: &'a ClusterHandle, directory: Option<ClusterDirectory>) -> Route<'a> {
+        Route { cluster, directory, node: None, tls: None, native: None }
+    }
+
+    pub fn selection(&self) -> &Arc<Selection> {
+        &self.cluster.selection
+    }
+
+    /// Returns the credentials for further connections.
+    pub fn tls(&self) -> Option<&Credentials> {
+        self.tls.as_ref()
+    }
+
+    /// Returns a client with connections of its own.
+    pub async fn another_client(&self, options: &Options) -> Result<StoreClient, HandleError> {
+        let Some(first) = &self.native else {
+            return Ok(etcd_api::client(self.cluster, options.timeout)?.0.into());
+        };
+        let login = self.cluster.login()?;
+        let id = first.expected_cluster();
+        match Client::connect_to_cluster(id, &first.places(), options.clone(), self.tls.clone())
+            .await
+        {
+            Ok(client) => {
+                client.set_login(login);
+                Ok(client.into())
+            }
+            Err(error) => Err(self.diagnose(error).await),
+        }
+    }
+
+    /// Asks the supervisor about the nodes, without replacing one that has died.
+    pub async fn supervisor_view(&self) -> SupervisorView {
+        let Some(directory) = &self.directory else { return SupervisorView::Elsewhere };
+        let address = directory.supervisor_address();
+        let status = async { SupervisorClient::connect(&address).await?.status().await };
+        status.await.map_or(SupervisorView::Silent, |it| SupervisorView::Status(Box::new(it)))
+    }
+
+    /// Adds the state of the cluster to the error of a request.
+    pub async fn diagnose(&self, error: ClientError) -> HandleError {
+        HandleError::Request(Box::new(FailedRequest {
+            cluster: self.cluster.selection.clone(),
+            error,
+            node: self.node,
+            supervisor: self.supervisor_view().await,
+            needs_defragmentation: self.native.is_none(),
+        }))
+    }
+}
+
+pub fn to_api(
+    cluster: &ClusterHandle,
+    timeout: Duration,
+) -> Result<Connection<'_, kvraft_etcd_client::Client>, HandleError> {
+    let (client, directory) = etcd_api::client(cluster, timeout)?;
+    Ok(Connection { client, route: Route::new(cluster, directory) })
+}
+
+pub async fn to_store(
+    cluster: &ClusterHandle,
+    node: Option<NodeId>,
+    mut options: Options,
+) -> Result<Connection<'_, StoreClient>, HandleError> {
+    let timeout = options.timeout;
+    if local_etcd::serves_data(cluster) {
+        let client = with_timeout(&local_etcd::client(cluster, node)?, timeout);
+        let client = client.with_login(cluster.login()?).into();
+        let route = Route { node, ..Route::new(cluster, Some(cluster.directory()?)) };
+        return Ok(Connection { client, route });
+    }
+    let endpoints = &cluster.selection.endpoints;
+    let mut places: Vec<_> = endpoints.iter().map(Endpoint::place).collect();
+    let mut id = None;
+    let mut route = Route { node, ..Route::new(cluster, None) };
+    if endpoints.is_empty() {
+        let configs = cluster.configurations()?;
+        id = configs.first().map(|config| config.cluster);
+        let all: Vec<_> = configs.into_iter().map(|config| (config.node, config.client)).collect();
+        places.extend(select_addresses(&all, node)?.into_iter().map(PeerEndpoint::Address));
+        let directory = route.directory.insert(cluster.directory()?);
+        if !supervision::is_listening(directory).await {
+            options.connect_timeout = options.connect_timeout.min(DOWN_CONNECT_TIMEOUT);
+        }
+    }
+    route.tls = cluster.credentials(route.directory.as_ref())?;
+    let login = cluster.login()?;
+    cluster.selection.check_schemes(route.tls())?;
+    let limit = options.connect_timeout;
+    let native = Client::connect_to_cluster(id, &places, options, route.tls.clone());
+    let connected = probe::connect(endpoints, route.tls(), limit, native).await;
+    let client = match connected {
+        Ok(Connected::Kvraft(mut client)) => {
+            if route.directory.as_ref().is_some_and(|it| public_keys_file(it.path()).exists()) {
+                client.expect_liars();
+            }
+            if let Some(node) = node.filter(|_| route.directory.is_none()) {
+                client = restrict_to_node(&client, node, timeout, route.tls.clone()).await?;
+            }
+            client.set_login(login);
+            route.native = Some(client.clone());
+            client.into()
+        }
+        Ok(Connected::Etcd(mut client)) => {
+            if let Some(node) = node {
+                let survey = EtcdCluster::new(cluster, &client)?.survey().await?;
+                client = etcd_cluster::contact(&survey, node)?.client.clone();
+            }
+            with_timeout(&client, timeout).with_login(login).into()
+        }
+        Err(error) => return Err(route.diagnose(error).await),
+    };
+    Ok(Connection { client, route })
+}
+
+/// Keeps only the endpoint of `node` among explicitly given endpoints.
+async fn restrict_to_node(
+    client: &Client,
+    node: NodeId,
+    timeout: Duration,
+    tls: Option<Credentials>,
+) -> Result<Client, HandleError> {
+    let Some(place) = client.place_of(node).await else {
+        let silent = client.endpoints().into_iter().filter_map(|status| match status.state {
+            EndpointState::Down(why) => Some(why),
+            _ => None,
+        });
+        return Err(HandleError::NotAnEndpoint { node, silent: silent.collect() });
+    };
+    let options = Options { timeout, ..Options::default() };
+    Ok(Client::connect_to(&[place], options, tls).await?)
+}

@@ -1,0 +1,118 @@
+//! The engine that a user has chosen for a new cluster.
+
+use std::path::Path;
+
+use super::HandleError;
+use super::error::EngineError;
+use super::etcd_program::{check_program, find_program};
+use kvraft_config::etcd::{EtcdSettings, settings_file};
+use kvraft_config::{ClusterConfig, ClusterDirectory};
+use kvraft_engine::{Engine, EngineSettings, Etcd, Kvraft, etcd_settings};
+
+/// One of the engines.
+#[derive(Clone, Copy, Debug)]
+pub struct EngineName(Name);
+
+#[derive(Clone, Copy, Debug)]
+enum Name {
+    Kvraft,
+    Etcd,
+}
+
+impl EngineName {
+    pub const ALL: [EngineName; 2] = [EngineName(Name::Kvraft), EngineName(Name::Etcd)];
+
+    pub fn as_str(self) -> &'static str {
+        self.engine().name()
+    }
+
+    fn engine(self) -> &'static dyn Engine {
+        match self.0 {
+            Name::Kvraft => &Kvraft,
+            Name::Etcd => &Etcd,
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct EngineChoice<'a> {
+    /// `None` for the default, or for the engine that an existing cluster has.
+    pub name: Option<EngineName>,
+    /// Program of the engine. `None` looks for one on `PATH`.
+    pub binary: Option<&'a Path>,
+    /// Flags to pass on to that program.
+    pub flags: &'a [String],
+}
+
+impl EngineChoice<'_> {
+    pub fn engine(self) -> &'static dyn Engine {
+        self.name.map_or(&Kvraft, EngineName::engine)
+    }
+
+    /// Returns the name of the engine, unless it is the default.
+    pub fn name_unless_default(self) -> Option<&'static str> {
+        self.is_etcd().then(|| Etcd.name())
+    }
+
+    /// Finds the engine's program, checks it, and adapts the `config` of a new cluster.
+    pub async fn resolve(self, config: &mut ClusterConfig) -> Result<EngineSettings, HandleError> {
+        if !self.is_etcd() {
+            if self.has_settings() {
+                return Err(EngineError::SettingsWithoutEtcd.into());
+            }
+            return Ok(EngineSettings::default());
+        }
+        let settings = EtcdSettings::new(find_program(self.binary)?, self.flags.to_vec());
+        settings.check_flags().map_err(EngineError::InvalidSettings)?;
+        settings.apply_to(config);
+        check_config(&Etcd, config)?;
+        config.validate().map_err(EngineError::InvalidSettings)?;
+        check_program(&settings).await?;
+        Ok(settings.into())
+    }
+
+    /// Refuses a choice that differs from the one with which the cluster was created.
+    pub fn check_existing(self, directory: &ClusterDirectory) -> Result<(), HandleError> {
+        let path = directory.path();
+        let existing = kvraft_engine::of(path).name();
+        if self.name.is_some_and(|name| name.as_str() != existing)
+            || (self.has_settings() && existing != Etcd.name())
+        {
+            return Err(EngineError::OtherEngine(existing).into());
+        }
+        if self.has_settings() {
+            let EtcdSettings { binary, flags, .. } = EtcdSettings::read(path)?;
+            if (self.binary.is_some() && find_program(self.binary)? != binary)
+                || (!self.flags.is_empty() && self.flags != flags)
+            {
+                return Err(EngineError::OtherSettings.into());
+            }
+        }
+        Ok(())
+    }
+
+    fn is_etcd(self) -> bool {
+        matches!(self.name, Some(EngineName(Name::Etcd)))
+    }
+
+    fn has_settings(self) -> bool {
+        self.binary.is_some() || !self.flags.is_empty()
+    }
+}
+
+/// Refuses the settings that the engine's nodes cannot follow.
+pub fn check_config(engine: &dyn Engine, config: &ClusterConfig) -> Result<(), HandleError> {
+    Ok(engine.check_config(config).map_err(EngineError::Config)?)
+}
+
+/// Records the engine of a cluster, with its settings.
+pub fn save_engine(
+    directory: &ClusterDirectory,
+    settings: &EngineSettings,
+) -> Result<(), HandleError> {
+    if etcd_settings(settings).is_some() {
+        directory.create()?;
+    }
+    let path = settings_file(directory.path());
+    Ok(settings.save(directory.path()).map_err(|source| EngineError::Save { path, source })?)
+}

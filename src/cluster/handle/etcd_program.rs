@@ -1,0 +1,44 @@
+//! The program `etcd` of this machine, and its version.
+
+use std::env;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use super::error::EngineError;
+use kvraft_config::etcd::{self, EtcdSettings};
+
+const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns the absolute path of the `given` etcd, or of the one on `PATH`.
+pub fn find_program(given: Option<&Path>) -> Result<PathBuf, EngineError> {
+    let name = given.unwrap_or(Path::new("etcd"));
+    let path = env::var_os("PATH").filter(|_| name.components().count() == 1);
+    let on_path = path.iter().flat_map(env::split_paths).map(|it| it.join(name));
+    let found = on_path.chain(given.map(PathBuf::from)).find(|it| it.is_file());
+    let found = found.and_then(|it| std::path::absolute(it).ok());
+    found.ok_or_else(|| EngineError::NotFound(name.to_owned()))
+}
+
+/// Checks and returns etcd's version. etcd parses its other flags first, so this checks them too.
+pub async fn check_program(settings: &EtcdSettings) -> Result<String, EngineError> {
+    let program = settings.binary.clone();
+    let mut command = tokio::process::Command::new(&program);
+    command.arg("--version").args(&settings.flags).stdin(Stdio::null()).kill_on_drop(true);
+    command.envs(etcd::architecture_variable(env::consts::ARCH));
+    let output = tokio::time::timeout(VERSION_TIMEOUT, command.output()).await;
+    let output = match output.unwrap_or_else(|late| Err(late.into())) {
+        Ok(output) => output,
+        Err(source) => return Err(EngineError::DoesNotRun { program, source }),
+    };
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let first_line = text.lines().next().unwrap_or_default().to_owned();
+    match text.lines().find_map(|line| line.strip_prefix("etcd Version: ")) {
+        Some(version) if etcd::minor_version(version) >= Some(4) => Ok(version.to_owned()),
+        Some(version) => Err(EngineError::TooOld { program, version: version.to_owned() }),
+        None if text.contains("etcd [flags]") => {
+            Err(EngineError::RefusesFlags { program, first_line })
+        }
+        None => Err(EngineError::OtherProgram { program, first_line }),
+    }
+}

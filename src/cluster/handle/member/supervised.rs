@@ -1,0 +1,178 @@
+//! Changes of the members through the cluster's supervisor.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Addition, Change, MemberName, Removal, Voters, etcd_nodes};
+use crate::error::{MemberError, UnfinishedChange};
+use crate::nodes::best_view;
+use crate::supervision::follow;
+use crate::{Activity, ClusterHandle, HandleError, Kind, Notice, etcd_commands, token};
+use kvraft_config::etcd::NAME_PREFIX;
+use kvraft_control::{ClusterStatus, LeaderTransfer, MembershipIntent, State, SupervisorClient};
+use kvraft_types::NodeId;
+
+/// Node that has joined a cluster of this machine.
+pub struct Added {
+    pub node: NodeId,
+    /// Commands that do the same with etcd's programs, if it is a member of etcd.
+    pub commands: Vec<String>,
+}
+
+pub async fn add(cluster: &ClusterHandle, addition: Addition) -> Result<Change, HandleError> {
+    let Addition { node, is_learner, peer_url, timeout } = addition;
+    if cluster.attachment().is_some() {
+        return Err(MemberError::JoinsByItself.into());
+    }
+    if peer_url.is_some() {
+        return Err(MemberError::UnusedPeerUrl.into());
+    }
+    let supervisor = cluster.supervisor().await?;
+    let began = Instant::now();
+    check_quorum(cluster, &supervisor).await?;
+    if let Some(node) = node
+        && has_role(&supervisor.status().await?, node, is_learner)
+    {
+        return Ok(Change::Unneeded(node));
+    }
+    let added = add_node(cluster, &supervisor, node, is_learner, timeout).await;
+    let added = added.map_err(unfinished(cluster, UnfinishedChange::Add { is_learner }))?;
+    Ok(made(&supervisor, added.node, began).await)
+}
+
+/// Adds a new node, or finishes adding `node`.
+pub async fn add_node(
+    cluster: &ClusterHandle,
+    supervisor: &SupervisorClient,
+    node: Option<NodeId>,
+    is_learner: bool,
+    timeout: Duration,
+) -> Result<Added, HandleError> {
+    let _token = token::lend(cluster, supervisor).await?;
+    let call = supervisor.member_add(node, is_learner, timeout);
+    let node = follow(cluster, supervisor, Activity::AddingNode, call).await?;
+    Ok(Added { node, commands: report_addition(cluster, supervisor, node, is_learner).await })
+}
+
+/// Reports and returns the commands with which an operator adds a member as `node` was added.
+async fn report_addition(
+    cluster: &ClusterHandle,
+    supervisor: &SupervisorClient,
+    node: NodeId,
+    is_learner: bool,
+) -> Vec<String> {
+    let Some(start) = etcd_commands::start_of(cluster, node) else { return Vec::new() };
+    // The member has joined, so a list that fails must not fail the command.
+    let members = etcd_nodes::members(cluster, supervisor).await.unwrap_or_default();
+    let member = members.iter().find(|member| etcd_nodes::node_of(cluster, member) == Some(node));
+    let id = member.map_or("ID".to_owned(), |member| format!("{:x}", member.id));
+    let url = member.map_or("URL".to_owned(), |member| member.peer_ur_ls.join(","));
+    let add = format!("etcdctl member add {NAME_PREFIX}{node} --learner --peer-urls={url}");
+    let mut commands = vec![add, start];
+    commands.extend((!is_learner).then(|| format!("etcdctl member promote {id}")));
+    cluster.operator.notify(Notice::AdditionByHand(node));
+    etcd_commands::report(cluster, commands)
+}
+
+pub async fn promote(
+    cluster: &ClusterHandle,
+    member: &MemberName,
+    timeout: Duration,
+) -> Result<Change, HandleError> {
+    let supervisor = cluster.supervisor().await?;
+    let began = Instant::now();
+    check_quorum(cluster, &supervisor).await?;
+    let node = member.among_nodes(cluster, &supervisor).await?;
+    if has_role(&supervisor.status().await?, node, false) {
+        return Ok(Change::Unneeded(node));
+    }
+    let _token = token::lend(cluster, &supervisor).await?;
+    let call = supervisor.member_promote(node, timeout);
+    let promoted = follow(cluster, &supervisor, Activity::Promoting(node), call).await;
+    promoted.map_err(unfinished(cluster, UnfinishedChange::Promote(node)))?;
+    Ok(made(&supervisor, node, began).await)
+}
+
+pub async fn remove(cluster: &ClusterHandle, removal: Removal) -> Result<Change, HandleError> {
+    let Removal { member, purges, timeout, .. } = removal;
+    if purges && cluster.attachment().is_some() {
+        return Err(MemberError::RemotePurge.into());
+    }
+    let supervisor = cluster.supervisor().await?;
+    let began = Instant::now();
+    let node = member.among_nodes(cluster, &supervisor).await?;
+    // The data of a removed node can be purged without a quorum.
+    let mut _token = None;
+    if supervisor.status().await?.node(node).is_some() {
+        check_quorum(cluster, &supervisor).await?;
+        _token = token::lend(cluster, &supervisor).await?;
+    }
+    let call = supervisor.member_remove(node, purges, timeout);
+    let removed = follow(cluster, &supervisor, Activity::Removing(node), call).await;
+    removed.map_err(unfinished(cluster, UnfinishedChange::Remove { node, purges }))?;
+    Ok(made(&supervisor, node, began).await)
+}
+
+pub async fn transfer(
+    cluster: &ClusterHandle,
+    to: Option<&MemberName>,
+    timeout: Duration,
+) -> Result<LeaderTransfer, HandleError> {
+    let supervisor = cluster.supervisor().await?;
+    let to = match to {
+        Some(name) => Some(name.among_nodes(cluster, &supervisor).await?),
+        None => None,
+    };
+    let _token = token::lend(cluster, &supervisor).await?;
+    let call = supervisor.transfer(to, timeout);
+    let transferred = follow(cluster, &supervisor, Activity::TransferringLeadership, call).await;
+    transferred.map_err(|cause| {
+        MemberError::Transfer { cluster: cluster.selection.clone(), cause: Box::new(cause) }.into()
+    })
+}
+
+/// Fails if too many members of an etcd stay down for any change to be committed.
+async fn check_quorum(
+    cluster: &ClusterHandle,
+    supervisor: &SupervisorClient,
+) -> Result<(), HandleError> {
+    if !matches!(cluster.kind, Kind::LocalEtcd) {
+        return Ok(());
+    }
+    let status = supervisor.status().await?;
+    let Some(view) = best_view(&status) else { return Ok(()) };
+    let stays_down = |id: &&NodeId| {
+        status.node(**id).is_some_and(|it| matches!(it.state, State::Stopped | State::CrashLooping))
+    };
+    let (down, up): (Vec<NodeId>, Vec<_>) = view.voters.iter().partition(stays_down);
+    if down.is_empty() || status.fault_model().is_quorum(up.len(), view.voters.len()) {
+        return Ok(());
+    }
+    Err(MemberError::NodesDown { cluster: cluster.selection.clone(), down, up }.into())
+}
+
+/// True if the leader lists `node` as a learner or as a voter, and no change of it is unfinished.
+fn has_role(status: &ClusterStatus, node: NodeId, is_learner: bool) -> bool {
+    let leader = status.leader.and_then(|leader| status.node(leader)?.report.as_ref());
+    let Some(view) = leader.filter(|view| view.outgoing.is_empty()) else { return false };
+    let listed = if is_learner { &view.learners } else { &view.voters };
+    listed.contains(&node)
+        && status.node(node).is_some_and(|it| it.standing == MembershipIntent::Member)
+}
+
+async fn made(supervisor: &SupervisorClient, node: NodeId, began: Instant) -> Change {
+    let took = began.elapsed();
+    let voters = supervisor.status().await.ok().and_then(|status| {
+        Some(Voters { count: best_view(&status)?.voters.len(), model: status.fault_model() })
+    });
+    Change::Made { node, took, voters }
+}
+
+fn unfinished(
+    cluster: &ClusterHandle,
+    change: UnfinishedChange,
+) -> impl FnOnce(HandleError) -> MemberError {
+    let cluster = cluster.selection.clone();
+    move |cause| MemberError::Change { cluster, cause: Box::new(cause), retry: Some(change) }
+}

@@ -1,0 +1,64 @@
+//! The nodes of a cluster, as its files and its status list them.
+
+use std::path::{Path, PathBuf};
+
+use super::{ClusterHandle, HandleError};
+use kvraft_config::NodeConfig;
+use kvraft_control::{ClusterStatus, NodeStatus};
+use kvraft_types::NodeId;
+
+pub fn configurations(cluster: &ClusterHandle) -> Result<Vec<NodeConfig>, HandleError> {
+    let directory = cluster.existing_directory()?;
+    directory.check_owner()?;
+    let mut found = Vec::new();
+    for path in node_files(&directory.nodes()) {
+        found.push(NodeConfig::read(&path)?);
+    }
+    if found.is_empty() {
+        return Err(HandleError::NotRunning(cluster.selection.clone()));
+    }
+    found.sort_by_key(|config| config.node);
+    Ok(found)
+}
+
+/// Returns the path of every existing `node.toml`.
+fn node_files(nodes: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(nodes).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path().join("node.toml")).filter(|path| path.exists()).collect()
+}
+
+/// Returns the address of `node`, or else all addresses.
+pub fn select_addresses<A: Clone>(
+    all: &[(NodeId, A)],
+    node: Option<NodeId>,
+) -> Result<Vec<A>, HandleError> {
+    let wanted = all.iter().filter(|(id, _)| node.is_none_or(|node| node == *id));
+    let addresses: Vec<A> = wanted.map(|(_, address)| address.clone()).collect();
+    match node {
+        Some(node) if addresses.is_empty() => {
+            Err(HandleError::NotAmong { node, nodes: all.iter().map(|(id, _)| *id).collect() })
+        }
+        _ => Ok(addresses),
+    }
+}
+
+/// Returns the report of the leader or, without one, that of the most advanced node.
+pub fn best_view(status: &ClusterStatus) -> Option<&NodeStatus> {
+    let reports = || status.nodes.iter().filter_map(|node| node.report.as_ref());
+    let leader = reports().find(|report| Some(report.node) == status.leader);
+    leader.or_else(|| reports().max_by_key(|report| (report.term, report.commit_index)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_for_an_unknown_node_lists_the_existing_nodes() {
+        let all = [(NodeId(1), "unix:/1"), (NodeId(2), "unix:/2")];
+        assert_eq!(select_addresses(&all, Some(NodeId(2))).unwrap(), ["unix:/2"]);
+        assert_eq!(select_addresses(&all, None).unwrap().len(), 2);
+        let error = select_addresses(&all, Some(NodeId(3))).unwrap_err();
+        assert!(error.to_string().contains("the nodes are 1, 2"), "{error}");
+    }
+}

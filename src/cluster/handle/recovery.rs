@@ -1,0 +1,180 @@
+//! The recovery of a cluster of this machine from the loss of its quorum.
+//!
+//! [`kvraft_supervisor::recover`] plans it and changes the files. A kvraft is then left down. An
+//! etcd keeps only one voter, so the handle starts that one and replaces the others.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::error::{RecoveryError, Runbook};
+use super::member::add_node;
+use super::{Activity, ClusterHandle, HandleError, Kind, Notice};
+use kvraft_control::SupervisorClient;
+use kvraft_health::HealthReport;
+use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
+use kvraft_supervisor::recover::etcd::ForcedRecovery;
+use kvraft_supervisor::recover::{
+    self, Comparison, RecoverError, Recovery, RecoveryPlan, RecoveryResult,
+};
+use kvraft_types::NodeId;
+
+pub struct RecoveryRequest {
+    pub survivors: BTreeSet<NodeId>,
+    /// True to make every survivor a voter.
+    pub keeps_voters: bool,
+    /// Amount to add to the revision.
+    pub bump: u64,
+}
+
+/// The facts by which an operator decides on a recovery.
+pub struct Proposal {
+    pub plan: RecoveryPlan,
+    pub comparison: Comparison,
+    pub kept: Kept,
+    /// True if the recovery could also bump the revision.
+    pub can_bump: bool,
+    /// True if the log of a node that the recovery gives up can be saved as a backup.
+    pub can_back_up_logs: bool,
+}
+
+/// The part of the chosen survivor's log that the cluster continues with.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kept {
+    WholeLog,
+    /// The entries that the survivor knows to be committed.
+    CommittedEntries,
+}
+
+impl Proposal {
+    /// Describes a recovery that appends a new configuration to the survivor's log.
+    pub fn of_whole_log(plan: RecoveryPlan, comparison: Comparison) -> Proposal {
+        Proposal { plan, comparison, kept: Kept::WholeLog, can_bump: true, can_back_up_logs: true }
+    }
+}
+
+pub struct PlannedRecovery<'a> {
+    pub proposal: Proposal,
+    pub change: RecoveryChange<'a>,
+    /// The steps after the change, unless the operator starts the cluster and adds nodes.
+    pub refill: Option<Refill<'a>>,
+}
+
+/// Change of the cluster's files. It holds the lock, so the cluster cannot be started meanwhile.
+pub struct RecoveryChange<'a> {
+    cluster: &'a ClusterHandle,
+    method: Method,
+}
+
+enum Method {
+    Append(Box<Recovery>),
+    Force(Box<ForcedRecovery>),
+}
+
+/// Start of the survivor, and addition of a new node for each other voter.
+pub struct Refill<'a> {
+    cluster: &'a ClusterHandle,
+    survivor: NodeId,
+    /// Number of nodes to add.
+    pub nodes: usize,
+}
+
+pub struct Refilled {
+    pub added: Vec<NodeId>,
+    /// Commands that do the same with etcd's programs.
+    pub commands: Vec<String>,
+    /// Health afterwards. An alarm survives the recovery.
+    pub health: HealthReport,
+}
+
+pub(crate) fn plan<'a>(
+    cluster: &'a ClusterHandle,
+    request: &RecoveryRequest,
+) -> Result<PlannedRecovery<'a>, HandleError> {
+    let directory = cluster.existing_directory()?;
+    let RecoveryRequest { survivors, keeps_voters, bump } = request;
+    if !matches!(cluster.kind, Kind::LocalEtcd) {
+        let planned = recover::plan_and_compare(&directory, survivors, *keeps_voters);
+        let (recovery, comparison) = planned.map_err(|error| failed(cluster, error))?;
+        let recovery = recover::with_bump(recovery, *bump);
+        let proposal = Proposal::of_whole_log(recovery.plan.clone(), comparison);
+        let change = RecoveryChange { cluster, method: Method::Append(Box::new(recovery)) };
+        return Ok(PlannedRecovery { proposal, change, refill: None });
+    }
+    if *keeps_voters {
+        return Err(RecoveryError::CannotKeepVoters.into());
+    }
+    if *bump > 0 {
+        return Err(RecoveryError::CannotBump.into());
+    }
+    let planned = recover::etcd::plan(&directory, survivors);
+    let (recovery, comparison) = planned.map_err(|error| failed(cluster, error))?;
+    let plan = recovery.plan.clone();
+    let refill = Refill { cluster, survivor: plan.chosen, nodes: plan.voters_before.len() - 1 };
+    let kept = Kept::CommittedEntries;
+    let proposal = Proposal { plan, comparison, kept, can_bump: false, can_back_up_logs: false };
+    let change = RecoveryChange { cluster, method: Method::Force(Box::new(recovery)) };
+    Ok(PlannedRecovery { proposal, change, refill: Some(refill) })
+}
+
+fn failed(cluster: &ClusterHandle, source: RecoverError) -> HandleError {
+    let runbook = match cluster.kind {
+        Kind::LocalEtcd => Runbook::EtcdDisasters,
+        _ => Runbook::QuorumLoss,
+    };
+    RecoveryError::Failed { cluster: cluster.selection.clone(), runbook, source: Box::new(source) }
+        .into()
+}
+
+impl RecoveryChange<'_> {
+    /// Gets what the later steps need from the operator. A prompt for a password must come before
+    /// anything changes.
+    pub fn prepare(&self) -> Result<(), HandleError> {
+        match self.method {
+            Method::Append(_) => Ok(()),
+            Method::Force(_) => self.cluster.login().map(drop),
+        }
+    }
+
+    pub fn carry_out(self) -> Result<RecoveryResult, HandleError> {
+        let done = match self.method {
+            Method::Append(recovery) => recovery.carry_out(),
+            Method::Force(recovery) => recovery.carry_out(),
+        };
+        done.map_err(|error| failed(self.cluster, error))
+    }
+}
+
+impl Refill<'_> {
+    /// Runs the steps. Each node has the time `timeout` to become ready.
+    pub async fn run(&self, timeout: Duration) -> Result<Refilled, HandleError> {
+        let cluster = self.cluster;
+        let started = self.start_survivor(timeout).await;
+        let mut commands = cluster.report_start_commands([self.survivor]);
+        let supervisor = started.map_err(|error| self.unfinished(error.into(), 0))?;
+        cluster.operator.notify(Notice::ForcedNewCluster);
+        let mut added = Vec::new();
+        while added.len() < self.nodes {
+            let joined = add_node(cluster, &supervisor, None, false, timeout).await;
+            let joined = joined.map_err(|error| self.unfinished(error, added.len()))?;
+            added.push(joined.node);
+            commands.extend(joined.commands);
+        }
+        Ok(Refilled { added, commands, health: supervisor.health().await? })
+    }
+
+    async fn start_survivor(&self, timeout: Duration) -> Result<SupervisorClient, LaunchError> {
+        let _progress = self.cluster.operator.begin(Activity::StartingSurvivor(self.survivor));
+        let supervisor =
+            launch::start(&self.cluster.directory()?, &StartOptions::default()).await?;
+        launch::wait_for(&supervisor, timeout, launch::has_started).await?;
+        Ok(supervisor)
+    }
+
+    fn unfinished(&self, cause: HandleError, added: usize) -> RecoveryError {
+        RecoveryError::Unfinished {
+            cluster: self.cluster.selection.clone(),
+            missing: self.nodes - added,
+            cause: Box::new(cause),
+        }
+    }
+}

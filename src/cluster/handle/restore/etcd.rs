@@ -1,0 +1,141 @@
+//! A restore into etcd, as a rehearsal of etcd's own procedure.
+//!
+//! A rehearsal must fail where the real procedure would. So etcd's tool gets the user's own bytes,
+//! and it alone decides whether they can be restored. kvctl reads them only to describe them, and
+//! to warn of what the operator would otherwise find out later.
+
+use std::fs::File;
+use std::io::Read;
+use std::sync::mpsc::channel;
+
+use super::etcd_tool::{EtcdRestore, RestoreTool, SnapshotFile};
+use super::{Restore, Seed};
+use crate::error::RestoreError;
+use crate::etcd_program::check_program;
+use crate::{Activity, HandleError, Notice, background};
+use kvraft_backup_file::{Contents, FileFormat, Source, Summary, memory_file};
+use kvraft_config::etcd::{EtcdSettings, data_directory, minor_version};
+use kvraft_etcd_snapshot::EtcdFacts;
+use kvraft_supervisor::backup::{BackupError, NewNode};
+use kvraft_types::NodeId;
+
+/// Number of bytes that cover both headers of a database, whatever its page size.
+const HEADER_BYTES: u64 = 1 << 20;
+
+/// File for etcd's tool, with the options that it needs.
+struct Input {
+    snapshot: SnapshotFile,
+    options: Vec<String>,
+    summary: Option<Summary>,
+}
+
+pub async fn seed(restore: &Restore<'_>, settings: &EtcdSettings) -> Result<Seed, HandleError> {
+    let tool = RestoreTool::find(&settings.binary)?;
+    let Input { snapshot, options, summary } = read(restore, &tool).await?;
+    if let Some(facts) = summary.as_ref().and_then(|summary| summary.etcd.as_ref()) {
+        warn_if_newer(restore, facts, check_program(settings).await?);
+    }
+    let (commands, sent) = channel();
+    let defragments = restore.request.defragments;
+    let members = EtcdRestore { tool, snapshot, options, defragments, commands };
+    let write = Box::new(move |node: &NewNode<'_>| members.write(node));
+    Ok(Seed { write, summary, commands: Some(sent) })
+}
+
+async fn read(restore: &Restore<'_>, tool: &RestoreTool) -> Result<Input, HandleError> {
+    let (source, loaded) = restore.open().await?;
+    let bump = restore.request.bump;
+    let skips_hash_check = restore.request.skips_hash_check;
+    let must_rewrite = bump > 0 && !tool.can_bump;
+    let summary = match loaded {
+        Ok(contents) if contents.summary.etcd.is_none() => {
+            return rewrite(restore, contents, source).await;
+        }
+        Ok(contents) if must_rewrite => {
+            restore.notify(Notice::ToolCannotBump(tool.path.clone()));
+            return rewrite(restore, contents, source).await;
+        }
+        Ok(contents) => Some(contents.summary),
+        Err(error @ BackupError::Damaged { .. })
+            if !must_rewrite && is_for_tool(&source, skips_hash_check) =>
+        {
+            restore.notify(Notice::LeftToTool(error));
+            None
+        }
+        Err(error) => return Err(restore.failed(error)),
+    };
+    let facts = summary.as_ref().and_then(|summary| summary.etcd.as_ref());
+    let mut options = Vec::new();
+    let lacks_checksum = facts.is_some_and(|facts| !facts.has_checksum);
+    if lacks_checksum && !skips_hash_check {
+        restore.notify(Notice::HashCheckSkipped);
+    }
+    if lacks_checksum || skips_hash_check {
+        options.push("--skip-hash-check".to_owned());
+    }
+    if bump > 0 {
+        options.extend([format!("--bump-revision={bump}"), "--mark-compacted".to_owned()]);
+    }
+    for alarm in facts.iter().flat_map(|facts| &facts.alarms) {
+        restore.notify(Notice::AlarmRestored(alarm.to_string()));
+    }
+    let snapshot = match source.shared_path() {
+        Some(path) => SnapshotFile::Path(path),
+        None => SnapshotFile::Unnamed(File::open(source.path()).map_err(RestoreError::Input)?),
+    };
+    Ok(Input { snapshot, options, summary })
+}
+
+/// True if a file that kvctl cannot read may still be one that etcd's tool accepts.
+fn is_for_tool(source: &Source, skips_hash_check: bool) -> bool {
+    match source.format() {
+        Ok(FileFormat::Etcd) => true,
+        // etcd needs only one of the two headers of its database.
+        Ok(FileFormat::Unknown) => skips_hash_check,
+        _ => false,
+    }
+}
+
+/// Writes the contents into a new file in etcd's format, with the bumped revision.
+async fn rewrite(
+    restore: &Restore<'_>,
+    mut contents: Contents,
+    source: Source,
+) -> Result<Input, HandleError> {
+    restore.bump(&mut contents)?;
+    if let Some(caveat) = contents.summary.conversion_caveat() {
+        restore.notify(Notice::Backup(caveat));
+    }
+    let summary = Some(contents.summary.clone());
+    let write = move || {
+        let mut file = memory_file()?;
+        contents.write_for_etcd(&source, &mut file).map(|_| file)
+    };
+    let written = background::run(restore.cluster, Activity::ConvertingSnapshot, write).await?;
+    let snapshot = SnapshotFile::Unnamed(written.map_err(RestoreError::Input)?);
+    Ok(Input { snapshot, options: Vec::new(), summary })
+}
+
+fn warn_if_newer(restore: &Restore<'_>, facts: &EtcdFacts, program: String) {
+    let versions = [&facts.storage_version, &facts.version].into_iter().flatten();
+    if let Some(minor) = versions.filter_map(|version| minor_version(version)).max()
+        && Some(minor) > minor_version(&program)
+    {
+        restore.notify(Notice::NewerSnapshot { minor, program });
+    }
+}
+
+/// Warns if the restored database leaves no room for a write. etcd notices that only at the first.
+pub fn check_quota(restore: &Restore<'_>, settings: &EtcdSettings) {
+    let Ok(directory) = restore.cluster.directory() else { return };
+    let database = data_directory(directory.node(NodeId(1)).path()).join("member/snap/db");
+    let mut head = Vec::new();
+    let bytes = File::open(database)
+        .and_then(|file| file.take(HEADER_BYTES).read_to_end(&mut head))
+        .and_then(|_| kvraft_etcd_snapshot::declared_length(&head));
+    if let (Ok(bytes), Some(quota)) = (bytes, settings.quota())
+        && bytes >= quota
+    {
+        restore.notify(Notice::DatabaseExceedsQuota { bytes, quota });
+    }
+}

@@ -1,0 +1,74 @@
+//! A restore into kvraft, whose nodes each get a log that begins with the snapshot.
+
+use super::{Restore, Seed};
+use crate::error::RestoreError;
+use crate::{HandleError, Notice};
+use kvraft_backup_file::{Contents, Summary};
+use kvraft_config::ClusterConfig;
+use kvraft_config::retention::Retention;
+use kvraft_supervisor::backup::NewNode;
+use kvraft_types::Term;
+
+/// Term that stands for the one that etcd 3.4 does not store. Clients distrust a lower term than
+/// they have seen, and etcd needs weeks of failed elections to reach this one.
+const ASSUMED_ETCD_TERM: Term = Term(1_000_000);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Target {
+    Cluster,
+    /// A standalone node, which has settings of its own.
+    Host,
+}
+
+pub async fn seed(restore: &Restore<'_>, config: &mut ClusterConfig) -> Result<Seed, HandleError> {
+    let Contents { summary, machine } = load(restore, Target::Cluster).await?;
+    if summary.etcd.is_some() {
+        config.storage.history = Retention::All;
+    }
+    let term = last_term(&summary);
+    let write = Box::new(move |node: &NewNode<'_>| node.write_log(&machine, term));
+    Ok(Seed { write, summary: Some(summary), commands: None })
+}
+
+/// Reads the snapshot and bumps its revision.
+pub async fn load(restore: &Restore<'_>, target: Target) -> Result<Contents, HandleError> {
+    let (_, loaded) = restore.open().await?;
+    let mut contents = loaded.map_err(|error| restore.failed(error))?;
+    restore.bump(&mut contents)?;
+    for alarm in contents.summary.etcd.iter().flat_map(|etcd| &etcd.alarms) {
+        restore.notify(Notice::AlarmDropped(alarm.to_string()));
+    }
+    check(restore, &contents, target)?;
+    Ok(contents)
+}
+
+/// Refuses a state that kvraft cannot hold, and reports what will differ from its origin.
+fn check(restore: &Restore<'_>, contents: &Contents, target: Target) -> Result<(), RestoreError> {
+    let size = contents.machine.size();
+    let quota = restore.request.quota;
+    let etcd = contents.summary.etcd.as_ref();
+    if quota.bytes().is_some_and(|quota| size > quota) {
+        if etcd.is_some() && target == Target::Cluster {
+            return Err(RestoreError::TooLarge { file: restore.request.file.clone(), size, quota });
+        }
+        // A host has its own settings, and scripts rely on restoring any backup of kvraft.
+        restore.notify(Notice::StateExceedsQuota { size, quota });
+    }
+    let Some(etcd) = etcd else { return Ok(()) };
+    if let Some(why) = &etcd.unsupported {
+        return Err(restore.refuse(why.clone()));
+    }
+    if etcd.detached_keys > 0 {
+        restore.notify(Notice::DetachedKeys(etcd.detached_keys));
+    }
+    restore.notify(match target {
+        Target::Cluster => Notice::HistoryKept,
+        Target::Host => Notice::HistoryCompacted,
+    });
+    Ok(())
+}
+
+/// Returns the term after which the new cluster holds its first election.
+pub fn last_term(summary: &Summary) -> Term {
+    summary.etcd.as_ref().map_or(summary.info.term, |etcd| etcd.term.unwrap_or(ASSUMED_ETCD_TERM))
+}

@@ -1,0 +1,176 @@
+//! The creation of a new cluster from a backup of either engine.
+//!
+//! The whole file is verified before anything is created. Until then, a signal may simply end the
+//! process. So a restore has two steps, and the caller begins to handle signals between them.
+
+mod etcd;
+mod etcd_tool;
+mod logs;
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::Receiver;
+
+use super::error::RestoreError;
+use super::{Activity, ClusterHandle, HandleError, Notice, background, etcd_commands};
+use kvraft_backup_file::{Contents, Source, Summary};
+use kvraft_config::quota::Quota;
+use kvraft_config::{ClusterConfig, Home};
+use kvraft_engine::{EngineSettings, etcd_settings};
+use kvraft_kv::revision_bump::bump_revision;
+use kvraft_supervisor::backup::{self, BackupError, NewNode};
+
+pub use logs::last_term;
+
+pub struct RestoreRequest {
+    /// Backup to restore, or `-` for standard input.
+    pub file: PathBuf,
+    pub passphrase_file: Option<PathBuf>,
+    /// Amount to add to the revision.
+    pub bump: u64,
+    pub quota: Quota,
+    /// Options for etcd's own tool.
+    pub defragments: bool,
+    pub skips_hash_check: bool,
+}
+
+pub struct Restore<'a> {
+    cluster: &'a ClusterHandle,
+    request: RestoreRequest,
+}
+
+/// Restore whose backup is verified.
+pub struct VerifiedRestore<'a> {
+    restore: Restore<'a>,
+    home: Home,
+    config: ClusterConfig,
+    settings: EngineSettings,
+    seed: Seed,
+}
+
+/// Source of the new nodes' data.
+struct Seed {
+    write: WriteNode,
+    summary: Option<Summary>,
+    /// Gets the commands that `write` runs.
+    commands: Option<Receiver<String>>,
+}
+
+type WriteNode = Box<dyn Fn(&NewNode<'_>) -> Result<(), BackupError> + Send>;
+
+/// Cluster that was created, and has not started yet.
+pub struct Restored {
+    /// `None` if only etcd's tool could read the snapshot.
+    pub summary: Option<Summary>,
+    /// Commands of etcd's programs that have run.
+    pub commands: Vec<String>,
+}
+
+impl<'a> Restore<'a> {
+    pub(crate) fn new(cluster: &'a ClusterHandle, request: RestoreRequest) -> Restore<'a> {
+        Restore { cluster, request }
+    }
+
+    /// Verifies that the backup can become the cluster of `config` and `settings`.
+    pub async fn verify(
+        self,
+        mut config: ClusterConfig,
+        settings: EngineSettings,
+    ) -> Result<VerifiedRestore<'a>, HandleError> {
+        let etcd = etcd_settings(&settings);
+        if (self.request.defragments || self.request.skips_hash_check) && etcd.is_none() {
+            return Err(RestoreError::OptionsOfTool.into());
+        }
+        let home = Home::from_environment()?;
+        backup::check_destination(&home, &config).map_err(|error| self.failed(error))?;
+        let seed = match etcd {
+            Some(etcd) => etcd::seed(&self, etcd).await?,
+            None => logs::seed(&self, &mut config).await?,
+        };
+        Ok(VerifiedRestore { restore: self, home, config, settings, seed })
+    }
+
+    /// Returns the verified state for a standalone node, which the caller writes.
+    pub async fn load_for_host(&self) -> Result<Contents, HandleError> {
+        logs::load(self, logs::Target::Host).await
+    }
+
+    /// Converts an error that has left nothing behind.
+    pub fn failed(&self, source: BackupError) -> HandleError {
+        RestoreError::Backup { cluster: self.cluster.selection.clone(), source: Box::new(source) }
+            .into()
+    }
+
+    /// Unpacks the backup, and tries to read it.
+    async fn open(&self) -> Result<(Source, Result<Contents, BackupError>), HandleError> {
+        let source = Source::open(&self.request.file, self.request.passphrase_file.as_deref())?;
+        if let Some(caveat) = source.caveat() {
+            self.notify(Notice::Backup(caveat));
+        }
+        let load = move || {
+            let loaded = Contents::load(&source);
+            (source, loaded)
+        };
+        let (source, loaded) =
+            background::run(self.cluster, Activity::CheckingSnapshot, load).await?;
+        if let Some(caveat) = loaded.as_ref().ok().and_then(|contents| contents.summary.caveat()) {
+            self.notify(Notice::Backup(caveat));
+        }
+        Ok((source, loaded))
+    }
+
+    fn bump(&self, contents: &mut Contents) -> Result<(), RestoreError> {
+        bump_revision(&mut contents.machine, self.request.bump).map_err(|why| self.refuse(why))
+    }
+
+    fn refuse(&self, why: String) -> RestoreError {
+        RestoreError::Unfit { file: self.request.file.clone(), why }
+    }
+
+    fn notify(&self, notice: Notice) {
+        self.cluster.operator.notify(notice);
+    }
+}
+
+impl VerifiedRestore<'_> {
+    /// Creates the cluster. Once `stop` completes, this finishes the current node and then removes
+    /// everything.
+    pub async fn create(self, stop: impl Future<Output = ()>) -> Result<Restored, HandleError> {
+        let VerifiedRestore { restore, home, config, settings, seed } = self;
+        let Seed { write, summary, commands } = seed;
+        let etcd = etcd_settings(&settings).cloned();
+        let is_stopped = Arc::new(AtomicBool::new(false));
+        let must_stop = is_stopped.clone();
+        let work = background::run(restore.cluster, Activity::WritingNodes, move || {
+            backup::create_cluster(&home, &config, &settings, &mut |node| {
+                write(&node)?;
+                if must_stop.load(Ordering::Relaxed) {
+                    let path = home.path().into();
+                    let source = io::ErrorKind::Interrupted.into();
+                    return Err(BackupError::Io { what: "restore into", path, source });
+                }
+                Ok(())
+            })
+        });
+        tokio::pin!(work);
+        let created = tokio::select! {
+            biased;
+            () = stop => {
+                is_stopped.store(true, Ordering::Relaxed);
+                let is_created = matches!(work.await, Ok(Ok(())));
+                Err(RestoreError::Interrupted { is_created }.into())
+            }
+            done = &mut work => done.and_then(|done| done.map_err(|error| restore.failed(error))),
+        };
+        // The commands also explain a failure.
+        let commands = commands.iter().flat_map(Receiver::try_iter);
+        let commands = etcd_commands::report(restore.cluster, commands);
+        created?;
+        if let Some(etcd) = &etcd {
+            etcd::check_quota(&restore, etcd);
+        }
+        Ok(Restored { summary, commands })
+    }
+}

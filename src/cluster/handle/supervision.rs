@@ -1,0 +1,71 @@
+//! Calls of a cluster's supervisor, which is replaced if it has died.
+
+use super::{Activity, ClusterHandle, HandleError, Notice};
+use kvraft_config::ClusterDirectory;
+use kvraft_control::health::{ClusterReport, cluster_report};
+use kvraft_control::{ControlError, SupervisorClient};
+use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
+
+/// Maximum number of attempts if a supervisor accepts the connection and then breaks it.
+const MAX_ATTEMPTS: u32 = 3;
+
+/// Connects to the supervisor and requests the status. One attempt may not suffice: the kernel
+/// still accepts connections for a dying process.
+pub async fn connect(
+    cluster: &ClusterHandle,
+) -> Result<(SupervisorClient, ClusterReport), HandleError> {
+    cluster.require_supervisor("this command")?;
+    let directory = cluster.directory()?;
+    let mut attempts = 0;
+    loop {
+        attempts += 1;
+        let (supervisor, adopted) = launch::connect_or_adopt(&directory, &StartOptions::default())
+            .await
+            .map_err(|error| cluster.launch_error(&directory, error))?;
+        match cluster_report(&supervisor).await {
+            Err(ControlError::Broken { .. }) if attempts < MAX_ATTEMPTS => {}
+            Err(error) => return Err(error.into()),
+            Ok(report) => {
+                if adopted {
+                    cluster.operator.notify(Notice::SupervisorReplaced);
+                }
+                return Ok((supervisor, report));
+            }
+        }
+    }
+}
+
+pub async fn replace_if_dead(cluster: &ClusterHandle) {
+    let Ok(directory) = cluster.directory() else { return };
+    if cluster.selection.replaces_local_cluster || is_listening(&directory).await {
+        return;
+    }
+    match launch::connect_or_adopt(&directory, &StartOptions::default()).await {
+        Ok((_, true)) => cluster.operator.notify(Notice::SupervisorReplaced),
+        Err(error @ (LaunchError::NotStarted { .. } | LaunchError::Program(_))) => {
+            cluster.operator.notify(Notice::SupervisorNotReplaced(error));
+        }
+        // The command itself reports a cluster that is down or missing.
+        _ => {}
+    }
+}
+
+/// True if the supervisor of `directory` accepts connections.
+pub async fn is_listening(directory: &ClusterDirectory) -> bool {
+    kvraft_rpc::connect(&directory.supervisor_address()).await.is_ok()
+}
+
+/// Waits for a long `call`, which the operator follows and may cancel.
+pub async fn follow<T>(
+    cluster: &ClusterHandle,
+    supervisor: &SupervisorClient,
+    activity: Activity,
+    call: impl Future<Output = Result<T, ControlError>>,
+) -> Result<T, HandleError> {
+    tokio::select! {
+        // The operator must be ready to cancel before the call begins.
+        biased;
+        error = cluster.operator.follow(supervisor, activity) => Err(HandleError::Operator(error)),
+        done = call => done.map_err(HandleError::LongCall),
+    }
+}

@@ -1,0 +1,106 @@
+//! An upgrade: the members get another program or other flags, one after the other.
+
+mod rollout;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use self::rollout::{Target, first_down};
+use super::error::{EngineError, UpgradeError};
+use super::etcd_program::{check_program, find_program};
+use super::{ClusterHandle, HandleError, Notice};
+use kvraft_config::ClusterConfig;
+use kvraft_config::etcd::{EtcdSettings, flag_name, minor_version};
+use kvraft_control::ClusterStatus;
+use kvraft_engine::Feature;
+use kvraft_supervisor::launch;
+use kvraft_types::NodeId;
+
+pub use rollout::{Rollout, Step};
+
+pub struct UpgradeRequest {
+    /// New program. `None` keeps that of each member.
+    pub binary: Option<PathBuf>,
+    /// Flags to add or replace.
+    pub flags: Vec<String>,
+    pub dropped_flags: Vec<String>,
+    /// Nodes to change. Empty for all.
+    pub nodes: Vec<NodeId>,
+    /// Number of members after which to stop.
+    pub stop_after: Option<usize>,
+    /// Time limit for each member to become ready again.
+    pub timeout: Duration,
+    /// True to proceed even if a protected cluster loses its quorum.
+    pub may_lose_quorum: bool,
+}
+
+pub(crate) async fn plan<'a>(
+    cluster: &'a ClusterHandle,
+    request: &UpgradeRequest,
+) -> Result<Rollout<'a>, HandleError> {
+    let supervisor = cluster.supervisor().await?;
+    let supported = cluster.engine().require(Feature::ProgramPerNode, "this command");
+    supported.map_err(UpgradeError::Unsupported)?;
+    check_members(cluster, request, &supervisor.status().await?)?;
+    let status = launch::wait_for(&supervisor, request.timeout, launch::has_started).await?.status;
+    let targets = targets(cluster, request, &status).await?;
+    Ok(Rollout::new(cluster, targets, request.stop_after.unwrap_or(usize::MAX), request.timeout))
+}
+
+/// Refuses unknown nodes, and a cluster that might lose its quorum with one more member.
+fn check_members(
+    cluster: &ClusterHandle,
+    request: &UpgradeRequest,
+    status: &ClusterStatus,
+) -> Result<(), HandleError> {
+    if let Some(unknown) = request.nodes.iter().find(|node| status.node(**node).is_none()) {
+        return Err(HandleError::NoSuchNode(*unknown));
+    }
+    if let Some(down) = first_down(cluster, status) {
+        return Err(UpgradeError::DownBefore(down).into());
+    }
+    let config = ClusterConfig::read(&cluster.directory()?.cluster_toml())?;
+    let voters = status.view().voters.len();
+    let has_spare = config.fault_model().is_quorum(voters.saturating_sub(1), voters);
+    if config.protected && !has_spare && !request.may_lose_quorum {
+        return Err(UpgradeError::CostsQuorum.into());
+    }
+    Ok(())
+}
+
+/// Returns the members that do not run the requested program with the requested flags yet.
+async fn targets(
+    cluster: &ClusterHandle,
+    request: &UpgradeRequest,
+    status: &ClusterStatus,
+) -> Result<Vec<Target>, HandleError> {
+    let binary = request.binary.as_deref().map(|given| find_program(Some(given))).transpose()?;
+    let current = EtcdSettings::read(&status.directory)?;
+    let replaced = request.flags.iter().chain(&request.dropped_flags);
+    let replaced: Vec<_> = replaced.map(|flag| flag_name(flag)).collect();
+    let mut targets = Vec::new();
+    for state in &status.nodes {
+        let node = state.node;
+        if !request.nodes.is_empty() && !request.nodes.contains(&node) {
+            continue;
+        }
+        let old = current.of_member(node);
+        let mut flags = old.flags.clone();
+        flags.retain(|it| request.flags.contains(it) || !replaced.contains(&flag_name(it)));
+        flags.extend(request.flags.iter().filter(|it| !old.flags.contains(it)).cloned());
+        let new = EtcdSettings::new(binary.clone().unwrap_or(old.binary.clone()), flags);
+        new.check_flags().map_err(EngineError::InvalidSettings)?;
+        let to = check_program(&new).await?;
+        let build = state.report.as_ref().map_or("", |report| &report.build);
+        let from = build.rsplit(' ').next().unwrap_or_default().to_owned();
+        // A package manager replaces the program under its old name.
+        if new != old || from != to {
+            targets.push(Target { node, old, new, from, to });
+        }
+    }
+    let skips = |it: &&Target| minor_version(&it.to) > minor_version(&it.from).map(|it| it + 1);
+    if let Some(Target { from, to, .. }) = targets.iter().find(skips) {
+        cluster.operator.notify(Notice::SkipsVersion { from: from.clone(), to: to.clone() });
+    }
+    Ok(targets)
+}

@@ -1,0 +1,105 @@
+//! The state of a cluster, now or once it is ready.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::etcd_cluster::EtcdCluster;
+use super::{Activity, ClusterHandle, HandleError, Kind, supervision};
+use kvraft_chaos::Fault;
+use kvraft_control::health::{ClusterReport, cluster_report};
+use kvraft_etcd_client::health::judge;
+use kvraft_etcd_client::survey::Survey;
+use kvraft_health::HealthReport;
+use kvraft_supervisor::launch::{self, Until};
+
+/// Pause between two surveys of a cluster that is not ready.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// State of a cluster. A supervisor knows other facts than the members tell about themselves.
+pub enum StatusView {
+    Reported(Box<ClusterReport>),
+    Surveyed(Survey, HealthReport),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum WaitError {
+    #[error("{}", .0.error)]
+    Unready(Box<Unready>),
+    #[error(transparent)]
+    Failed(#[from] HandleError),
+}
+
+/// Cluster that has not reached a state, with the likely causes.
+#[derive(Debug)]
+pub struct Unready {
+    pub error: HandleError,
+    pub faults: Vec<Fault>,
+    pub health: Option<HealthReport>,
+}
+
+pub async fn observe(cluster: &ClusterHandle) -> Result<StatusView, HandleError> {
+    if let Kind::ForeignEtcd(etcd) = &cluster.kind {
+        let survey = etcd.survey().await?;
+        let health = judge(&survey).await;
+        return Ok(StatusView::Surveyed(survey, health));
+    }
+    Ok(StatusView::Reported(Box::new(supervision::connect(cluster).await?.1)))
+}
+
+pub async fn wait(
+    cluster: &ClusterHandle,
+    until: Until,
+    timeout: Duration,
+) -> Result<StatusView, WaitError> {
+    if let Kind::ForeignEtcd(etcd) = &cluster.kind {
+        let _progress = cluster.operator.begin(Activity::Waiting(until));
+        return wait_for_members(etcd, until, timeout).await;
+    }
+    let supervisor = cluster.supervisor().await?;
+    let _progress = cluster.operator.begin(Activity::Waiting(until));
+    match launch::wait_for(&supervisor, timeout, |it| launch::is_reached(until, it)).await {
+        Ok(report) => Ok(StatusView::Reported(Box::new(report))),
+        Err(error) => Err(WaitError::Unready(Box::new(Unready {
+            error: error.into(),
+            faults: supervisor.faults().await.unwrap_or_default(),
+            health: cluster_report(&supervisor).await.ok().map(|report| report.health),
+        }))),
+    }
+}
+
+async fn wait_for_members(
+    etcd: &EtcdCluster,
+    until: Until,
+    timeout: Duration,
+) -> Result<StatusView, WaitError> {
+    let mut why = None;
+    let mut last_health = None;
+    let poll = async {
+        loop {
+            match etcd.survey().await {
+                Ok(survey) => {
+                    let health = judge(&survey).await;
+                    if health.is_ready || (until == Until::Leader && health.has_quorum()) {
+                        return Ok(StatusView::Surveyed(survey, health));
+                    }
+                    why = Some(health.describe_problems());
+                    last_health = Some(health);
+                }
+                Err(HandleError::Etcd(error))
+                    if error.kind != kvraft_etcd_client::Kind::Refused =>
+                {
+                    why = Some(error.to_string());
+                    last_health = None;
+                }
+                Err(error) => return Err(error.into()),
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    if let Ok(polled) = tokio::time::timeout(timeout, poll).await {
+        return polled;
+    }
+    let error = HandleError::TimedOut { activity: Activity::Waiting(until), why };
+    Err(WaitError::Unready(Box::new(Unready { error, faults: Vec::new(), health: last_health })))
+}
