@@ -8,7 +8,7 @@ use super::connection::{self, ConnectOptions};
 use super::failure::CommandResult;
 use super::output::{self, Format};
 use kvraft_client::ClientError;
-use kvraft_kv::{Operation, Query, Refusal};
+use kvraft_kv::{Operation, Query, Refusal, refusal_text};
 use kvraft_protocol::Consistency;
 use kvraft_types::Revision;
 
@@ -56,7 +56,8 @@ pub async fn run(global: &Global, command: Compact) -> CommandResult {
         Ok(outcome) => outcome.revision,
         // Nothing was written since the last compaction.
         Err(ClientError::Refused(why))
-            if command.revision.is_none() && why == Refusal::Compacted.to_string() =>
+            if command.revision.is_none()
+                && refusal_text::refusal(&why) == Some(Refusal::Compacted) =>
         {
             compacted
         }

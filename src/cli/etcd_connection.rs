@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::failure::Failure;
 use super::failure::request::{add_missing_nodes, add_quota_hints};
 use super::{Global, units};
-use kvraft_etcd_client::{Client, Code, Error, WatchError};
+use kvraft_etcd_client::{Client, Code, Error, Reason, WatchError};
 use kvraft_handle::error::SupervisorView;
 use kvraft_handle::{Connection, HandleError, Route};
 
@@ -49,7 +49,7 @@ impl EtcdConnection<'_> {
     /// Converts a client error into a failure that names missing nodes and suggests a remedy.
     pub async fn explain(&self, error: Error) -> Failure {
         let failure = Failure::from(error.clone());
-        if error.text == "etcdserver: not capable" {
+        if Reason::NotCapable.caused(&error) {
             return failure.next(
                 "this needs a newer version of the state machine: upgrade every node, and run \
                  none with --max-version",

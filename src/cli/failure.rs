@@ -25,8 +25,9 @@ use std::io;
 
 use kvraft_client::ClientError;
 use kvraft_config::{ConfigError, LayoutError};
-use kvraft_control::ControlError;
-use kvraft_etcd_client::{Code, Kind};
+use kvraft_control::{ControlError, RefusalKind, Refused, RequestError};
+use kvraft_etcd_client::{Code, Kind, Reason};
+use kvraft_kv::{Refusal, refusal_text};
 use kvraft_net::tls::TlsError;
 use kvraft_supervisor::engine::Unsupported;
 use kvraft_supervisor::launch::LaunchError;
@@ -57,6 +58,8 @@ pub struct Failure {
     /// True if the supervisor did not answer. `unresponsive_supervisor` then adds the cause and a
     /// remedy.
     pub supervisor_is_unresponsive: bool,
+    /// True if the store refused a write because its quota is exhausted.
+    pub is_out_of_space: bool,
 }
 
 impl Failure {
@@ -67,6 +70,7 @@ impl Failure {
             hints: Vec::new(),
             quiet: false,
             supervisor_is_unresponsive: false,
+            is_out_of_space: false,
         }
     }
 
@@ -124,7 +128,15 @@ impl From<ClientError> for Failure {
                 Exit::NoQuorum
             }
         };
-        Failure::new(exit, error.to_string())
+        let is_out_of_space = match &error {
+            ClientError::Refused(why) => refusal_text::refusal(why) == Some(Refusal::NoSpace),
+            // etcd may apply a write that it answers with this error.
+            ClientError::Unknown(details) => {
+                Reason::of_text(&details.last) == Some(Reason::NoSpace)
+            }
+            _ => false,
+        };
+        Failure { is_out_of_space, ..Failure::new(exit, error.to_string()) }
     }
 }
 
@@ -135,7 +147,8 @@ impl From<kvraft_etcd_client::Error> for Failure {
             (Kind::Refused, Code::InvalidArgument) => Exit::Usage,
             (Kind::Refused, _) => Exit::Failed,
         };
-        Failure::new(exit, error.to_string())
+        let is_out_of_space = Reason::NoSpace.caused(&error);
+        Failure { is_out_of_space, ..Failure::new(exit, error.to_string()) }
     }
 }
 
@@ -147,6 +160,17 @@ impl From<ControlError> for Failure {
         };
         let supervisor_is_unresponsive = error.is_silent_supervisor();
         Failure { supervisor_is_unresponsive, ..Failure::new(exit, error.to_string()) }
+    }
+}
+
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Failure {
+        match error {
+            RequestError::Refused(Refused { kind: RefusalKind::NoSuchNode, why }) => {
+                Failure::usage(why)
+            }
+            other => ControlError::from(other).into(),
+        }
     }
 }
 

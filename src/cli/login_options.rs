@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use super::failure::{Exit, Failure};
 use super::{Global, output};
 use kvraft_kv::auth::AuthError;
+use kvraft_kv::refusal_text;
 use kvraft_net::login::Login;
 
 const USER_VARIABLE: &str = "KVRAFT_USER";
@@ -107,8 +108,9 @@ fn first_line(input: impl Read) -> Result<String, String> {
 
 /// Adds the remedy to a failure that concerns the caller.
 pub fn add_hints(global: &Global, failure: Failure) -> Failure {
-    let (flag, is) =
-        (global.flag(), |error: AuthError| failure.message.ends_with(&error.to_string()));
+    let flag = global.flag();
+    let cause = refusal_text::auth_error(&failure.message);
+    let is = |error| cause == Some(error);
     let hint = if is(AuthError::NoUser) {
         format!("authentication is enabled: add --user NAME, or set {USER_VARIABLE}")
     } else if is(AuthError::LoginFailed) || is(AuthError::InvalidToken) {

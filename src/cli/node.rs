@@ -6,7 +6,7 @@ use super::failure::{CommandResult, Failure};
 use super::output::{self, Format, Progress, WAITING_FOR_LEADER};
 use super::{Global, cluster, follower};
 use kvraft_chaos as chaos;
-use kvraft_control::{Action, ControlError, State, SupervisorClient};
+use kvraft_control::{Action, RequestError, State, SupervisorClient, requests};
 use kvraft_supervisor::launch;
 use kvraft_types::NodeId;
 
@@ -94,8 +94,8 @@ pub async fn run(global: &Global, command: Node) -> CommandResult {
     if let Some(unknown) = find_unknown_node(&supervisor, &selectors).await? {
         // An unknown ID stops the whole command before any action. The supervisor words the error,
         // because it knows which nodes were removed.
-        let acted = supervisor.act(Some(unknown), action, targets.yes).await;
-        acted.map_err(|error| action_failure(global, Some(unknown), error))?;
+        let acted = requests::act(&supervisor, Some(unknown), action, targets.yes).await;
+        acted.map_err(|error| action_failure(global, error))?;
     }
     let mut nodes = Vec::new();
     let mut selected = resolve(&supervisor, &selectors).await?;
@@ -108,9 +108,9 @@ pub async fn run(global: &Global, command: Node) -> CommandResult {
         let acted = {
             let name = node.map_or_else(|| "the leader".to_owned(), |node| format!("node {node}"));
             let _progress = Progress::spinner(format!("{action}: {name}"));
-            supervisor.act(node, action, targets.yes).await
+            requests::act(&supervisor, node, action, targets.yes).await
         };
-        let node = acted.map_err(|error| action_failure(global, node, error))?;
+        let node = acted.map_err(|error| action_failure(global, error))?;
         nodes.push(node);
         match global.output {
             Format::Json => {}
@@ -210,13 +210,6 @@ async fn distinct_ids(
     Ok(ids)
 }
 
-/// Converts an unknown ID into a usage error and everything else into a failure.
-fn action_failure(global: &Global, node: Option<NodeId>, error: ControlError) -> Failure {
-    let next = format!("check the nodes: kvctl{} cluster status", global.flag());
-    match (&error, node) {
-        (ControlError::Refused(it), Some(_)) if it.why.contains("no node") => {
-            Failure::usage(it.why.clone()).next(next)
-        }
-        _ => Failure::from(error).next(next),
-    }
+fn action_failure(global: &Global, error: RequestError) -> Failure {
+    Failure::from(error).next(format!("check the nodes: kvctl{} cluster status", global.flag()))
 }

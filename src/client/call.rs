@@ -362,7 +362,7 @@ async fn try_until(
     timed_out: impl Future<Output = ()>,
 ) -> Result<AttemptResult, Denied> {
     let Some(connection) = endpoint.connection() else {
-        return Ok(AttemptResult::Lost("the connection was lost".to_owned()));
+        return Ok(AttemptResult::Lost(crate::error::CONNECTION_LOST.to_owned()));
     };
     let _upload = endpoint.transfers.upload(message.payload_bytes());
     let answer = connection.execute(message, node_limit);

@@ -11,6 +11,10 @@ use std::time::Duration;
 use kvraft_config::Address;
 use kvraft_types::NodeId;
 
+/// Reason for an endpoint that closed its connection. The released [`EndpointState`] holds only
+/// text.
+pub const CONNECTION_LOST: &str = "the connection was lost";
+
 /// Reason why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientError {

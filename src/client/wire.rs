@@ -21,7 +21,7 @@ pub(super) struct CallError(pub(super) String);
 
 impl CallError {
     pub(super) fn disconnected() -> CallError {
-        CallError("the connection was lost".to_owned())
+        CallError(crate::error::CONNECTION_LOST.to_owned())
     }
 }
 

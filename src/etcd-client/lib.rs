@@ -78,6 +78,7 @@ pub use kvraft_schema::pb::etcdserverpb as pb;
 pub use kvraft_schema::pb::mvccpb::KeyValue;
 
 pub use bytes::Bytes;
+pub use kvraft_kv::auth::AuthError;
 pub use kvraft_protocol::Consistency;
 pub(crate) use kvraft_protocol::etcd::revision;
 pub use kvraft_types::{LeaseId, Revision};

@@ -10,6 +10,8 @@ use std::time::Duration;
 use futures::future::{join_all, select_ok};
 
 use super::{Client, Code, Error, Kind, Options, pb};
+use crate::reason::Reason;
+use kvraft_kv::auth::AuthError;
 use kvraft_net::tls::Credentials;
 use kvraft_types::NodeId;
 
@@ -177,7 +179,10 @@ pub fn is_list_of_proxies(listed: &[pb::Member]) -> bool {
 /// True if etcd has refused a call because of its user. Some versions give their status only to
 /// the role root.
 pub fn lacks_role(error: &Error) -> bool {
-    ["permission denied", "user name not found"].iter().any(|it| error.text.ends_with(it))
+    matches!(
+        Reason::of(error),
+        Some(Reason::Auth(AuthError::PermissionDenied | AuthError::UserNotFound))
+    )
 }
 
 /// Returns the members that answer through `proxies`, sorted by ID.

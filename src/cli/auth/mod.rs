@@ -10,7 +10,7 @@ use super::confirmation::Confirmation;
 use super::etcd_connection::{self, EtcdConnectOptions, EtcdConnection};
 use super::failure::{CommandResult, Failure};
 use super::output::{self, Format};
-use kvraft_etcd_client::Error;
+use kvraft_etcd_client::{Error, Reason};
 use kvraft_kv::auth::{AuthError, ROOT, validate_name};
 
 pub use role::Role;
@@ -132,7 +132,7 @@ async fn enable(global: &Global, etcd: &EtcdConnection<'_>) -> Result<(), Failur
 }
 
 fn is(error: &Error, reason: AuthError) -> bool {
-    error.text.ends_with(&reason.to_string())
+    Reason::Auth(reason).caused(error)
 }
 
 /// Parses the name of a user or role.

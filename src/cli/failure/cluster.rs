@@ -1,7 +1,6 @@
 //! Exit codes and next steps for the errors of a cluster's handle.
 
 use super::{Exit, Failure, SEE_REAL_ETCD};
-use kvraft_control::ControlError;
 use kvraft_handle::HandleError;
 use kvraft_handle::error::{EngineError, SchemeError};
 use kvraft_supervisor::remote::AttachError;
@@ -43,7 +42,7 @@ impl From<HandleError> for Failure {
             HandleError::Operator(error) => {
                 error.downcast().map_or_else(|_| Failure::failed(message), |failure| *failure)
             }
-            HandleError::LongCall(error) => Failure::of_long_call(error),
+            HandleError::LongCall(error) => error.into(),
             HandleError::Request(request) => (*request).into(),
             HandleError::Engine(error) => error.into(),
             HandleError::Member(error) => error.into(),
@@ -63,19 +62,6 @@ impl From<HandleError> for Failure {
             HandleError::Restart(error) => error.into(),
             HandleError::Unpack(error) => error.into(),
             HandleError::Unsupported(error) => error.into(),
-        }
-    }
-}
-
-impl Failure {
-    /// Converts the error of a call of the supervisor that names a node.
-    pub fn of_long_call(error: ControlError) -> Failure {
-        match error {
-            // As in `kvctl node`, an unknown node is a usage error.
-            ControlError::Refused(it) if it.why.contains("there is no node") => {
-                Failure::usage(it.why)
-            }
-            other => other.into(),
         }
     }
 }

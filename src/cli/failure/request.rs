@@ -1,14 +1,13 @@
 //! Failures of clients' requests, which name the missing nodes and the way to bring them back.
 
 use super::{Exit, Failure};
-use kvraft_client::{EndpointState, EndpointStatus, FailureDetails};
+use kvraft_client::{CONNECTION_LOST, EndpointState, EndpointStatus, FailureDetails};
 use kvraft_config::{Address, Endpoint};
 use kvraft_consensus::FaultModel;
 use kvraft_control::{ClusterStatus, State};
 use kvraft_handle::error::{FailedRequest, SupervisorView};
 use kvraft_handle::{HandleError, Selection, best_view};
 use kvraft_health::ProblemKind;
-use kvraft_kv::Refusal;
 use kvraft_types::NodeId;
 
 impl From<FailedRequest> for Failure {
@@ -16,7 +15,7 @@ impl From<FailedRequest> for Failure {
         let cluster = request.cluster.clone();
         let needs_defragmentation = request.needs_defragmentation;
         let failure = explain(request);
-        let is_full = failure.message.contains(&Refusal::NoSpace.to_string());
+        let is_full = failure.is_out_of_space;
         let failure = add_quota_hints(&cluster, failure);
         if is_full && needs_defragmentation {
             let flag = &cluster.flag;
@@ -51,7 +50,7 @@ fn explain(FailedRequest { cluster, error, node, supervisor, .. }: FailedRequest
             return if is_about_certificates(&reasons) {
                 Failure { message: cannot_connect(reasons), ..failure }
                     .next("check the files of --cacert, --cert and --key")
-            } else if never_connected && reasons.contains("the connection was lost") {
+            } else if never_connected && reasons.contains(CONNECTION_LOST) {
                 // An etcd closes a connection without TLS, and gives no reason.
                 failure.next("if this is an etcd with TLS, name its authority with --cacert")
             } else if failure.exit == Exit::NoQuorum && !lists_endpoints {
@@ -92,7 +91,7 @@ fn refusals(details: &FailureDetails, name: impl Fn(&Address) -> Option<String>)
 
 /// Suggests how to free space in a cluster whose quota is exhausted.
 pub fn add_quota_hints(cluster: &Selection, failure: Failure) -> Failure {
-    if !failure.message.contains(&Refusal::NoSpace.to_string()) {
+    if !failure.is_out_of_space {
         return failure;
     }
     let flag = &cluster.flag;

@@ -10,6 +10,7 @@ use crate::output::{self, Format};
 use crate::supervisor_call::with_progress;
 use crate::units::parse_positive_duration;
 use kvraft_config::{HostPort, PEER_PORT};
+use kvraft_control::requests;
 use kvraft_types::NodeId;
 
 /// Remove every member of a cluster on other machines that is not on one of these hosts
@@ -50,7 +51,7 @@ pub async fn run(global: &Global, command: Retain) -> CommandResult {
     }
     let supervisor = global.cluster().supervisor().await?;
     for (node, host) in leaving.iter().rev() {
-        let call = supervisor.member_remove(*node, false, command.timeout);
+        let call = requests::member_remove(&supervisor, *node, false, command.timeout);
         with_progress(&supervisor, &format!("removing node {node}"), call).await?;
         match global.output {
             Format::Json => {}

@@ -9,7 +9,7 @@ use crate::output::{self, Format};
 use crate::supervisor_call::with_progress;
 use crate::units::parse_positive_duration;
 use crate::{Global, connection};
-use kvraft_control::SnapshotResult;
+use kvraft_control::{SnapshotResult, requests};
 use kvraft_types::NodeId;
 
 /// Take a snapshot now on every running node, one after the other
@@ -63,7 +63,7 @@ pub async fn run(global: &Global, command: Now) -> CommandResult {
         SnapshotTarget::All => None,
         SnapshotTarget::Node(node) => Some(node),
     };
-    let call = supervisor.take_snapshot(node, command.timeout);
+    let call = requests::take_snapshot(&supervisor, node, command.timeout);
     let taken = with_progress(&supervisor, "taking snapshots", call).await.map_err(|failure| {
         failure.next(format!("check the nodes: kvctl{} cluster status", global.flag()))
     })?;

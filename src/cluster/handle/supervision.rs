@@ -3,7 +3,7 @@
 use super::{Activity, ClusterHandle, HandleError, Notice};
 use kvraft_config::ClusterDirectory;
 use kvraft_control::health::{ClusterReport, cluster_report};
-use kvraft_control::{ControlError, SupervisorClient};
+use kvraft_control::{ControlError, RequestError, SupervisorClient};
 use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
 
 /// Maximum number of attempts if a supervisor accepts the connection and then breaks it.
@@ -60,7 +60,7 @@ pub async fn follow<T>(
     cluster: &ClusterHandle,
     supervisor: &SupervisorClient,
     activity: Activity,
-    call: impl Future<Output = Result<T, ControlError>>,
+    call: impl Future<Output = Result<T, RequestError>>,
 ) -> Result<T, HandleError> {
     tokio::select! {
         // The operator must be ready to cancel before the call begins.

@@ -10,6 +10,7 @@ use tempfile::NamedTempFile;
 use super::{ClusterHandle, HandleError, Kind, local_etcd};
 use kvraft_config::etcd::TOKEN_FILE_PREFIX;
 use kvraft_control::SupervisorClient;
+use kvraft_etcd_client::{AuthError, Reason};
 
 /// Lends a token until the result is dropped. Returns `None` without a user or a need for one.
 pub async fn lend(
@@ -23,7 +24,7 @@ pub async fn lend(
     // The leader gets the request, and it accepts no simple token from another minor version.
     let leader = supervisor.status().await?.leader;
     let token = match local_etcd::client(cluster, leader)?.authenticate(&login).await {
-        Err(error) if error.text.ends_with("authentication is not enabled") => return Ok(None),
+        Err(error) if Reason::Auth(AuthError::NotEnabled).caused(&error) => return Ok(None),
         token => token?,
     };
     let directory = cluster.directory()?;

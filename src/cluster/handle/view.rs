@@ -8,6 +8,7 @@ use super::etcd_cluster::EtcdCluster;
 use super::{Activity, ClusterHandle, HandleError, Kind, supervision};
 use kvraft_chaos::Fault;
 use kvraft_control::health::{ClusterReport, cluster_report};
+use kvraft_control::requests;
 use kvraft_etcd_client::health::judge;
 use kvraft_etcd_client::survey::Survey;
 use kvraft_health::HealthReport;
@@ -62,7 +63,7 @@ pub async fn wait(
         Ok(report) => Ok(StatusView::Reported(Box::new(report))),
         Err(error) => Err(WaitError::Unready(Box::new(Unready {
             error: error.into(),
-            faults: supervisor.faults().await.unwrap_or_default(),
+            faults: requests::faults(&supervisor).await.unwrap_or_default(),
             health: cluster_report(&supervisor).await.ok().map(|report| report.health),
         }))),
     }

@@ -11,7 +11,7 @@ use super::messages::{self, key_value, revision};
 use kvraft_client::{CasResponse, ClientError, DeleteResponse, FailureDetails};
 use kvraft_etcd_client::known_bugs::{FAILED_TRANSACTION, Version};
 use kvraft_etcd_client::survey::Survey;
-use kvraft_etcd_client::{Client, Error, Kind, is_etcd, pb};
+use kvraft_etcd_client::{Client, Error, Kind, Reason, is_etcd, pb};
 use kvraft_kv::{
     Answer, Compare, CompareResult, CompareTarget, Expected, LeaseStatus, Operation,
     OperationResult, Outcome, PutRequest, Query, RangeRequest, Refusal, RequestOp, ResponseOp,
@@ -217,7 +217,7 @@ const INVALID_REQUEST: [&str; 5] = [
 ];
 
 fn client_error(error: Error, is_write: bool) -> ClientError {
-    // Without the prefix, etcd's refusals have the same texts as those of the state machine.
+    let reason = Reason::of(&error);
     let why = error.text.trim_start_matches("etcdserver: ").to_owned();
     let last = format!("etcd at {}: {why}", error.endpoint);
     let waited = error.waited;
@@ -227,9 +227,15 @@ fn client_error(error: Error, is_write: bool) -> ClientError {
             ClientError::Invalid(details.last)
         }
         // If etcd notices the full quota after the commit, it still applies the write.
-        Kind::Refused if why == Refusal::NoSpace.to_string() => ClientError::Unknown(details),
-        Kind::Refused => ClientError::Refused(why),
-        Kind::Unavailable if why == "no leader" => ClientError::NoQuorum(details),
+        Kind::Refused if reason == Some(Reason::NoSpace) => ClientError::Unknown(details),
+        // Callers recognise these refusals as the state machine words them.
+        Kind::Refused => ClientError::Refused(match reason {
+            Some(Reason::Compacted) => Refusal::Compacted.to_string(),
+            Some(Reason::FutureRevision) => Refusal::FutureRevision.to_string(),
+            Some(Reason::LeaseNotFound) => Refusal::LeaseNotFound.to_string(),
+            _ => why,
+        }),
+        Kind::Unavailable if reason == Some(Reason::NoLeader) => ClientError::NoQuorum(details),
         Kind::Unavailable => ClientError::NotProposed(details),
         Kind::Unknown => ClientError::Unknown(details),
     }

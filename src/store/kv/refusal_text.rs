@@ -1,7 +1,7 @@
 //! Refusals that arrive as text.
 //!
-//! The released errors of the clients hold a refusal only as its sentence. This module turns it back
-//! into the type that made it, so that no caller compares sentences.
+//! The released errors of the clients hold a refusal only as its sentence. This module turns it
+//! back into the type that made it, so that no caller compares sentences.
 
 use crate::auth::AuthError;
 use crate::command::Refusal;
@@ -31,9 +31,9 @@ pub fn refusal(text: &str) -> Option<Refusal> {
     Refusal::NUMBERED.into_iter().find(|refusal| text.ends_with(&refusal.to_string()))
 }
 
-/// Returns the refusal of access control that `text` contains.
+/// Returns the refusal of access control with which `text` ends.
 pub fn auth_error(text: &str) -> Option<AuthError> {
-    AUTH_ERRORS.into_iter().find(|error| text.contains(&error.to_string()))
+    AUTH_ERRORS.into_iter().find(|error| text.ends_with(&error.to_string()))
 }
 
 #[cfg(test)]

@@ -92,8 +92,8 @@ impl Faults for Restarts<'_, '_> {
         self.last = Instant::now();
         self.records.push(InjectedFault {
             kind: "upgrade".to_owned(),
-kinds: Vec::new(),
-what: describe(step),
+            kinds: Vec::new(),
+            what: describe(step),
             id: None,
             begun,
             ended: self.clock.now(),

@@ -9,7 +9,7 @@ use super::Endpoints;
 use crate::finding::DoctorCheck;
 use kvraft_etcd_client::scrape::{Metrics, ScrapeError};
 use kvraft_etcd_client::survey::{Contact, Survey, lacks_role};
-use kvraft_etcd_client::{Client, Code, Error, Kind, pb};
+use kvraft_etcd_client::{AuthError, Client, Code, Error, Kind, Reason, pb};
 
 /// Reason why a check cannot run, and the way around it.
 #[derive(Clone)]
@@ -23,7 +23,7 @@ pub struct Obstacle {
 impl Obstacle {
     /// Explains the failure of the call that asked for `what`.
     pub fn of_call(what: &str, error: &Error) -> Obstacle {
-        let is_anonymous = error.text.ends_with("user name is empty");
+        let is_anonymous = Reason::of(error) == Some(Reason::Auth(AuthError::NoUser));
         let advice = match error.kind {
             _ if lacks_role(error) || is_anonymous => {
                 "log in as a user with the role root: --user NAME"

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use super::examination::{Examination, Obstacle, name_of};
 use crate::finding::DoctorCheck;
 use kvraft_etcd_client::survey::Survey;
-use kvraft_etcd_client::{Client, Error, Options, Revision, pb};
+use kvraft_etcd_client::{Client, Error, Options, Reason, Revision, pb};
 use kvraft_health::{HealthReport, ProblemKind};
 use kvraft_protocol::etcd::unsigned;
 use kvraft_text::units::short_duration;
@@ -122,7 +122,7 @@ async fn hash_voters(survey: &Survey) -> Result<Vec<Hash>, Error> {
         let client = client.with_options(options);
         match client.hash_kv(Revision(unsigned(common))).await {
             // etcd also refuses the revision of the compaction itself, which may be its newest.
-            Err(error) if error.text.ends_with("has been compacted") => {
+            Err(error) if Reason::Compacted.caused(&error) => {
                 let answer = client.hash_kv(Revision(0)).await?;
                 Ok((answer.header.unwrap_or_default().revision, answer))
             }

@@ -17,7 +17,7 @@ use super::selection::Selection;
 use kvraft_backup_file::UnpackError;
 use kvraft_client::ClientError;
 use kvraft_config::{ConfigError, Endpoint, LayoutError};
-use kvraft_control::{ClusterStatus, ControlError};
+use kvraft_control::{ClusterStatus, ControlError, RequestError};
 use kvraft_engine::Unsupported;
 use kvraft_node::standalone::HostError;
 use kvraft_supervisor::launch::LaunchError;
@@ -69,7 +69,7 @@ pub enum HandleError {
     Request(Box<FailedRequest>),
     /// Error of a call that the operator has followed.
     #[error(transparent)]
-    LongCall(ControlError),
+    LongCall(RequestError),
     #[error(transparent)]
     Operator(OperatorError),
 

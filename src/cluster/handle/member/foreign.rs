@@ -11,8 +11,8 @@ use crate::etcd_cluster::{self, EtcdCluster, voter, with_timeout};
 use crate::{Activity, ClusterHandle, HandleError, Notice};
 use kvraft_control::LeaderTransfer;
 use kvraft_engine::{RefusedChange, etcd_refusal};
-use kvraft_etcd_client::pb;
 use kvraft_etcd_client::survey::{Survey, SurveyedMember};
+use kvraft_etcd_client::{Reason, pb};
 use kvraft_types::{NodeId, Term};
 
 /// Interval between attempts to promote a learner.
@@ -146,7 +146,7 @@ async fn promote_learner(
     let deadline = Instant::now() + timeout;
     while Instant::now() < deadline {
         match client.member_promote(node).await {
-            Err(error) if error.text.ends_with("in sync with leader") => sleep(POLL_INTERVAL).await,
+            Err(error) if Reason::LearnerBehind.caused(&error) => sleep(POLL_INTERVAL).await,
             done => return Ok(done.map(|_| node)?),
         }
     }

@@ -10,7 +10,9 @@ use crate::nodes::best_view;
 use crate::supervision::follow;
 use crate::{Activity, ClusterHandle, HandleError, Kind, Notice, etcd_commands, token};
 use kvraft_config::etcd::NAME_PREFIX;
-use kvraft_control::{ClusterStatus, LeaderTransfer, MembershipIntent, State, SupervisorClient};
+use kvraft_control::{
+    ClusterStatus, LeaderTransfer, MembershipIntent, State, SupervisorClient, requests,
+};
 use kvraft_types::NodeId;
 
 /// Node that has joined a cluster of this machine.
@@ -50,7 +52,7 @@ pub async fn add_node(
     timeout: Duration,
 ) -> Result<Added, HandleError> {
     let _token = token::lend(cluster, supervisor).await?;
-    let call = supervisor.member_add(node, is_learner, timeout);
+    let call = requests::member_add(supervisor, node, is_learner, timeout);
     let node = follow(cluster, supervisor, Activity::AddingNode, call).await?;
     Ok(Added { node, commands: report_addition(cluster, supervisor, node, is_learner).await })
 }
@@ -88,7 +90,7 @@ pub async fn promote(
         return Ok(Change::Unneeded(node));
     }
     let _token = token::lend(cluster, &supervisor).await?;
-    let call = supervisor.member_promote(node, timeout);
+    let call = requests::member_promote(&supervisor, node, timeout);
     let promoted = follow(cluster, &supervisor, Activity::Promoting(node), call).await;
     promoted.map_err(unfinished(cluster, UnfinishedChange::Promote(node)))?;
     Ok(made(&supervisor, node, began).await)
@@ -108,7 +110,7 @@ pub async fn remove(cluster: &ClusterHandle, removal: Removal) -> Result<Change,
         check_quorum(cluster, &supervisor).await?;
         _token = token::lend(cluster, &supervisor).await?;
     }
-    let call = supervisor.member_remove(node, purges, timeout);
+    let call = requests::member_remove(&supervisor, node, purges, timeout);
     let removed = follow(cluster, &supervisor, Activity::Removing(node), call).await;
     removed.map_err(unfinished(cluster, UnfinishedChange::Remove { node, purges }))?;
     Ok(made(&supervisor, node, began).await)
@@ -125,7 +127,7 @@ pub async fn transfer(
         None => None,
     };
     let _token = token::lend(cluster, &supervisor).await?;
-    let call = supervisor.transfer(to, timeout);
+    let call = requests::transfer(&supervisor, to, timeout);
     let transferred = follow(cluster, &supervisor, Activity::TransferringLeadership, call).await;
     transferred.map_err(|cause| {
         MemberError::Transfer { cluster: cluster.selection.clone(), cause: Box::new(cause) }.into()

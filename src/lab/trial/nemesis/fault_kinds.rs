@@ -3,8 +3,8 @@
 //! The [catalog](kvraft_chaos::catalog) says how each one is drawn, and the [plan](super::plan)
 //! when it occurs.
 
-use kvraft_chaos::{FaultKind, FaultSpec};
 use kvraft_chaos::catalog::{FaultSource, RandomFault};
+use kvraft_chaos::{FaultKind, FaultSpec};
 use kvraft_supervisor::engine::{Engine, Unsupported};
 use kvraft_types::{NodeId, Random};
 
@@ -24,7 +24,8 @@ pub fn for_engine(
 ) -> Result<&'static RandomFault, Unsupported> {
     let sample = kind.draw(&mut Random::from_seed(0), &SAMPLE_NODES);
     let descriptions = sample.kinds().into_iter().filter_map(FaultKind::description);
-    let lacks_some = descriptions.flat_map(|it| it.kinds).any(|(it, _)| !engine.supports_fault(*it));
+    let lacks_some =
+        descriptions.flat_map(|it| it.kinds).any(|(it, _)| !engine.supports_fault(*it));
     let kind = kind.portable.filter(|_| lacks_some).unwrap_or(kind);
     check_one(kind, engine, &mut Random::from_seed(0)).map(|()| kind)
 }
