@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
+use super::Global;
 use super::failure::{CommandResult, Exit, Failure};
-use super::interrupt::Interrupt;
 use super::output::{self, Format};
-use super::{Global, browser};
+use crate::common::browser;
+use crate::common::interrupt::Interrupt;
 use kvraft_learn::{STEPPER_THREAD, Source, catalog};
 
 /// Step through Raft in the browser, on the real core

@@ -1,79 +1,23 @@
 //! Command line of kvctl.
 //!
-//! Each command has its own file. A command parses its arguments, calls the library and prints the
-//! result. It reaches its cluster through a [handle](kvraft_handle), which hides the kind of that
-//! cluster. This crate decides only what users and scripts see. That is a contract: the output
-//! formats in `output`, the exit codes in `failure` and the fields documented in the help of each
-//! command.
+//! Each command has its own file, in the directory of its group in `kvctl --help`. A command parses
+//! its arguments, calls the library and prints the result. It reaches its cluster through a
+//! [handle](kvraft_handle), which hides the kind of that cluster. This crate decides only what
+//! users and scripts see. That is a contract: the output formats in `output`, the exit codes in
+//! `failure` and the fields documented in the help of each command.
 
-mod alarm;
-mod audit;
-mod auth;
-mod bench;
-mod browser;
-mod cas;
-mod certs;
-mod chaos;
-mod check;
 mod cluster;
 mod command_line;
-mod compact;
-mod completions;
-mod confirmation;
-mod connection;
-mod console;
-mod defrag;
-mod del;
-mod doctor;
-mod elect;
-mod env;
-mod etcd_connection;
-mod experiment;
-mod export;
+mod common;
 mod failure;
-mod follower;
-mod get;
-mod held_lease;
-mod host_data;
-mod import;
-mod interrupt;
-mod key_encoding;
-mod key_range;
-mod leader;
+mod keys;
 mod learn;
-mod lease;
-mod listing;
-mod lock;
-mod log;
-mod login_options;
-mod member;
-mod member_by_member;
-mod node;
-mod node_or_directory;
-mod operator;
-mod ops;
+mod monitor;
 mod output;
-mod put;
-mod remote;
-mod replay;
-mod requirements;
-mod revision_bump;
-mod scan;
-mod sim;
-mod snapshot;
-mod standalone;
-mod subprocess;
-mod supervisor_call;
-mod tls_options;
-mod top;
-mod trace_context;
-mod txn;
-mod units;
-mod unresponsive_supervisor;
-mod variables;
-mod verify;
-mod version;
-mod watch;
+mod security;
+mod shell;
+mod storage;
+mod testing;
 
 #[cfg(test)]
 mod tests;
@@ -86,16 +30,26 @@ use clap::{Args, Parser, Subcommand};
 use tokio::task::LocalSet;
 
 use cluster::Cluster;
+use cluster::{leader, member, node};
 use command_line::Parsed;
+use common::login_options::LoginOptions;
+use common::operator::TerminalOperator;
+use common::remote::{Remote, RemoteArguments};
+use common::tls_options::TlsOptions;
+use common::{
+    connection, login_options, remote, requirements, trace_context, unresponsive_supervisor,
+};
 use failure::{CommandResult, Failure};
+use keys::{cas, del, elect, get, lease, lock, put, scan, txn, watch};
 use kvraft_config::ClusterName;
 use kvraft_handle::{ClusterHandle, Selection};
-use login_options::LoginOptions;
-use operator::TerminalOperator;
+use monitor::{alarm, console, doctor, ops, top};
 use output::Format;
-use remote::{Remote, RemoteArguments};
-use snapshot::Snapshot;
-use tls_options::TlsOptions;
+use security::{audit, auth, certs};
+use shell::{completions, env, version};
+use storage::snapshot::Snapshot;
+use storage::{compact, defrag, export, import, log, snapshot};
+use testing::{bench, chaos, check, replay, sim, verify};
 
 /// Run a replicated key-value store, break it on purpose, and verify what held
 #[derive(Debug, Parser)]
@@ -270,44 +224,44 @@ pub enum Command {
 
 /// Arguments of the commands, for the released copy of [`Command`].
 pub mod arguments {
-    pub use crate::alarm::Alarm;
-    pub use crate::audit::Audit;
-    pub use crate::auth::Auth;
-    pub use crate::auth::Role;
-    pub use crate::auth::User;
-    pub use crate::bench::Bench;
-    pub use crate::cas::Cas;
-    pub use crate::certs::CertsCommand;
-    pub use crate::chaos::Chaos;
-    pub use crate::check::Check;
     pub use crate::cluster::Cluster;
-    pub use crate::compact::Compact;
-    pub use crate::completions::Completions;
-    pub use crate::console::Console;
-    pub use crate::defrag::Defrag;
-    pub use crate::del::Del;
-    pub use crate::doctor::Doctor;
-    pub use crate::elect::Elect;
-    pub use crate::env::Env;
-    pub use crate::export::Export;
-    pub use crate::get::Get;
-    pub use crate::import::Import;
-    pub use crate::leader::Leader;
-    pub use crate::lease::Lease;
-    pub use crate::lock::Lock;
-    pub use crate::log::Log;
-    pub use crate::member::Member;
-    pub use crate::node::Node;
-    pub use crate::ops::Ops;
-    pub use crate::put::Put;
-    pub use crate::replay::Replay;
-    pub use crate::scan::Scan;
-    pub use crate::sim::Sim;
-    pub use crate::snapshot::Snapshot;
-    pub use crate::top::Top;
-    pub use crate::txn::Txn;
-    pub use crate::verify::Verify;
-    pub use crate::watch::Watch;
+    pub use crate::cluster::leader::Leader;
+    pub use crate::cluster::member::Member;
+    pub use crate::cluster::node::Node;
+    pub use crate::keys::cas::Cas;
+    pub use crate::keys::del::Del;
+    pub use crate::keys::elect::Elect;
+    pub use crate::keys::get::Get;
+    pub use crate::keys::lease::Lease;
+    pub use crate::keys::lock::Lock;
+    pub use crate::keys::put::Put;
+    pub use crate::keys::scan::Scan;
+    pub use crate::keys::txn::Txn;
+    pub use crate::keys::watch::Watch;
+    pub use crate::monitor::alarm::Alarm;
+    pub use crate::monitor::console::Console;
+    pub use crate::monitor::doctor::Doctor;
+    pub use crate::monitor::ops::Ops;
+    pub use crate::monitor::top::Top;
+    pub use crate::security::audit::Audit;
+    pub use crate::security::auth::Auth;
+    pub use crate::security::auth::Role;
+    pub use crate::security::auth::User;
+    pub use crate::security::certs::CertsCommand;
+    pub use crate::shell::completions::Completions;
+    pub use crate::shell::env::Env;
+    pub use crate::storage::compact::Compact;
+    pub use crate::storage::defrag::Defrag;
+    pub use crate::storage::export::Export;
+    pub use crate::storage::import::Import;
+    pub use crate::storage::log::Log;
+    pub use crate::storage::snapshot::Snapshot;
+    pub use crate::testing::bench::Bench;
+    pub use crate::testing::chaos::Chaos;
+    pub use crate::testing::check::Check;
+    pub use crate::testing::replay::Replay;
+    pub use crate::testing::sim::Sim;
+    pub use crate::testing::verify::Verify;
 }
 
 /// Entry point of kvctl: parses the command line, runs the command and returns its exit code.

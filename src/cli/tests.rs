@@ -3,8 +3,8 @@
 use clap::{CommandFactory, Parser};
 
 use super::cluster::Cluster;
-use super::node::{Node, Nodes};
 use super::{Arguments, Command, Format, command_line};
+use crate::cluster::node::{Node, Nodes};
 use kvraft_chaos::NodeSelector;
 use kvraft_types::NodeId;
 

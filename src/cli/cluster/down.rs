@@ -6,9 +6,9 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::Global;
+use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Progress};
-use crate::units::parse_positive_duration;
 use kvraft_supervisor::launch::{self, LaunchError, ShutdownReport};
 
 /// Stop every node and the supervisor, and verify that nothing is left running

@@ -5,9 +5,9 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::Global;
+use crate::common::units::timestamp;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
-use crate::units::timestamp;
 use kvraft_control::{Event, requests};
 
 /// Maximum time for which the supervisor may hold a request if there are no new events.

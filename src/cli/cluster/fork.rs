@@ -5,10 +5,10 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::Global;
+use crate::common::interrupt::Interrupt;
+use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Exit, Failure};
-use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
-use crate::units::parse_positive_duration;
 use kvraft_config::{ClusterName, Home};
 use kvraft_supervisor::fork::fork;
 use kvraft_supervisor::launch::{self, StartOptions};

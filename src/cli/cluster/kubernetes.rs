@@ -3,8 +3,8 @@
 use std::cell::OnceCell;
 use std::path::PathBuf;
 
+use crate::common::variables::{endpoints, tls_files, urls};
 use crate::failure::{Exit, Failure};
-use crate::variables::{endpoints, tls_files, urls};
 use kvraft_config::retention::Retention;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_control::{ClusterStatus, named_clients};

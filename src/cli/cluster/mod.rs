@@ -1,4 +1,4 @@
-//! `kvctl cluster`: commands for the cluster as a whole.
+//! `kvctl cluster`, for the cluster as a whole, and the commands for its nodes, members and leader.
 
 mod disk;
 pub mod down;
@@ -6,15 +6,20 @@ pub mod engine_options;
 pub mod events;
 pub mod fork;
 pub mod health;
+pub mod host_data;
 pub mod kubernetes;
+pub mod leader;
 pub mod list;
 pub mod logs;
+pub mod member;
+pub mod node;
 pub mod options;
 mod ports;
 pub mod recover;
 pub mod restart;
 pub mod run;
 pub mod settings;
+pub mod standalone;
 pub mod status;
 pub mod surveyed;
 pub mod tls;

@@ -10,13 +10,14 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde::Serialize;
 
+use crate::Global;
+use crate::cluster::host_data::{FORCE_HINT, HostData, Replacement};
+use crate::common::connection;
+use crate::common::units::parse_positive_duration;
 use crate::failure::maintenance::of_recovery;
 use crate::failure::{CommandResult, Exit, Failure};
-use crate::host_data::{FORCE_HINT, HostData, Replacement};
 use crate::output::{self, Format, format_ids};
-use crate::revision_bump::RevisionBump;
-use crate::units::parse_positive_duration;
-use crate::{Global, connection};
+use crate::storage::revision_bump::RevisionBump;
 use kvraft_config::{HostPort, PEER_PORT, PeerUrls};
 use kvraft_handle::error::Runbook;
 use kvraft_handle::recovery::{Kept, PlannedRecovery, Proposal, RecoveryRequest};

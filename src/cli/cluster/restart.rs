@@ -7,10 +7,10 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::Global;
+use crate::common::member_by_member::{self, Procedure};
+use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Failure};
-use crate::member_by_member::{self, Procedure};
 use crate::output::{self, Format};
-use crate::units::parse_positive_duration;
 use kvraft_control::{Action, SupervisorClient};
 use kvraft_handle::HandleError;
 use kvraft_supervisor::rolling_restart::{self, Rank, RestartOptions};

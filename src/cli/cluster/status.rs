@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use super::{disk, ports, surveyed};
 use crate::Global;
+use crate::common::units::{self, short_duration};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
-use crate::units::{self, short_duration};
 use kvraft_config::{Address, ClusterDirectory, Durability, HostPort, SlowMotion, TlsMode};
 use kvraft_consensus::{Algorithm, Capabilities};
 use kvraft_control::health::ClusterReport;

@@ -4,9 +4,9 @@ use serde_json::{Value, json};
 
 use super::health;
 use crate::Global;
+use crate::common::units::short_size;
 use crate::failure::Failure;
 use crate::output::{self, Format};
-use crate::units::short_size;
 use kvraft_etcd_client::survey::{Contact, Survey, SurveyedMember};
 use kvraft_health::{HealthReport, ProblemKind};
 use kvraft_protocol::etcd::unsigned;

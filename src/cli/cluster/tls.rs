@@ -6,10 +6,11 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::restart::restart_all;
+use crate::Global;
+use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
-use crate::units::parse_positive_duration;
-use crate::{Global, certs};
+use crate::security::certs;
 use kvraft_ca::{self as certificates, SUPERVISOR};
 use kvraft_config::{ClusterConfig, ClusterDirectory, TlsMode, replace_file};
 use kvraft_net::tls::{Credentials, TlsFiles, cluster_mode};

@@ -6,10 +6,10 @@ use super::engine_options::EngineOptions;
 use super::settings::new_config;
 use super::{down, health, status};
 use crate::Global;
+use crate::common::interrupt::Interrupt;
+use crate::common::units::{parse_positive_duration, short_duration};
 use crate::failure::{CommandResult, Exit, Failure};
-use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
-use crate::units::{parse_positive_duration, short_duration};
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion,
     TimeoutMode, TlsMode, Transport, timeout_mode,

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::{health, status, surveyed};
 use crate::Global;
+use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
-use crate::units::parse_positive_duration;
 use kvraft_config::{HostPort, PEER_PORT};
 use kvraft_control::health::{ClusterReport, cluster_report};
 use kvraft_control::{ClusterStatus, SupervisorClient};

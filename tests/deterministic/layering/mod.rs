@@ -115,7 +115,7 @@ fn the_core_is_deterministic() {
 const ENABLES_BUGS: &[&str] = &[
     "src/base/known-bugs",
     "src/lab/sim/",
-    "src/cli/sim/",
+    "src/cli/testing/sim/",
     "src/learn/stepper/",
     ONLY_WITH_MUSEUM,
 ];

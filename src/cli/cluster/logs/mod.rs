@@ -16,9 +16,10 @@ use tracing::Level;
 use self::line::LogLine;
 use self::merge::LogMerger;
 use self::tail::Tail;
+use crate::Global;
+use crate::common::connection;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
-use crate::{Global, connection};
 use kvraft_config::ClusterDirectory;
 use kvraft_types::NodeId;
 

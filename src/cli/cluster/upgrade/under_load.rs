@@ -7,11 +7,11 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::{describe, summarize};
-use crate::experiment::impact::ClientImpact;
-use crate::experiment::output_files::{OutputFileArgs, OutputFiles, runs_directory};
-use crate::experiment::{Terminal, Wording};
+use crate::common::interrupt::Interrupt;
 use crate::failure::Failure;
-use crate::interrupt::Interrupt;
+use crate::testing::experiment::impact::ClientImpact;
+use crate::testing::experiment::output_files::{OutputFileArgs, OutputFiles, runs_directory};
+use crate::testing::experiment::{Terminal, Wording};
 use crate::{Global, output};
 use kvraft_handle::upgrade::Rollout;
 use kvraft_trial::experiment::cluster::RunningCluster;

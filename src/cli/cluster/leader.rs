@@ -1,0 +1,71 @@
+//! `kvctl leader`: leadership transfer without an interruption for clients.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::Global;
+use crate::common::units::parse_positive_duration;
+use crate::failure::CommandResult;
+use crate::output::{self, Format};
+use kvraft_control::LeaderTransfer;
+use kvraft_handle::member::MemberName;
+
+/// Subcommands of `kvctl leader`.
+#[derive(Debug, clap::Subcommand)]
+#[command(after_help = "\
+Examples:
+  kvctl leader transfer                 to the most up-to-date voter
+  kvctl leader transfer 3")]
+pub enum Leader {
+    Transfer(Transfer),
+}
+
+/// Transfer leadership to another voter
+///
+/// The leader stops accepting writes, lets the target catch up and tells it to start an election at
+/// once. Writes that arrive meanwhile wait; none is lost. If the transfer does not succeed within
+/// an election timeout, the old leader continues, and the command retries until --timeout. If the
+/// target leads already, the command succeeds and changes nothing.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl leader transfer
+  kvctl leader transfer 3 --timeout 2s
+  kvctl leader transfer -o json | jq .took_millis
+
+JSON fields: schema_version, from, to, term (the new leader's), took_millis (from the request until
+the new leader reported its leadership; the time without a leader was shorter)")]
+pub struct Transfer {
+    /// Node to become leader; for etcd also its name or hexadecimal ID [default: the voter with the
+    /// most advanced log]
+    #[arg(value_name = "ID")]
+    pub to: Option<MemberName>,
+    /// Time limit for the transfer
+    #[arg(long, default_value = "10s", value_name = "TIME", value_parser = parse_positive_duration)]
+    pub timeout: Duration,
+}
+
+/// JSON output of the command.
+#[derive(Serialize)]
+struct LeaderOutput {
+    #[serde(flatten)]
+    handover: LeaderTransfer,
+}
+
+pub async fn run(global: &Global, command: Leader) -> CommandResult {
+    let Leader::Transfer(Transfer { to, timeout }) = command;
+    let handover = global.cluster().members().transfer_leadership(to.as_ref(), timeout).await?;
+    let LeaderTransfer { from, to, term, took_millis } = handover;
+    match global.output {
+        Format::Json => output::json(&LeaderOutput { handover })?,
+        Format::Name => output::line(to.to_string())?,
+        Format::Table if from == to => {
+            output::line(format!("node {to} is already the leader (term {term})"))?;
+        }
+        Format::Table => output::line(format!(
+            "node {from} transferred leadership to node {to} (term {term}) in {took_millis} ms"
+        ))?,
+    }
+    Ok(0)
+}

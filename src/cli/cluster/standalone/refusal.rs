@@ -1,0 +1,202 @@
+//! Refusals of commands that cannot work with endpoints. Each names what does work there.
+
+use tracing::Level;
+
+use super::files::{audit_arguments, log_arguments};
+use super::hosts::{Host, Hosts};
+use super::service::Services;
+use super::shell::{MissingShell, command_line};
+use crate::cluster::Cluster;
+use crate::cluster::logs::Logs;
+use crate::cluster::node::Node;
+use crate::common::{connection, follower};
+use crate::failure::Failure;
+use crate::storage::snapshot::Snapshot;
+use crate::{Command, Global};
+use kvraft_chaos::NodeSelector;
+use kvraft_control::{Action, State};
+
+const MANUAL: &str = "for clusters on other machines, see docs/deploy.md";
+
+/// Options that keep revisions and fencing tokens growing when data is replaced.
+const BUMP: [&str; 3] = ["--bump-revision", "1000000000", "--mark-compacted"];
+
+fn with_hints(failure: Failure, hints: Vec<String>) -> Failure {
+    hints.into_iter().fold(failure, Failure::next).next(MANUAL)
+}
+
+/// Returns the two forms of a command that reach the hosts.
+pub fn with_shell(global: &Global, arguments: &str) -> Vec<String> {
+    let hosts = Hosts::of(global);
+    let mut names: Vec<_> = hosts.all().iter().map(|host| host.address.host()).collect();
+    if names.is_empty() {
+        names.push("HOSTS");
+    }
+    let kvctl = format!("kvctl{} {arguments}", global.flag());
+    vec![
+        format!("with systemd: {kvctl} --ssh {}", names.join(",")),
+        format!("with Kubernetes: {kvctl} --exec 'kubectl exec -i {{name}} -- kvnode control'"),
+    ]
+}
+
+/// Refuses a command that reads files on the hosts.
+pub fn without_shell(global: &Global, command: &Command, missing: MissingShell) -> Failure {
+    let services = Services::of(global);
+    let (arguments, by_hand) = match command {
+        Command::Cluster(Cluster::Logs(logs)) => {
+            (logs_arguments(logs), services.read_log(logs.lines, logs.follow))
+        }
+        Command::Log(log) => {
+            let on_host = log_arguments(log, services.data());
+            (log_arguments(log, log.what()), services.run_kvctl("its host", &on_host))
+        }
+        Command::Audit(audit) => {
+            let mut arguments = audit_arguments(global, audit);
+            let on_host = [&arguments[..], &[format!("--data={}", services.data())]].concat();
+            arguments.extend(audit.node.map(|node| format!("--node={node}")));
+            (arguments, services.run_kvctl("each host", &on_host))
+        }
+        _ => return of_local_command(global, command),
+    };
+    let (why, hints) = match missing {
+        MissingShell::NotGiven => {
+            let mut hints = with_shell(global, &command_line(&arguments));
+            hints.extend(by_hand.iter().map(|hint| format!("or by hand, {hint}")));
+            ("this command reads files on the hosts, so it needs --ssh or --exec", hints)
+        }
+        MissingShell::Opaque => (
+            "this command needs an --exec that ends with the words `kvnode control`, outside of \
+             inner quotes, because it puts another program in their place",
+            by_hand,
+        ),
+    };
+    with_hints(Failure::usage(why), hints)
+}
+
+fn logs_arguments(logs: &Logs) -> Vec<String> {
+    let mut words = vec!["cluster".to_owned(), "logs".to_owned()];
+    words.extend(logs.node.map(|node| format!("--node={node}")));
+    let level = logs.level.as_str().to_lowercase();
+    words.extend((logs.level != Level::TRACE).then(|| format!("--level={level}")));
+    words.push(format!("--lines={}", logs.lines));
+    words.extend(logs.follow.then(|| "--follow".to_owned()));
+    words
+}
+
+/// Refuses a command that works only with the files or processes of this machine.
+pub fn of_local_command(global: &Global, command: &Command) -> Failure {
+    let hosts = Hosts::of(global);
+    let services = Services::of(global);
+    let data = services.data();
+    let kvctl = format!("kvctl{}", global.flag());
+    let hints = match command {
+        Command::Cluster(Cluster::Up(_)) => services.start_all(&hosts),
+        Command::Cluster(Cluster::Down(_)) => services.stop_all(&hosts),
+        Command::Cluster(Cluster::Restart(_)) => services.restart_all(global, &hosts),
+        Command::Cluster(Cluster::List(_)) => vec![format!("list the hosts: {kvctl} member list")],
+        Command::Cluster(Cluster::Fork(fork)) => vec![format!(
+            "copy the data to this machine: {kvctl} snapshot save fork.snap && kvctl snapshot \
+             restore fork.snap --name {}",
+            fork.new
+        )],
+        Command::Cluster(Cluster::Tls(_)) => vec![
+            "a host uses TLS unless it runs with --insecure; create its files with: kvctl certs \
+             hosts HOSTS --dir pki"
+                .to_owned(),
+        ],
+        Command::Cluster(Cluster::Recover(recover)) if recover.data.is_none() => {
+            let options: &[&str] = if recover.dry_run { &["--dry-run"] } else { &BUMP };
+            let arguments = [&["cluster", "recover", "--data", data][..], options].concat();
+            services.run_kvctl("a survivor", &arguments)
+        }
+        Command::Snapshot(Snapshot::Restore(restore)) if restore.data.is_none() => {
+            let file = restore.file.to_string_lossy();
+            let place = ["snapshot", "restore", &file, "--data", data, "--host", "HOST"];
+            services.run_kvctl("HOST, once no node has a log", &[&place[..], &BUMP].concat())
+        }
+        Command::Certs(certs) if certs.dir.is_none() => {
+            vec!["name the directory of `kvctl certs hosts` instead: --dir pki".to_owned()]
+        }
+        Command::Replay(replay) if connection::parse_node(&replay.what).is_ok() => {
+            services.run_kvctl("its host", &["replay", data])
+        }
+        Command::Ops(_) => {
+            vec!["scrape port 2381 of each host, as in ops/prometheus/prometheus.yml".to_owned()]
+        }
+        _ => Vec::new(),
+    };
+    let why = match hints.is_empty() {
+        true => "this command works only on this machine: omit the endpoints",
+        false => "this command works only on this machine, and the endpoints name other hosts",
+    };
+    with_hints(Failure::usage(why), hints)
+}
+
+/// Refuses `kvctl member add`.
+pub fn of_addition(global: &Global, failure: Failure) -> Failure {
+    with_hints(failure, Services::of(global).add(&Hosts::of(global)))
+}
+
+/// Refuses `kvctl node`.
+pub async fn of_node_command(global: &Global, hosts: &Hosts, command: &Node) -> Failure {
+    let action = match command {
+        Node::Start(_) => Action::Start,
+        Node::Stop(_) => Action::Stop,
+        Node::Kill(_) => Action::Kill,
+        Node::Pause(_) => Action::Pause,
+        Node::Resume(_) => Action::Resume,
+        Node::Restart(_) => Action::Restart,
+    };
+    let selected = match selected_hosts(global, hosts, command, action).await {
+        Ok(selected) => selected,
+        Err(failure) => return failure,
+    };
+    let services = Services::of(global);
+    let mut why = "kvctl does not manage the processes of a cluster that it reaches through \
+                   --endpoints: use systemctl or kubectl"
+        .to_owned();
+    if !hosts.knows_members() {
+        why += "\n       no node names the members, so choose the host";
+    }
+    let hints = selected.iter().flat_map(|host| services.act(host, action));
+    with_hints(Failure::failed(why), hints.collect())
+}
+
+/// Returns the hosts of the selected nodes, or all hosts if the members are unknown.
+async fn selected_hosts<'a>(
+    global: &Global,
+    hosts: &'a Hosts,
+    command: &Node,
+    action: Action,
+) -> Result<Vec<&'a Host>, Failure> {
+    if !hosts.knows_members() {
+        return Ok(hosts.all().iter().collect());
+    }
+    let (Node::Start(targets)
+    | Node::Stop(targets)
+    | Node::Kill(targets)
+    | Node::Pause(targets)
+    | Node::Resume(targets)
+    | Node::Restart(targets)) = command;
+    let supervisor = global.cluster().supervisor().await?;
+    let status = supervisor.status().await?;
+    // From here, a node that is stopped or paused only looks silent.
+    let brings_back = matches!(action, Action::Start | Action::Resume);
+    let preferred = if brings_back { State::Unresponsive } else { State::Running };
+    let mut selected = Vec::new();
+    for selector in targets.targets.iter().flat_map(|nodes| &nodes.0) {
+        let nodes = match selector {
+            NodeSelector::Node(follower::PLACEHOLDER) => {
+                [follower::pick(&supervisor, preferred).await?].into()
+            }
+            NodeSelector::Node(node) => [*node].into(),
+            role => {
+                status.view().select(&[*role], status.fault_model()).map_err(Failure::failed)?
+            }
+        };
+        for node in nodes {
+            selected.push(hosts.of_node(node, MANUAL)?);
+        }
+    }
+    Ok(selected)
+}

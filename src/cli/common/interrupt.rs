@@ -1,0 +1,51 @@
+//! Handling of Ctrl-C and SIGTERM.
+//!
+//! Commands that need cleanup wait for these signals beside their work. All other commands are
+//! killed by them as usual. A second Ctrl-C terminates the process at once.
+
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::failure::Failure;
+
+/// Receiver of Ctrl-C and SIGTERM.
+pub struct Interrupt {
+    int: Signal,
+    term: Signal,
+    seen: bool,
+}
+
+impl Interrupt {
+    /// Starts to handle the signals, which then do not kill the process.
+    pub fn new() -> Result<Interrupt, Failure> {
+        let listen = |kind| {
+            signal(kind)
+                .map_err(|error| Failure::failed(format!("cannot listen for signals: {error}")))
+        };
+        let (int, term) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+        Ok(Interrupt { int, term, seen: false })
+    }
+
+    /// Returns when a signal arrives. The caller decides what further signals mean.
+    pub async fn signalled(&mut self) {
+        tokio::select! {
+            _ = self.int.recv() => {}
+            _ = self.term.recv() => {}
+        }
+    }
+
+    /// Returns when the first signal arrives. A second one terminates the process.
+    pub async fn wait(&mut self) {
+        if self.seen {
+            std::future::pending::<()>().await;
+        }
+        self.signalled().await;
+        self.seen = true;
+        let again = Interrupt::new();
+        tokio::task::spawn_local(async move {
+            if let Ok(Interrupt { mut int, .. }) = again {
+                int.recv().await;
+                std::process::exit(130);
+            }
+        });
+    }
+}

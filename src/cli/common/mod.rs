@@ -1,0 +1,22 @@
+//! Options, connections and dialogues that commands of several groups share.
+
+pub mod browser;
+pub mod confirmation;
+pub mod connection;
+pub mod etcd_connection;
+pub mod follower;
+pub mod interrupt;
+pub mod listing;
+pub mod login_options;
+pub mod member_by_member;
+pub mod node_or_directory;
+pub mod operator;
+pub mod remote;
+pub mod requirements;
+pub mod subprocess;
+pub mod supervisor_call;
+pub mod tls_options;
+pub mod trace_context;
+pub mod units;
+pub mod unresponsive_supervisor;
+pub mod variables;

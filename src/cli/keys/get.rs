@@ -1,0 +1,232 @@
+//! `kvctl get`: reads a key or a range of keys, at the newest or an earlier revision.
+
+use serde::Serialize;
+
+use crate::Global;
+use crate::common::connection::{self, ClusterConnection, ConnectOptions, ReadOptions};
+use crate::common::listing::Listing;
+use crate::failure::{CommandResult, Failure};
+use crate::keys::key_encoding::{Encoding, JsonItem};
+use crate::keys::key_range::{KeyRangeArgs, RangeOptions, SelectedKeys};
+use crate::keys::scan::print_count;
+use crate::output::{self, Format};
+use kvraft_kv::{Answer, Query, RangeRequest, SortOrder, SortTarget, after};
+use kvraft_protocol::Consistency;
+use kvraft_types::{NodeId, Revision};
+
+/// Print the value of a key, or a range of keys with their values
+///
+/// For one key, prints its value, or exits with 1 if it does not exist. With END, --prefix,
+/// --from-key or any option for lists, prints one line per key, all as of one revision. A read sees
+/// every write that was acknowledged before it began. With --stale, it sees the local state of one
+/// replica and reports its revision.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl get greeting
+  kvctl get greeting --rev 17               as it was at revision 17
+  kvctl get users/ --prefix --sort-by modify --order descend --limit 10
+  kvctl get a m --keys-only                 from a up to, but excluding, m
+  kvctl get users/ --prefix --count-only
+  kvctl get photo --raw > photo.jpg         exactly the value's bytes
+  kvctl get greeting --stale --node 3       node 3's own view, possibly old
+  kvctl get greeting -o json
+
+JSON fields: schema_version, key (or key_b64), value (or value_b64), create_revision, mod_revision,
+version, lease (omitted if there is none), revision (of the store), stale, node; for a list:
+schema_version, items (with those fields), revision (of the store, at the first page), count (keys
+in the range), more (true if --limit cut off further keys)")]
+pub struct Get {
+    #[command(flatten)]
+    pub selection: KeyRangeArgs,
+    #[command(flatten)]
+    pub want: RangeOptions,
+    /// Print exactly the bytes of the value, without a trailing newline
+    #[arg(long, conflicts_with_all = [
+        "end", "prefix", "from_key", "sort_by", "order", "limit", "keys_only", "count_only",
+    ])]
+    pub raw: bool,
+    /// Print a range without its keys, as etcdctl does
+    #[arg(long, conflicts_with_all = ["keys_only", "count_only"])]
+    pub print_value_only: bool,
+    #[command(flatten)]
+    pub freshness: ReadOptions,
+    #[command(flatten)]
+    pub encoding: Encoding,
+    #[command(flatten)]
+    pub reach: ConnectOptions,
+}
+
+/// JSON output for one key.
+#[derive(Serialize)]
+struct GetOutput<'a> {
+    #[serde(flatten)]
+    item: JsonItem<'a>,
+    revision: Revision,
+    stale: bool,
+    node: Option<NodeId>,
+}
+
+pub async fn run(global: &Global, command: Get) -> CommandResult {
+    let keys = command.selection.keys(command.encoding)?;
+    let cluster = connection::connect(global, &command.reach, command.freshness.node).await?;
+    let consistency = command.freshness.consistency();
+    match (keys.is_single_key && !command.want.implies_list(), command.want.count_only) {
+        (true, _) => get_one(global, &cluster, &command, keys, consistency).await,
+        (false, true) => {
+            let query = Query::Range(command.want.request(&keys));
+            let (answer, node) = run_query(&cluster, &query, consistency).await?;
+            let Answer { count, revision, .. } = answer;
+            print_count(global, count, revision, command.freshness.stale, node)
+        }
+        (false, false) => get_range(global, &cluster, &command, &keys, consistency).await,
+    }
+}
+
+async fn run_query(
+    cluster: &ClusterConnection<'_>,
+    query: &Query,
+    consistency: Consistency,
+) -> Result<(Answer, Option<NodeId>), Failure> {
+    match cluster.client.query(query, consistency).await {
+        Ok(answered) => Ok(answered),
+        Err(error) => Err(cluster.explain(error).await),
+    }
+}
+
+async fn get_one(
+    global: &Global,
+    cluster: &ClusterConnection<'_>,
+    command: &Get,
+    keys: SelectedKeys,
+    consistency: Consistency,
+) -> CommandResult {
+    let query = match command.want.rev {
+        // Every version of the state machine supports this query.
+        None => Query::Get { key: keys.start.clone() },
+        Some(_) => Query::Range(command.want.request(&keys)),
+    };
+    let (answer, node) = run_query(cluster, &query, consistency).await?;
+    let (revision, stale) = (answer.revision, command.freshness.stale);
+    if stale {
+        let served = node.map_or_else(String::new, |node| format!(" by node {node}"));
+        output::note(format!("stale: served at revision {revision}{served}"));
+    }
+    let Some(item) = answer.items.first() else {
+        let key = command.encoding.show(&keys.start);
+        return Err(Failure::failed(match command.want.rev {
+            Some(then) => format!("there was no key `{key}` at revision {then}"),
+            None => format!("there is no key `{key}` (revision {revision})"),
+        }));
+    };
+    match global.output {
+        Format::Json => output::json(&GetOutput {
+            item: JsonItem { item, key_only: false },
+            revision,
+            stale,
+            node,
+        })?,
+        Format::Name => output::line(command.encoding.show(&item.key))?,
+        Format::Table => {
+            let mut bytes = item.value.to_vec();
+            if !command.raw {
+                bytes.push(b'\n');
+            }
+            output::write(&bytes)?;
+        }
+    }
+    Ok(0)
+}
+
+async fn get_range(
+    global: &Global,
+    cluster: &ClusterConnection<'_>,
+    command: &Get,
+    keys: &SelectedKeys,
+    consistency: Consistency,
+) -> CommandResult {
+    let mut request = command.want.request(keys);
+    request.keys_only |= global.output == Format::Name;
+    let ReadOptions { stale, .. } = command.freshness;
+    let mut listing = Listing::new(global.output, command.encoding, command.want.keys_only, stale);
+    listing.values_only = command.print_value_only;
+    // Print nothing before the first response has arrived.
+    let (mut answer, _) = run_query(cluster, &Query::Range(request.clone()), consistency).await?;
+    let (revision, count) = (answer.revision, answer.count);
+    listing.begin()?;
+    loop {
+        for item in &answer.items {
+            listing.item(item)?;
+        }
+        listing.flush()?;
+        if !advance(&mut request, &answer, revision) {
+            break;
+        }
+        (answer, _) = run_query(cluster, &Query::Range(request.clone()), consistency).await?;
+    }
+    listing.end(revision, count, answer.more)?;
+    Ok(0)
+}
+
+/// Changes the request to continue after `answer` at the same revision. Returns false if no keys
+/// are left or the limit is reached.
+fn advance(request: &mut RangeRequest, answer: &Answer, first: Revision) -> bool {
+    let received = answer.items.len() as u64;
+    let Some(last) = answer.items.last().filter(|_| answer.more) else { return false };
+    if request.limit > 0 {
+        request.limit = request.limit.saturating_sub(received);
+        if request.limit == 0 {
+            return false;
+        }
+    }
+    if request.revision == Revision(0) {
+        request.revision = first;
+    }
+    match (request.sort_target, request.sort_order) {
+        (SortTarget::Key, SortOrder::None | SortOrder::Ascend) => request.start = after(&last.key),
+        _ => request.skip += received,
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kvraft_kv::KeyValue;
+
+    fn answer(key: &'static str, more: bool) -> Answer {
+        let item = KeyValue {
+            key: key.into(),
+            value: "".into(),
+            create_revision: Revision(2),
+            mod_revision: Revision(2),
+            version: 1,
+            lease: Default::default(),
+        };
+        Answer { items: vec![item], more, ..Answer::default() }
+    }
+
+    #[test]
+    fn pages_share_one_revision_and_stop_at_the_limit() {
+        let mut request = RangeRequest { limit: 2, ..RangeRequest::default() };
+        assert!(advance(&mut request, &answer("k", true), Revision(9)));
+        assert_eq!((&request.start[..], request.limit, request.skip), (&b"k\0"[..], 1, 0));
+        assert_eq!(request.revision, Revision(9));
+        assert!(!advance(&mut request, &answer("l", true), Revision(9)));
+        assert!(!advance(&mut RangeRequest::default(), &answer("k", false), Revision(9)));
+    }
+
+    #[test]
+    fn other_sort_orders_skip_the_keys_already_read() {
+        let newest = (SortTarget::Mod, SortOrder::Descend);
+        let mut request = RangeRequest {
+            sort_target: newest.0,
+            sort_order: newest.1,
+            revision: Revision(5),
+            ..RangeRequest::default()
+        };
+        assert!(advance(&mut request, &answer("k", true), Revision(9)));
+        assert_eq!((request.skip, &request.start[..]), (1, &b""[..]));
+        assert_eq!(request.revision, Revision(5));
+    }
+}

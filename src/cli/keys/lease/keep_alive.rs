@@ -1,0 +1,71 @@
+//! `kvctl lease keep-alive`: renews a lease.
+
+use super::{LeaseOutput, lease_not_found};
+use crate::Global;
+use crate::common::etcd_connection::{self, EtcdConnectOptions};
+use crate::common::interrupt::Interrupt;
+use crate::failure::{CommandResult, Failure};
+use crate::keys::key_encoding::{format_lease, parse_lease};
+use crate::output::{self, Format};
+use kvraft_etcd_client::GrantedLease;
+use kvraft_types::LeaseId;
+
+/// Keep renewing a lease
+///
+/// Ends with Ctrl-C (exit code 0; the lease then expires after its remaining time), or with 1 if
+/// the lease is lost.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl lease keep-alive 694d77aa9e38260f
+  kvctl lease keep-alive 694d77aa9e38260f --once
+
+JSON fields, one renewal per line: schema_version, id, ttl_seconds (after the renewal)")]
+pub struct KeepAlive {
+    /// ID of the lease in hexadecimal
+    #[arg(value_name = "ID", value_parser = parse_lease)]
+    pub id: LeaseId,
+    /// Renew the lease once and exit
+    #[arg(long)]
+    pub once: bool,
+    #[command(flatten)]
+    pub reach: EtcdConnectOptions,
+}
+
+pub async fn run(global: &Global, command: KeepAlive) -> CommandResult {
+    let mut interrupt = Interrupt::new()?;
+    let etcd = etcd_connection::client(global, &command.reach)?;
+    let asked_at = tokio::time::Instant::now();
+    let ttl = match etcd.client.lease_keep_alive_once(command.id).await {
+        Ok(ttl) => ttl.ok_or_else(|| lease_not_found(command.id))?,
+        Err(error) => return Err(etcd.explain(error).await),
+    };
+    print(global, command.id, ttl.as_secs())?;
+    if command.once {
+        return Ok(0);
+    }
+    let mut keep_alive =
+        etcd.client.lease_keep_alive(&GrantedLease { id: command.id, ttl, asked_at });
+    loop {
+        let renewed = tokio::select! {
+            renewed = keep_alive.renewed() => renewed,
+            () = interrupt.signalled() => return Ok(0),
+        };
+        match renewed {
+            Ok(ttl) => print(global, command.id, ttl.as_secs())?,
+            Err(lost) => {
+                let id = format_lease(command.id);
+                return Err(Failure::failed(format!("lease {id} was lost: {lost}")));
+            }
+        }
+    }
+}
+
+fn print(global: &Global, id: LeaseId, ttl_seconds: u64) -> Result<(), Failure> {
+    let id = format_lease(id);
+    match global.output {
+        Format::Json => output::json_line(&LeaseOutput { id, ttl_seconds }),
+        Format::Name => output::line(id),
+        Format::Table => output::line(format!("lease {id} renewed for {ttl_seconds} s")),
+    }
+}

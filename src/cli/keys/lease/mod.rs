@@ -1,0 +1,212 @@
+//! `kvctl lease`: leases, which delete their keys when they expire.
+
+mod keep_alive;
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::Global;
+use crate::common::etcd_connection::{self, EtcdConnectOptions, parse_ttl};
+use crate::failure::{CommandResult, Failure};
+use crate::keys::key_encoding::{Encoding, JsonKey, format_lease, parse_lease};
+use crate::output::{self, Format};
+use kvraft_types::LeaseId;
+
+/// Subcommands of `kvctl lease`.
+#[derive(Debug, clap::Subcommand)]
+#[command(after_help = "\
+Examples:
+  kvctl lease grant 60s
+  kvctl put node/7 up --lease 694d77aa9e38260f
+  kvctl lease keep-alive 694d77aa9e38260f
+  kvctl lease ttl 694d77aa9e38260f --keys
+  kvctl lease revoke 694d77aa9e38260f       also deletes node/7")]
+pub enum Lease {
+    Grant(Grant),
+    Revoke(Revoke),
+    KeepAlive(keep_alive::KeepAlive),
+    Ttl(Ttl),
+    List(List),
+}
+
+/// Grant a lease; keys attached to it are deleted when it ends
+///
+/// A lease ends when it expires without renewal or is revoked.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl lease grant 60s
+  lease=$(kvctl lease grant 60s -o name) && kvctl put node/7 up --lease $lease
+
+JSON fields: schema_version, id (hexadecimal), ttl_seconds (as granted; may be longer than
+requested)")]
+pub struct Grant {
+    /// Duration of the lease: `60s`, `2m`, or a number of seconds
+    #[arg(value_name = "TIME", value_parser = parse_ttl)]
+    pub ttl: Duration,
+    /// ID of the lease in hexadecimal [default: chosen by the cluster]
+    #[arg(long, value_name = "ID", value_parser = parse_lease)]
+    pub id: Option<LeaseId>,
+    #[command(flatten)]
+    pub reach: EtcdConnectOptions,
+}
+
+/// Revoke a lease and delete its keys
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl lease revoke 694d77aa9e38260f
+
+JSON fields: schema_version, id")]
+pub struct Revoke {
+    /// ID of the lease in hexadecimal
+    #[arg(value_name = "ID", value_parser = parse_lease)]
+    pub id: LeaseId,
+    #[command(flatten)]
+    pub reach: EtcdConnectOptions,
+}
+
+/// Show the remaining time of a lease
+///
+/// Exits with 1 if the lease does not exist.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl lease ttl 694d77aa9e38260f
+  kvctl lease ttl 694d77aa9e38260f --keys
+
+JSON fields: schema_version, id, ttl_seconds (remaining), granted_seconds, keys (with --keys): key
+(or key_b64)")]
+pub struct Ttl {
+    /// ID of the lease in hexadecimal
+    #[arg(value_name = "ID", value_parser = parse_lease)]
+    pub id: LeaseId,
+    /// Show the keys attached to the lease as well
+    #[arg(long)]
+    pub keys: bool,
+    #[command(flatten)]
+    pub encoding: Encoding,
+    #[command(flatten)]
+    pub reach: EtcdConnectOptions,
+}
+
+/// List the leases, starting with the first to expire
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl lease list
+
+JSON fields: schema_version, leases (their ids)")]
+pub struct List {
+    #[command(flatten)]
+    pub reach: EtcdConnectOptions,
+}
+
+/// JSON output for a lease that was granted or renewed.
+#[derive(Serialize)]
+struct LeaseOutput {
+    id: String,
+    ttl_seconds: u64,
+}
+
+#[derive(Serialize)]
+struct RevokeOutput {
+    id: String,
+}
+
+#[derive(Serialize)]
+struct TtlOutput<'a> {
+    id: String,
+    ttl_seconds: u64,
+    granted_seconds: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keys: Option<Vec<JsonKey<'a>>>,
+}
+
+#[derive(Serialize)]
+struct ListOutput {
+    leases: Vec<String>,
+}
+
+pub async fn run(global: &Global, command: Lease) -> CommandResult {
+    match command {
+        Lease::Grant(command) => grant(global, command).await,
+        Lease::Revoke(command) => revoke(global, command).await,
+        Lease::KeepAlive(command) => keep_alive::run(global, command).await,
+        Lease::Ttl(command) => ttl(global, command).await,
+        Lease::List(command) => list(global, command).await,
+    }
+}
+
+/// Creates the failure for a lease that does not exist.
+fn lease_not_found(id: LeaseId) -> Failure {
+    Failure::failed(format!("there is no lease {}: it expired or was revoked", format_lease(id)))
+}
+
+async fn grant(global: &Global, command: Grant) -> CommandResult {
+    let etcd = etcd_connection::client(global, &command.reach)?;
+    let lease = match etcd.client.lease_grant(command.ttl, command.id.unwrap_or_default()).await {
+        Ok(lease) => lease,
+        Err(error) => return Err(etcd.explain(error).await),
+    };
+    let (id, ttl_seconds) = (format_lease(lease.id), lease.ttl.as_secs());
+    match global.output {
+        Format::Json => output::json(&LeaseOutput { id, ttl_seconds })?,
+        Format::Name => output::line(id)?,
+        Format::Table => output::line(format!("lease {id} granted for {ttl_seconds} s"))?,
+    }
+    Ok(0)
+}
+
+async fn revoke(global: &Global, command: Revoke) -> CommandResult {
+    let etcd = etcd_connection::client(global, &command.reach)?;
+    if let Err(error) = etcd.client.lease_revoke(command.id).await {
+        return Err(etcd.explain(error).await);
+    }
+    let id = format_lease(command.id);
+    match global.output {
+        Format::Json => output::json(&RevokeOutput { id })?,
+        Format::Name => output::line(id)?,
+        Format::Table => output::line(format!("lease {id} revoked"))?,
+    }
+    Ok(0)
+}
+
+async fn ttl(global: &Global, command: Ttl) -> CommandResult {
+    let etcd = etcd_connection::client(global, &command.reach)?;
+    let left = match etcd.client.lease_ttl(command.id, command.keys).await {
+        Ok(left) => left.ok_or_else(|| lease_not_found(command.id))?,
+        Err(error) => return Err(etcd.explain(error).await),
+    };
+    let id = format_lease(command.id);
+    let (ttl_seconds, granted_seconds) = (left.ttl.as_secs(), left.granted.as_secs());
+    match global.output {
+        Format::Json => {
+            let keys = || left.keys.iter().map(|key| JsonKey(key)).collect();
+            let keys = command.keys.then(keys);
+            output::json(&TtlOutput { id, ttl_seconds, granted_seconds, keys })?;
+        }
+        Format::Name => output::line(ttl_seconds.to_string())?,
+        Format::Table => {
+            let of = format!("{ttl_seconds} s of {granted_seconds} s left");
+            output::line(format!("lease {id}: {of}"))?;
+            left.keys.iter().try_for_each(|key| output::line(command.encoding.show(key)))?;
+        }
+    }
+    Ok(0)
+}
+
+async fn list(global: &Global, command: List) -> CommandResult {
+    let etcd = etcd_connection::client(global, &command.reach)?;
+    let leases = match etcd.client.leases().await {
+        Ok(leases) => leases,
+        Err(error) => return Err(etcd.explain(error).await),
+    };
+    let leases: Vec<String> = leases.into_iter().map(format_lease).collect();
+    match global.output {
+        Format::Json => output::json(&ListOutput { leases })?,
+        Format::Name | Format::Table => leases.iter().try_for_each(output::line)?,
+    }
+    Ok(0)
+}

@@ -1,0 +1,144 @@
+//! `kvctl lock`: runs a command while holding a lock.
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::common::etcd_connection::{self, EtcdConnectOptions, EtcdConnection, parse_ttl};
+use crate::common::interrupt::Interrupt;
+use crate::common::subprocess;
+use crate::failure::{CommandResult, Failure};
+use crate::keys::held_lease::{self, HeldLease};
+use crate::keys::key_encoding::Encoding;
+use crate::{Global, output};
+use kvraft_etcd_client::pb;
+use kvraft_handle::key_value;
+use kvraft_types::Revision;
+
+/// Time between SIGTERM and SIGKILL for a command whose lock is lost. The lock counts as lost this
+/// long before another client can acquire it. For leases shorter than four times this value, both
+/// are a quarter of the lease.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// Run a command while holding a lock
+///
+/// Waits for the lock without a time limit, then runs the command and returns its exit code. The
+/// lock is held by a lease that kvctl renews: if kvctl dies, the lock becomes free after --ttl. If
+/// the lease is lost, the command receives SIGTERM and 2 s later SIGKILL (sooner if --ttl is below
+/// 8 s), and kvctl exits with 1. Child processes of the command are not terminated.
+///
+/// A lock cannot stop a process that was suspended while its lease expired. Protect operations that
+/// must not happen twice with the fencing token, a number that increases from holder to holder: the
+/// system that receives the writes should reject a token smaller than one it has already seen.
+///
+/// The command finds two variables in its environment: KVRAFT_LOCK_KEY, the key that represents the
+/// lock, and KVRAFT_FENCING_TOKEN. Without a command, the lock is held until Ctrl-C. The lock is
+/// compatible with etcd: `etcdctl lock` waits for it, too.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl lock deploy -- ./deploy.sh
+  kvctl lock nightly --ttl 60s -- sh -c 'backup --token $KVRAFT_FENCING_TOKEN'
+  kvctl lock deploy                         hold it until Ctrl-C
+
+JSON fields (without a command): schema_version, key (or key_b64), fencing_token, lease")]
+pub struct Lock {
+    /// Name of the lock
+    #[arg(value_name = "NAME")]
+    pub lock: OsString,
+    /// Time until the lock is released if kvctl dies: `10s`, or a number of seconds
+    #[arg(long, default_value = "10s", value_name = "TIME", value_parser = parse_ttl)]
+    pub ttl: Duration,
+    /// Command to run, with its arguments
+    #[arg(last = true, value_name = "COMMAND")]
+    pub command: Vec<OsString>,
+    #[command(flatten)]
+    pub encoding: Encoding,
+    #[command(flatten)]
+    pub reach: EtcdConnectOptions,
+}
+
+/// Lock held by this process.
+struct HeldLock {
+    key: Bytes,
+    /// Create revision of the key, used as the fencing token.
+    token: Revision,
+}
+
+pub async fn run(global: &Global, command: Lock) -> CommandResult {
+    let name = command.encoding.parse_key(&command.lock)?;
+    let mut interrupt = Interrupt::new()?;
+    let etcd = etcd_connection::client(global, &command.reach)?;
+    let attempt = async |lease| etcd.client.lock(name.clone(), lease).await;
+    let (held_lease, key) =
+        held_lease::acquire(&etcd, command.ttl, &mut interrupt, attempt).await?;
+    let outcome = match fencing_token(&etcd, &key).await {
+        Ok(token) => {
+            let locked = HeldLock { key, token };
+            match command.command.is_empty() {
+                true => {
+                    until_interrupted(global, &command, &held_lease, &locked, &mut interrupt).await
+                }
+                false => run_command(&command, &held_lease, &locked).await,
+            }
+        }
+        Err(failure) => Err(failure),
+    };
+    held_lease.release().await;
+    outcome
+}
+
+/// Returns the fencing token of the lock, or a failure if its key is gone.
+async fn fencing_token(etcd: &EtcdConnection<'_>, key: &Bytes) -> Result<Revision, Failure> {
+    let request = pb::RangeRequest { key: key.clone(), ..Default::default() };
+    let response = match etcd.client.range(request).await {
+        Ok(response) => response,
+        Err(error) => return Err(etcd.explain(error).await),
+    };
+    let item = response.kvs.into_iter().next().map(key_value);
+    match item {
+        Some(item) => Ok(item.create_revision),
+        None => Err(Failure::failed("the lock was lost before it could be used").next("try again")),
+    }
+}
+
+async fn run_command(
+    command: &Lock,
+    held_lease: &HeldLease<'_>,
+    locked: &HeldLock,
+) -> CommandResult {
+    use std::os::unix::ffi::OsStrExt;
+    let mut spawned = subprocess::command(&command.command)?;
+    spawned
+        .env("KVRAFT_LOCK_KEY", std::ffi::OsStr::from_bytes(&locked.key))
+        .env("KVRAFT_FENCING_TOKEN", locked.token.to_string());
+    let mut spawned = subprocess::spawn(spawned)?;
+    tokio::select! {
+        code = subprocess::wait(&mut spawned) => return code,
+        lost = held_lease.lost() => {
+            let shown = command.lock.display();
+            output::warn(format!("the lock `{shown}` was lost: {lost}; terminating the command"));
+        }
+    }
+    subprocess::terminate(&mut spawned, GRACE.min(command.ttl / 4)).await;
+    Err(lock_lost(command))
+}
+
+fn lock_lost(command: &Lock) -> Failure {
+    let shown = command.lock.display();
+    Failure::failed(format!("the lock `{shown}` was lost, and the command was terminated"))
+        .next("check how far the command got; the next holder has a higher fencing token")
+}
+
+async fn until_interrupted(
+    global: &Global,
+    command: &Lock,
+    held_lease: &HeldLease<'_>,
+    locked: &HeldLock,
+    interrupt: &mut Interrupt,
+) -> CommandResult {
+    held_lease.print(global, command.encoding, "locked as", &locked.key, locked.token)?;
+    let lost = format!("the lock `{}` was lost", command.lock.display());
+    held_lease.until_interrupted(interrupt, &lost).await
+}

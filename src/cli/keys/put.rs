@@ -1,0 +1,181 @@
+//! `kvctl put`: sets a key.
+
+use std::ffi::OsString;
+use std::io::Read;
+use std::os::unix::ffi::OsStrExt;
+
+use bytes::Bytes;
+use serde::Serialize;
+
+use crate::Global;
+use crate::common::connection::{self, ConnectOptions};
+use crate::failure::{CommandResult, Failure};
+use crate::keys::key_encoding::{Encoding, JsonItem, JsonKey, parse_lease, printable};
+use crate::output::{self, Format};
+use kvraft_kv::limits::MAX_REQUEST_BYTES;
+use kvraft_kv::{
+    KeyValue, Operation, OperationResult, PutRequest, RequestOp, ResponseOp, Transaction,
+};
+use kvraft_types::{LeaseId, NodeId, Revision};
+
+/// Set a key to a value
+///
+/// The key is detached from its lease unless --lease or --ignore-lease is given.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl put greeting hello
+  kvctl put config - < config.json          the value from standard input
+  kvctl put --hex 00ff value                a binary key
+  kvctl put node/7 up --lease 694d77aa9e38260f
+  kvctl put node/7 --ignore-value --lease 694d77aa9e38260f
+  kvctl put greeting hi --prev-kv           also print the previous value
+  kvctl put greeting hi --node 1            only through node 1, which may be cut off
+  kvctl put greeting hello -o json
+
+JSON fields: schema_version, key (or key_b64), revision, existed; with --prev-kv also prev (null, or
+key, value, create_revision, mod_revision, version, lease of the previous version)")]
+pub struct Put {
+    /// Key to set
+    pub key: OsString,
+    /// New value; `-` reads it from standard input
+    #[arg(
+        allow_hyphen_values = true,
+        required_unless_present = "ignore_value",
+        conflicts_with = "ignore_value"
+    )]
+    pub value: Option<OsString>,
+    #[command(flatten)]
+    pub how: PutOptions,
+    /// Node to contact, instead of any node
+    #[arg(long, value_name = "ID", value_parser = connection::parse_node)]
+    pub node: Option<NodeId>,
+    #[command(flatten)]
+    pub encoding: Encoding,
+    #[command(flatten)]
+    pub reach: ConnectOptions,
+}
+
+/// Options for the lease, the current value and the output of a put.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
+pub struct PutOptions {
+    /// Lease to attach the key to
+    #[arg(long, value_name = "ID", value_parser = parse_lease, conflicts_with = "ignore_lease")]
+    pub lease: Option<LeaseId>,
+    /// Print the previous value
+    #[arg(long)]
+    pub prev_kv: bool,
+    /// Keep the current value; the key must exist
+    #[arg(long)]
+    pub ignore_value: bool,
+    /// Keep the current lease; the key must exist
+    #[arg(long)]
+    pub ignore_lease: bool,
+}
+
+impl PutOptions {
+    pub fn request(self, key: Bytes, value: Bytes) -> PutRequest {
+        let PutOptions { lease, prev_kv, ignore_value, ignore_lease } = self;
+        let lease = lease.unwrap_or_default();
+        PutRequest { key, value, lease, prev_kv, ignore_value, ignore_lease }
+    }
+}
+
+/// JSON output of the command.
+#[derive(Serialize)]
+struct PutOutput<'a> {
+    #[serde(flatten)]
+    key: JsonKey<'a>,
+    revision: Revision,
+    existed: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prev: Option<Option<JsonItem<'a>>>,
+}
+
+/// Result of a put.
+struct PutResult {
+    revision: Revision,
+    existed: bool,
+    prev: Option<KeyValue>,
+}
+
+pub async fn run(global: &Global, command: Put) -> CommandResult {
+    let key = command.encoding.parse_key(&command.key)?;
+    let value = command.value.as_ref().map(read_value).transpose()?.unwrap_or_default();
+    let shown = command.encoding.show(&key);
+    let cluster = connection::connect(global, &command.reach, command.node).await?;
+    let operation = match command.how == PutOptions::default() {
+        true => Operation::Put { key: key.clone(), value },
+        false => {
+            // Always request the previous value: it shows whether the key existed.
+            let put = PutRequest { prev_kv: true, ..command.how.request(key.clone(), value) };
+            let success = vec![RequestOp::Put(put)];
+            Operation::Transaction(Transaction { success, ..Transaction::default() })
+        }
+    };
+    let outcome = match cluster.client.write(operation).await {
+        Ok(outcome) => outcome,
+        Err(error) => {
+            return Err(cluster.explain(error).await.with_context(format!("key `{shown}`")));
+        }
+    };
+    let put = put_result(outcome)?;
+    match global.output {
+        Format::Json => {
+            let item = |item| JsonItem { item, key_only: false };
+            output::json(&PutOutput {
+                key: JsonKey(&key),
+                revision: put.revision,
+                existed: put.existed,
+                prev: command.how.prev_kv.then_some(put.prev.as_ref().map(item)),
+            })?;
+        }
+        Format::Name => output::line(shown)?,
+        Format::Table => {
+            let what = if put.existed { "replaced" } else { "created" };
+            output::line(format!("ok, {what} at revision {}", put.revision))?;
+            if let Some(prev) = put.prev.filter(|_| command.how.prev_kv) {
+                output::line(format!("before: {}", printable(&prev.value)))?;
+            }
+        }
+    }
+    Ok(0)
+}
+
+fn put_result(outcome: kvraft_kv::Outcome) -> Result<PutResult, Failure> {
+    let revision = outcome.revision;
+    match outcome.effect {
+        OperationResult::Put { existed } => Ok(PutResult { revision, existed, prev: None }),
+        OperationResult::Transaction(result) => match &result.responses[..] {
+            [ResponseOp::Put { prev }] => {
+                Ok(PutResult { revision, existed: prev.is_some(), prev: prev.clone() })
+            }
+            _ => Err(Failure::failed("unexpected response to a put")),
+        },
+        _ => Err(Failure::failed("unexpected response to a put")),
+    }
+}
+
+/// Returns the value given on the command line, or reads it from standard input for `-`.
+pub fn read_value(argument: &OsString) -> Result<Bytes, Failure> {
+    if argument != "-" {
+        return Ok(Bytes::copy_from_slice(argument.as_bytes()));
+    }
+    read_input("the value on standard input", std::io::stdin()).map(Bytes::from)
+}
+
+/// Reads a source to its end. It must fit into one request.
+pub fn read_input(what: &str, source: impl Read) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    let limit = MAX_REQUEST_BYTES as u64 + 1;
+    source
+        .take(limit)
+        .read_to_end(&mut bytes)
+        .map_err(|error| Failure::failed(format!("cannot read {what}: {error}")))?;
+    if bytes.len() as u64 == limit {
+        return Err(Failure::usage(format!(
+            "{what} is too large: a request is limited to {MAX_REQUEST_BYTES} bytes in total"
+        )));
+    }
+    Ok(bytes)
+}

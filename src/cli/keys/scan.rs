@@ -1,0 +1,194 @@
+//! `kvctl scan`: lists keys in order.
+
+use std::ffi::OsString;
+
+use bytes::Bytes;
+use serde::Serialize;
+
+use crate::Global;
+use crate::common::connection::{self, ClusterConnection, ConnectOptions, ReadOptions};
+use crate::common::listing::Listing;
+use crate::failure::{CommandResult, Failure};
+use crate::keys::key_encoding::Encoding;
+use crate::output::{self, Format};
+use kvraft_client::{Range, prefix_end};
+use kvraft_kv::Answer;
+use kvraft_protocol::Consistency;
+use kvraft_types::{NodeId, Revision};
+
+/// List keys and values in key order
+///
+/// Large ranges are read page by page. Each page shows the cluster at one point in time, so a later
+/// page may contain writes that are newer than the earlier pages.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl scan                                everything
+  kvctl scan users/ --limit 10
+  kvctl scan --start a --end b --keys-only
+  kvctl scan users/ --count-only
+  kvctl scan users/ -o json | jq '.items[].key'
+
+JSON fields: schema_version, items: key (or key_b64), value (or value_b64; not with --keys-only),
+create_revision, mod_revision, version; then revision (of the store, at the last page), count (keys
+in the range at the first page), more (true if --limit cut off further keys)")]
+pub struct Scan {
+    /// Prefix of the keys to list
+    #[arg(conflicts_with_all = ["start", "end"])]
+    pub prefix: Option<OsString>,
+    /// First key of the range (inclusive)
+    #[arg(long, value_name = "KEY")]
+    pub start: Option<OsString>,
+    /// End of the range (exclusive)
+    #[arg(long, value_name = "KEY")]
+    pub end: Option<OsString>,
+    /// Maximum number of keys
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub limit: Option<u64>,
+    /// Omit the values
+    #[arg(long)]
+    pub keys_only: bool,
+    /// Print only the number of keys
+    #[arg(long, conflicts_with_all = ["keys_only", "limit"])]
+    pub count_only: bool,
+    #[command(flatten)]
+    pub freshness: ReadOptions,
+    #[command(flatten)]
+    pub encoding: Encoding,
+    #[command(flatten)]
+    pub reach: ConnectOptions,
+}
+
+/// JSON output with `--count-only`.
+#[derive(Serialize)]
+struct CountOutput {
+    count: u64,
+    revision: Revision,
+    stale: bool,
+    node: Option<NodeId>,
+}
+
+pub async fn run(global: &Global, command: Scan) -> CommandResult {
+    let mut range = range(&command)?;
+    let cluster = connection::connect(global, &command.reach, command.freshness.node).await?;
+    let consistency = command.freshness.consistency();
+    if command.count_only {
+        return count(global, &cluster, range, consistency).await;
+    }
+    range.keys_only = command.keys_only || global.output == Format::Name;
+    let ReadOptions { stale, .. } = command.freshness;
+    let mut listing = Listing::new(global.output, command.encoding, command.keys_only, stale);
+    let mut pages = Pages::new(range, command.limit);
+    let mut count = None;
+    let mut last = (Revision(0), false);
+    // If the first request fails, standard output stays empty.
+    let mut next = pages.next(&cluster, consistency).await?;
+    listing.begin()?;
+    while let Some(page) = next {
+        count.get_or_insert(page.count);
+        last = (page.revision, page.more);
+        for item in &page.items {
+            listing.item(item)?;
+        }
+        listing.flush()?;
+        next = pages.next(&cluster, consistency).await?;
+    }
+    listing.end(last.0, count.unwrap_or_default(), last.1)?;
+    Ok(0)
+}
+
+async fn count(
+    global: &Global,
+    cluster: &ClusterConnection<'_>,
+    range: Range,
+    consistency: Consistency,
+) -> CommandResult {
+    let range = Range { count_only: true, ..range };
+    let response = match cluster.client.range(range, consistency).await {
+        Ok(response) => response,
+        Err(error) => return Err(cluster.explain(error).await),
+    };
+    let Answer { count, revision, .. } = response.answer;
+    let stale = consistency == Consistency::Stale;
+    print_count(global, count, revision, stale, response.node)
+}
+
+/// Prints the number of keys.
+pub fn print_count(
+    global: &Global,
+    count: u64,
+    revision: Revision,
+    stale: bool,
+    node: Option<NodeId>,
+) -> CommandResult {
+    match global.output {
+        Format::Json => output::json(&CountOutput { count, revision, stale, node })?,
+        Format::Table | Format::Name => output::line(count.to_string())?,
+    }
+    Ok(0)
+}
+
+fn range(command: &Scan) -> Result<Range, Failure> {
+    let parse = |what, text: &Option<OsString>| match text {
+        Some(text) => command.encoding.parse(what, text),
+        None => Ok(Bytes::new()),
+    };
+    let mut range = Range::default();
+    if command.prefix.is_some() {
+        range = Range::prefix(parse("prefix", &command.prefix)?);
+    } else {
+        range.start = parse("start", &command.start)?;
+        range.end = parse("end", &command.end)?;
+    }
+    if !range.end.is_empty() && range.start > range.end {
+        return Err(Failure::usage("--start must not be greater than --end"));
+    }
+    Ok(range)
+}
+
+/// Range of keys that is read page by page.
+pub struct Pages {
+    range: Range,
+    /// Number of keys left to read, or `None` for all.
+    remaining: Option<u64>,
+    done: bool,
+}
+
+impl Pages {
+    pub fn new(range: Range, limit: Option<u64>) -> Pages {
+        Pages { range, remaining: limit, done: false }
+    }
+
+    /// Creates the pages for all keys with `prefix`.
+    pub fn with_prefix(prefix: Bytes) -> Pages {
+        let end = prefix_end(&prefix);
+        Pages::new(Range { start: prefix, end, ..Range::default() }, None)
+    }
+
+    /// Reads the next page, if there is one.
+    pub async fn next(
+        &mut self,
+        cluster: &ClusterConnection<'_>,
+        consistency: Consistency,
+    ) -> Result<Option<Answer>, Failure> {
+        if self.done || self.remaining == Some(0) {
+            return Ok(None);
+        }
+        let range = Range { limit: self.remaining.unwrap_or(0), ..self.range.clone() };
+        let answer = match cluster.client.range(range, consistency).await {
+            Ok(response) => response.answer,
+            Err(error) => return Err(cluster.explain(error).await),
+        };
+        self.remaining = self.remaining.map(|left| left.saturating_sub(answer.items.len() as u64));
+        match answer.items.last() {
+            Some(item) if answer.more => {
+                // The smallest key after the last one read.
+                let mut start = item.key.to_vec();
+                start.push(0);
+                self.range.start = start.into();
+            }
+            _ => self.done = true,
+        }
+        Ok(Some(answer))
+    }
+}

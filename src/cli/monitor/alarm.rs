@@ -1,0 +1,114 @@
+//! `kvctl alarm`: alarms that block writes.
+
+use serde::Serialize;
+
+use crate::Global;
+use crate::common::confirmation::Confirmation;
+use crate::common::etcd_connection::{self, EtcdConnectOptions};
+use crate::failure::CommandResult;
+use crate::output::{self, Format};
+use kvraft_etcd_client::pb::{AlarmMember, AlarmType};
+use kvraft_types::NodeId;
+
+/// Subcommands of `kvctl alarm`.
+#[derive(Debug, clap::Subcommand)]
+#[command(after_help = "\
+Examples:
+  kvctl alarm list
+  kvctl alarm disarm                        after freeing space")]
+pub enum Alarm {
+    List(List),
+    Disarm(Disarm),
+}
+
+/// List active alarms
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl alarm list
+
+JSON fields: schema_version, alarms: node, alarm (nospace, corrupt)")]
+pub struct List {
+    #[command(flatten)]
+    pub reach: EtcdConnectOptions,
+}
+
+/// Clear all alarms
+///
+/// An alarm is raised again if its cause persists. If the quota is exhausted, first delete unneeded
+/// keys, then discard old revisions (`kvctl compact`).
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl alarm disarm
+
+JSON fields: schema_version, alarms (those that were cleared): node, alarm")]
+pub struct Disarm {
+    #[command(flatten)]
+    pub confirmation: Confirmation,
+    #[command(flatten)]
+    pub reach: EtcdConnectOptions,
+}
+
+/// JSON output of the command.
+#[derive(Serialize)]
+struct AlarmOutput {
+    alarms: Vec<AlarmRow>,
+}
+
+#[derive(Serialize)]
+struct AlarmRow {
+    node: NodeId,
+    alarm: String,
+}
+
+pub async fn run(global: &Global, command: Alarm) -> CommandResult {
+    let (Alarm::List(List { reach }) | Alarm::Disarm(Disarm { reach, .. })) = &command;
+    let disarm = matches!(command, Alarm::Disarm(_));
+    let etcd = etcd_connection::client(global, reach)?;
+    let active = match etcd.client.alarms().await {
+        Ok(active) => active,
+        Err(error) => return Err(etcd.explain(error).await),
+    };
+    if let Alarm::Disarm(Disarm { confirmation, .. }) = &command
+        && active.iter().any(|it| it.alarm == AlarmType::Corrupt as i32)
+    {
+        let risk = "Without the alarm CORRUPT, a member with wrong data serves clients again.";
+        confirmation.ask(global, risk).await?;
+    }
+    let mut alarms: Vec<AlarmRow> = Vec::new();
+    for alarm in &active {
+        if !disarm {
+            alarms.push(alarm_row(alarm));
+            continue;
+        }
+        match etcd.client.disarm(alarm).await {
+            Ok(cleared) => alarms.extend(cleared.iter().map(alarm_row)),
+            Err(error) => return Err(etcd.explain(error).await),
+        }
+    }
+    match global.output {
+        Format::Json => output::json(&AlarmOutput { alarms })?,
+        Format::Name => alarms.iter().try_for_each(|it| output::line(&it.alarm))?,
+        Format::Table => {
+            if alarms.is_empty() {
+                output::note("no active alarms");
+            }
+            let what = if disarm { " cleared" } else { "" };
+            alarms
+                .iter()
+                .try_for_each(|it| output::line(format!("node {}: {}{what}", it.node, it.alarm)))?;
+        }
+    }
+    Ok(0)
+}
+
+fn alarm_row(alarm: &AlarmMember) -> AlarmRow {
+    let name = match AlarmType::try_from(alarm.alarm) {
+        Ok(AlarmType::Nospace) => "nospace".to_owned(),
+        Ok(AlarmType::Corrupt) => "corrupt".to_owned(),
+        Ok(AlarmType::None) => "none".to_owned(),
+        Err(_) => format!("alarm {}", alarm.alarm),
+    };
+    AlarmRow { node: NodeId(alarm.member_id), alarm: name }
+}

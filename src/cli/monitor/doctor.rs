@@ -1,0 +1,96 @@
+//! `kvctl doctor`: prints the findings of [`kvraft_doctor`].
+
+use serde::{Deserialize, Serialize};
+
+use crate::Global;
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format, Progress};
+use kvraft_doctor::{CheckStatus, DoctorCheck};
+
+/// Check this machine, or examine the kvraft or etcd at --endpoints
+///
+/// The checks of this machine cover limits, disk, fsync, sockets, kernel, programs, certificates
+/// and leftovers.
+///
+/// On the host of a standalone node, the command checks that node and its disk. Run it there as
+/// root, with KVRAFT_DATA if the node has another directory than the package's.
+///
+/// With --endpoints, it examines a cluster without writing: health, voters, alarms, size against
+/// the quota, fragmentation, hashes at one revision, lag, slow syncs, certificates, versions, and
+/// etcd's known bugs. Each member reads its whole database for the hash. A check that lacks a right
+/// warns, and the others still run. With --ssh or --exec, it also checks each host of a kvraft.
+///
+/// Exits with 1 if a check fails, but not for warnings.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl doctor
+  kvctl doctor -o json | jq '.checks[] | select(.verdict != \"ok\")'
+  kvctl doctor --endpoints etcd1        any etcd or kvraft; one member is enough
+  kvctl doctor --endpoints etcd1 --cacert ca.crt --user root -o name
+  kvctl doctor --ssh h1,h2,h3           a standalone cluster and its hosts
+
+JSON fields: schema_version, checks: name, verdict (ok, warn, fail), finding, advice (null if ok),
+host (only for the checks of another host)")]
+pub struct Doctor {}
+
+pub async fn run(global: &Global, _: &Doctor) -> CommandResult {
+    let progress = Progress::spinner("running checks");
+    let checks = kvraft_doctor::check_machine(&global.name, &global.flag()).await?;
+    drop(progress);
+    if kvraft_doctor::data_directory().is_none() && global.remote.replaces_local_cluster() {
+        output::note("these checks are of this machine; --endpoints or --ssh checks the cluster");
+    }
+    print(global, checks)
+}
+
+/// JSON output of the command.
+#[derive(Serialize, Deserialize)]
+pub struct DoctorOutput {
+    pub checks: Vec<DoctorCheck>,
+}
+
+/// Prints the checks. Fails if one of them has failed.
+pub fn print(global: &Global, checks: Vec<DoctorCheck>) -> CommandResult {
+    let failed = checks.iter().filter(|check| check.verdict == CheckStatus::Fail).count();
+    match global.output {
+        Format::Json => output::json(&DoctorOutput { checks })?,
+        Format::Name => checks
+            .iter()
+            .filter(|check| check.verdict != CheckStatus::Ok)
+            .try_for_each(|check| match &check.host {
+                Some(host) => output::line(format!("{host}/{}", check.name)),
+                None => output::line(&check.name),
+            })?,
+        Format::Table => {
+            for of_host in checks.chunk_by(|one, other| one.host == other.host) {
+                if let Some(host) = &of_host[0].host {
+                    output::line(format!("\n{host}:"))?;
+                }
+                of_host.iter().try_for_each(print_check)?;
+            }
+        }
+    }
+    match failed {
+        0 => Ok(0),
+        1 => Err(Failure::failed("1 check failed")),
+        _ => Err(Failure::failed(format!("{failed} checks failed"))),
+    }
+}
+
+fn print_check(check: &DoctorCheck) -> Result<(), Failure> {
+    use anstyle::{AnsiColor, Style};
+    let (word, colour) = match check.verdict {
+        CheckStatus::Ok => ("ok  ", AnsiColor::Green),
+        CheckStatus::Warn => ("warn", AnsiColor::Yellow),
+        CheckStatus::Fail => ("FAIL", AnsiColor::Red),
+    };
+    let style = Style::new().fg_color(Some(colour.into()));
+    let name = output::escaped(&check.name);
+    let finding = output::escaped(&check.finding);
+    output::styled_line(format!("{style}{word}{style:#}  {name:<13} {finding}"))?;
+    match &check.advice {
+        Some(advice) => output::line(format!("                     → {advice}")),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,172 @@
+//! `kvctl auth`, `user` and `role`. They use etcd's API, so they work against etcd too.
+
+pub mod role;
+pub mod user;
+
+use serde::Serialize;
+
+use crate::Global;
+use crate::common::confirmation::Confirmation;
+use crate::common::etcd_connection::{self, EtcdConnectOptions, EtcdConnection};
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format};
+use kvraft_etcd_client::{Error, Reason};
+use kvraft_kv::auth::{AuthError, ROOT, validate_name};
+
+pub use role::Role;
+pub use user::User;
+
+/// Subcommands of `kvctl auth`.
+#[derive(Debug, clap::Subcommand)]
+#[command(after_help = "\
+Examples:
+  kvctl user add root                       asks for a password
+  kvctl auth enable
+  kvctl auth status")]
+pub enum Auth {
+    /// Require a user for every request
+    ///
+    /// The user root must exist. It gets the role root, which may do everything.
+    #[command(after_help = "\
+Examples:
+  kvctl user add root
+  kvctl auth enable
+
+JSON fields: schema_version, enabled")]
+    Enable(Switch),
+    /// Allow every request again, and invalidate all tokens
+    #[command(after_help = "\
+Examples:
+  kvctl auth disable --user root
+
+JSON fields: schema_version, enabled")]
+    Disable(Switch),
+    /// Show if authentication is enabled
+    #[command(after_help = "\
+Examples:
+  kvctl auth status
+  kvctl auth status --user root -o json
+
+JSON fields: schema_version, enabled, revision (of the users and roles; only for root)")]
+    Status(EtcdConnectOptions),
+    /// Log in and print a token, for curl and other programs
+    #[command(after_help = "\
+Examples:
+  kvctl auth token --user alice             send it in the header `Authorization`
+
+JSON fields: schema_version, token")]
+    Token(EtcdConnectOptions),
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Switch {
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    reach: EtcdConnectOptions,
+}
+
+#[derive(Serialize)]
+struct StatusOutput {
+    enabled: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revision: Option<u64>,
+}
+
+pub async fn run(global: &Global, command: Auth) -> CommandResult {
+    let reach = match &command {
+        Auth::Enable(switch) | Auth::Disable(switch) => &switch.reach,
+        Auth::Status(reach) | Auth::Token(reach) => reach,
+    };
+    let etcd = etcd_connection::client(global, reach)?;
+    let (enabled, revision) = match command {
+        Auth::Enable(Switch { confirmation, .. }) => {
+            confirmation.ask(global, "Clients without a user will be refused.").await?;
+            enable(global, &etcd).await?;
+            (true, None)
+        }
+        Auth::Disable(Switch { confirmation, .. }) => {
+            confirmation.ask(global, "Every client will be able to change every key.").await?;
+            etcd.run(etcd.client.auth_disable()).await?;
+            (false, None)
+        }
+        Auth::Status(_) => match etcd.client.auth_status().await {
+            Ok(status) => (status.enabled, Some(status.auth_revision)),
+            // Only root may ask, but the refusal is an answer too.
+            Err(error)
+                if is(&error, AuthError::NoUser) || is(&error, AuthError::PermissionDenied) =>
+            {
+                (true, None)
+            }
+            Err(error) => return Err(etcd.explain(error).await),
+        },
+        Auth::Token(_) => {
+            let login = global.login.get()?;
+            let login = login.ok_or_else(|| Failure::usage("name the user with --user"))?;
+            let token = etcd.run(etcd.client.authenticate(&login)).await?;
+            return report(global, &serde_json::json!({ "token": token }), &token, &token);
+        }
+    };
+    let state = if enabled { "enabled" } else { "disabled" };
+    report(global, &StatusOutput { enabled, revision }, state, format!("authentication is {state}"))
+}
+
+/// Enables authentication. Like etcdctl, first gives root its role if necessary.
+async fn enable(global: &Global, etcd: &EtcdConnection<'_>) -> Result<(), Failure> {
+    match etcd.client.auth_enable().await {
+        Err(error) if is(&error, AuthError::NoRootRole) => {
+            match etcd.client.role_add(ROOT).await {
+                Err(error) if !is(&error, AuthError::RoleExists) => {
+                    return Err(etcd.explain(error).await);
+                }
+                _ => etcd.run(etcd.client.user_grant_role(ROOT, ROOT)).await?,
+            }
+            etcd.run(etcd.client.auth_enable()).await
+        }
+        Err(error) if is(&error, AuthError::NoRootUser) => Err(etcd
+            .explain(error)
+            .await
+            .next(format!("add it: kvctl{} user add root", global.flag()))),
+        enabled => etcd.run(async { enabled }).await,
+    }
+}
+
+fn is(error: &Error, reason: AuthError) -> bool {
+    Reason::Auth(reason).caused(error)
+}
+
+/// Parses the name of a user or role.
+fn parse_name(text: &str) -> Result<String, String> {
+    match text.is_empty() {
+        true => Err("a name must not be empty".to_owned()),
+        false => validate_name(text).map(|()| text.to_owned()).map_err(|error| error.to_string()),
+    }
+}
+
+/// Prints the result of a command in the chosen format.
+fn report(
+    global: &Global,
+    json: &impl Serialize,
+    name: &str,
+    text: impl AsRef<str>,
+) -> CommandResult {
+    match global.output {
+        Format::Json => output::json(json)?,
+        Format::Name => output::line(name)?,
+        Format::Table => output::line(text)?,
+    }
+    Ok(0)
+}
+
+/// Prints names, which JSON has in the field `field`.
+fn report_names(global: &Global, field: &str, names: &[String]) -> CommandResult {
+    match global.output {
+        Format::Json => output::json(&serde_json::json!({ field: names }))?,
+        Format::Table if names.is_empty() => output::note(format!("no {field}")),
+        // An etcd server allows any names.
+        _ => names.iter().try_for_each(|name| {
+            output::line(crate::keys::key_encoding::printable(name.as_bytes()))
+        })?,
+    }
+    Ok(0)
+}

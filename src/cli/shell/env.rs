@@ -1,0 +1,118 @@
+//! `kvctl env`: environment variables through which other programs find the cluster.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde::Serialize;
+
+use crate::Global;
+use crate::common::connection::{CLIENT_VARIABLE, is_named_client};
+use crate::common::variables::{
+    TLS_VARIABLES, Variable, client_variables, endpoints, tls_files, urls, variables_for, voters,
+};
+use crate::failure::{CommandResult, Exit, Failure};
+use crate::output::{self, Format};
+use kvraft_chaos::client::check_client_name;
+use kvraft_control::named_clients;
+use kvraft_etcd_client::{Client, Options};
+use kvraft_net::tls::Credentials;
+
+/// Time limit for an endpoint to say whether it is a learner.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Print the environment variables that point etcd's tools to this cluster
+///
+/// etcdctl and most clients read ETCDCTL_ENDPOINTS, the addresses at which the nodes serve etcd's
+/// API. With TLS, they also get the authority, and the certificate and key of the client `root`.
+/// Learners are left out, because they refuse most requests.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  eval \"$(kvctl env)\"          then: etcdctl put a 1; etcdctl get a
+  kvctl env --client worker    also for kvctl itself, until you apply a plain `kvctl env`
+  kvctl env -o name            only the addresses, one per line
+  kvctl env -o json
+
+JSON fields: schema_version, variables: name, value")]
+pub struct Env {
+    /// Print endpoints that belong to this client, so that `kvctl chaos client` can single it out
+    #[arg(long, value_name = "NAME", value_parser = check_client_name)]
+    pub client: Option<String>,
+}
+
+#[derive(Serialize)]
+struct EnvOutput {
+    variables: Vec<Variable>,
+}
+
+pub async fn run(global: &Global, command: Env) -> CommandResult {
+    let mut native = Vec::new();
+    let (endpoints, tls) = if let Some(name) = &command.client {
+        if global.remote.replaces_local_cluster() {
+            return Err(Failure::usage(
+                "--client needs a cluster on this machine: omit the endpoints",
+            ));
+        }
+        let supervisor = global.cluster().supervisor().await?;
+        let ports = named_clients::add_by_node(&supervisor, name).await?;
+        let status = supervisor.status().await?;
+        let ports: Vec<_> = voters(&status).filter_map(|it| ports.get(&it.node).copied()).collect();
+        let tls = tls_files(&status)?;
+        native = client_variables(name, &ports, tls.as_ref());
+        if let Some(cluster) = global.cluster().name_for_clients() {
+            native.push(Variable { name: "KVRAFT_NAME", value: cluster.to_string() });
+        }
+        (urls(ports.iter(), tls.is_some()), tls)
+    } else if global.remote.replaces_local_cluster() {
+        let tls = global.tls.credentials(None)?;
+        global.cluster().selection().check_schemes(tls.as_ref())?;
+        let hosts = global.remote.endpoints.iter().filter_map(|endpoint| endpoint.host());
+        let endpoints = without_learners(urls(hosts, tls.is_some()), tls.as_ref()).await;
+        (endpoints, tls.map(|it| it.files()))
+    } else {
+        let status = global.cluster().status().await?;
+        let tls = tls_files(&status)?;
+        (endpoints(&status, tls.is_some()), tls)
+    };
+    let mut variables = variables_for(&endpoints, tls.as_ref());
+    variables.extend(native);
+    if variables.is_empty() {
+        let failure = Failure::new(Exit::Failed, "no node of this cluster serves etcd's API yet");
+        let flag = global.flag();
+        let next = format!("restart it: kvctl{flag} cluster down, kvctl{flag} cluster up");
+        return Err(failure.next(next));
+    }
+    if global.output == Format::Table && command.client.is_none() && is_named_client() {
+        let tls = TLS_VARIABLES.join(" ");
+        output::line(format!("unset {CLIENT_VARIABLE} KVRAFT_ENDPOINTS {tls}"))?;
+    }
+    match global.output {
+        Format::Json => output::json(&EnvOutput { variables })?,
+        Format::Name => endpoints.iter().try_for_each(output::line)?,
+        Format::Table => variables.iter().try_for_each(|it| output::line(export(it)))?,
+    }
+    Ok(0)
+}
+
+/// Removes the endpoints that say that they are learners, unless no other remains. An endpoint that
+/// does not answer stays, because the variables may be meant for a cluster that is still starting.
+async fn without_learners(endpoints: Vec<String>, tls: Option<&Credentials>) -> Vec<String> {
+    let is_learner = async |endpoint: &String| {
+        let options = Options { timeout: STATUS_TIMEOUT, attempt_timeout: STATUS_TIMEOUT };
+        let Ok(client) = Client::with_tls([endpoint], options, tls) else { return false };
+        client.status().await.is_ok_and(|status| status.is_learner)
+    };
+    let are_learners = join_all(endpoints.iter().map(is_learner)).await;
+    if !endpoints.is_empty() && !are_learners.contains(&false) {
+        output::warn("every endpoint is a learner, which refuses most requests: name a voter");
+        return endpoints;
+    }
+    let endpoints = endpoints.into_iter().zip(are_learners);
+    endpoints.filter_map(|(endpoint, is_learner)| (!is_learner).then_some(endpoint)).collect()
+}
+
+/// Returns the shell command that sets a variable. Only paths can contain special characters.
+fn export(Variable { name, value }: &Variable) -> String {
+    let quoted = shlex::try_quote(value).ok().filter(|_| value.starts_with('/'));
+    format!("export {name}={}", quoted.as_deref().unwrap_or(value))
+}

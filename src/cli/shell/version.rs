@@ -1,0 +1,40 @@
+//! `kvctl version`: the version of this program.
+
+use serde::Serialize;
+
+use crate::Global;
+use crate::failure::CommandResult;
+use crate::output::{self, Format};
+use kvraft_observe::build_info;
+
+/// Print the version of kvctl
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl version
+  kvctl version -o name                     only the number
+
+JSON fields: schema_version, version, build (full, quick or debug), commit")]
+pub struct Version {}
+
+/// JSON output of the command.
+#[derive(Serialize)]
+struct VersionOutput {
+    version: &'static str,
+    build: &'static str,
+    commit: &'static str,
+}
+
+pub fn run(global: &Global) -> CommandResult {
+    let version = env!("CARGO_PKG_VERSION");
+    match global.output {
+        Format::Json => output::json(&VersionOutput {
+            version,
+            build: build_info::profile(),
+            commit: build_info::commit(),
+        })?,
+        Format::Name => output::line(version)?,
+        Format::Table => output::line(format!("kvctl {}", build_info::long_version()))?,
+    }
+    Ok(0)
+}

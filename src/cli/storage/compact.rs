@@ -1,0 +1,74 @@
+//! `kvctl compact`: discards old revisions.
+
+use serde::Serialize;
+
+use crate::Global;
+use crate::common::confirmation::Confirmation;
+use crate::common::connection::{self, ConnectOptions};
+use crate::failure::CommandResult;
+use crate::output::{self, Format};
+use kvraft_client::ClientError;
+use kvraft_kv::{Operation, Query, Refusal, refusal_text};
+use kvraft_protocol::Consistency;
+use kvraft_types::Revision;
+
+/// Discard all revisions before a given one; they can then be neither read nor watched
+///
+/// The state at the given revision is kept. Without a revision, only the current state is kept. The
+/// cluster also compacts by itself: `history` in cluster.toml sets how much is kept.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl compact                             discard all history
+  kvctl compact 1000                        discard history before revision 1000
+
+JSON fields: schema_version, compacted (up to this revision), revision (of the store)")]
+pub struct Compact {
+    /// First revision to keep [default: the newest]
+    #[arg(value_name = "REV")]
+    pub revision: Option<u64>,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
+    #[command(flatten)]
+    pub reach: ConnectOptions,
+}
+
+/// JSON output of the command.
+#[derive(Serialize)]
+struct CompactOutput {
+    compacted: Revision,
+    revision: Revision,
+}
+
+pub async fn run(global: &Global, command: Compact) -> CommandResult {
+    let cluster = connection::connect(global, &command.reach, None).await?;
+    let risk = "A compaction discards history for good, and ends watches that still need it.";
+    command.confirmation.ask(global, risk).await?;
+    let newest = || cluster.client.query(&Query::Revision, Consistency::Linearizable);
+    let compacted = match command.revision {
+        Some(revision) => Revision(revision),
+        None => match newest().await {
+            Ok((answer, _)) => answer.revision,
+            Err(error) => return Err(cluster.explain(error).await),
+        },
+    };
+    let revision = match cluster.client.write(Operation::Compact { revision: compacted }).await {
+        Ok(outcome) => outcome.revision,
+        // Nothing was written since the last compaction.
+        Err(ClientError::Refused(why))
+            if command.revision.is_none()
+                && refusal_text::refusal(&why) == Some(Refusal::Compacted) =>
+        {
+            compacted
+        }
+        Err(error) => return Err(cluster.explain(error).await),
+    };
+    match global.output {
+        Format::Json => output::json(&CompactOutput { compacted, revision })?,
+        Format::Name => output::line(compacted.to_string())?,
+        Format::Table => {
+            output::line(format!("ok, compacted history before revision {compacted}"))?
+        }
+    }
+    Ok(0)
+}

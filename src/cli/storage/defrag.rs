@@ -1,0 +1,208 @@
+//! `kvctl defrag`: defragmentation of the nodes' storage.
+
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use serde::Serialize;
+
+use crate::Global;
+use crate::common::confirmation::Confirmation;
+use crate::common::etcd_connection::{self, EtcdConnectOptions};
+use crate::common::member_by_member::{self, Procedure};
+use crate::common::units::{parse_positive_duration, short_duration};
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format};
+use kvraft_etcd_client::defragmentation::{defragment, read_from};
+use kvraft_etcd_client::{Client, Error, Kind};
+use kvraft_handle::with_timeout;
+use kvraft_supervisor::rolling_restart::Rank;
+
+/// Time limit for a call that a healthy member answers at once.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Longest wait for a member that serves no reads before its turn. It may be paused.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Return space freed by compaction to the disk, node by node
+///
+/// A member of etcd answers no request meanwhile. So each node must serve reads again before the
+/// next one begins, and the leader comes last. If the outcome on a node is unknown, the command
+/// stops. If a node is down or refuses, it continues with the next one. Both end with exit code 1.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl defrag
+  kvctl defrag --timeout 60s -o json
+
+JSON fields: schema_version, endpoints: endpoint, seconds, error (null: done)")]
+pub struct Defrag {
+    #[command(flatten)]
+    pub confirmation: Confirmation,
+    /// Time limit for each node to finish, and then to serve reads again
+    #[arg(long, default_value = "10m", value_name = "TIME", value_parser = parse_positive_duration)]
+    pub timeout: Duration,
+}
+
+/// JSON output of the command.
+#[derive(Serialize)]
+struct DefragOutput<'a> {
+    endpoints: &'a [EndpointResult],
+}
+
+#[derive(Serialize)]
+struct EndpointResult {
+    endpoint: String,
+    seconds: f64,
+    error: Option<String>,
+}
+
+pub async fn run(global: &Global, Defrag { confirmation, timeout }: Defrag) -> CommandResult {
+    let reach = EtcdConnectOptions { timeout: timeout.min(CALL_TIMEOUT) };
+    let etcd = etcd_connection::client(global, &reach)?;
+    let risk = "A member answers no request while it is defragmented.";
+    confirmation.ask(global, risk).await?;
+    let clients = etcd.client.each().into_iter().enumerate();
+    let members: Vec<_> = clients.map(|(position, client)| Member { position, client }).collect();
+    let not_begun = |member: &Member| EndpointResult {
+        endpoint: member.to_string(),
+        seconds: 0.0,
+        error: Some("not begun".to_owned()),
+    };
+    let results = members.iter().map(not_begun).collect();
+    let mut work = Defragmentation { global, timeout, results, last_error: None };
+    let ended = member_by_member::run(&mut work, members).await;
+    if global.output == Format::Json {
+        output::json(&DefragOutput { endpoints: &work.results })?;
+    }
+    let all = work.results.len();
+    let bad = work.results.iter().filter(|it| it.error.is_some()).count();
+    let summary = format!("{bad} of {all} nodes were not defragmented");
+    let mut failure = match ended {
+        Ok(()) if bad == 0 => return Ok(0),
+        Ok(()) => Failure::failed(summary),
+        Err(failure) => failure,
+    };
+    if let Some(error) = work.last_error {
+        failure.hints.extend(etcd.explain(error).await.hints);
+    }
+    Err(failure)
+}
+
+struct Member {
+    /// Position among the endpoints.
+    position: usize,
+    client: Client,
+}
+
+impl fmt::Display for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.client.endpoint())
+    }
+}
+
+/// Reason why a step has failed.
+enum StepError {
+    /// The member is down or has refused, so the next one may follow.
+    NoEffect(Error),
+    /// The member runs but serves no reads, for example because of an earlier defragmentation.
+    Busy(Error),
+    Unknown(Error),
+    /// The member has finished, but serves no reads.
+    NotBack(Error),
+}
+
+struct Defragmentation<'a> {
+    global: &'a Global,
+    timeout: Duration,
+    /// In the order of the endpoints.
+    results: Vec<EndpointResult>,
+    last_error: Option<Error>,
+}
+
+impl Defragmentation<'_> {
+    async fn defragment(&self, member: &Client) -> Result<(), StepError> {
+        match read_from(member, true).await {
+            Err(error) if error.is_unreachable() => return Err(StepError::NoEffect(error)),
+            Err(_) => {
+                let waiting = with_timeout(member, self.timeout.min(BUSY_TIMEOUT));
+                read_from(&waiting, true).await.map_err(StepError::Busy)?;
+            }
+            Ok(()) => {}
+        }
+        // Only a linearizable read shows that a member has caught up. Not every member serves one.
+        let is_voter = member.status().await.is_ok_and(|it| it.leader != 0 && !it.is_learner);
+        let was_current = is_voter && read_from(member, false).await.is_ok();
+        defragment(member, self.timeout).await.map_err(|error| match error.kind {
+            Kind::Unknown => StepError::Unknown(error),
+            Kind::Refused | Kind::Unavailable => StepError::NoEffect(error),
+        })?;
+        read_from(&with_timeout(member, self.timeout), !was_current)
+            .await
+            .map_err(StepError::NotBack)
+    }
+}
+
+impl StepError {
+    /// Returns the failure that ends the command, if this error requires that.
+    fn to_failure(&self, member: &Member) -> Option<Failure> {
+        let (what, error) = match self {
+            StepError::NoEffect(_) => return None,
+            StepError::Busy(error) => ("has served no read", error),
+            StepError::Unknown(error) => ("may still be defragmenting: outcome unknown", error),
+            StepError::NotBack(error) => ("has finished, but has served no read", error),
+        };
+        let hint = match self {
+            StepError::Unknown(_) => "run the command again, if necessary with a longer --timeout",
+            _ => "run the command again once that node serves, or stop that node first",
+        };
+        let waited = short_duration(error.waited);
+        Some(Failure::failed(format!("{member} {what} after {waited}: {}", error.text)).next(hint))
+    }
+}
+
+impl Procedure for Defragmentation<'_> {
+    type Member = Member;
+    const ACTIVITY: &'static str = "defragmenting";
+
+    async fn rank(&self, members: &[Member]) -> Result<Vec<Rank>, Failure> {
+        Ok(join_all(members.iter().map(|member| rank(&member.client))).await)
+    }
+
+    async fn step(&mut self, member: &Member) -> Result<(), Failure> {
+        let began = Instant::now();
+        // Ctrl-C leaves this result.
+        self.results[member.position].error = Some("outcome unknown: interrupted".to_owned());
+        let outcome = self.defragment(&member.client).await.err();
+        let failure = outcome.as_ref().and_then(|error| error.to_failure(member));
+        let result = &mut self.results[member.position];
+        result.seconds = began.elapsed().as_secs_f64();
+        result.error = failure.as_ref().map(|failure| failure.message.clone());
+        if let Some(StepError::NoEffect(error)) = outcome {
+            result.error = Some(error.to_string());
+            self.last_error = Some(error);
+        }
+        failure.map_or(Ok(()), Err)
+    }
+
+    fn report(&self, member: &Member) -> Result<(), Failure> {
+        let EndpointResult { endpoint, seconds, error } = &self.results[member.position];
+        match (self.global.output, error) {
+            (Format::Table, None) => output::line(format!("{endpoint} done in {seconds:.1} s"))?,
+            (Format::Name, None) => output::line(endpoint)?,
+            (Format::Table | Format::Name, Some(error)) => output::warn(error),
+            (Format::Json, _) => {}
+        }
+        Ok(())
+    }
+}
+
+async fn rank(member: &Client) -> Rank {
+    if read_from(member, true).await.is_err() {
+        return Rank::NotReady;
+    }
+    match member.status().await {
+        Ok(status) if status.header.is_some_and(|it| it.member_id == status.leader) => Rank::Leader,
+        _ => Rank::Follower,
+    }
+}

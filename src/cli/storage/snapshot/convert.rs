@@ -1,0 +1,115 @@
+//! `kvctl snapshot convert`: writes a backup in etcd's format.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+
+use super::decryption::{Decryption, warn};
+use super::save::{persist, refuse_to_overwrite, temp_file_beside};
+use crate::Global;
+use crate::common::interrupt::Interrupt;
+use crate::common::units::short_size;
+use crate::failure::{CommandResult, Exit, Failure};
+use crate::output::{self, Format};
+use kvraft_backup_file::{Contents, Source, Summary};
+use kvraft_supervisor::backup::{BackupError, BackupInfo};
+use kvraft_types::Revision;
+
+/// Write a saved snapshot in etcd's format
+///
+/// `etcdctl snapshot status` and `restore` read the new file (`etcdutl` from etcd 3.6 on). An etcd
+/// that starts from it has all keys and leases and continues at the same revision; earlier
+/// revisions count as compacted. The input may also come from `etcdctl snapshot save`.
+///
+/// A snapshot of etcd itself keeps its history, users and roles, so this command also decrypts one.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl snapshot save backup.snap
+  kvctl snapshot convert backup.snap etcd.db
+  etcdctl snapshot restore etcd.db --data-dir new.etcd
+
+JSON fields: schema_version, file, bytes, revision, keys, leases")]
+pub struct Convert {
+    /// Snapshot written by `snapshot save`
+    #[arg(value_name = "FILE")]
+    pub file: PathBuf,
+    /// New file for etcd, which is not encrypted
+    #[arg(value_name = "ETCD-FILE")]
+    pub to: PathBuf,
+    /// Replace an existing file
+    #[arg(long)]
+    pub force: bool,
+    #[command(flatten)]
+    pub decryption: Decryption,
+}
+
+/// JSON output of the command.
+#[derive(Serialize)]
+struct SnapshotConvertOutput<'a> {
+    file: &'a Path,
+    #[serde(flatten)]
+    facts: ConversionSummary,
+}
+
+/// Facts of a converted snapshot.
+#[derive(Serialize)]
+struct ConversionSummary {
+    bytes: u64,
+    revision: Revision,
+    keys: u64,
+    leases: u64,
+}
+
+pub async fn run(global: &Global, command: Convert) -> CommandResult {
+    let path = command.to.as_path();
+    refuse_to_overwrite(path, command.force)?;
+    let write_failure = |error: std::io::Error| {
+        Failure::failed(format!("cannot write {}: {error}", path.display()))
+    };
+    let source = command.decryption.open(&command.file)?;
+    let mut interrupt = Interrupt::new()?;
+    // The file is deleted unless it gets its final name, even after Ctrl-C.
+    let file = temp_file_beside(path)?;
+    let output = file.as_file().try_clone().map_err(write_failure)?;
+    let work = super::with_progress("converting the snapshot", move || convert(&source, output));
+    let converted = tokio::select! {
+        done = work => done?,
+        () = interrupt.wait() => {
+            let text = format!("interrupted: {} was not written", path.display());
+            return Err(Failure::new(Exit::Interrupted, text));
+        }
+    };
+    let facts = converted?.map_err(write_failure)?;
+    persist(file, path, command.force)?;
+    match global.output {
+        Format::Json => output::json(&SnapshotConvertOutput { file: path, facts })?,
+        Format::Name => output::line(path.display().to_string())?,
+        Format::Table => output::line(format!(
+            "{}: {} with {} keys and {} leases at revision {}",
+            path.display(),
+            short_size(facts.bytes),
+            facts.keys,
+            facts.leases,
+            facts.revision
+        ))?,
+    }
+    Ok(0)
+}
+
+/// Reads `source` and writes it in etcd's format. The inner error is that of the
+/// output.
+fn convert(
+    source: &Source,
+    mut output: File,
+) -> Result<std::io::Result<ConversionSummary>, BackupError> {
+    let contents = Contents::load(source)?;
+    warn(contents.summary.caveat());
+    warn(contents.summary.conversion_caveat());
+    let written = contents
+        .write_for_etcd(source, &mut output)
+        .and_then(|bytes| output.sync_all().map(|()| bytes));
+    let Summary { info: BackupInfo { revision, keys, .. }, leases, .. } = contents.summary;
+    Ok(written.map(|bytes| ConversionSummary { bytes, revision, keys, leases }))
+}

@@ -1,0 +1,96 @@
+//! `kvctl snapshot inspect`: verifies a snapshot file and shows its contents.
+
+use std::path::PathBuf;
+
+use serde::Serialize;
+
+use super::decryption::{Decryption, warn};
+use crate::Global;
+use crate::common::units::short_size;
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format, format_ids};
+use kvraft_backup_file::{Contents, Summary};
+use kvraft_etcd_snapshot::EtcdFacts;
+use kvraft_supervisor::backup::BackupInfo;
+
+/// Verify a snapshot file and show its contents
+///
+/// Verifies every checksum, builds the state in memory and computes its hash. Accepts saved
+/// snapshots of kvraft and of etcd, and the `.snap` files in a node's log directory. The file may
+/// be compressed with gzip, or be a zip or tar archive with one snapshot.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl snapshot inspect backup.snap
+  kvctl snapshot inspect backup.snap -o json | jq .revision
+
+JSON fields: schema_version, file, bytes, format_version, cluster, index, term, voters, learners,
+revision, keys, sessions, state_hash, compacted_revision, leases, users, roles, auth_enabled,
+stored_bytes, etcd (null, or: version, term, has_checksum, alarms, detached_keys, unsupported). For
+etcd, format_version, cluster, voters and learners are zero or empty.")]
+pub struct Inspect {
+    /// Snapshot to inspect
+    #[arg(value_name = "FILE")]
+    pub file: PathBuf,
+    #[command(flatten)]
+    pub decryption: Decryption,
+}
+
+/// JSON output of the command.
+#[derive(Serialize)]
+struct SnapshotInspectOutput<'a> {
+    file: &'a std::path::Path,
+    #[serde(flatten)]
+    facts: &'a Summary,
+}
+
+pub async fn run(global: &Global, command: &Inspect) -> CommandResult {
+    let source = command.decryption.open(&command.file)?;
+    let load = move || Contents::load(&source).map(|contents| contents.summary);
+    let facts = super::with_progress("checking the snapshot", load).await??;
+    warn(facts.caveat());
+    match global.output {
+        Format::Json => {
+            output::json(&SnapshotInspectOutput { file: &command.file, facts: &facts })?
+        }
+        Format::Name => output::line(command.file.display().to_string())?,
+        Format::Table => print(&facts)?,
+    }
+    Ok(0)
+}
+
+fn print(summary: &Summary) -> Result<(), Failure> {
+    output::line(summary.to_string())?;
+    match &summary.etcd {
+        Some(etcd) => print_etcd(etcd)?,
+        None => print_kvraft(&summary.info)?,
+    }
+    let auth = if summary.auth_enabled { "enabled" } else { "disabled" };
+    output::line(format!("history     from revision {}", summary.compacted_revision.0.max(1)))?;
+    output::line(format!("leases      {}", summary.leases))?;
+    output::line(format!("users       {}; authentication is {auth}", summary.users))?;
+    output::line(format!("roles       {}", summary.roles))?;
+    output::line(format!("stored      {} of kvraft's quota", short_size(summary.stored_bytes)))
+}
+
+fn print_etcd(etcd: &EtcdFacts) -> Result<(), Failure> {
+    if let Some(why) = &etcd.unsupported {
+        output::warn(format!("kvraft cannot hold this state: {why}"));
+    }
+    let alarms = if etcd.alarms.is_empty() { "none".to_owned() } else { etcd.alarms.join(", ") };
+    output::line(format!("version     {}", etcd.version.as_deref().unwrap_or("unknown")))?;
+    if let Some(version) = &etcd.storage_version {
+        output::line(format!("storage     {version}"))?;
+    }
+    output::line(format!("checksum    {}", if etcd.has_checksum { "matches" } else { "none" }))?;
+    output::line(format!("alarms      {alarms}"))
+}
+
+fn print_kvraft(facts: &BackupInfo) -> Result<(), Failure> {
+    output::line(format!("cluster     {}", facts.cluster))?;
+    output::line(format!("voters      {}", format_ids(&facts.voters)))?;
+    output::line(format!("learners    {}", format_ids(&facts.learners)))?;
+    output::line(format!("sessions    {}", facts.sessions))?;
+    output::line(format!("state hash  {}", facts.state_hash))?;
+    output::line(format!("format      {}; all checksums match", facts.format_version))
+}

@@ -1,0 +1,93 @@
+//! `kvctl snapshot now`: takes snapshots, which allows nodes to compact their logs.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::Global;
+use crate::common::connection;
+use crate::common::supervisor_call::with_progress;
+use crate::common::units::parse_positive_duration;
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format};
+use kvraft_control::{SnapshotResult, requests};
+use kvraft_types::NodeId;
+
+/// Take a snapshot now on every running node, one after the other
+///
+/// Writes continue meanwhile. Once a snapshot is durable, the node removes older snapshots and the
+/// log before it, except for a tail for followers that are only slightly behind (`keep_entries` and
+/// `keep_bytes` in cluster.toml). Nodes also take snapshots by themselves as their logs grow.
+///
+/// The leader comes last. If the outcome on a node is unknown, the command begins no further node.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl snapshot now
+  kvctl snapshot now --node 2
+
+JSON fields: schema_version, taken: node, done, message")]
+pub struct Now {
+    /// Node that takes the snapshot, or `all`
+    #[arg(long, value_name = "ID|all", default_value = "all", value_parser = parse_target)]
+    pub node: SnapshotTarget,
+    /// Time limit for the command
+    #[arg(long, default_value = "10m", value_name = "TIME", value_parser = parse_positive_duration)]
+    pub timeout: Duration,
+}
+
+/// One node, or all nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SnapshotTarget {
+    All,
+    Node(NodeId),
+}
+
+fn parse_target(text: &str) -> Result<SnapshotTarget, String> {
+    match text {
+        "all" => Ok(SnapshotTarget::All),
+        _ => connection::parse_node(text)
+            .map(SnapshotTarget::Node)
+            .map_err(|_| "expected a node ID (1 or greater) or `all`".to_owned()),
+    }
+}
+
+/// JSON output of the command.
+#[derive(Serialize)]
+struct SnapshotNowOutput {
+    taken: Vec<SnapshotResult>,
+}
+
+pub async fn run(global: &Global, command: Now) -> CommandResult {
+    let supervisor = global.cluster().supervisor().await?;
+    let node = match command.node {
+        SnapshotTarget::All => None,
+        SnapshotTarget::Node(node) => Some(node),
+    };
+    let call = requests::take_snapshot(&supervisor, node, command.timeout);
+    let taken = with_progress(&supervisor, "taking snapshots", call).await.map_err(|failure| {
+        failure.next(format!("check the nodes: kvctl{} cluster status", global.flag()))
+    })?;
+    let failed: Vec<String> = taken
+        .iter()
+        .filter(|taken| !taken.done)
+        .map(|taken| format!("node {}: {}", taken.node, taken.message))
+        .collect();
+    match global.output {
+        Format::Json => output::json(&SnapshotNowOutput { taken })?,
+        Format::Name => {
+            let done = taken.iter().filter(|taken| taken.done);
+            done.map(|taken| taken.node.to_string()).try_for_each(output::line)?;
+        }
+        Format::Table => {
+            for taken in taken.iter().filter(|taken| taken.done) {
+                output::line(format!("node {}: {}", taken.node, taken.message))?;
+            }
+        }
+    }
+    match failed.is_empty() {
+        true => Ok(0),
+        false => Err(Failure::failed(format!("the snapshot failed on {}", failed.join("; ")))
+            .next(format!("check the logs: kvctl{} cluster logs", global.flag()))),
+    }
+}

@@ -1,0 +1,181 @@
+//! The [fault commands](catalog::commands) as subcommands of `kvctl chaos`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::error::ErrorKind;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
+
+use crate::common::follower;
+use crate::common::units::parse_positive_duration;
+use kvraft_chaos::catalog::{self, Argument, Body, Build, FaultCommand, ParsedFault, Values};
+use kvraft_chaos::{Flap, NodeSelector, ParseError, SpannedSelector};
+use kvraft_text::spanned::SpannedText;
+use kvraft_types::NodeId;
+
+/// Duration and origin of a fault.
+#[derive(Clone, Debug, clap::Args)]
+pub struct FaultOptions {
+    /// Duration of the fault [default: until `chaos heal`]
+    #[arg(long = "for", value_name = "TIME", value_parser = parse_positive_duration)]
+    pub lasts: Option<Duration>,
+    /// Times for which the fault is alternately on and off, such as `2s/1s`
+    #[arg(long, value_name = "ON/OFF", value_parser = str::parse::<Flap>)]
+    pub flap: Option<Flap>,
+    /// Name to show in `chaos status` and in the history [default: your user name]
+    #[arg(long, value_name = "NAME")]
+    pub by: Option<String>,
+    /// Proceed even if a protected cluster loses its quorum
+    #[arg(long)]
+    pub yes: bool,
+}
+
+#[derive(Debug)]
+pub struct FaultArgs {
+    pub spec: ParsedFault,
+    pub options: FaultOptions,
+    /// Nodes that must be members, each with the argument that names it.
+    pub mentions: Vec<(SpannedSelector, String)>,
+    /// True if an argument selects `follower`, for which `spec` has a placeholder.
+    pub selects_follower: bool,
+    matches: ArgMatches,
+}
+
+impl FaultArgs {
+    /// Parses the arguments again, with `follower` as this node. Without a node, `follower` is the
+    /// name of a client.
+    pub fn with_follower(&self, node: Option<NodeId>) -> Result<FaultArgs, clap::Error> {
+        parse(&self.matches, node)
+    }
+}
+
+fn command(fault: &FaultCommand) -> Command {
+    let command =
+        Command::new(fault.name).args(fault.arguments.iter().map(|it| arg(fault.name, *it)));
+    // An argument with the id of the global `--key` takes its place, and frees that name.
+    let has_key = fault.arguments.iter().any(|it| it.name() == "--key");
+    let tls_key =
+        Arg::new("private_key").long("tls-key").value_parser(clap::value_parser!(PathBuf));
+    let command = command.args(has_key.then(|| tls_key.help("Private key for --cert").hide(true)));
+    let command = match fault.body {
+        Body::Fault(_) | Body::Clients(_) => FaultOptions::augment_args(command),
+        Body::Group(faults) => command
+            .subcommands(faults.iter().map(self::command))
+            .subcommand_required(true)
+            .arg_required_else_help(true),
+    };
+    let command = match fault.about.split_once('\n') {
+        Some((summary, _)) => command.about(summary).long_about(fault.about),
+        None => command.about(fault.about),
+    };
+    command.after_help(format!("Examples:\n  {}", fault.examples))
+}
+
+fn arg(fault: &str, argument: Argument) -> Arg {
+    let (name, Argument(usage, help)) = (argument.name(), argument);
+    let arg = Arg::new(name).long(name.strip_prefix("--")).help(help);
+    let arg = arg.required(argument.is_required()).default_value(argument.default());
+    match argument.value_name() {
+        None => {
+            arg.action(ArgAction::Set).num_args(0).default_missing_value("").help_heading(
+                (fault == "liar").then_some("Lies (any number; default: --equivocate)"),
+            )
+        }
+        Some(value) if usage.ends_with("...") => arg.value_name(value).action(ArgAction::Append),
+        // A jump may be negative, and a negative delay gets a clear error. Elsewhere, this would
+        // take an option such as `-ojson` for the time.
+        Some(value) => arg
+            .value_name(value)
+            .allow_hyphen_values(matches!((fault, name), ("jump" | "delay", "TIME"))),
+    }
+}
+
+fn parse(matches: &ArgMatches, follower: Option<NodeId>) -> Result<FaultArgs, clap::Error> {
+    let parsed = parse_below("kvctl chaos", &mut catalog::commands(), matches, follower)?;
+    Ok(FaultArgs { matches: matches.clone(), ..parsed })
+}
+
+/// Returns the value of an argument, with `follower` as this node if the argument selects nodes.
+fn with_follower(argument: Argument, text: &str, node: Option<NodeId>) -> String {
+    match (argument.value_name(), node) {
+        (Some("LINKS"), Some(node)) => follower::replace_in_links(text, node),
+        (Some("GROUPS" | "NODES" | "NODE" | "FROM" | "TO"), Some(node)) => {
+            follower::replace_in_groups(text, node)
+        }
+        _ => text.to_owned(),
+    }
+}
+
+fn parse_below(
+    path: &str,
+    faults: &mut dyn Iterator<Item = &FaultCommand>,
+    matches: &ArgMatches,
+    follower: Option<NodeId>,
+) -> Result<FaultArgs, clap::Error> {
+    let mut found = faults.filter_map(|it| Some((it, matches.subcommand_matches(it.name)?)));
+    let (fault, matches) = found.next().ok_or(clap::Error::new(ErrorKind::MissingSubcommand))?;
+    let path = format!("{path} {}", fault.name);
+    let build: Build<'_> = match fault.body {
+        Body::Fault(build) => &move |values| build(values).map(ParsedFault::Nodes),
+        Body::Clients(ref build) => build,
+        Body::Group(faults) => return parse_below(&path, &mut faults.iter(), matches, follower),
+    };
+    // Positions count as if the values were on one line.
+    let mut values = Vec::new();
+    let mut end = 0;
+    let mut selects_follower = false;
+    for argument in fault.arguments {
+        let name = argument.name();
+        let Some(words) = matches.get_many::<String>(name) else { continue };
+        let typed = words.cloned().collect::<Vec<_>>().join(" ");
+        let text = with_follower(*argument, &typed, follower);
+        selects_follower |= text != typed;
+        let at = end;
+        end += text.len() + 1;
+        values.push((name, text, at));
+    }
+    let locate = |position: usize| {
+        let (name, text, at) = &values[values.partition_point(|it| it.2 <= position) - 1];
+        (*name, text.clone(), text[..position - at].chars().count())
+    };
+    let texts = values.iter().map(|(name, text, at)| (*name, SpannedText { text, at: *at }));
+    let mut values = Values { texts: texts.collect(), selectors: &mut Default::default() };
+    let spec = build(&mut values).map_err(|error| {
+        let (name, text, at) = locate(error.at.start);
+        let why = format!("invalid value for '{name}': {}", error.what);
+        let error = follower::without_placeholder(&ParseError { text, at, why }.to_string());
+        command(fault).bin_name(path).error(ErrorKind::ValueValidation, error)
+    })?;
+    let mentions = values.selectors.mentions.iter().filter_map(|(id, span)| {
+        let (name, text, at) = locate(span.start);
+        // The supervisor refuses an unknown bridge, which has another exit code.
+        (name != "NODE").then_some((SpannedSelector { who: NodeSelector::Node(*id), at }, text))
+    });
+    let options = FaultOptions::from_arg_matches(matches)?;
+    let mentions = mentions.collect();
+    Ok(FaultArgs { spec, options, mentions, selects_follower, matches: ArgMatches::default() })
+}
+
+impl FromArgMatches for FaultArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        parse(matches, Some(follower::PLACEHOLDER))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|parsed| *self = parsed)
+    }
+}
+
+impl Subcommand for FaultArgs {
+    fn augment_subcommands(chaos: Command) -> Command {
+        chaos.subcommands(catalog::commands().map(command))
+    }
+
+    fn augment_subcommands_for_update(chaos: Command) -> Command {
+        Self::augment_subcommands(chaos)
+    }
+
+    fn has_subcommand(name: &str) -> bool {
+        catalog::commands().any(|it| it.name == name)
+    }
+}

@@ -1,0 +1,154 @@
+//! Runs of the user's program, each on a new cluster.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+
+use super::options::Test;
+use crate::Global;
+use crate::cluster::TemporaryCluster;
+use crate::cluster::kubernetes::{self, Launcher};
+use crate::common::interrupt::Interrupt;
+use crate::common::variables::variables;
+use crate::failure::{Exit, Failure};
+use crate::output::Progress;
+use crate::testing::experiment::{Terminal, Wording, on_new_cluster};
+use kvraft_config::ClusterConfig;
+use kvraft_control::ClusterStatus;
+use kvraft_kube_apiserver::ApiServer;
+use kvraft_search::{
+    Application, InvalidScenario, PreparationError, RunRecord, RunRequest, Runner, TestProgram,
+    Variables, run,
+};
+use kvraft_supervisor::engine::EngineSettings;
+use kvraft_supervisor::launch;
+
+pub struct Session<'t> {
+    pub setup: Setup<'t>,
+    /// One for each run that may be under way.
+    pub interrupts: Vec<Interrupt>,
+}
+
+/// Settings that all runs share.
+pub struct Setup<'t> {
+    pub global: &'t Global,
+    pub program: TestProgram,
+    pub config: &'t ClusterConfig,
+    pub engine: EngineSettings,
+    pub launcher: Option<Launcher>,
+}
+
+impl Session<'_> {
+    /// Starts to handle Ctrl-C.
+    pub fn interrupts(test: &Test) -> Result<Vec<Interrupt>, Failure> {
+        (0..test.jobs).map(|_| Interrupt::new()).collect()
+    }
+}
+
+impl Runner for Session<'_> {
+    type Error = Failure;
+
+    async fn run(&mut self, request: &RunRequest) -> Result<RunRecord, Failure> {
+        let _progress = Progress::spinner(request.name.to_string());
+        self.setup.run(request, &mut self.interrupts[0]).await
+    }
+
+    async fn run_all(&mut self, requests: &[RunRequest]) -> Vec<Result<RunRecord, Failure>> {
+        let names: Vec<_> = requests.iter().map(|request| request.name.to_string()).collect();
+        let _progress = Progress::spinner(names.join(", "));
+        let runs = requests.iter().zip(&mut self.interrupts);
+        join_all(runs.map(|(request, interrupt)| self.setup.run(request, interrupt))).await
+    }
+}
+
+impl Setup<'_> {
+    async fn run(
+        &self,
+        RunRequest { name, scenario, timeout }: &RunRequest,
+        interrupt: &mut Interrupt,
+    ) -> Result<RunRecord, Failure> {
+        on_new_cluster(self.config, &self.engine, interrupt, async |cluster, status, interrupt| {
+            let start = async {
+                let server = self.start_api_server(cluster, &status).await?;
+                let application = self.prepare(cluster, &status, server.as_ref(), *timeout).await?;
+                Ok::<_, Failure>((server, application))
+            };
+            let (server, application) = tokio::select! {
+                started = start => started?,
+                () = interrupt.wait() => return Err(Failure::new(Exit::Interrupted, "interrupted")),
+            };
+            let server_exit = async || match &server {
+                Some(server) => drop(server.exited().await),
+                None => pending().await,
+            };
+            let terminal = Terminal::new(self.global, Wording::default(), None);
+            let record = run(
+                &cluster.directory,
+                &TemporaryCluster::start_options(),
+                &Arc::new(scenario.clone()),
+                &application,
+                &terminal,
+                async || tokio::select! { () = interrupt.wait() => {}, () = server_exit() => {} },
+            )
+            .await;
+            let record = terminal.end_stage(record);
+            kubernetes::stop(server).await.map_err(|failure| failure.with_context(name))?;
+            record.map_err(|failure| match failure.exit {
+                Exit::Interrupted => failure,
+                _ => Failure::failed(format!("{name}: {}", failure.message)),
+            })
+        })
+        .await
+    }
+
+    /// Starts the API server, if the test needs one. The command and each service are its users.
+    async fn start_api_server(
+        &self,
+        cluster: &TemporaryCluster,
+        status: &ClusterStatus,
+    ) -> Result<Option<ApiServer>, Failure> {
+        let Some(launcher) = &self.launcher else { return Ok(None) };
+        launcher.start(&cluster.directory, status, &self.program.users()).await.map(Some)
+    }
+
+    async fn prepare(
+        &self,
+        cluster: &TemporaryCluster,
+        status: &ClusterStatus,
+        server: Option<&ApiServer>,
+        timeout: Duration,
+    ) -> Result<Application, Failure> {
+        let supervisor = launch::connect(&cluster.directory).await?;
+        let prepared = self.program.prepare(&supervisor, server, timeout, |client| {
+            let texts = variables(status, client)?.into_iter();
+            let mut all: Variables = texts.map(|(name, value)| (name, value.into())).collect();
+            all.push(("KVRAFT_HOME", cluster.home.path().into()));
+            Ok(all)
+        });
+        prepared.await
+    }
+}
+
+impl From<PreparationError> for Failure {
+    fn from(error: PreparationError) -> Failure {
+        let failure = Failure::failed(error.to_string());
+        match error {
+            PreparationError::FixedPort(error) => {
+                Failure::from(error).with_context("--client-port")
+            }
+            PreparationError::Control(error) => error.into(),
+            PreparationError::SetupNotRun(_) => failure,
+            PreparationError::SetupFailed { last_lines, .. } => {
+                last_lines.into_iter().fold(failure, Failure::next)
+            }
+        }
+    }
+}
+
+impl From<InvalidScenario> for Failure {
+    fn from(error: InvalidScenario) -> Failure {
+        Failure::failed(format!("a plan is invalid: {error}"))
+    }
+}

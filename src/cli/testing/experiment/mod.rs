@@ -1,0 +1,61 @@
+//! Shared parts of the commands that run an [experiment](kvraft_trial::experiment): its cluster,
+//! its files and its progress on the terminal.
+
+pub mod accept;
+pub mod impact;
+pub mod output_files;
+pub mod start;
+mod terminal;
+
+use std::time::Duration;
+
+use crate::cluster::TemporaryCluster;
+use crate::common::interrupt::Interrupt;
+use crate::failure::{Exit, Failure};
+use kvraft_config::ClusterConfig;
+use kvraft_control::ClusterStatus;
+use kvraft_supervisor::engine::EngineSettings;
+use kvraft_trial::{TrialError, TrialVerdict};
+
+pub use terminal::{Terminal, Wording};
+
+/// Time allowed for a new cluster to become ready.
+pub const READY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Does `work` on a new cluster, which is removed afterwards.
+pub async fn on_new_cluster<T>(
+    config: &ClusterConfig,
+    engine: &EngineSettings,
+    interrupt: &mut Interrupt,
+    work: impl AsyncFnOnce(&TemporaryCluster, ClusterStatus, &mut Interrupt) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let cluster = TemporaryCluster::new(config, engine)?;
+    let started = tokio::select! {
+        started = cluster.start(config.nodes, READY_TIMEOUT) => started,
+        () = interrupt.wait() => Err(Failure::new(Exit::Interrupted, "interrupted")),
+    };
+    let outcome = match started {
+        Ok(status) => work(&cluster, status, interrupt).await,
+        Err(failure) => Err(failure),
+    };
+    cluster.tear_down(outcome).await
+}
+
+/// Returns the exit code of the worst verdict.
+pub fn exit_code(verdicts: &[TrialVerdict]) -> u8 {
+    match verdicts {
+        _ if verdicts.contains(&TrialVerdict::Violation) => Exit::Violated as u8,
+        _ if verdicts.contains(&TrialVerdict::Unknown) => Exit::Undecided as u8,
+        _ => 0,
+    }
+}
+
+impl From<TrialError> for Failure {
+    fn from(error: TrialError) -> Failure {
+        match error {
+            TrialError::Control(error) => error.into(),
+            TrialError::Invalid(why) => Failure::usage(why),
+            TrialError::NotNow(_) | TrialError::Recording(_) => Failure::failed(error.to_string()),
+        }
+    }
+}

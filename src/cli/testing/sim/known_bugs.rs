@@ -1,0 +1,317 @@
+//! Checks all known bugs, or shows one of them.
+
+use serde::Serialize;
+
+use super::{Sim, pool, render};
+use crate::Global;
+use crate::common::interrupt::Interrupt;
+use crate::failure::{CommandResult, Exit, Failure};
+use crate::output::{self, Format};
+use kvraft_consensus::raft::Raft;
+use kvraft_known_bugs::{
+    AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug, PeerBug, RepairBug,
+};
+use kvraft_sim::bug_search::{BugSearch, search_for_access, search_for_peer, search_for_repair};
+use kvraft_sim::{Algorithm, Simulate, SimulatedCore, SimulationOptions, hosts, users};
+use kvraft_simplex::Simplex;
+
+/// Known bug of Raft and storage, of access control, of Byzantine consensus, of hosts, of
+/// repair, or in what nodes know of their peers.
+#[derive(Clone, Copy, Debug)]
+pub enum KnownBug {
+    Raft(Bug),
+    Access(AccessBug),
+    Byzantine(ByzantineBug),
+    Host(HostBug),
+    Repair(RepairBug),
+    Peer(PeerBug),
+}
+
+/// Number of the first bug of access control.
+const FIRST_ACCESS_NUMBER: u32 = 101;
+
+/// Number of the first bug of Byzantine consensus.
+const FIRST_BYZANTINE_NUMBER: u32 = 201;
+
+/// Number of the first bug of hosts.
+const FIRST_HOST_NUMBER: u32 = 301;
+
+/// Number of the first bug of repair.
+const FIRST_REPAIR_NUMBER: u32 = 401;
+
+/// Number of the first bug in what nodes know of their peers.
+const FIRST_PEER_NUMBER: u32 = 501;
+
+impl KnownBug {
+    pub fn all() -> impl Iterator<Item = KnownBug> {
+        let access = AccessBug::ALL.iter().copied().map(KnownBug::Access);
+        let byzantine = ByzantineBug::ALL.iter().copied().map(KnownBug::Byzantine);
+        let hosts = HostBug::ALL.iter().copied().map(KnownBug::Host);
+        let repair = RepairBug::ALL.iter().copied().map(KnownBug::Repair);
+        let peers = PeerBug::ALL.iter().copied().map(KnownBug::Peer);
+        let raft = Bug::ALL.iter().copied().map(KnownBug::Raft);
+        raft.chain(access).chain(byzantine).chain(hosts).chain(repair).chain(peers)
+    }
+
+    /// Returns the algorithm with which the bug is searched.
+    fn algorithm(self) -> Algorithm {
+        match self {
+            KnownBug::Byzantine(_) | KnownBug::Repair(RepairBug::SimplexSnapshotRefetched) => {
+                Algorithm::Bft
+            }
+            KnownBug::Raft(_)
+            | KnownBug::Access(_)
+            | KnownBug::Host(_)
+            | KnownBug::Repair(_)
+            | KnownBug::Peer(_) => Algorithm::Raft,
+        }
+    }
+
+    pub fn slug(self) -> &'static str {
+        match self {
+            KnownBug::Raft(bug) => bug.slug(),
+            KnownBug::Access(bug) => bug.slug(),
+            KnownBug::Byzantine(bug) => bug.slug(),
+            KnownBug::Host(bug) => bug.slug(),
+            KnownBug::Repair(bug) => bug.slug(),
+            KnownBug::Peer(bug) => bug.slug(),
+        }
+    }
+
+    fn number(self) -> u32 {
+        match self {
+            KnownBug::Raft(bug) => bug.number(),
+            KnownBug::Access(bug) => FIRST_ACCESS_NUMBER + bug as u32,
+            KnownBug::Byzantine(bug) => FIRST_BYZANTINE_NUMBER + bug as u32,
+            KnownBug::Host(bug) => FIRST_HOST_NUMBER + bug as u32,
+            KnownBug::Repair(bug) => FIRST_REPAIR_NUMBER + bug as u32,
+            KnownBug::Peer(bug) => FIRST_PEER_NUMBER + bug as u32,
+        }
+    }
+
+    fn describe(self) -> BugDescription {
+        match self {
+            KnownBug::Raft(bug) => kvraft_known_bugs::describe(bug),
+            KnownBug::Access(bug) => bug.describe(),
+            KnownBug::Byzantine(bug) => bug.describe(),
+            KnownBug::Host(bug) => bug.describe(),
+            KnownBug::Repair(bug) => bug.describe(),
+            KnownBug::Peer(bug) => bug.describe(),
+        }
+    }
+
+    fn search(self) -> BugSearch {
+        match self {
+            KnownBug::Raft(bug) => Raft::search_for(bug),
+            KnownBug::Access(bug) => search_for_access(bug),
+            KnownBug::Byzantine(bug) => Simplex::search_for(bug),
+            KnownBug::Host(bug) => hosts::search_for(bug),
+            KnownBug::Repair(bug) => search_for_repair(bug),
+            KnownBug::Peer(bug) => search_for_peer(bug),
+        }
+    }
+
+    /// Returns the first seed of the search.
+    fn first_seed(self, command: &Sim) -> u64 {
+        match self {
+            KnownBug::Raft(_)
+            | KnownBug::Byzantine(_)
+            | KnownBug::Repair(_)
+            | KnownBug::Peer(_) => command.from,
+            KnownBug::Access(_) => super::seed_in(users::SEEDS, command.from),
+            KnownBug::Host(_) => super::seed_in(hosts::SEEDS, command.from),
+        }
+    }
+}
+
+/// Result of the search for a run in which a bug does harm.
+#[derive(Serialize)]
+struct SearchResult {
+    bug: &'static str,
+    number: u32,
+    caught: bool,
+    /// First seed that caught the bug.
+    seed: Option<u64>,
+    /// Number of seeds run, including that one.
+    tried: u64,
+    /// Number of seeds within which the bug must be caught.
+    within: u64,
+    property: Option<&'static str>,
+    rule: &'static str,
+    section: &'static str,
+    /// Number of seeds run in the same way without the bug, if requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    honest: Option<u64>,
+    /// First of these seeds that failed nevertheless.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    honest_failure: Option<u64>,
+}
+
+/// Minimum number of seeds to run without the bug.
+const MIN_CONTROL_SEEDS: u64 = 100;
+
+async fn find_bug(
+    interrupt: &mut Interrupt,
+    command: &Sim,
+    bug: KnownBug,
+    search: &BugSearch,
+) -> Result<(SearchResult, bool), Failure> {
+    let from = bug.first_seed(command);
+    let seeds = match command.seed {
+        Some(seed) => seed..seed.saturating_add(1),
+        None => from..from.saturating_add(search.seeds),
+    };
+    let from = seeds.start;
+    let (plan, jobs, what) = (&search.plan, command.jobs(), bug.slug());
+    let totals = pool::run(interrupt, bug.algorithm(), seeds, plan, jobs, what, true).await?;
+    let text = bug.describe();
+    let first = totals.violations.first();
+    let result = SearchResult {
+        bug: bug.slug(),
+        number: bug.number(),
+        caught: first.is_some(),
+        seed: first.map(|report| report.seed),
+        tried: first.map_or(totals.seeds, |report| report.seed - from + 1),
+        within: search.seeds,
+        property: first.and_then(|report| report.broken.as_ref()).map(|(b, _)| b.rule.name),
+        rule: text.rule,
+        section: text.section,
+        honest: None,
+        honest_failure: None,
+    };
+    Ok((result, totals.interrupted))
+}
+
+/// Runs at least the same seeds without the bug. None of them may fail.
+async fn run_without_bug(
+    interrupt: &mut Interrupt,
+    command: &Sim,
+    from: u64,
+    result: &mut SearchResult,
+    search: &BugSearch,
+) -> Result<bool, Failure> {
+    let plan = SimulationOptions { bugs: EnabledBug::none(), ..search.plan.clone() };
+    let seeds = from..from.saturating_add(result.tried.max(MIN_CONTROL_SEEDS));
+    let what = format!("without {}", result.bug);
+    let totals =
+        pool::run(interrupt, command.consensus, seeds, &plan, command.jobs(), &what, true).await?;
+    result.honest = Some(totals.seeds);
+    result.honest_failure = totals.violations.first().map(|report| report.seed);
+    Ok(totals.interrupted)
+}
+
+/// Checks that every bug is caught, and that nothing fails without it.
+pub async fn check_all(global: &Global, command: &Sim) -> CommandResult {
+    let table = global.output == Format::Table;
+    if table {
+        output::line(row("BUG", "CAUGHT BY", ["AFTER", "WITHIN", "WITHOUT IT"]))?;
+    }
+    let mut results = Vec::new();
+    let mut interrupt = Interrupt::new()?;
+    let interrupt = &mut interrupt;
+    let bugs = || KnownBug::all().filter(|bug| bug.algorithm() == command.consensus);
+    for bug in bugs() {
+        let search = bug.search();
+        let (mut result, mut interrupted) = find_bug(interrupt, command, bug, &search).await?;
+        if !interrupted {
+            let from = bug.first_seed(command);
+            interrupted = run_without_bug(interrupt, command, from, &mut result, &search).await?;
+        }
+        if interrupted {
+            output::warn("interrupted: these are the results so far");
+            break;
+        }
+        match global.output {
+            Format::Table => output::line(result.row())?,
+            Format::Name if result.failed() => output::line(result.bug)?,
+            Format::Name | Format::Json => {}
+        }
+        results.push(result);
+    }
+    if global.output == Format::Json {
+        output::json(&serde_json::json!({ "bugs": results }))?;
+    }
+    let failed = results.iter().any(SearchResult::failed);
+    Ok(match (failed, results.len() < bugs().count()) {
+        (true, _) => Exit::Violated as u8,
+        (false, true) => Exit::Interrupted as u8,
+        (false, false) => 0,
+    })
+}
+
+/// Formats a row of the table. Rows are printed one by one, because the check takes minutes.
+fn row(bug: &str, by: &str, [after, within, without]: [&str; 3]) -> String {
+    format!("{bug:<32}{by:<25}{after:>6}{within:>8}   {without}")
+}
+
+impl SearchResult {
+    fn failed(&self) -> bool {
+        !self.caught || self.honest_failure.is_some()
+    }
+
+    fn row(&self) -> String {
+        let after = if self.caught { self.tried.to_string() } else { "never".to_owned() };
+        let without = match self.honest_failure {
+            None => format!("nothing in {}", self.honest.unwrap_or_default()),
+            Some(seed) => format!("seed {seed} fails"),
+        };
+        let numbers = [&*after, &self.within.to_string(), &without];
+        row(self.bug, self.property.unwrap_or("-"), numbers)
+    }
+}
+
+/// Shows one bug: its description, and the smallest run in which it does harm.
+pub async fn show_one(global: &Global, command: &Sim, bug: KnownBug) -> CommandResult {
+    let mut search = bug.search();
+    if let Some(duration) = command.duration {
+        search.plan.duration = duration;
+    }
+    let mut interrupt = Interrupt::new()?;
+    let interrupt = &mut interrupt;
+    let (result, interrupted) = find_bug(interrupt, command, bug, &search).await?;
+    if interrupted {
+        return Err(Failure::new(Exit::Interrupted, "interrupted"));
+    }
+    let code = if result.caught { 0 } else { Exit::Violated as u8 };
+    match global.output {
+        Format::Table => {}
+        Format::Json => {
+            output::json(&serde_json::json!({ "bugs": [&result] }))?;
+            return Ok(code);
+        }
+        Format::Name => {
+            result.seed.map_or(Ok(()), |seed| output::line(seed.to_string()))?;
+            return Ok(code);
+        }
+    }
+    let algorithm = bug.algorithm();
+    let (text, number, bug) = (bug.describe(), bug.number(), bug.slug());
+    output::line(format!("{bug} (bug {number} of the list)\n\n{}\n", text.what))?;
+    output::line(format!("The rule that it breaks: {} ({}).", text.rule, text.section))?;
+    output::line(format!("Seen in: {}.", text.seen))?;
+    if !search.bias.is_empty() {
+        output::line(format!("The search favours these conditions: {}.", search.bias))?;
+    }
+    let Some(seed) = result.seed else {
+        output::line(match command.seed {
+            Some(seed) => format!(
+                "\nThe bug does no harm with seed {seed}.\nnext: kvctl sim --bug {bug} (searches \
+                 for a run in which it does)"
+            ),
+            None => format!("\nNot caught within {} seeds.", result.tried),
+        })?;
+        return Ok(code);
+    };
+    let (tried, within) = (result.tried, result.within);
+    output::line(format!("Caught by seed {seed}, after {tried} of at most {within} seeds.\n"))?;
+    match pool::shrink(interrupt, algorithm, algorithm.draw(seed, &search.plan)).await? {
+        Some((schedule, report)) => render::print_shrunk(&schedule, &report, command.trace)?,
+        None => return Err(Failure::failed("cannot reproduce the failed run")),
+    }
+    let plan = SimulationOptions { bugs: EnabledBug::none(), ..search.plan.clone() };
+    let control = pool::run_one(interrupt, algorithm, algorithm.draw(seed, &plan), false).await?;
+    if control.broken.is_none() {
+        output::line(format!("\nWithout the bug, seed {seed} breaks nothing."))?;
+    }
+    Ok(0)
+}

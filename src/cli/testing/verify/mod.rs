@@ -1,0 +1,391 @@
+//! `kvctl verify`: runs clients and faults, and checks the results.
+//!
+//! This module configures an [experiment](kvraft_trial::experiment) with random faults, and prints
+//! the results.
+
+mod faults;
+mod own_keys;
+pub mod render;
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures::future::OptionFuture;
+
+use self::faults::{Remote, Target};
+use crate::common::interrupt::Interrupt;
+use crate::common::units;
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Progress};
+use crate::testing::check::{CheckResult, render as checked};
+use crate::testing::experiment::accept::AcceptArgs;
+use crate::testing::experiment::output_files::{self, OutputFileArgs, OutputFiles};
+use crate::testing::experiment::{Terminal, Wording, exit_code, start};
+use crate::{Global, cluster};
+use kvraft_chaos::FaultKind;
+use kvraft_checker::judge;
+use kvraft_config::ClusterDirectory;
+use kvraft_config::retention::Retention;
+use kvraft_consensus::Algorithm;
+use kvraft_control::{ClusterStatus, SupervisorClient, VerdictReport, requests};
+use kvraft_handle::TrialScope;
+use kvraft_protocol::unsupported;
+use kvraft_scenario::{ExpectationResult, UnknownWorkload};
+use kvraft_supervisor::engine::{self, Feature};
+use kvraft_supervisor::launch::StartOptions;
+use kvraft_trial::experiment::cluster::{RunningCluster, cluster_config};
+use kvraft_trial::experiment::judgement::Judgement;
+use kvraft_trial::experiment::watchdog::SupervisorWatchdog;
+use kvraft_trial::experiment::{End, Experiment};
+use kvraft_trial::nemesis::random_faults::{RandomFaultOptions, RandomFaults, Selection};
+use kvraft_trial::users::UserTrial;
+use kvraft_trial::workload::with_default;
+use kvraft_trial::{Trial, TrialOptions, Workload, WorkloadKind, WorkloadReads};
+
+/// Inject random faults while clients use the cluster, and verify its guarantees
+///
+/// Concurrent clients read, write, swap and append through every node with the native protocol.
+/// They use transactions, leases and locks through etcd's API, and watches observe all of that.
+/// Each client records its requests and their responses. Meanwhile, faults derived from the seed
+/// begin and end. Each fault ends by itself, even if this command is killed.
+///
+/// At the end, the cluster must recover, leases must expire, and every watch must have reached the
+/// last revision. The command then reads every key through every node, compares the replicas and
+/// checks the history: is there an order that explains every response? Ctrl-C heals all faults and
+/// checks the history so far; a second Ctrl-C exits. The keys verify/… are kept.
+///
+/// If the endpoints belong to an etcd, all workloads use its API and no faults are injected. The
+/// command uses only a new prefix below verify/, and deletes its keys at the end.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl verify
+  kvctl verify --duration 5m --seed 7 --report report.html --history history.jsonl
+  kvctl verify --faults partition,kill,disk --workloads cas --clients 20
+  kvctl verify --faults all                     also compact, defragment and change the members
+  kvctl verify --faults all --accept all        on an etcd: fail only for what is not a known bug
+  kvctl verify --faults none --rate 5000 -o json
+  kvctl verify --users                          also check the rights of users while roles change
+  kvctl verify --duration 10s --faults liar     breaks Raft, but not --consensus bft
+  kvctl verify --duration 10s --reads stale     stale reads are not linearizable: see the violation
+  kvctl verify --endpoints h1,h2,h3             on other machines; faults need --ssh or --exec
+
+Workloads: register (reads, writes), cas (compare-and-swap) and multi-key (appends, deletes) use the
+native protocol. txn (transactions on several keys), lease (keys attached to leases that are kept
+alive, revoked or left to expire), lock (locks built from leases and transactions; some holders
+crash) and lock-service (the same with etcd's lock service, where clients wait for their turn) use
+etcd's API. watch observes the other workloads with two watches on each node. kubernetes
+(compares of revisions, ranges, past revisions, raw watch streams) runs beside the others, or beside
+register. With the fault compact, it also compacts, and ends with a transaction that makes etcd's
+members diverge: see docs/verification.md. all selects every workload.
+
+Faults: partition, isolate, one-way, rings, bridge, cut, stall, delay, loss, dup, reorder, rate,
+pause, kill, terminate, crash-loop, slow-cpu, memory, clock, disk, corrupt (see kvctl chaos --help),
+power-cut (all nodes are killed and lose unsynced writes). default selects those that the cluster
+can take. all adds compact (discards the past revisions of ALL keys), defrag and member (a new voter
+joins and is removed again; it stays if this command is killed). none selects no fault. Most faults
+outlast the cluster's election timeout, and some also a lease.
+
+A cluster with --engine etcd cannot take loss, dup, reorder, clock, corrupt, power-cut or liar. Its
+disk faults are slow, stalled and failing syncs. A violation that matches a known bug of that
+version says so. With --accept, it is still reported, but the verdict ignores it.
+
+With Raft, default and all exclude the fault liar, which damages the data for good. With --consensus
+bft, they include liar unless a node lies already, and the workloads with leases are excluded.
+
+Without --history and --report, both files are written to the cluster's directory (verify/…), where
+the files of the last five runs are kept. `kvctl check HISTORY` checks a history again.
+
+Exit codes: 0 valid; 4 a contradiction, or a failed expectation (no recovery, a lease that survives
+without keep-alives, a watch that does not reach the last revision, an unanswered final read,
+replicas that differ, two leaders in one term, a convicted honest node, a wrong decision about a
+right); 5 unknown (no acknowledged write, out of time or steps, or the cluster is gone).
+
+JSON fields: schema_version, verdict (valid, violation, unknown), interrupted, seed, workload:
+clients, kinds, rate, keys, operations_per_key, timeout_millis, reads, read_percent;
+allowed_faults, cluster: name, nodes, transport, durability, build; versions (of an etcd's members,
+by node), build (of kvctl), began_unix_millis, seconds,
+operations: f, ok, fail, mismatch, info; final_reads, ops_per_second, latency_seconds: p50 p99 max;
+longest_gap (without an acknowledged write): seconds, began_seconds; watches (null without any):
+watches, events, interruptions, compactions, longest_silence_seconds; faults: kind, injected,
+refused, silence_seconds, recovery_seconds: median max; leaders: leaderships, first_term, last_term,
+leaderless_seconds, nodes: node, seconds; casualties: leader_changes, node_starts,
+snapshots_installed (a lower bound: an install right before a crash may be missed),
+snapshots_installed_under_watches (on a node with an open watch); expectations: name,
+held (yes, no, unknown), detail; check: as in kvctl check, and known_bug in a violation that matches
+one; known_bugs: name, summary, issue, fixed_in, accepted, note; history: path, lines, xxh3; report,
+check_again")]
+pub struct Verify {
+    /// Time for which clients and faults are active
+    #[arg(long, default_value = "60s", value_name = "TIME",
+          value_parser = units::parse_positive_duration)]
+    pub duration: Duration,
+    /// Kinds of faults to inject
+    #[arg(long, default_value = "default", value_delimiter = ',', value_name = "KIND,…")]
+    pub faults: Vec<String>,
+    /// Number of concurrent clients
+    #[arg(long, default_value_t = 10, value_name = "N",
+          value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub clients: u32,
+    /// Kinds of workloads to run
+    #[arg(long, default_value = "all", value_delimiter = ',', value_name = "KIND,…")]
+    pub workloads: Vec<String>,
+    /// Maximum number of operations per second, for all clients together
+    #[arg(long, default_value_t = 500, value_name = "N",
+          value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    pub rate: u32,
+    /// Consistency of the clients' reads
+    #[arg(long, value_enum, default_value_t = ReadConsistencyArg::Linearizable)]
+    pub reads: ReadConsistencyArg,
+    /// Also run users whose roles keep changing, and check every answer and refusal. Enables
+    /// authentication for the run, if it is disabled
+    #[arg(long)]
+    pub users: bool,
+    /// Seed for faults and operations [default: a new one each time, which is printed]
+    #[arg(long, value_name = "N")]
+    pub seed: Option<u64>,
+    #[command(flatten)]
+    pub accept: AcceptArgs,
+    #[command(flatten)]
+    pub files: OutputFileArgs,
+    /// File for the verdict as JUnit XML
+    #[arg(long, value_name = "FILE")]
+    pub junit: Option<PathBuf>,
+    /// Time limit for checking; keys that are not checked by then are unknown
+    #[arg(long, default_value = "5m", value_name = "TIME",
+          value_parser = units::parse_positive_duration)]
+    pub check_timeout: Duration,
+    /// Proceed even on a protected cluster: from time to time, faults take away its majority
+    #[arg(long)]
+    pub yes: bool,
+}
+
+/// Consistency of the clients' reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum ReadConsistencyArg {
+    Linearizable,
+    /// Local state of a replica, possibly outdated; causes violations on purpose
+    Stale,
+}
+
+/// Time allowed for the cluster to become ready before the trial.
+const READY_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Verify {
+    /// Chooses the seed and creates the files of the run. Also returns the history's writer.
+    fn create_files(&self, runs: &Path) -> Result<(u64, OutputFiles, Box<dyn Write>), Failure> {
+        let seed = self.seed.unwrap_or_else(|| rand::random::<u32>().into());
+        let files = OutputFiles::choose(&self.files, runs, seed)?;
+        output::note(format!("seed {seed}, history in {}", files.history.display()));
+        let history = files.create_files()?;
+        self.junit.iter().try_for_each(|path| output_files::create(path).map(drop))?;
+        Ok((seed, files, history))
+    }
+
+    fn workload(&self, algorithm: Algorithm) -> Result<Workload, Failure> {
+        let workload = Workload {
+            clients: self.clients,
+            kinds: self.kinds(algorithm)?,
+            rate: self.rate,
+            reads: match self.reads {
+                ReadConsistencyArg::Linearizable => WorkloadReads::Linearizable,
+                ReadConsistencyArg::Stale => WorkloadReads::Stale,
+            },
+            ..Workload::default()
+        };
+        workload.validate().map_err(|why| Failure::usage(why.to_string()))?;
+        Ok(workload)
+    }
+
+    fn kinds(&self, algorithm: Algorithm) -> Result<Vec<WorkloadKind>, Failure> {
+        let is_possible =
+            |kind: &WorkloadKind| algorithm.capabilities().leases || !kind.needs_leases();
+        if self.workloads == ["all"] {
+            return Ok(WorkloadKind::ALL.iter().copied().filter(is_possible).collect());
+        }
+        let kinds: Result<_, UnknownWorkload> =
+            self.workloads.iter().map(|it| it.parse()).collect();
+        let kinds = with_default(kinds.map_err(|why| Failure::usage(why.to_string()))?);
+        match kinds.iter().find(|kind| !is_possible(kind)) {
+            Some(kind) => Err(Failure::usage(unsupported(&format!(
+                "leases, which the workload {kind} needs"
+            )))),
+            None => Ok(kinds),
+        }
+    }
+
+    /// Prints the verdict, and writes it as JUnit XML if that was asked for.
+    fn print(
+        &self,
+        global: &Global,
+        judgement: &Judgement,
+        output_files: &OutputFiles,
+        end: End,
+    ) -> Result<(), Failure> {
+        let Judgement { record, result, known_bugs, statistics, took } = judgement;
+        let checked = CheckResult {
+            history: record.history(),
+            subjects: &result.subjects,
+            known_bugs,
+            elapsed: *took,
+        };
+        if let Some(path) = &self.junit {
+            checked::write_junit(&render::junit(&checked, record, statistics), path)?;
+        }
+        let summary = render::TrialSummary {
+            record,
+            verdict: result.verdict,
+            statistics,
+            checked,
+            output_files,
+            interrupted: end == End::Interrupted,
+        };
+        summary.print(global)
+    }
+
+    async fn select_faults(
+        &self,
+        global: &Global,
+        supervisor: &SupervisorClient,
+        status: &ClusterStatus,
+    ) -> Result<Selection, Failure> {
+        let target = Target {
+            algorithm: status.consensus(),
+            engine: engine::of_status(status),
+            has_liar: requests::faults(supervisor)
+                .await?
+                .iter()
+                .any(|it| it.wish.kinds().contains(&FaultKind::Liar)),
+            is_protected: !self.yes && cluster_config(status).is_some_and(|it| it.protected),
+            keeps_history: cluster_config(status)
+                .is_some_and(|it| it.storage.history == Retention::All),
+            remote: global.cluster().hosts().map(|it| Remote { can_inject: it.accept_faults() }),
+        };
+        let selection = target.select(&self.faults)?;
+        if let Some(remote) = target.remote {
+            if self.faults.iter().any(|name| name == "default" || name == "all") {
+                output::note(remote.limit());
+            }
+            if !selection.kinds.is_empty() && !self.yes {
+                let what =
+                    "from time to time, the faults will take away the majority of this cluster";
+                return Err(Failure::usage(what).next("pass --yes to proceed"));
+            }
+        }
+        Ok(selection)
+    }
+}
+
+pub async fn run(global: &Global, command: Verify) -> CommandResult {
+    if let TrialScope::OwnKeys(access) = global.cluster().trial_scope().await? {
+        return own_keys::run(global, &access, command).await;
+    }
+    // A misspelt name is reported even if there is no cluster.
+    Target::default().select(&command.faults).and(command.workload(Algorithm::default()))?;
+    let directory = global.cluster().directory()?;
+    let supervisor = global.cluster().supervisor().await?;
+    let status = supervisor.status().await?;
+    let algorithm = status.consensus();
+    let workload = command.workload(algorithm)?;
+    let selection = command.select_faults(global, &supervisor, &status).await?;
+    if command.users {
+        engine::of_status(&status).require(Feature::UserTrials, "--users")?;
+    }
+    if command.users && !algorithm.capabilities().users {
+        return Err(Failure::usage(unsupported("users")));
+    }
+    start::wait_until_writable(global, &supervisor, READY_TIMEOUT).await?;
+    let mut interrupt = Interrupt::new()?;
+    let (seed, files, history) = command.create_files(&output_files::runs_directory(&directory))?;
+    let users = match command.users {
+        true => Some(start_users(global, &directory, &supervisor.status().await?, seed).await?),
+        false => None,
+    };
+    let login =
+        users.as_ref().map_or_else(|| global.login.get(), |users| Ok(Some(users.admin())))?;
+    let options = TrialOptions {
+        joins: selection.joins(),
+        compaction: selection.compaction(),
+        ..TrialOptions::new(seed, workload, Some(history))
+    };
+    let fault_options =
+        RandomFaultOptions { seed, selection, duration: command.duration, yes: command.yes };
+    let observed = async {
+        let started = async {
+            let cluster = RunningCluster::connect(&directory.supervisor_address(), login).await?;
+            Trial::start(&cluster, options).await.map(|trial| (cluster, trial))
+        };
+        let (cluster, trial) = match started.await {
+            Ok(started) => started,
+            Err(error) => {
+                return Err(cluster::health::explain(global, &supervisor, error.into()).await);
+            }
+        };
+        let wording = Wording {
+            ending: Some("healing the faults and reading every key through every node"),
+            has_faults: true,
+            ..render::progress(trial.history_handle(), command.duration)
+        };
+        let watchdog =
+            SupervisorWatchdog { directory: &directory, start_options: StartOptions::default() };
+        let faults = RandomFaults::start(&cluster, fault_options, trial.history_handle());
+        let experiment = Experiment { load: trial, faults, watchdog: Some(watchdog) };
+        let terminal =
+            Terminal::new(global, wording, Some(&files)).accepting(command.accept.bugs());
+        terminal.run(experiment, &mut interrupt).await.map(|observed| (terminal, observed))
+    };
+    let observed = observed.await;
+    // Even after an error, because the users' setup may lock out other clients.
+    let user_checks = OptionFuture::from(users.map(UserTrial::finish)).await;
+    let (terminal, observed) = observed?;
+    let mut record = observed.observations;
+    record.checks.extend(user_checks.into_iter().flatten());
+    let judgement = terminal.judge(record, command.check_timeout, &mut interrupt).await?;
+    command.print(global, &judgement, &files, observed.end)?;
+    // Add the verdict to the cluster's history and metrics. A cluster that is gone has neither.
+    if let Ok(supervisor) = global.cluster().supervisor().await
+        && let Err(error) = supervisor.judged(&verdict_report(&judgement)).await
+    {
+        output::warn(format!("cannot add the verdict to the cluster's history: {error}"));
+    }
+    Ok(exit_code(&[judgement.result.verdict]))
+}
+
+async fn start_users(
+    global: &Global,
+    directory: &ClusterDirectory,
+    status: &ClusterStatus,
+    seed: u64,
+) -> Result<UserTrial, Failure> {
+    let operator = global.login.get()?;
+    let recovery = directory.path().join("verify-login.json");
+    let progress = Progress::spinner("setting up users");
+    let users = UserTrial::start(status, operator, &recovery, seed).await?;
+    drop(progress);
+    output::note(format!("if this command is killed, log in with {}", recovery.display()));
+    Ok(users)
+}
+
+/// Converts the verdict into the form that the supervisor expects. Its violations raise an alert,
+/// so it omits the accepted ones.
+fn verdict_report(Judgement { record, result, known_bugs, .. }: &Judgement) -> VerdictReport {
+    let mut violations = BTreeMap::<String, u64>::new();
+    for subject in known_bugs.counted_subjects(&result.subjects) {
+        if let judge::SubjectVerdict::Violated(violation) = &subject.verdict {
+            *violations.entry(violation.property.name().to_owned()).or_default() += 1;
+        }
+    }
+    let checks = known_bugs.counted_checks(&record.checks);
+    let broken = checks.iter().filter(|it| it.held == ExpectationResult::No).count() as u64;
+    if broken > 0 {
+        violations.insert("expectation".to_owned(), broken);
+    }
+    VerdictReport {
+        verdict: result.verdict.name().to_owned(),
+        seed: record.seed,
+        operations: record.history().operations.len() as u64,
+        violations,
+    }
+}
