@@ -9,7 +9,7 @@ use super::program::ServiceFault;
 use super::spanned::SpannedText;
 use kvraft_chaos::catalog::{self, Body, Build, FaultCommand, ParsedFault, Values};
 use kvraft_chaos::client::ClientInjection;
-use kvraft_chaos::{FaultSpec, NodeSelector};
+use kvraft_chaos::{FaultKind, FaultSpec, NodeSelector};
 
 /// Action of a step.
 #[derive(Clone, Debug, PartialEq)]
@@ -73,6 +73,19 @@ pub enum AdminStep {
     Defragment {
         nodes: Vec<NodeSelector>,
     },
+}
+
+impl StepAction {
+    /// Returns the kinds of the faults of nodes and links that the action injects.
+    pub fn fault_kinds(&self) -> Vec<FaultKind> {
+        match self {
+            StepAction::Fault(spec) => spec.kinds(),
+            StepAction::ClientFault(injection) if !injection.partition.is_empty() => {
+                vec![FaultKind::Partition]
+            }
+            _ => Vec::new(),
+        }
+    }
 }
 
 /// Parses the action of a step.

@@ -26,9 +26,9 @@ const AUTH_ERRORS: [AuthError; 17] = [
     AuthError::TooMany,
 ];
 
-/// Returns the refusal of the state machine with which `text` ends.
+/// Returns the refusal of the state machine that `text` contains. A node may add figures to it.
 pub fn refusal(text: &str) -> Option<Refusal> {
-    Refusal::NUMBERED.into_iter().find(|refusal| text.ends_with(&refusal.to_string()))
+    Refusal::NUMBERED.into_iter().find(|refusal| text.contains(&refusal.to_string()))
 }
 
 /// Returns the refusal of access control with which `text` ends.
@@ -45,6 +45,8 @@ mod tests {
         for original in Refusal::NUMBERED {
             assert_eq!(refusal(&original.to_string()), Some(original));
         }
+        let full = format!("{}: 5 bytes are stored, and the quota is 4", Refusal::NoSpace);
+        assert_eq!(refusal(&full), Some(Refusal::NoSpace));
         for original in AUTH_ERRORS {
             assert_eq!(auth_error(&format!("etcdserver: {original}")), Some(original));
         }

@@ -27,7 +27,7 @@ use super::nemesis::InjectedFault;
 use super::program_link::ProgramLink;
 use super::scenario_observation::{answered, check_fired, fault_owner, is_ready, leader_of};
 use kvraft_chaos::client::ClientInjection;
-use kvraft_chaos::{Fault, FaultId, FaultKind, FaultSpec, Injection};
+use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection};
 use kvraft_checker::history::History;
 use kvraft_config::Address;
 use kvraft_control::{
@@ -375,13 +375,7 @@ impl LiveScenarioRunner {
         let ends = self.elapsed() + Duration::from_millis(left);
         self.injected_faults.push(InjectedFault {
             kind: step.text.split(' ').next().unwrap_or_default().to_owned(),
-            kinds: match &step.action {
-                StepAction::Fault(spec) => spec.kinds(),
-                StepAction::ClientFault(it) if !it.partition.is_empty() => {
-                    vec![FaultKind::Partition]
-                }
-                _ => Vec::new(),
-            },
+            kinds: step.action.fault_kinds(),
             what: what.clone(),
             id,
             begun: self.history_handle.now(),
