@@ -194,3 +194,12 @@ fn help_matches_the_golden_file() {
     let differs = text.lines().zip(golden.lines()).find(|(now, then)| now != then);
     assert!(text == golden, "the help has changed: {differs:?} (actual, expected)");
 }
+
+/// The generated checks of a release do not look inside `Remote`, which has no public path.
+#[test]
+fn the_released_members_of_the_remote_options_stay() {
+    let arguments = parse("kvctl --endpoints https://h1 get k").unwrap();
+    let remote = arguments.global.resolve(None, None).unwrap().remote;
+    assert!(remote.attachment.is_none());
+    assert_eq!(remote.check_schemes(None).unwrap_err().exit, crate::failure::Exit::Usage);
+}

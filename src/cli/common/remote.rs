@@ -17,6 +17,8 @@ use crate::testing::chaos::Chaos;
 use crate::{Command, Global, dispatch};
 use kvraft_config::{CLIENT_PORT, Endpoint, HostPort};
 use kvraft_handle::ClusterHandle;
+use kvraft_net::tls::Credentials;
+use kvraft_supervisor::remote::Attachment;
 
 const HEADING: &str = "Global options";
 
@@ -48,6 +50,8 @@ pub struct Remote {
     arguments: RemoteArguments,
     /// Result of [`Global::cluster`]. It is here because that released struct gains no field.
     pub(crate) handle: OnceCell<Rc<ClusterHandle>>,
+    /// Released programs can reach this field through `Global`. Commands do not use it.
+    pub attachment: Option<Rc<Attachment>>,
 }
 
 impl Remote {
@@ -61,7 +65,7 @@ impl Remote {
             let listed = list.split(',').map(str::trim).filter(|it| !it.is_empty());
             endpoints = listed.map(str::parse).collect::<Result<_, _>>()?;
         }
-        Ok(Remote { endpoints, arguments, handle: OnceCell::new() })
+        Ok(Remote { endpoints, arguments, ..Remote::default() })
     }
 
     pub(crate) fn is_on_command_line(&self) -> bool {
@@ -102,6 +106,12 @@ impl Remote {
             Some(format!(" --{name} {quoted}"))
         };
         options.into_iter().filter_map(flag).collect()
+    }
+
+    /// Checks that the endpoints' schemes agree with the presence of `tls`. Released programs can
+    /// reach this method through `Global`.
+    pub fn check_schemes(&self, tls: Option<&Credentials>) -> Result<(), Failure> {
+        Ok(kvraft_handle::check_schemes(&self.endpoints, tls)?)
     }
 
     pub(crate) fn exec(&self) -> Result<Option<Vec<String>>, Failure> {

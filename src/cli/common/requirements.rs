@@ -1,4 +1,4 @@
-//! What each command needs of its cluster.
+//! Features that each command needs of its cluster.
 
 use crate::cluster::Cluster;
 use crate::failure::Failure;

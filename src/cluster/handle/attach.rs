@@ -21,7 +21,7 @@ pub async fn attach(
     timeout: Duration,
 ) -> Result<Kind, HandleError> {
     let tls = cluster.credentials(None)?;
-    cluster.selection.check_schemes(tls.as_ref())?;
+    crate::check_schemes(&cluster.selection.endpoints, tls.as_ref())?;
     let endpoints = cluster.selection.endpoints.clone();
     let options = RemoteOptions { endpoints, tls, login: cluster.login()?, exec };
     let deadline = Instant::now() + timeout;

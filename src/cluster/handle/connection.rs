@@ -124,7 +124,7 @@ pub async fn to_store(
     }
     route.tls = cluster.credentials(route.directory.as_ref())?;
     let login = cluster.login()?;
-    cluster.selection.check_schemes(route.tls())?;
+    crate::check_schemes(&cluster.selection.endpoints, route.tls())?;
     let limit = options.connect_timeout;
     let native = Client::connect_to_cluster(id, &places, options, route.tls.clone());
     let connected = probe::connect(endpoints, route.tls(), limit, native).await;

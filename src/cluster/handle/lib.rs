@@ -69,7 +69,7 @@ pub use kvraft_store_client::messages::key_value;
 pub use nodes::best_view;
 pub use notice::Notice;
 pub use operator::{Operator, OperatorError, ProgressLine};
-pub use selection::Selection;
+pub use selection::{Selection, check_schemes};
 pub use trial_scope::{KeyAccess, TrialScope};
 pub use view::{StatusView, Unready, WaitError};
 

@@ -25,20 +25,20 @@ pub enum SchemeError {
     LacksTls(Endpoint),
 }
 
-impl Selection {
-    /// Checks that the endpoints' schemes agree with the presence of `tls`.
-    pub fn check_schemes(&self, tls: Option<&Credentials>) -> Result<(), SchemeError> {
-        let differs = |it: &&Endpoint| match it {
-            Endpoint::Host { has_tls: Some(has_tls), .. } => *has_tls != tls.is_some(),
-            _ => false,
-        };
-        let Some(endpoint) = self.endpoints.iter().find(differs).cloned() else { return Ok(()) };
-        Err(match tls {
-            None => SchemeError::NeedsTls(endpoint),
-            Some(_) => SchemeError::LacksTls(endpoint),
-        })
-    }
+/// Checks that the endpoints' schemes agree with the presence of `tls`.
+pub fn check_schemes(endpoints: &[Endpoint], tls: Option<&Credentials>) -> Result<(), SchemeError> {
+    let differs = |it: &&Endpoint| match it {
+        Endpoint::Host { has_tls: Some(has_tls), .. } => *has_tls != tls.is_some(),
+        _ => false,
+    };
+    let Some(endpoint) = endpoints.iter().find(differs).cloned() else { return Ok(()) };
+    Err(match tls {
+        None => SchemeError::NeedsTls(endpoint),
+        Some(_) => SchemeError::LacksTls(endpoint),
+    })
+}
 
+impl Selection {
     /// True if clients reach the nodes through the relay.
     pub(crate) fn is_relayed(&self) -> bool {
         self.is_named_client && !self.endpoints.is_empty()

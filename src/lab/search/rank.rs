@@ -9,7 +9,7 @@ pub struct Rank {
     pub is_deferred: bool,
 }
 
-/// What a fault demands of a client. The tiers that expose the most bugs come first.
+/// Demand that a fault makes on a client. The tiers that expose the most bugs come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tier {
     /// The client's lease has ended, its watch is broken, or its write has an unknown outcome.

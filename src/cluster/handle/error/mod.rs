@@ -134,7 +134,7 @@ pub struct FailedRequest {
     pub needs_defragmentation: bool,
 }
 
-/// What the supervisor on this machine says about a client's cluster.
+/// State of a client's cluster, as the supervisor on this machine reports it.
 #[derive(Debug)]
 pub enum SupervisorView {
     /// The client has endpoints, which may belong to any cluster.

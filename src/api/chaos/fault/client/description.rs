@@ -104,7 +104,7 @@ impl Target {
     }
 }
 
-/// What a client may see of a fault.
+/// Effect of a fault that a client may see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Symptom {
     /// Calls or watches may fail or time out.
