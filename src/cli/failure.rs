@@ -15,7 +15,7 @@
 //! A command that wraps another returns the exit code of the wrapped command.
 
 mod backup;
-mod cluster;
+pub mod cluster;
 pub mod maintenance;
 mod member;
 pub mod request;
@@ -23,6 +23,7 @@ pub mod request;
 use std::fmt::{self, Display};
 use std::io;
 
+use kvraft_advice::{Advice, Command};
 use kvraft_client::ClientError;
 use kvraft_config::{ConfigError, LayoutError};
 use kvraft_control::{ControlError, RefusalKind, Refused, RequestError};
@@ -91,6 +92,12 @@ impl Failure {
         self
     }
 
+    /// Adds a command as a next step, after its purpose.
+    #[must_use]
+    pub(crate) fn suggest(self, purpose: impl Into<String>, command: Command) -> Failure {
+        self.next(Advice::run(purpose, command))
+    }
+
     /// Prefixes the message with the operation that failed.
     #[must_use]
     pub fn with_context(mut self, what: impl Display) -> Failure {
@@ -113,8 +120,10 @@ impl Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// Next step for what an etcd does not support.
-const SEE_REAL_ETCD: &str = "docs/real-etcd.md lists what works with an etcd";
+/// Returns the next step for what an etcd does not support.
+fn see_real_etcd() -> Advice {
+    Advice::run("see what works with an etcd", Command::manual("real-etcd"))
+}
 
 /// Next step for what does not work through a proxy.
 const NAME_MEMBERS: &str = "name the members themselves in --endpoints";
@@ -130,9 +139,11 @@ impl From<ClientError> for Failure {
         };
         let is_out_of_space = match &error {
             ClientError::Refused(why) => refusal_text::refusal(why) == Some(Refusal::NoSpace),
-            // etcd may apply a write that it answers with this error.
+            // etcd may apply a write that it answers with this error, and in a Byzantine cluster
+            // another node may have accepted it.
             ClientError::Unknown(details) => {
                 Reason::of_text(&details.last) == Some(Reason::NoSpace)
+                    || refusal_text::refusal(&details.last) == Some(Refusal::NoSpace)
             }
             _ => false,
         };
@@ -148,7 +159,11 @@ impl From<kvraft_etcd_client::Error> for Failure {
             (Kind::Refused, _) => Exit::Failed,
         };
         let is_out_of_space = Reason::NoSpace.caused(&error);
-        Failure { is_out_of_space, ..Failure::new(exit, error.to_string()) }
+        let failure = Failure { is_out_of_space, ..Failure::new(exit, error.to_string()) };
+        if Reason::Learner.caused(&error) {
+            return failure.next("that member is a learner: name a voter, or promote it first");
+        }
+        failure
     }
 }
 
@@ -176,7 +191,7 @@ impl From<RequestError> for Failure {
 
 impl From<Unsupported> for Failure {
     fn from(refusal: Unsupported) -> Failure {
-        Failure::usage(refusal.to_string()).next(SEE_REAL_ETCD)
+        Failure::usage(refusal.to_string()).next(see_real_etcd())
     }
 }
 

@@ -10,6 +10,7 @@ use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format};
 use crate::common::browser;
 use crate::common::interrupt::Interrupt;
+use kvraft_advice::Command;
 use kvraft_learn::{STEPPER_THREAD, Source, catalog};
 
 /// Step through Raft in the browser, on the real core
@@ -85,11 +86,11 @@ fn find(lesson: &Path) -> Result<Source, Failure> {
     let names: Vec<_> = lessons.map(|item| item.name).collect();
     Err(Failure::usage(format!("`{name}` is neither a lesson nor a file"))
         .next(format!("the lessons are {}", names.join(", ")))
-        .next("kvctl learn --list also shows the challenges and test scripts"))
+        .suggest("list the challenges and test scripts too", Command::kvctl("learn --list")))
 }
 
 fn invalid(why: String) -> Failure {
-    Failure::usage(why).next("see docs/learn.md for the commands and limits of a script")
+    Failure::usage(why).suggest("see the commands and limits of a script", Command::manual("learn"))
 }
 
 fn list(global: &Global) -> CommandResult {

@@ -41,6 +41,7 @@ use common::{
 };
 use failure::{CommandResult, Failure};
 use keys::{cas, del, elect, get, lease, lock, put, scan, txn, watch};
+use kvraft_advice::{Command as ShellCommand, Kvctl};
 use kvraft_config::ClusterName;
 use kvraft_handle::{ClusterHandle, Selection};
 use monitor::{alarm, console, doctor, ops, top};
@@ -113,7 +114,10 @@ impl GlobalArguments {
     /// `endpoints` that of `KVRAFT_ENDPOINTS`.
     fn resolve(self, name: Option<OsString>, endpoints: Option<String>) -> Result<Global, Failure> {
         let remote = Remote::new(self.remote, endpoints.as_deref().filter(|_| self.name.is_none()));
-        let remote = remote.map_err(|why| Failure::usage(format!("KVRAFT_ENDPOINTS: {why}")))?;
+        let mut remote =
+            remote.map_err(|why| Failure::usage(format!("KVRAFT_ENDPOINTS: {why}")))?;
+        // In the environment, another cluster may be the default.
+        remote.is_named = self.name.is_some() && (name.is_some() || endpoints.is_some());
         let name = match (self.name, name) {
             (Some(name), _) => name,
             (None, Some(name)) if !name.is_empty() => name
@@ -127,11 +131,30 @@ impl GlobalArguments {
 }
 
 impl Global {
-    /// Returns the options that select the cluster in suggested commands.
+    /// Returns the options that select the cluster, each after a space. Released programs can reach
+    /// this method. Commands use `kvctl`, which also has the options for access.
     pub fn flag(&self) -> String {
-        match self.name == ClusterName::default() || self.remote.replaces_local_cluster() {
-            true => self.remote.flags(),
-            false => format!(" --name {}", self.name),
+        remote::with_leading_space(&self.select(ShellCommand::new("")))
+    }
+
+    /// Returns the beginning of each command that is suggested for the selected cluster.
+    pub(crate) fn kvctl(&self) -> Kvctl {
+        let mut access = self.tls.as_options();
+        access.extend(self.login.name_without_password().map(|name| ("--user", name)));
+        Kvctl::new(self.select(ShellCommand::kvctl("")), access)
+    }
+
+    /// Returns a command for the selected cluster, to suggest it.
+    pub(crate) fn command(&self, words: &'static str) -> ShellCommand {
+        self.kvctl().command(words)
+    }
+
+    fn select(&self, command: ShellCommand) -> ShellCommand {
+        let is_implied = self.name == ClusterName::default() && !self.remote.is_named;
+        if is_implied || self.remote.replaces_local_cluster() {
+            self.remote.add_options(command)
+        } else {
+            command.option("--name", &self.name)
         }
     }
 
@@ -143,7 +166,7 @@ impl Global {
                 endpoints: self.remote.endpoints.clone(),
                 replaces_local_cluster: self.remote.replaces_local_cluster(),
                 is_named_client: connection::is_named_client(),
-                flag: self.flag(),
+                kvctl: self.kvctl(),
             };
             Rc::new(ClusterHandle::new(selection, Rc::new(TerminalOperator::new(self))))
         })
@@ -289,17 +312,36 @@ pub fn command_line() -> clap::Command {
     command_line::with_help()
 }
 
+/// Returns the error of a command line, without running it. Tests check suggestions with this.
+pub fn parse_error(words: &[OsString]) -> Option<clap::Error> {
+    match command_line::parse(words) {
+        Parsed::Run(_) | Parsed::Topic(_) => None,
+        Parsed::Message(error) | Parsed::Mistake { error, .. } => Some(error),
+    }
+}
+
 fn run(Arguments { global, command }: Arguments) -> CommandResult {
     let global =
         global.resolve(std::env::var_os("KVRAFT_NAME"), std::env::var("KVRAFT_ENDPOINTS").ok())?;
     let runtime = runtime()?;
     let local = LocalSet::new();
-    let outcome = local.block_on(&runtime, trace_context::traced(remote::run(&global, command)));
+    let outcome =
+        local.block_on(&runtime, trace_context::traced(run_with_remedy(&global, command)));
     drop(local);
     // Do not wait for blocking tasks: an unfinished read of standard input would hang the process.
     runtime.shutdown_background();
     let outcome = outcome.map_err(|failure| login_options::add_hints(&global, failure));
     outcome.map_err(|failure| unresponsive_supervisor::explain(&global, failure))
+}
+
+/// Runs a command. Any write may find the quota used up, so its remedy is added here.
+async fn run_with_remedy(global: &Global, command: Command) -> CommandResult {
+    match remote::run(global, command).await {
+        Err(failure) if failure.is_out_of_space => {
+            Err(failure.next(global.cluster().space_remedy().await))
+        }
+        outcome => outcome,
+    }
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, Failure> {

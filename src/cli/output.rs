@@ -133,6 +133,12 @@ pub fn warn(text: impl AsRef<str>) {
     anstream::eprintln!("{yellow}warning:{yellow:#} {}", escaped(text));
 }
 
+/// Prints a next step to standard error.
+pub fn hint(text: impl AsRef<str>) {
+    let cyan = anstyle::Style::new().bold().fg_color(Some(anstyle::AnsiColor::Cyan.into()));
+    anstream::eprintln!("{cyan}next:{cyan:#} {}", escaped(text));
+}
+
 /// Creates a table with a header and no borders.
 pub fn table(head: &[&str]) -> Table {
     let mut table = Table::new();
@@ -274,10 +280,7 @@ impl Failure {
         use crate::output::escaped;
         use anstyle::{AnsiColor, Style};
         let red = Style::new().bold().fg_color(Some(AnsiColor::Red.into()));
-        let cyan = Style::new().bold().fg_color(Some(AnsiColor::Cyan.into()));
         anstream::eprintln!("{red}error:{red:#} {}", escaped(&self.message));
-        for hint in &self.hints {
-            anstream::eprintln!("{cyan}next:{cyan:#} {}", escaped(hint));
-        }
+        self.hints.iter().for_each(hint);
     }
 }

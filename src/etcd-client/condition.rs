@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::scrape::Metrics;
 use super::{Client, Revision, pb};
 use kvraft_health::{Alarm, StateSummary};
 use kvraft_protocol::etcd::unsigned;
@@ -15,6 +16,14 @@ const MAX_HASHED_BYTES: i64 = 32 << 20;
 pub fn alarms_in(text: &str) -> BTreeSet<Alarm> {
     let is_named = |alarm: &Alarm| text.contains(&alarm.as_str().to_uppercase());
     Alarm::ALL.into_iter().filter(is_named).collect()
+}
+
+/// Returns a member's quota in bytes, which is zero if it has none. The status has it only since
+/// etcd 3.6, and rightly only since 3.6.6.
+pub fn quota(status: Option<&pb::StatusResponse>, metrics: Option<&Metrics>) -> Option<u64> {
+    let of_metrics = metrics.and_then(|it| it.value("etcd_server_quota_backend_bytes"));
+    let of_status = status.map(|it| it.db_size_quota).filter(|bytes| *bytes != 0);
+    of_metrics.map(|bytes| bytes as i64).or(of_status).map(unsigned)
 }
 
 /// Returns the state of the `member` that has just sent `status`, or `None` if it is busy.

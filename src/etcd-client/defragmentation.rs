@@ -5,9 +5,11 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::call::Method;
+use super::health::prove_quorum;
 use super::{Client, Code, Error, Kind, pb};
 
 const DEFRAGMENT: Method = Method::wait("/etcdserverpb.Maintenance/Defragment").with_leader(false);
+const COMPACT: Method = Method::wait("/etcdserverpb.KV/Compact");
 
 /// Same as [`Client::defragment`], but the answer may take until `limit`. The client's own limit
 /// applies only while the member is down or rejects the call, as a learner does.
@@ -23,6 +25,20 @@ pub async fn defragment(member: &Client, limit: Duration) -> Result<(), Error> {
         });
     };
     answer.map(drop)
+}
+
+/// Waits until `member` has removed the compacted revisions from its file. Returns false if it is
+/// still busy with that after `limit`. A member that is down or has no quorum is not waited for.
+///
+/// Each member of etcd does this work in the background, in batches with pauses, and an earlier
+/// defragmentation would copy those revisions. A physical compaction waits for the work, even if it
+/// is refused because its revision is compacted already. The revision -1 always is.
+pub async fn finish_compaction(member: &Client, limit: Duration) -> bool {
+    if prove_quorum(member).await.is_err() {
+        return true;
+    }
+    let request = pb::CompactionRequest { revision: -1, physical: true };
+    timeout(limit, member.call::<_, pb::CompactionResponse>(COMPACT, request)).await.is_ok()
 }
 
 /// Waits until `member` answers a read. A refusal, such as that of a user without rights, counts.

@@ -4,52 +4,120 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use tokio::time::timeout;
 
-use super::condition::{alarms_in, idle_state};
+use super::condition::{alarms_in, idle_state, quota};
+use super::scrape::Metrics;
 use super::survey::{Contact, Survey, SurveyedMember};
-use super::{Kind, Options, pb};
+use super::{Client, Error, Kind, Options, pb};
 use kvraft_consensus::FaultModel;
-use kvraft_health::{ClusterObservation, Condition, HealthReport, MemberObservation};
+use kvraft_health::{
+    ClusterObservation, Condition, DatabaseSize, HealthReport, MemberObservation, Silence,
+};
+use kvraft_net::tls::Credentials;
+use kvraft_protocol::etcd::unsigned;
 use kvraft_types::NodeId;
 
 /// Time limit for each question to a member.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Asks the surveyed members for their condition, and judges the cluster. Writes nothing.
-pub async fn judge(survey: &Survey) -> HealthReport {
-    let leader = survey.leadership().0;
-    let members = join_all(survey.members.iter().map(|member| observe(survey, member))).await;
-    let voters = survey.members.iter().filter(|member| !member.listed.is_learner);
-    let voters = voters.map(|member| NodeId(member.listed.id)).collect();
-    kvraft_health::judge(&ClusterObservation { model: FaultModel::Crash, leader, voters, members })
+/// Facts about a member that has answered the survey.
+struct Witness {
+    observation: MemberObservation,
+    metrics: Option<Metrics>,
+    has_served_read: bool,
 }
 
-async fn observe(survey: &Survey, member: &SurveyedMember) -> MemberObservation {
-    let leader = survey.leadership().0;
-    let (not_ready, condition) = match &member.contact {
+/// Asks the surveyed members for their condition, and judges the cluster. Writes nothing.
+pub async fn judge(survey: &Survey, tls: Option<&Credentials>) -> HealthReport {
+    let witnesses = join_all(survey.contacts().map(|contact| observe(survey, contact, tls))).await;
+    let observation = |member: &SurveyedMember| match &member.contact {
         Ok(contact) => {
-            let options = Options { timeout: TIMEOUT, attempt_timeout: TIMEOUT };
-            let contact =
-                Contact { client: contact.client.with_options(options), ..contact.clone() };
-            // A state takes several calls, which a proxy would spread over its members.
-            let state = async {
-                match survey.is_proxied {
-                    true => None,
-                    false => idle_state(&contact.client, &contact.status).await,
-                }
-            };
-            let (not_ready, state) = futures::join!(why_not_ready(&contact, leader), state);
-            let alarms = alarms_in(&contact.status.errors.concat());
-            (not_ready, Some(Condition { alarms, state, ..Condition::default() }))
+            let witness = witnesses.iter().find(|it| it.observation.node == contact.node());
+            witness.map(|it| it.observation.clone())
         }
-        Err(why) => (Some(format!("unresponsive ({why})")), None),
+        Err(why) => Some(observe_silent(&member.listed, why, &witnesses)),
     };
-    let node = NodeId(member.listed.id);
-    MemberObservation { node, not_ready, should_run: true, is_disk_full: false, condition }
+    let voters = survey.members.iter().filter(|member| !member.listed.is_learner);
+    kvraft_health::judge(&ClusterObservation {
+        model: FaultModel::Crash,
+        leader: survey.leadership().0,
+        voters: voters.map(|member| NodeId(member.listed.id)).collect(),
+        members: survey.members.iter().filter_map(observation).collect(),
+        has_served_read: witnesses.iter().any(|witness| witness.has_served_read),
+    })
+}
+
+/// Returns the members that answer, and whose database has no room for a put.
+pub async fn members_over_quota(survey: &Survey, tls: Option<&Credentials>) -> Vec<NodeId> {
+    let if_full = async |contact: &Contact| {
+        let metrics = metrics_of(survey, contact, tls).await;
+        database_size(contact, metrics.as_ref())?.is_full().then(|| contact.node())
+    };
+    join_all(survey.contacts().map(if_full)).await.into_iter().flatten().collect()
+}
+
+/// Fails unless `member` answers a linearizable read, for which a quorum must confirm the leader.
+/// etcd checks the user's rights only after that, so a refusal proves the quorum too.
+pub async fn prove_quorum(member: &Client) -> Result<(), Error> {
+    let member = member.with_options(Options { timeout: TIMEOUT, attempt_timeout: TIMEOUT });
+    let read = pb::RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
+    match member.range(read).await {
+        Err(error) if error.kind != Kind::Refused => Err(error),
+        _ => Ok(()),
+    }
+}
+
+async fn observe(survey: &Survey, contact: &Contact, tls: Option<&Credentials>) -> Witness {
+    let state = async {
+        // A state takes several calls, which a proxy would spread over its members.
+        if survey.is_proxied {
+            return None;
+        }
+        let options = Options { timeout: TIMEOUT, attempt_timeout: TIMEOUT };
+        idle_state(&contact.client.with_options(options), &contact.status).await
+    };
+    let (not_ready, state, metrics) = futures::join!(
+        why_not_ready(contact, survey.leadership().0),
+        state,
+        metrics_of(survey, contact, tls)
+    );
+    let condition = Condition {
+        alarms: alarms_in(&contact.status.errors.concat()),
+        state,
+        database: database_size(contact, metrics.as_ref()),
+        ..Condition::default()
+    };
+    let has_served_read = not_ready.is_none() && !contact.status.is_learner;
+    let observation = MemberObservation {
+        node: contact.node(),
+        not_ready,
+        should_run: true,
+        is_disk_full: false,
+        condition: Some(condition),
+        silence: None,
+    };
+    Witness { observation, metrics, has_served_read }
+}
+
+fn observe_silent(member: &pb::Member, why: &str, witnesses: &[Witness]) -> MemberObservation {
+    let has_lost_it = |witness: &Witness| {
+        witness.metrics.as_ref().is_some_and(|metrics| !metrics.is_connected_to(member.id))
+    };
+    let has_never_started = member.client_ur_ls.is_empty();
+    let is_lost = has_never_started || (!witnesses.is_empty() && witnesses.iter().all(has_lost_it));
+    MemberObservation {
+        node: NodeId(member.id),
+        not_ready: Some(format!("unresponsive ({why})")),
+        should_run: true,
+        is_disk_full: false,
+        condition: None,
+        silence: Some(if is_lost { Silence::Confirmed } else { Silence::Unconfirmed }),
+    }
 }
 
 /// A member names its leader even while its disk hangs or its messages are lost, so it must also
-/// answer a linearizable read. A refusal, such as that of a user without rights, is an answer.
+/// answer a linearizable read.
 async fn why_not_ready(contact: &Contact, leader: Option<NodeId>) -> Option<String> {
     if Some(NodeId(contact.status.leader)) != leader {
         return Some("not caught up (it does not follow a leader)".to_owned());
@@ -57,7 +125,21 @@ async fn why_not_ready(contact: &Contact, leader: Option<NodeId>) -> Option<Stri
     if contact.status.is_learner {
         return None;
     }
-    let read = pb::RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
-    let error = contact.client.range(read).await.err().filter(|it| it.kind != Kind::Refused)?;
+    let error = prove_quorum(&contact.client).await.err()?;
     Some(format!("not caught up (a linearizable read failed: {})", error.text))
+}
+
+async fn metrics_of(
+    survey: &Survey,
+    contact: &Contact,
+    tls: Option<&Credentials>,
+) -> Option<Metrics> {
+    let page = timeout(TIMEOUT, Metrics::fetch(contact.client.endpoint(), tls)).await.ok()?.ok()?;
+    // A proxy always passes on the page of the same member.
+    (!survey.is_proxied || page.member_id() == Some(contact.node().0)).then_some(page)
+}
+
+fn database_size(contact: &Contact, metrics: Option<&Metrics>) -> Option<DatabaseSize> {
+    let quota_bytes = quota(Some(&contact.status), metrics).filter(|bytes| *bytes > 0)?;
+    Some(DatabaseSize { bytes: unsigned(contact.status.db_size), quota_bytes })
 }

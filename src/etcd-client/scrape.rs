@@ -78,15 +78,18 @@ impl Metrics {
         u64::from_str_radix(self.label("etcd_server_id", "server_id")?, 16).ok()
     }
 
-    /// Returns the number of a histogram's observations that are certainly above `limit`.
-    pub fn count_above(&self, histogram: &str, limit: f64) -> Option<u64> {
-        let buckets = format!("{histogram}_bucket");
-        let covers_limit = |sample: &Sample<'_>| {
-            let bound = sample.label("le").and_then(|bound| bound.parse::<f64>().ok());
-            bound.is_some_and(|bound| bound >= limit)
-        };
-        let within = self.series(&buckets).find(covers_limit)?.value;
-        Some((self.value(&format!("{histogram}_count"))? - within) as u64)
+    /// True if the member has a connection to the peer `id`.
+    pub fn is_connected_to(&self, id: u64) -> bool {
+        let remote = format!("{id:x}");
+        let mut peers = self.series("etcd_network_active_peers");
+        peers.any(|sample| sample.label("Remote") == Some(&remote) && sample.value > 0.0)
+    }
+
+    /// Returns each upper bound of a histogram in seconds, with the observations up to it.
+    pub fn buckets(&self, histogram: &str) -> Vec<(f64, u64)> {
+        let name = format!("{histogram}_bucket");
+        let bucket = |it: Sample<'_>| Some((it.label("le")?.parse().ok()?, it.value as u64));
+        self.series(&name).filter_map(bucket).collect()
     }
 }
 
@@ -108,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_gives_values_labels_and_the_tail_of_a_histogram() {
+    fn a_page_gives_values_labels_and_the_buckets_of_a_histogram() {
         let page = "# HELP size Bytes.\nsize_in_use 1\nsize 2.147483648e+09\n\
                     etcd_server_id{other_server_id=\"1\",server_id=\"ff\"} 1\n\
                     sync_bucket{le=\"0.064\"} 5\nsync_bucket{le=\"0.128\"} 7\n\
@@ -117,7 +120,6 @@ mod tests {
         assert_eq!(metrics.value("size"), Some(2_147_483_648.0));
         assert_eq!(metrics.value("siz"), None);
         assert_eq!(metrics.member_id(), Some(255));
-        assert_eq!(metrics.count_above("sync", 0.1), Some(3));
-        assert_eq!(metrics.count_above("sync", 9.0), Some(0));
+        assert_eq!(metrics.buckets("sync"), [(0.064, 5), (0.128, 7), (f64::INFINITY, 10)]);
     }
 }

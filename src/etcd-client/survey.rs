@@ -48,6 +48,16 @@ pub struct Contact {
     pub status: pb::StatusResponse,
 }
 
+impl SurveyedMember {
+    /// Returns the name of the member, or its hexadecimal ID if it has none.
+    pub fn name(&self) -> String {
+        match self.listed.name.as_str() {
+            "" => format!("{:x}", self.listed.id),
+            name => name.to_owned(),
+        }
+    }
+}
+
 impl Contact {
     async fn open(client: Client) -> Result<Contact, Error> {
         let within = |timeout| client.with_options(Options { timeout, attempt_timeout: timeout });
@@ -87,6 +97,15 @@ impl Survey {
                 text: format!("it belongs to another cluster than {origin}"),
                 waited: Duration::ZERO,
             });
+        }
+        // A learner refuses the list, and the client would ask it again until its time is up.
+        let has_voter = given.iter().flatten().any(|it| !it.status.is_learner);
+        if let Some(learner) = given.iter().flatten().next().filter(|_| !has_voter) {
+            let once = Options { timeout: REFUSED_TIMEOUT, attempt_timeout: REFUSED_TIMEOUT };
+            let answer = learner.client.with_options(once).member_list(false).await;
+            if let Some(error) = answer.err().filter(|error| Reason::Learner.caused(error)) {
+                return Err(error);
+            }
         }
         let listed = client.member_list(false).await?;
         if is_list_of_proxies(&listed) {

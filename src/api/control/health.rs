@@ -16,10 +16,14 @@ use crate::{
 };
 use kvraft_health::{
     ClusterObservation, Condition, Health, HealthReport, LogProgress, MemberObservation,
-    PeerProgress,
+    PeerProgress, Silence,
 };
 use kvraft_schema::control_capnp::{node, supervisor};
 use kvraft_types::{LogIndex, NodeId};
+
+/// Time without an answer after which a leader counts a follower as lost. An observer waits as long
+/// for a status.
+const LOST_AFTER_MILLIS: u64 = 2_000;
 
 /// Status and health of a cluster at the same moment.
 #[derive(Clone, Debug)]
@@ -62,6 +66,49 @@ impl SupervisorClient {
 
 /// Judges a cluster whose nodes have reported `conditions`.
 pub fn judge(status: &ClusterStatus, conditions: &BTreeMap<NodeId, Condition>) -> HealthReport {
+    kvraft_health::judge(&cluster_observation(status, conditions))
+}
+
+/// Judges a cluster on other machines, whose silent nodes may only be out of reach.
+/// `has_served_read` is true if a linearizable read has just succeeded.
+pub fn judge_remote(
+    status: &ClusterStatus,
+    conditions: &BTreeMap<NodeId, Condition>,
+    has_served_read: bool,
+) -> HealthReport {
+    let mut cluster = cluster_observation(status, conditions);
+    cluster.has_served_read = has_served_read;
+    let running = status.nodes.iter().filter(|node| node.state == State::Running);
+    let witnesses = Vec::from_iter(running.filter_map(|node| node.report.as_ref()));
+    for member in &mut cluster.members {
+        if !witnesses.iter().any(|witness| witness.node == member.node) {
+            member.silence = Some(silence_of(member.node, &witnesses));
+        }
+    }
+    kvraft_health::judge(&cluster)
+}
+
+/// Compares the silence of `node` with what the nodes that answer say about it.
+pub fn silence_of(node: NodeId, witnesses: &[&NodeStatus]) -> Silence {
+    let is_disconnected =
+        |witness: &&NodeStatus| witness.links.iter().any(|it| it.peer == node && !it.connected);
+    // The connections of a paused node stay open. Only a leader expects regular answers.
+    let misses_answers = |witness: &&NodeStatus| {
+        let peer = witness.peers.iter().find(|peer| peer.node == node);
+        peer.and_then(|peer| peer.silent_millis).is_some_and(|it| it >= LOST_AFTER_MILLIS)
+    };
+    let is_cut_off = !witnesses.is_empty() && witnesses.iter().all(is_disconnected);
+    if is_cut_off || witnesses.iter().any(misses_answers) {
+        Silence::Confirmed
+    } else {
+        Silence::Unconfirmed
+    }
+}
+
+fn cluster_observation(
+    status: &ClusterStatus,
+    conditions: &BTreeMap<NodeId, Condition>,
+) -> ClusterObservation {
     let voters = status.view().voters;
     // A joining node counts from the moment at which the quorum needs it.
     let votes = |id| status.leader.is_some() && voters.contains(&id);
@@ -70,8 +117,8 @@ pub fn judge(status: &ClusterStatus, conditions: &BTreeMap<NodeId, Condition>) -
     };
     let members = status.nodes.iter().filter(has_joined);
     let members = members.map(|node| observation(node, conditions.get(&node.node))).collect();
-    let (model, leader) = (status.fault_model(), status.leader);
-    kvraft_health::judge(&ClusterObservation { model, leader, voters, members })
+    let model = status.fault_model();
+    ClusterObservation { model, leader: status.leader, voters, members, has_served_read: false }
 }
 
 fn observation(node: &NodeState, condition: Option<&Condition>) -> MemberObservation {
@@ -90,6 +137,7 @@ fn observation(node: &NodeState, condition: Option<&Condition>) -> MemberObserva
         should_run: node.state != State::Stopped,
         is_disk_full: is_running && node.report.as_ref().is_some_and(|report| report.disk_full),
         condition: condition.cloned(),
+        silence: None,
     }
 }
 

@@ -28,6 +28,26 @@ pub struct Condition {
     pub link_latency_millis: BTreeMap<NodeId, u64>,
     /// Time that each operation of the disk is known to take.
     pub disk_latency_millis: u64,
+    /// Only etcd's members report this. A node of kvraft raises the alarm without waiting for a
+    /// put.
+    pub database: Option<DatabaseSize>,
+}
+
+/// Size of a member's database file, and the quota that limits it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseSize {
+    pub bytes: u64,
+    pub quota_bytes: u64,
+}
+
+impl DatabaseSize {
+    /// Space that etcd demands for a put besides its key and value.
+    const PUT_OVERHEAD_BYTES: u64 = 256;
+
+    /// True if not even the smallest put fits.
+    pub fn is_full(self) -> bool {
+        self.bytes.saturating_add(Self::PUT_OVERHEAD_BYTES) >= self.quota_bytes
+    }
 }
 
 /// Kind of alarm. Both engines have the same ones.

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use crate::{
-    Alarm, Condition, ElectionTimeout, Health, HealthReport, Problem, ProblemKind, Stall,
-    StateSummary,
+    Alarm, Condition, DatabaseSize, ElectionTimeout, Health, HealthReport, Problem, ProblemKind,
+    Stall, StateSummary,
 };
 use kvraft_consensus::FaultModel;
 use kvraft_types::NodeId;
@@ -19,6 +19,17 @@ pub struct ClusterObservation {
     /// All voters, including those that were not observed.
     pub voters: BTreeSet<NodeId>,
     pub members: Vec<MemberObservation>,
+    /// True if a linearizable read has just succeeded, which proves that a quorum follows a leader.
+    pub has_served_read: bool,
+}
+
+/// Knowledge about a member that does not answer an observer on another machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Silence {
+    /// The members that answer do not reach it either.
+    Confirmed,
+    /// The cause may lie between the observer and the member.
+    Unconfirmed,
 }
 
 /// Known facts about one member.
@@ -33,15 +44,26 @@ pub struct MemberObservation {
     pub is_disk_full: bool,
     /// `None` if the member does not respond, or is too old to report one.
     pub condition: Option<Condition>,
+    /// `None` if the member answers, or if the observer can see its process.
+    pub silence: Option<Silence>,
+}
+
+impl MemberObservation {
+    fn is_over_quota(&self) -> bool {
+        self.condition.as_ref().and_then(|it| it.database).is_some_and(DatabaseSize::is_full)
+    }
 }
 
 /// Judges the health of a cluster.
 pub fn judge(cluster: &ClusterObservation) -> HealthReport {
-    let (quorum_problem, alarms) = (cluster.quorum_problem(), cluster.alarms());
-    let accepts_writes = quorum_problem.is_none() && alarms.is_empty() && cluster.can_commit();
-
-    let mut problems = Vec::from_iter(quorum_problem);
+    let mut problems = Vec::from_iter(cluster.quorum_problem());
+    let alarms = cluster.alarms();
+    if !alarms.contains(&Alarm::NoSpace) {
+        problems.extend(cluster.quota_problem());
+    }
     problems.extend(alarms.into_iter().map(alarm_problem));
+    let accepts_writes = problems.is_empty() && cluster.can_commit();
+
     problems.extend(cluster.differing_states());
     problems.extend(cluster.members.iter().filter_map(|member| cluster.member_problem(member)));
     problems.sort_by_key(|problem| problem.kind);
@@ -97,6 +119,9 @@ impl ClusterObservation {
         let problem = |kind, detail: &str| {
             Some(Problem { kind, nodes: Vec::new(), detail: detail.to_owned() })
         };
+        if self.has_served_read {
+            return None;
+        }
         let has_quorum = self.is_quorum(self.ready_members());
         if !self.model.capabilities().stable_leader {
             // A proposer that is not ready only loses its turn.
@@ -104,6 +129,9 @@ impl ClusterObservation {
             return problem(ProblemKind::NoQuorum, detail).filter(|_| !has_quorum);
         }
         if self.leader.is_none() {
+            if self.members.iter().any(|it| it.silence == Some(Silence::Unconfirmed)) {
+                return problem(ProblemKind::NoLeader, "there is no leader that can be seen");
+            }
             return problem(ProblemKind::NoLeader, "there is no leader");
         }
         if self.leader().is_some_and(|leader| leader.not_ready.is_some()) {
@@ -121,6 +149,19 @@ impl ClusterObservation {
         let by_trust = self.leader().into_iter().chain(self.ready_members()).chain(&self.members);
         let mut conditions = by_trust.filter_map(|member| member.condition.as_ref());
         conditions.next().map(|condition| condition.alarms.clone()).unwrap_or_default()
+    }
+
+    /// Every member checks its own quota when it applies a put, so one is enough to raise the
+    /// alarm.
+    fn quota_problem(&self) -> Option<Problem> {
+        let full = self.ready_members().filter(|member| member.is_over_quota());
+        let nodes = Vec::from_iter(full.map(|member| member.node));
+        let names = Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(", ");
+        let detail = format!(
+            "the database of node {names} has reached its quota: the next put fails, and raises \
+             the alarm NOSPACE"
+        );
+        (!nodes.is_empty()).then_some(Problem { kind: ProblemKind::OverQuota, nodes, detail })
     }
 
     /// Returns the stall that the member itself reports, or else the one that the leader sees.
@@ -141,7 +182,9 @@ impl ClusterObservation {
         let is_able = |it: &&MemberObservation| {
             !it.is_disk_full && self.stall(it).is_none() && self.slowness(it).is_none()
         };
-        self.is_quorum(self.ready_members().filter(is_able))
+        // The read has reached a quorum, which may include members that the observer cannot ask.
+        let unseen = self.members.iter().filter(|it| self.has_served_read && it.silence.is_some());
+        self.is_quorum(self.ready_members().chain(unseen).filter(is_able))
     }
 
     fn member_problem(&self, member: &MemberObservation) -> Option<Problem> {
@@ -149,7 +192,17 @@ impl ClusterObservation {
         let (kind, detail) = if member.is_disk_full {
             (ProblemKind::DiskFull, format!("the disk of node {node} is full: it refuses writes"))
         } else if let Some(state) = &member.not_ready {
-            (ProblemKind::NodeNotReady, format!("node {node} is {state}"))
+            match member.silence {
+                Some(Silence::Unconfirmed) => (
+                    ProblemKind::Unreachable,
+                    format!("node {node} may be running, but from here it is {state}"),
+                ),
+                Some(Silence::Confirmed) => (
+                    ProblemKind::NodeNotReady,
+                    format!("node {node} is {state}, and its peers do not reach it either"),
+                ),
+                None => (ProblemKind::NodeNotReady, format!("node {node} is {state}")),
+            }
         } else {
             let detail = match self.stall(member) {
                 Some(Stall::Disk) => format!("the disk of node {node} does not finish its writes"),

@@ -11,6 +11,10 @@
 //! one [`HealthReport`], whichever engine the members run and however they were reached. Every
 //! command, page, event and metric shows that report.
 //!
+//! An observer on another machine may reach only some members, as through a tunnel. It reports the
+//! others as down only if their peers confirm that [`Silence`], and accepts a linearizable read as
+//! proof of a quorum.
+//!
 //! # Caveats
 //! The judgement writes nothing, so it knows only what has happened. A disk that fails or hangs in
 //! an idle cluster shows with the next write, unless an injected delay is the cause.
@@ -26,8 +30,8 @@ mod report;
 mod stalls;
 pub mod timeouts;
 
-pub use condition::{Alarm, Condition, Stall, StateSummary};
-pub use judgement::{ClusterObservation, MemberObservation, judge};
+pub use condition::{Alarm, Condition, DatabaseSize, Stall, StateSummary};
+pub use judgement::{ClusterObservation, MemberObservation, Silence, judge};
 pub use lag::assumed_match;
 pub use report::{Health, HealthReport, Problem, ProblemKind};
 pub use stalls::{LogProgress, PeerProgress, StallDetector};

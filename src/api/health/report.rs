@@ -113,9 +113,13 @@ pub enum ProblemKind {
     Stalled,
     /// A node does not run, does not respond or has not caught up.
     NodeNotReady,
-    /// Problem that only a newer version knows.
+    /// A member of etcd has no room for a put, but no put has raised the alarm yet.
+    OverQuota = 9,
+    /// A node cannot be reached from here, and nothing shows that it is down.
+    Unreachable = 10,
+    /// Problem that only a newer version knows. It keeps its released number.
     #[serde(other)]
-    Other,
+    Other = 8,
 }
 
 impl ProblemKind {
@@ -129,6 +133,8 @@ impl ProblemKind {
         ProblemKind::DiskFull,
         ProblemKind::Stalled,
         ProblemKind::NodeNotReady,
+        ProblemKind::OverQuota,
+        ProblemKind::Unreachable,
     ];
 
     /// Returns the word used in JSON and in metrics.
@@ -142,6 +148,8 @@ impl ProblemKind {
             ProblemKind::DiskFull => "disk-full",
             ProblemKind::Stalled => "stalled",
             ProblemKind::NodeNotReady => "node-not-ready",
+            ProblemKind::OverQuota => "over-quota",
+            ProblemKind::Unreachable => "unreachable",
             ProblemKind::Other => "other",
         }
     }
@@ -155,6 +163,8 @@ impl ProblemKind {
             ProblemKind::StatesDiffer => Some("states differ"),
             ProblemKind::DiskFull => Some("disk full"),
             ProblemKind::Stalled => Some("stalled"),
+            ProblemKind::OverQuota => Some("over quota"),
+            ProblemKind::Unreachable => Some("not all nodes can be seen from here"),
             ProblemKind::Other => Some("other problem"),
         }
     }

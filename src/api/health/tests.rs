@@ -16,12 +16,14 @@ fn cluster(nodes: u64) -> ClusterObservation {
         should_run: true,
         is_disk_full: false,
         condition: Some(Condition::default()),
+        silence: None,
     };
     ClusterObservation {
         model: FaultModel::Crash,
         leader: Some(NodeId(1)),
         voters: (1..=nodes).map(NodeId).collect(),
         members: (1..=nodes).map(member).collect(),
+        has_served_read: false,
     }
 }
 
@@ -138,4 +140,19 @@ fn the_times_of_a_disk_and_a_link_add_up() {
     assert_eq!(judge(&cluster).health, Health::Degraded { ready: 2, nodes: 3 });
     slow_down(&mut cluster, (1, 3), 700);
     assert_eq!(judge(&cluster).health, Health::NotReady);
+}
+
+#[test]
+fn a_read_proves_a_quorum_whatever_the_members_that_answer_know_about_the_others() {
+    let mut cluster = cluster(3);
+    for member in &mut cluster.members[1..] {
+        member.not_ready = Some("unresponsive".to_owned());
+        member.condition = None;
+        member.silence = Some(Silence::Confirmed);
+    }
+    assert!(!judge(&cluster).has_quorum());
+    cluster.has_served_read = true;
+    let report = judge(&cluster);
+    assert_eq!(report.health, Health::Degraded { ready: 1, nodes: 3 });
+    assert!(report.has_quorum() && !report.is_ready);
 }

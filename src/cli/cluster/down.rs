@@ -112,5 +112,5 @@ pub fn print(
     leftovers.extend(left.ports.iter().map(|port| format!("port {port}")));
     leftovers.extend(left.locks.iter().map(|path| format!("lock on {}", path.display())));
     Err(Failure::failed(format!("the cluster is down, but left behind: {}", leftovers.join(", ")))
-        .next(format!("try again: kvctl{} cluster down", global.flag())))
+        .suggest("try again", global.command("cluster down")))
 }

@@ -9,6 +9,7 @@ use crate::common::interrupt::Interrupt;
 use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
+use kvraft_advice::{Advice, Command, Kvctl};
 use kvraft_config::{ClusterName, Home};
 use kvraft_supervisor::fork::fork;
 use kvraft_supervisor::launch::{self, StartOptions};
@@ -58,7 +59,8 @@ pub async fn run(global: &Global, command: Fork) -> CommandResult {
             progress.message("starting the copy");
             let supervisor = launch::start(&copy, &StartOptions::default()).await?;
             let ready = launch::wait_for(&supervisor, command.timeout, launch::has_started).await;
-            let next = format!("the copy exists; check its logs: kvctl --name {name} cluster logs");
+            let logs = Kvctl::named(name).command("cluster logs");
+            let next = Advice::run("the copy exists; check its logs", logs);
             ready.map_err(|error| Failure::from(error).next(next))?;
         }
         Ok::<_, Failure>(messages)
@@ -67,7 +69,7 @@ pub async fn run(global: &Global, command: Fork) -> CommandResult {
         messages = work => messages?,
         () = interrupt.wait() => {
             let failure = Failure::new(Exit::Interrupted, "interrupted; the original continues");
-            return Err(failure.next("see whether the copy exists: kvctl cluster list"));
+            return Err(failure.suggest("see whether the copy exists", Command::kvctl("cluster list")));
         }
     };
     drop(progress);
@@ -78,7 +80,7 @@ pub async fn run(global: &Global, command: Fork) -> CommandResult {
         Format::Table => {
             let how = if started { "started" } else { "created" };
             output::line(format!("{how} the copy `{name}`; messages in flight: {messages}"))?;
-            output::note(format!("next: kvctl --name {name} cluster status"));
+            output::hint(Kvctl::named(name).command("cluster status").to_string());
         }
     }
     Ok(0)

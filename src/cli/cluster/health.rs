@@ -6,15 +6,21 @@ use crate::output;
 use kvraft_chaos::Fault;
 use kvraft_control::health::cluster_report;
 use kvraft_control::{SupervisorClient, requests};
-use kvraft_health::{HealthReport, Problem, ProblemKind};
+use kvraft_doctor::remedy::{self, Store};
+use kvraft_health::{HealthReport, ProblemKind};
 
 /// Warns about the problems that the nodes' states and roles do not show, and names the longest
 /// of the timeouts that have grown.
 pub fn warn(global: &Global, health: &HealthReport) {
+    warn_of(global, global.cluster().store(), health);
+}
+
+/// Same as [`warn`], for a store about which more is known.
+pub fn warn_of(global: &Global, store: Store<'_>, health: &HealthReport) {
     for problem in health.problems.iter().filter(|problem| problem.kind.label().is_some()) {
-        match remedy(global, problem) {
-            Some(remedy) => output::warn(format!("{}; {remedy}", problem.detail)),
-            None => output::warn(&problem.detail),
+        output::warn(&problem.detail);
+        if let Some(remedy) = remedy::of_problem(&global.kvctl(), store, health, problem) {
+            output::hint(remedy.to_string());
         }
     }
     match health.grown_timeouts.first() {
@@ -24,30 +30,9 @@ pub fn warn(global: &Global, health: &HealthReport) {
     }
 }
 
-fn remedy(global: &Global, problem: &Problem) -> Option<String> {
-    let kvctl = format!("kvctl{}", global.flag());
-    Some(match problem.kind {
-        ProblemKind::AlarmNospace => {
-            format!(
-                "delete keys, and then run: {kvctl} compact; {kvctl} defrag; {kvctl} alarm disarm"
-            )
-        }
-        ProblemKind::AlarmCorrupt => {
-            format!("replace the member that `{kvctl} alarm list` names, and then disarm the alarm")
-        }
-        ProblemKind::StatesDiffer => {
-            format!("do not trust the answers of node {}", output::format_ids(&problem.nodes))
-        }
-        ProblemKind::DiskFull => "free some space there, and it continues by itself".to_owned(),
-        _ => return None,
-    })
-}
-
-/// Adds the remedies for the cluster's problems to a failure.
-pub fn with_remedies(global: &Global, health: &HealthReport, failure: Failure) -> Failure {
-    let mut remedies: Vec<_> = health.problems.iter().filter_map(|it| remedy(global, it)).collect();
-    remedies.dedup();
-    remedies.into_iter().fold(failure, Failure::next)
+/// Returns the word for the nodes that a status counts. Others may run unseen.
+pub fn word_for_running(health: &HealthReport) -> &'static str {
+    if health.has(ProblemKind::Unreachable) { "answering" } else { "running" }
 }
 
 /// Adds the likely causes to a failure of a cluster that is not ready: the active faults, and the
@@ -55,12 +40,13 @@ pub fn with_remedies(global: &Global, health: &HealthReport, failure: Failure) -
 pub async fn explain(global: &Global, supervisor: &SupervisorClient, failure: Failure) -> Failure {
     let faults = requests::faults(supervisor).await.unwrap_or_default();
     let health = cluster_report(supervisor).await.ok().map(|report| report.health);
-    with_causes(global, &faults, health.as_ref(), failure)
+    with_causes(global, global.cluster().store(), &faults, health.as_ref(), failure)
 }
 
 /// Same as [`explain`], for facts that are known already.
 pub fn with_causes(
     global: &Global,
+    store: Store<'_>,
     faults: &[Fault],
     health: Option<&HealthReport>,
     mut failure: Failure,
@@ -70,10 +56,11 @@ pub fn with_causes(
     let names: Vec<_> = faults.map(|fault| format!("`{fault}`")).collect();
     if !names.is_empty() {
         failure.message += &format!("\n       active faults: {}", names.join(", "));
-        failure = failure.next(format!("end the faults: kvctl{} chaos heal", global.flag()));
+        failure = failure.suggest("end the faults", global.command("chaos heal"));
     }
-    match health {
-        Some(health) => with_remedies(global, health, failure),
-        None => failure,
-    }
+    let Some(health) = health else { return failure };
+    let remedy = |problem| remedy::of_problem(&global.kvctl(), store, health, problem);
+    let mut remedies = Vec::from_iter(health.problems.iter().filter_map(remedy));
+    remedies.dedup();
+    remedies.into_iter().fold(failure, Failure::next)
 }

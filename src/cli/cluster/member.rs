@@ -49,7 +49,8 @@ Examples:
 JSON fields: schema_version, leader, term, change_under_way, members: node, role (voter, learner,
 outgoing, none, retired), standing (member, joining, leaving; null: retired), state (of the process;
 null: retired), address, match_index, lag (entries behind the leader; null: unknown), progress,
-retired_since_millis, purged, host (with --endpoints). For an etcd, see docs/real-etcd.md")]
+retired_since_millis, purged, host (with --endpoints). For an etcd, see
+`kvctl help docs real-etcd`")]
 pub struct List {}
 
 /// Add a node to the running cluster

@@ -132,7 +132,7 @@ pub async fn run(global: &Global, command: Node) -> CommandResult {
 fn explain_restart(global: &Global, nodes: &[NodeId]) -> String {
     let ids: Vec<_> = nodes.iter().map(NodeId::to_string).collect();
     let them = if ids.len() == 1 { "it" } else { "them" };
-    let command = format!("kvctl{} chaos kill {}", global.flag(), ids.join(","));
+    let command = global.command("chaos kill").arg(ids.join(","));
     format!("the supervisor restarts {them}; to keep {them} down until `heal`: {command}")
 }
 
@@ -212,5 +212,5 @@ async fn distinct_ids(
 }
 
 fn action_failure(global: &Global, error: RequestError) -> Failure {
-    Failure::from(error).next(format!("check the nodes: kvctl{} cluster status", global.flag()))
+    Failure::from(error).suggest("check the nodes", global.command("cluster status"))
 }

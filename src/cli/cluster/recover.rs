@@ -127,10 +127,9 @@ pub async fn run(global: &Global, command: &Recover) -> CommandResult {
     if let Some(refill) = refill {
         return refill::run(global, command, &proposal.plan, &refill, done).await;
     }
-    let flag = global.flag();
-    let next = format!(
-        "next: kvctl{flag} cluster up\nnext: kvctl{flag} member add     for each replacement node"
-    );
+    let up = global.command("cluster up");
+    let add = global.command("member add").comment("for each replacement node");
+    let next = format!("next: {up}\nnext: {add}");
     finish(global, &proposal.plan, done.as_ref(), &next)
 }
 
@@ -142,7 +141,7 @@ async fn recover_host(global: &Global, command: &Recover, path: &Path) -> Comman
     let (host, is_forced) = (command.host.as_ref(), command.replacement.force);
     let changes = HostChanges { host, bump: command.bump.amount(), is_forced };
     let recovery = recover::plan_host(&data.directory.log(), identity, changes);
-    let explain = |error| of_recovery(&error, Runbook::QuorumLoss, &global.flag());
+    let explain = |error| of_recovery(&error, Runbook::QuorumLoss, &global.kvctl());
     let mut recovery = recovery.map_err(explain)?;
     match recover::neighbours(&recovery) {
         Neighbours::Hosts { own, others } => {

@@ -150,10 +150,10 @@ impl Procedure for Restarts<'_> {
 
     async fn step(&mut self, &Node(node): &Node) -> Result<(), Failure> {
         self.restart(node).await.map_err(|error| {
-            let flag = self.global.flag();
+            let kvctl = self.global.kvctl();
             Failure::from(error)
-                .next(format!("check the nodes: kvctl{flag} cluster status"))
-                .next(format!("check its log: kvctl{flag} cluster logs --node {node}"))
+                .suggest("check the nodes", kvctl.command("cluster status"))
+                .suggest("check its log", kvctl.command("cluster logs").option("--node", node))
         })?;
         self.done.push(node);
         Ok(())

@@ -10,13 +10,14 @@ use crate::Global;
 use crate::common::units::{self, short_duration};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
+use kvraft_advice::Command;
 use kvraft_config::{Address, ClusterDirectory, Durability, HostPort, SlowMotion, TlsMode};
 use kvraft_consensus::{Algorithm, Capabilities};
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, NodeState, Role, State};
 use kvraft_evidence::evidence_file;
 use kvraft_handle::{Hosts, StatusView};
-use kvraft_health::{ElectionTimeout, Problem};
+use kvraft_health::{ElectionTimeout, Problem, ProblemKind};
 use kvraft_net::tls::cluster_mode;
 use kvraft_supervisor::engine;
 use kvraft_types::NodeId;
@@ -49,7 +50,8 @@ state_hash, uptime_millis, log_bytes, segments, disk_full, ready, peers, voters,
 snapshot_index, snapshot_bytes, transfer_target, durability, build, faults, faults_version,
 last_member, snapshots_installed, links: peer, connected, sent_messages, sent_bytes, deliveries,
 delivery_micros, dropped, faulted, under_way; served: reads, writes, failed, commits,
-commit_micros), report_millis; engine (kvraft, etcd). For an etcd, see docs/real-etcd.md")]
+commit_micros), report_millis; engine (kvraft, etcd). For an etcd, see
+`kvctl help docs real-etcd`")]
 pub struct Status {}
 
 pub async fn run(global: &Global, _: Status) -> CommandResult {
@@ -118,9 +120,10 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
     };
     let remote = global.cluster().hosts();
     output::line(format!(
-        "cluster {}: {running} of {} nodes running, {leader}, {}, transport {}{}{}{}{}",
+        "cluster {}: {running} of {} nodes {}, {leader}, {}, transport {}{}{}{}{}",
         remote.map_or_else(|| status.name.clone(), |_| status.cluster.0.to_string()),
         status.nodes.len(),
+        super::health::word_for_running(health),
         health,
         status.transport.as_str(),
         if tls == TlsMode::Off { String::new() } else { format!(", TLS {tls}") },
@@ -171,14 +174,15 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
         many => Some(format!("{many} injected faults are")),
     };
     if let Some(faults) = faults {
-        output::warn(format!("{faults} active: kvctl{} chaos status", global.flag()));
+        output::warn(format!("{faults} active: {}", global.command("chaos status")));
     }
     for node in status.convicted() {
-        let file = evidence_file(&status.directory, node).display().to_string();
-        let file = shlex::try_quote(&file).unwrap_or_default();
-        output::warn(format!("node {node} has lied: kvctl check --evidence {file}"));
+        let check = Command::kvctl("check --evidence").path(evidence_file(&status.directory, node));
+        output::warn(format!("node {node} has lied: {check}"));
     }
-    for node in &status.nodes {
+    let unreachable = health.problems.iter().filter(|it| it.kind == ProblemKind::Unreachable);
+    let explained = Vec::from_iter(unreachable.flat_map(|problem| &problem.nodes));
+    for node in status.nodes.iter().filter(|node| !explained.contains(&&node.node)) {
         if let Some(problem) = &node.problem {
             output::warn(format!("node {}: {}", node.node, problem.trim_end()));
         }

@@ -7,6 +7,7 @@ use crate::Global;
 use crate::common::units::short_size;
 use crate::failure::Failure;
 use crate::output::{self, Format};
+use kvraft_doctor::remedy::Store;
 use kvraft_etcd_client::survey::{Contact, Survey, SurveyedMember};
 use kvraft_health::{HealthReport, ProblemKind};
 use kvraft_protocol::etcd::unsigned;
@@ -80,10 +81,11 @@ fn node_json(member: &SurveyedMember) -> Value {
 
 fn print_table(global: &Global, survey: &Survey, report: &HealthReport) -> Result<(), Failure> {
     output::line(format!(
-        "etcd cluster {}: {} of {} nodes running, {}, {report}",
+        "etcd cluster {}: {} of {} nodes {}, {}, {report}",
         survey.cluster,
         survey.contacts().count(),
         survey.members.len(),
+        health::word_for_running(report),
         describe_leader(survey),
     ))?;
     let head = [
@@ -110,6 +112,6 @@ fn print_table(global: &Global, survey: &Survey, report: &HealthReport) -> Resul
     output::print_table(&mut table)?;
     let of_nodes = report.problems.iter().filter(|it| it.kind == ProblemKind::NodeNotReady);
     of_nodes.for_each(|problem| output::warn(&problem.detail));
-    health::warn(global, report);
+    health::warn_of(global, Store::ForeignEtcd(Some(survey)), report);
     Ok(())
 }

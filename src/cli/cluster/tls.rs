@@ -71,7 +71,7 @@ pub async fn run(global: &Global, Tls { mode, timeout, yes }: Tls) -> CommandRes
         Format::Table => output::line(format!("the TLS mode is now {mode}"))?,
     }
     if global.output == Format::Table && from.scheme() != mode.scheme() {
-        output::note(format!("new settings for etcd clients: kvctl{} env", global.flag()));
+        output::note(format!("new settings for etcd clients: {}", global.command("env")));
     }
     Ok(0)
 }
@@ -92,7 +92,7 @@ fn check_certificates(
         let credentials = Credentials::load(TlsFiles::in_directory(&directory.tls().join(&name)))?;
         credentials.verify().map_err(|why| {
             let failure = Failure::failed(format!("the certificate of {name} {why}"));
-            failure.next(format!("replace it: kvctl{} certs rotate {name}", global.flag()))
+            failure.suggest("replace it", global.command("certs rotate").arg(name))
         })?;
     }
     Ok(())
@@ -117,13 +117,13 @@ async fn switch(
         replace_file(&marker, b"").map_err(failed)?;
         mode.write_to(&directory.cluster_toml())?;
         restart_all(global, options, &|_| Ok(())).await.map_err(|failure| {
-            failure.next(format!("finish the switch: kvctl{} cluster tls {target}", global.flag()))
+            failure.suggest("finish the switch", global.command("cluster tls").arg(target))
         })?;
         if cluster_mode(directory) != mode {
-            let flag = global.flag();
+            let kvctl = global.kvctl();
             return Err(Failure::failed(format!("no node was restarted in the mode {mode}"))
-                .next(format!("check that nodes run: kvctl{flag} cluster status"))
-                .next(format!("check the supervisor's log: kvctl{flag} cluster logs")));
+                .suggest("check that nodes run", kvctl.command("cluster status"))
+                .suggest("check the supervisor's log", kvctl.command("cluster logs")));
         }
         fs::remove_file(&marker).map_err(failed)?;
         if global.output == Format::Table {

@@ -154,7 +154,7 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     let running = launch::connect_or_adopt(&directory, &StartOptions::default()).await.is_ok();
     if running && command.foreground {
         return Err(Failure::failed(format!("the cluster `{}` is already running", global.name))
-            .next(format!("take it down first: kvctl{} cluster down", global.flag())));
+            .suggest("take it down first", global.command("cluster down")));
     }
     if let Some(mode) = command.timeouts {
         choose_timeouts(global, &directory, mode, running)?;
@@ -225,7 +225,7 @@ fn choose_timeouts(
         return Err(Failure::failed(format!(
             "the cluster `{name}` is running with {current} timeouts"
         ))
-        .next(format!("take it down first: kvctl{} cluster down", global.flag())));
+        .suggest("take it down first", global.command("cluster down")));
     }
     timeout_mode::save(path, mode).map_err(|error| {
         Failure::failed(format!("cannot save the timeouts in {}: {error}", path.display()))
@@ -290,10 +290,10 @@ async fn wait_until_started(
         }
         Err(other) => other.into(),
     };
-    let logs = format!("check the logs: kvctl{} cluster logs", global.flag());
-    let down =
-        format!("the cluster was left as is; to stop it: kvctl{} cluster down", global.flag());
-    Err(health::explain(global, supervisor, failure).await.next(logs).next(down))
+    Err(health::explain(global, supervisor, failure)
+        .await
+        .suggest("check the logs", global.command("cluster logs"))
+        .suggest("the cluster was left as is; to stop it", global.command("cluster down")))
 }
 
 async fn take_down(global: &Global, directory: &ClusterDirectory) -> CommandResult {

@@ -10,6 +10,7 @@ use crate::output::{self, Format, Progress};
 use kvraft_config::{HostPort, PEER_PORT};
 use kvraft_control::health::{ClusterReport, cluster_report};
 use kvraft_control::{ClusterStatus, SupervisorClient};
+use kvraft_doctor::remedy::Store;
 use kvraft_handle::{StatusView, Unready, WaitError};
 use kvraft_supervisor::launch::Until;
 use kvraft_types::NodeId;
@@ -68,10 +69,11 @@ pub async fn run(global: &Global, command: Wait) -> CommandResult {
         Ok(view) => view,
         Err(WaitError::Failed(error)) => return Err(error.into()),
         Err(WaitError::Unready(unready)) => {
-            let Unready { error, faults, health } = *unready;
-            let failure = health::with_causes(global, &faults, health.as_ref(), error.into());
-            let next = format!("check the nodes: kvctl{} cluster status", global.flag());
-            return Err(failure.next(next));
+            let Unready { error, faults, health, survey } = *unready;
+            let store = survey.as_ref().map_or(cluster.store(), |it| Store::ForeignEtcd(Some(it)));
+            let failure =
+                health::with_causes(global, store, &faults, health.as_ref(), error.into());
+            return Err(failure.suggest("check the nodes", global.command("cluster status")));
         }
     };
     match global.output {
@@ -101,7 +103,7 @@ async fn wait_until_spare(
     let hosts = hosts.ok_or_else(|| Failure::usage("--can-stop needs --endpoints"))?.of_members();
     let Some((&node, _)) = hosts.iter().find(|(_, it)| *it == host) else {
         return Err(Failure::usage(format!("{host} is not a member"))
-            .next(format!("check the hosts: kvctl{} member list", global.flag())));
+            .suggest("check the hosts", global.command("member list")));
     };
     let _progress = Progress::spinner("waiting for the other voters");
     let deadline = tokio::time::Instant::now() + timeout;
@@ -112,7 +114,7 @@ async fn wait_until_spare(
         }
         if tokio::time::Instant::now() >= deadline {
             return Err(Failure::new(Exit::NoQuorum, format!("the quorum depends on {host}"))
-                .next(format!("check the nodes: kvctl{} cluster status", global.flag())));
+                .suggest("check the nodes", global.command("cluster status")));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -183,7 +183,6 @@ pub const SYNONYMS: &[Synonym] = &[
     Synonym(Suggest, ".. --revision <number> ..", ".. --rev <number> .."),
     Synonym(Suggest, "compaction ..", "compact .."),
     Synonym(Suggest, "compact .. --physical ..", "compact .. .."),
-    Synonym(Suggest, "defrag --cluster", "defrag"),
     Synonym(Suggest, "lease timetolive|get|info ..", "lease ttl .."),
     Synonym(Suggest, "lease add|create|new ..", "lease grant .."),
     Synonym(Suggest, "lease grant --ttl <seconds> ..", "lease grant <seconds> .."),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::Global;
 use crate::common::units;
 use crate::failure::Failure;
-use crate::failure::request::{add_missing_nodes, add_quota_hints};
+use crate::failure::request::add_missing_nodes;
 use kvraft_etcd_client::{Client, Code, Error, Reason, WatchError};
 use kvraft_handle::error::SupervisorView;
 use kvraft_handle::{Connection, HandleError, Route};
@@ -38,6 +38,15 @@ pub fn client<'a>(
     Ok(EtcdConnection { client, route })
 }
 
+/// Creates the client for a command that a remedy names. It also accepts kvraft's own sockets.
+pub async fn maintenance_client<'a>(
+    global: &'a Global,
+    reach: &EtcdConnectOptions,
+) -> Result<EtcdConnection<'a>, Failure> {
+    let Connection { client, route } = global.cluster().maintenance_client(reach.timeout).await?;
+    Ok(EtcdConnection { client, route })
+}
+
 impl EtcdConnection<'_> {
     /// Waits for a call, and [explains](EtcdConnection::explain) its error.
     pub async fn run<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Failure> {
@@ -61,14 +70,11 @@ impl EtcdConnection<'_> {
         }
         let cluster = self.route.selection();
         match self.route.supervisor_view().await {
-            SupervisorView::Elsewhere => failure,
             SupervisorView::Silent if error.is_unreachable() => {
                 HandleError::NotRunning(cluster.clone()).into()
             }
-            SupervisorView::Silent => add_quota_hints(cluster, failure),
-            SupervisorView::Status(status) => {
-                add_missing_nodes(cluster, add_quota_hints(cluster, failure), &status)
-            }
+            SupervisorView::Silent | SupervisorView::Elsewhere => failure,
+            SupervisorView::Status(status) => add_missing_nodes(cluster, failure, &status),
         }
     }
 
@@ -77,7 +83,7 @@ impl EtcdConnection<'_> {
         match error {
             WatchError::Failed(error) => self.explain(error).await,
             WatchError::Compacted { compacted, .. } => failure
-                .next("read the current state: kvctl get")
+                .next("read the current state with `get`")
                 .next(format!("or watch the remaining history: retry with --rev {compacted}")),
             WatchError::Canceled { .. } => failure,
         }

@@ -34,6 +34,12 @@ pub struct LoginOptions {
 }
 
 impl LoginOptions {
+    /// Returns the value of `--user` for suggested commands.
+    pub(crate) fn name_without_password(&self) -> Option<String> {
+        let given = self.user.as_deref()?;
+        Some(without_password(given, variable(PASSWORD_VARIABLE).is_some()).to_owned())
+    }
+
     /// Returns the credentials, if a user is named.
     pub fn get(&self) -> Result<Option<Login>, Failure> {
         let Some(given) = self.user.clone().or_else(|| variable(USER_VARIABLE)) else {
@@ -61,6 +67,16 @@ impl LoginOptions {
             }
         };
         Ok(Some(self.known.get_or_init(|| login).clone()))
+    }
+}
+
+/// Beside a separate password, a colon belongs to the name. But the user may have meant the rest as
+/// a password all the same, so only a placeholder is safe.
+fn without_password(user: &str, has_separate_password: bool) -> &str {
+    match user.split_once(':') {
+        None => user,
+        Some(_) if has_separate_password => "NAME",
+        Some((name, _)) => name,
     }
 }
 
@@ -108,18 +124,16 @@ fn first_line(input: impl Read) -> Result<String, String> {
 
 /// Adds the remedy to a failure that concerns the caller.
 pub fn add_hints(global: &Global, failure: Failure) -> Failure {
-    let flag = global.flag();
     let cause = refusal_text::auth_error(&failure.message);
     let is = |error| cause == Some(error);
+    let name = global.login.known.get().map_or("NAME", |it| without_password(it.user(), true));
     let hint = if is(AuthError::NoUser) {
         format!("authentication is enabled: add --user NAME, or set {USER_VARIABLE}")
     } else if is(AuthError::LoginFailed) || is(AuthError::InvalidToken) {
-        format!(
-            "check the name and the password; root can set a new one: kvctl{flag} user passwd NAME"
-        )
+        let passwd = global.kvctl().as_user("root").command("user passwd").arg(name);
+        format!("check the name and the password; root can set a new one: {passwd}")
     } else if is(AuthError::PermissionDenied) {
-        let name = global.login.known.get().map_or("NAME", Login::user).escape_debug();
-        format!("see the user's roles: kvctl{flag} --user {name} user get {name}")
+        format!("see the user's roles: {}", global.command("user get").arg(name))
     } else if is(AuthError::InvalidManagement) {
         "root must exist and keep the role root, and a range must end after its first key".into()
     } else {

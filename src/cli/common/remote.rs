@@ -15,6 +15,7 @@ use crate::output;
 use crate::storage::snapshot::Snapshot;
 use crate::testing::chaos::Chaos;
 use crate::{Command, Global, dispatch};
+use kvraft_advice::Command as ShellCommand;
 use kvraft_config::{CLIENT_PORT, Endpoint, HostPort};
 use kvraft_handle::ClusterHandle;
 use kvraft_net::tls::Credentials;
@@ -48,6 +49,8 @@ pub struct RemoteArguments {
 pub struct Remote {
     pub endpoints: Vec<Endpoint>,
     arguments: RemoteArguments,
+    /// True if `--name` overrides a cluster in the environment.
+    pub(crate) is_named: bool,
     /// Result of [`Global::cluster`]. It is here because that released struct gains no field.
     pub(crate) handle: OnceCell<Rc<ClusterHandle>>,
     /// Released programs can reach this field through `Global`. Commands do not use it.
@@ -89,23 +92,22 @@ impl Remote {
             || self.endpoints.iter().any(|it| matches!(it, Endpoint::Host { .. }))
     }
 
-    /// Returns the options as they were given, for suggested commands.
+    /// Returns the options as they were given, each after a space. Released programs can reach this
+    /// method through `Global`.
     pub fn flags(&self) -> String {
-        let list = |items: Vec<String>| Some(items.join(",")).filter(|it| !it.is_empty());
+        with_leading_space(&self.add_options(ShellCommand::new("")))
+    }
+
+    /// Appends the options as they were given.
+    pub(crate) fn add_options(&self, mut command: ShellCommand) -> ShellCommand {
         let RemoteArguments { endpoints, ssh, exec } = &self.arguments;
-        let options = [
-            ("endpoints", list(endpoints.iter().map(ToString::to_string).collect())),
-            ("ssh", list(ssh.iter().map(ToString::to_string).collect())),
-            ("exec", exec.clone()),
-        ];
-        let flag = |(name, value): (&str, Option<String>)| {
-            let value = value?;
-            let is_plain = value.chars().all(|c| c.is_ascii_alphanumeric() || ",.:/-_".contains(c));
-            let quoted =
-                if is_plain { value.as_str().into() } else { shlex::try_quote(&value).ok()? };
-            Some(format!(" --{name} {quoted}"))
-        };
-        options.into_iter().filter_map(flag).collect()
+        if !endpoints.is_empty() {
+            command = command.list("--endpoints", endpoints);
+        }
+        if !ssh.is_empty() {
+            command = command.list("--ssh", ssh);
+        }
+        exec.iter().fold(command, |command, exec| command.option("--exec", exec))
     }
 
     /// Checks that the endpoints' schemes agree with the presence of `tls`. Released programs can
@@ -122,6 +124,11 @@ impl Remote {
         };
         self.arguments.exec.as_deref().or(ssh).map(split).transpose()
     }
+}
+
+pub(crate) fn with_leading_space(options: &ShellCommand) -> String {
+    let options = options.to_string();
+    if options.is_empty() { options } else { format!(" {options}") }
 }
 
 /// Use that a command makes of endpoints.
@@ -228,7 +235,7 @@ pub async fn run(global: &Global, command: Command) -> CommandResult {
         outcome = run_attached(global.clone(), attached, usage, command) => outcome,
         () = interrupt.signalled(), if usage != Use::Session => Err(match is_change {
             true => interrupted()
-                .next(format!("the change may still happen: kvctl{} member list", global.flag())),
+                .suggest("the change may still happen", global.command("member list")),
             false => interrupted(),
         }),
     }
@@ -253,7 +260,8 @@ async fn run_attached(
     global.remote.handle = OnceCell::from(Rc::new(cluster));
     requirements::check_supervisor(&global, &command)?;
     if matches!(&command, Command::Cluster(Cluster::Events(events)) if !events.follow) {
-        output::note("events begin with this command; `kvctl cluster logs` shows earlier ones");
+        let logs = global.command("cluster logs");
+        output::note(format!("events begin with this command; for earlier ones: {logs}"));
     }
     match usage {
         Use::Hosts => standalone::run(&global, command, None).await,

@@ -28,6 +28,16 @@ pub struct TlsOptions {
 }
 
 impl TlsOptions {
+    /// Returns the options as they were given, for suggested commands.
+    pub(crate) fn as_options(&self) -> Vec<(&'static str, String)> {
+        let all =
+            [("--cacert", &self.cacert), ("--cert", &self.cert), ("--key", &self.private_key)];
+        let given = |(name, path): (_, &Option<PathBuf>)| {
+            Some((name, path.as_ref()?.display().to_string()))
+        };
+        all.into_iter().filter_map(given).collect()
+    }
+
     /// Returns the credentials for the cluster in `directory`, or else for explicit endpoints. Like
     /// `KVRAFT_ENDPOINTS`, the environment does not apply to a cluster that was found by its name.
     pub fn credentials(

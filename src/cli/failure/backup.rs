@@ -1,6 +1,7 @@
 //! Exit codes and next steps for the errors of backups and restores.
 
-use super::{Exit, Failure, NAME_MEMBERS, SEE_REAL_ETCD};
+use super::{Exit, Failure, NAME_MEMBERS, see_real_etcd};
+use kvraft_advice::Command;
 use kvraft_backup_file::{PassphraseError, UnpackError};
 use kvraft_handle::error::{DownloadProblem, RestoreError, SaveError};
 use kvraft_supervisor::backup::BackupError;
@@ -27,7 +28,10 @@ impl From<UnpackError> for Failure {
         let failure = Failure::failed(error.to_string());
         match error {
             UnpackError::DataDirectory { .. } => failure
-                .next("start that etcd, and run: kvctl snapshot save etcd.db --endpoints HOST")
+                .suggest(
+                    "start that etcd, and run",
+                    Command::kvctl("snapshot save etcd.db --endpoints HOST"),
+                )
                 .next("or: etcdctl snapshot save etcd.db"),
             UnpackError::OtherCompression { program, .. } => {
                 failure.next(format!("pipe it through `{program} -dc`, and give - as the file"))
@@ -57,7 +61,7 @@ impl From<SaveError> for Failure {
         let message = error.to_string();
         match error {
             SaveError::Anonymous => Failure::usage(message)
-                .next(SEE_REAL_ETCD)
+                .next(see_real_etcd())
                 .next("etcd's snapshots do not name their cluster, so delete older ones yourself"),
             SaveError::Learner => Failure::usage(message),
             SaveError::Revision(cause) => without_quorum((*cause).into(), SAVE_SURVIVOR),
@@ -68,9 +72,9 @@ impl From<SaveError> for Failure {
             SaveError::NotApplied(_) => Failure::new(Exit::NoQuorum, message).next(SAVE_SURVIVOR),
             SaveError::NoAnswer(_) => Failure::new(Exit::NoQuorum, message)
                 .next("to save the log of a stopped node, use --data DIR"),
-            SaveError::StaleOrder(cause) => Failure::from(cause).next(
-                "a node that has had no leader since its start gives no backup; on its host, run: \
-                 kvctl snapshot save FILE --data DIR",
+            SaveError::StaleOrder(cause) => Failure::from(cause).suggest(
+                "a node that has had no leader since its start gives no backup; on its host, run",
+                Command::kvctl("snapshot save FILE --data DIR"),
             ),
             SaveError::NotTaken { .. }
             | SaveError::Download { problem: DownloadProblem::Stalled, .. } => {
@@ -104,10 +108,10 @@ impl From<RestoreError> for Failure {
             RestoreError::OptionsOfTool => Failure { exit: Exit::Usage, ..failure },
             RestoreError::Interrupted { .. } => Failure { exit: Exit::Interrupted, ..failure },
             RestoreError::Backup { cluster, source } => match *source {
-                BackupError::Exists { .. } => failure.next(NAME_ANOTHER).next(format!(
-                    "or delete the old cluster and its data: kvctl{} cluster down --purge",
-                    cluster.flag
-                )),
+                BackupError::Exists { .. } => failure.next(NAME_ANOTHER).suggest(
+                    "or delete the old cluster and its data",
+                    cluster.kvctl.command("cluster down --purge"),
+                ),
                 BackupError::Occupied { .. } => {
                     failure.next(NAME_ANOTHER).next("or move that directory away first")
                 }

@@ -1,6 +1,7 @@
 //! Exit codes and next steps for the errors of a cluster's handle.
 
-use super::{Exit, Failure, SEE_REAL_ETCD};
+use super::{Exit, Failure, see_real_etcd};
+use kvraft_advice::{Advice, Command, Kvctl};
 use kvraft_handle::HandleError;
 use kvraft_handle::error::{EngineError, SchemeError};
 use kvraft_supervisor::remote::AttachError;
@@ -8,28 +9,31 @@ use kvraft_supervisor::remote::AttachError;
 const HOW_TO_GET_ETCD: &str = "install etcd 3.4 or later (apt install etcd-server, or \
                                https://etcd.io/docs/latest/install/), or name one with --binary";
 
+pub fn restart(kvctl: &Kvctl) -> Advice {
+    Advice::new("restart it", [kvctl.command("cluster down"), kvctl.command("cluster up")])
+}
+
 impl From<HandleError> for Failure {
     fn from(error: HandleError) -> Failure {
         let message = error.to_string();
         match error {
             HandleError::NoCluster { cluster, .. } => Failure::failed(message)
-                .next(format!("start one: kvctl{} cluster up -n 5", cluster.flag))
-                .next("or list the existing clusters: kvctl cluster list"),
+                .suggest("start one", cluster.kvctl.command("cluster up -n 5"))
+                .suggest("or list the existing clusters", Command::kvctl("cluster list")),
             HandleError::NotRunning(cluster) => {
-                Failure::failed(message).next(format!("start it: kvctl{} cluster up", cluster.flag))
+                Failure::failed(message).suggest("start it", cluster.kvctl.command("cluster up"))
             }
             HandleError::NodesDown { cluster, .. } => Failure::new(Exit::NoQuorum, message)
-                .next(format!("check the nodes: kvctl{} cluster status", cluster.flag)),
-            HandleError::NoEtcdApi(cluster) => Failure::failed(message).next(format!(
-                "restart it: kvctl{0} cluster down, kvctl{0} cluster up",
-                cluster.flag
-            )),
+                .suggest("check the nodes", cluster.kvctl.command("cluster status")),
+            HandleError::NoEtcdApi(cluster) => {
+                Failure::failed(message).next(restart(&cluster.kvctl))
+            }
             HandleError::NoSuchNode(_)
             | HandleError::NotAmong { .. }
             | HandleError::NotAnEndpoint { .. }
             | HandleError::NativeEndpoint(_)
             | HandleError::InvalidEndpoints(_) => Failure::usage(message),
-            HandleError::NeedsKvraft { .. } => Failure::usage(message).next(SEE_REAL_ETCD),
+            HandleError::NeedsKvraft { .. } => Failure::usage(message).next(see_real_etcd()),
             HandleError::TimedOut { .. } => Failure::new(Exit::NoQuorum, message),
             HandleError::Attach(AttachError::Unreachable(_)) => {
                 Failure::new(Exit::NoQuorum, message).next(
@@ -81,9 +85,9 @@ impl From<EngineError> for Failure {
             | EngineError::Config(_)
             | EngineError::RefusesFlags { .. } => Failure::usage(message),
             EngineError::OtherEngine(_) => Failure::usage(message)
-                .next("choose another --name, or remove it with `kvctl cluster down --purge`"),
+                .next("choose another --name, or remove this cluster with `cluster down --purge`"),
             EngineError::OtherSettings => Failure::usage(message)
-                .next("start it without them, and change them with `kvctl cluster upgrade`"),
+                .next("start it without them, and change them with `cluster upgrade`"),
             EngineError::Save { .. } => Failure::failed(message),
             EngineError::NotFound(_)
             | EngineError::DoesNotRun { .. }

@@ -1,7 +1,7 @@
 //! Exit codes and next steps for the errors of restarts, recoveries and upgrades.
 
 use super::{Exit, Failure};
-use crate::output;
+use kvraft_advice::{Advice, Command, Kvctl};
 use kvraft_handle::error::{RecoveryError, Runbook, UpgradeError};
 use kvraft_supervisor::recover::RecoverError;
 use kvraft_supervisor::rolling_restart::RestartError;
@@ -24,47 +24,45 @@ impl From<RecoveryError> for Failure {
             RecoveryError::CannotKeepVoters => Failure::usage(message)
                 .next("omit --keep-voters; new members take the places of the others"),
             RecoveryError::CannotBump => Failure::usage(message)
-                .next("only a restore can: save a survivor with `kvctl snapshot save FILE --stale`")
-                .next("then: kvctl snapshot restore FILE --engine etcd --bump-revision …"),
+                .next("only a restore can: save a survivor with `snapshot save FILE --stale`")
+                .next("then use `snapshot restore FILE --engine etcd --bump-revision AMOUNT`"),
             RecoveryError::Failed { cluster, runbook, source } => {
-                of_recovery(&source, runbook, &cluster.flag)
+                of_recovery(&source, runbook, &cluster.kvctl)
             }
             RecoveryError::Unfinished { cluster, missing, cause } => {
-                Failure::from(*cause).next(finish_recovery(missing, &cluster.flag))
+                Failure::from(*cause).next(finish_recovery(missing, &cluster.kvctl))
             }
         }
     }
 }
 
-pub fn of_recovery(error: &RecoverError, runbook: Runbook, flag: &str) -> Failure {
-    Failure::failed(error.to_string()).next(match error {
+pub fn of_recovery(error: &RecoverError, runbook: Runbook, kvctl: &Kvctl) -> Failure {
+    let failure = Failure::failed(error.to_string());
+    match error {
         RecoverError::Running | RecoverError::NodeRuns { .. } => {
-            format!("take it down (no quorum needed): kvctl{flag} cluster down")
+            failure.suggest("take it down (no quorum needed)", kvctl.command("cluster down"))
         }
-        _ => format!("see {}", runbook.path()),
-    })
+        _ => failure.suggest("see the runbook", Command::runbook(runbook.name())),
+    }
 }
 
 /// Returns the steps that remain of a recovery which must still add `missing` nodes.
-pub fn finish_recovery(missing: usize, flag: &str) -> String {
-    format!(
-        "finish the recovery: kvctl{flag} cluster up, then kvctl{flag} member add for {}",
-        output::nodes(missing)
-    )
+pub fn finish_recovery(missing: usize, kvctl: &Kvctl) -> Advice {
+    let additions = std::iter::repeat_n(kvctl.command("member add"), missing);
+    Advice::new("finish the recovery", [kvctl.command("cluster up")].into_iter().chain(additions))
 }
 
 impl From<UpgradeError> for Failure {
     fn from(error: UpgradeError) -> Failure {
         let message = error.to_string();
         match error {
-            UpgradeError::Unsupported(_) => {
-                Failure::usage(message).next("to upgrade kvraft, see ops/runbooks/upgrade.md")
-            }
+            UpgradeError::Unsupported(_) => Failure::usage(message)
+                .suggest("to upgrade kvraft, see", Command::runbook("upgrade")),
             UpgradeError::CostsQuorum => Failure::failed(message).next("pass --yes to proceed"),
             UpgradeError::DownBefore(down) | UpgradeError::DownMeanwhile(down) => {
-                let flag = &down.cluster.flag;
+                let kvctl = &down.cluster.kvctl;
                 Failure::failed(message)
-                    .next(format!("an upgrade needs every member: kvctl{flag} cluster status"))
+                    .suggest("an upgrade needs every member", kvctl.command("cluster status"))
                     .next("start or remove that node first")
             }
             UpgradeError::Stopped(_) => Failure::failed(message),
@@ -73,9 +71,10 @@ impl From<UpgradeError> for Failure {
                     Ok(()) => format!("node {node} runs again, with its old program and flags"),
                     Err(again) => format!("its old program and flags fail too: {again}"),
                 };
-                let log =
-                    format!("check its log: kvctl{} cluster logs --node {node}", cluster.flag);
-                Failure { exit: Exit::Failed, message, ..(*cause).into() }.next(outcome).next(log)
+                let log = cluster.kvctl.command("cluster logs").option("--node", node);
+                Failure { exit: Exit::Failed, message, ..(*cause).into() }
+                    .next(outcome)
+                    .suggest("check its log", log)
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Exit codes and next steps for the errors that concern members.
 
 use super::{Exit, Failure, NAME_MEMBERS};
+use kvraft_advice::{Advice, Command, Kvctl};
 use kvraft_handle::error::{MemberError, SurveyError, UnfinishedChange};
 
 const START_MEMBERS: &str = "start those members if they still have their data";
@@ -35,21 +36,19 @@ impl From<MemberError> for Failure {
             | MemberError::RemotePurge => Failure::usage(message),
             MemberError::JoinsByItself | MemberError::LastingRefusal(_) => Failure::failed(message),
             MemberError::NeedsLearnerAndUrl => Failure::usage(message)
-                .next("add it with both, start its process, and then run `kvctl member promote`"),
+                .next("add it with both, start its process, and then use `member promote`"),
             MemberError::NoHosts => {
-                Failure::usage(message).next("on this machine, use: kvctl member remove ID")
+                Failure::usage(message).next("on this machine, use `member remove ID`")
             }
             MemberError::NodesDown { cluster, up, .. } => {
-                let flag = &cluster.flag;
-                let survivors = Vec::from_iter(up.iter().map(ToString::to_string)).join(",");
-                Failure::new(Exit::NoQuorum, message).next(START_MEMBERS).next(format!(
-                    "if their data is lost: kvctl{flag} cluster down, then kvctl{flag} cluster \
-                     recover --from {survivors}"
-                ))
+                let down = cluster.kvctl.command("cluster down");
+                let recover = cluster.kvctl.command("cluster recover").list("--from", up);
+                let recovery = Advice::new("only if their data is lost", [down, recover]);
+                Failure::new(Exit::NoQuorum, message).next(START_MEMBERS).next(recovery)
             }
             MemberError::MembersDown { .. } => Failure::new(Exit::NoQuorum, message)
-                .next(START_MEMBERS)
-                .next("if their data is lost, start a survivor with --force-new-cluster"),
+                .next("check on their hosts that those members run, and that their links work")
+                .suggest("only if their data is lost", Command::runbook("etcd-disasters")),
             MemberError::NeededForQuorum { down, .. } => Failure::failed(message)
                 .next(start_or_remove(&down))
                 .next("if they run, and only this machine cannot reach them, pass --yes"),
@@ -58,21 +57,17 @@ impl From<MemberError> for Failure {
                 Failure::from(source).next(start_or_remove(&down))
             }
             MemberError::Change { cluster, cause, retry } => {
-                let flag = &cluster.flag;
+                let kvctl = &cluster.kvctl;
                 let mut failure = Failure::from(*cause);
                 if let Some(change) = retry
                     && matches!(failure.exit, Exit::NoQuorum | Exit::Interrupted)
                 {
-                    let arguments = arguments_of(change);
-                    failure =
-                        failure.next(format!("resume the change: kvctl{flag} member {arguments}"));
+                    failure = failure.suggest("resume the change", resumption(kvctl, change));
                 }
-                failure.next(format!("check the members: kvctl{flag} member list"))
+                failure.suggest("check the members", kvctl.command("member list"))
             }
-            MemberError::Transfer { cluster, cause } => Failure::from(*cause).next(format!(
-                "check the leader and the voters: kvctl{} member list",
-                cluster.flag
-            )),
+            MemberError::Transfer { cluster, cause } => Failure::from(*cause)
+                .suggest("check the leader and the voters", cluster.kvctl.command("member list")),
             MemberError::SilentLeader { source, .. } => Failure { message, ..source.into() },
         }
     }
@@ -82,13 +77,14 @@ fn start_or_remove(down: &[String]) -> String {
     format!("first start or remove: {}", down.join(", "))
 }
 
-/// Returns the arguments of `kvctl member` that continue a change.
-fn arguments_of(change: UnfinishedChange) -> String {
+/// Returns the command that continues a change.
+fn resumption(kvctl: &Kvctl, change: UnfinishedChange) -> Command {
     match change {
-        UnfinishedChange::Add { is_learner: false } => "add".to_owned(),
-        UnfinishedChange::Add { is_learner: true } => "add --learner".to_owned(),
-        UnfinishedChange::Promote(node) => format!("promote {node}"),
-        UnfinishedChange::Remove { node, purges: false } => format!("remove {node}"),
-        UnfinishedChange::Remove { node, purges: true } => format!("remove {node} --purge"),
+        UnfinishedChange::Add { is_learner: false } => kvctl.command("member add"),
+        UnfinishedChange::Add { is_learner: true } => kvctl.command("member add --learner"),
+        UnfinishedChange::Promote(node) => kvctl.command("member promote").arg(node),
+        UnfinishedChange::Remove { node, purges } => {
+            kvctl.command("member remove").arg(node).args(purges.then_some("--purge"))
+        }
     }
 }

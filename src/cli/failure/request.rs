@@ -2,9 +2,10 @@
 
 use super::{Exit, Failure};
 use kvraft_client::{CONNECTION_LOST, EndpointState, EndpointStatus, FailureDetails};
-use kvraft_config::{Address, Endpoint};
+use kvraft_config::Address;
 use kvraft_consensus::FaultModel;
 use kvraft_control::{ClusterStatus, State};
+use kvraft_doctor::remedy::bring_back;
 use kvraft_handle::error::{FailedRequest, SupervisorView};
 use kvraft_handle::{HandleError, Selection, best_view};
 use kvraft_health::ProblemKind;
@@ -12,22 +13,12 @@ use kvraft_types::NodeId;
 
 impl From<FailedRequest> for Failure {
     fn from(request: FailedRequest) -> Failure {
-        let cluster = request.cluster.clone();
-        let needs_defragmentation = request.needs_defragmentation;
-        let failure = explain(request);
-        let is_full = failure.is_out_of_space;
-        let failure = add_quota_hints(&cluster, failure);
-        if is_full && needs_defragmentation {
-            let flag = &cluster.flag;
-            failure.next(format!("before that last step, etcd also needs: kvctl{flag} defrag"))
-        } else {
-            failure
-        }
+        explain(request)
     }
 }
 
-fn explain(FailedRequest { cluster, error, node, supervisor, .. }: FailedRequest) -> Failure {
-    let flag = &cluster.flag;
+fn explain(FailedRequest { cluster, error, node, supervisor }: FailedRequest) -> Failure {
+    let kvctl = &cluster.kvctl;
     let details = error.details().cloned();
     // The errors of etcd's client list no endpoints.
     let lists_endpoints = details.as_ref().is_some_and(|it| !it.endpoints.is_empty());
@@ -53,8 +44,9 @@ fn explain(FailedRequest { cluster, error, node, supervisor, .. }: FailedRequest
             } else if never_connected && reasons.contains(CONNECTION_LOST) {
                 // An etcd closes a connection without TLS, and gives no reason.
                 failure.next("if this is an etcd with TLS, name its authority with --cacert")
-            } else if failure.exit == Exit::NoQuorum && !lists_endpoints {
-                failure.next(format!("check the nodes: kvctl{flag} cluster status"))
+            } else if failure.exit == Exit::NoQuorum && !lists_endpoints && !failure.is_out_of_space
+            {
+                failure.suggest("check the nodes", kvctl.command("cluster status"))
             } else {
                 failure
             };
@@ -72,8 +64,8 @@ fn explain(FailedRequest { cluster, error, node, supervisor, .. }: FailedRequest
     };
     let reasons = details.map_or(String::new(), |it| refusals(&it, running_node));
     if is_about_certificates(&reasons) {
-        let list = format!("check the certificates: kvctl{flag} certs list");
-        return Failure { message: cannot_connect(reasons), ..failure }.next(list);
+        return Failure { message: cannot_connect(reasons), ..failure }
+            .suggest("check the certificates", kvctl.command("certs list"));
     }
     add_missing_nodes(&cluster, Failure { message: brief + &reasons, ..failure }, &status)
 }
@@ -89,34 +81,16 @@ fn refusals(details: &FailureDetails, name: impl Fn(&Address) -> Option<String>)
     details.endpoints.iter().filter_map(line).collect()
 }
 
-/// Suggests how to free space in a cluster whose quota is exhausted.
-pub fn add_quota_hints(cluster: &Selection, failure: Failure) -> Failure {
-    if !failure.is_out_of_space {
-        return failure;
-    }
-    let flag = &cluster.flag;
-    // A native socket does not reveal the address of etcd's API, which clearing the alarm needs.
-    let is_native = |it: &Endpoint| matches!(it, Endpoint::Native(_));
-    let disarm = match cluster.replaces_local_cluster && cluster.endpoints.iter().any(is_native) {
-        true => "kvctl alarm disarm --endpoints HOST:PORT (of etcd's API)".to_owned(),
-        false => format!("kvctl{flag} alarm disarm"),
-    };
-    failure
-        .next(format!("first delete unneeded keys; see kvctl{flag} del --help"))
-        .next(format!("then compact the history, which also uses space: kvctl{flag} compact"))
-        .next(format!("then allow writes again: {disarm}"))
-}
-
 /// Adds the nodes that the supervisor reports as missing, and the commands that bring them back.
 pub fn add_missing_nodes(
     cluster: &Selection,
     mut failure: Failure,
     status: &ClusterStatus,
 ) -> Failure {
-    if failure.exit != Exit::NoQuorum {
+    if failure.exit != Exit::NoQuorum || failure.is_out_of_space {
         return failure;
     }
-    let flag = &cluster.flag;
+    let kvctl = &cluster.kvctl;
     let missing: Vec<_> = status.nodes.iter().filter(|n| n.state != State::Running).collect();
     if !missing.is_empty() {
         let list: Vec<String> =
@@ -124,9 +98,10 @@ pub fn add_missing_nodes(
         let rule = quorum_rule_of(status);
         failure.message.push_str(&format!("\n       missing: {}; {rule}", list.join(", ")));
     }
-    failure.hints.extend(missing.into_iter().filter_map(|node| recovery_command(cluster, node)));
+    let commands = missing.into_iter().filter_map(|node| bring_back(kvctl, node));
+    failure.hints.extend(commands.map(|command| command.to_string()));
     if failure.hints.is_empty() {
-        failure.hints.push(format!("check the nodes: kvctl{flag} cluster status"));
+        return failure.suggest("check the nodes", kvctl.command("cluster status"));
     }
     failure
 }
@@ -172,22 +147,11 @@ fn node_unavailable(
     let state = target.state;
     let what = format!("node {node} is {state} and did not answer; the cluster {quorum}");
     let failure = Failure::new(Exit::NoQuorum, what);
-    let failure = match recovery_command(cluster, target) {
-        Some(command) => failure.next(command),
+    let failure = match bring_back(&cluster.kvctl, target) {
+        Some(command) => failure.next(command.to_string()),
         None => failure,
     };
     failure.next("or ask the other nodes: leave out --node")
-}
-
-/// Returns the command that brings a node back.
-fn recovery_command(cluster: &Selection, node: &kvraft_control::NodeState) -> Option<String> {
-    let flag = &cluster.flag;
-    let id = node.node;
-    match node.state {
-        State::Stopped | State::CrashLooping => Some(format!("kvctl{flag} node start {id}")),
-        State::Paused => Some(format!("kvctl{flag} node resume {id}")),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

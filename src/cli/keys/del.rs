@@ -4,13 +4,13 @@ use std::ffi::OsString;
 
 use serde::Serialize;
 
+use crate::Global;
 use crate::common::confirmation::Confirmation;
 use crate::common::connection::{self, ClusterConnection, ConnectOptions};
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::{Encoding, JsonKey};
 use crate::keys::key_range::{RangeEnd, SelectedKeys};
 use crate::output::{self, Format};
-use crate::{Global, command_line};
 use kvraft_kv::{
     DeleteRangeRequest, Operation, OperationResult, RequestOp, ResponseOp, Transaction,
 };
@@ -136,7 +136,7 @@ fn explain_two_keys(global: &Global, command: &Del) -> String {
     words.insert(1, "--range".into());
     words.extend(command.encoding.hex.then(|| "--hex".into()));
     words.extend(command.encoding.base64.then(|| "--base64".into()));
-    let range = format!("kvctl{} del {}", global.flag(), command_line::quote(&words));
+    let range = global.command("del").args(words.iter().map(|word| word.display()));
     format!("note: these are two keys, not a range as in etcdctl; for the range: {range}")
 }
 

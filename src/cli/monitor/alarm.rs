@@ -36,7 +36,7 @@ pub struct List {
 /// Clear all alarms
 ///
 /// An alarm is raised again if its cause persists. If the quota is exhausted, first delete unneeded
-/// keys, then discard old revisions (`kvctl compact`).
+/// keys, then discard old revisions (`kvctl compact`). etcd also needs `kvctl defrag --cluster`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -65,7 +65,7 @@ struct AlarmRow {
 pub async fn run(global: &Global, command: Alarm) -> CommandResult {
     let (Alarm::List(List { reach }) | Alarm::Disarm(Disarm { reach, .. })) = &command;
     let disarm = matches!(command, Alarm::Disarm(_));
-    let etcd = etcd_connection::client(global, reach)?;
+    let etcd = etcd_connection::maintenance_client(global, reach).await?;
     let active = match etcd.client.alarms().await {
         Ok(active) => active,
         Err(error) => return Err(etcd.explain(error).await),
@@ -87,6 +87,10 @@ pub async fn run(global: &Global, command: Alarm) -> CommandResult {
             Err(error) => return Err(etcd.explain(error).await),
         }
     }
+    let frees_writes = disarm && active.iter().any(|it| it.alarm == AlarmType::Nospace as i32);
+    if frees_writes {
+        warn_if_still_full(global).await;
+    }
     match global.output {
         Format::Json => output::json(&AlarmOutput { alarms })?,
         Format::Name => alarms.iter().try_for_each(|it| output::line(&it.alarm))?,
@@ -101,6 +105,16 @@ pub async fn run(global: &Global, command: Alarm) -> CommandResult {
         }
     }
     Ok(0)
+}
+
+/// etcd raises the alarm again only with the next put, so the operator would think it is over.
+async fn warn_if_still_full(global: &Global) {
+    let full = global.cluster().members_over_quota().await;
+    if !full.is_empty() {
+        let names = full.join(", ");
+        output::warn(format!("{names}: the database is still full, so the alarm will return"));
+        output::hint(global.cluster().space_remedy().await.to_string());
+    }
 }
 
 fn alarm_row(alarm: &AlarmMember) -> AlarmRow {

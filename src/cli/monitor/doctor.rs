@@ -5,12 +5,13 @@ use serde::{Deserialize, Serialize};
 use crate::Global;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Progress};
+use kvraft_advice::Kvctl;
 use kvraft_doctor::{CheckStatus, DoctorCheck};
 
 /// Check this machine, or examine the kvraft or etcd at --endpoints
 ///
 /// The checks of this machine cover limits, disk, fsync, sockets, kernel, programs, certificates
-/// and leftovers.
+/// and leftovers, and the health of the selected cluster if it runs.
 ///
 /// On the host of a standalone node, the command checks that node and its disk. Run it there as
 /// root, with KVRAFT_DATA if the node has another directory than the package's.
@@ -31,14 +32,18 @@ Examples:
   kvctl doctor --ssh h1,h2,h3           a standalone cluster and its hosts
 
 JSON fields: schema_version, checks: name, verdict (ok, warn, fail), finding, advice (null if ok),
-host (only for the checks of another host)")]
+commands (those of the advice, each as a line for a shell), host (only for the checks of another host)")]
 pub struct Doctor {}
 
 pub async fn run(global: &Global, _: &Doctor) -> CommandResult {
     let progress = Progress::spinner("running checks");
-    let checks = kvraft_doctor::check_machine(&global.name, &global.flag()).await?;
+    // Endpoints in the environment do not apply to these checks.
+    let has_endpoints = global.remote.replaces_local_cluster();
+    let kvctl = if has_endpoints { Kvctl::named(&global.name) } else { global.kvctl() };
+    let checks =
+        kvraft_doctor::check_machine(&global.name, &kvctl, global.cluster().store()).await?;
     drop(progress);
-    if kvraft_doctor::data_directory().is_none() && global.remote.replaces_local_cluster() {
+    if kvraft_doctor::data_directory().is_none() && has_endpoints {
         output::note("these checks are of this machine; --endpoints or --ssh checks the cluster");
     }
     print(global, checks)
@@ -90,7 +95,10 @@ fn print_check(check: &DoctorCheck) -> Result<(), Failure> {
     let finding = output::escaped(&check.finding);
     output::styled_line(format!("{style}{word}{style:#}  {name:<13} {finding}"))?;
     match &check.advice {
-        Some(advice) => output::line(format!("                     → {advice}")),
+        Some(advice) => {
+            let advice = advice.replace('\n', &format!("\n{:17}", ""));
+            output::line(format!("{:21}→ {advice}", ""))
+        }
         None => Ok(()),
     }
 }

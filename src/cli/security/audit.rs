@@ -12,6 +12,7 @@ use crate::common::{connection, units};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Progress};
 use kvraft_access::{AuditLog, AuditRecord};
+use kvraft_advice::Command;
 use kvraft_handle::HandleError;
 use kvraft_text::units::timestamp;
 use kvraft_text::unix_millis;
@@ -109,9 +110,8 @@ fn node_directories(global: &Global, command: &Audit) -> Result<Vec<PathBuf>, Fa
         return Ok(vec![data.clone()]);
     }
     let directory = global.cluster().existing_directory().map_err(|error| match error {
-        HandleError::NoCluster { .. } => {
-            Failure::from(error).next("on the host of a standalone node: kvctl audit --data DIR")
-        }
+        HandleError::NoCluster { .. } => Failure::from(error)
+            .suggest("on the host of a standalone node", Command::kvctl("audit --data DIR")),
         other => other.into(),
     })?;
     match command.node.map(|id| (id, directory.node(id).path().to_owned())) {

@@ -10,6 +10,7 @@ use crate::common::connection::{CLIENT_VARIABLE, is_named_client};
 use crate::common::variables::{
     TLS_VARIABLES, Variable, client_variables, endpoints, tls_files, urls, variables_for, voters,
 };
+use crate::failure::cluster::restart;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
 use kvraft_chaos::client::check_client_name;
@@ -78,9 +79,7 @@ pub async fn run(global: &Global, command: Env) -> CommandResult {
     variables.extend(native);
     if variables.is_empty() {
         let failure = Failure::new(Exit::Failed, "no node of this cluster serves etcd's API yet");
-        let flag = global.flag();
-        let next = format!("restart it: kvctl{flag} cluster down, kvctl{flag} cluster up");
-        return Err(failure.next(next));
+        return Err(failure.next(restart(&global.kvctl())));
     }
     if global.output == Format::Table && command.client.is_none() && is_named_client() {
         let tls = TLS_VARIABLES.join(" ");

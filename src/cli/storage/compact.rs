@@ -1,21 +1,29 @@
 //! `kvctl compact`: discards old revisions.
 
+use std::time::Duration;
+
 use serde::Serialize;
 
 use crate::Global;
 use crate::common::confirmation::Confirmation;
 use crate::common::connection::{self, ConnectOptions};
 use crate::failure::CommandResult;
-use crate::output::{self, Format};
+use crate::output::{self, Format, Progress};
 use kvraft_client::ClientError;
 use kvraft_kv::{Operation, Query, Refusal, refusal_text};
 use kvraft_protocol::Consistency;
 use kvraft_types::Revision;
 
+/// Longest wait for etcd's members to carry out a compaction that has been committed.
+const REMOVAL_TIMEOUT: Duration = Duration::from_mins(10);
+
 /// Discard all revisions before a given one; they can then be neither read nor watched
 ///
 /// The state at the given revision is kept. Without a revision, only the current state is kept. The
 /// cluster also compacts by itself: `history` in cluster.toml sets how much is kept.
+///
+/// On etcd, the command waits until each endpoint has removed the revisions from its file, as
+/// `etcdctl compact --physical` does for one member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -63,6 +71,12 @@ pub async fn run(global: &Global, command: Compact) -> CommandResult {
         }
         Err(error) => return Err(cluster.explain(error).await),
     };
+    let progress = Progress::spinner("removing the old revisions from the members' files");
+    let has_finished = cluster.client.finish_compaction(REMOVAL_TIMEOUT).await;
+    drop(progress);
+    if !has_finished {
+        output::warn("a member is still removing the old revisions from its file");
+    }
     match global.output {
         Format::Json => output::json(&CompactOutput { compacted, revision })?,
         Format::Name => output::line(compacted.to_string())?,

@@ -13,13 +13,19 @@ use crate::common::member_by_member::{self, Procedure};
 use crate::common::units::{parse_positive_duration, short_duration};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
-use kvraft_etcd_client::defragmentation::{defragment, read_from};
-use kvraft_etcd_client::{Client, Error, Kind};
+use kvraft_doctor::remedy::defragment_elsewhere;
+use kvraft_etcd_client::defragmentation::{defragment, finish_compaction, read_from};
+use kvraft_etcd_client::survey::{SurveyedMember, is_list_of_proxies};
+use kvraft_etcd_client::{Client, Error, Kind, is_etcd};
+use kvraft_handle::error::SurveyError;
 use kvraft_handle::with_timeout;
 use kvraft_supervisor::rolling_restart::Rank;
 
 /// Time limit for a call that a healthy member answers at once.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Time limit for the list of members, which only a note needs.
+const LIST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Longest wait for a member that serves no reads before its turn. It may be paused.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,10 +35,13 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 /// A member of etcd answers no request meanwhile. So each node must serve reads again before the
 /// next one begins, and the leader comes last. If the outcome on a node is unknown, the command
 /// stops. If a node is down or refuses, it continues with the next one. Both end with exit code 1.
+///
+/// Before its turn, a member of etcd finishes any compaction that is under way.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   kvctl defrag
+  kvctl defrag --endpoints etcd1 --cluster  every member, and not only etcd1
   kvctl defrag --timeout 60s -o json
 
 JSON fields: schema_version, endpoints: endpoint, seconds, error (null: done)")]
@@ -42,6 +51,9 @@ pub struct Defrag {
     /// Time limit for each node to finish, and then to serve reads again
     #[arg(long, default_value = "10m", value_name = "TIME", value_parser = parse_positive_duration)]
     pub timeout: Duration,
+    /// With --endpoints: also the other members, at the addresses that they advertise
+    #[arg(long)]
+    cluster: bool,
 }
 
 /// JSON output of the command.
@@ -57,12 +69,14 @@ struct EndpointResult {
     error: Option<String>,
 }
 
-pub async fn run(global: &Global, Defrag { confirmation, timeout }: Defrag) -> CommandResult {
+pub async fn run(global: &Global, command: Defrag) -> CommandResult {
+    let timeout = command.timeout;
     let reach = EtcdConnectOptions { timeout: timeout.min(CALL_TIMEOUT) };
-    let etcd = etcd_connection::client(global, &reach)?;
+    let etcd = etcd_connection::maintenance_client(global, &reach).await?;
     let risk = "A member answers no request while it is defragmented.";
-    confirmation.ask(global, risk).await?;
-    let clients = etcd.client.each().into_iter().enumerate();
+    let Targets { clients, unreached } = Targets::of(global, &etcd.client, command.cluster).await?;
+    command.confirmation.ask(global, risk).await?;
+    let clients = clients.into_iter().enumerate();
     let members: Vec<_> = clients.map(|(position, client)| Member { position, client }).collect();
     let not_begun = |member: &Member| EndpointResult {
         endpoint: member.to_string(),
@@ -72,6 +86,11 @@ pub async fn run(global: &Global, Defrag { confirmation, timeout }: Defrag) -> C
     let results = members.iter().map(not_begun).collect();
     let mut work = Defragmentation { global, timeout, results, last_error: None };
     let ended = member_by_member::run(&mut work, members).await;
+    work.results.extend(unreached.iter().map(|member| EndpointResult {
+        endpoint: member.listed.client_ur_ls.first().cloned().unwrap_or_else(|| member.name()),
+        seconds: 0.0,
+        error: member.contact.as_ref().err().cloned(),
+    }));
     if global.output == Format::Json {
         output::json(&DefragOutput { endpoints: &work.results })?;
     }
@@ -86,7 +105,47 @@ pub async fn run(global: &Global, Defrag { confirmation, timeout }: Defrag) -> C
     if let Some(error) = work.last_error {
         failure.hints.extend(etcd.explain(error).await.hints);
     }
-    Err(failure)
+    let kvctl = global.kvctl();
+    let elsewhere = unreached.iter().filter_map(|member| defragment_elsewhere(&kvctl, member));
+    Err(elsewhere.fold(failure, |it, command| it.suggest("a member does not answer here", command)))
+}
+
+/// Members that the command should defragment.
+struct Targets {
+    clients: Vec<Client>,
+    /// Members of the cluster that do not answer here.
+    unreached: Vec<SurveyedMember>,
+}
+
+impl Targets {
+    async fn of(global: &Global, endpoints: &Client, wants_all: bool) -> Result<Targets, Failure> {
+        let mut targets = Targets { clients: endpoints.each(), unreached: Vec::new() };
+        if !global.remote.replaces_local_cluster() {
+            return Ok(targets);
+        }
+        if !wants_all {
+            warn_of_other_members(global, endpoints).await;
+            return Ok(targets);
+        }
+        let survey = global.cluster().survey().await?;
+        if survey.is_proxied {
+            return Err(SurveyError::BehindProxy("`defrag --cluster`").into());
+        }
+        targets.clients = survey.contacts().map(|contact| contact.client.clone()).collect();
+        targets.unreached = survey.members.into_iter().filter(|it| it.contact.is_err()).collect();
+        Ok(targets)
+    }
+}
+
+/// A member that keeps its size raises the alarm NOSPACE again.
+async fn warn_of_other_members(global: &Global, endpoints: &Client) {
+    let Ok(listed) = with_timeout(endpoints, LIST_TIMEOUT).member_list(false).await else { return };
+    if is_list_of_proxies(&listed) {
+        output::warn("a gRPC proxy chooses the member; name the members themselves in --endpoints");
+    } else if listed.len() > endpoints.each().len() {
+        let all = global.command("defrag --cluster");
+        output::note(format!("the cluster has {} members; for all of them: {all}", listed.len()));
+    }
 }
 
 struct Member {
@@ -133,6 +192,9 @@ impl Defragmentation<'_> {
         // Only a linearizable read shows that a member has caught up. Not every member serves one.
         let is_voter = member.status().await.is_ok_and(|it| it.leader != 0 && !it.is_learner);
         let was_current = is_voter && read_from(member, false).await.is_ok();
+        if was_current && is_etcd(member).await && !finish_compaction(member, self.timeout).await {
+            output::warn(format!("{} is still compacting, so it frees less", member.endpoint()));
+        }
         defragment(member, self.timeout).await.map_err(|error| match error.kind {
             Kind::Unknown => StepError::Unknown(error),
             Kind::Refused | Kind::Unavailable => StepError::NoEffect(error),

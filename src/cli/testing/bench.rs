@@ -208,7 +208,7 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
     match (report.operations, report.first_error) {
         (0, Some(error)) => {
             Err(Failure::new(Exit::NoQuorum, format!("no operation succeeded: {error}"))
-                .next(format!("check the nodes: kvctl{} cluster status", global.flag())))
+                .suggest("check the nodes", global.command("cluster status")))
         }
         _ => Ok(0),
     }
@@ -220,7 +220,7 @@ fn cleanup_hint(global: &Global) -> String {
 
 /// Returns the command that deletes the keys written by the benchmark.
 fn cleanup_command(global: &Global) -> String {
-    format!("kvctl{} del --prefix bench/", global.flag())
+    global.command("del --prefix bench/").to_string()
 }
 
 async fn describe_cluster(cluster: &ClusterConnection<'_>) -> MeasuredCluster {

@@ -8,6 +8,7 @@ use procfs::process::{LimitValue, Process};
 
 use super::disk;
 use super::finding::DoctorCheck;
+use kvraft_advice::Advice;
 use kvraft_control::NodeClient;
 use kvraft_control::health::{NodeReport, node_report};
 use kvraft_node::standalone::DataDirectory;
@@ -61,7 +62,12 @@ fn check_node(NodeReport { status, condition }: &NodeReport) -> DoctorCheck {
     }
     let reason = condition.as_ref().and_then(|condition| condition.not_ready.as_deref());
     let reason = reason.map_or_else(String::new, |reason| format!(": {}", reason.trim_end()));
-    DoctorCheck::warn(NAME, format!("node {} is not ready{reason}", status.node), READ_THE_LOG)
+    let finding = format!("node {} is not ready{reason}", status.node);
+    if status.leader.is_none() {
+        DoctorCheck::fail(NAME, finding, Advice::by_hand(READ_THE_LOG).with_runbook("no-leader"))
+    } else {
+        DoctorCheck::warn(NAME, finding, READ_THE_LOG)
+    }
 }
 
 /// Checks the node's own limit, which is the unit's and not that of this shell.
@@ -70,10 +76,11 @@ fn check_open_files(pid: u32) -> DoctorCheck {
     match open_files(pid) {
         Ok(Some((open, limit))) => {
             let finding = format!("the node uses {open} of {limit}");
-            match open.saturating_mul(100) > limit.saturating_mul(OPEN_FILES_WARN_PERCENT) {
-                true => DoctorCheck::warn(NAME, finding, "see ops/runbooks/file-descriptors.md"),
-                false => DoctorCheck::ok(NAME, finding),
+            if open.saturating_mul(100) <= limit.saturating_mul(OPEN_FILES_WARN_PERCENT) {
+                return DoctorCheck::ok(NAME, finding);
             }
+            let advice = Advice::by_hand("raise its limit, or close connections of clients");
+            DoctorCheck::warn(NAME, finding, advice.with_runbook("file-descriptors"))
         }
         Ok(None) | Err(_) => DoctorCheck::warn(
             NAME,

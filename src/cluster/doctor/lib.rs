@@ -6,13 +6,15 @@
 //! | [`check_standalone`] | a running kvraft on other machines |
 //! | [`check_etcd`] | a running etcd |
 //!
-//! Their argument `flag` holds the options that select the cluster in a suggested command.
+//! Other commands give the same [remedies](remedy) as they do.
 
+mod cluster;
 mod disk;
 mod endpoints;
 mod finding;
 mod host;
 mod machine;
+pub mod remedy;
 mod standalone;
 
 use std::time::Duration;

@@ -7,10 +7,13 @@ use std::time::Duration;
 use nix::sys::resource::{Resource, getrlimit};
 
 use super::finding::DoctorCheck;
-use super::{EXPIRY_WARN, disk, host};
-use kvraft_ca as certificates;
+use super::remedy::Store;
+use super::{EXPIRY_WARN, cluster, disk, host};
+use kvraft_advice::{Advice, Command, Kvctl};
+use kvraft_ca::{self as certificates, CertificateRow};
 use kvraft_config::{ClusterDirectory, ClusterName, Home, LayoutError};
 use kvraft_control::SupervisorClient;
+use kvraft_control::health::cluster_report;
 use kvraft_node::sandbox::{self, SANDBOX_VARIABLE, SandboxSupport};
 use kvraft_process::kernel;
 use kvraft_process::spawn::program;
@@ -26,24 +29,30 @@ const MAX_SOCKET_PATH_BYTES: usize = 107;
 /// Checks the standalone node of this machine, and what the local cluster `name` needs.
 pub async fn check_machine(
     name: &ClusterName,
-    flag: &str,
+    kvctl: &Kvctl,
+    store: Store<'_>,
 ) -> Result<Vec<DoctorCheck>, LayoutError> {
     let home = Home::from_environment();
     let Some(data) = host::data_directory() else {
-        return Ok(check_for_clusters(&home?, name, flag).await);
+        return Ok(check_for_clusters(&home?, name, kvctl, store).await);
     };
     let mut checks = host::check(&data).await;
     // A host needs neither a supervisor nor a home, unless it has local clusters too.
     let has_clusters = |home: &Home| home.list().is_ok_and(|clusters| !clusters.is_empty());
     match home.ok().filter(has_clusters) {
-        Some(home) => checks.extend(check_for_clusters(&home, name, flag).await),
+        Some(home) => checks.extend(check_for_clusters(&home, name, kvctl, store).await),
         None => checks.push(check_sandbox()),
     }
     Ok(checks)
 }
 
 /// Checks what the clusters of `kvctl cluster up` need.
-async fn check_for_clusters(home: &Home, name: &ClusterName, flag: &str) -> Vec<DoctorCheck> {
+async fn check_for_clusters(
+    home: &Home,
+    name: &ClusterName,
+    kvctl: &Kvctl,
+    store: Store<'_>,
+) -> Vec<DoctorCheck> {
     const MOVE: &str = "set KVRAFT_HOME to a directory on another disk";
     let mut checks = vec![check_programs(), check_open_files(), check_pidfd(), check_sandbox()];
     checks.push(check_home(home));
@@ -56,9 +65,27 @@ async fn check_for_clusters(home: &Home, name: &ClusterName, flag: &str) -> Vec<
         )),
     }
     checks.push(check_socket_path(&home.cluster(name)));
-    checks.extend(check_certificates(&home.cluster(name), flag));
+    checks.extend(check_certificates(&home.cluster(name), kvctl));
     checks.extend(check_leftovers(home).await);
+    checks.extend(check_running(&home.cluster(name), kvctl, store).await);
     checks
+}
+
+/// Checks the health of the selected cluster, if it runs.
+async fn check_running(
+    directory: &ClusterDirectory,
+    kvctl: &Kvctl,
+    store: Store<'_>,
+) -> Option<DoctorCheck> {
+    let supervisor = SupervisorClient::connect(&directory.supervisor_address()).await.ok()?;
+    Some(match cluster_report(&supervisor).await {
+        Ok(report) => cluster::check_local(kvctl, store, &report),
+        Err(error) => DoctorCheck::warn(
+            cluster::NAME,
+            format!("not checked: {error}"),
+            Advice::run("check the supervisor", kvctl.command("cluster status")),
+        ),
+    })
 }
 
 fn check_programs() -> DoctorCheck {
@@ -84,13 +111,23 @@ fn check_open_files() -> DoctorCheck {
         Ok((soft, _)) if soft >= MIN_OPEN_FILES => {
             DoctorCheck::ok(NAME, format!("up to {soft} per process"))
         }
-        Ok((soft, hard)) => DoctorCheck::warn(
+        Ok((soft, hard)) => {
+            DoctorCheck::warn(NAME, format!("only {soft} per process"), raise_open_files(hard))
+        }
+        Err(error) => DoctorCheck::warn(
             NAME,
-            format!("only {soft} per process"),
-            format!("raise it: ulimit -n {}", MIN_OPEN_FILES.min(hard)),
+            format!("unknown: {error}"),
+            Advice::run("check it", Command::new("ulimit -n")),
         ),
-        Err(error) => DoctorCheck::warn(NAME, format!("unknown: {error}"), "check it: ulimit -n"),
     }
+}
+
+fn raise_open_files(hard_limit: u64) -> Advice {
+    if hard_limit < MIN_OPEN_FILES {
+        return format!("only root can raise the hard limit of {hard_limit}: see limits.conf(5)")
+            .into();
+    }
+    Advice::run("raise it", Command::new("ulimit -S -n").arg(MIN_OPEN_FILES))
 }
 
 fn check_pidfd() -> DoctorCheck {
@@ -120,32 +157,44 @@ fn check_sandbox() -> DoctorCheck {
             "use Linux 5.13 or later, with landlock in the boot parameter lsm=",
         ),
         SandboxSupport::TurnedOff => {
-            DoctorCheck::warn(NAME, "it is turned off", format!("unset {SANDBOX_VARIABLE}"))
+            let advice = Advice::run("turn it on", Command::new("unset").arg(SANDBOX_VARIABLE));
+            DoctorCheck::warn(NAME, "it is turned off", advice)
         }
     }
 }
 
 /// Checks the installed certificates of the selected cluster, if it has any.
-fn check_certificates(directory: &ClusterDirectory, flag: &str) -> Option<DoctorCheck> {
+fn check_certificates(directory: &ClusterDirectory, kvctl: &Kvctl) -> Option<DoctorCheck> {
     const NAME: &str = "certificates";
-    let advice = format!("see kvctl{flag} certs list, and kvctl{flag} certs rotate");
     let mut rows = match certificates::list(directory) {
         Ok(rows) => rows,
-        Err(error) => return Some(DoctorCheck::fail(NAME, error.to_string(), advice)),
+        Err(error) => {
+            let advice = Advice::by_hand("repair that file").with_runbook("certificates");
+            return Some(DoctorCheck::fail(NAME, error.to_string(), advice));
+        }
     };
     rows.retain(|it| {
         it.status == "authority" || (it.directory.is_some() && it.status != "revoked")
     });
-    if let Some((name, why)) = rows.iter().find_map(|it| Some((&it.name, it.problem.as_ref()?))) {
-        return Some(DoctorCheck::warn(NAME, format!("{name}: {why}"), advice));
+    if let Some((row, why)) = rows.iter().find_map(|it| Some((it, it.problem.as_ref()?))) {
+        return Some(DoctorCheck::warn(NAME, format!("{}: {why}", row.name), renew(kvctl, row)));
     }
     let first = rows.iter().min_by_key(|it| it.expires_millis)?;
     let left = Duration::from_millis(first.expires_millis?.saturating_sub(unix_millis()));
     let finding = format!("the first to expire is {}, in {}", first.name, short_duration(left));
-    Some(match left < EXPIRY_WARN {
-        true => DoctorCheck::warn(NAME, finding, advice),
-        false => DoctorCheck::ok(NAME, finding),
-    })
+    if left < EXPIRY_WARN {
+        return Some(DoctorCheck::warn(NAME, finding, renew(kvctl, first)));
+    }
+    Some(DoctorCheck::ok(NAME, finding))
+}
+
+fn renew(kvctl: &Kvctl, certificate: &CertificateRow) -> Advice {
+    let advice = if certificate.status == "authority" {
+        Advice::by_hand("replace the authority, in the order that keeps clients connected")
+    } else {
+        Advice::run("replace the certificates", kvctl.command("certs rotate"))
+    };
+    advice.with_runbook("certificates")
 }
 
 fn check_home(home: &Home) -> DoctorCheck {
@@ -200,7 +249,7 @@ async fn check_leftovers(home: &Home) -> Vec<DoctorCheck> {
         if SupervisorClient::connect(&directory.supervisor_address()).await.is_ok() {
             continue;
         }
-        let advice = format!("clean up: kvctl --name {name} cluster down");
+        let advice = Advice::run("clean up", Kvctl::named(&name).command("cluster down"));
         match leak_check::find_leaks(&directory) {
             Ok(left) if left.is_clean() => {}
             Ok(left) => found.push(DoctorCheck::warn(

@@ -2,42 +2,35 @@
 
 use std::collections::BTreeSet;
 
+use super::cluster;
 use super::endpoints::{Endpoints, check_store, check_voters};
 use super::finding::DoctorCheck;
+use super::remedy::Store;
+use kvraft_advice::{Advice, Kvctl};
 use kvraft_config::Durability;
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, NodeStatus};
-use kvraft_health::{Health, HealthReport};
 
 /// Examines the cluster of `report`. The checks of its store run only with `endpoints`.
+/// `can_inject` is true if the user has named a way to the hosts.
 pub async fn check_standalone(
     report: &ClusterReport,
     endpoints: Option<Endpoints<'_>>,
-    flag: &str,
+    kvctl: &Kvctl,
+    can_inject: bool,
 ) -> Vec<DoctorCheck> {
     let nodes: Vec<_> = report.status.nodes.iter().filter_map(|it| it.report.as_ref()).collect();
     let mut checks = vec![
-        check_health(flag, &report.health),
+        cluster::check_remote(kvctl, Store::Kvraft, &report.health, endpoints.is_some()),
         check_voters(report.status.view().voters.len()),
         check_versions(&nodes),
         check_durability(&nodes),
-        check_faults(flag, &report.status),
+        check_faults(kvctl, &report.status, can_inject),
     ];
     if let Some(endpoints) = endpoints {
-        checks.extend(check_store(endpoints).await);
+        checks.extend(check_store(endpoints, &report.health).await);
     }
     checks
-}
-
-fn check_health(flag: &str, health: &HealthReport) -> DoctorCheck {
-    const NAME: &str = "cluster";
-    let problems: Vec<_> = health.problems.iter().map(|it| it.detail.as_str()).collect();
-    let advice = format!("see kvctl{flag} cluster status");
-    match health.health {
-        Health::Ready if problems.is_empty() => DoctorCheck::ok(NAME, "every node is ready"),
-        Health::NotReady => DoctorCheck::fail(NAME, problems.join("; "), advice),
-        _ => DoctorCheck::warn(NAME, problems.join("; "), advice),
-    }
 }
 
 fn check_versions(nodes: &[&NodeStatus]) -> DoctorCheck {
@@ -47,7 +40,8 @@ fn check_versions(nodes: &[&NodeStatus]) -> DoctorCheck {
         return DoctorCheck::ok(NAME, builds.first().copied().unwrap_or("unknown"));
     }
     let each: Vec<_> = nodes.iter().map(|it| format!("node {}: {}", it.node, it.build)).collect();
-    DoctorCheck::warn(NAME, each.join(", "), "finish the upgrade: ops/runbooks/upgrade.md")
+    let advice = Advice::by_hand("finish the upgrade").with_runbook("upgrade");
+    DoctorCheck::warn(NAME, each.join(", "), advice)
 }
 
 fn check_durability(nodes: &[&NodeStatus]) -> DoctorCheck {
@@ -62,9 +56,13 @@ fn check_durability(nodes: &[&NodeStatus]) -> DoctorCheck {
     }
 }
 
-fn check_faults(flag: &str, status: &ClusterStatus) -> DoctorCheck {
+fn check_faults(kvctl: &Kvctl, status: &ClusterStatus, can_inject: bool) -> DoctorCheck {
     const NAME: &str = "faults";
-    let advice = format!("see kvctl{flag} chaos status");
+    let advice = if can_inject {
+        Advice::run("end them", kvctl.command("chaos heal"))
+    } else {
+        Advice::run("ending them needs --ssh or --exec; list them", kvctl.command("chaos status"))
+    };
     match status.faults {
         0 => DoctorCheck::ok(NAME, "none is injected"),
         count => DoctorCheck::warn(NAME, format!("{count} injected"), advice),

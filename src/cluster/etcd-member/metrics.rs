@@ -10,6 +10,9 @@ pub struct Metrics {
     pub keys: u64,
     pub revision: u64,
     pub snapshots_received: u64,
+    pub database_bytes: u64,
+    /// Zero if there is no quota.
+    pub quota_bytes: u64,
     pub served: ServedRequests,
 }
 
@@ -33,6 +36,8 @@ impl Metrics {
             }
             "etcd_debugging_mvcc_keys_total" => self.keys = count,
             "etcd_debugging_mvcc_current_revision" => self.revision = count,
+            "etcd_mvcc_db_total_size_in_bytes" => self.database_bytes = count,
+            "etcd_server_quota_backend_bytes" => self.quota_bytes = count,
             "etcd_network_snapshot_receive_success" => self.snapshots_received += count,
             "grpc_server_handled_total" => {
                 match (CallKind::of(sample), sample.label("grpc_code")) {

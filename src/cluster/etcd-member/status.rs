@@ -24,7 +24,7 @@ use kvraft_config::etcd::NAME_PREFIX;
 use kvraft_config::{Durability, NodeConfig};
 use kvraft_control::health::{NodeReport, log_progress};
 use kvraft_control::{NodeStatus, PeerStatus, Role, ServedRequests};
-use kvraft_health::StallDetector;
+use kvraft_health::{DatabaseSize, StallDetector};
 use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -174,6 +174,8 @@ impl Member {
             self.stalls.borrow_mut().observe(self.started.elapsed(), &log_progress(&status));
         condition.link_latency_millis = self.proxy.latencies();
         condition.disk_latency_millis = self.faults.disk_delay_millis();
+        let Metrics { database_bytes: bytes, quota_bytes, .. } = seen.metrics;
+        condition.database = (quota_bytes > 0).then_some(DatabaseSize { bytes, quota_bytes });
         condition.not_ready = match status.leader {
             _ if status.ready => None,
             Some(_) => Some("etcd does not serve its clients yet".to_owned()),

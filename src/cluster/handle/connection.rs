@@ -83,7 +83,6 @@ impl<'a> Route<'a> {
             error,
             node: self.node,
             supervisor: self.supervisor_view().await,
-            needs_defragmentation: self.native.is_none(),
         }))
     }
 }
@@ -93,6 +92,14 @@ pub fn to_api(
     timeout: Duration,
 ) -> Result<Connection<'_, kvraft_etcd_client::Client>, HandleError> {
     let (client, directory) = etcd_api::client(cluster, timeout)?;
+    Ok(Connection { client, route: Route::new(cluster, directory) })
+}
+
+pub async fn to_maintenance_api(
+    cluster: &ClusterHandle,
+    timeout: Duration,
+) -> Result<Connection<'_, kvraft_etcd_client::Client>, HandleError> {
+    let (client, directory) = etcd_api::maintenance_client(cluster, timeout).await?;
     Ok(Connection { client, route: Route::new(cluster, directory) })
 }
 

@@ -36,6 +36,30 @@ pub fn client(
     Ok((client.with_login(cluster.login()?), directory))
 }
 
+/// Same as [`client`], but the endpoints may also be sockets of the native protocol. The nodes then
+/// name the addresses at which they serve etcd's API.
+pub async fn maintenance_client(
+    cluster: &ClusterHandle,
+    timeout: Duration,
+) -> Result<(Client, Option<ClusterDirectory>), HandleError> {
+    let selection = &cluster.selection;
+    let is_socket = |endpoint: &Endpoint| matches!(endpoint, Endpoint::Native(_));
+    if !selection.replaces_local_cluster || !selection.endpoints.iter().any(is_socket) {
+        return client(cluster, timeout);
+    }
+    let status = match cluster.kind {
+        Kind::Attached(_) => cluster.status().await?,
+        _ => cluster.attach(None, Duration::ZERO).await?.status().await?,
+    };
+    let addresses = Vec::from_iter(status.nodes.iter().filter_map(|it| Some(it.grpc?.to_string())));
+    if addresses.is_empty() {
+        return client(cluster, timeout);
+    }
+    let options = Options { timeout, ..Options::default() };
+    let client = Client::with_tls(addresses, options, cluster.credentials(None)?.as_ref());
+    Ok((client.map_err(HandleError::InvalidEndpoints)?.with_login(cluster.login()?), None))
+}
+
 /// Returns the endpoint that answers, if the user has named endpoints and they are a real etcd's.
 pub async fn endpoint_of_etcd(cluster: &ClusterHandle) -> Option<String> {
     if cluster.selection.endpoints.is_empty() {

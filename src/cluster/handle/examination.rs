@@ -1,9 +1,13 @@
-//! The choice of the doctor's checks for a cluster at endpoints.
+//! The choice of the doctor's checks and remedies for a cluster.
 
 use super::etcd_cluster::EtcdCluster;
-use super::{ClusterHandle, HandleError, Kind, etcd_api, supervision};
+use super::{ClusterHandle, HandleError, Kind, etcd_api, local_etcd, supervision};
+use kvraft_advice::{Advice, Kvctl};
+use kvraft_doctor::remedy::{self, Store};
 use kvraft_doctor::{DoctorCheck, Endpoints, check_etcd, check_standalone};
-use kvraft_etcd_client::Options;
+use kvraft_etcd_client::survey::{Survey, SurveyedMember};
+use kvraft_etcd_client::{Options, health};
+use kvraft_types::NodeId;
 
 pub struct Findings {
     pub checks: Vec<DoctorCheck>,
@@ -12,19 +16,67 @@ pub struct Findings {
 }
 
 pub async fn examine(cluster: &ClusterHandle) -> Result<Findings, HandleError> {
-    let flag = &cluster.selection.flag;
+    let kvctl = &cluster.selection.kvctl;
     if let Kind::ForeignEtcd(etcd) = &cluster.kind {
-        let checks = check_etcd(endpoints(etcd), flag).await;
+        let checks = check_etcd(endpoints(etcd, kvctl, true)).await;
         return Ok(Findings { checks, are_hosts_unchecked: false });
     }
     let (_, report) = supervision::connect(cluster).await?;
-    // The sockets of the native protocol do not serve etcd's API, which some checks need.
-    let client = etcd_api::client(cluster, Options::default().timeout).ok();
+    // Some checks need etcd's API, which the nodes of an old version may not serve.
+    let client = etcd_api::maintenance_client(cluster, Options::default().timeout).await.ok();
     let store = client.map(|(client, _)| EtcdCluster::new(cluster, &client)).transpose()?;
-    let checks = check_standalone(&report, store.as_ref().map(endpoints), flag).await;
+    let store = store.as_ref().map(|store| endpoints(store, kvctl, false));
+    let can_inject = cluster.hosts().is_some_and(|hosts| hosts.accept_faults());
+    let checks = check_standalone(&report, store, kvctl, can_inject).await;
     Ok(Findings { checks, are_hosts_unchecked: true })
 }
 
-fn endpoints(store: &EtcdCluster) -> Endpoints<'_> {
-    Endpoints { client: &store.client, tls: store.tls.as_ref() }
+/// Returns the kind of the cluster, without asking its endpoints.
+pub fn known_store(cluster: &ClusterHandle) -> Store<'static> {
+    match cluster.kind {
+        Kind::Direct | Kind::Attached(_) => Store::Kvraft,
+        Kind::LocalEtcd => {
+            let client = local_etcd::client(cluster, None).ok();
+            Store::LocalEtcd(client.and_then(|client| client.endpoint().parse().ok()))
+        }
+        Kind::ForeignEtcd(_) => Store::ForeignEtcd(None),
+    }
+}
+
+pub async fn space_remedy(cluster: &ClusterHandle) -> Advice {
+    let kvctl = &cluster.selection.kvctl;
+    if !cluster.selection.replaces_local_cluster
+        || etcd_api::endpoint_of_etcd(cluster).await.is_none()
+    {
+        return remedy::free_space(kvctl, known_store(cluster));
+    }
+    // The user may lack the right to a survey.
+    let survey = survey(cluster).await.ok();
+    remedy::free_space(kvctl, Store::ForeignEtcd(survey.as_ref()))
+}
+
+pub async fn survey(cluster: &ClusterHandle) -> Result<Survey, HandleError> {
+    at_endpoints(cluster).await?.survey().await
+}
+
+pub async fn members_over_quota(cluster: &ClusterHandle) -> Vec<String> {
+    if !matches!(cluster.kind, Kind::LocalEtcd)
+        && etcd_api::endpoint_of_etcd(cluster).await.is_none()
+    {
+        return Vec::new();
+    }
+    let Ok(etcd) = at_endpoints(cluster).await else { return Vec::new() };
+    let Ok(survey) = etcd.survey().await else { return Vec::new() };
+    let full = health::members_over_quota(&survey, etcd.tls.as_ref()).await;
+    let members = survey.members.iter().filter(|it| full.contains(&NodeId(it.listed.id)));
+    members.map(SurveyedMember::name).collect()
+}
+
+async fn at_endpoints(cluster: &ClusterHandle) -> Result<EtcdCluster, HandleError> {
+    let (client, _) = etcd_api::maintenance_client(cluster, Options::default().timeout).await?;
+    EtcdCluster::new(cluster, &client)
+}
+
+fn endpoints<'a>(store: &'a EtcdCluster, kvctl: &'a Kvctl, is_etcd: bool) -> Endpoints<'a> {
+    Endpoints { client: &store.client, tls: store.tls.as_ref(), kvctl, is_etcd }
 }

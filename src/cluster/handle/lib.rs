@@ -40,9 +40,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvraft_advice::Advice;
 use kvraft_config::{ClusterDirectory, ClusterName, Home, LayoutError, NodeConfig};
 use kvraft_control::{ClusterStatus, SupervisorClient};
+use kvraft_doctor::remedy::Store;
 use kvraft_engine::{Engine, Etcd, Kvraft, driver_of};
+use kvraft_etcd_client::survey::Survey;
 use kvraft_net::login::Login;
 use kvraft_net::tls::Credentials;
 use kvraft_supervisor::launch::{LaunchError, Until};
@@ -194,6 +197,15 @@ impl ClusterHandle {
         connection::to_api(self, timeout)
     }
 
+    /// Same as [`ClusterHandle::api_client`], but asks endpoints of the native protocol where they
+    /// serve that API. A remedy must work with whatever endpoints its user has.
+    pub async fn maintenance_client(
+        &self,
+        timeout: Duration,
+    ) -> Result<Connection<'_, kvraft_etcd_client::Client>, HandleError> {
+        connection::to_maintenance_api(self, timeout).await
+    }
+
     /// Returns the name that kvctl needs beside the endpoints of a named client. Without it, kvctl
     /// would speak the native protocol to nodes that lack it.
     pub fn name_for_clients(&self) -> Option<&ClusterName> {
@@ -247,6 +259,27 @@ impl ClusterHandle {
     /// Runs the doctor's checks of a cluster that was [attached](ClusterHandle::attach).
     pub async fn examine(&self) -> Result<Findings, HandleError> {
         examination::examine(self).await
+    }
+
+    /// Returns the kind of the cluster for its remedies. Endpoints must be
+    /// [attached](ClusterHandle::attach).
+    pub fn store(&self) -> Store<'static> {
+        examination::known_store(self)
+    }
+
+    /// Returns the remedy for an exhausted quota. It asks the endpoints for their members.
+    pub async fn space_remedy(&self) -> Advice {
+        examination::space_remedy(self).await
+    }
+
+    /// Asks the endpoints for their members, and each member for its status.
+    pub async fn survey(&self) -> Result<Survey, HandleError> {
+        examination::survey(self).await
+    }
+
+    /// Returns the names of etcd's members that are known to have no room for a put.
+    pub async fn members_over_quota(&self) -> Vec<String> {
+        examination::members_over_quota(self).await
     }
 
     /// Returns the part of the cluster that a trial may use.

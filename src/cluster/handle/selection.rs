@@ -1,5 +1,6 @@
 //! The way in which the user has named a cluster.
 
+use kvraft_advice::Kvctl;
 use kvraft_config::{ClusterName, Endpoint};
 use kvraft_net::tls::Credentials;
 
@@ -12,8 +13,8 @@ pub struct Selection {
     pub replaces_local_cluster: bool,
     /// True if the endpoints are the relay's ports for one named client.
     pub is_named_client: bool,
-    /// Options that select this cluster in a suggested command, each after a space.
-    pub flag: String,
+    /// Beginning of the commands that are suggested for this cluster.
+    pub kvctl: Kvctl,
 }
 
 /// Endpoint whose scheme disagrees with the user's certificates.

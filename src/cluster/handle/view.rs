@@ -37,12 +37,14 @@ pub struct Unready {
     pub error: HandleError,
     pub faults: Vec<Fault>,
     pub health: Option<HealthReport>,
+    /// The members of an etcd at endpoints.
+    pub survey: Option<Survey>,
 }
 
 pub async fn observe(cluster: &ClusterHandle) -> Result<StatusView, HandleError> {
     if let Kind::ForeignEtcd(etcd) = &cluster.kind {
         let survey = etcd.survey().await?;
-        let health = judge(&survey).await;
+        let health = judge(&survey, etcd.tls.as_ref()).await;
         return Ok(StatusView::Surveyed(survey, health));
     }
     Ok(StatusView::Reported(Box::new(supervision::connect(cluster).await?.1)))
@@ -65,6 +67,7 @@ pub async fn wait(
             error: error.into(),
             faults: requests::faults(&supervisor).await.unwrap_or_default(),
             health: cluster_report(&supervisor).await.ok().map(|report| report.health),
+            survey: None,
         }))),
     }
 }
@@ -75,23 +78,23 @@ async fn wait_for_members(
     timeout: Duration,
 ) -> Result<StatusView, WaitError> {
     let mut why = None;
-    let mut last_health = None;
+    let mut last = None;
     let poll = async {
         loop {
             match etcd.survey().await {
                 Ok(survey) => {
-                    let health = judge(&survey).await;
+                    let health = judge(&survey, etcd.tls.as_ref()).await;
                     if health.is_ready || (until == Until::Leader && health.has_quorum()) {
                         return Ok(StatusView::Surveyed(survey, health));
                     }
                     why = Some(health.describe_problems());
-                    last_health = Some(health);
+                    last = Some((health, survey));
                 }
                 Err(HandleError::Etcd(error))
                     if error.kind != kvraft_etcd_client::Kind::Refused =>
                 {
                     why = Some(error.to_string());
-                    last_health = None;
+                    last = None;
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -102,5 +105,6 @@ async fn wait_for_members(
         return polled;
     }
     let error = HandleError::TimedOut { activity: Activity::Waiting(until), why };
-    Err(WaitError::Unready(Box::new(Unready { error, faults: Vec::new(), health: last_health })))
+    let (health, survey) = last.unzip();
+    Err(WaitError::Unready(Box::new(Unready { error, faults: Vec::new(), health, survey })))
 }

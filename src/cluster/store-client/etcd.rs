@@ -9,6 +9,7 @@ use futures::future::join_all;
 use super::Servers;
 use super::messages::{self, key_value, revision};
 use kvraft_client::{CasResponse, ClientError, DeleteResponse, FailureDetails};
+use kvraft_etcd_client::defragmentation::finish_compaction;
 use kvraft_etcd_client::known_bugs::{FAILED_TRANSACTION, Version};
 use kvraft_etcd_client::survey::Survey;
 use kvraft_etcd_client::{Client, Error, Kind, Reason, is_etcd, pb};
@@ -76,6 +77,12 @@ impl EtcdStore {
             _ => return Err(unsupported()),
         };
         Ok(Outcome { revision, effect })
+    }
+
+    pub async fn finish_compaction(&self, limit: Duration) -> bool {
+        let members = self.client.each();
+        let finished = join_all(members.iter().map(|it| finish_compaction(it, limit))).await;
+        !finished.contains(&false)
     }
 
     pub async fn put(&self, key: Bytes, value: Bytes) -> Result<(), ClientError> {

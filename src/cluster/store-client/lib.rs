@@ -5,6 +5,8 @@ mod etcd;
 pub mod messages;
 pub mod probe;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use etcd::EtcdStore;
@@ -72,6 +74,15 @@ impl StoreClient {
         match &self.0 {
             Api::Native(client) => client.write(operation).await,
             Api::Etcd(etcd) => etcd.write(operation).await,
+        }
+    }
+
+    /// Waits until the compacted revisions have left the files of etcd's members. Returns false if
+    /// that takes longer than `limit`. kvraft counts their space as free at once.
+    pub async fn finish_compaction(&self, limit: Duration) -> bool {
+        match &self.0 {
+            Api::Native(_) => true,
+            Api::Etcd(etcd) => etcd.finish_compaction(limit).await,
         }
     }
 

@@ -34,6 +34,7 @@ impl Leadership {
         let reports = self.nodes.reports().filter(|report| answers(report.node));
         let best = reports.map(|it| (it.role == Role::Leader, it.term, it.node)).max();
         let leader = best.and_then(|(leads, _, node)| leads.then_some(node));
+        let leader = leader.or_else(|| self.unseen_leader());
         let term = best.map_or(self.term.get(), |(_, term, _)| term);
         let before = (self.leader.replace(leader), self.term.replace(term));
         if before == (leader, term) {
@@ -46,6 +47,15 @@ impl Leadership {
             self.cluster.record_event(before.0, ClusterEvent::LeaderLost);
         }
         self.cluster.mark_dirty();
+    }
+
+    /// Returns a leader that cannot be reached from here, if a read has proved that it leads.
+    fn unseen_leader(&self) -> Option<NodeId> {
+        self.cluster.remote.as_ref().filter(|remote| remote.has_served_read.get())?;
+        let is_running = |id| self.nodes.state_of(id) == Some(State::Running);
+        let reports = self.nodes.reports().filter(|report| is_running(report.node));
+        let newest = reports.filter_map(|report| Some((report.term, report.leader?))).max();
+        newest.map(|(_, leader)| leader).filter(|leader| !is_running(*leader))
     }
 
     /// Notes the running node that proposes next, which takes the place of the leader. An idle

@@ -65,7 +65,7 @@ pub use standalone::{
 };
 
 const QUORUM_SURVIVES: &str = "a majority of the voters is among the survivors: nothing is lost; \
-    `kvctl cluster up` starts them, and `kvctl member remove` removes the others";
+    `cluster up` starts them, and `member remove` removes the others";
 
 /// Error that prevents a recovery. Nothing was changed, unless the message says otherwise.
 #[derive(Debug, thiserror::Error)]

@@ -118,7 +118,7 @@ pub(crate) enum Refusal {
     NotYetMember(NodeId),
     #[error("node {0} is being removed")]
     BeingRemoved(NodeId),
-    #[error("node {0} is the last voter: `kvctl cluster down` stops the cluster")]
+    #[error("node {0} is the last voter: `cluster down` stops the cluster")]
     LastVoter(NodeId),
     #[error(
         "without node {node}, the active faults would leave no majority of the {voters} voters: \

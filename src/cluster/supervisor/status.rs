@@ -10,7 +10,7 @@ use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::{Address, ClusterConfig, PeerEndpoint};
 use kvraft_console::{ClientPort, Reply};
-use kvraft_control::health::{ClusterReport, judge};
+use kvraft_control::health::{ClusterReport, judge, judge_remote};
 use kvraft_control::{
     Action, ClusterStatus, EndedFault, Event, HealResult, InjectionResult, NodeState, Refused,
     Retired, State, Throughput,
@@ -26,7 +26,11 @@ impl Supervisor {
         let table = self.nodes.table.borrow();
         let reporting = table.iter().filter(|(_, node)| node.report.is_some());
         let conditions = reporting.filter_map(|(id, node)| Some((*id, node.condition.clone()?)));
-        let health = judge(&status, &conditions.collect());
+        let conditions = conditions.collect();
+        let health = match &self.cluster.remote {
+            Some(remote) => judge_remote(&status, &conditions, remote.has_served_read.get()),
+            None => judge(&status, &conditions),
+        };
         ClusterReport { status: ClusterStatus { ready: health.is_ready, ..status }, health }
     }
 

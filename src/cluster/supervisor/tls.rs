@@ -58,7 +58,7 @@ impl ClusterTls {
         if !is_safe {
             tracing::warn!(target: LOG_TARGET,
                 "ignoring `mode = \"{0}\"` in cluster.toml, because such a node could not talk to \
-                 the running ones: use `kvctl cluster tls {0}`",
+                 the running ones: use `cluster tls {0}`",
                 wanted.mode
             );
         }

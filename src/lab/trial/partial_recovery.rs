@@ -56,7 +56,7 @@ pub async fn check_partial_recovery(
             ));
         }
         if Instant::now() >= end {
-            let why = format!("the cluster is not ready while `{fault}` lasts: kvctl chaos heal");
+            let why = format!("the cluster is not ready while `{fault}` lasts; use `chaos heal`");
             let all = status.nodes.iter().map(|it| it.node).collect();
             return Some((TrialCheck::new("recovery", Err(Unmet::Unseen(why))), all));
         }

@@ -56,7 +56,7 @@ fn is_final(health: &HealthReport) -> bool {
 async fn blame(supervisor: &SupervisorClient, began_millis: u64, error: LaunchError) -> Unmet {
     let faults = requests::faults(supervisor).await.unwrap_or_default();
     if let Some(fault) = faults.iter().find(|fault| fault.since_millis <= began_millis) {
-        return Unmet::Unseen(format!("{error}; `{fault}` is still active: kvctl chaos heal"));
+        return Unmet::Unseen(format!("{error}; `{fault}` is still active; use `chaos heal`"));
     }
     match supervisor.health().await {
         Ok(health) if health.has(ProblemKind::DiskFull) => Unmet::Unseen(error.to_string()),

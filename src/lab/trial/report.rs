@@ -19,6 +19,7 @@ use super::properties::{FoundViolation, PropertyVerdict, distinct_violations, pr
 use super::statistics::{Curves, Statistics};
 use super::verdict::{ClusterDescription, TrialRecording, TrialResult, TrialVerdict};
 use super::workload::Workload;
+use kvraft_advice::Command;
 use kvraft_checker::history::{Call, FUNCTIONS, Found, History, Operation, Outcome};
 use kvraft_observe::VERSION;
 use kvraft_types::NodeId;
@@ -156,7 +157,7 @@ fn data<'a>(
         known_bugs: known.bugs(),
         history: json!({ "path": path, "lines": record.recording.lines,
                          "xxh3": record.recording.hash }),
-        check_again: format!("kvctl check {path}"),
+        check_again: Command::kvctl("check").path(path).to_string(),
     }
 }
 

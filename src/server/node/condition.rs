@@ -74,6 +74,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             election_timeout: self.election_timeout(),
             link_latency_millis: self.link_latencies(),
             disk_latency_millis: self.view.faults.disk_delay_millis(),
+            database: None,
         }
     }
 

@@ -252,7 +252,7 @@ fn check_recovery(
     unrelated.retain(|(_, other)| !record.generation.ancestors.contains(&other.cluster));
     if let Some((at, other)) = unrelated.first() {
         let why = format!(
-            "{} has the data of another cluster, {}: see ops/runbooks/hosts-disagree.md",
+            "{} has the data of another cluster, {}: see `kvctl help runbook hosts-disagree`",
             at.host, other.cluster.0
         );
         return Some((Step::Wait(why), hosts_of(&unrelated)));
@@ -276,7 +276,7 @@ fn check_candidates(own: &HostPort, record: &GenerationRecord, answers: &[Answer
         }
         HostState::Empty { .. } => Some(Step::Wait(format!(
             "{host} has another recovery, backup or revision. Stop one of the two hosts, and move \
-             its `log` directory away: see ops/runbooks/hosts-disagree.md"
+             its `log` directory away: see `kvctl help runbook hosts-disagree`"
         ))),
     })
 }

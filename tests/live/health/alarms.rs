@@ -24,16 +24,6 @@ fn fill(home: &Home) {
     });
 }
 
-fn largest_database_bytes(home: &Home) -> i64 {
-    let size = |endpoint: &str| {
-        block_on(async {
-            let client = Client::new([endpoint], Options::default()).unwrap();
-            client.status().await.unwrap().db_size
-        })
-    };
-    ok(home, "env -o name").lines().map(size).max().unwrap()
-}
-
 fn raise_corrupt(home: &Home) {
     let endpoints = ok(home, "env -o name");
     block_on(async {
@@ -93,11 +83,7 @@ fn walk_through_alarms(home: &Home) {
     // These are the steps that the warning recommends.
     ok(home, "del big/ --prefix");
     ok(home, "compact");
-    // etcd compacts in the background, and an earlier defragmentation frees nothing.
-    wait_until("a member stays large", || {
-        ok(home, "defrag");
-        largest_database_bytes(home) < 500_000
-    });
+    ok(home, "defrag");
     ok(home, "alarm disarm");
     ok(home, "cluster wait");
     assert_health(home, "", "ready", "after the repair");

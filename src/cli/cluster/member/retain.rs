@@ -47,7 +47,7 @@ pub async fn run(global: &Global, command: Retain) -> CommandResult {
     let unknown = command.hosts.iter().find(|host| !members.values().any(|it| it == *host));
     if let Some(unknown) = unknown.filter(|_| !leaving.is_empty()) {
         return Err(Failure::usage(format!("{unknown} is not a member, so nothing was removed"))
-            .next(format!("check the hosts: kvctl{} member list", global.flag())));
+            .suggest("check the hosts", global.command("member list")));
     }
     let supervisor = global.cluster().supervisor().await?;
     for (node, host) in leaving.iter().rev() {

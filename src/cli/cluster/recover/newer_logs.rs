@@ -3,6 +3,7 @@
 use super::Recover;
 use crate::failure::Failure;
 use crate::{Global, output};
+use kvraft_advice::{Advice, Command};
 use kvraft_handle::recovery::Proposal;
 use kvraft_supervisor::recover::NewerLog;
 
@@ -20,40 +21,35 @@ pub(super) fn check(
         return Ok(());
     }
     let mut failure = Failure::failed(format!("nothing was changed: {objection}"));
-    failure.hints.extend(alternative(global, command, proposal));
+    failure.hints.extend(alternative(global, command, proposal).map(String::from));
     Err(failure.next("to give up those writes, pass --force"))
 }
 
 /// Suggests a step that keeps the writes.
-fn alternative(global: &Global, command: &Recover, proposal: &Proposal) -> Option<String> {
+fn alternative(global: &Global, command: &Recover, proposal: &Proposal) -> Option<Advice> {
     let comparison = &proposal.comparison;
-    let kvctl = format!("kvctl{}", global.flag());
     let is_local = command.data.is_none();
     if comparison.has_quorum {
-        let how = if is_local { format!(": {kvctl} cluster up") } else { String::new() };
-        return Some(format!("a majority has its data, so start the cluster instead{how}"));
+        let start = is_local.then(|| global.command("cluster up"));
+        return Some(Advice::new("a majority has its data, so start the cluster instead", start));
     }
     let Some(best) = comparison.newer.iter().rfind(|log| !log.is_damaged) else {
-        return Some("to repair a damaged log, see ops/runbooks/corruption.md".to_owned());
+        return Some(Advice::run("to repair a damaged log, see", Command::runbook("corruption")));
     };
     let NewerLog { node, directory, .. } = best;
-    let directory = directory.to_string_lossy();
-    let directory = shlex::try_quote(&directory).ok()?;
     match (comparison.intact.contains(node), is_local) {
-        (true, true) => {
-            let intact: Vec<_> = comparison.intact.iter().map(ToString::to_string).collect();
-            Some(format!(
-                "use every intact log: {kvctl} cluster recover --from {}",
-                intact.join(",")
-            ))
-        }
-        (true, false) => {
-            Some(format!("use the best log: kvctl cluster recover --data {directory}"))
-        }
+        (true, true) => Some(Advice::run(
+            "use every intact log",
+            global.command("cluster recover").list("--from", &comparison.intact),
+        )),
+        (true, false) => Some(Advice::run(
+            "use the best log",
+            Command::kvctl("cluster recover --data").path(directory),
+        )),
         (false, _) if !proposal.can_back_up_logs => None,
-        (false, _) => Some(format!(
-            "node {node} was removed, but you can restore a backup of its log: kvctl snapshot save \
-             removed.snap --data {directory}"
+        (false, _) => Some(Advice::run(
+            format!("node {node} was removed, but you can restore a backup of its log"),
+            Command::kvctl("snapshot save removed.snap --data").path(directory),
         )),
     }
 }

@@ -36,7 +36,7 @@ pub(super) async fn run(
             output::line(format!("the survivor's data is backed up in {}", backup.display()))?;
         }
         if command.no_start {
-            output::note(finish_recovery(refill.nodes, &global.flag()));
+            output::hint(finish_recovery(refill.nodes, &global.kvctl()).to_string());
         } else {
             let refilled = refill.run(command.timeout).await?;
             cluster::health::warn(global, &refilled.health);

@@ -33,7 +33,7 @@ pub async fn run(global: &Global, hosts: &Hosts, unreachable: Option<Failure>) -
         }
         Err(missing) => {
             let advice = match missing {
-                MissingShell::NotGiven => with_shell(global, "doctor").join("; "),
+                MissingShell::NotGiven => with_shell(global, &["doctor"]).join("\n      "),
                 MissingShell::Opaque => "on each host, as root: kvctl doctor".to_owned(),
             };
             checks.push(DoctorCheck::warn("hosts", "disks and limits were not checked", advice));

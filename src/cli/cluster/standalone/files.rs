@@ -3,20 +3,21 @@
 use futures::future::join_all;
 
 use super::hosts::Hosts;
-use super::shell::{HostOutput, Shell, command_line, is_plain};
+use super::shell::{HostOutput, Shell, is_plain};
 use crate::Global;
 use crate::common::connection;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use crate::security::audit::Audit;
 use crate::storage::log::Log;
+use kvraft_advice::Command;
 
 pub async fn log(global: &Global, shell: &Shell, hosts: &Hosts, command: &Log) -> CommandResult {
     let what = command.what();
     let host = match connection::parse_node(what) {
         Ok(node) => {
-            let by_host = command_line(&log_arguments(command, "HOST"));
-            hosts.of_node(node, &format!("name its host: kvctl{} {by_host}", global.flag()))?
+            let by_host = global.command("").args(log_arguments(command, "HOST"));
+            hosts.of_node(node, &format!("name its host: {by_host}"))?
         }
         Err(_) => hosts.named(what).ok_or_else(|| Failure::usage(format!("{what} is no host")))?,
     };
@@ -54,7 +55,7 @@ pub async fn audit(
         return Err(Failure::usage(
             "a shell on the way to the hosts could change this user's name",
         )
-        .next(format!("on each host: kvctl {}", command_line(&arguments))));
+        .suggest("on each host", Command::kvctl("").args(&arguments)));
     }
     let words = with_kvctl(global, shell, arguments);
     let hosts = hosts.select(command.node)?;

@@ -1,11 +1,13 @@
 //! Refusals of commands that cannot work with endpoints. Each names what does work there.
 
+use std::fmt::Display;
+
 use tracing::Level;
 
 use super::files::{audit_arguments, log_arguments};
 use super::hosts::{Host, Hosts};
 use super::service::Services;
-use super::shell::{MissingShell, command_line};
+use super::shell::MissingShell;
 use crate::cluster::Cluster;
 use crate::cluster::logs::Logs;
 use crate::cluster::node::Node;
@@ -13,30 +15,32 @@ use crate::common::{connection, follower};
 use crate::failure::Failure;
 use crate::storage::snapshot::Snapshot;
 use crate::{Command, Global};
+use kvraft_advice::{Advice, Command as ShellCommand, Kvctl};
 use kvraft_chaos::NodeSelector;
 use kvraft_control::{Action, State};
-
-const MANUAL: &str = "for clusters on other machines, see docs/deploy.md";
 
 /// Options that keep revisions and fencing tokens growing when data is replaced.
 const BUMP: [&str; 3] = ["--bump-revision", "1000000000", "--mark-compacted"];
 
+fn manual() -> String {
+    Advice::run("for clusters on other machines, see", ShellCommand::manual("deploy")).into()
+}
+
 fn with_hints(failure: Failure, hints: Vec<String>) -> Failure {
-    hints.into_iter().fold(failure, Failure::next).next(MANUAL)
+    hints.into_iter().fold(failure, Failure::next).next(manual())
 }
 
 /// Returns the two forms of a command that reach the hosts.
-pub fn with_shell(global: &Global, arguments: &str) -> Vec<String> {
+pub fn with_shell(global: &Global, arguments: &[impl Display]) -> Vec<String> {
     let hosts = Hosts::of(global);
     let mut names: Vec<_> = hosts.all().iter().map(|host| host.address.host()).collect();
     if names.is_empty() {
         names.push("HOSTS");
     }
-    let kvctl = format!("kvctl{} {arguments}", global.flag());
-    vec![
-        format!("with systemd: {kvctl} --ssh {}", names.join(",")),
-        format!("with Kubernetes: {kvctl} --exec 'kubectl exec -i {{name}} -- kvnode control'"),
-    ]
+    let command = global.command("").args(arguments);
+    let ssh = command.clone().list("--ssh", names);
+    let exec = command.option("--exec", "kubectl exec -i {name} -- kvnode control");
+    vec![format!("with systemd: {ssh}"), format!("with Kubernetes: {exec}")]
 }
 
 /// Refuses a command that reads files on the hosts.
@@ -60,7 +64,7 @@ pub fn without_shell(global: &Global, command: &Command, missing: MissingShell) 
     };
     let (why, hints) = match missing {
         MissingShell::NotGiven => {
-            let mut hints = with_shell(global, &command_line(&arguments));
+            let mut hints = with_shell(global, &arguments);
             hints.extend(by_hand.iter().map(|hint| format!("or by hand, {hint}")));
             ("this command reads files on the hosts, so it needs --ssh or --exec", hints)
         }
@@ -88,22 +92,23 @@ pub fn of_local_command(global: &Global, command: &Command) -> Failure {
     let hosts = Hosts::of(global);
     let services = Services::of(global);
     let data = services.data();
-    let kvctl = format!("kvctl{}", global.flag());
     let hints = match command {
         Command::Cluster(Cluster::Up(_)) => services.start_all(&hosts),
         Command::Cluster(Cluster::Down(_)) => services.stop_all(&hosts),
         Command::Cluster(Cluster::Restart(_)) => services.restart_all(global, &hosts),
-        Command::Cluster(Cluster::List(_)) => vec![format!("list the hosts: {kvctl} member list")],
-        Command::Cluster(Cluster::Fork(fork)) => vec![format!(
-            "copy the data to this machine: {kvctl} snapshot save fork.snap && kvctl snapshot \
-             restore fork.snap --name {}",
-            fork.new
-        )],
-        Command::Cluster(Cluster::Tls(_)) => vec![
-            "a host uses TLS unless it runs with --insecure; create its files with: kvctl certs \
-             hosts HOSTS --dir pki"
-                .to_owned(),
-        ],
+        Command::Cluster(Cluster::List(_)) => {
+            vec![format!("list the hosts: {}", global.command("member list"))]
+        }
+        Command::Cluster(Cluster::Fork(fork)) => {
+            let save = global.command("snapshot save fork.snap");
+            let restore = Kvctl::named(&fork.new).command("snapshot restore fork.snap");
+            vec![format!("copy the data to this machine: {save} && {restore}")]
+        }
+        Command::Cluster(Cluster::Tls(_)) => {
+            let names = Vec::from_iter(hosts.all().iter().map(|host| host.address.host()));
+            let create = ShellCommand::kvctl("certs hosts").arg(names.join(",")).words("--dir pki");
+            vec![format!("a host uses TLS unless it runs with --insecure; for its files: {create}")]
+        }
         Command::Cluster(Cluster::Recover(recover)) if recover.data.is_none() => {
             let options: &[&str] = if recover.dry_run { &["--dry-run"] } else { &BUMP };
             let arguments = [&["cluster", "recover", "--data", data][..], options].concat();
@@ -195,7 +200,7 @@ async fn selected_hosts<'a>(
             }
         };
         for node in nodes {
-            selected.push(hosts.of_node(node, MANUAL)?);
+            selected.push(hosts.of_node(node, &manual())?);
         }
     }
     Ok(selected)

@@ -38,7 +38,7 @@ impl Services {
         let kubernetes = self.kubernetes.as_ref().map(|shell| {
             match deletion.and_then(|options| shell.kubectl(host, "delete pod", options)) {
                 Some(command) => command.to_string(),
-                None => "a pod cannot stay down; `kvctl chaos isolate` cuts it off".to_owned(),
+                None => "a pod cannot stay down; `chaos isolate` cuts it off".to_owned(),
             }
         });
         hints(self.systemctl(std::slice::from_ref(host), systemctl), kubernetes)
@@ -60,7 +60,7 @@ impl Services {
 
     /// Returns the hints for restarting one node after the other.
     pub fn restart_all(&self, global: &Global, hosts: &Hosts) -> Vec<String> {
-        let wait = format!("kvctl{} cluster wait", global.flag());
+        let wait = global.command("cluster wait");
         let restart = |host| self.systemctl(std::slice::from_ref(host), "restart");
         let steps = hosts.all().iter().map(|host| Some(format!("{} && {wait}", restart(host)?)));
         let steps = steps.collect::<Option<Vec<_>>>().filter(|_| self.systemd.is_some());

@@ -10,10 +10,10 @@ use crate::common::login_options::LoginOptions;
 use crate::common::tls_options::TlsOptions;
 use crate::common::{confirmation, supervisor_call};
 use crate::output::{self, Progress};
+use kvraft_advice::Kvctl;
 use kvraft_config::ClusterDirectory;
 use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::survey::SurveyedMember;
-use kvraft_handle::member::name_of;
 use kvraft_handle::{Activity, Notice, Operator, OperatorError, ProgressLine};
 use kvraft_net::login::Login;
 use kvraft_net::tls::Credentials;
@@ -21,7 +21,7 @@ use kvraft_net::tls::Credentials;
 pub struct TerminalOperator {
     login: LoginOptions,
     tls: TlsOptions,
-    flag: String,
+    kvctl: Kvctl,
 }
 
 impl TerminalOperator {
@@ -29,7 +29,7 @@ impl TerminalOperator {
         TerminalOperator {
             login: global.login.clone(),
             tls: global.tls.clone(),
-            flag: global.flag(),
+            kvctl: global.kvctl(),
         }
     }
 }
@@ -47,7 +47,7 @@ impl Operator for TerminalOperator {
     }
 
     fn notify(&self, notice: Notice) {
-        notices::print(notice, &self.flag);
+        notices::print(notice, &self.kvctl);
     }
 
     fn begin(&self, activity: Activity) -> Box<dyn ProgressLine> {
@@ -79,7 +79,7 @@ async fn confirm_removal(member: &SurveyedMember) -> Result<(), OperatorError> {
     if !confirmation::is_typed_by_a_person() {
         return Ok(());
     }
-    let name = name_of(member);
+    let name = member.name();
     output::note(format!(
         "{name} ({}) is {}. Once removed, it can return only as a new member, without its data.\n\
          Type its name to remove it:",

@@ -2,10 +2,10 @@
 
 use crate::common::units::short_size;
 use crate::output::{self, note, warn};
+use kvraft_advice::{Command, Kvctl};
 use kvraft_handle::Notice;
 
-/// `flag` holds the options that select the cluster in a suggested command.
-pub fn print(notice: Notice, flag: &str) {
+pub fn print(notice: Notice, kvctl: &Kvctl) {
     match notice {
         Notice::SupervisorReplaced => {
             note("the supervisor was gone; a new one has adopted the running nodes");
@@ -67,7 +67,8 @@ pub fn print(notice: Notice, flag: &str) {
         }
         Notice::AlarmRestored(alarm) => warn(format!(
             "etcd restores the alarm {alarm} too, and refuses writes until you remove its cause \
-             and run: kvctl{flag} alarm disarm"
+             and run: {}",
+            kvctl.command("alarm disarm")
         )),
         Notice::NewerSnapshot { minor, program } => warn(format!(
             "the snapshot comes from etcd 3.{minor}, which is newer than etcd {program}: that may \
@@ -81,9 +82,10 @@ pub fn print(notice: Notice, flag: &str) {
                 short_size(quota)
             ));
             note(format!(
-                "next: free space (ops/runbooks/etcd-disasters.md), or restore again with --defrag \
-                 or --etcd-flag=--quota-backend-bytes={}",
-                2 * bytes
+                "next: restore again with --defrag or --etcd-flag=--quota-backend-bytes={}, or \
+                 free space: {}",
+                2 * bytes,
+                Command::runbook("etcd-disasters")
             ));
         }
     }

@@ -53,7 +53,8 @@ pub struct Top {
 
 pub async fn run(global: &Global, command: Top) -> CommandResult {
     if !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
-        return Err(Failure::usage("`kvctl top` needs a terminal").next("kvctl cluster status"));
+        return Err(Failure::usage("`kvctl top` needs a terminal")
+            .suggest("print the status once", global.command("cluster status")));
     }
     let supervisor = global.cluster().supervisor().await?;
     let mut interrupt = Interrupt::new()?;

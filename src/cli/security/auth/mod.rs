@@ -123,10 +123,9 @@ async fn enable(global: &Global, etcd: &EtcdConnection<'_>) -> Result<(), Failur
             }
             etcd.run(etcd.client.auth_enable()).await
         }
-        Err(error) if is(&error, AuthError::NoRootUser) => Err(etcd
-            .explain(error)
-            .await
-            .next(format!("add it: kvctl{} user add root", global.flag()))),
+        Err(error) if is(&error, AuthError::NoRootUser) => {
+            Err(etcd.explain(error).await.suggest("add it", global.command("user add root")))
+        }
         enabled => etcd.run(async { enabled }).await,
     }
 }

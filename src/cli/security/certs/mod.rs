@@ -9,6 +9,7 @@ use crate::common::units::timestamp;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use arguments::{Certs, Hosts, Issue, Revoke, Rotate};
+use kvraft_advice::Command;
 use kvraft_ca::{
     self as certificates, Authority, CertificateError, CertificateName, CertificateRow, SUPERVISOR,
     Subject,
@@ -64,15 +65,18 @@ pub fn run(global: &Global, CertsCommand { dir, command }: CertsCommand) -> Comm
             (ClusterDirectory::at(dir)?, ClusterConfig::new(global.name.clone(), 1))
         }
     };
-    let flag = global.flag();
-    let in_dir = dir.map(|dir| format!(" --dir {}", dir.display())).unwrap_or_default();
+    let certs = match &dir {
+        Some(dir) => Command::kvctl("certs --dir").path(dir),
+        None => global.command("certs"),
+    };
+    let require_tls = global.command("cluster tls require");
     let outcome = match command {
         Certs::Hosts(command) => issue_for_hosts(&directory, &config, &command),
         Certs::Init(init) => {
             let created = Authority::create(&directory, &config, init.own.files().as_ref());
             drop(created.map_err(|error| explain(global, error))?);
             provide(global, &directory, &config)?;
-            let next = format!("turn TLS on: kvctl{flag} cluster tls require");
+            let next = format!("turn TLS on: {require_tls}");
             let notes = (config.tls.mode == TlsMode::Off).then_some(next).into_iter().collect();
             Ok(Outcome { serials: None, notes })
         }
@@ -85,7 +89,7 @@ pub fn run(global: &Global, CertsCommand { dir, command }: CertsCommand) -> Comm
             let note = format!("ca.crt, tls.crt and tls.key are in {}", place.display());
             issued.map(|serials| Outcome { serials: Some(serials), notes: vec![note] })
         }
-        Certs::Rotate(command) => rotate((&flag, &in_dir), &directory, &config, &command),
+        Certs::Rotate(command) => rotate(certs, &directory, &config, &command),
         Certs::Revoke(command) => revoke(&directory, &command),
     };
     let Outcome { serials, notes } = outcome.map_err(|error| explain(global, error))?;
@@ -93,7 +97,7 @@ pub fn run(global: &Global, CertsCommand { dir, command }: CertsCommand) -> Comm
     if let Some(serials) = &serials {
         rows.retain(|row| row.serial.as_ref().is_some_and(|serial| serials.contains(serial)));
     } else if rows.is_empty() {
-        output::note(format!("no certificates; to use TLS: kvctl{flag} cluster tls require"));
+        output::note(format!("no certificates; to use TLS: {require_tls}"));
     }
     print(global, rows)?;
     if global.output == Format::Table {
@@ -159,19 +163,18 @@ fn subject(command: &Issue, config: &ClusterConfig) -> Result<Subject, Failure> 
 }
 
 fn rotate(
-    (flag, dir): (&str, &str),
+    certs: Command,
     directory: &ClusterDirectory,
     config: &ClusterConfig,
     command: &Rotate,
 ) -> Result<Outcome, CertificateError> {
     let mut authority = Authority::open(directory)?;
     let (serials, note) = if command.ca {
-        let note = format!("give clients the new ca.crt, then run: kvctl{flag} certs{dir} rotate");
+        let note = format!("give clients the new ca.crt, then run: {}", certs.words("rotate"));
         (authority.add_ca(config.id, command.own.files().as_ref())?, note)
     } else {
         let names: Vec<&str> = command.holders.iter().map(|name| name.as_str()).collect();
-        let note =
-            format!("the old ones stay valid until: kvctl{flag} certs{dir} revoke --replaced");
+        let note = format!("the old ones stay valid until: {}", certs.words("revoke --replaced"));
         (authority.rotate(&names, command.validity.valid)?, note)
     };
     Ok(Outcome { serials: Some(serials), notes: vec![note] })
@@ -198,7 +201,7 @@ fn print(global: &Global, rows: Vec<CertificateRow>) -> Result<(), Failure> {
         if let Some(problem) = &row.problem {
             output::warn(format!("{name}: {problem}"));
         } else if row.status == "revoked" && row.directory.is_some() && is_managed(name) {
-            let command = format!("kvctl{} certs rotate {name}", global.flag());
+            let command = global.command("certs rotate").arg(name);
             output::warn(format!("{name} is refused until it has a new certificate: {command}"));
         }
     }
@@ -220,12 +223,13 @@ fn print(global: &Global, rows: Vec<CertificateRow>) -> Result<(), Failure> {
 }
 
 fn explain(global: &Global, error: CertificateError) -> Failure {
-    let (failure, flag) = (Failure::failed(error.to_string()), global.flag());
+    let failure = Failure::failed(error.to_string());
+    let kvctl = global.kvctl();
     match error {
         CertificateError::NoAuthority => failure
-            .next(format!("create one: kvctl{flag} certs init"))
+            .suggest("create one", kvctl.command("certs init"))
             .next("or, if you supply the certificates yourself, replace their files"),
-        CertificateError::Refused(_) => failure.next(format!("see: kvctl{flag} certs list")),
+        CertificateError::Refused(_) => failure.suggest("see", kvctl.command("certs list")),
         CertificateError::File(_) | CertificateError::Signing(_) => failure,
     }
 }

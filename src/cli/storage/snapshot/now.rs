@@ -65,9 +65,9 @@ pub async fn run(global: &Global, command: Now) -> CommandResult {
         SnapshotTarget::Node(node) => Some(node),
     };
     let call = requests::take_snapshot(&supervisor, node, command.timeout);
-    let taken = with_progress(&supervisor, "taking snapshots", call).await.map_err(|failure| {
-        failure.next(format!("check the nodes: kvctl{} cluster status", global.flag()))
-    })?;
+    let taken = with_progress(&supervisor, "taking snapshots", call)
+        .await
+        .map_err(|failure| failure.suggest("check the nodes", global.command("cluster status")))?;
     let failed: Vec<String> = taken
         .iter()
         .filter(|taken| !taken.done)
@@ -88,6 +88,6 @@ pub async fn run(global: &Global, command: Now) -> CommandResult {
     match failed.is_empty() {
         true => Ok(0),
         false => Err(Failure::failed(format!("the snapshot failed on {}", failed.join("; ")))
-            .next(format!("check the logs: kvctl{} cluster logs", global.flag()))),
+            .suggest("check the logs", global.command("cluster logs"))),
     }
 }

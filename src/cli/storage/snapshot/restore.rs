@@ -258,10 +258,10 @@ async fn start(global: &Global, timeout: Duration) -> Result<(), Failure> {
     let started = launch::wait_for(&supervisor, timeout, launch::has_started).await;
     drop(progress);
     let report = started.map_err(|error| {
-        Failure::from(error).next(format!(
-            "the cluster was created and left as is; check the logs: kvctl{} cluster logs",
-            global.flag()
-        ))
+        Failure::from(error).suggest(
+            "the cluster was created and left as is; check the logs",
+            global.command("cluster logs"),
+        )
     })?;
     crate::cluster::health::warn(global, &report.health);
     Ok(())

@@ -44,7 +44,7 @@ Examples:
   kvctl chaos drill
   kvctl chaos drill --within 5m --patience 30m     while you do something else
   kvctl chaos drill --exercise lost-majority       a known failure, to learn the commands
-  kvctl chaos drill --exercise lost-disk           on etcd: ops/runbooks/etcd-disasters.md
+  kvctl chaos drill --exercise lost-disk           on etcd: kvctl help runbook etcd-disasters
 
 Exit codes: 0 repaired without data loss; 4 not repaired in time, or acknowledged writes were lost;
 5 the history could not be checked.

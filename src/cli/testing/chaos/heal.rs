@@ -9,7 +9,7 @@ use crate::output::{self, Format};
 
 pub async fn run(global: &Global, command: super::Heal) -> CommandResult {
     let supervisor = global.cluster().supervisor().await?;
-    let next = format!("list the active faults: kvctl{} chaos status", global.flag());
+    let next = format!("list the active faults: {}", global.command("chaos status"));
     let healed = match command.faults.is_empty() {
         true => supervisor.heal_all().await,
         false => supervisor.heal(&command.faults).await,

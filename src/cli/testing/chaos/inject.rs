@@ -169,12 +169,13 @@ fn report_single_group(global: &Global, summary: &str, id: FaultId) {
         true => "the cluster at the endpoints".to_owned(),
         false => format!("cluster `{}`", global.name),
     };
-    let flag = global.flag();
+    let undo = global.command("chaos heal").arg(id);
+    let example = global.command("chaos partition 1/2/3 --for 2s");
     output::note(format!(
         "note: this fault is in {cluster}. kvctl got one group, and its output goes to a pipe.\n\
          If you wrote `|` without quotes, the shell took the rest of the line, with its options.\n\
-         To undo: kvctl{flag} chaos heal {id}\n\
-         `/` needs no quotes, as in: kvctl{flag} chaos partition 1/2/3 --for 2s"
+         To undo: {undo}\n\
+         `/` needs no quotes, as in: {example}"
     ));
 }
 

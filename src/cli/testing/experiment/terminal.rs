@@ -8,6 +8,7 @@ use crate::Global;
 use crate::common::interrupt::Interrupt;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format, Progress};
+use kvraft_advice::Command;
 use kvraft_trial::TrialRecording;
 use kvraft_trial::experiment::judgement::Judgement;
 use kvraft_trial::experiment::{
@@ -111,14 +112,13 @@ impl<'a> Terminal<'a> {
         let Some(files) = self.files else { return Failure::new(Exit::Interrupted, "interrupted") };
         let what = match self.wording.has_faults {
             true => format!(
-                "interrupted; no more faults will begin (kvctl{} chaos status), and nothing was \
-                 checked",
-                self.global.flag()
+                "interrupted; no more faults will begin ({}), and nothing was checked",
+                self.global.command("chaos status")
             ),
             false => ExperimentError::Unchecked.to_string(),
         };
         Failure::new(Exit::Interrupted, what)
-            .next(format!("check the recorded history: kvctl check {}", files.history.display()))
+            .suggest("check the recorded history", Command::kvctl("check").path(&files.history))
     }
 
     fn spin(&self, text: impl Into<String>) {

@@ -96,7 +96,7 @@ fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
         match (node_directory.record_directory(), node_directory.path().is_dir()) {
             (record, true) if record.is_dir() => Ok(record),
             (_, true) => Err(Failure::failed(format!("node {node} has no recording"))
-                .next(format!("record a new cluster: kvctl{} cluster up --record", global.flag()))
+                .suggest("record a new cluster", global.command("cluster up --record"))
                 .next(format!(
                     "record this one: set `record = true` in {} while it is down",
                     cluster.cluster_toml().display()

@@ -15,6 +15,7 @@ use crate::common::interrupt::Interrupt;
 use crate::common::units;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
+use kvraft_advice::Command;
 use kvraft_sim::bug_search::WITH_MINORITY;
 use kvraft_sim::saved_run::SavedRun;
 use kvraft_sim::scenario_runner::faults::unsupported_steps;
@@ -220,7 +221,7 @@ pub async fn run(global: &Global, mut command: Sim) -> CommandResult {
         (None, Some(file)) => {
             let saved = load(file)?;
             command.consensus = saved.consensus;
-            (saved.schedule, format!("kvctl sim --life {}", file.display()))
+            (saved.schedule, Command::kvctl("sim --life").path(file).to_string())
         }
         (None, None) => return run_many(global, &command).await,
     };
@@ -302,7 +303,7 @@ impl Sim {
             .to_json()
             .map_err(wrong)?;
         std::fs::write(file, text).map_err(|error| wrong(error.to_string()))?;
-        output::note(format!("saved: kvctl sim --life {}", file.display()));
+        output::note(format!("saved: {}", Command::kvctl("sim --life").path(file)));
         Ok(())
     }
 }

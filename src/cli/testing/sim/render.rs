@@ -11,6 +11,7 @@ use crate::Global;
 use crate::common::units::short_duration;
 use crate::failure::Failure;
 use crate::output::{self, Format};
+use kvraft_advice::Command;
 use kvraft_scenario::Finding;
 use kvraft_sim::schedule::FaultTrigger;
 use kvraft_sim::{Algorithm, Report, Schedule, SimulationOptions, coverage, format};
@@ -65,20 +66,21 @@ struct FailedSeed<'a> {
 /// Returns the command that repeats a run.
 pub fn replay_command(algorithm: Algorithm, seed: u64, plan: &SimulationOptions) -> String {
     let defaults = SimulationOptions::default();
-    let mut command = format!("kvctl sim --seed {seed}");
     if let Some(scenario) = &plan.scenario {
-        return format!("kvctl sim --scenario {} --seed {seed}", scenario.file);
+        let command = Command::kvctl("sim --scenario").path(&scenario.file);
+        return command.option("--seed", seed).to_string();
     }
+    let mut command = Command::kvctl("sim").option("--seed", seed);
     if algorithm != Algorithm::default() {
-        command += &format!(" --consensus {}", algorithm.slug());
+        command = command.option("--consensus", algorithm.slug());
     }
     if plan.nodes != defaults.nodes {
-        command += &format!(" --nodes {}..{}", plan.nodes.0, plan.nodes.1);
+        command = command.option("--nodes", format!("{}..{}", plan.nodes.0, plan.nodes.1));
     }
     if plan.duration != defaults.duration {
-        command += &format!(" --duration {}ms", plan.duration.as_millis());
+        command = command.option("--duration", format!("{}ms", plan.duration.as_millis()));
     }
-    command
+    command.to_string()
 }
 
 fn violation(report: &Report, replay: String) -> Option<FailedSeed<'_>> {

@@ -79,7 +79,7 @@ crash) and lock-service (the same with etcd's lock service, where clients wait f
 etcd's API. watch observes the other workloads with two watches on each node. kubernetes
 (compares of revisions, ranges, past revisions, raw watch streams) runs beside the others, or beside
 register. With the fault compact, it also compacts, and ends with a transaction that makes etcd's
-members diverge: see docs/verification.md. all selects every workload.
+members diverge: see `kvctl help docs verification`. all selects every workload.
 
 Faults: partition, isolate, one-way, rings, bridge, cut, stall, delay, loss, dup, reorder, rate,
 pause, kill, terminate, crash-loop, slow-cpu, memory, clock, disk, corrupt (see kvctl chaos --help),

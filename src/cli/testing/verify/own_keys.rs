@@ -93,13 +93,11 @@ fn announce(survey: &Survey, keys: &OwnKeys) {
 
 async fn clean_up(global: &Global, keys: &OwnKeys) -> Result<String, Unmet> {
     let prefix = &keys.prefix;
-    let flag = global.flag();
     match keys.delete().await {
         Ok(count) => Ok(format!("the {count} keys {prefix}… were deleted")),
         Err(error) => {
-            output::warn(format!(
-                "keys may remain; delete them: kvctl{flag} del --prefix {prefix}"
-            ));
+            let delete = global.command("del --prefix").arg(prefix);
+            output::warn(format!("keys may remain; delete them: {delete}"));
             Err(Unmet::Unseen(error.to_string()))
         }
     }

@@ -13,6 +13,7 @@ use crate::failure::Failure;
 use crate::output::{self, Format};
 use crate::testing::check::{CheckResult, render};
 use crate::testing::experiment::Wording;
+use kvraft_advice::Command;
 use kvraft_checker::history::Count;
 use kvraft_observe::VERSION;
 use kvraft_scenario::ExpectationResult;
@@ -100,7 +101,7 @@ impl TrialSummary<'_> {
     }
 
     fn check_again(&self) -> String {
-        format!("kvctl check {}", self.output_files.history.display())
+        Command::kvctl("check").path(&self.output_files.history).to_string()
     }
 
     fn to_json(&self) -> VerifyJson<'_> {

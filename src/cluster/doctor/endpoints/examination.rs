@@ -3,10 +3,14 @@
 //! Some versions of etcd give their status only to the role root. Most facts are also in the
 //! metrics, so without a status the endpoints stand in for the members.
 
+use std::collections::BTreeMap;
+
 use futures::future::join_all;
 
 use super::Endpoints;
 use crate::finding::DoctorCheck;
+use crate::remedy::Store;
+use kvraft_advice::{Advice, Kvctl};
 use kvraft_etcd_client::scrape::{Metrics, ScrapeError};
 use kvraft_etcd_client::survey::{Contact, Survey, lacks_role};
 use kvraft_etcd_client::{AuthError, Client, Code, Error, Kind, Reason, pb};
@@ -15,32 +19,30 @@ use kvraft_etcd_client::{AuthError, Client, Code, Error, Kind, Reason, pb};
 #[derive(Clone)]
 pub struct Obstacle {
     pub why: String,
-    pub advice: String,
-    /// True if the cluster has not answered, as opposed to refusing.
-    pub is_outage: bool,
+    pub advice: Advice,
 }
 
 impl Obstacle {
     /// Explains the failure of the call that asked for `what`.
-    pub fn of_call(what: &str, error: &Error) -> Obstacle {
+    pub fn of_call(what: &str, error: &Error, kvctl: &Kvctl) -> Obstacle {
         let is_anonymous = Reason::of(error) == Some(Reason::Auth(AuthError::NoUser));
         let advice = match error.kind {
-            _ if lacks_role(error) || is_anonymous => {
-                "log in as a user with the role root: --user NAME"
+            _ if lacks_role(error) || is_anonymous => Advice::run(
+                "log in as a user with the role root",
+                kvctl.as_user("root").command("doctor"),
+            ),
+            _ if Reason::Learner.caused(error) => {
+                "this is a learner, which lists no members: name a voter in --endpoints".into()
             }
             Kind::Refused if error.code == Code::InvalidArgument => {
-                "check the user's name and password"
+                "check the user's name and password".into()
             }
-            Kind::Refused => "check the endpoints, and run the command again",
+            Kind::Refused => "check the endpoints, and run the command again".into(),
             Kind::Unavailable | Kind::Unknown => {
-                "start the members that are down, and check their links"
+                "check that the members run, and that this machine can reach them".into()
             }
         };
-        Obstacle {
-            why: format!("cannot get {what}: {error}"),
-            advice: advice.to_owned(),
-            is_outage: error.kind != Kind::Refused,
-        }
+        Obstacle { why: format!("cannot get {what}: {error}"), advice }
     }
 
     /// Explains why the metrics of a member lack what a check needs.
@@ -51,12 +53,12 @@ impl Obstacle {
         };
         let advice = "this check needs /metrics at the client port, without a token; or see these \
                       figures in your monitoring";
-        Obstacle { why, advice: advice.to_owned(), is_outage: false }
+        Obstacle { why, advice: advice.into() }
     }
 
     /// Returns the finding of a check that did not run.
     pub fn skip(&self, name: &str) -> DoctorCheck {
-        DoctorCheck::warn(name, format!("not checked: {}", self.why), &self.advice)
+        DoctorCheck::warn(name, format!("not checked: {}", self.why), self.advice.clone())
     }
 }
 
@@ -94,7 +96,8 @@ pub struct Examination<'a> {
 impl Examination<'_> {
     pub async fn of(cluster: Endpoints<'_>) -> Examination<'_> {
         let survey = Survey::take(cluster.client, cluster.tls).await;
-        let survey = survey.map_err(|error| Obstacle::of_call("the members' status", &error));
+        let survey =
+            survey.map_err(|error| Obstacle::of_call("the members' status", &error, cluster.kvctl));
         let mut examination = Examination { cluster, survey, members: Vec::new() };
         let pages = examination.scrape().await;
         examination.members = match &examination.survey {
@@ -143,14 +146,11 @@ impl Examination<'_> {
         self.members.iter().filter(move |member| are_all_hidden || !member.is_hidden())
     }
 
-    /// Returns the beginning of a command that must reach every member, such as `defrag`.
-    pub fn kvctl(&self) -> String {
-        let endpoints: Vec<_> = self.members.iter().map(|it| it.endpoint.as_str()).collect();
-        match &self.survey {
-            Ok(survey) if !survey.is_proxied => {
-                format!("kvctl --endpoints {}", endpoints.join(","))
-            }
-            _ => "kvctl --endpoints ALL-MEMBERS".to_owned(),
+    pub fn store(&self) -> Store<'_> {
+        if self.cluster.is_etcd {
+            Store::ForeignEtcd(self.survey.as_ref().ok())
+        } else {
+            Store::Kvraft
         }
     }
 }
@@ -162,4 +162,11 @@ pub fn name_of(survey: &Survey, id: u64) -> String {
         Some(listed) => listed.name.clone(),
         None => format!("node {id}"),
     }
+}
+
+/// Returns the current status of each member that still answers, by its ID.
+pub async fn statuses(survey: &Survey) -> BTreeMap<u64, pb::StatusResponse> {
+    let ask = async |client: &Client| client.status().await;
+    let answers = survey.ask_each(survey.contacts(), ask, |it| Some(it.header?.member_id)).await;
+    answers.into_iter().filter_map(|(id, answer)| Some((id, answer.ok()?))).collect()
 }

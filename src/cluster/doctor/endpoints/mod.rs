@@ -3,19 +3,24 @@
 //! Nothing is written, not even to the log: the alarms come from each member's status, because
 //! etcd's own call for them is a proposal. A check that lacks its facts says why, and warns.
 
+mod alarms;
 mod certificates;
 mod examination;
-mod replicas;
+mod hashes;
+mod lag;
+mod quorum;
 mod space;
 mod syncs;
 mod versions;
 
 use self::examination::Examination;
+use super::cluster;
 use super::finding::DoctorCheck;
+use kvraft_advice::Kvctl;
 use kvraft_etcd_client::Client;
 use kvraft_etcd_client::health::judge;
 use kvraft_etcd_client::survey::Survey;
-use kvraft_health::{HealthReport, ProblemKind};
+use kvraft_health::HealthReport;
 use kvraft_net::tls::Credentials;
 
 /// Access to etcd's API of a cluster.
@@ -24,22 +29,22 @@ pub struct Endpoints<'a> {
     pub client: &'a Client,
     /// Credentials for connections to the single members.
     pub tls: Option<&'a Credentials>,
+    pub kvctl: &'a Kvctl,
+    /// True for etcd, and false for kvraft.
+    pub is_etcd: bool,
 }
 
 /// Examines an etcd, including its versions and their known bugs.
-pub async fn check_etcd(etcd: Endpoints<'_>, flag: &str) -> Vec<DoctorCheck> {
+pub async fn check_etcd(etcd: Endpoints<'_>) -> Vec<DoctorCheck> {
     let examination = Examination::of(etcd).await;
     let mut health = None;
     let mut checks = match &examination.survey {
         Ok(survey) => {
-            let health = health.insert(judge(survey).await);
-            vec![check_members(flag, health), check_etcd_voters(survey)]
+            let health = health.insert(judge(survey, etcd.tls).await);
+            let members = cluster::check_remote(etcd.kvctl, examination.store(), health, true);
+            vec![members, check_etcd_voters(survey)]
         }
-        Err(obstacle) if obstacle.is_outage => vec![
-            DoctorCheck::fail("cluster", &obstacle.why, &obstacle.advice),
-            obstacle.skip("voters"),
-        ],
-        Err(obstacle) => vec![obstacle.skip("cluster"), obstacle.skip("voters")],
+        Err(obstacle) => vec![quorum::check(&examination, obstacle).await, obstacle.skip("voters")],
     };
     checks.extend(check_examined(&examination, health.as_ref()).await);
     checks.extend(versions::check(&examination));
@@ -47,48 +52,25 @@ pub async fn check_etcd(etcd: Endpoints<'_>, flag: &str) -> Vec<DoctorCheck> {
 }
 
 /// Returns the checks that kvraft and etcd share.
-pub async fn check_store(cluster: Endpoints<'_>) -> Vec<DoctorCheck> {
-    check_examined(&Examination::of(cluster).await, None).await
+pub async fn check_store(cluster: Endpoints<'_>, health: &HealthReport) -> Vec<DoctorCheck> {
+    check_examined(&Examination::of(cluster).await, Some(health)).await
 }
 
 async fn check_examined(
     examination: &Examination<'_>,
     health: Option<&HealthReport>,
 ) -> Vec<DoctorCheck> {
-    let mut checks = space::check(examination);
-    let (replicas, syncs, certificates) = tokio::join!(
-        replicas::check(examination, health),
+    let (lag, comparison, syncs, certificates) = tokio::join!(
+        lag::check(examination),
+        hashes::compare(examination, health),
         syncs::check(examination),
         certificates::check(examination),
     );
-    checks.extend(replicas);
-    checks.push(syncs);
+    let mut checks = vec![alarms::check(examination, health, &comparison)];
+    checks.extend(space::check(examination));
+    checks.extend([lag, hashes::check(examination, &comparison), syncs]);
     checks.extend(certificates);
     checks
-}
-
-/// Reports the problems of health that have no check of their own.
-fn check_members(flag: &str, health: &HealthReport) -> DoctorCheck {
-    use ProblemKind::{AlarmCorrupt, AlarmNospace, StatesDiffer};
-    const NAME: &str = "cluster";
-    let problems = health.problems.iter();
-    let problems =
-        problems.filter(|it| !matches!(it.kind, AlarmCorrupt | AlarmNospace | StatesDiffer));
-    let problems: Vec<_> = problems.map(|it| it.detail.as_str()).collect();
-    if problems.is_empty() {
-        return DoctorCheck::ok(NAME, "every known member follows the leader");
-    }
-    let restore = format!(
-        "start the members that are down, and check their links (kvctl{flag} cluster status)"
-    );
-    match health.has_quorum() {
-        true => DoctorCheck::warn(NAME, problems.join("; "), restore),
-        false => DoctorCheck::fail(
-            NAME,
-            problems.join("; "),
-            format!("{restore}; if a majority is lost for good: ops/runbooks/etcd-disasters.md"),
-        ),
-    }
 }
 
 fn check_etcd_voters(survey: &Survey) -> DoctorCheck {

@@ -1,9 +1,10 @@
-//! Alarms, the size of each database against its quota, and its unused part.
+//! The size of each database against its quota, and its unused part.
 
 use super::examination::{Examination, Member, Obstacle};
 use crate::finding::DoctorCheck;
-use kvraft_etcd_client::condition::alarms_in;
-use kvraft_health::Alarm;
+use crate::remedy;
+use kvraft_etcd_client::condition;
+use kvraft_health::DatabaseSize;
 use kvraft_protocol::etcd::unsigned;
 use kvraft_text::units::short_size;
 
@@ -35,44 +36,14 @@ impl Sizes {
     }
 }
 
-/// Returns the member's quota, or `None` if it has none. The status has it only since etcd 3.6, and
-/// rightly only since 3.6.6.
+/// Returns the member's quota, or `None` if it has none.
 fn quota(member: &Member) -> Result<Option<u64>, Obstacle> {
-    let of_status = member.status.as_ref().map(|it| it.db_size_quota).filter(|it| *it != 0);
-    let bytes = member.metric("etcd_server_quota_backend_bytes").or(of_status);
-    let bytes = bytes.ok_or_else(|| member.obstacle())?;
-    Ok((bytes > 0).then_some(unsigned(bytes)))
+    let bytes = condition::quota(member.status.as_ref(), member.metrics.as_ref().ok());
+    Ok(Some(bytes.ok_or_else(|| member.obstacle())?).filter(|bytes| *bytes > 0))
 }
 
-pub fn check(examination: &Examination<'_>) -> Vec<DoctorCheck> {
-    vec![check_alarms(examination), check_quota(examination), check_fragmentation(examination)]
-}
-
-fn check_alarms(examination: &Examination<'_>) -> DoctorCheck {
-    const NAME: &str = "alarms";
-    let survey = match &examination.survey {
-        Ok(survey) => survey,
-        Err(obstacle) => return obstacle.skip(NAME),
-    };
-    // A member that lags may not have seen an alarm raised or cleared.
-    let newest = survey.contacts().max_by_key(|it| it.status.raft_applied_index);
-    let alarms = alarms_in(&newest.map(|it| it.status.errors.concat()).unwrap_or_default());
-    if alarms.is_empty() {
-        return DoctorCheck::ok(NAME, "none");
-    }
-    let kvctl = examination.kvctl();
-    let explain = |alarm| match alarm {
-        Alarm::NoSpace => (
-            "NOSPACE is raised, so every put is refused",
-            format!("delete keys, and then run with {kvctl}: compact, defrag, alarm disarm"),
-        ),
-        Alarm::Corrupt => (
-            "CORRUPT is raised, so every write is refused",
-            format!("replace the member that `{kvctl} alarm list` names, and disarm the alarm"),
-        ),
-    };
-    let (findings, remedies): (Vec<_>, Vec<_>) = alarms.into_iter().map(explain).unzip();
-    DoctorCheck::fail(NAME, findings.join("; "), remedies.join("; "))
+pub fn check(examination: &Examination<'_>) -> [DoctorCheck; 2] {
+    [check_quota(examination), check_fragmentation(examination)]
 }
 
 fn check_quota(examination: &Examination<'_>) -> DoctorCheck {
@@ -81,28 +52,32 @@ fn check_quota(examination: &Examination<'_>) -> DoctorCheck {
     let mut usages = Vec::new();
     for member in examination.visible_members() {
         match Sizes::of(member).and_then(|sizes| Ok((sizes.total, quota(member)?))) {
-            Ok((total, Some(quota))) => {
-                let percent = total.saturating_mul(100) / quota;
-                let (total, quota) = (short_size(total), short_size(quota));
-                usages.push((
-                    percent,
-                    format!("{} has {total} of {quota} ({percent}%)", member.name),
-                ));
+            Ok((bytes, Some(quota_bytes))) => {
+                usages.push((member, DatabaseSize { bytes, quota_bytes }));
             }
             Ok((_, None)) => {}
             Err(found) => obstacle = Some(found),
         }
     }
-    match (usages.into_iter().max_by_key(|(percent, _)| *percent), obstacle) {
-        (Some((percent, finding)), _) if percent >= QUOTA_WARN_PERCENT => {
-            let kvctl = examination.kvctl();
-            let advice =
-                format!("run with {kvctl}: compact, defrag; or delete keys, or raise the quota");
-            DoctorCheck::warn(NAME, finding, advice)
-        }
-        (_, Some(obstacle)) => obstacle.skip(NAME),
-        (Some((_, finding)), None) => DoctorCheck::ok(NAME, format!("the fullest: {finding}")),
-        (None, None) => DoctorCheck::ok(NAME, "there is none"),
+    let percent = |size: DatabaseSize| size.bytes.saturating_mul(100) / size.quota_bytes;
+    let fullest = usages.into_iter().max_by_key(|(_, size)| (size.is_full(), percent(*size)));
+    let Some((member, size)) = fullest else {
+        return obstacle.map_or_else(|| DoctorCheck::ok(NAME, "there is none"), |it| it.skip(NAME));
+    };
+    let total = short_size(size.bytes);
+    let quota = short_size(size.quota_bytes);
+    let finding = format!("{} has {total} of {quota} ({}%)", member.name, percent(size));
+    let kvctl = examination.cluster.kvctl;
+    let store = examination.store();
+    if size.is_full() && examination.cluster.is_etcd {
+        let finding = format!("{finding}, so the next put is refused");
+        DoctorCheck::fail(NAME, finding, remedy::free_space(kvctl, store))
+    } else if percent(size) >= QUOTA_WARN_PERCENT {
+        DoctorCheck::warn(NAME, finding, remedy::make_room(kvctl, store))
+    } else if let Some(obstacle) = obstacle {
+        obstacle.skip(NAME)
+    } else {
+        DoctorCheck::ok(NAME, format!("the fullest: {finding}"))
     }
 }
 
@@ -120,10 +95,7 @@ fn check_fragmentation(examination: &Examination<'_>) -> DoctorCheck {
         }
     }
     if !fragmented.is_empty() {
-        let advice = format!(
-            "run {} defrag; it blocks one member at a time, so choose a quiet moment",
-            examination.kvctl()
-        );
+        let advice = remedy::defragment(examination.cluster.kvctl, examination.store());
         return DoctorCheck::warn(NAME, fragmented.join("; "), advice);
     }
     match obstacle {

@@ -1,6 +1,6 @@
-//! Slow disks, by the histogram of each member's syncs of its log.
+//! Slow disks, by the histograms of each member's syncs.
 //!
-//! The histogram begins with the process, so weeks of fast syncs hide a disk that is slow now. The
+//! A histogram begins with the process, so weeks of fast syncs hide a disk that is slow now. The
 //! check therefore also judges the syncs between two scrapes.
 
 use std::time::Duration;
@@ -9,47 +9,85 @@ use tokio::time::sleep;
 
 use super::examination::{Examination, Obstacle};
 use crate::finding::DoctorCheck;
+use kvraft_advice::Advice;
 use kvraft_etcd_client::scrape::Metrics;
+use kvraft_text::units::short_duration;
 
 const NAME: &str = "syncs";
-const HISTOGRAM: &str = "etcd_disk_wal_fsync_duration_seconds";
 
-/// Duration above which a sync is slow, as in the alert.
-const SLOW: Duration = Duration::from_millis(100);
+/// File that a member syncs.
+struct File {
+    name: &'static str,
+    histogram: &'static str,
+    /// Highest 99th percentile that etcd's FAQ recommends.
+    limit: Duration,
+}
+
+const LOG: File = File {
+    name: "log",
+    histogram: "etcd_disk_wal_fsync_duration_seconds",
+    limit: Duration::from_millis(10),
+};
+
+const DATABASE: File = File {
+    name: "database",
+    histogram: "etcd_disk_backend_commit_duration_seconds",
+    limit: Duration::from_millis(25),
+};
+
 /// Number of slow syncs that may be chance.
 const MAX_OUTLIERS: u64 = 2;
 /// Time between the two scrapes.
 const WINDOW: Duration = Duration::from_secs(2);
 
-#[derive(Clone, Copy)]
-struct Syncs {
-    all: u64,
-    slow: u64,
-}
+/// Upper bounds in seconds, in ascending order, each with the number of syncs up to it.
+struct Histogram(Vec<(f64, u64)>);
 
-impl Syncs {
-    fn of(metrics: &Metrics) -> Option<Syncs> {
-        let all = metrics.value(&format!("{HISTOGRAM}_count"))? as u64;
-        Some(Syncs { all, slow: metrics.count_above(HISTOGRAM, SLOW.as_secs_f64())? })
+impl Histogram {
+    fn of(metrics: &Metrics, file: &File) -> Option<Histogram> {
+        Some(Histogram(metrics.buckets(file.histogram))).filter(|it| !it.0.is_empty())
     }
 
-    /// True if the 99th percentile is slow.
-    fn are_slow(self) -> bool {
-        self.slow > MAX_OUTLIERS && self.slow.saturating_mul(100) > self.all
+    fn count(&self) -> u64 {
+        self.0.last().map_or(0, |(_, count)| *count)
     }
 
-    /// Describes the slow syncs since the scrape `earlier`, or else since the process began.
-    fn describe_if_slow(self, earlier: Option<Syncs>) -> Option<String> {
-        let recent = earlier.map(|earlier| Syncs {
-            all: self.all.saturating_sub(earlier.all),
-            slow: self.slow.saturating_sub(earlier.slow),
-        });
-        let (Syncs { all, slow }, when) = match recent {
-            Some(recent) if recent.are_slow() => (recent, "during this check"),
-            _ if self.are_slow() => (self, "since its start"),
+    fn since(&self, earlier: &Histogram) -> Histogram {
+        let pairs = self.0.iter().zip(&earlier.0);
+        Histogram(pairs.map(|(now, then)| (now.0, now.1.saturating_sub(then.1))).collect())
+    }
+
+    /// Returns the highest bound that the 99th percentile certainly exceeds.
+    fn exceeded_bound(&self) -> Duration {
+        let is_exceeded = |(_, within): &&(f64, u64)| {
+            let slower = self.count().saturating_sub(*within);
+            slower > MAX_OUTLIERS && slower.saturating_mul(100) > self.count()
+        };
+        let bound = self.0.iter().rfind(is_exceeded).map(|(bound, _)| *bound);
+        bound.and_then(|it| Duration::try_from_secs_f64(it).ok()).unwrap_or_default()
+    }
+
+    /// Returns the lowest bound that the 99th percentile does not exceed, apart from outliers.
+    fn percentile(&self) -> Option<Duration> {
+        let mut bounds = self.0.iter().filter_map(|it| Duration::try_from_secs_f64(it.0).ok());
+        bounds.find(|bound| *bound > self.exceeded_bound())
+    }
+
+    /// Describes slow syncs since the scrape `earlier`, or else since the process began.
+    fn describe_if_slow(&self, earlier: Option<&Histogram>, file: &File) -> Option<String> {
+        let recent = earlier.map(|earlier| self.since(earlier));
+        let (slow, when) = match &recent {
+            Some(recent) if recent.exceeded_bound() >= file.limit => (recent, "during this check"),
+            _ if self.exceeded_bound() >= file.limit => (self, "since its start"),
             _ => return None,
         };
-        Some(format!("{slow} of {all} syncs {when} took more than {} ms", SLOW.as_millis()))
+        Some(format!(
+            "the 99th percentile of {} syncs of its {} {when} is above {}, and should be below {}",
+            slow.count(),
+            file.name,
+            short_duration(slow.exceeded_bound()),
+            short_duration(file.limit),
+        ))
     }
 }
 
@@ -57,27 +95,35 @@ pub async fn check(examination: &Examination<'_>) -> DoctorCheck {
     sleep(WINDOW).await;
     let mut obstacle = None;
     let mut findings = Vec::new();
+    let mut slowest = Duration::ZERO;
     for (member, page) in examination.members.iter().zip(examination.scrape().await) {
         if !examination.visible_members().any(|it| it.name == member.name) {
             continue;
         }
-        let Some(syncs) = page.as_ref().ok().and_then(Syncs::of) else {
+        let Some(log) = page.as_ref().ok().and_then(|it| Histogram::of(it, &LOG)) else {
             obstacle = Some(Obstacle::of_metrics(member, &page));
             continue;
         };
-        let earlier = member.metrics.as_ref().ok().and_then(Syncs::of);
-        findings.extend(syncs.describe_if_slow(earlier).map(|it| format!("{}: {it}", member.name)));
+        slowest = slowest.max(log.percentile().unwrap_or_default());
+        let describe = |file: &File| {
+            let earlier = member.metrics.as_ref().ok().and_then(|it| Histogram::of(it, file));
+            Histogram::of(page.as_ref().ok()?, file)?.describe_if_slow(earlier.as_ref(), file)
+        };
+        // kvraft has only its log.
+        let of_database = || describe(&DATABASE).filter(|_| examination.cluster.is_etcd);
+        let finding = describe(&LOG).or_else(of_database);
+        findings.extend(finding.map(|it| format!("{}: {it}", member.name)));
     }
     if !findings.is_empty() {
-        let advice =
-            "give that member a faster disk, or one of its own: ops/runbooks/slow-fsync.md";
-        return DoctorCheck::warn(NAME, findings.join("; "), advice);
+        let advice = Advice::by_hand("give that member a faster disk, or one of its own");
+        return DoctorCheck::warn(NAME, findings.join("; "), advice.with_runbook("slow-fsync"));
     }
     match obstacle {
         Some(obstacle) => obstacle.skip(NAME),
-        None => {
-            DoctorCheck::ok(NAME, format!("hardly any takes more than {} ms", SLOW.as_millis()))
-        }
+        None => DoctorCheck::ok(
+            NAME,
+            format!("the 99th percentile of each log is at most {}", short_duration(slowest)),
+        ),
     }
 }
 
@@ -85,12 +131,28 @@ pub async fn check(examination: &Examination<'_>) -> DoctorCheck {
 mod tests {
     use super::*;
 
+    /// Returns a histogram with these numbers of syncs of 1 ms, 12 ms and 50 ms.
+    fn histogram([fast, medium, slow]: [u64; 3]) -> Histogram {
+        let all = fast + medium + slow;
+        let within_32 = fast + medium;
+        let buckets = [(0.008, fast), (0.016, within_32), (0.032, within_32), (0.064, all)];
+        Histogram([&buckets[..], &[(f64::INFINITY, all)]].concat())
+    }
+
     #[test]
     fn a_long_fast_past_does_not_hide_a_disk_that_is_slow_now() {
-        let earlier = Syncs { all: 1_000_000, slow: 50 };
-        let later = |all, slow| Syncs { all, slow }.describe_if_slow(Some(earlier));
-        assert!(later(1_000_006, 56).unwrap().starts_with("6 of 6 syncs during this check"));
-        assert_eq!(later(1_000_006, 52), None);
-        assert_eq!(later(1_002_000, 56), None);
+        let earlier = histogram([1_000_000, 0, 50]);
+        let later = |syncs| histogram(syncs).describe_if_slow(Some(&earlier), &LOG);
+        let finding = later([1_000_000, 0, 56]).unwrap();
+        assert!(finding.contains("6 syncs of its log during this check is above 32"), "{finding}");
+        assert_eq!(later([1_000_004, 0, 52]), None);
+        assert_eq!(later([1_002_000, 0, 56]), None);
+    }
+
+    #[test]
+    fn a_percentile_in_the_bucket_of_the_limit_proves_nothing() {
+        let syncs = histogram([0, 100, 0]);
+        assert_eq!(syncs.describe_if_slow(None, &LOG), None);
+        assert_eq!(syncs.percentile(), Some(Duration::from_millis(16)));
     }
 }

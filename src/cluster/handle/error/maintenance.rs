@@ -30,10 +30,10 @@ pub enum Runbook {
 }
 
 impl Runbook {
-    pub fn path(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
-            Runbook::QuorumLoss => "ops/runbooks/quorum-loss.md",
-            Runbook::EtcdDisasters => "ops/runbooks/etcd-disasters.md",
+            Runbook::QuorumLoss => "quorum-loss",
+            Runbook::EtcdDisasters => "etcd-disasters",
         }
     }
 }

@@ -130,8 +130,6 @@ pub struct FailedRequest {
     /// The only node that the client contacts, if one was named.
     pub node: Option<NodeId>,
     pub supervisor: SupervisorView,
-    /// True if a compaction frees no space before a defragmentation.
-    pub needs_defragmentation: bool,
 }
 
 /// State of a client's cluster, as the supervisor on this machine reports it.

@@ -179,21 +179,13 @@ async fn remove_member(
     Ok(node)
 }
 
-/// Returns the name of a member, or its hexadecimal ID if it has never started.
-pub fn name_of(member: &SurveyedMember) -> String {
-    match member.listed.name.as_str() {
-        "" => format!("{:x}", member.listed.id),
-        name => name.to_owned(),
-    }
-}
-
 fn silent_voters(survey: &Survey) -> impl Iterator<Item = &SurveyedMember> {
     survey.members.iter().filter(|it| !it.listed.is_learner && it.contact.is_err())
 }
 
 /// Fails if no change can be committed, so that the operator does not wait for the time limit.
 fn check_quorum(survey: &Survey) -> Result<(), MemberError> {
-    let down: Vec<_> = silent_voters(survey).map(name_of).collect();
+    let down: Vec<_> = silent_voters(survey).map(SurveyedMember::name).collect();
     if survey.leadership().0.is_none() && down.len() >= survey.voters().count() {
         return Err(MemberError::MembersDown { down });
     }
@@ -202,12 +194,12 @@ fn check_quorum(survey: &Survey) -> Result<(), MemberError> {
 
 /// Refuses a removal that may stop the cluster. etcd refuses it only with its strict check.
 fn check_remaining_voters(survey: &Survey, member: &SurveyedMember) -> Result<(), MemberError> {
-    let down: Vec<_> = silent_voters(survey).map(name_of).collect();
+    let down: Vec<_> = silent_voters(survey).map(SurveyedMember::name).collect();
     let is_needed = !member.listed.is_learner && member.contact.is_ok();
     if !is_needed || survey.voters().count() > down.len() + 1 {
         return Ok(());
     }
-    Err(MemberError::NeededForQuorum { member: name_of(member), down })
+    Err(MemberError::NeededForQuorum { member: member.name(), down })
 }
 
 /// Replaces etcd's refusal of a change with the steps that the operator must take first.
@@ -217,9 +209,9 @@ fn explain(survey: &Survey, error: kvraft_etcd_client::Error, is_addition: bool)
         message: &error.text,
         is_addition,
         lasted: error.waited,
-        down: silent_voters(survey).map(name_of).collect(),
+        down: silent_voters(survey).map(SurveyedMember::name).collect(),
         cut_off: Vec::new(),
-        learners: learners.map(name_of).collect(),
+        learners: learners.map(SurveyedMember::name).collect(),
     };
     match etcd_refusal::explain(&refused) {
         Some(advice) => MemberError::LastingRefusal(advice),

@@ -21,7 +21,6 @@ use kvraft_engine::Feature;
 use kvraft_etcd_client::survey::Survey;
 use kvraft_types::NodeId;
 
-pub use foreign::name_of;
 pub use name::{InvalidName, MemberName};
 pub(crate) use supervised::add_node;
 

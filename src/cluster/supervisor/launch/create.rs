@@ -88,9 +88,9 @@ fn check_requested(
         Err(LaunchError::Differs { name, what, existing, asked, advice })
     };
     if let Some(nodes) = requested.nodes.filter(|nodes| *nodes != existing.nodes) {
-        let how = "omit -n to use it as it is, add and remove nodes with `kvctl member add` \
-                   and `kvctl member remove`"
-            .to_owned();
+        let how =
+            "omit -n to use it as it is, change its nodes with `member add` and `member remove`"
+                .to_owned();
         return differs("-n", existing.nodes.to_string(), nodes.to_string(), how);
     }
     if let Some(consensus) = requested.consensus.filter(|it| *it != existing.consensus) {

@@ -6,11 +6,12 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{LaunchError, POLL_INTERVAL, failed};
+use super::{LaunchError, POLL_INTERVAL, failed, name_of};
 use crate::cluster_processes::{self, ClusterProcess, Role};
 use crate::directory_lock::lock;
 use crate::leak_check;
 use crate::state::{Mode, StateFile};
+use kvraft_advice::Kvctl;
 use kvraft_config::{ClusterDirectory, ignore_not_found};
 use kvraft_control::Stopped;
 use kvraft_process::{Identity, Process, Signal};
@@ -94,8 +95,11 @@ pub async fn prepare_directory(directory: &ClusterDirectory) -> Result<bool, Lau
             return Ok(had_orphans);
         }
         if running.iter().all(|it| it.role != Role::Supervisor) || Instant::now() >= deadline {
-            let why = "it is missing, but the cluster's nodes still run: restore it, or stop them \
-                       with `kvctl cluster down`";
+            let down = Kvctl::named(name_of(directory)).command("cluster down");
+            let why = format!(
+                "it is missing, but the cluster's nodes still run: restore it, or stop them with \
+                 `{down}`"
+            );
             let what = format!("read {}", directory.cluster_toml().display());
             return Err(failed(what)(io::Error::other(why)));
         }

@@ -10,7 +10,6 @@ use kvraft_config::{Endpoint, HostPort};
 use kvraft_control::{ControlError, NodeClient};
 use kvraft_types::{LogIndex, NodeId, Term};
 
-/// Refusal of a request that needs a node's process.
 /// The supervisor's view of a cluster on other machines.
 pub(crate) struct RemoteCluster {
     pub(crate) options: Rc<RemoteOptions>,
@@ -22,6 +21,8 @@ pub(crate) struct RemoteCluster {
     pub(crate) hosts: RefCell<BTreeMap<NodeId, HostPort>>,
     /// Position of the report from which the members were taken.
     pub(crate) newest: Cell<(LogIndex, Term)>,
+    /// True if the latest probe of the quorum was needed, and has succeeded.
+    pub(crate) has_served_read: Cell<bool>,
     pub(crate) access: RefCell<ClientAccess>,
 }
 

@@ -10,6 +10,7 @@ pub(crate) mod cluster;
 mod faults;
 mod place;
 mod poll;
+mod quorum_probe;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -99,6 +100,7 @@ impl Attachment {
             place_of: RefCell::default(),
             hosts: RefCell::default(),
             newest: Cell::default(),
+            has_served_read: Cell::default(),
         });
         let given: Vec<_> = cluster.options.endpoints.iter().map(|it| cluster.add(it)).collect();
         let answers = join_all(given.iter().map(|place| place.ask())).await;
@@ -129,6 +131,8 @@ impl Attachment {
         let mut others = cluster.needed_places();
         others.retain(|place| !cluster.options.endpoints.contains(&place.endpoint));
         join_all(others.iter().map(|place| poller.poll_place(place))).await;
+        quorum_probe::run(&poller).await;
+        attachment._tasks.spawn_local(quorum_probe::repeat(poller.clone()));
         attachment._tasks.spawn_local(poller.poll_places());
         Ok(attachment)
     }

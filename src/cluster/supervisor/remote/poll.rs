@@ -22,7 +22,7 @@ use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::remote";
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Stands for an address that is not known.
 const UNKNOWN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);

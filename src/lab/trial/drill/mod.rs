@@ -265,7 +265,7 @@ pub async fn check_preconditions(supervisor: &SupervisorClient) -> Result<(), Tr
         requests::faults(supervisor).await?.iter().map(|it| format!("`{it}`")).collect();
     if !active.is_empty() {
         let active = active.join(", ");
-        let why = format!("faults already active: {active}; end them: kvctl chaos heal");
+        let why = format!("faults already active: {active}; end them with `chaos heal`");
         return Err(TrialError::NotNow(why));
     }
     launch::wait(supervisor, Until::Ready, TIMEOUT, |_| {})

@@ -47,7 +47,7 @@ impl ExtraVoter {
         supervisor.member_remove(id, true, ATTEMPT_TIMEOUT).await.map_err(|error| {
             ControlError::Unfinished(format!(
                 "node {id}, which this run added, remains: {error}; \
-                 remove it: kvctl member remove {id} --purge"
+                 remove it with `member remove {id} --purge`"
             ))
         })
     }

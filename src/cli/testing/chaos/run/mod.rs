@@ -121,7 +121,7 @@ pub async fn run(global: &Global, mut command: Run) -> CommandResult {
     if !command.up {
         let directory = global.cluster().directory()?;
         let running = global.cluster().supervisor().await;
-        let hint = "or start a temporary cluster for the scenario: kvctl chaos run FILE --up";
+        let hint = "or add --up, which starts a temporary cluster for the scenario";
         let supervisor = running.map_err(|error| Failure::from(error).next(hint))?;
         command.engine.check_existing(&directory)?;
         let status = supervisor.status().await?;

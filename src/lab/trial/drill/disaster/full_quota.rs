@@ -36,8 +36,8 @@ pub fn value_bytes(status: &ClusterStatus) -> Result<u64, TrialError> {
     match quotas.min() {
         Some(quota @ ..=MAX_QUOTA) => Ok((quota / WRITES).min(MAX_VALUE_BYTES)),
         _ => Err(TrialError::NotNow(format!(
-            "this drill fills a quota of at most {}; set one: kvctl cluster upgrade \
-             --etcd-flag=--quota-backend-bytes=33554432",
+            "this drill fills a quota of at most {}; set one with `cluster upgrade \
+             --etcd-flag=--quota-backend-bytes=33554432`",
             short_size(MAX_QUOTA)
         ))),
     }

@@ -26,6 +26,7 @@ use crate::healing::check_healing;
 use crate::history_handle::HistoryHandle;
 use crate::nemesis::InjectedFault;
 use crate::scenario_runner::TimedMessage;
+use kvraft_advice::Command;
 use kvraft_config::ClusterDirectory;
 use kvraft_protocol::KeyValueClient;
 use kvraft_types::Random;
@@ -248,7 +249,8 @@ impl ScoredDrill for DisasterDrill {
 
     fn remains(&self) -> Option<String> {
         let why = self.remains.as_ref()?;
-        Some(format!("the drill could not clean up: {why}; see ops/runbooks/etcd-disasters.md"))
+        let runbook = Command::runbook("etcd-disasters");
+        Some(format!("the drill could not clean up: {why}; see `{runbook}`"))
     }
 }
 

@@ -1,0 +1,179 @@
+//! Remedies for the problems of a cluster.
+//!
+//! The doctor, `cluster status` and a failed request all give these, so that they cannot disagree.
+//! A remedy must work when its commands run once, as printed. None of them destroys current data.
+
+use std::net::SocketAddr;
+
+use kvraft_advice::{Advice, Command, Kvctl};
+use kvraft_control::{ClusterStatus, NodeState, State};
+use kvraft_etcd_client::survey::{Survey, SurveyedMember};
+use kvraft_health::{HealthReport, Problem, ProblemKind};
+
+/// Kind of a cluster, as far as its remedies differ.
+#[derive(Clone, Copy, Debug)]
+pub enum Store<'a> {
+    Kvraft,
+    /// An etcd under a supervisor of this machine, with the address of a member that runs.
+    LocalEtcd(Option<SocketAddr>),
+    /// An etcd at endpoints, with its members if they were asked.
+    ForeignEtcd(Option<&'a Survey>),
+}
+
+/// Returns the remedy for a problem that the nodes' states and roles do not show.
+pub fn of_problem(
+    kvctl: &Kvctl,
+    store: Store<'_>,
+    health: &HealthReport,
+    problem: &Problem,
+) -> Option<Advice> {
+    Some(match problem.kind {
+        // That remedy would clear CORRUPT too.
+        ProblemKind::AlarmNospace | ProblemKind::OverQuota
+            if !health.has(ProblemKind::AlarmCorrupt) =>
+        {
+            free_space(kvctl, store)
+        }
+        ProblemKind::AlarmCorrupt => of_corruption(kvctl, store, health),
+        ProblemKind::StatesDiffer => {
+            let nodes = Vec::from_iter(problem.nodes.iter().map(ToString::to_string)).join(", ");
+            Advice::by_hand(format!("do not trust the answers of node {nodes}"))
+        }
+        ProblemKind::DiskFull => "free some space there, and it continues by itself".into(),
+        _ => return None,
+    })
+}
+
+/// Before etcd 3.6, the alarm names no member. Only the hashes show which one is damaged.
+fn of_corruption(kvctl: &Kvctl, store: Store<'_>, health: &HealthReport) -> Advice {
+    let endpoint = match store {
+        Store::Kvraft if health.has(ProblemKind::StatesDiffer) => {
+            return Advice::by_hand("keep the alarm").with_runbook("disagreement");
+        }
+        Store::Kvraft => {
+            let text = "a client has raised it, and no node reports other data; to clear it";
+            return Advice::run(text, kvctl.command("alarm disarm"));
+        }
+        Store::LocalEtcd(address) => address.map(|it| it.to_string()),
+        Store::ForeignEtcd(survey) => {
+            survey.and_then(|it| it.voters().next()).map(|it| it.client.endpoint().to_owned())
+        }
+    };
+    let kvctl = endpoint.map_or_else(|| kvctl.clone(), |endpoint| kvctl.at([endpoint]));
+    let text = "do not disarm it before you have compared the members' hashes";
+    Advice::run(text, kvctl.command("doctor"))
+}
+
+/// Returns the remedy for a store that refuses puts because its quota is used up.
+pub fn free_space(kvctl: &Kvctl, store: Store<'_>) -> Advice {
+    shrink(kvctl, store, [kvctl.command("alarm disarm")])
+}
+
+/// Returns the remedy for a store that is close to its quota.
+pub fn make_room(kvctl: &Kvctl, store: Store<'_>) -> Advice {
+    shrink(kvctl, store, [])
+}
+
+fn shrink(kvctl: &Kvctl, store: Store<'_>, last: impl IntoIterator<Item = Command>) -> Advice {
+    const DELETE: &str = "delete the keys that you do not need";
+    let runbook = match store {
+        Store::Kvraft => "quota",
+        Store::LocalEtcd(_) | Store::ForeignEtcd(_) => "etcd-disasters",
+    };
+    let Some(Defragmentation { commands, obstacles }) = Defragmentation::of(kvctl, store) else {
+        return Advice::by_hand(format!("{DELETE}; {THROUGH_PROXY}")).with_runbook(runbook);
+    };
+    let commands = [kvctl.command("compact")].into_iter().chain(commands).chain(last);
+    let text = format!("{obstacles}{DELETE}, and then discard the history");
+    Advice::new(text, commands).with_runbook(runbook)
+}
+
+/// Returns the remedy for files that are mostly unused.
+pub fn defragment(kvctl: &Kvctl, store: Store<'_>) -> Advice {
+    if let Store::Kvraft = store {
+        return Advice::run("return the space to the disks", kvctl.command("defrag --cluster"));
+    }
+    match Defragmentation::of(kvctl, store) {
+        None => Advice::by_hand(THROUGH_PROXY),
+        Some(Defragmentation { commands, obstacles }) => Advice::new(
+            format!("{obstacles}this blocks one member at a time, so choose a quiet moment"),
+            commands,
+        ),
+    }
+}
+
+const THROUGH_PROXY: &str = "each member needs a defragmentation, and a gRPC proxy hides them: \
+                             repeat this command with one of the members in --endpoints";
+
+/// The way to defragment every member. One that keeps its size would raise the alarm again.
+struct Defragmentation {
+    commands: Vec<Command>,
+    /// Sentences about members that need more than the commands, each with `; ` at its end.
+    obstacles: String,
+}
+
+impl Defragmentation {
+    /// Returns `None` behind a proxy.
+    fn of(kvctl: &Kvctl, store: Store<'_>) -> Option<Defragmentation> {
+        let commands = match store {
+            Store::Kvraft => Vec::new(),
+            Store::LocalEtcd(_) => vec![kvctl.command("defrag")],
+            Store::ForeignEtcd(None) => vec![kvctl.command("defrag --cluster")],
+            Store::ForeignEtcd(Some(survey)) if survey.is_proxied => return None,
+            Store::ForeignEtcd(Some(survey)) => return Some(Self::of_members(kvctl, survey)),
+        };
+        Some(Defragmentation { commands, obstacles: String::new() })
+    }
+
+    fn of_members(kvctl: &Kvctl, survey: &Survey) -> Defragmentation {
+        let has_learner = survey.members.iter().any(|member| member.listed.is_learner);
+        let all_answer = survey.members.iter().all(|member| member.contact.is_ok());
+        // The members may differ by the time at which the command runs.
+        let mut commands = if has_learner && all_answer {
+            vec![kvctl.command("defrag --cluster")]
+        } else {
+            let reached = survey.voters().map(|contact| contact.client.endpoint());
+            vec![kvctl.at(reached).command("defrag")]
+        };
+        let mut obstacles = String::new();
+        for member in &survey.members {
+            let name = member.name();
+            if member.listed.is_learner {
+                obstacles += &format!(
+                    "etcd does not defragment a learner, so first promote or remove {name}; "
+                );
+            } else if member.contact.is_err()
+                && let Some(command) = defragment_elsewhere(kvctl, member)
+            {
+                obstacles += &format!("{name} does not answer here; ");
+                commands.push(command);
+            }
+        }
+        Defragmentation { commands, obstacles }
+    }
+}
+
+/// Returns the command for a member that does not answer here, unless it has never started.
+pub fn defragment_elsewhere(kvctl: &Kvctl, member: &SurveyedMember) -> Option<Command> {
+    let url = member.listed.client_ur_ls.first()?;
+    let place = format!("on the host of {}, once it runs", member.name());
+    Some(kvctl.at([url]).command("defrag").comment(place))
+}
+
+/// Returns the command that brings back a node of this machine.
+pub fn bring_back(kvctl: &Kvctl, node: &NodeState) -> Option<Command> {
+    match node.state {
+        State::Stopped | State::CrashLooping => Some(kvctl.command("node start").arg(node.node)),
+        State::Paused => Some(kvctl.command("node resume").arg(node.node)),
+        _ => None,
+    }
+}
+
+/// Returns the commands that end the faults of a cluster of this machine, and start its nodes.
+pub fn restore_nodes(kvctl: &Kvctl, status: &ClusterStatus) -> Vec<Command> {
+    // The end of a fault brings back the nodes that it keeps down, and a start would then fail.
+    if status.faults > 0 {
+        return vec![kvctl.command("chaos heal")];
+    }
+    status.nodes.iter().filter_map(|node| bring_back(kvctl, node)).collect()
+}
