@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::support::test_directory::TestDirectory;
 use crate::support::wait::{wait_for, wait_until};
-use crate::support::{first_leader, node_limit, timings};
+use crate::support::{first_leader, node_limit, suggestions, timings};
 
 /// Home directory for clusters. Dropping it stops them all.
 pub struct Home {
@@ -246,9 +246,12 @@ pub fn in_namespace(home: &Home, script: &str, arguments: &[&str]) -> Command {
 
 pub fn decode_output(output: Output) -> CommandOutput {
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    CommandOutput {
+    let ended = CommandOutput {
         code: output.status.code().unwrap_or(-1),
         out: text(&output.stdout),
         err: text(&output.stderr),
-    }
+    };
+    suggestions::assert_all_parse(&ended.out);
+    suggestions::assert_all_parse(&ended.err);
+    ended
 }

@@ -8,6 +8,7 @@ pub mod library_cluster;
 pub mod node_limit;
 pub mod prometheus_api;
 pub mod standalone_node;
+pub mod suggestions;
 pub mod terminal;
 pub mod test_directory;
 pub mod timings;

@@ -1,58 +1,18 @@
 //! `kvctl doctor --endpoints` on a real etcd, and the commands that work through its gRPC proxy.
 
 use std::cell::{Cell, RefCell};
-use std::fs::File;
 use std::io::Write;
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
 
 use kvraft::etcd_client::{Client, Options, pb};
-use kvraft_process::port_reservation::choose_port;
 use serde_json::Value;
 
 use super::real_etcd::words;
 use super::{block_on, diverge};
+use crate::advice::own_etcd::{Process, free_addresses, member_options, program};
 use crate::etcd::reference::in_memory;
 use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
-
-/// Returns the etcd that a variable of `make test-system` names.
-fn program(variable: &str) -> String {
-    std::env::var(variable).unwrap_or("etcd".into())
-}
-
-/// Process of etcd that is killed when dropped.
-struct Process(Child);
-
-impl Process {
-    fn start(home: &Home, variable: &str, arguments: &str) -> Process {
-        let log = File::options().create(true).append(true).open(home.path().join("etcd.log"));
-        let mut command = Command::new(program(variable));
-        command.args(arguments.split_whitespace()).current_dir(home.path());
-        command.env_clear().env("ETCD_UNSUPPORTED_ARCH", "arm64");
-        Process(command.stdout(Stdio::null()).stderr(log.unwrap()).spawn().unwrap())
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn free_addresses<const N: usize>() -> [String; N] {
-    [(); N].map(|()| choose_port().unwrap().to_string())
-}
-
-/// Returns the options of a member. `client` and `peer` are URLs.
-fn member_options(name: &str, client: &str, peer: &str, everyone: &str) -> String {
-    format!(
-        "--name {name} --listen-client-urls {client} --advertise-client-urls {client} \
-         --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} \
-         --initial-cluster {everyone}"
-    )
-}
 
 /// Output of one run of the doctor.
 #[derive(Debug)]
@@ -141,17 +101,18 @@ impl Cluster {
         Client::new(&self.endpoints[..1], Options::default()).unwrap()
     }
 
-    /// True if no member has had a sync of more than 128 ms, the first bound above the doctor's.
+    /// True if no member has had a sync of more than 16 ms, the first bound above the doctor's.
     fn has_only_fast_syncs(&self) -> bool {
         self.endpoints.iter().all(|endpoint| {
             let mut stream = TcpStream::connect(endpoint).unwrap();
             stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
             let page = std::io::read_to_string(stream).unwrap();
-            let count = |series: &str| {
-                let name = format!("etcd_disk_wal_fsync_duration_seconds_{series} ");
+            let count = |histogram: &str, series: &str| {
+                let name = format!("etcd_disk_{histogram}_duration_seconds_{series} ");
                 page.lines().find_map(|line| line.strip_prefix(&name)).unwrap()
             };
-            count("bucket{le=\"0.128\"}") == count("count")
+            let is_fast = |it: &&str| count(it, "bucket{le=\"0.016\"}") == count(it, "count");
+            ["wal_fsync", "backend_commit"].iter().all(is_fast)
         })
     }
 }
@@ -174,8 +135,6 @@ fn a_healthy_etcd_has_no_finding_and_each_trouble_has_one() {
     assert_eq!((healthy.code, healthy.checks.len()), (0, 10), "{healthy:?}");
     assert!(healthy.has("hashes", "ok", "3 voters") && healthy.has("quota", "ok", "of 4.0 MiB"));
     assert!(healthy.has("known-bugs", "ok", "#18667, fixed in 3.7.0"), "{healthy:?}");
-
-    fill_and_repair(&cluster);
 
     home.ok(&words("chaos disk slow 2 200ms --for 10m"));
     (0..4).for_each(|_| cluster.insist("put key value --node 2"));
@@ -210,34 +169,6 @@ fn a_healthy_etcd_has_no_finding_and_each_trouble_has_one() {
     Diagnosis::when(home, &cluster.option(), |it| {
         it.has("cluster", "fail", "no leader") && it.has("alarms", "fail", "CORRUPT")
     });
-}
-
-/// Fills the quota, and follows the doctor's advice until it has no finding.
-fn fill_and_repair(cluster: &Cluster) {
-    let home = &cluster.home;
-    let value = vec![b'x'; 400_000];
-    wait_until("the quota is never used up", || {
-        home.run_with(&words("put large -"), &value);
-        home.run(&words("alarm list")).out.to_uppercase().contains("NOSPACE")
-    });
-    let full = Diagnosis::when(home, &cluster.option(), |it| {
-        it.has("alarms", "fail", "NOSPACE") && it.has("quota", "warn", "of 4.0 MiB")
-    });
-    assert_eq!(full.code, 1);
-    cluster.insist("del large --prefix");
-    cluster.insist("compact");
-    // etcd counts the pages of a compaction as free only after some later commits. A full etcd
-    // still changes its roles.
-    wait_until("the compaction frees nothing", || {
-        home.run(&words("role add temporary"));
-        home.run(&words("role delete temporary"));
-        let status = block_on(async { cluster.client().status().await });
-        status.is_ok_and(|it| it.db_size_in_use * 3 < it.db_size)
-    });
-    cluster.until("fragmentation", "warn", "node1 uses only");
-    cluster.insist(&format!("defrag --endpoints {}", cluster.endpoints.join(",")));
-    cluster.insist("alarm disarm");
-    Diagnosis::when(home, &cluster.option(), |it| it.findings().is_empty());
 }
 
 /// `etcd grpc-proxy` in front of all members.

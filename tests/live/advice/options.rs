@@ -1,0 +1,33 @@
+//! A suggested command has the options of the user's own call, and no password.
+
+use super::user::User;
+use crate::support::kvctl_home::Home;
+use crate::support::suggestions::commands_in;
+
+#[test]
+fn a_hint_selects_the_cluster_of_the_call_whatever_the_environment_says() {
+    let home = Home::with(1);
+    home.ok(&["cluster", "down"]);
+    let user = User::new(&home, "--name default").with_profile("export KVRAFT_NAME=other");
+    user.follow(&user.run("get key").err);
+    user.insist("put key value");
+    assert_eq!(home.ok(&["cluster", "list", "-o", "name"]), "default\n");
+}
+
+#[test]
+fn no_hint_repeats_a_password() {
+    let home = Home::with(1);
+    home.enable_users();
+    for (profile, options, arguments) in [
+        ("", "--user alice:wonderland", "put forbidden value"),
+        ("", "--user=alice:wonderland-old", "get app/key"),
+        ("export KVRAFT_PASSWORD=wonderland", "--user alice:wonderland", "get app/key"),
+        ("export KVRAFT_USER=alice:wonderland", "", "put forbidden value"),
+    ] {
+        let said = User::new(&home, options).with_profile(profile).run(arguments).err;
+        let commands = commands_in(&said);
+        assert!(!commands.is_empty() && !said.contains("wonderland"), "{options}: {said}");
+    }
+    let alice = User::new(&home, "--user alice").with_profile("export KVRAFT_PASSWORD=wonderland");
+    alice.follow(&alice.run("put forbidden value").err);
+}
