@@ -295,6 +295,7 @@ pub fn main() -> ExitCode {
             run(*arguments).map_err(|failure| command_line::add_other_meaning(&words, failure))
         }
         Parsed::Topic(page) => output::line(page).map(|()| 0),
+        Parsed::Manual(help) => help.run(),
         Parsed::Message(message) => message.exit(),
         Parsed::Mistake { error, meant } => Err(command_line::mistake(&error, &meant)),
     };

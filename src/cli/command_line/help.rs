@@ -50,7 +50,7 @@ const GLOBAL_OPTIONS: &str =
 
 const TOPICS: &str = "\
 `kvctl COMMAND --help` explains a command. `kvctl help` also takes these topics:
-commands, options, exit-codes.";
+commands, options, exit-codes, docs. For an incident: `kvctl help runbooks`.";
 
 const EXIT_CODES: &str = "\
 Exit codes:

@@ -7,6 +7,7 @@
 mod correction;
 mod help;
 mod line;
+mod manual;
 mod pattern;
 mod similar;
 mod synonyms;
@@ -23,8 +24,10 @@ use crate::Arguments;
 use crate::failure::{Exit, Failure};
 use correction::{Correction, Corrector};
 use kvraft_config::Home;
+use kvraft_manual::{Book, Page};
 use line::Line;
 pub use line::quote;
+use manual::Help;
 
 /// Meaning of a command line.
 #[derive(Debug)]
@@ -32,6 +35,8 @@ pub enum Parsed {
     Run(Box<Arguments>),
     /// Page of `kvctl help` that belongs to no command.
     Topic(String),
+    /// Request for a runbook or a page of the documentation.
+    Manual(Box<Help>),
     /// Help, version or error, in clap's words.
     Message(clap::Error),
     /// Error for which the right command is known.
@@ -56,10 +61,41 @@ fn parse_with(words: &[OsString], clusters: &dyn Fn() -> Vec<String>) -> Parsed 
     if let Some(text) = help::topic(&line) {
         return Parsed::Topic(text);
     }
-    match Corrector::new(with_help(), clusters()).correct(words) {
+    if let Some(help) = Help::of_book(&line) {
+        return help.into();
+    }
+    let parsed = match Corrector::new(with_help(), clusters()).correct(words) {
         Correction::Accepted(arguments) => Parsed::Run(arguments),
         Correction::Suggested { error, meant } => Parsed::Mistake { error, meant },
         Correction::None(error) => Parsed::Message(without_tips(error)),
+    };
+    match manual::asked_name(&line) {
+        Some(name) => or_page(parsed, &line, name),
+        None => parsed,
+    }
+}
+
+/// Returns the meaning of `help NAME`. The help of a command comes before a page of that name.
+fn or_page(parsed: Parsed, line: &Line, name: &str) -> Parsed {
+    match (parsed, Page::find(name)) {
+        (Parsed::Message(help), Some(page)) if !help.use_stderr() => match page.book {
+            Book::Runbooks => Parsed::Topic(format!("{help}\nSee also: {}", page.command())),
+            Book::Docs => Parsed::Message(help),
+        },
+        (_, Some(page)) if line.words.len() == 2 => Help::of_page(line, page).into(),
+        (Parsed::Message(error), None) if error.use_stderr() => {
+            match Page::similar_to(name).first().filter(|_| line.words.len() == 2) {
+                Some(page) => Parsed::Mistake { error, meant: page.command() },
+                None => Parsed::Message(error),
+            }
+        }
+        (parsed, _) => parsed,
+    }
+}
+
+impl From<Result<Help, clap::Error>> for Parsed {
+    fn from(parsed: Result<Help, clap::Error>) -> Parsed {
+        parsed.map_or_else(Parsed::Message, |help| Parsed::Manual(Box::new(help)))
     }
 }
 

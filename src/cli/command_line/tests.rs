@@ -66,6 +66,7 @@ fn guesses_run_or_name_the_right_command() {
                 Parsed::Mistake { meant, .. } => meant,
                 Parsed::Message(error) => error.to_string(),
                 Parsed::Topic(page) => page,
+                Parsed::Manual(help) => format!("{help:?}"),
             };
             wrong.push(format!("{row}\n    {got}"));
         }

@@ -11,6 +11,7 @@ mod drill;
 mod endpoints;
 mod fork;
 mod guesses;
+mod help_pages;
 mod host_commands;
 mod hostile_text;
 mod hosts;

@@ -1,0 +1,66 @@
+//! Lists the pages that `lib.rs` embeds, so that a new file needs no entry in the source.
+//!
+//! `pages` has symbolic links to the real files. `cargo package` follows them, so the packaged
+//! crate contains its own copies.
+
+use std::error::Error;
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+
+const RUNBOOKS: &str = "pages/runbooks";
+const DOCS: &str = "pages/docs";
+const SCENARIOS: &str = "pages/scenarios.md";
+const ALERTS: &str = "pages/alerts.yml";
+
+fn main() -> Result<(), Box<dyn Error>> {
+    for input in [RUNBOOKS, DOCS, SCENARIOS, ALERTS] {
+        println!("cargo:rerun-if-changed={input}");
+    }
+    let rules = fs::read_to_string(ALERTS)?;
+    let mut pages = Vec::new();
+    for (book, link, directory) in [("Runbooks", RUNBOOKS, "ops/runbooks"), ("Docs", DOCS, "docs")]
+    {
+        for file in markdown_files(link)? {
+            let path = format!("{directory}/{}.md", name_of(&file));
+            pages.push(page(book, &file, &path, &alerts_of(&path, &rules))?);
+        }
+    }
+    pages.push(page("Docs", Path::new(SCENARIOS), "ops/scenarios/README.md", &[])?);
+    let list = Path::new(&env::var("OUT_DIR")?).join("pages.rs");
+    Ok(fs::write(list, format!("[{}]", pages.join(",\n")))?)
+}
+
+fn markdown_files(directory: &str) -> io::Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(directory)?.map(|entry| Ok(entry?.path()));
+    let mut files = entries.collect::<io::Result<Vec<_>>>()?;
+    files.retain(|file| file.extension() == Some("md".as_ref()));
+    files.sort_by_key(|file| name_of(file));
+    Ok(files)
+}
+
+fn name_of(file: &Path) -> String {
+    file.file_stem().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// Returns the alerts whose annotation `runbook` is `path`.
+fn alerts_of<'a>(path: &str, rules: &'a str) -> Vec<&'a str> {
+    let mut alerts = Vec::new();
+    let mut current = None;
+    for line in rules.lines().map(str::trim) {
+        current = line.strip_prefix("- alert: ").or(current);
+        if line.strip_prefix("runbook: ") == Some(path) {
+            alerts.extend(current.filter(|alert| !alerts.contains(alert)));
+        }
+    }
+    alerts
+}
+
+/// Returns the Rust expression for one page.
+fn page(book: &str, file: &Path, path: &str, alerts: &[&str]) -> io::Result<String> {
+    let name = name_of(file);
+    let markdown = fs::read_to_string(file)?;
+    Ok(format!(
+        "Page {{ book: Book::{book}, name: {name:?}, path: {path:?}, alerts: &{alerts:?}, \
+         markdown: {markdown:?} }}"
+    ))
+}

@@ -1,0 +1,70 @@
+//! Tests of the names and the links of the pages.
+
+use super::*;
+
+fn page(book: Book, name: &'static str, path: &'static str, markdown: &'static str) -> Page {
+    Page { book, name, path, alerts: &[], markdown }
+}
+
+#[test]
+fn each_name_leads_to_its_own_page() {
+    for page in PAGES {
+        let file = format!("{}.md", page.name);
+        for name in [page.name, page.path, &file].iter().chain(page.alerts) {
+            assert_eq!(Page::find(name).map(|it| it.path), Some(page.path), "{name}");
+        }
+    }
+    assert_eq!(Page::find("kvraftnoleader").unwrap().name, "no-leader");
+    assert_eq!(Page::find("./docs/data.md#backups").unwrap().name, "data");
+    assert_eq!(Page::find(""), None);
+}
+
+#[test]
+fn a_mistyped_or_partial_name_has_similar_pages() {
+    let similar = |name| Vec::from_iter(Page::similar_to(name).iter().map(|it| it.name));
+    assert_eq!(similar("qouta"), ["quota"]);
+    assert_eq!(similar("quorum"), ["quorum-loss"]);
+    assert_eq!(similar("runbooks/disk_full.md"), ["disk-full"]);
+    assert_eq!(similar("KvraftNoLeadr")[0], "no-leader");
+    assert_eq!(similar("banana"), [""; 0]);
+}
+
+#[test]
+fn a_link_becomes_a_note_at_the_end_of_its_section() {
+    let markdown = "# A\n\nUse [`TLS`](../../docs/b.md#a-nodes-key), [see\nbelow](#next) or \
+                    [again](#next).\n\n    echo [not](a-link)\n\n## Next\n\n\
+                    [Code](../../src/c.rs) and [a site](https://example.com/d).\n";
+    let pages = [
+        page(Book::Runbooks, "a", "ops/runbooks/a.md", markdown),
+        page(Book::Docs, "b", "docs/b.md", "# B\n\n## A node's key\n"),
+    ];
+    let expected = "\
+# A
+
+Use `TLS` [1], see
+below [2] or again [2].
+
+    echo [not](a-link)
+
+[1] kvctl help docs b    # A node's key
+[2] on this page: Next
+
+## Next
+
+Code [3] and a site [4].
+
+[3] in kvraft's repository: src/c.rs
+[4] https://example.com/d";
+    assert_eq!(links::as_notes(&pages[0], &pages), expected);
+}
+
+#[test]
+fn no_page_keeps_a_link_and_no_runbook_links_to_a_missing_page() {
+    for page in PAGES {
+        assert!(!page.text().contains(".md)"), "{}", page.path);
+    }
+    for page in Book::Runbooks.pages() {
+        assert!(!page.text().contains("in kvraft's repository: docs/"), "{}", page.path);
+        assert!(!page.text().contains("in kvraft's repository: ops/runbooks"), "{}", page.path);
+    }
+}

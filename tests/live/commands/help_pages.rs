@@ -1,0 +1,79 @@
+//! `kvctl help` prints the runbooks and the documentation, without the repository.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use regex::Regex;
+
+use crate::support::kvctl_home::Home;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+fn read(path: &str) -> String {
+    fs::read_to_string(Path::new(ROOT).join(path)).unwrap()
+}
+
+#[test]
+fn no_page_is_left_out_and_each_keeps_its_commands() {
+    let home = Home::new();
+    for (topic, directory) in [("runbooks", "ops/runbooks"), ("docs", "docs")] {
+        let list = home.ok(&["help", topic]);
+        for entry in fs::read_dir(Path::new(ROOT).join(directory)).unwrap() {
+            let file = entry.unwrap().file_name().into_string().unwrap();
+            let Some(name) = file.strip_suffix(".md") else { continue };
+            let source = read(&format!("{directory}/{file}"));
+            let title = source.lines().next().unwrap().trim_start_matches("# ");
+            let is_its_row = |row: &str| row.starts_with(name) && row.ends_with(title);
+            assert!(list.lines().any(is_its_row), "{name} is not in:\n{list}");
+            let printed = home.ok(&["help", topic, name]);
+            let mut plain = source.lines().filter(|line| !line.contains(['[', ']']));
+            assert_eq!(plain.find(|line| !printed.contains(line)), None, "{file}");
+        }
+    }
+}
+
+#[test]
+fn a_page_is_found_by_its_name_its_path_or_its_alert() {
+    let home = Home::new();
+    let page = home.ok(&["help", "runbook", "no-leader"]);
+    assert!(page.contains("] kvctl help runbook quorum-loss\n"), "{page}");
+    for name in ["no-leader", "no-leader.md", "ops/runbooks/no-leader.md", "KvraftNoLeader"] {
+        assert_eq!(home.ok(&["help", name]), page, "{name}");
+    }
+    assert_eq!(home.json(&["help", "no-leader"])["text"], page.trim_end());
+    assert_eq!(home.ok(&["help", "docs/tls.md"]), home.ok(&["help", "docs", "tls"]));
+    assert_eq!(home.ok(&["help", "runbook"]), home.ok(&["help", "runbooks"]));
+}
+
+#[test]
+fn every_alert_leads_to_a_page() {
+    let list = Home::new().json(&["help", "runbooks"]);
+    let pages = list["pages"].as_array().unwrap().iter();
+    let alerts = pages.flat_map(|page| page["alerts"].as_array().unwrap());
+    let listed: BTreeSet<_> = alerts.map(|alert| alert.as_str().unwrap()).collect();
+    let rules = read("ops/prometheus/alerts.yml");
+    let names = Regex::new(r"alert: (\w+)").unwrap();
+    let defined = names.captures_iter(&rules).map(|found| found.get(1).unwrap().as_str());
+    assert_eq!(listed, defined.collect());
+}
+
+#[test]
+fn a_command_comes_before_a_page_of_its_name() {
+    let home = Home::new();
+    assert_eq!(home.ok(&["help", "doctor"]), home.ok(&["doctor", "--help"]));
+    let upgrade = home.ok(&["help", "upgrade"]);
+    assert!(upgrade.starts_with(&home.ok(&["cluster", "upgrade", "--help"])), "{upgrade}");
+    assert!(upgrade.ends_with("See also: kvctl help runbook upgrade\n"), "{upgrade}");
+    assert!(home.ok(&["--help"]).contains("kvctl help runbooks"));
+}
+
+#[test]
+fn an_unknown_name_gets_a_suggestion() {
+    let home = Home::new();
+    for line in [&["help", "runbook", "quorum"][..], &["help", "quorum-los"]] {
+        let error = home.fails(2, line);
+        assert!(error.contains("did you mean: kvctl help runbook quorum-loss"), "{error}");
+    }
+    assert!(home.fails(2, &["help", "docs", "banana"]).contains("kvctl help docs\n"));
+}
