@@ -12,6 +12,10 @@ use crate::common::browser;
 use crate::common::interrupt::Interrupt;
 use kvraft_advice::Command;
 use kvraft_learn::{STEPPER_THREAD, Source, catalog};
+use kvraft_text::limited;
+
+/// Maximum size of the WebAssembly module for `--embed-core`. The real one is far smaller.
+const MAX_CORE_BYTES: u64 = 64 << 20;
 
 /// Step through Raft in the browser, on the real core
 ///
@@ -61,7 +65,7 @@ pub async fn run(global: &Global, command: Learn) -> CommandResult {
         return Err(Failure::usage("this command needs no cluster: omit the endpoints"));
     }
     if let Some(path) = &command.embed_core {
-        let core = fs::read(path)
+        let core = limited::read_file(path, MAX_CORE_BYTES)
             .map_err(|why| Failure::failed(format!("cannot read {}: {why}", path.display())))?;
         return output::line(kvraft_learn::playable_file(&core)).map(|()| 0);
     }

@@ -10,6 +10,7 @@
 //! [`why_not_text`] reports the first invalid byte.
 
 pub mod diagnostic;
+pub mod limited;
 pub mod spanned;
 mod terminal;
 pub mod units;

@@ -1,7 +1,7 @@
 //! `kvctl put`: sets a key.
 
 use std::ffi::OsString;
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::os::unix::ffi::OsStrExt;
 
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use kvraft_kv::limits::MAX_REQUEST_BYTES;
 use kvraft_kv::{
     KeyValue, Operation, OperationResult, PutRequest, RequestOp, ResponseOp, Transaction,
 };
+use kvraft_text::limited;
 use kvraft_types::{LeaseId, NodeId, Revision};
 
 /// Set a key to a value
@@ -166,16 +167,10 @@ pub fn read_value(argument: &OsString) -> Result<Bytes, Failure> {
 
 /// Reads a source to its end. It must fit into one request.
 pub fn read_input(what: &str, source: impl Read) -> Result<Vec<u8>, Failure> {
-    let mut bytes = Vec::new();
-    let limit = MAX_REQUEST_BYTES as u64 + 1;
-    source
-        .take(limit)
-        .read_to_end(&mut bytes)
-        .map_err(|error| Failure::failed(format!("cannot read {what}: {error}")))?;
-    if bytes.len() as u64 == limit {
-        return Err(Failure::usage(format!(
+    limited::read_to_end(source, MAX_REQUEST_BYTES as u64).map_err(|error| match error.kind() {
+        ErrorKind::FileTooLarge => Failure::usage(format!(
             "{what} is too large: a request is limited to {MAX_REQUEST_BYTES} bytes in total"
-        )));
-    }
-    Ok(bytes)
+        )),
+        _ => Failure::failed(format!("cannot read {what}: {error}")),
+    })
 }

@@ -1,12 +1,11 @@
 //! The file with the passphrase of an encrypted backup.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
-use kvraft_text::NotText;
+use kvraft_text::limited;
 
-/// Number of bytes that are read of a file with a passphrase.
+/// Maximum size of a file with a passphrase.
 const MAX_PASSPHRASE_BYTES: u64 = 4096;
 
 #[derive(Debug, thiserror::Error)]
@@ -20,10 +19,6 @@ pub struct PassphraseError {
 enum Problem {
     #[error(transparent)]
     Unreadable(#[from] io::Error),
-    #[error("the file is too large for a passphrase")]
-    TooLarge,
-    #[error("{0}")]
-    NotText(NotText),
     #[error("its first line has no passphrase")]
     Empty,
 }
@@ -34,12 +29,7 @@ pub fn read_passphrase(path: &Path) -> Result<String, PassphraseError> {
 }
 
 fn first_line(path: &Path) -> Result<String, Problem> {
-    let mut bytes = Vec::new();
-    let length = File::open(path)?.take(MAX_PASSPHRASE_BYTES).read_to_end(&mut bytes)?;
-    if length as u64 == MAX_PASSPHRASE_BYTES {
-        return Err(Problem::TooLarge);
-    }
-    let text = kvraft_text::decode(&bytes).map_err(Problem::NotText)?;
+    let text = limited::read_text(path, MAX_PASSPHRASE_BYTES)?;
     let line = text.lines().next().filter(|line| !line.trim().is_empty());
     line.map(str::to_owned).ok_or(Problem::Empty)
 }

@@ -9,8 +9,6 @@ use kvraft_record::Unreadable;
 pub enum ReplayError {
     #[error("cannot read {}: {error}", path.display())]
     Read { path: PathBuf, error: io::Error },
-    #[error("{} is too large for a recording", path.display())]
-    TooLarge { path: PathBuf },
     #[error("there is no recording in {}", directory.display())]
     NoRecording { directory: PathBuf },
     /// This program can read none of the files, of which `path` is the newest.

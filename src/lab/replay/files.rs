@@ -1,7 +1,6 @@
 //! Files of a recording, which a node may write while they are read.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::error::ReplayError;
@@ -9,6 +8,7 @@ use kvraft_consensus::Consensus;
 use kvraft_node::recorder::spool::{Part, UnwrittenParts};
 use kvraft_node::recorder::{self, ring};
 use kvraft_record::{MAX_FILE, Reader, Record, State, Unreadable, block};
+use kvraft_text::limited;
 
 /// Files that existed when the directory was read, oldest first.
 pub struct RecordingFiles {
@@ -88,18 +88,11 @@ impl RecordingFiles {
 
 /// Reads a whole file, if it exists.
 fn read(path: &Path) -> Result<Option<Vec<u8>>, ReplayError> {
-    let failed = |error: io::Error| cannot_read(path, error);
-    let file = match File::open(path) {
-        Ok(file) => file,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(failed(error)),
-    };
-    let mut bytes = Vec::new();
-    file.take(MAX_FILE + 1).read_to_end(&mut bytes).map_err(failed)?;
-    if bytes.len() as u64 > MAX_FILE {
-        return Err(ReplayError::TooLarge { path: path.to_owned() });
+    match limited::read_file(path, MAX_FILE) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(cannot_read(path, error)),
     }
-    Ok(Some(bytes))
 }
 
 fn cannot_read(path: &Path, error: io::Error) -> ReplayError {

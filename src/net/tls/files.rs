@@ -1,7 +1,7 @@
 //! Files with certificates, keys and revocation lists.
 
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::fs;
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -129,10 +129,5 @@ fn is_encryption_header(line: &&str) -> bool {
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
-    match bytes.len() as u64 > MAX_FILE_BYTES {
-        true => Err(io::Error::other(format!("it is larger than {MAX_FILE_BYTES} bytes"))),
-        false => Ok(bytes),
-    }
+    kvraft_text::limited::read_file(path, MAX_FILE_BYTES)
 }

@@ -15,7 +15,10 @@ use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 
-use kvraft_text as text;
+use kvraft_text::limited;
+
+/// Maximum size of a configuration file. The largest real one has a few kilobytes.
+const MAX_FILE_BYTES: u64 = 4 << 20;
 
 /// Error for a configuration file that cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -50,8 +53,7 @@ pub fn read_toml<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
 
 pub(super) fn read_text(path: &Path) -> Result<String, ConfigError> {
     let unreadable = |source| ConfigError::Unreadable { path: path.to_owned(), source };
-    let file = fs::read(path).map_err(unreadable)?;
-    text::decode(&file).map_err(|why| unreadable(why.into()))
+    limited::read_text(path, MAX_FILE_BYTES).map_err(unreadable)
 }
 
 /// Parses `text` as TOML. `path` is only used in errors.

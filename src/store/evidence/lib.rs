@@ -2,8 +2,8 @@
 
 pub mod keys;
 
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::keys::{PublicKeys, from_hex};
 use kvraft_config::replace_file;
 use kvraft_simplex::{Digest, Evidence, Kind, Signature, Statement, Vote};
+use kvraft_text::limited;
 use kvraft_types::{NodeId, Term};
 
 /// Maximum size of a file in bytes. That of 31 nodes has about 4,000.
@@ -81,13 +82,8 @@ impl EvidenceFile {
 
     /// Reads the file at `path`, without checking the evidence.
     pub fn read(path: &Path) -> io::Result<EvidenceFile> {
-        let mut bytes = Vec::new();
-        File::open(path)?.take(MAX_BYTES + 1).read_to_end(&mut bytes)?;
         let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
-        if bytes.len() as u64 > MAX_BYTES {
-            return Err(invalid("it is too large to be a file of evidence".to_owned()));
-        }
-        serde_json::from_str(&kvraft_text::decode(&bytes)?)
+        serde_json::from_str(&limited::read_text(path, MAX_BYTES)?)
             .map_err(|error| invalid(format!("it is not a file of evidence: {error}")))
     }
 

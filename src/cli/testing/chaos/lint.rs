@@ -9,7 +9,7 @@ use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
 use kvraft_scenario::{Diagnostic, Scenario, Source, read};
 use kvraft_sim::scenario_runner::faults::unsupported_steps;
-use kvraft_text as text;
+use kvraft_text::limited;
 
 /// Maximum size of a scenario file in bytes.
 const MAX_BYTES: u64 = 1 << 20;
@@ -84,7 +84,7 @@ pub fn load(
     let source = Source { name: &name, text: &text };
     let refuse = |mistakes: &[Diagnostic]| {
         Failure::usage(format!("{name} cannot be run\n{}", render_diagnostics(source, mistakes)))
-            .next("see ops/scenarios/README.md for the format")
+            .next("kvctl help docs scenarios")
     };
     let scenario = read(source).map_err(|mistakes| refuse(&mistakes))?;
     match refusals(&scenario).as_slice() {
@@ -94,15 +94,8 @@ pub fn load(
 }
 
 fn read_text(path: &Path) -> Result<String, Failure> {
-    let cannot = |error: &dyn std::fmt::Display| {
-        Failure::usage(format!("cannot read {}: {error}", path.display()))
-    };
-    let length = std::fs::metadata(path).map_err(|error| cannot(&error))?.len();
-    if length > MAX_BYTES {
-        return Err(cannot(&"the file is too large for a scenario"));
-    }
-    let file = std::fs::read(path).map_err(|error| cannot(&error))?;
-    text::decode(&file).map_err(|why| cannot(&why))
+    limited::read_text(path, MAX_BYTES)
+        .map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))
 }
 
 fn render_diagnostics(source: Source<'_>, mistakes: &[Diagnostic]) -> String {

@@ -273,13 +273,8 @@ async fn run_one(
 /// Reads a simulation that was written by `--save`.
 fn load(file: &Path) -> Result<SavedRun, Failure> {
     let wrong = |why: String| Failure::usage(format!("{}: {why}", file.display()));
-    let length = std::fs::metadata(file).map_err(|error| wrong(error.to_string()))?.len();
-    if length > MAX_SAVED_RUN_BYTES {
-        return Err(wrong(format!(
-            "{length} bytes; a saved run can have at most {MAX_SAVED_RUN_BYTES}"
-        )));
-    }
-    let text = std::fs::read_to_string(file).map_err(|error| wrong(error.to_string()))?;
+    let text = kvraft_text::limited::read_text(file, MAX_SAVED_RUN_BYTES)
+        .map_err(|error| wrong(error.to_string()))?;
     SavedRun::from_json(&text).map_err(wrong)
 }
 

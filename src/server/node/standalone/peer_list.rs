@@ -1,13 +1,12 @@
 //! The list of hosts, and this host's entry in it.
 
-use std::fs::File;
-use std::io::Read;
 use std::net::UdpSocket;
 use std::path::Path;
 
 use super::PeerSource;
 use kvraft_config::{HostPort, MAX_NODES, PEER_PORT};
 use kvraft_hosts::join;
+use kvraft_text::limited;
 
 /// Maximum size of a file with hosts.
 const MAX_FILE_BYTES: u64 = 64 << 10;
@@ -24,11 +23,8 @@ pub fn read(source: &PeerSource) -> Result<Vec<HostPort>, String> {
 }
 
 fn read_text(path: &Path) -> Result<String, String> {
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|it| it.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| format!("cannot read the hosts: {error}"))? as u64 > MAX_FILE_BYTES {
-        return Err(format!("it is larger than {MAX_FILE_BYTES} bytes"));
-    }
+    let bytes = limited::read_file(path, MAX_FILE_BYTES)
+        .map_err(|error| format!("cannot read the hosts: {error}"))?;
     kvraft_text::decode(&bytes).map_err(|why| why.to_string())
 }
 

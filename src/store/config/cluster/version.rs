@@ -29,7 +29,7 @@ fn is_newer(build: &str) -> bool {
 /// Extends an error about the file at `path` if a newer kvraft wrote the file.
 pub(crate) fn with_version_hint(path: &Path, mut error: ConfigError) -> ConfigError {
     if let ConfigError::Wrong { message, .. } = &mut error
-        && let Ok(text) = std::fs::read_to_string(path)
+        && let Ok(text) = crate::file::read_text(path)
         && let Some(build) = newer_writer(&text)
     {
         message.push_str(&format!(
