@@ -11,6 +11,7 @@ use rawzip::{CompressionMethod, MAX_CENTRAL_DIRECTORY_RECORD_SIZE, ZipArchive};
 
 use super::error::{NameList, UnpackError};
 use super::memory_copy::MAX_TRAILING_BYTES;
+use super::progress::BytesRead;
 use super::stream::{FileFormat, Stream};
 
 /// Function that copies a snapshot out of its archive.
@@ -33,8 +34,9 @@ impl<'a> ArchiveSearch<'a> {
         ArchiveSearch { name, extract, first: None, snapshots, others: NameList::default() }
     }
 
-    pub fn in_zip(mut self, archive: File) -> Result<File, UnpackError> {
-        self.visit_zip(archive)
+    /// Adds the bytes that it reads of the archive's files to `read`.
+    pub fn in_zip(mut self, archive: File, read: &BytesRead) -> Result<File, UnpackError> {
+        self.visit_zip(archive, read)
             .map_err(|source| UnpackError::DamagedZip { name: self.name.to_owned(), source })?;
         self.finish()
     }
@@ -45,7 +47,7 @@ impl<'a> ArchiveSearch<'a> {
         self.finish()
     }
 
-    fn visit_zip(&mut self, archive: File) -> Result<(), rawzip::Error> {
+    fn visit_zip(&mut self, archive: File, read: &BytesRead) -> Result<(), rawzip::Error> {
         let mut buffer = vec![0; MAX_CENTRAL_DIRECTORY_RECORD_SIZE];
         let archive = ZipArchive::from_file(archive, &mut buffer)?;
         let mut records = archive.entries(&mut buffer);
@@ -55,13 +57,12 @@ impl<'a> ArchiveSearch<'a> {
             }
             let path = record.file_path().as_bytes();
             let entry = archive.get_entry(record.wayfinder())?;
+            let packed = read.count(entry.reader());
             match record.compression_method() {
                 _ if record.flags().is_encrypted() => self.others.add(path, Some("has a password")),
-                CompressionMethod::STORE => {
-                    self.visit(path, entry.verifying_reader(entry.reader()))
-                }
+                CompressionMethod::STORE => self.visit(path, entry.verifying_reader(packed)),
                 CompressionMethod::DEFLATE => {
-                    self.visit(path, entry.verifying_reader(DeflateDecoder::new(entry.reader())));
+                    self.visit(path, entry.verifying_reader(DeflateDecoder::new(packed)));
                 }
                 method => {
                     let method = method.name().unwrap_or("an unknown method");

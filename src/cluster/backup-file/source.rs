@@ -4,15 +4,20 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::archive::ArchiveSearch;
 use super::caveat::Caveat;
 use super::error::UnpackError;
 use super::memory_copy::MemoryCopy;
 use super::passphrase::read_passphrase;
+use super::progress::BytesRead;
 use super::stream::{FileFormat, Stream};
 use kvraft_backup_cipher::{MAGIC, decrypt};
 use kvraft_supervisor::backup::BackupError;
+
+/// Interval between reports of the progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Snapshot that can be read as a plain file.
 pub struct Source {
@@ -24,12 +29,40 @@ pub struct Source {
 
 impl Source {
     /// Opens the file at `path`, or standard input for `-`. Unpacks and decrypts it if necessary.
-    pub fn open(path: &Path, passphrase_file: Option<&Path>) -> Result<Source, UnpackError> {
+    /// Meanwhile, it calls `report` with the number of bytes that it has read.
+    pub async fn open(
+        path: &Path,
+        passphrase_file: Option<&Path>,
+        report: impl Fn(u64),
+    ) -> Result<Source, UnpackError> {
+        let read = BytesRead::default();
+        let mut opening = tokio::task::spawn_blocking({
+            let path = path.to_owned();
+            let passphrase_file = passphrase_file.map(Path::to_owned);
+            let read = read.clone();
+            move || Source::open_blocking(&path, passphrase_file.as_deref(), &read)
+        });
+        loop {
+            match tokio::time::timeout(PROGRESS_INTERVAL, &mut opening).await {
+                Ok(Ok(opened)) => return opened,
+                Ok(Err(panic)) => {
+                    return Err(cannot("unpack", &path.display().to_string())(panic.into()));
+                }
+                Err(_) => report(read.get()),
+            }
+        }
+    }
+
+    fn open_blocking(
+        path: &Path,
+        passphrase_file: Option<&Path>,
+        read: &BytesRead,
+    ) -> Result<Source, UnpackError> {
         let name = path.display().to_string();
         if ["member/snap", "snap/db", "db"].iter().any(|inside| path.join(inside).exists()) {
             return Err(UnpackError::DataDirectory { name });
         }
-        let mut unpacker = Unpacker { name: &name, passphrase_file, has_decrypted: false };
+        let mut unpacker = Unpacker { name: &name, passphrase_file, read, has_decrypted: false };
         let copy = if path == Path::new("-") {
             unpacker.unpack(io::stdin(), None)?
         } else if let Some(file) = File::open(path).ok().filter(|_| !path.is_dir()) {
@@ -80,6 +113,7 @@ impl Source {
 struct Unpacker<'a> {
     name: &'a str,
     passphrase_file: Option<&'a Path>,
+    read: &'a BytesRead,
     has_decrypted: bool,
 }
 
@@ -92,7 +126,8 @@ impl Unpacker<'_> {
         file: Option<&File>,
     ) -> Result<Option<File>, UnpackError> {
         let name = self.name;
-        let mut stream = Stream::open(input).map_err(cannot("read", name))?;
+        let read = self.read;
+        let mut stream = Stream::open(read.count(input)).map_err(cannot("read", name))?;
         let mut extract = |stream: Stream<'_>| self.copy(stream, "unpack");
         let copy = match (stream.format, stream.is_unpacked) {
             (FileFormat::Kvraft | FileFormat::Etcd | FileFormat::Unknown, false) => match file {
@@ -105,7 +140,9 @@ impl Unpacker<'_> {
                 // The list of a zip archive's files is at its end.
                 let archive = file.map_or_else(|| copy_whole(&mut stream), File::try_clone);
                 let archive = archive.map_err(cannot("read", name))?;
-                ArchiveSearch::new(name, &mut extract).in_zip(archive)
+                // The bytes of a pipe were counted while they were copied.
+                let read = if file.is_some() { read } else { &BytesRead::default() };
+                ArchiveSearch::new(name, &mut extract).in_zip(archive, read)
             }
             (FileFormat::Unsupported(program), false) => {
                 Err(UnpackError::OtherCompression { name: name.to_owned(), program })

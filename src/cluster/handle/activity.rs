@@ -23,6 +23,10 @@ pub enum Activity {
     },
     ComparingLogs,
     ReadingLog,
+    /// `bytes` is the size of the backup, unless it comes through a pipe.
+    ReadingBackup {
+        bytes: Option<u64>,
+    },
     CheckingSnapshot,
     ConvertingSnapshot,
     WritingNodes,
@@ -46,6 +50,7 @@ impl fmt::Display for Activity {
             Activity::Copying { .. } => f.write_str("copying"),
             Activity::ComparingLogs => f.write_str("comparing the logs"),
             Activity::ReadingLog => f.write_str("reading the log"),
+            Activity::ReadingBackup { .. } => f.write_str("reading the backup"),
             Activity::CheckingSnapshot => f.write_str("checking the snapshot"),
             Activity::ConvertingSnapshot => f.write_str("converting the snapshot"),
             Activity::WritingNodes => f.write_str("writing the data of the nodes"),

@@ -49,6 +49,6 @@ pub trait ProgressLine {
     /// Replaces the activity with its next step.
     fn continue_with(&self, activity: Activity);
 
-    /// Sets the number of bytes that [`Activity::Copying`] has copied.
+    /// Sets the number of bytes that [`Activity::Copying`] or [`Activity::ReadingBackup`] has done.
     fn copied(&self, bytes: u64);
 }

@@ -52,7 +52,9 @@ impl Operator for TerminalOperator {
 
     fn begin(&self, activity: Activity) -> Box<dyn ProgressLine> {
         Box::new(match activity {
-            Activity::Copying { bytes } => Progress::bytes(activity.to_string(), bytes),
+            Activity::Copying { bytes } | Activity::ReadingBackup { bytes } => {
+                Progress::bytes(activity.to_string(), bytes)
+            }
             _ => Progress::spinner(activity.to_string()),
         })
     }

@@ -68,7 +68,7 @@ pub async fn run(global: &Global, command: Convert) -> CommandResult {
     let write_failure = |error: std::io::Error| {
         Failure::failed(format!("cannot write {}: {error}", path.display()))
     };
-    let source = command.decryption.open(&command.file)?;
+    let source = command.decryption.open(&command.file).await?;
     let mut interrupt = Interrupt::new()?;
     // The file is deleted unless it gets its final name, even after Ctrl-C.
     let file = temp_file_beside(path)?;

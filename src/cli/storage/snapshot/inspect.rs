@@ -45,7 +45,7 @@ struct SnapshotInspectOutput<'a> {
 }
 
 pub async fn run(global: &Global, command: &Inspect) -> CommandResult {
-    let source = command.decryption.open(&command.file)?;
+    let source = command.decryption.open(&command.file).await?;
     let load = move || Contents::load(&source).map(|contents| contents.summary);
     let facts = super::with_progress("checking the snapshot", load).await??;
     warn(facts.caveat());

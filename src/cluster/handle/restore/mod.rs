@@ -15,7 +15,7 @@ use std::sync::mpsc::Receiver;
 
 use super::error::RestoreError;
 use super::{Activity, ClusterHandle, HandleError, Notice, background, etcd_commands};
-use kvraft_backup_file::{Contents, Source, Summary};
+use kvraft_backup_file::{Contents, Source, Summary, input_length};
 use kvraft_config::quota::Quota;
 use kvraft_config::{ClusterConfig, Home};
 use kvraft_engine::{EngineSettings, etcd_settings};
@@ -105,7 +105,12 @@ impl<'a> Restore<'a> {
 
     /// Unpacks the backup, and tries to read it.
     async fn open(&self) -> Result<(Source, Result<Contents, BackupError>), HandleError> {
-        let source = Source::open(&self.request.file, self.request.passphrase_file.as_deref())?;
+        let RestoreRequest { file, passphrase_file, .. } = &self.request;
+        let progress =
+            self.cluster.operator.begin(Activity::ReadingBackup { bytes: input_length(file) });
+        let report = |bytes| progress.copied(bytes);
+        let source = Source::open(file, passphrase_file.as_deref(), report).await?;
+        drop(progress);
         if let Some(caveat) = source.caveat() {
             self.notify(Notice::Backup(caveat));
         }
