@@ -1,4 +1,4 @@
-//! `kvctl import`: loads JSON Lines.
+//! `kvctl import`: loads JSON Lines, or an export of etcdctl or Consul.
 //!
 //! # Ordering and failures
 //!
@@ -9,16 +9,23 @@
 //! If a line is invalid, all lines before it have been sent to the cluster and none after it. The
 //! import waits for them, so the reported number of loaded records is exact.
 
+mod conversion;
+mod exports;
+mod input;
 mod leases;
 mod lines;
+mod record;
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::HashSet;
-use std::path::PathBuf;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Serialize;
-use tokio::io::{AsyncBufRead, BufReader};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
@@ -28,13 +35,17 @@ use crate::common::interrupt::Interrupt;
 use crate::common::units::{parse_positive_duration, short_duration};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
+use input::Input;
 use kvraft_client::{ClientError, Options};
 use kvraft_net::trace;
-use kvraft_text::TextReader;
 use leases::LeaseMap;
-use lines::LineReader;
+use record::{ImportRecord, Item, Place};
 
-/// Load records from a file of JSON Lines
+/// Next step for an input in which nothing is a record.
+const FORMATS: &str = "import reads JSON Lines such as {\"key\":\"k\",\"value\":\"v\"}, and the \
+                       output of `etcdctl get -w json` and `consul kv export`";
+
+/// Load records from JSON Lines, or from an export of etcdctl or Consul
 ///
 /// Each line is {"key": …, "value": …}, or has key_b64 and value_b64 in base64. If the leader is
 /// lost, the import waits; no record is lost or duplicated. Loading the same file again is
@@ -42,6 +53,9 @@ use lines::LineReader;
 ///
 /// A record with lease and ttl_seconds, as written by `kvctl export --leases`, is attached to a new
 /// lease with that duration. Records that share a lease share the new one.
+///
+/// The output of `etcdctl get -w json` and `consul kv export` is recognised by its contents. Its
+/// keys lose their leases and flags.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -49,9 +63,11 @@ Examples:
   gzip -dc data.jsonl.gz | kvctl import -
   kvctl import data.jsonl --prefix copy/ --rate 300
   kvctl import data.jsonl --on-error skip
+  etcdctl get --prefix app/ -w json | kvctl import -
+  consul kv export app/ | kvctl import -
 
 JSON fields: schema_version, loaded, skipped (bad lines), lines, bytes, seconds, complete, leases
-(granted)")]
+(granted); for an export of another tool, a line is one record")]
 pub struct Import {
     /// File to load; `-` reads standard input
     pub file: PathBuf,
@@ -78,7 +94,7 @@ pub struct Import {
 pub enum OnError {
     /// Stop at the line; the lines before it are loaded
     Stop,
-    /// Report the line on standard error and continue
+    /// Report the line on standard error and continue; fail only if every line is bad
     Skip,
 }
 
@@ -101,52 +117,54 @@ pub async fn run(global: &Global, command: Import) -> CommandResult {
         ..Options::default()
     };
     // Open the file first: a misspelled name should not wait for the cluster.
-    let from_stdin = command.file.as_os_str() == "-";
-    let (input, total): (Box<dyn AsyncBufRead + Unpin>, Option<u64>) = if from_stdin {
-        (Box::new(BufReader::new(TextReader::new(tokio::io::stdin()))), None)
-    } else {
-        let read_failure = |error| {
-            let file = command.file.display();
-            Failure::new(Exit::Usage, format!("cannot read {file}: {error}"))
-        };
-        let file = tokio::fs::File::open(&command.file).await.map_err(read_failure)?;
-        let metadata = file.metadata().await.map_err(read_failure)?;
-        if metadata.is_dir() {
-            let file = command.file.display();
-            return Err(Failure::usage(format!("cannot read {file}: it is a directory")));
-        }
-        let length = metadata.is_file().then_some(metadata.len());
-        (Box::new(BufReader::with_capacity(256 << 10, TextReader::new(file))), length)
-    };
+    let (file, total) = open(&command.file).await?;
     let cluster = connection::connect_with(global, None, options).await?;
     let began = Instant::now();
     let mut import = Importer {
         progress: Progress::bytes("importing", total),
         cluster: &cluster,
-        lines: LineReader::new(input),
+        input: Input::start(file)
+            .map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))?,
+        last: Place::Line(0),
         command: &command,
         leases: LeaseMap::default(),
         summary: ImportSummary::default(),
     };
     let completion = import.run().await;
-    let Importer { mut summary, progress, leases, .. } = import;
+    let Importer { mut summary, progress, leases, last, .. } = import;
     drop(progress);
+    summary.lines = last.number();
     summary.leases = leases.granted();
     summary.seconds = began.elapsed().as_secs_f64();
     summary.complete = completion.is_ok();
-    report(global, &summary)?;
+    report(global, &summary, last.unit())?;
     completion.map(|()| 0)
 }
 
-fn report(global: &Global, summary: &ImportSummary) -> Result<(), Failure> {
+/// Returns the file, or standard input for `-`, and its length if that is known.
+async fn open(path: &Path) -> Result<(Box<dyn Read + Send>, Option<u64>), Failure> {
+    if path.as_os_str() == "-" {
+        return Ok((Box::new(io::stdin()), None));
+    }
+    let cannot = |error| Failure::usage(format!("cannot read {}: {error}", path.display()));
+    let file = tokio::fs::File::open(path).await.map_err(cannot)?;
+    let metadata = file.metadata().await.map_err(cannot)?;
+    if metadata.is_dir() {
+        return Err(cannot(io::Error::other("it is a directory")));
+    }
+    Ok((Box::new(file.into_std().await), metadata.is_file().then_some(metadata.len())))
+}
+
+/// `unit` is the word for a part of the input.
+fn report(global: &Global, summary: &ImportSummary, unit: &str) -> Result<(), Failure> {
     match global.output {
         Format::Json => output::json(summary),
         Format::Table | Format::Name => {
             let rate = summary.loaded as f64 / summary.seconds.max(0.001);
             let skipped = match summary.skipped {
                 0 => String::new(),
-                1 => ", 1 bad line skipped".to_owned(),
-                skipped => format!(", {skipped} bad lines skipped"),
+                1 => format!(", 1 bad {unit} skipped"),
+                skipped => format!(", {skipped} bad {unit}s skipped"),
             };
             let leases = match summary.leases {
                 0 => String::new(),
@@ -163,9 +181,11 @@ fn report(global: &Global, summary: &ImportSummary) -> Result<(), Failure> {
     }
 }
 
-struct Importer<'a, R> {
+struct Importer<'a> {
     cluster: &'a ClusterConnection<'a>,
-    lines: LineReader<R>,
+    input: Input,
+    /// Position of the latest item.
+    last: Place,
     command: &'a Import,
     leases: LeaseMap,
     progress: Progress,
@@ -174,13 +194,13 @@ struct Importer<'a, R> {
 
 /// Result of one put.
 struct PutCompletion {
-    line: u64,
+    place: Place,
     key: Bytes,
     bytes: usize,
     result: Result<(), ClientError>,
 }
 
-impl<R: AsyncBufRead + Unpin> Importer<'_, R> {
+impl Importer<'_> {
     async fn run(&mut self) -> Result<(), Failure> {
         // Use tasks, not futures polled here: they continue while this loop waits for the next
         // line.
@@ -192,7 +212,12 @@ impl<R: AsyncBufRead + Unpin> Importer<'_, R> {
             let completion = self.handle_completion(&mut keys, completion).await;
             stop = stop.and(completion);
         }
-        stop.map_err(|failure| self.add_progress(failure))
+        stop.map_err(|failure| self.add_progress(failure))?;
+        if self.summary.loaded == 0 && self.summary.skipped > 0 {
+            let text = format!("nothing was loaded: {} has no valid record", self.source());
+            return Err(Failure::failed(text).next(FORMATS));
+        }
+        Ok(())
     }
 
     /// Sends line after line to the cluster until the end of the file or the first failure.
@@ -206,25 +231,16 @@ impl<R: AsyncBufRead + Unpin> Importer<'_, R> {
         let began = Instant::now();
         let mut submitted = 0_u32;
         loop {
-            let line = tokio::select! {
-                line = self.lines.next() => line,
+            let item = tokio::select! {
+                item = self.input.next() => item,
                 () = interrupt.wait() => return Err(interrupted()),
             };
-            let Some(line) = line.map_err(|error| {
+            let item = item.map_err(|error| {
                 Failure::failed(format!("cannot read {}: {error}", self.source()))
-            })?
-            else {
-                return Ok(());
-            };
-            self.summary.lines = line.number;
-            let pair = match line.pair {
-                Ok(Some(pair)) => pair,
-                Ok(None) => continue,
-                Err(why) => {
-                    self.bad_line(line.number, &why)?;
-                    continue;
-                }
-            };
+            })?;
+            let Some(item) = item else { return Ok(()) };
+            let Some(pair) = self.accept(item)? else { continue };
+            let place = self.last;
             let key: Bytes = [self.command.prefix.as_bytes(), &pair.key].concat().into();
             let due =
                 self.command.rate.map(|rate| began + Duration::from_secs(1) * submitted / rate);
@@ -249,10 +265,27 @@ impl<R: AsyncBufRead + Unpin> Importer<'_, R> {
             let putting = async move {
                 let bytes = key.len() + pair.value.len();
                 let result = leases::put(&client, key.clone(), pair.value, lease).await;
-                PutCompletion { line: line.number, key, bytes, result }
+                PutCompletion { place, key, bytes, result }
             };
             in_flight.spawn_local(trace::within(trace::current(), putting));
         }
+    }
+
+    /// Returns the record of an item, if it has one.
+    fn accept(&mut self, item: Item) -> Result<Option<ImportRecord>, Failure> {
+        match item {
+            Item::Record(place, record) => {
+                self.last = place;
+                return Ok(Some(record));
+            }
+            Item::Blank(place) => self.last = place,
+            Item::Bad(place, why) => {
+                self.last = place;
+                self.skip_or_stop(place, &why)?;
+            }
+            Item::Warning(text) => output::warn(text),
+        }
+        Ok(None)
     }
 
     async fn handle_completion(
@@ -260,34 +293,35 @@ impl<R: AsyncBufRead + Unpin> Importer<'_, R> {
         keys: &mut HashSet<Bytes>,
         completion: Result<PutCompletion, JoinError>,
     ) -> Result<(), Failure> {
-        let PutCompletion { line, key, bytes, result } =
+        let PutCompletion { place, key, bytes, result } =
             completion.map_err(|error| Failure::failed(format!("a put failed: {error}")))?;
         keys.remove(&key);
         match result {
             Ok(()) => {
                 self.summary.loaded += 1;
                 self.summary.bytes += bytes as u64;
-                self.progress.position(self.lines.position());
+                self.progress.position(self.input.position());
                 self.progress.message(format!("{} records", self.summary.loaded));
                 Ok(())
             }
-            Err(ClientError::Invalid(why)) => self.bad_line(line, &why),
-            Err(error) => {
-                Err(self.cluster.explain(error).await.with_context(format!("line {line}")))
-            }
+            Err(ClientError::Invalid(why)) => self.skip_or_stop(place, &why),
+            Err(error) => Err(self.cluster.explain(error).await.with_context(place)),
         }
     }
 
-    fn bad_line(&mut self, number: u64, why: &str) -> Result<(), Failure> {
-        let line = format!("line {number} of {}: {why}", self.source());
-        if self.command.on_error == OnError::Stop {
-            return Err(
-                Failure::failed(line).next("fix the line, or skip bad lines with --on-error skip")
-            );
+    fn skip_or_stop(&mut self, place: Place, why: &str) -> Result<(), Failure> {
+        let text = format!("{place} of {}: {why}", self.source());
+        if self.command.on_error == OnError::Skip {
+            self.summary.skipped += 1;
+            output::warn(format!("{text}; skipped"));
+            return Ok(());
         }
-        self.summary.skipped += 1;
-        output::warn(format!("{line}; skipped"));
-        Ok(())
+        let mut failure = Failure::failed(text);
+        if place == Place::Line(1) {
+            failure = failure.next(FORMATS);
+        }
+        let unit = place.unit();
+        Err(failure.next(format!("fix the {unit}, or skip bad {unit}s with --on-error skip")))
     }
 
     /// Returns the name of the source for messages.
@@ -300,10 +334,14 @@ impl<R: AsyncBufRead + Unpin> Importer<'_, R> {
 
     /// Adds the progress made before the failure to its message.
     fn add_progress(&self, mut failure: Failure) -> Failure {
-        let ImportSummary { loaded, lines, .. } = self.summary;
+        let loaded = self.summary.loaded;
+        let part = match self.last {
+            Place::Line(0) => return failure,
+            Place::Line(lines) => format!("from the first {lines} lines"),
+            Place::Record(records) => format!("of the first {records}"),
+        };
         failure.message.push_str(&format!(
-            "\n       loaded so far: {loaded} records from the first {lines} lines (loading them \
-             again is harmless)"
+            "\n       loaded so far: {loaded} records {part} (loading them again is harmless)"
         ));
         failure
     }

@@ -5,28 +5,40 @@
 //! are errors, because most of them are misspelled. Empty lines are skipped. The length of a line
 //! is limited, so that a file without newlines cannot exhaust memory.
 
-use bytes::Bytes;
-use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
+use std::io::{self, BufRead, Read};
 
+use bytes::Bytes;
+
+use super::record::{ImportRecord, Item, MAX_RECORD_BYTES, Place, Sink};
 use crate::keys::key_encoding::{RawJsonPair, from_base64, parse_lease};
 use kvraft_text::why_not_text;
-use kvraft_types::LeaseId;
 
-/// Maximum length of a line in bytes. A record may have 1.5 MiB, and JSON may need six bytes for
-/// each.
-pub const MAX_LINE_BYTES: u64 = 12 << 20;
-
-/// Record to import.
-#[derive(Debug, PartialEq, Eq)]
-pub struct ImportRecord {
-    pub key: Bytes,
-    pub value: Bytes,
-    /// Lease of the record and its remaining seconds.
-    pub lease: Option<(LeaseId, u64)>,
+/// Passes one item for each line of `text` to `sink`.
+pub fn read(mut text: impl BufRead, sink: Sink<'_>) -> io::Result<()> {
+    let mut line = Vec::new();
+    for place in (1..).map(Place::Line) {
+        line.clear();
+        if (&mut text).take(MAX_RECORD_BYTES + 1).read_until(b'\n', &mut line)? == 0 {
+            break;
+        }
+        let line = line.strip_suffix(b"\n").unwrap_or(&line);
+        if line.len() as u64 > MAX_RECORD_BYTES {
+            // The line may never end, so the import hears of it first.
+            sink(Item::Bad(place, format!("the line is longer than {MAX_RECORD_BYTES} bytes")))?;
+            text.skip_until(b'\n')?;
+            continue;
+        }
+        sink(match parse(line) {
+            Ok(Some(record)) => Item::Record(place, record),
+            Ok(None) => Item::Blank(place),
+            Err(why) => Item::Bad(place, why),
+        })?;
+    }
+    Ok(())
 }
 
 /// Parses a line. Returns `None` if it is blank.
-pub fn parse(line: &[u8]) -> Result<Option<ImportRecord>, String> {
+fn parse(line: &[u8]) -> Result<Option<ImportRecord>, String> {
     if line.trim_ascii().is_empty() {
         return Ok(None);
     }
@@ -63,68 +75,10 @@ fn decode_field(name: &str, text: Option<String>, base64: Option<String>) -> Res
     }
 }
 
-/// Lines of a file, numbered from 1.
-pub struct LineReader<R> {
-    reader: R,
-    number: u64,
-    /// Number of bytes read.
-    position: u64,
-}
-
-/// Line with its record, or the reason why it is invalid.
-pub struct ImportLine {
-    pub number: u64,
-    pub pair: Result<Option<ImportRecord>, String>,
-}
-
-impl<R: AsyncBufRead + Unpin> LineReader<R> {
-    pub fn new(reader: R) -> LineReader<R> {
-        LineReader { reader, number: 0, position: 0 }
-    }
-
-    pub fn position(&self) -> u64 {
-        self.position
-    }
-
-    /// Reads the next line, if there is one.
-    pub async fn next(&mut self) -> std::io::Result<Option<ImportLine>> {
-        let mut line = Vec::new();
-        let read = (&mut self.reader).take(MAX_LINE_BYTES + 1).read_until(b'\n', &mut line).await?;
-        if read == 0 {
-            return Ok(None);
-        }
-        self.position += read as u64;
-        self.number += 1;
-        let number = self.number;
-        if line.last() == Some(&b'\n') {
-            line.pop();
-        }
-        if line.len() as u64 > MAX_LINE_BYTES {
-            self.skip_line().await?;
-            let pair = Err(format!("the line is longer than {MAX_LINE_BYTES} bytes"));
-            return Ok(Some(ImportLine { number, pair }));
-        }
-        Ok(Some(ImportLine { number, pair: parse(&line) }))
-    }
-
-    /// Discards the rest of a line that is too long.
-    async fn skip_line(&mut self) -> std::io::Result<()> {
-        loop {
-            let buffer = self.reader.fill_buf().await?;
-            let end = buffer.iter().position(|byte| *byte == b'\n');
-            let count = end.map_or(buffer.len(), |at| at + 1);
-            self.reader.consume(count);
-            self.position += count as u64;
-            if end.is_some() || count == 0 {
-                return Ok(());
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kvraft_types::LeaseId;
 
     fn pair(key: &'static [u8], value: &'static [u8]) -> ImportRecord {
         ImportRecord { key: Bytes::from_static(key), value: Bytes::from_static(value), lease: None }
@@ -163,33 +117,5 @@ mod tests {
             assert!(error.contains(says), "{}: {error}", String::from_utf8_lossy(line));
             assert!(!error.contains(" at line "), "{error}");
         }
-    }
-
-    #[tokio::test]
-    async fn lines_are_numbered_and_a_long_one_is_skipped_whole() {
-        let mut text = b"\n{\"key\":\"a\",\"value\":\"b\"}\n".to_vec();
-        text.extend(std::iter::repeat_n(b'x', MAX_LINE_BYTES as usize + 100_000));
-        text.extend_from_slice(b"\n{\"key\":\"c\",\"value\":\"d\"}");
-        let length = text.len() as u64;
-        let mut lines = LineReader::new(tokio::io::BufReader::new(&text[..]));
-        let mut seen = Vec::new();
-        while let Some(line) = lines.next().await.unwrap() {
-            seen.push((line.number, line.pair));
-        }
-        assert_eq!(lines.position(), length);
-        assert_eq!(seen.len(), 4);
-        assert_eq!(seen[0], (1, Ok(None)));
-        assert_eq!(seen[1], (2, Ok(Some(pair(b"a", b"b")))));
-        assert!(seen[2].1.as_ref().unwrap_err().contains("longer than"));
-        assert_eq!(seen[3], (4, Ok(Some(pair(b"c", b"d")))));
-    }
-
-    #[tokio::test]
-    async fn a_line_of_exactly_the_limit_is_not_too_long() {
-        let mut text = vec![b' '; MAX_LINE_BYTES as usize];
-        text.push(b'\n');
-        let mut lines = LineReader::new(&text[..]);
-        assert_eq!(lines.next().await.unwrap().unwrap().pair, Ok(None));
-        assert!(lines.next().await.unwrap().is_none());
     }
 }

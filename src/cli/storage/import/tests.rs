@@ -1,0 +1,140 @@
+//! Tests of the formats that an import reads.
+
+use std::io::{self, Read};
+
+use super::input::read;
+use super::record::{Item, MAX_RECORD_BYTES};
+
+const ETCD: &str = r#"{"header":{"revision":4},"kvs":[{"key":"YQ==","version":1},
+{"key":"Yg==","create_revision":2,"mod_revision":2,"version":1,"value":"aGk="}],"count":2}"#;
+
+const CONSUL: &str = r#"[
+	{"key": "d/", "flags": 0, "value": ""},
+	{"key": "d/e", "flags": 0, "value": "aGk="}
+]"#;
+
+/// Returns one line for each item, and one for the error.
+fn outcome(file: impl Read) -> Vec<String> {
+    let mut lines = Vec::new();
+    let ended = read(file, &mut |item| {
+        lines.push(match item {
+            Item::Record(_, it) => format!("{}={}", it.key.escape_ascii(), it.value.escape_ascii()),
+            Item::Blank(place) => format!("{place} is blank"),
+            Item::Bad(place, why) => format!("{place}: {why}"),
+            Item::Warning(text) => format!("warning: {text}"),
+        });
+        Ok(())
+    });
+    lines.extend(ended.err().map(|error| format!("error: {error}")));
+    lines
+}
+
+/// Checks that each line of the outcome begins as expected.
+#[track_caller]
+fn check(file: impl Read, expected: &[&str]) {
+    let lines = outcome(file);
+    let begins_so = lines.iter().zip(expected).all(|(line, start)| line.starts_with(start));
+    assert!(begins_so && lines.len() == expected.len(), "{lines:#?}");
+}
+
+#[test]
+fn exports_are_recognised_in_any_layout_and_encoding() {
+    for (text, expected) in [(ETCD, ["a=", "b=hi"]), (CONSUL, ["d/=", "d/e=hi"])] {
+        let value: serde_json::Value = serde_json::from_str(text).unwrap();
+        let from_windows = format!("\u{feff}\n{value:#}\n").replace('\n', "\r\n");
+        let utf16: Vec<u8> = from_windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for file in [text.as_bytes(), value.to_string().as_bytes(), from_windows.as_bytes(), &utf16]
+        {
+            assert_eq!(outcome(file), expected);
+        }
+    }
+}
+
+#[test]
+fn outputs_may_follow_each_other_and_may_be_empty() {
+    let file = format!("{{\"header\":{{}}}}\n{ETCD}{ETCD}\n[]\n{CONSUL}\n");
+    assert_eq!(outcome(file.as_bytes()), ["a=", "b=hi", "a=", "b=hi", "d/=", "d/e=hi"]);
+    check(&b"[]"[..], &[]);
+}
+
+#[test]
+fn an_export_that_is_cut_off_anywhere_is_an_error() {
+    for text in [ETCD, CONSUL] {
+        for length in 1..text.len() {
+            let lines = outcome(&text.as_bytes()[..length]);
+            let last = lines.last().unwrap();
+            // The first few bytes do not yet show the format.
+            assert!(last.contains("cut off") || (length < 10 && lines[0].contains("line 1: ")));
+        }
+    }
+}
+
+#[test]
+fn a_list_of_keys_erases_no_value() {
+    let keys = r#"{"header":{},"kvs":[{"key":"YQ=="},{"key":"Yg=="}],"count":2}"#;
+    check(keys.as_bytes(), &["error: no key has a value"]);
+    assert_eq!(outcome(&br#"{"kvs":[{"key":"YQ==","value":""}]}"#[..]), ["a="]);
+    check(&br#"{"header":{},"count":2}"#[..], &["error: record 1: etcdctl has counted"]);
+
+    let entry = format!(r#"{{"key":"{}"}},"#, "YWFh".repeat(1 << 18));
+    let long = outcome(format!(r#"{{"kvs":[{}"#, entry.repeat(17)).as_bytes());
+    assert!(long.len() == 1 && long[0].contains("no key has a value"), "the keys pile up");
+}
+
+#[test]
+fn what_an_import_cannot_keep_is_a_warning() {
+    let page = r#"{"kvs":[{"key":"YQ==","value":"aGk=","lease":7587892350000000001}],"more":true}"#;
+    check(page.as_bytes(), &["a=hi", "warning: etcdctl's --limit", "warning: keys that had a le"]);
+    let pages = outcome(format!("{page}\n{ETCD}").as_bytes());
+    assert!(!pages.concat().contains("--limit"), "the last page is complete: {pages:?}");
+    check(
+        &br#"[{"key":"a","flags":42,"value":null}]"#[..],
+        &["a=", "warning: keys that have lost"],
+    );
+}
+
+#[test]
+fn a_bad_entry_can_be_skipped_but_another_format_cannot() {
+    let consul = r#"[{"key":"a","flags":0,"value":"?"}, {"key":"","flags":0,"value":""},
+        {"key":"b","flags":0,"value":"","namespace":"other"}, {"key":"c","flags":0,"value":""}]"#;
+    let expected = ["record 1: `value` is not", "record 2: the key", "record 3: it is from", "c="];
+    check(consul.as_bytes(), &expected);
+    check(&br#"[{"key":"a","value":"text"}]"#[..], &["error: record 1: it has no `flags`"]);
+    check(&br#"{"header":{},"members":[]}"#[..], &["error: record 1: unknown field `members`"]);
+}
+
+#[test]
+fn an_endless_record_is_refused() {
+    let file = br#"{"kvs":[{"key":""#.chain(io::repeat(b'A'));
+    check(file, &["error: record 1: it is longer than 12582912 bytes"]);
+}
+
+#[test]
+fn the_limit_applies_to_each_record_and_not_to_the_line() {
+    let entry = format!(r#"{{"key":"a","flags":0,"value":"{}"}}"#, "AAAA".repeat(1 << 18));
+    let file = format!("[{}]", [entry.as_str(); 13].join(","));
+    assert!(file.len() as u64 > MAX_RECORD_BYTES);
+    let mut records = 0;
+    let mut count = |item| {
+        records += u32::from(matches!(item, Item::Record(..)));
+        Ok(())
+    };
+    read(file.as_bytes(), &mut count).unwrap();
+    assert_eq!(records, 13);
+}
+
+#[test]
+fn lines_are_numbered_and_a_long_one_is_skipped_whole() {
+    let file = (&b"\n{\"key\":\"a\",\"value\":\"b\"}\n"[..])
+        .chain(io::repeat(b'x').take(MAX_RECORD_BYTES + 100_000))
+        .chain(&b"\n{\"key\":\"c\",\"value\":\"d\"}"[..]);
+    check(file, &["line 1 is blank", "a=b", "line 3: the line is longer", "c=d"]);
+    check(io::repeat(b' ').take(MAX_RECORD_BYTES).chain(&b"\n"[..]), &["line 1 is blank"]);
+}
+
+#[test]
+fn an_endless_line_is_reported_before_it_is_skipped() {
+    let mut refuse = |item| Err(io::Error::other(format!("{item:?}")));
+    let error = read(io::repeat(b'x'), &mut refuse).unwrap_err();
+    assert!(error.to_string().contains("the line is longer"), "{error}");
+}
