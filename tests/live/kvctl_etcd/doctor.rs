@@ -59,6 +59,8 @@ impl Diagnosis {
     /// slow ones.
     fn findings(&self) -> Vec<&str> {
         let found = self.checks.iter().filter(|it| it["verdict"] != "ok" && it["name"] != "syncs");
+        // No etcd of the tests is the newest patch.
+        let found = found.filter(|it| it["name"] != "known-bugs");
         found.map(|it| it["name"].as_str().unwrap()).collect()
     }
 }
@@ -134,7 +136,7 @@ fn a_healthy_etcd_has_no_finding_and_each_trouble_has_one() {
     });
     assert_eq!((healthy.code, healthy.checks.len()), (0, 10), "{healthy:?}");
     assert!(healthy.has("hashes", "ok", "3 voters") && healthy.has("quota", "ok", "of 4.0 MiB"));
-    assert!(healthy.has("known-bugs", "ok", "#18667, fixed in 3.7.0"), "{healthy:?}");
+    assert!(healthy.has("known-bugs", "warn", "lacks the security fixes"), "{healthy:?}");
 
     home.ok(&words("chaos disk slow 2 200ms --for 10m"));
     (0..4).for_each(|_| cluster.insist("put key value --node 2"));
@@ -241,7 +243,7 @@ fn mixed_versions_old_bugs_and_an_even_number_of_voters_are_found() {
     let option = format!("--endpoints {old}");
     home.ok(&words(&format!("cluster wait --timeout 60s {option}")));
 
-    let expected = ["voters", "versions", "known-bugs"];
+    let expected = ["voters", "versions"];
     let diagnosis = Diagnosis::when(&home, &option, |it| it.findings() == expected);
     assert!(diagnosis.has("versions", "warn", "old: 3.4."), "{diagnosis:?}");
     assert!(diagnosis.has("known-bugs", "warn", "early-progress (#15220)"), "{diagnosis:?}");

@@ -1,6 +1,7 @@
 //! The checker finds a reported fault of etcd, which kvraft does not have.
 
 use kvraft::etcd_client::{Client, Options, pb};
+use kvraft_etcd_client::known_bugs::releases::{SCOPE, SECURITY_FIXES, SERIES};
 use pb::request_op::Request::{RequestPut, RequestRange};
 use serde_json::Value;
 
@@ -99,6 +100,24 @@ fn the_manual_lists_each_known_bug_with_its_report_and_its_fixes() {
         let fixes: Vec<_> = bug.fixed_in.iter().map(ToString::to_string).collect();
         let issue = bug.issue.map(|it| it.to_string()).unwrap_or_default();
         assert!(row.contains(&issue) && row.contains(&fixes.join(", ")), "{row}");
+    }
+}
+
+#[test]
+fn the_manual_has_the_date_the_series_and_the_security_fixes() {
+    let page = include_str!("../../../docs/etcd-versions.md");
+    let row = |first: &str| page.lines().find(|it| it.starts_with(&format!("| {first}"))).unwrap();
+    assert!(page.contains(SCOPE));
+    for series in &SERIES {
+        let (major, minor) = series.newest.series();
+        let support = series.support_ended.map_or("yes".to_owned(), |it| format!("ended {it}"));
+        let from = series.upgrades_from.map_or("any".to_owned(), |it| it.to_string());
+        let expected = format!("| {major}.{minor} | {} | {support} | {from}", series.newest);
+        assert!(page.contains(&expected), "{expected}");
+    }
+    for fix in &SECURITY_FIXES {
+        let fixes: Vec<_> = fix.fixed_in.iter().map(ToString::to_string).collect();
+        assert!(row(fix.advisory).ends_with(&format!("| {} |", fixes.join(", "))), "{fix:?}");
     }
 }
 

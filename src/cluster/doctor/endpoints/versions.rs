@@ -1,13 +1,17 @@
-//! Versions of etcd's members, and their known bugs.
+//! Versions of etcd's members, and their support, known bugs and security fixes.
 
 use std::collections::BTreeSet;
 
 use super::examination::{Examination, Member};
 use crate::finding::DoctorCheck;
+use kvraft_etcd_client::known_bugs::releases::{SCOPE, SECURITY_FIXES, Series};
 use kvraft_etcd_client::known_bugs::{self, KnownBug, Version};
 
 const VERSIONS: &str = "versions";
 const KNOWN_BUGS: &str = "known-bugs";
+
+/// Command that prints the list of known bugs.
+const LIST: &str = "kvctl help docs etcd-versions";
 
 fn version(member: &Member) -> Option<&str> {
     let of_metrics =
@@ -35,39 +39,47 @@ pub fn check(examination: &Examination<'_>) -> Vec<DoctorCheck> {
     checks
 }
 
-/// Warns only about bugs that a patch release fixes. The others need a new minor version, so every
-/// healthy cluster of this series has them.
+/// Warns unless the version is the newest patch of a supported series. The bugs that remain there
+/// need a new minor version, so every healthy cluster of this series has them.
 fn check_bugs(text: &str) -> DoctorCheck {
     let Some(version) = Version::parse(text) else {
         let finding = format!("not checked: `{text}` is no version of etcd");
-        return DoctorCheck::warn(KNOWN_BUGS, finding, "compare with docs/etcd-versions.md");
+        return DoctorCheck::warn(KNOWN_BUGS, finding, format!("compare with `{LIST}`"));
+    };
+    let scope = format!("kvctl's list covers {SCOPE}");
+    let Some(supported) = Series::supported_from(version).filter(|it| version <= it.newest) else {
+        return DoctorCheck::ok(KNOWN_BUGS, format!("not checked: etcd {text} is newer; {scope}"));
     };
     let bugs = known_bugs::ALL.into_iter().filter(|it| it.issue.is_some() && it.affects(version));
     let bugs: Vec<&KnownBug> = bugs.collect();
-    let names = |describe: fn(&KnownBug) -> String| {
-        Vec::from_iter(bugs.iter().map(|bug| describe(bug))).join(", ")
-    };
-    match bugs.iter().filter_map(|bug| bug.fix_in_series_of(version)).max() {
-        Some(fixed) => {
-            let short =
-                |bug: &KnownBug| format!("{} (#{})", bug.name, bug.issue.unwrap_or_default());
-            DoctorCheck::warn(
-                KNOWN_BUGS,
-                format!("etcd {text} has {}", names(short)),
-                format!("upgrade to {fixed} or later; docs/etcd-versions.md describes each bug"),
-            )
-        }
-        None if bugs.is_empty() => {
-            DoctorCheck::ok(KNOWN_BUGS, format!("etcd {text} has none in docs/etcd-versions.md"))
-        }
-        None => {
-            let all = names(|bug| format!("{} ({})", bug.name, bug.reference()));
-            DoctorCheck::ok(
-                KNOWN_BUGS,
-                format!("no patch release fixes what etcd {text} has: {all}"),
-            )
-        }
+    if version == supported.newest {
+        let all = bugs.iter().map(|bug| format!("{} ({})", bug.name, bug.reference()));
+        let all = Vec::from_iter(all).join(", ");
+        let finding = format!("etcd {text} is the newest patch, and still has {all}; {scope}");
+        return DoctorCheck::ok(KNOWN_BUGS, finding);
     }
+    let has_support = version.series() == supported.newest.series();
+    let mut facts = Vec::new();
+    if !has_support {
+        let end = Series::of(version).and_then(|series| series.support_ended);
+        facts.push(format!(
+            "has no support{}",
+            end.map_or(String::new(), |it| format!(" since {it}"))
+        ));
+    }
+    let missing = SECURITY_FIXES.iter().filter(|fix| fix.is_missing_in(version));
+    let advisories = Vec::from_iter(missing.map(|fix| fix.advisory));
+    if !advisories.is_empty() {
+        facts.push(format!("lacks the security fixes for {}", advisories.join(", ")));
+    }
+    let names = bugs.iter().map(|bug| format!("{} (#{})", bug.name, bug.issue.unwrap_or_default()));
+    facts.push(format!("has {}", Vec::from_iter(names).join(", ")));
+    let path = if has_support { "" } else { ", one minor version at a time" };
+    DoctorCheck::warn(
+        KNOWN_BUGS,
+        format!("etcd {text} {}; {scope}", facts.join("; it ")),
+        format!("upgrade to {} or a later patch{path}; `{LIST}` has the details", supported.newest),
+    )
 }
 
 #[cfg(test)]
@@ -76,12 +88,32 @@ mod tests {
     use crate::CheckStatus;
 
     #[test]
-    fn a_version_warns_if_a_patch_release_fixes_one_of_its_bugs() {
+    fn only_the_newest_patch_of_a_supported_series_passes() {
+        for (version, part, newest) in [
+            ("3.3.27", "has no support;", "3.5.36"),
+            ("3.4.45", "has no support since 2026-06-01", "3.5.36"),
+            ("3.5.2", "crash-under-load (#13766)", "3.5.36"),
+            ("3.5.30", "fixes for GHSA-3wh4-j44w-pg92, GHSA-xg4h-6gfc-h4m8;", "3.5.36"),
+            ("3.6.1", "future-watch (#20221)", "3.6.17"),
+            ("3.6.9", "fixes for CVE-2026-44283", "3.6.17"),
+            ("3.7.0", "fixes for GHSA-xg4h-6gfc-h4m8;", "3.7.4"),
+            ("3.7.3", "3.7.3 has double-snapshot (#18055), forced-past-log", "3.7.4"),
+        ] {
+            let check = check_bugs(version);
+            assert_eq!(check.verdict, CheckStatus::Warn, "{check:?}");
+            assert!(check.finding.contains(part) && check.finding.contains(SCOPE), "{check:?}");
+            assert!(format!("{:?}", check.advice).contains(&format!("to {newest} ")), "{check:?}");
+            assert_eq!(check_bugs(newest).verdict, CheckStatus::Ok);
+        }
+    }
+
+    #[test]
+    fn a_finding_says_what_the_list_cannot_know() {
         for (version, verdict, part) in [
-            ("3.5.2", CheckStatus::Warn, "crash-under-load (#13766)"),
-            ("3.6.1", CheckStatus::Warn, "future-watch (#20221)"),
-            ("3.6.9", CheckStatus::Ok, "#18667, fixed in 3.7.0"),
-            ("3.7.0", CheckStatus::Ok, "has none"),
+            ("3.6.17", CheckStatus::Ok, "#18667, fixed in 3.7.0"),
+            ("3.7.4", CheckStatus::Ok, "#18055, no fix known"),
+            ("3.5.99", CheckStatus::Ok, "not checked"),
+            ("3.8.0", CheckStatus::Ok, "not checked"),
             ("next", CheckStatus::Warn, "not checked"),
         ] {
             let check = check_bugs(version);
