@@ -10,8 +10,9 @@ use anyhow::{Context, Result};
 use crate::joining::members_that_expect;
 use crate::peers::{Peers, peer_url, tcp};
 use kvraft_config::etcd::{
-    EtcdSettings, NAME_PREFIX, PROCESS_NAME, architecture_variable, command_file, data_directory,
-    force_new_cluster_file, has_log, shell_line,
+    EtcdSettings, FORCE_NEW_CLUSTER_FLAG, LAST_FIXED_FLAG, NAME_PREFIX, PROCESS_NAME,
+    architecture_variable, command_file, data_directory, force_new_cluster_file, has_log,
+    shell_line,
 };
 use kvraft_config::{Members, NodeConfig};
 
@@ -33,10 +34,10 @@ pub fn etcd(config: &NodeConfig, proxy: SocketAddr) -> Result<Command> {
         format!("--election-timeout={}", config.election_timeout_min_millis),
         format!("--heartbeat-interval={}", config.heartbeat_millis),
     ]);
-    command.args(["--logger=zap", "--log-outputs=stderr", "--metrics=extensive"]);
+    command.args(["--logger=zap", "--log-outputs=stderr", LAST_FIXED_FLAG]);
     command.args(&settings.flags);
     if force_new_cluster_file(&config.directory).exists() {
-        command.arg("--force-new-cluster");
+        command.arg(FORCE_NEW_CLUSTER_FLAG);
     }
     // etcd must start on a full disk too.
     let _ = fs::write(command_file(&config.directory), shell_line(&command) + "\n");

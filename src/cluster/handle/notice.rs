@@ -30,11 +30,6 @@ pub enum Notice {
         node: NodeId,
         why: ControlError,
     },
-    /// An upgrade goes from one version of etcd to another that does not follow it.
-    SkipsVersion {
-        from: String,
-        to: String,
-    },
     /// A survivor runs with `--force-new-cluster`.
     ForcedNewCluster,
 

@@ -25,6 +25,11 @@ pub const NAME_PREFIX: &str = "node";
 /// sidecars. Such a file counts only while its command holds a lock on it.
 pub const TOKEN_FILE_PREFIX: &str = ".etcd-token-";
 
+/// Last flag that every member gets. The flags of [`EtcdSettings`] follow it.
+pub const LAST_FIXED_FLAG: &str = "--metrics=extensive";
+
+pub const FORCE_NEW_CLUSTER_FLAG: &str = "--force-new-cluster";
+
 /// Beginnings of the flags that would take a member out of the supervisor's reach.
 const RESERVED_FLAGS: &str = "name data-dir wal-dir listen- advertise- initial-advertise- \
     initial-cluster discovery proxy config-file force-new-cluster logger log-output log-format \
@@ -82,6 +87,10 @@ pub fn sync_filter_error_file(node_directory: &Path) -> PathBuf {
 /// Returns the directory of a member's write-ahead log.
 pub fn log_directory(node_directory: &Path) -> PathBuf {
     data_directory(node_directory).join("member/wal")
+}
+
+pub fn database_file(node_directory: &Path) -> PathBuf {
+    data_directory(node_directory).join("member/snap/db")
 }
 
 /// True if a member has a log. Otherwise it has never run, or has lost its disk.

@@ -17,7 +17,7 @@ use crate::output::{self, Format, Progress, format_ids};
 use crate::testing::experiment::exit_code;
 use crate::testing::experiment::output_files::OutputFileArgs;
 use kvraft_control::ClusterStatus;
-use kvraft_handle::upgrade::{Rollout, Step, UpgradeRequest};
+use kvraft_handle::upgrade::{Precondition, Rollout, Step, UpgradeRequest};
 use kvraft_types::NodeId;
 
 /// Give the members of an etcd another program or other flags, one after the other, under load
@@ -26,8 +26,9 @@ use kvraft_types::NodeId;
 /// leader restarts last, after it has transferred its leadership. A member that does not come back
 /// gets its old program and flags again, and the upgrade stops.
 ///
-/// Each member keeps what it got, also across restarts. Run the command again to continue, or with
-/// the old program to roll back. Ctrl-C stops after the current member.
+/// Each member keeps what it got, also across restarts. Run the command again to continue. Ctrl-C
+/// stops after the current member. The old program rolls back, but only until all members run a new
+/// minor version. Before such a change, the command names etcd's preconditions.
 #[derive(Debug, clap::Args)]
 #[command(
     group = clap::ArgGroup::new("change").required(true).multiple(true),
@@ -42,7 +43,7 @@ could not be checked.
 
 JSON fields: schema_version, upgraded: node, from, to, seconds, command; remaining (nodes),
 versions: node, version; load (null: none ran): acknowledged_writes, refused_writes, unknown_writes,
-longest_gap, verdict, violated_keys, history, report"
+longest_gap, verdict, violated_keys, history, report; preconditions: text, violated"
 )]
 pub struct Upgrade {
     /// New program
@@ -80,6 +81,13 @@ struct UpgradeOutput<'a> {
     remaining: Vec<NodeId>,
     versions: Vec<NodeVersion<'a>>,
     load: Option<&'a LoadResult>,
+    preconditions: Vec<PreconditionJson>,
+}
+
+#[derive(Serialize)]
+struct PreconditionJson {
+    text: String,
+    violated: bool,
 }
 
 #[derive(Serialize)]
@@ -100,6 +108,8 @@ pub async fn run(global: &Global, command: Upgrade) -> CommandResult {
         may_lose_quorum: command.yes,
     };
     let mut rollout = global.cluster().plan_upgrade(&request).await?;
+    let preconditions = rollout.preconditions();
+    preconditions.iter().for_each(announce);
     let mut interrupt = Interrupt::new()?;
     let mut load = None;
     if command.no_load || rollout.is_over() {
@@ -108,12 +118,21 @@ pub async fn run(global: &Global, command: Upgrade) -> CommandResult {
         load = Some(under_load::run(global, &mut rollout, &command.files, &mut interrupt).await?);
     }
     let was_interrupted = !rollout.is_over();
-    print(global, &rollout, &global.cluster().status().await?, load.as_ref())?;
+    let status = global.cluster().status().await?;
+    print(global, &rollout, &preconditions, &status, load.as_ref())?;
     match rollout.failure {
         Some(error) => Err(error.into()),
         None if was_interrupted => Err(Failure::new(Exit::Interrupted, "interrupted")
             .next("run the command again to continue")),
         None => Ok(load.map_or(0, |load| exit_code(&[load.impact.verdict]))),
+    }
+}
+
+fn announce(precondition: &Precondition) {
+    if precondition.is_violated() {
+        output::warn(precondition.to_string());
+    } else {
+        output::note(precondition.to_string());
     }
 }
 
@@ -151,6 +170,7 @@ async fn run_without_load(
 fn print(
     global: &Global,
     rollout: &Rollout<'_>,
+    preconditions: &[Precondition],
     status: &ClusterStatus,
     load: Option<&LoadResult>,
 ) -> Result<(), Failure> {
@@ -162,7 +182,12 @@ fn print(
         version: state.report.as_ref().and_then(|report| engine.version_of(report)),
     });
     let versions = versions.collect();
-    let result = UpgradeOutput { upgraded, remaining: rollout.remaining(), versions, load };
+    let preconditions = preconditions
+        .iter()
+        .map(|it| PreconditionJson { text: it.to_string(), violated: it.is_violated() })
+        .collect();
+    let remaining = rollout.remaining();
+    let result = UpgradeOutput { upgraded, remaining, versions, load, preconditions };
     match global.output {
         Format::Json => output::json(&result),
         Format::Name => upgraded.iter().try_for_each(|step| output::line(step.node.to_string())),

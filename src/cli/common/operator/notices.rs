@@ -28,9 +28,6 @@ pub fn print(notice: Notice, kvctl: &Kvctl) {
         Notice::RestartsAsLeader { node, why } => {
             note(format!("restarting node {node} while it is still the leader: {why}"));
         }
-        Notice::SkipsVersion { from, to } => {
-            warn(format!("etcd supports no upgrade that skips a minor version: {from} to {to}"));
-        }
         Notice::ForcedNewCluster => {
             note("in production, remove --force-new-cluster before this member restarts");
         }

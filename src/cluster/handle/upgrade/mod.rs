@@ -1,6 +1,8 @@
 //! An upgrade: the members get another program or other flags, one after the other.
 
+mod precondition;
 mod rollout;
+mod running;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,14 +10,15 @@ use std::time::Duration;
 use self::rollout::{Target, first_down};
 use super::error::{EngineError, UpgradeError};
 use super::etcd_program::{check_program, find_program};
-use super::{ClusterHandle, HandleError, Notice};
+use super::{ClusterHandle, HandleError};
 use kvraft_config::ClusterConfig;
-use kvraft_config::etcd::{EtcdSettings, flag_name, minor_version};
+use kvraft_config::etcd::{EtcdSettings, flag_name};
 use kvraft_control::ClusterStatus;
 use kvraft_engine::Feature;
 use kvraft_supervisor::launch;
 use kvraft_types::NodeId;
 
+pub use precondition::Precondition;
 pub use rollout::{Rollout, Step};
 
 pub struct UpgradeRequest {
@@ -68,7 +71,7 @@ fn check_members(
     Ok(())
 }
 
-/// Returns the members that do not run the requested program with the requested flags yet.
+/// Returns the members that lack the requested program or flags, now or after their next start.
 async fn targets(
     cluster: &ClusterHandle,
     request: &UpgradeRequest,
@@ -84,23 +87,21 @@ async fn targets(
         if !request.nodes.is_empty() && !request.nodes.contains(&node) {
             continue;
         }
-        let old = current.of_member(node);
-        let mut flags = old.flags.clone();
+        let saved = current.of_member(node);
+        let mut flags = saved.flags.clone();
         flags.retain(|it| request.flags.contains(it) || !replaced.contains(&flag_name(it)));
-        flags.extend(request.flags.iter().filter(|it| !old.flags.contains(it)).cloned());
-        let new = EtcdSettings::new(binary.clone().unwrap_or(old.binary.clone()), flags);
+        flags.extend(request.flags.iter().filter(|it| !saved.flags.contains(it)).cloned());
+        let new = EtcdSettings::new(binary.clone().unwrap_or(saved.binary.clone()), flags);
         new.check_flags().map_err(EngineError::InvalidSettings)?;
         let to = check_program(&new).await?;
         let build = state.report.as_ref().map_or("", |report| &report.build);
         let from = build.rsplit(' ').next().unwrap_or_default().to_owned();
-        // A package manager replaces the program under its old name.
-        if new != old || from != to {
+        let running = running::settings_of(cluster, node);
+        // A package manager replaces the program under its old name, so the versions count too.
+        if running.as_ref() != Some(&new) || saved != new || from != to {
+            let old = running.unwrap_or(saved);
             targets.push(Target { node, old, new, from, to });
         }
-    }
-    let skips = |it: &&Target| minor_version(&it.to) > minor_version(&it.from).map(|it| it + 1);
-    if let Some(Target { from, to, .. }) = targets.iter().find(skips) {
-        cluster.operator.notify(Notice::SkipsVersion { from: from.clone(), to: to.clone() });
     }
     Ok(targets)
 }

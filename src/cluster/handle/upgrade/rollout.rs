@@ -5,9 +5,10 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::precondition::Precondition;
 use crate::error::{DownMember, UpgradeError};
 use crate::{ClusterHandle, HandleError, etcd_commands, restart, save_engine};
-use kvraft_config::etcd::EtcdSettings;
+use kvraft_config::etcd::{EtcdSettings, Version};
 use kvraft_control::{ClusterStatus, State};
 use kvraft_supervisor::launch;
 use kvraft_supervisor::rolling_restart::{self, RestartOptions};
@@ -17,6 +18,7 @@ use kvraft_types::NodeId;
 #[derive(Clone)]
 pub struct Target {
     pub node: NodeId,
+    /// Settings to which the member returns if the new ones fail.
     pub old: EtcdSettings,
     pub new: EtcdSettings,
     /// Versions of the two programs.
@@ -62,6 +64,18 @@ impl<'a> Rollout<'a> {
 
     pub fn remaining(&self) -> Vec<NodeId> {
         self.pending.iter().map(|target| target.node).collect()
+    }
+
+    /// Returns what etcd demands before the remaining steps.
+    pub fn preconditions(&self) -> Vec<Precondition> {
+        let mut all = Vec::new();
+        for Target { from, to, .. } in &self.pending {
+            let Some((from, to)) = Version::parse(from).zip(Version::parse(to)) else { continue };
+            let mut own = Precondition::of(from, to);
+            own.retain(|precondition| !all.contains(precondition));
+            all.extend(own);
+        }
+        all
     }
 
     /// Returns the number of steps, done or not.

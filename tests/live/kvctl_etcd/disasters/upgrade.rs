@@ -1,6 +1,7 @@
 //! A rolling upgrade from the oldest etcd to the newest.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 use super::{newest_etcd, nodes, oldest_etcd, three_members, words};
 use crate::etcd_gateway::client::HttpClient;
@@ -84,4 +85,33 @@ fn an_upgrade_stays_half_done_until_it_is_finished_and_then_has_no_way_back() {
         command.ends_with("--snapshot-count=77") && !command.contains("--pre-vote"),
         "{command}"
     );
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn an_upgrade_compares_with_what_runs_and_names_the_preconditions() {
+    let home = Home::new();
+    let etcd = newest_etcd();
+    let up = format!("cluster up -n 1 --engine etcd --binary {etcd} --etcd-flag=--max-txn-ops=8");
+    home.ok(&words(&up));
+    let settings = home.path().join("default/etcd.toml");
+    fs::write(&settings, fs::read_to_string(&settings).unwrap().replace("ops=8", "ops=9")).unwrap();
+    let change = words("cluster upgrade --no-load --etcd-flag=--max-txn-ops=9");
+    let first = home.json(&change);
+    assert!(first["upgraded"][0]["command"].as_str().unwrap().ends_with("ops=9"), "{first:#}");
+    let second = home.json(&change);
+    assert!(second["upgraded"][0].is_null() && second["preconditions"][0].is_null(), "{second:#}");
+
+    // No etcd 3.6 is at hand, so the same program claims that version.
+    let program = home.path().join(".etcd-3.6");
+    let claim = "[ \"$1\" != --version ] || exec echo etcd Version: 3.6.17";
+    fs::write(&program, format!("#!/bin/sh\n{claim}\nexec {etcd} \"$@\"\n")).unwrap();
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+    let upgrade = format!("cluster upgrade --no-load --binary {}", program.display());
+    let ended = home.run(&words(&upgrade));
+    for part in
+        ["warning: etcd supports an upgrade to 3.6 only from 3.5.32", "downgrade enable 3.5"]
+    {
+        assert!(ended.code == 0 && ended.err.contains(part), "{}", ended.err);
+    }
 }
