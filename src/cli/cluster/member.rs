@@ -59,7 +59,8 @@ pub struct List {}
 /// once it has caught up. If the command is interrupted, run it again to continue. Until then,
 /// `member list` shows the node as joining.
 ///
-/// etcd adds no member while a voter is down: remove that one first.
+/// If a voter of an etcd is down, remove it first. Only a recent etcd with more than three voters
+/// adds a member meanwhile.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

@@ -6,11 +6,17 @@ use super::RefusedChange;
 
 /// etcd counts a voter as connected five seconds after it has reached it. A refusal that lasts much
 /// longer is therefore not caused by a recent start or election.
-const SETTLING_TIME: Duration = Duration::from_secs(10);
+pub const SETTLING_TIME: Duration = Duration::from_secs(10);
+
+/// True if the voters that run would be a majority even with one more member. Since 3.5.30 and
+/// 3.6.11, etcd asks no more of an addition. Earlier versions need every voter.
+pub fn can_grow(voters: usize, down: usize) -> bool {
+    2 * voters.saturating_sub(down) > voters + 1
+}
 
 /// Returns the advice for a refusal that waiting cannot end.
 pub fn explain(refused: &RefusedChange<'_>) -> Option<String> {
-    let RefusedChange { message, is_addition, lasted, down, cut_off, learners } = refused;
+    let RefusedChange { message, is_addition, lasted, voters, down, cut_off, learners } = refused;
     if message.contains("too many learner") {
         let learner = learners.first().map_or("ID", String::as_str);
         return Some(format!(
@@ -28,14 +34,15 @@ pub fn explain(refused: &RefusedChange<'_>) -> Option<String> {
         return None;
     }
     let has_settled = *lasted >= SETTLING_TIME;
+    let is_hopeless = *is_addition && !can_grow(*voters, down.len());
     let (absent, state, repair) = match (down.first(), cut_off.first()) {
-        (Some(node), _) if *is_addition || has_settled => (node, "down", "start it"),
+        (Some(node), _) if is_hopeless || has_settled => (node, "down", "start it"),
         (_, Some(node)) if has_settled => (node, "cut off from the leader", "repair its links"),
         _ => return None,
     };
     let change = if *is_addition { "adds no member" } else { "does not remove this member" };
     Some(format!(
-        "etcd {change} while the member {absent} is {state}, and nothing was changed: first \
+        "this etcd {change} while the member {absent} is {state}, and nothing was changed: first \
          {repair}, or, if its data is lost, run `kvctl member remove {absent}`; then try again"
     ))
 }
@@ -52,6 +59,7 @@ mod tests {
                 message: "etcdserver: unhealthy cluster",
                 is_addition,
                 lasted: Duration::from_secs(seconds),
+                voters: 3,
                 down: names(down),
                 cut_off: names(cut_off),
                 learners: Vec::new(),
@@ -62,5 +70,24 @@ mod tests {
         assert_eq!(advice(&[], &["2"], true, 0), None);
         assert!(advice(&[], &["2"], true, 10).unwrap().contains("member 2 is cut off"));
         assert_eq!(advice(&[], &[], true, 60), None);
+    }
+
+    #[test]
+    fn an_addition_is_given_time_if_the_larger_cluster_would_have_a_majority() {
+        let is_given_up = |voters, down, seconds| {
+            let refused = RefusedChange {
+                message: "etcdserver: unhealthy cluster",
+                is_addition: true,
+                lasted: Duration::from_secs(seconds),
+                voters,
+                down: (1..=down).map(|node: u32| node.to_string()).collect(),
+                cut_off: Vec::new(),
+                learners: Vec::new(),
+            };
+            explain(&refused).is_some()
+        };
+        assert!(!is_given_up(4, 1, 0) && !is_given_up(5, 1, 0));
+        assert!(is_given_up(5, 2, 0));
+        assert!(is_given_up(5, 1, 10), "an older etcd goes on refusing");
     }
 }

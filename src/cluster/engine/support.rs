@@ -52,6 +52,8 @@ pub struct RefusedChange<'a> {
     pub is_addition: bool,
     /// Time since the first refusal.
     pub lasted: Duration,
+    /// Number of voters, whether they run or not.
+    pub voters: usize,
     /// Voters that do not run or answer.
     pub down: Vec<String>,
     /// Voters that answer, but do not follow the leader.

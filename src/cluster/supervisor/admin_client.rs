@@ -262,6 +262,7 @@ impl AdminClient {
             message,
             is_addition: matches!(goal, MembershipGoal::Member { .. }),
             lasted,
+            voters: leader.voters.len(),
             down: voters().filter(|id| !runs(*id)).map(|id| id.to_string()).collect(),
             cut_off: cut_off.map(|id| id.to_string()).collect(),
             learners: leader.learners.iter().map(NodeId::to_string).collect(),

@@ -18,7 +18,7 @@ use kvraft_types::{NodeId, Term};
 /// Interval between attempts to promote a learner.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Time for which an addition is tried although a voter is down. Only an etcd without
+/// Time for which an addition is tried although too many voters are down. Only an etcd without
 /// `--strict-reconfig-check` accepts it, and that does so at once.
 const DOUBTFUL_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -109,9 +109,12 @@ async fn add_learner(
     };
     check_quorum(survey)?;
     let progress = cluster.operator.begin(Activity::AddingLearner);
-    let limit = match silent_voters(survey).next() {
-        Some(_) => addition.timeout.min(DOUBTFUL_TIMEOUT),
-        None => addition.timeout,
+    let limit = match silent_voters(survey).count() {
+        0 => addition.timeout,
+        down if etcd_refusal::can_grow(voter_count(survey), down) => {
+            addition.timeout.min(etcd_refusal::SETTLING_TIME + DOUBTFUL_TIMEOUT)
+        }
+        _ => addition.timeout.min(DOUBTFUL_TIMEOUT),
     };
     let client = with_timeout(&voter(survey, None)?.client, limit);
     let request = pb::MemberAddRequest { peer_ur_ls: vec![peer_url.clone()], is_learner: true };
@@ -179,6 +182,10 @@ async fn remove_member(
     Ok(node)
 }
 
+fn voter_count(survey: &Survey) -> usize {
+    survey.members.iter().filter(|it| !it.listed.is_learner).count()
+}
+
 fn silent_voters(survey: &Survey) -> impl Iterator<Item = &SurveyedMember> {
     survey.members.iter().filter(|it| !it.listed.is_learner && it.contact.is_err())
 }
@@ -209,6 +216,7 @@ fn explain(survey: &Survey, error: kvraft_etcd_client::Error, is_addition: bool)
         message: &error.text,
         is_addition,
         lasted: error.waited,
+        voters: voter_count(survey),
         down: silent_voters(survey).map(SurveyedMember::name).collect(),
         cut_off: Vec::new(),
         learners: learners.map(SurveyedMember::name).collect(),
