@@ -25,7 +25,7 @@ pub use bolt::reader::{declared_length, has_magic};
 use kvraft_kv::{Query, RangeRequest, SortOrder, SortTarget, StateMachine};
 use kvraft_protocol::etcd::key_value;
 use kvraft_types::Revision;
-pub use read::{EtcdFacts, read};
+pub use read::{EtcdFacts, applied_index, read};
 
 pub const CHECKSUM_BYTES: usize = 32;
 

@@ -29,6 +29,9 @@ use kvraft_protocol::etcd::permission;
 use kvraft_schema::pb::{authpb, etcdserverpb, mvccpb};
 use kvraft_types::{LeaseId, LogIndex, Revision, Term};
 
+/// Key of the bucket `meta` that holds the index of the last applied entry.
+const APPLIED_INDEX: &str = "consistent_index";
+
 /// Facts of etcd's snapshot that are not part of the state.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct EtcdFacts {
@@ -47,6 +50,13 @@ pub struct EtcdFacts {
     pub unsupported: Option<String>,
 }
 
+/// Returns the last entry of the log whose effect a member's database contains.
+pub fn applied_index(file: impl Read + Seek) -> io::Result<LogIndex> {
+    let (mut database, _) = open(file)?;
+    let meta = Table::read(&mut database, "meta")?;
+    Ok(LogIndex(meta.number(APPLIED_INDEX)?.unwrap_or(0)))
+}
+
 /// Reads and checks a whole snapshot. Damage is an error of the kind `InvalidData`.
 pub fn read(file: impl Read + Seek) -> io::Result<(StateMachine, EtcdFacts)> {
     let (mut database, has_checksum) = open(file)?;
@@ -63,7 +73,7 @@ pub fn read(file: impl Read + Seek) -> io::Result<(StateMachine, EtcdFacts)> {
     facts.alarms.sort_unstable();
     facts.alarms.dedup();
     // A log can begin only with a snapshot that covers an entry.
-    let mut import = Import::new(LogIndex(meta.number("consistent_index")?.unwrap_or(0).max(1)));
+    let mut import = Import::new(LogIndex(meta.number(APPLIED_INDEX)?.unwrap_or(0).max(1)));
     read_auth(&mut database, &mut import, &mut facts)?;
     for pair in database.bucket("lease")? {
         let StoredLease { id, ttl, remaining_ttl } = decode("a lease", &pair?.1)?;

@@ -10,6 +10,8 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::io;
+use std::path::Path;
 
 use super::{
     Comparison, NewerLog, QUORUM_SURVIVES, RecoverError, RecoveryPlan, RecoveryResult, Survivor,
@@ -17,10 +19,11 @@ use super::{
 };
 use crate::state::StateFile;
 use kvraft_config::etcd::{
-    data_directory, force_new_cluster_file, has_log, log_directory, voters_file,
+    data_directory, database_file, force_new_cluster_file, has_log, log_directory, voters_file,
 };
 use kvraft_config::{ClusterConfig, ClusterDirectory, NodeDirectory, replace_file};
 use kvraft_consensus::FaultModel;
+use kvraft_etcd_snapshot::applied_index;
 use kvraft_etcd_snapshot::wal::{LogEnd, read_end};
 use kvraft_types::NodeId;
 
@@ -41,7 +44,7 @@ enum Unusable {
     #[error("it is a learner, and etcd cannot force a cluster from one")]
     Learner,
     #[error(transparent)]
-    Log(#[from] std::io::Error),
+    Log(#[from] io::Error),
 }
 
 /// Plans the recovery from the survivors in `from`, and compares the chosen one with the other
@@ -98,7 +101,7 @@ fn compare(
         if !has_log(&path) || (is_retired && !plan.voters_before.contains(&node)) {
             continue;
         }
-        let log = read_end(&log_directory(&path)).map_err(Unusable::Log);
+        let log = read_log(&path).map_err(Unusable::Log);
         if plan.survivors.iter().all(|it| it.node != node) {
             plan.survivors.push(survivor(node, &log, best));
         }
@@ -130,7 +133,21 @@ fn inspect(id: NodeId, node: &NodeDirectory) -> Result<LogEnd, Unusable> {
     if noted_voters(node).is_some_and(|voters| !voters.contains(&id)) {
         return Err(Unusable::Learner);
     }
-    Ok(read_end(&log_directory(node.path()))?)
+    Ok(read_log(node.path())?)
+}
+
+/// Returns the end of a member's log, with the highest commit index that the member can prove.
+///
+/// etcd does not sync a new commit index, so after a crash its database may have applied later
+/// entries. Their writes survive: since 3.5.22 and 3.6.1 etcd keeps those entries, and no version
+/// takes a write out of its database.
+fn read_log(node_directory: &Path) -> io::Result<LogEnd> {
+    let mut end = read_end(&log_directory(node_directory))?;
+    // etcd may still rebuild a database that cannot be read, and then only the log counts.
+    if let Ok(applied) = File::open(database_file(node_directory)).and_then(applied_index) {
+        end.committed = end.committed.max(applied.min(end.last_index));
+    }
+    Ok(end)
 }
 
 /// Returns the voters that a member last knew. An older sidecar has not noted them.

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{newest_etcd, node_directory, nodes, three_members, words};
+use super::{etcdctl, newest_etcd, node_directory, nodes, three_members, words};
 use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
 use crate::support::wait::wait_until;
 
@@ -87,4 +87,37 @@ fn a_lost_disk_and_then_a_lost_quorum_are_repaired() {
     assert!(!command.contains("--force-new-cluster"), "{command}");
     home.ok(&words("cluster wait --timeout 60s"));
     check(&home, "get a --node 6 --timeout 60s", 0, "kept");
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn five_voters_take_a_member_while_one_is_down() {
+    let home = Home::new();
+    home.ok(&words(&format!("cluster up -n 5 --engine etcd --binary {}", newest_etcd())));
+    // The cluster is so young that etcd refuses at first.
+    home.ok(&words("node stop 5"));
+    home.ok(&words("member add --learner"));
+    assert_eq!(standings(&home).len(), 6);
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_recovery_keeps_what_a_killed_survivor_has_applied() {
+    let home = three_members(&newest_etcd(), "--pre-vote");
+    let survivor = home.leader();
+    home.ok(&words("put a kept --timeout 60s"));
+    // A snapshot makes the member write its database. Its log still lacks the last commit index.
+    let file = home.path().join(".etcd.db");
+    let endpoint = nodes(&home)[survivor as usize - 1]["grpc"].as_str().unwrap().to_owned();
+    assert!(
+        etcdctl(&endpoint).args(["snapshot", "save"]).arg(&file).output().unwrap().status.success()
+    );
+    let applied = home.json(&["snapshot", "inspect", file.to_str().unwrap()])["index"].take();
+    home.ok(&words("chaos kill all"));
+    home.ok(&words("cluster down"));
+    let plan = home.ok(&words(&format!("cluster recover --from {survivor} --dry-run")));
+    assert!(plan.contains(&format!("≥ {applied} ")), "entry {applied} was applied:\n{plan}");
+    home.ok(&words(&format!("cluster recover --from {survivor} --yes --no-start")));
+    home.ok(&words("cluster up --timeout 60s"));
+    assert_eq!(home.ok(&words("get a")), "kept\n");
 }
