@@ -7,6 +7,7 @@ pub mod kvctl_home;
 pub mod library_cluster;
 pub mod node_limit;
 pub mod prometheus_api;
+pub mod runbook;
 pub mod standalone_node;
 pub mod suggestions;
 pub mod terminal;

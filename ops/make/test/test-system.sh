@@ -8,8 +8,8 @@
 provide_tools() {
     PATH="$PATH:/usr/sbin:/sbin:$target/etcd/usr/bin:$target/prometheus/usr/bin"
     local packages=() others=() tool
-    for tool in "${CHROMIUM:-chromium}:chromium" curl ip:iproute2 nft:nftables node:nodejs npm \
-        openssl tmux xz:xz-utils; do
+    for tool in "${CHROMIUM:-chromium}:chromium" curl ip:iproute2 jq nft:nftables node:nodejs \
+        npm openssl tmux xz:xz-utils; do
         have "${tool%:*}" || packages+=("${tool##*:}")
     done
     has_venv || packages+=(python3 python3-venv)

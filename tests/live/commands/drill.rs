@@ -3,9 +3,11 @@
 use std::process::{Child, Stdio};
 
 use crate::support::kvctl_home::{Home, decode_output};
+use crate::support::runbook;
 use crate::support::wait::wait_until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use regex::Regex;
 use serde_json::Value;
 
 /// Starts a drill, and waits until it has injected its fault.
@@ -14,7 +16,8 @@ fn start_drill(home: &Home, exercise: &str, timeout: &str) -> Child {
     let mut command = home.command(&[&arguments[..], &["--patience", timeout]].concat());
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // The event follows the write to disk, so the fault then survives a supervisor crash.
-    let begun = || home.ok(&["cluster", "events"]).matches("fault-began").count();
+    let begun =
+        || home.ok(&["cluster", "events", "--lines", "1000"]).matches("fault-began").count();
     let before = begun();
     let child = command.spawn().unwrap();
     wait_until("something has gone wrong", || begun() > before);
@@ -34,6 +37,53 @@ fn nodes(home: &Home, state: &str) -> Vec<String> {
     nodes.filter(|node| node["state"] == state).map(|node| node["node"].to_string()).collect()
 }
 
+/// Returns the commands with which the runbooks repair the fault of an exercise.
+fn printed_repair(home: &Home, exercise: &str) -> String {
+    let first_block = |page, heading| runbook::blocks(page, heading).remove(0);
+    // Runs `block` for each node in `state`, in place of the runbook's node 3.
+    let for_each = |state, block: &str| {
+        wait_until("no node has failed", || !nodes(home, state).is_empty());
+        String::from_iter(
+            nodes(home, state).iter().map(|it| block.replace(" 3", &format!(" {it}"))),
+        )
+    };
+    let bring_back = |state| {
+        let choices = first_block("member-down", "3. Bring the node back");
+        let line = choices.lines().find(|line| line.ends_with(state)).unwrap();
+        for_each(state, &format!("{line}\n")) + &first_block("member-down", "5. Confirm")
+    };
+    match exercise {
+        "dead-follower" | "dead-leader" | "rotten-log" => bring_back("stopped"),
+        "frozen-leader" => bring_back("paused"),
+        "lost-majority" => {
+            wait_until("a majority runs", || nodes(home, "stopped").len() == 2);
+            for_each("stopped", &first_block("quorum-loss", "1. Bring the nodes back"))
+        }
+        "cut-off-leader" | "deaf-leader" => first_block("no-leader", "2. Check for injected"),
+        "slow-network" | "lossy-network" => first_block("slow-commit", "1. Check for injected"),
+        "full-disk" => first_block("disk-full", "1. Check for injected"),
+        "slow-disks" => first_block("slow-fsync", "1. Check for injected"),
+        _ => panic!("no runbook repairs {exercise}"),
+    }
+}
+
+#[test]
+fn the_runbooks_repair_every_exercise() {
+    let manual = include_str!("../../../docs/drills.md");
+    let table = manual.split("\n## ").find(|it| it.starts_with("Exercises")).unwrap();
+    let row = Regex::new(r"\n\| `(\w[\w-]+)`").unwrap();
+    let exercises: Vec<_> = row.captures_iter(table).map(|found| found[1].to_owned()).collect();
+    assert!(exercises.len() > 10, "{exercises:?}");
+    let home = Home::with(3);
+    for exercise in exercises {
+        let drill = start_drill(&home, &exercise, "5m");
+        runbook::follow(&home, &printed_repair(&home, &exercise));
+        let score = score(drill, 0);
+        assert_eq!(score["needless"], 0, "{score:#}");
+        home.ok(&["put", &exercise, "repaired"]);
+    }
+}
+
 #[test]
 fn the_score_reveals_the_fault_and_needless_actions() {
     let home = Home::with(5);
@@ -51,10 +101,9 @@ fn the_score_reveals_the_fault_and_needless_actions() {
     assert!(began.contains("something") && !began.contains("leader"), "{began}");
 
     wait_until("the status shows which nodes are down", || nodes(&home, "stopped").len() == 1);
-    let dead = nodes(&home, "stopped").remove(0);
     let healthy = nodes(&home, "running").remove(0);
     home.ok(&["node", "restart", &healthy]);
-    home.ok(&["node", "start", &dead]);
+    runbook::follow(&home, &printed_repair(&home, "dead-leader"));
     let score = score(drill, 0);
     assert_eq!((&score["exercise"], &score["needless"]), (&"dead-leader".into(), &1.into()));
     let actions = score["deeds"].as_array().unwrap();
@@ -67,7 +116,7 @@ fn the_score_reveals_the_fault_and_needless_actions() {
     assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
 
     let drill = start_drill(&home, "cut-off-leader", "5m");
-    home.ok(&["chaos", "heal"]);
+    runbook::follow(&home, &printed_repair(&home, "cut-off-leader"));
     let score = self::score(drill, 0);
     assert_eq!((&score["needless"], &score["verdict"]), (&0.into(), &"valid".into()), "{score:#}");
 }

@@ -12,9 +12,8 @@ use clap::error::ErrorKind;
 use regex::Regex;
 
 use crate::support::kvctl_home::{Home, decode_output};
+use crate::support::runbook::DIRECTORY;
 use crate::support::standalone_node::{CLIENT_PORT, PEER_PORT, StandaloneNode, new_host};
-
-const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/ops/runbooks");
 
 const MARK: &str = "**Standalone.**";
 
