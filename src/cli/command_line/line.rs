@@ -1,7 +1,8 @@
 //! A command line, divided into the parts that corrections treat differently.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fmt;
+use std::os::unix::ffi::OsStrExt;
 
 use clap::Args;
 
@@ -76,10 +77,28 @@ impl Line {
     }
 }
 
+/// The line as a hint. Hints end up in logs, so it has no password; kvctl asks for one instead.
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "kvctl {}", quote(&self.arguments()))
+        let mut line = self.clone();
+        let mut follows_option = false;
+        for word in &mut line.global {
+            if follows_option || word.as_bytes().starts_with(b"--user=") {
+                remove_password(word);
+            }
+            follows_option = word == "--user";
+        }
+        // etcdctl takes `user add NAME:PASSWORD`.
+        if line.words.starts_with(&["user".into(), "add".into()]) {
+            line.words.iter_mut().for_each(remove_password);
+        }
+        write!(f, "kvctl {}", quote(&line.arguments()))
     }
+}
+
+fn remove_password(login: &mut OsString) {
+    let name = login.as_bytes().split(|byte| *byte == b':').next().unwrap_or_default();
+    *login = OsStr::from_bytes(name).to_owned();
 }
 
 /// Joins the words so that a shell reads the same words again.

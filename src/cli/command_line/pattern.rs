@@ -6,6 +6,8 @@
 //! | `..` | any number of words |
 //! | `<node>` | the name of a node, which becomes its number: `node2`, `node-2` or `n2` |
 //! | `<id>` | the number or the name of a node |
+//! | `<glob>` | a pattern of keys, which becomes the text before its first wildcard: `user:*` |
+//! | `<@file>` | a file as Consul names it, which loses its `@` |
 //! | `<time>` | a duration with its unit |
 //! | `<cluster>` | the name of a cluster that exists |
 //! | `<nouns>` | the plural of a command, which becomes the command: `users` |
@@ -14,7 +16,8 @@
 //!
 //! A replacement repeats the names, and gets the words of each `..` in their order.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
 
 use kvraft_text::units::parse_duration;
 
@@ -94,6 +97,13 @@ fn match_word(token: &str, word: &OsString, clusters: &[String]) -> Option<OsStr
         "<noun>" | "<nouns>" => {
             let singular = text.strip_suffix('s')?;
             return NOUNS.contains(&singular).then(|| singular.into());
+        }
+        "<glob>" => {
+            let wildcard = word.as_bytes().iter().position(|byte| b"*?[".contains(byte))?;
+            return Some(OsStr::from_bytes(&word.as_bytes()[..wildcard]).to_owned());
+        }
+        "<@file>" => {
+            return Some(OsStr::from_bytes(word.as_bytes().strip_prefix(b"@")?).to_owned());
         }
         "<time>" => parse_duration(&text).is_ok(),
         "<cluster>" => text == "default" || clusters.iter().any(|name| *name == text),

@@ -1,5 +1,5 @@
 //! The table that leads from other tools' words to kvctl's: those of etcdctl, docker compose,
-//! kubectl, kind and Redis, and those of tools that inject faults.
+//! kubectl, kind, Consul and Redis, and those of tools that inject faults.
 //!
 //! The first row whose [pattern](super::pattern) matches replaces the words, and the search begins
 //! again until the line is valid. A special case therefore comes before the general one.
@@ -55,12 +55,13 @@ pub const SYNONYMS: &[Synonym] = &[
     Synonym(Mention, "get events", "cluster events"),
     Synonym(Mention, "get faults", "chaos status"),
     Synonym(Mention, "get all|keys|*", "scan"),
+    Synonym(Mention, "get <glob>", "scan <glob>"),
     Synonym(Suggest, "export logs", "cluster logs"),
     Synonym(Suggest, "add|create|new <noun> ..", "<noun> add .."),
     Synonym(Suggest, "delete|remove|rm|destroy <noun> ..", "<noun> delete .."),
     Synonym(Suggest, "list|ls|show <noun> ..", "<noun> list .."),
     Synonym(Suggest, "list|ls|show faults ..", "chaos status .."),
-    Synonym(Suggest, "list|ls|show keys ..", "scan --keys-only .."),
+    Synonym(Suggest, "list|ls|show keys ..", "keys .."),
     Synonym(Suggest, "start <noun> ..", "<noun> start .."),
     Synonym(Suggest, "stop <noun> ..", "<noun> stop .."),
     Synonym(Suggest, "restart <noun> ..", "<noun> restart .."),
@@ -168,9 +169,19 @@ pub const SYNONYMS: &[Synonym] = &[
     Synonym(Suggest, "write|insert|update ..", "put .."),
     Synonym(Suggest, "read|cat|fetch ..", "get .."),
     Synonym(Suggest, "delete|remove|rm|unset ..", "del .."),
-    Synonym(Suggest, "keys *", "scan --keys-only"),
+    Synonym(Suggest, "keys * ..", "scan --keys-only .."),
+    Synonym(Suggest, "keys <glob> ..", "scan --keys-only <glob> .."),
     Synonym(Suggest, "keys ..", "scan --keys-only .."),
+    Synonym(Suggest, "scan 0 match|MATCH <pattern> ..", "keys <pattern>"),
+    Synonym(Suggest, "dbsize", "scan --count-only"),
+    Synonym(Suggest, "ls|list <glob> ..", "scan <glob> .."),
     Synonym(Suggest, "ls|list <prefix> ..", "scan <prefix> .."),
+    Synonym(Suggest, "kv get -recurse ..", "scan .."),
+    Synonym(Suggest, "kv get -keys ..", "scan --keys-only .."),
+    Synonym(Suggest, "kv delete -recurse ..", "del --prefix .."),
+    Synonym(Suggest, "kv export <prefix>", "export --prefix <prefix>"),
+    Synonym(Suggest, "kv import <@file>", "import <@file>"),
+    Synonym(Suggest, "kv <verb> ..", "<verb> .."),
     Synonym(Suggest, "get --all|-A|--prefix", "scan"),
     Synonym(Suggest, "scan .. --prefix ..", "scan .. .."),
     Synonym(Suggest, "get .. --consistency s ..", "get .. --stale .."),

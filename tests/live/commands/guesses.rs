@@ -5,6 +5,7 @@ use std::process::Command;
 use serde_json::json;
 
 use crate::support::kvctl_home::{Home, decode_output};
+use crate::support::runbook;
 use crate::support::wait::wait_until;
 
 #[test]
@@ -42,6 +43,26 @@ fn a_guess_never_deletes_or_stops_anything() {
     }
     assert_eq!(home.ok(&["get", "a"]), "1\n");
     assert!(home.fails(1, &["get", "nodes"]).contains("did you mean: kvctl cluster status"));
+}
+
+#[test]
+fn the_hint_for_another_tools_listing_finds_the_keys() {
+    let home = Home::new();
+    home.ok(&["up", "-n", "1", "--name", "other"]);
+    for key in ["user:1", "it's:1", "zebra"] {
+        home.ok(&["put", key, "a", "--name", "other"]);
+    }
+    for (guess, key) in [
+        (&["keys", "user:*"][..], "user:1"),
+        (&["keys", "it's:?"], "it's:1"),
+        (&["get", "user:*"], "user:1"),
+        (&["scan", "0", "MATCH", "user:*"], "user:1"),
+        (&["kv", "get", "-recurse", "user:"], "user:1"),
+    ] {
+        let error = home.run(&[guess, &["--name", "other"]].concat()).err;
+        let (_, hint) = error.trim_end().split_once("did you mean: ").expect(&error);
+        runbook::follow(&home, &format!("test \"$({hint} -o name)\" = \"{key}\""));
+    }
 }
 
 #[test]
