@@ -316,7 +316,7 @@ pub fn command_line() -> clap::Command {
 /// Returns the error of a command line, without running it. Tests check suggestions with this.
 pub fn parse_error(words: &[OsString]) -> Option<clap::Error> {
     match command_line::parse(words) {
-        Parsed::Run(_) | Parsed::Topic(_) => None,
+        Parsed::Run(_) | Parsed::Topic(_) | Parsed::Manual(_) => None,
         Parsed::Message(error) | Parsed::Mistake { error, .. } => Some(error),
     }
 }

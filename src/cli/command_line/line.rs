@@ -103,14 +103,6 @@ fn remove_password(login: &mut OsString) {
 
 /// Joins the words so that a shell reads the same words again.
 pub fn quote(words: &[OsString]) -> String {
-    // shlex also quotes commas and percent signs, which are common here and harmless.
-    let is_plain = |c: char| c.is_alphanumeric() || ",.:/-_%=+@".contains(c);
-    let quote_word = |word: &OsString| {
-        let word = word.to_string_lossy();
-        match shlex::try_quote(&word) {
-            Ok(quoted) if word.is_empty() || !word.chars().all(is_plain) => quoted.into_owned(),
-            _ => word.into_owned(),
-        }
-    };
+    let quote_word = |word: &OsString| kvraft_advice::quote(&word.to_string_lossy()).into_owned();
     words.iter().map(quote_word).collect::<Vec<_>>().join(" ")
 }

@@ -94,7 +94,19 @@ pub async fn run(global: &Global, command: Scan) -> CommandResult {
         next = pages.next(&cluster, consistency).await?;
     }
     listing.end(last.0, count.unwrap_or_default(), last.1)?;
+    if count == Some(0) {
+        explain_star(global, &command);
+    }
     Ok(0)
+}
+
+/// Users of Redis end a prefix with a star, which is an ordinary character here.
+fn explain_star(global: &Global, command: &Scan) {
+    if let Some(prefix) = command.prefix.as_ref().and_then(|it| it.to_str()?.strip_suffix('*')) {
+        let words = prefix.starts_with('-').then_some("--").into_iter().chain([prefix]);
+        let scan = global.command("scan").args(words);
+        output::hint(format!("a prefix needs no `*`, which is an ordinary character: {scan}"));
+    }
 }
 
 async fn count(

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 
 use kvraft_advice::{Advice, Command, Kvctl};
 use kvraft_control::{ClusterStatus, NodeState, State};
+use kvraft_etcd_client::known_bugs::{Version, defragmentation_bugs};
 use kvraft_etcd_client::survey::{Survey, SurveyedMember};
 use kvraft_health::{HealthReport, Problem, ProblemKind};
 
@@ -108,7 +109,7 @@ const THROUGH_PROXY: &str = "each member needs a defragmentation, and a gRPC pro
 /// The way to defragment every member. One that keeps its size would raise the alarm again.
 struct Defragmentation {
     commands: Vec<Command>,
-    /// Sentences about members that need more than the commands, each with `; ` at its end.
+    /// Sentences about what the commands cannot do, each with `; ` at its end.
     obstacles: String,
 }
 
@@ -135,7 +136,7 @@ impl Defragmentation {
             let reached = survey.voters().map(|contact| contact.client.endpoint());
             vec![kvctl.at(reached).command("defrag")]
         };
-        let mut obstacles = String::new();
+        let mut obstacles = known_risk(survey).unwrap_or_default();
         for member in &survey.members {
             let name = member.name();
             if member.listed.is_learner {
@@ -151,6 +152,19 @@ impl Defragmentation {
         }
         Defragmentation { commands, obstacles }
     }
+}
+
+/// Warns if a defragmentation can damage a member of this version.
+fn known_risk(survey: &Survey) -> Option<String> {
+    survey.versions().into_iter().find_map(|version| {
+        let bugs = defragmentation_bugs(Version::parse(version)?);
+        let names = Vec::from_iter(bugs.iter().map(|bug| bug.name)).join(", ");
+        (!bugs.is_empty()).then(|| {
+            format!(
+                "take a backup, because a defragmentation can damage etcd {version} ({names}); "
+            )
+        })
+    })
 }
 
 /// Returns the command for a member that does not answer here, unless it has never started.

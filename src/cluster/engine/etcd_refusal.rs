@@ -20,8 +20,8 @@ pub fn explain(refused: &RefusedChange<'_>) -> Option<String> {
     if message.contains("too many learner") {
         let learner = learners.first().map_or("ID", String::as_str);
         return Some(format!(
-            "etcd allows no further learner, and nothing was changed: first run `kvctl member \
-             promote {learner}` or `kvctl member remove {learner}`"
+            "etcd allows no further learner, and nothing was changed: first use `member \
+             promote {learner}` or `member remove {learner}`"
         ));
     }
     if message.contains("not enough started members") {
@@ -43,7 +43,7 @@ pub fn explain(refused: &RefusedChange<'_>) -> Option<String> {
     let change = if *is_addition { "adds no member" } else { "does not remove this member" };
     Some(format!(
         "this etcd {change} while the member {absent} is {state}, and nothing was changed: first \
-         {repair}, or, if its data is lost, run `kvctl member remove {absent}`; then try again"
+         {repair}, or, if its data is lost, use `member remove {absent}`; then try again"
     ))
 }
 

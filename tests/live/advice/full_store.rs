@@ -93,8 +93,8 @@ fn of_kvraft_with_tls_and_a_user() {
     owner.ok("auth enable");
     let endpoint = owner.status()["nodes"][1]["grpc"].clone();
     let options = format!(
-        "--endpoints {endpoint} --cacert full/tls/admin/ca.crt --cert full/tls/admin/tls.crt \
-         --key full/tls/admin/tls.key --user root"
+        "--endpoints {endpoint} --cacert full/tls/root/ca.crt --cert full/tls/root/tls.crt \
+         --key full/tls/root/tls.key --user root"
     );
     let user = User::new(&home, &options).with_profile("export KVRAFT_PASSWORD=s3cret");
     fill_and_cure(&user, &EVERY_SOURCE);
@@ -160,6 +160,7 @@ fn of_an_etcd_whose_current_keys_fill_it() {
     let put = format!("head -c 300000 /dev/zero | kvctl {} put old/$((i++)) -", etcd.option(1));
     let refusal = user.shell(&format!("while {put}; do :; done")).err;
     assert!(refusal.contains("delete the keys that you do not need"), "{refusal}");
+    assert!(refusal.contains("a defragmentation can damage etcd 3.4."), "{refusal}");
     user.ok("del old/ --prefix");
     user.follow(&refusal);
     user.assert_accepts_puts();

@@ -31,3 +31,12 @@ fn no_hint_repeats_a_password() {
     let alice = User::new(&home, "--user alice").with_profile("export KVRAFT_PASSWORD=wonderland");
     alice.follow(&alice.run("put forbidden value").err);
 }
+
+#[test]
+fn a_prefix_with_a_star_gets_a_hint_that_finds_the_keys() {
+    let home = Home::with(1);
+    let user = User::new(&home, "");
+    user.insist("put 'my user:1' value");
+    let said = user.run("scan 'my user:*'").err;
+    assert!(user.shell(commands_in(&said)[0]).out.contains("my user:1"), "{said}");
+}

@@ -4,14 +4,12 @@ use std::collections::BTreeSet;
 
 use super::examination::{Examination, Member};
 use crate::finding::DoctorCheck;
+use kvraft_advice::{Advice, Command};
 use kvraft_etcd_client::known_bugs::releases::{SCOPE, SECURITY_FIXES, Series};
 use kvraft_etcd_client::known_bugs::{self, KnownBug, Version};
 
 const VERSIONS: &str = "versions";
 const KNOWN_BUGS: &str = "known-bugs";
-
-/// Command that prints the list of known bugs.
-const LIST: &str = "kvctl help docs etcd-versions";
 
 fn version(member: &Member) -> Option<&str> {
     let of_metrics =
@@ -44,7 +42,7 @@ pub fn check(examination: &Examination<'_>) -> Vec<DoctorCheck> {
 fn check_bugs(text: &str) -> DoctorCheck {
     let Some(version) = Version::parse(text) else {
         let finding = format!("not checked: `{text}` is no version of etcd");
-        return DoctorCheck::warn(KNOWN_BUGS, finding, format!("compare with `{LIST}`"));
+        return DoctorCheck::warn(KNOWN_BUGS, finding, see_list("compare it with the list"));
     };
     let scope = format!("kvctl's list covers {SCOPE}");
     let Some(supported) = Series::supported_from(version).filter(|it| version <= it.newest) else {
@@ -78,8 +76,15 @@ fn check_bugs(text: &str) -> DoctorCheck {
     DoctorCheck::warn(
         KNOWN_BUGS,
         format!("etcd {text} {}; {scope}", facts.join("; it ")),
-        format!("upgrade to {} or a later patch{path}; `{LIST}` has the details", supported.newest),
+        see_list(format!(
+            "upgrade to {} or a later patch{path}; for the details",
+            supported.newest
+        )),
     )
+}
+
+fn see_list(purpose: impl Into<String>) -> Advice {
+    Advice::run(purpose, Command::manual("etcd-versions"))
 }
 
 #[cfg(test)]
