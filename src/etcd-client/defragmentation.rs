@@ -6,7 +6,7 @@ use tokio::time::timeout;
 
 use super::call::Method;
 use super::health::prove_quorum;
-use super::{Client, Code, Error, Kind, pb};
+use super::{Client, Code, Error, Kind, is_etcd, pb};
 
 const DEFRAGMENT: Method = Method::wait("/etcdserverpb.Maintenance/Defragment").with_leader(false);
 const COMPACT: Method = Method::wait("/etcdserverpb.KV/Compact");
@@ -28,13 +28,13 @@ pub async fn defragment(member: &Client, limit: Duration) -> Result<(), Error> {
 }
 
 /// Waits until `member` has removed the compacted revisions from its file. Returns false if it is
-/// still busy with that after `limit`. A member that is down or has no quorum is not waited for.
+/// still busy with that after `limit`. It returns at once for kvraft, and without a quorum.
 ///
 /// Each member of etcd does this work in the background, in batches with pauses, and an earlier
 /// defragmentation would copy those revisions. A physical compaction waits for the work, even if it
 /// is refused because its revision is compacted already. The revision -1 always is.
 pub async fn finish_compaction(member: &Client, limit: Duration) -> bool {
-    if prove_quorum(member).await.is_err() {
+    if prove_quorum(member).await.is_err() || !is_etcd(member).await {
         return true;
     }
     let request = pb::CompactionRequest { revision: -1, physical: true };

@@ -69,7 +69,8 @@ pub async fn run(global: &Global, command: Fork) -> CommandResult {
         messages = work => messages?,
         () = interrupt.wait() => {
             let failure = Failure::new(Exit::Interrupted, "interrupted; the original continues");
-            return Err(failure.suggest("see whether the copy exists", Command::kvctl("cluster list")));
+            let list = Command::kvctl("cluster list");
+            return Err(failure.suggest("see whether the copy exists", list));
         }
     };
     drop(progress);

@@ -32,7 +32,8 @@ Examples:
   kvctl doctor --ssh h1,h2,h3           a standalone cluster and its hosts
 
 JSON fields: schema_version, checks: name, verdict (ok, warn, fail), finding, advice (null if ok),
-commands (those of the advice, each as a line for a shell), host (only for the checks of another host)")]
+commands (those of the advice, each as a line for a shell), host (only for the checks of another
+host)")]
 pub struct Doctor {}
 
 pub async fn run(global: &Global, _: &Doctor) -> CommandResult {

@@ -16,7 +16,7 @@ use crate::output::{self, Format};
 use kvraft_doctor::remedy::defragment_elsewhere;
 use kvraft_etcd_client::defragmentation::{defragment, finish_compaction, read_from};
 use kvraft_etcd_client::survey::{SurveyedMember, is_list_of_proxies};
-use kvraft_etcd_client::{Client, Error, Kind, is_etcd};
+use kvraft_etcd_client::{Client, Error, Kind};
 use kvraft_handle::error::SurveyError;
 use kvraft_handle::with_timeout;
 use kvraft_supervisor::rolling_restart::Rank;
@@ -41,7 +41,7 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 #[command(after_help = "\
 Examples:
   kvctl defrag
-  kvctl defrag --endpoints etcd1 --cluster  every member, and not only etcd1
+  kvctl defrag --endpoints etcd1 --cluster    every member, and not only etcd1
   kvctl defrag --timeout 60s -o json
 
 JSON fields: schema_version, endpoints: endpoint, seconds, error (null: done)")]
@@ -192,7 +192,7 @@ impl Defragmentation<'_> {
         // Only a linearizable read shows that a member has caught up. Not every member serves one.
         let is_voter = member.status().await.is_ok_and(|it| it.leader != 0 && !it.is_learner);
         let was_current = is_voter && read_from(member, false).await.is_ok();
-        if was_current && is_etcd(member).await && !finish_compaction(member, self.timeout).await {
+        if was_current && !finish_compaction(member, self.timeout).await {
             output::warn(format!("{} is still compacting, so it frees less", member.endpoint()));
         }
         defragment(member, self.timeout).await.map_err(|error| match error.kind {

@@ -82,7 +82,8 @@ pub fn review(
             None => format!("{} had that of another cluster", join(&rivals)),
         };
         let why = format!(
-            "this host has the data of cluster {}, but {other}: see `kvctl help runbook hosts-disagree`",
+            "this host has the data of cluster {}, but {other}: see `kvctl help runbook \
+             hosts-disagree`",
             own.cluster.0
         );
         return Verdict::Conflict { rivals, why };

@@ -53,7 +53,7 @@ impl<'a> User<'a> {
         ended.out
     }
 
-    /// Repeats a step of a test's preparation: an election may leave the outcome of a write unknown.
+    /// Repeats a step that prepares a test. An election may leave its outcome unknown.
     pub fn insist(&self, arguments: &str) {
         wait_for(|| {
             let ended = self.run(arguments);

@@ -3,6 +3,8 @@
 use std::path::Path;
 
 use crate::support::kvctl_home::Home;
+use crate::support::runbook;
+use crate::support::suggestions::commands_in;
 use crate::support::wait::wait_until;
 
 const MIB: u64 = 1 << 20;
@@ -56,12 +58,6 @@ fn a_large_key_that_is_overwritten_does_not_fill_the_disk() {
     wait_until("overwritten values still occupy the disk", || has_at_most(5));
 }
 
-/// Returns the commands that the `next:` lines suggest, without their explanations.
-fn commands(err: &str) -> Vec<Vec<&str>> {
-    let next = err.lines().filter_map(|line| line.strip_prefix("next: ")?.split_once("kvctl "));
-    next.map(|(_, command)| command.split(' ').collect()).collect()
-}
-
 #[test]
 fn the_suggested_commands_free_an_exhausted_quota() {
     let home = Home::new();
@@ -69,14 +65,12 @@ fn the_suggested_commands_free_an_exhausted_quota() {
     let mut puts = (0..5).map(|number| put_large(&home, &format!("large/{number}")));
     let err = puts.find(|put| put.code != 0).unwrap().err;
     assert!(err.contains("mvcc: database space exceeded"), "{err}");
-    let suggested = commands(&err);
-    assert_eq!(suggested, [&["del", "--help"][..], &["compact"], &["alarm", "disarm"]], "{err}");
+    let suggested = commands_in(&err);
     // Writes that are refused later get the same hints.
     wait_until("the alarm is not on", || home.ok(&["alarm", "list"]).contains("nospace"));
-    assert_eq!(commands(&home.fails(1, &["put", "k", "v"])), suggested);
-    assert!(home.ok(&suggested[0]).contains("--prefix"));
+    assert_eq!(commands_in(&home.fails(1, &["put", "k", "v"])), suggested);
     home.ok(&["del", "--prefix", "large/"]);
-    suggested[1..].iter().for_each(|command| drop(home.ok(command)));
+    runbook::follow(&home, &suggested.join("\n"));
     assert_eq!(put_large(&home, "large").code, 0, "room is available again immediately");
 }
 

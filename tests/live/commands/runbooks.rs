@@ -135,7 +135,7 @@ impl LoneNode {
         let ended = decode_output(command.output().unwrap());
         let has_shell = arguments.contains(&"--exec");
         let is_refused =
-            ended.err.contains("docs/deploy.md") || (!has_shell && ended.err.contains("--ssh"));
+            ended.err.contains("help docs deploy") || (!has_shell && ended.err.contains("--ssh"));
         (ended.code != 0 && is_refused).then_some(ended.err)
     }
 

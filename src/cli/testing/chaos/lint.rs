@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
+use kvraft_advice::Command;
 use kvraft_scenario::{Diagnostic, Scenario, Source, read};
 use kvraft_sim::scenario_runner::faults::unsupported_steps;
 use kvraft_text::limited;
@@ -84,7 +85,7 @@ pub fn load(
     let source = Source { name: &name, text: &text };
     let refuse = |mistakes: &[Diagnostic]| {
         Failure::usage(format!("{name} cannot be run\n{}", render_diagnostics(source, mistakes)))
-            .next("kvctl help docs scenarios")
+            .next(Command::manual("scenarios").to_string())
     };
     let scenario = read(source).map_err(|mistakes| refuse(&mistakes))?;
     match refusals(&scenario).as_slice() {

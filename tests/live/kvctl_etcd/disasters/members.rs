@@ -46,7 +46,7 @@ fn a_lost_disk_and_then_a_lost_quorum_are_repaired() {
 
     lose_disk(&home, 3);
     home.ok(&words("cluster wait --timeout 60s"));
-    check(&home, "member add", 1, "`kvctl member remove 3`");
+    check(&home, "member add", 1, "`member remove 3`");
     let add = format!("member add --learner --peer-url http://127.0.0.1:1 {external}");
     let refused = as_root(&home, &add);
     assert!(refused.code != 0 && refused.err.contains("node3"), "{}", refused.err);
@@ -60,7 +60,7 @@ fn a_lost_disk_and_then_a_lost_quorum_are_repaired() {
     let hexadecimal = row.split_whitespace().nth(1).unwrap();
     check(&home, &format!("member remove {hexadecimal}"), 0, "node 3 removed");
     check(&home, "member add --learner", 0, "$ etcdctl member add node4 --learner");
-    check(&home, "member add", 1, "`kvctl member promote 4`");
+    check(&home, "member add", 1, "`member promote 4`");
     check(&home, "member promote node4", 0, "node 4 promoted");
     // A recovery counts the voters that its survivor last reported under a leader.
     wait_until("a node does not know the promotion", || {
