@@ -27,6 +27,7 @@ pub mod health;
 mod hold;
 mod monitoring;
 pub mod named_clients;
+pub mod own_view;
 #[doc(hidden)]
 pub mod payload;
 mod refusal;

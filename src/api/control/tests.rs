@@ -3,7 +3,7 @@ use kvraft_config::{Durability, SlowMotion, Transport};
 use kvraft_schema::control_capnp as schema;
 use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
-fn report() -> NodeStatus {
+pub(crate) fn report() -> NodeStatus {
     NodeStatus {
         node: NodeId(3),
         cluster: ClusterId(u64::MAX),

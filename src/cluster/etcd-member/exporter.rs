@@ -14,7 +14,9 @@ use hyper::{Request, Response, StatusCode};
 
 use crate::metrics::{CallKind, Metrics};
 use crate::status::Member;
+use kvraft_consensus::FaultModel;
 use kvraft_control::health::NodeReport;
+use kvraft_control::own_view::OwnView;
 use kvraft_control::{NodeStatus, Role};
 use kvraft_etcd_client::scrape::Sample;
 use kvraft_health::{Alarm, Condition, assumed_match};
@@ -60,16 +62,31 @@ impl ExtraRoutes for Exporter {
 async fn page(member: &Member, path: &str) -> Result<String> {
     let seen = member.observe().await?;
     let NodeReport { status, condition } = member.report(&seen);
-    let Condition { not_ready, alarms, .. } = condition.unwrap_or_default();
-    Ok(match (path, not_ready) {
+    let condition = condition.unwrap_or_default();
+    Ok(match (path, &condition.not_ready) {
         ("/health", _) => "live\n".to_owned(),
         ("/ready", None) => "ready\n".to_owned(),
         ("/ready", Some(why)) => anyhow::bail!("not ready: {why}"),
         _ => {
-            let lines = equivalents(&status, &alarms, &seen.metrics);
+            let mut lines = equivalents(&status, &condition.alarms, &seen.metrics);
+            lines.extend(health(&status, &condition));
             format!("{}{}\n", seen.metrics.text, lines.join("\n"))
         }
     })
+}
+
+/// Returns the member's view of the health.
+fn health(status: &NodeStatus, condition: &Condition) -> Vec<String> {
+    let view = OwnView::of(FaultModel::Crash, status, condition);
+    let mut lines = vec![
+        format!("kvraft_member_info{{member=\"{}\"}} 1", status.node),
+        format!("kvraft_writes_blocked {}", u8::from(view.are_writes_blocked)),
+    ];
+    for (member, is_impaired) in view.impaired {
+        let value = u8::from(is_impaired);
+        lines.push(format!("kvraft_member_impaired{{member=\"{member}\"}} {value}"));
+    }
+    lines
 }
 
 fn equivalents(status: &NodeStatus, alarms: &BTreeSet<Alarm>, metrics: &Metrics) -> Vec<String> {
@@ -79,6 +96,7 @@ fn equivalents(status: &NodeStatus, alarms: &BTreeSet<Alarm>, metrics: &Metrics)
         format!("kvraft_leader {}", status.leader.unwrap_or_default().0),
         format!("kvraft_ready {}", u8::from(status.ready)),
         format!("kvraft_voters {}", status.voters.len()),
+        "kvraft_byzantine 0".to_owned(),
         format!("kvraft_commit_index {}", status.commit_index.0),
         format!("kvraft_applied_index {}", status.applied_index.0),
         format!("kvraft_revision {}", status.revision.0),

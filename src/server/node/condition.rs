@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use prometheus::IntGaugeVec;
 
+use super::health_metrics::HealthMetrics;
 use super::hosting::ReadinessCheck;
 use super::peers::Peers;
 use super::status::NodeView;
 use super::timeout_metrics::TimeoutMetrics;
 use kvraft_control::health::log_progress;
+use kvraft_control::own_view::OwnView;
 use kvraft_control::{NodeStatus, ServedRequests};
 use kvraft_health::timeouts::{TimeoutChanges, election_timeout};
 use kvraft_health::{Alarm, Condition, ElectionTimeout, Stall, StallDetector, StateSummary};
@@ -33,6 +35,7 @@ pub(crate) struct ConditionMonitor<C: WireFormat, D: Disk> {
     stalls: RefCell<StallDetector>,
     alarm_gauges: IntGaugeVec,
     timeout_metrics: TimeoutMetrics,
+    health_metrics: HealthMetrics,
 }
 
 impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
@@ -47,7 +50,16 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
         let help = "1 while an alarm of this kind is raised, and writes are refused.";
         let alarm_gauges = registry.gauges("kvraft_alarm_raised", help, &["alarm"])?;
         let timeout_metrics = TimeoutMetrics::new(registry)?;
-        Ok(ConditionMonitor { view, peers, readiness, stalls, alarm_gauges, timeout_metrics })
+        let health_metrics = HealthMetrics::new(registry)?;
+        Ok(ConditionMonitor {
+            view,
+            peers,
+            readiness,
+            stalls,
+            alarm_gauges,
+            timeout_metrics,
+            health_metrics,
+        })
     }
 
     /// Looks for stalls, and logs the changes of the election timeout. Runs forever.
@@ -96,10 +108,12 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
 
     pub fn refresh_metrics(&self) {
         self.timeout_metrics.refresh(self.configured_timeout(), self.view.timeouts().as_ref());
-        let raised = self.alarms();
+        let status = self.view.node_status(Vec::new(), ServedRequests::default());
+        let condition = self.condition(&status);
+        self.health_metrics.refresh(status.node, &OwnView::of(C::FAULT_MODEL, &status, &condition));
         for alarm in Alarm::ALL {
             let gauge = self.alarm_gauges.with_label_values(&[alarm.as_str()]);
-            gauge.set(raised.contains(&alarm).into());
+            gauge.set(condition.alarms.contains(&alarm).into());
         }
     }
 

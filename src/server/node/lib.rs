@@ -57,6 +57,7 @@ pub mod event_loop;
 pub mod faults;
 mod file_watch;
 pub mod grpc_backend;
+mod health_metrics;
 mod hold;
 mod host_metrics;
 mod hosting;
