@@ -57,6 +57,10 @@ pub trait Backend {
     /// Returns the leader, if this node knows one.
     fn leader(&self) -> Option<NodeId>;
 
+    /// Counts a call about keys that asked for a leader, and was refused because there is none.
+    #[doc(hidden)]
+    fn count_refusal_without_leader(&self, _is_read: bool) {}
+
     fn term(&self) -> Term;
 
     /// Returns the limit on the data that the cluster stores.

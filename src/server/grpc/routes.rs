@@ -57,6 +57,9 @@ impl Routes {
             return call.refuse(status::another_cluster());
         }
         if call.wants_leader() && self.backend.leader().is_none() {
+            if service == "etcdserverpb.KV" {
+                self.backend.count_refusal_without_leader(method == "Range");
+            }
             return call.refuse(status::no_leader());
         }
         if self.backend.is_learner() && !is_allowed_on_learner(service, method) {

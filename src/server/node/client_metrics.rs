@@ -1,6 +1,10 @@
 //! Metrics of clients' requests: their number and duration.
+//!
+//! During an outage, most requests never get the replica's answer: their clients give up, or ask to
+//! be refused at once. They count too, or the error rate would be zero just then.
 
-use std::time::Duration;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 use prometheus::{Histogram, IntCounter};
 
@@ -46,19 +50,26 @@ const OUTCOMES: [&str; 10] = [
     "repairing",
 ];
 
-/// Position of `ok` in `OUTCOMES`.
+/// Positions in `OUTCOMES`.
 const OK: usize = 0;
+const UNKNOWN: usize = 1;
+const NO_LEADER: usize = 2;
+const TIMED_OUT: usize = 6;
+
+/// Wait after which an abandoned request counts as failed. A client that leaves sooner has
+/// probably just exited, which says nothing about the cluster.
+const MIN_ABANDONED_WAIT: Duration = Duration::from_millis(100);
 
 fn outcome(response: &Response) -> usize {
     match response {
         Response::Written(_) | Response::Answer(_) | Response::Member(_) => OK,
-        Response::Unknown(_) => 1,
+        Response::Unknown(_) => UNKNOWN,
         Response::Refused { why, .. } => match why {
-            RefusalReason::NoLeader { .. } => 2,
+            RefusalReason::NoLeader { .. } => NO_LEADER,
             RefusalReason::Busy { .. } => 3,
             RefusalReason::Invalid => 4,
             RefusalReason::NoSpace => 5,
-            RefusalReason::TimedOut => 6,
+            RefusalReason::TimedOut => TIMED_OUT,
             RefusalReason::Stopping => 7,
             RefusalReason::Disagreement => 8,
             RefusalReason::Repairing => 9,
@@ -110,6 +121,11 @@ impl ClientMetrics {
         self.record(kind, result.as_ref().map_or_else(outcome, |_| OK), took);
     }
 
+    /// Records a request that was refused on arrival, because this node knows no leader.
+    pub(crate) fn refused_without_leader(&self, kind: RequestKind) {
+        self.record(kind, NO_LEADER, Duration::ZERO);
+    }
+
     /// Returns the numbers of successful reads, successful writes and failed requests.
     pub fn served(&self) -> ServedRequests {
         let ok = |kind: RequestKind| self.requests[kind as usize][OK].get();
@@ -127,5 +143,44 @@ impl ClientMetrics {
     fn record(&self, kind: RequestKind, outcome: usize, took: Duration) {
         self.requests[kind as usize][outcome].inc();
         self.durations[kind as usize].observe(took.as_secs_f64());
+    }
+}
+
+/// Request whose client may give up. It counts as failed if it is dropped before its answer.
+pub(crate) struct PendingRequest {
+    metrics: Rc<ClientMetrics>,
+    kind: RequestKind,
+    began: Instant,
+    is_counted: bool,
+}
+
+impl PendingRequest {
+    pub fn new(metrics: &Rc<ClientMetrics>, kind: RequestKind) -> PendingRequest {
+        let metrics = Rc::clone(metrics);
+        PendingRequest { metrics, kind, began: Instant::now(), is_counted: false }
+    }
+
+    pub fn answered(mut self, response: &Response) {
+        self.metrics.answered(self.kind, response, self.began.elapsed());
+        self.is_counted = true;
+    }
+
+    pub fn looked(mut self, result: &Result<Option<Answer>, Response>) {
+        self.metrics.looked(self.kind, result, self.began.elapsed());
+        self.is_counted = true;
+    }
+}
+
+impl Drop for PendingRequest {
+    fn drop(&mut self) {
+        if self.is_counted {
+            return;
+        }
+        let waited = self.began.elapsed();
+        if waited >= MIN_ABANDONED_WAIT {
+            // A write may still take effect.
+            let outcome = if self.kind == RequestKind::Write { UNKNOWN } else { TIMED_OUT };
+            self.metrics.record(self.kind, outcome, waited);
+        }
     }
 }

@@ -9,13 +9,13 @@
 mod connection_limit;
 
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 
 use super::admin_requests::InFlightAdminRequests;
-use super::client_metrics::{ClientMetrics, RequestKind};
+use super::client_metrics::{ClientMetrics, PendingRequest, RequestKind};
 use super::in_flight::{ConnectionShare, InFlightRequests, refused};
 use super::read_batcher::ReadBatcher;
 use super::snapshot_file::SnapshotFile;
@@ -72,7 +72,8 @@ impl<C: WireFormat, D: Disk> GrpcBackend<C, D> {
 
 impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
     fn ask(&self, mut request: Request, timeout: Duration) -> LocalBoxFuture<'static, Response> {
-        let (began, mut session) = (Instant::now(), None);
+        let pending = PendingRequest::new(&self.metrics, RequestKind::of(&request));
+        let mut session = None;
         if C::FAULT_MODEL.capabilities().signatures
             && let Request::Write { command } = &mut request
             && let Some(machine) = self.window.replica.borrow().state()
@@ -80,10 +81,9 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
         {
             (session, *command) = (Some((own, Rc::clone(&self.desk))), signed);
         }
-        let kind = RequestKind::of(&request);
         let timeout = timeout + self.allowance(&request, timeout);
         let asked = self.desk.submit(&self.share, request, timeout);
-        let (metrics, throttle) = (Rc::clone(&self.metrics), Rc::clone(&self.complaint));
+        let throttle = Rc::clone(&self.complaint);
         let answered = async move {
             let mut response = match asked {
                 Ok(answer) => answer.await,
@@ -92,7 +92,7 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
             if let Some((session, in_flight)) = session {
                 response = in_flight.own_sessions.finish(session, response);
             }
-            metrics.answered(kind, &response, began.elapsed());
+            pending.answered(&response);
             log_timeout(&response, &throttle);
             response
         };
@@ -105,19 +105,20 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
         consistency: Consistency,
         timeout: Duration,
     ) -> LocalBoxFuture<'static, Result<Option<Answer>, Response>> {
-        let began = Instant::now();
+        let kind = match consistency {
+            Consistency::Linearizable => RequestKind::Read,
+            Consistency::Stale => RequestKind::StaleRead,
+        };
+        let pending = PendingRequest::new(&self.metrics, kind);
         let (reads, view) = (Rc::clone(&self.reads), Rc::clone(&self.window));
         let (in_flight, share) = (Rc::clone(&self.desk), Rc::clone(&self.share));
-        let metrics = Rc::clone(&self.metrics);
         #[cfg(feature = "otel")]
         let traced = (self.identity.node, trace::current(), SystemTime::now());
         let result = async move {
-            let (kind, confirmed) = match consistency {
-                Consistency::Linearizable => {
-                    (RequestKind::Read, reads.confirm(timeout).await.map(Some))
-                }
-                Consistency::Stale if in_flight.is_closed() => (RequestKind::StaleRead, Ok(None)),
-                Consistency::Stale => (RequestKind::StaleRead, Ok(Some(()))),
+            let confirmed = match consistency {
+                Consistency::Linearizable => reads.confirm(timeout).await.map(Some),
+                Consistency::Stale if in_flight.is_closed() => Ok(None),
+                Consistency::Stale => Ok(Some(())),
             };
             #[cfg(feature = "otel")]
             let confirmed_at = SystemTime::now();
@@ -132,7 +133,7 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
                 }
                 Err(response) => Err(response),
             };
-            metrics.looked(kind, &result, began.elapsed());
+            pending.looked(&result);
             #[cfg(feature = "otel")]
             if kind == RequestKind::Read {
                 let (node, parent, from) = traced;
@@ -141,6 +142,11 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
             result
         };
         result.boxed_local()
+    }
+
+    fn count_refusal_without_leader(&self, is_read: bool) {
+        let kind = if is_read { RequestKind::Read } else { RequestKind::Write };
+        self.metrics.refused_without_leader(kind);
     }
 
     fn status(&self) -> ReplicaStatus {

@@ -6,8 +6,10 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use crate::kvctl_etcd::block_on;
 use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use kvraft::etcd_client::{Client, Options, pb};
 use regex::Regex;
 
 /// Returns the name and metrics address of each node and of the supervisor.
@@ -85,6 +87,24 @@ fn every_series_exists_before_its_first_event() {
         let gone: Vec<_> = before.difference(&after).collect();
         assert!(gone.is_empty(), "{target} no longer exports {gone:#?}");
     }
+}
+
+#[test]
+fn a_put_whose_client_gives_up_counts_as_unknown() {
+    let home = Home::with(1);
+    let endpoint = home.ok(&["env", "-o", "name"]);
+    let (_, node) = &scrape_targets(&home)[0];
+    // The put would succeed if its client waited.
+    home.ok(&["chaos", "disk", "slow", "1", "1s"]);
+    wait_until("the put is not counted", || {
+        block_on(async {
+            let client = Client::new(endpoint.lines(), Options::default()).unwrap();
+            let put = client.put(pb::PutRequest { key: "k".into(), ..Default::default() });
+            let _ = tokio::time::timeout(Duration::from_millis(400), put).await;
+        });
+        value(&scrape(node), "kvraft_client_requests_total{kind=\"write\",outcome=\"unknown\"}")
+            > 0.0
+    });
 }
 
 /// Returns the row that `docs/metrics.md` must have for each metric of a scrape.
