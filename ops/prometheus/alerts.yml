@@ -176,12 +176,11 @@ groups:
     rules:
       # Only leaders measure lag; other nodes report 0. A node that is down also lags, but
       # KvraftMemberDown covers that, and a removed member stays in its peers' metrics until they
-      # restart. The alert therefore considers only nodes that respond, matching `node` to `peer`.
+      # restart. The alert therefore considers only nodes that respond.
       - alert: KvraftLaggingFollower
         expr: |
           max by (cluster, peer) (kvraft_peer_lag_seconds) > 30
-            and on (cluster, peer)
-          label_replace(up{job="kvraft-node"} == 1, "peer", "$1", "node", "(.+)")
+            and on (cluster, peer) cluster_peer:kvraft_answering:group
         for: 1m
         labels:
           severity: ticket
@@ -196,8 +195,7 @@ groups:
       - alert: KvraftFollowerFarBehind
         expr: |
           max by (cluster, peer) (kvraft_peer_lag_entries) > 10000
-            and on (cluster, peer)
-          label_replace(up{job="kvraft-node"} == 1, "peer", "$1", "node", "(.+)")
+            and on (cluster, peer) cluster_peer:kvraft_answering:group
         for: 5m
         labels:
           severity: ticket
@@ -212,8 +210,7 @@ groups:
       - alert: KvraftPeerDisconnected
         expr: |
           max by (cluster, node, peer) (kvraft_peer_connected) == 0
-            and on (cluster, peer)
-          label_replace(up{job="kvraft-node"} == 1, "peer", "$1", "node", "(.+)")
+            and on (cluster, peer) cluster_peer:kvraft_answering:group
         for: 5m
         labels:
           severity: ticket
@@ -357,6 +354,22 @@ groups:
           description: >-
             Cluster {{ $labels.cluster }} is using {{ $value | humanizePercentage }} of its quota.
             At 100% it raises an alarm and refuses writes.
+          runbook: ops/runbooks/quota.md
+
+      # The alarm outlasts its cause, so the share of the quota may be low again.
+      - alert: KvraftQuotaExhausted
+        expr: |
+          max by (cluster) (
+            kvraft_alarm_raised{alarm="nospace"} and on (cluster, instance) kvraft_ready == 1
+          ) == 1
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: Cluster {{ $labels.cluster }} refuses puts because of its quota.
+          description: >-
+            Cluster {{ $labels.cluster }} has raised the alarm NOSPACE. It refuses puts until
+            someone frees space and disarms the alarm.
           runbook: ops/runbooks/quota.md
 
       # A node retries every ten seconds. One failure may be bad luck, but three are not.

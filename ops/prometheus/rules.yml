@@ -2,6 +2,9 @@
 #
 # Node series have the labels job, instance, cluster and node. Supervisor series have job, instance
 # and cluster. A node may restart on another port, so no rule keeps `instance`.
+#
+# If a node dies while Prometheus is down, queries find its last values for another five minutes.
+# The rules that count nodes therefore leave out those whose last scrape has failed.
 
 groups:
   - name: kvraft.quorum
@@ -12,8 +15,8 @@ groups:
       # A Byzantine cluster has no lasting leader, so it counts as led while any node is ready.
       - record: cluster:kvraft_leaders:sum
         expr: |
-          max by (cluster) (kvraft_ready and kvraft_byzantine == 1)
-            or sum by (cluster) (kvraft_role{role="leader"})
+          max by (cluster) (kvraft_ready and kvraft_byzantine == 1 unless up == 0)
+            or sum by (cluster) (kvraft_role{role="leader"} unless ignoring (role) up == 0)
             or 0 * count by (cluster) (up{job="kvraft-node"})
 
       # Voters in the newest configuration that any node has.
@@ -29,7 +32,7 @@ groups:
       # Voters that respond to scrapes.
       - record: cluster:kvraft_voters_answering:sum
         expr: |
-          sum by (cluster) (1 - etcd_server_is_learner)
+          sum by (cluster) (1 - etcd_server_is_learner unless up == 0)
             or 0 * count by (cluster) (up{job="kvraft-node"})
 
       # 1 if a quorum of the voters responds. If no node responds, the number of voters is
@@ -38,6 +41,17 @@ groups:
         expr: |
           cluster:kvraft_voters_answering:sum >= bool cluster:kvraft_quorum:max
             or 0 * count by (cluster) (up{job="kvraft-node"})
+
+      # Nodes that respond, under the ID by which their peers know them. The label `node` may be a
+      # host's name instead, so it serves only for nodes of an older version.
+      - record: cluster_peer:kvraft_answering:group
+        expr: |
+          group by (cluster, peer) (
+            label_replace(
+              kvraft_member_info unless ignoring (member) up == 0, "peer", "$1", "member", "(.+)")
+              or on (cluster, instance)
+            label_replace(up{job="kvraft-node"} == 1, "peer", "$1", "node", "(.+)")
+          )
 
       # Elections started, whether won or lost. Pre-votes are not counted.
       - record: cluster:kvraft_elections_started:increase10m
@@ -91,9 +105,9 @@ groups:
   - name: kvraft.space
     rules:
       # Share of the quota in use. Nodes without a quota report a negative one (older versions
-      # report 0) and are excluded.
+      # report 0) and are excluded. etcd counts its whole file, including the free pages.
       - record: cluster:kvraft_quota_used:ratio
         expr: |
           max by (cluster) (
-            etcd_mvcc_db_total_size_in_use_in_bytes / (etcd_server_quota_backend_bytes > 0)
+            etcd_mvcc_db_total_size_in_bytes / (etcd_server_quota_backend_bytes > 0)
           )

@@ -60,15 +60,15 @@ tests:
   - name: high quota usage, low quota usage and no quota
     interval: 1m
     input_series:
-      - series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+      - series: 'etcd_mvcc_db_total_size_in_bytes{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
         values: '900x20'
       - series: 'etcd_server_quota_backend_bytes{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
         values: '1000x20'
-      - series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="kvraft-node", instance="m1", cluster="some", node="1"}'
+      - series: 'etcd_mvcc_db_total_size_in_bytes{job="kvraft-node", instance="m1", cluster="some", node="1"}'
         values: '700x20'
       - series: 'etcd_server_quota_backend_bytes{job="kvraft-node", instance="m1", cluster="some", node="1"}'
         values: '1000x20'
-      - series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="kvraft-node", instance="o1", cluster="off", node="1"}'
+      - series: 'etcd_mvcc_db_total_size_in_bytes{job="kvraft-node", instance="o1", cluster="off", node="1"}'
         values: '900x20'
       - series: 'etcd_server_quota_backend_bytes{job="kvraft-node", instance="o1", cluster="off", node="1"}'
         values: '-1x20'
@@ -85,6 +85,31 @@ tests:
                 Cluster demo is using 90% of its quota. At 100% it raises an alarm and refuses
                 writes.
               runbook: ops/runbooks/quota.md
+
+  - name: a raised alarm, and one that only a node out of touch remembers
+    interval: 1m
+    input_series:
+      - series: 'kvraft_alarm_raised{job="kvraft-node", instance="n1", cluster="demo", node="1", alarm="nospace"}'
+        values: '0x5 1x5 0x10'
+      - series: 'kvraft_ready{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '1x20'
+      - series: 'kvraft_alarm_raised{job="kvraft-node", instance="n2", cluster="demo", node="2", alarm="nospace"}'
+        values: '0x5 1x15'
+      - series: 'kvraft_ready{job="kvraft-node", instance="n2", cluster="demo", node="2"}'
+        values: '1x8 0x12'
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: KvraftQuotaExhausted
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: demo}
+            exp_annotations:
+              summary: Cluster demo refuses puts because of its quota.
+              description: >-
+                Cluster demo has raised the alarm NOSPACE. It refuses puts until someone frees space
+                and disarms the alarm.
+              runbook: ops/runbooks/quota.md
+      - eval_time: 15m
+        alertname: KvraftQuotaExhausted
 
   - name: snapshots that fail, and one that failed once
     interval: 1m

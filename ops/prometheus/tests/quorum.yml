@@ -57,6 +57,23 @@ tests:
       - eval_time: 8m
         alertname: KvraftNoLeader
 
+  # Nothing marks the series as stale if the node dies while Prometheus is down.
+  - name: the last values of a dead leader do not count
+    interval: 1m
+    input_series:
+      - series: 'up{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '1x5 0x5'
+      - series: 'kvraft_role{job="kvraft-node", instance="n1", cluster="demo", node="1", role="leader"}'
+        values: '1x5'
+      - series: 'etcd_server_is_learner{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '0x5'
+    promql_expr_test:
+      - expr: cluster:kvraft_leaders:sum + cluster:kvraft_voters_answering:sum
+        eval_time: 7m
+        exp_samples:
+          - labels: '{cluster="demo"}'
+            value: 0
+
   - name: no node responds
     interval: 1m
     input_series:

@@ -4,6 +4,26 @@ rule_files: [../rules.yml, ../alerts.yml]
 evaluation_interval: 1m
 
 tests:
+  - name: a lagging follower whose target is named after its host
+    interval: 1m
+    input_series:
+      - series: 'up{job="kvraft-node", instance="h3", cluster="demo", node="kvraft-2"}'
+        values: '1x20'
+      - series: 'kvraft_member_info{job="kvraft-node", instance="h3", cluster="demo", node="kvraft-2", member="7"}'
+        values: '1x20'
+      - series: 'kvraft_peer_lag_seconds{job="kvraft-node", instance="h1", cluster="demo", node="kvraft-0", peer="7"}'
+        values: '60x20'
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: KvraftLaggingFollower
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: demo, peer: "7"}
+            exp_annotations:
+              summary: Node 7 of demo is not catching up.
+              description: >-
+                Node 7 of cluster demo is running, but has been behind the leader for 1m 0s.
+              runbook: ops/runbooks/lagging-follower.md
+
   - name: a running follower that does not catch up
     interval: 1m
     input_series:
