@@ -29,8 +29,10 @@ const EQUIVALENTS: [(&str, &str); 11] = [
 ];
 
 /// Beginnings of the names after `kvraft_` that the supervisor or a member's sidecar exports.
-const EXPORTED: [&str; 15] = [
+const EXPORTED: [&str; 21] = [
+    "alarm_raised{",
     "applied_index{",
+    "byzantine{",
     "chaos_",
     "client_requests_total{",
     "commit_duration_seconds_",
@@ -38,13 +40,17 @@ const EXPORTED: [&str; 15] = [
     "keys{",
     "leader{",
     "log_fsync_duration_seconds_",
+    "member_",
     "peer_lag_entries{",
+    "ready{",
     "revision{",
     "role{",
     "snapshots_installed_total{",
     "supervisor_",
     "term{",
     "verify_",
+    "voters{",
+    "writes_blocked{",
 ];
 
 /// Parts of queries that find nothing, although their metric exists: etcd's calls have no kinds,

@@ -162,6 +162,11 @@ fn expressions(dashboards: BTreeMap<String, Value>) -> Vec<(String, String)> {
         for panel in panels(&dashboard) {
             for target in panel["targets"].as_array().unwrap() {
                 let expression = substitute_variables(text(&target["expr"], &file));
+                // A series that tells of trouble is hidden while it is zero.
+                let expression = match expression.strip_suffix(" > 0") {
+                    Some(unfiltered) => format!("{unfiltered} >= 0"),
+                    None => expression,
+                };
                 all.push((format!("{file}, {}", panel["title"]), expression));
             }
         }
@@ -203,7 +208,7 @@ fn the_dashboards_of_an_etcd_have_no_empty_panel() {
     let mut empty = expressions(dashboards_in(&home.path().join("default/ops/dashboards")));
     assert!(empty.len() > 80, "{}", empty.len());
     // These need a drill or a node that is down. The supervisor reports both for either engine.
-    let exceptions = ["kind=\"hidden\"", "< sum(kvraft_supervisor_nodes"];
+    let exceptions = ["kind=\"hidden\"", "< count(up"];
     empty.retain(|(_, expression)| !exceptions.iter().any(|it| expression.contains(it)));
     wait_for(|| {
         // Rates need a request and a new fault between two scrapes.
