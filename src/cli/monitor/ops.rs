@@ -1,17 +1,23 @@
 //! `kvctl ops`: Prometheus and Grafana beside the cluster.
 
 use std::env;
+use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
 use crate::Global;
+use crate::command_line::quote;
 use crate::common::units::{short_duration, since};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use kvraft_control::{
     AlertWindows, FiringAlert, MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus,
 };
+use kvraft_monitoring::container::GrafanaContainer;
+
+const GRAFANA_DOWNLOAD: &str = "https://grafana.com/grafana/download";
 
 /// Subcommands of `kvctl ops`.
 #[derive(Debug, clap::Subcommand)]
@@ -26,7 +32,7 @@ pub enum Ops {
     Down(Down),
 }
 
-/// Start Prometheus with alerts beside the cluster, and Grafana if it is installed
+/// Start Prometheus with alerts beside the cluster, and Grafana with dashboards
 ///
 /// Both are separate programs, which kvctl finds on the PATH. The supervisor starts them, keeps
 /// them running and stops them with the cluster. When the supervisor starts again, it restarts them
@@ -35,7 +41,10 @@ pub enum Ops {
 /// command waits until Prometheus has loaded its targets and rules, and names those that it has
 /// not.
 ///
-/// Run the command again to change the options; this restarts both programs.
+/// Without Grafana, the command prints how to start its official image with Docker Compose.
+///
+/// Run the command again to change the options; this restarts both programs. They keep their
+/// addresses, unless another program has taken a port.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -68,7 +77,8 @@ Examples:
 
 JSON fields: schema_version, windows, dashboards (a directory), side_cars: name, state, address,
 pid, restarts, problem, log; problems (what Prometheus has not loaded), alerts (firing): name, node,
-severity, summary, runbook, since_millis (all but the name may be null)")]
+severity, summary, runbook, since_millis (all but the name may be null); grafana_container (null if
+kvctl runs Grafana): command, compose_file, address")]
 pub struct Status {}
 
 /// Stop the programs beside the cluster; their data is kept in the cluster's directory
@@ -77,7 +87,7 @@ pub struct Status {}
 Examples:
   kvctl ops down
 
-JSON fields: schema_version, windows, dashboards, side_cars (none)")]
+JSON fields: schema_version, windows, dashboards, side_cars (none), grafana_container (null)")]
 pub struct Down {}
 
 /// JSON output of the command.
@@ -85,6 +95,28 @@ pub struct Down {}
 struct OpsOutput<'s> {
     #[serde(flatten)]
     status: &'s MonitoringStatus,
+    grafana_container: Option<&'s ContainerOffer>,
+}
+
+/// Way to start Grafana without installing it.
+#[derive(Serialize)]
+struct ContainerOffer {
+    command: String,
+    compose_file: PathBuf,
+    address: SocketAddr,
+}
+
+impl ContainerOffer {
+    /// Returns `None` unless Prometheus runs without Grafana.
+    fn find(global: &Global, status: &MonitoringStatus) -> Option<ContainerOffer> {
+        if status.side_cars.is_empty() || status.side_cars.iter().any(|it| it.name == "grafana") {
+            return None;
+        }
+        let directory = global.cluster().directory().ok()?;
+        let GrafanaContainer { compose_file, address } = GrafanaContainer::find(&directory)?;
+        let command = format!("docker compose --file {} up", quote(&[compose_file.clone().into()]));
+        Some(ContainerOffer { command, compose_file, address })
+    }
 }
 
 pub async fn run(global: &Global, command: Ops) -> CommandResult {
@@ -102,10 +134,17 @@ pub async fn run(global: &Global, command: Ops) -> CommandResult {
     let done = supervisor.ops(&request).await;
     drop(progress);
     let status = done?;
+    let container = ContainerOffer::find(global, &status);
+    let grafana_container = container.as_ref();
     match global.output {
-        Format::Json => output::json(&OpsOutput { status: &status })?,
+        Format::Json => output::json(&OpsOutput { status: &status, grafana_container })?,
         Format::Name => status.side_cars.iter().try_for_each(|it| output::line(&it.name))?,
-        Format::Table => print(global, &command, &status)?,
+        Format::Table => {
+            print(global, &command, &status)?;
+            if let Ops::Up(up) = &command {
+                print_ways_to_grafana(global, up, &status, grafana_container);
+            }
+        }
     }
     let is_up = matches!(command, Ops::Up(_));
     let fails = |it: &SidecarStatus| is_up && it.state != SidecarState::Running;
@@ -132,6 +171,18 @@ impl Up {
             None => ["grafana-server", "grafana"].iter().find_map(|it| find_program(Path::new(it))),
         };
         Ok(MonitoringRequest::Up { prometheus, grafana, windows: self.windows })
+    }
+
+    /// Returns the user's own command, for a second run that starts Grafana too.
+    fn with_grafana(&self, global: &Global) -> String {
+        let mut words = Vec::from(["kvctl", "ops", "up"].map(OsString::from));
+        if let Some(program) = &self.prometheus {
+            words.extend(["--prometheus".into(), program.into()]);
+        }
+        if self.windows == AlertWindows::Short {
+            words.extend(["--windows".into(), "short".into()]);
+        }
+        format!("{}{}", quote(&words), global.flag())
     }
 }
 
@@ -171,17 +222,36 @@ fn print(global: &Global, command: &Ops, status: &MonitoringStatus) -> Result<()
             print_alerts(prometheus, &status.alerts)?;
         }
     }
-    let grafana = status.side_cars.iter().any(|it| it.name == "grafana");
-    let prometheus = status.side_cars.iter().find(|it| it.name == "prometheus");
-    if let (Ops::Up(_), false, Some(prometheus)) = (command, grafana, prometheus) {
-        output::note(format!(
-            "Grafana was not started; in your own Grafana, add the data source http://{} \
-             (Prometheus) and import the dashboards in {}",
-            prometheus.address,
-            status.dashboards.display()
-        ));
-    }
     Ok(())
+}
+
+/// Says how to get to the dashboards, unless Grafana is among the sidecars.
+fn print_ways_to_grafana(
+    global: &Global,
+    up: &Up,
+    status: &MonitoringStatus,
+    container: Option<&ContainerOffer>,
+) {
+    let [prometheus] = &status.side_cars[..] else { return };
+    output::note("Grafana was not started.");
+    if let Some(ContainerOffer { command, address, .. }) = container {
+        output::note(format!("Its official image shows the dashboards at http://{address}:"));
+        output::note(format!("  {command}"));
+    }
+    output::note(format!("To run it without Docker, install it from {GRAFANA_DOWNLOAD}, then:"));
+    output::note(format!("  {}", up.with_grafana(global)));
+    output::note(format!(
+        "In your own Grafana, add the data source http://{} (Prometheus) and import the \
+         dashboards in {}",
+        prometheus.address,
+        status.dashboards.display()
+    ));
+}
+
+/// Returns the command that prints the runbook at `path`, such as `ops/runbooks/quota.md`.
+fn runbook_command(path: &str) -> Option<String> {
+    let name = Path::new(path).file_stem()?;
+    Some(format!("kvctl help runbook {}", quote(&[name.into()])))
 }
 
 /// Prints the firing alerts, if Prometheus is running.
@@ -192,14 +262,15 @@ fn print_alerts(prometheus: &SidecarStatus, alerts: &[FiringAlert]) -> Result<()
     if alerts.is_empty() {
         return output::line("no alerts are firing");
     }
-    let mut table = output::table(&["alert", "node", "severity", "since", "summary"]);
-    for FiringAlert { name, node, severity, summary, since_millis, .. } in alerts {
+    let mut table = output::table(&["alert", "node", "severity", "since", "runbook", "summary"]);
+    for FiringAlert { name, node, severity, summary, runbook, since_millis } in alerts {
         let or_none = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
         table.add_row([
             name.clone(),
             or_none(node.map(|node| node.to_string())),
             or_none(severity.clone()),
             or_none(since_millis.map(|at| format!("{} ago", short_duration(since(at))))),
+            or_none(runbook.as_deref().and_then(runbook_command)),
             or_none(summary.clone()),
         ]);
     }

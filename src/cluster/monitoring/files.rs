@@ -5,6 +5,7 @@
 //!     prometheus/  prometheus.yml  rules.yml  alerts.yml  targets/{nodes,supervisor}.json  data/
 //!     grafana/     grafana.ini  provisioning/{datasources,dashboards}/kvraft.yaml  data/
 //!     dashboards/  overview.json …
+//!     grafana-container/  compose.yaml  files/
 //! ```
 //!
 //! The cluster's directory may have any name, and each program parses paths in its own way.
@@ -23,7 +24,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::alert_windows::shortened;
-use super::grafana::GrafanaSettings;
+use super::grafana::{self, GrafanaSettings};
 use super::{MonitoringSettings, Sidecar, etcd_dashboards};
 use kvraft_config::etcd::settings_file;
 use kvraft_config::{ClusterConfig, ClusterDirectory, replace_file};
@@ -43,7 +44,7 @@ const DASHBOARDS: [(&str, &str); 5] = [
 ];
 
 /// Dashboard that Grafana shows first.
-const HOME_DASHBOARD: &str = "overview.json";
+pub(crate) const HOME_DASHBOARD: &str = "overview.json";
 
 /// Configuration of Prometheus. It has the same two jobs as the example in `ops/prometheus`, but
 /// scrapes more often: all targets are on one machine, and injected faults may last only seconds.
@@ -132,21 +133,15 @@ impl MonitoringPaths {
         self.ops.join("dashboards")
     }
 
-    /// Writes all files except the targets.
+    pub(crate) fn container(&self) -> PathBuf {
+        self.ops.join("grafana-container")
+    }
+
+    /// Writes the files of the sidecars, except the targets.
     pub fn write(&self, ops: &MonitoringSettings) -> io::Result<()> {
         let prometheus = self.ops.join("prometheus");
-        let provisioning = self.ops.join("grafana/provisioning");
-        let directories = [
-            prometheus.join("targets"),
-            provisioning.join("datasources"),
-            provisioning.join("dashboards"),
-            // Grafana logs an error for each of these that is missing.
-            provisioning.join("alerting"),
-            provisioning.join("notifiers"),
-            provisioning.join("plugins"),
-            self.dashboards(),
-        ];
-        directories.iter().try_for_each(|it| create(it))?;
+        create(&prometheus.join("targets"))?;
+        create(&self.dashboards())?;
         let windows = |rules: &str| match ops.windows {
             AlertWindows::Usual => rules.to_owned(),
             AlertWindows::Short => shortened(rules),
@@ -157,15 +152,22 @@ impl MonitoringPaths {
         let token = if self.copy_token(&prometheus.join("token"))? { TOKEN_CONFIG } else { "" };
         let config = CONFIG.replace("    file_sd", &format!("{tls}{token}    file_sd"));
         replace_file(&self.config(Sidecar::Prometheus), config.as_bytes())?;
-        let runs_etcd = settings_file(self.cluster.path()).exists();
-        for (name, shipped) in DASHBOARDS {
-            let dashboard = match runs_etcd {
-                true => etcd_dashboards::adapt(shipped)?,
-                false => shipped.to_owned(),
-            };
+        for (name, dashboard) in self.dashboard_texts()? {
             replace_file(&self.dashboards().join(name), dashboard.as_bytes())?;
         }
-        self.write_grafana(ops, &provisioning)
+        self.write_grafana(ops)
+    }
+
+    /// Returns the file name and the text of each dashboard, for the cluster's engine.
+    pub(crate) fn dashboard_texts(&self) -> io::Result<Vec<(&'static str, String)>> {
+        let runs_etcd = settings_file(self.cluster.path()).exists();
+        let mut texts = Vec::new();
+        for (name, shipped) in DASHBOARDS {
+            let text =
+                if runs_etcd { etcd_dashboards::adapt(shipped)? } else { shipped.to_owned() };
+            texts.push((name, text));
+        }
+        Ok(texts)
     }
 
     /// Copies the token for the metrics, and returns false if there is none. Prometheus could not
@@ -178,26 +180,20 @@ impl MonitoringPaths {
         token.text().map_or(Ok(false), |text| replace_file(to, text.as_bytes()).map(|()| true))
     }
 
-    fn write_grafana(&self, ops: &MonitoringSettings, provisioning: &Path) -> io::Result<()> {
-        let source = format!(
-            "apiVersion: 1\ndatasources:\n  - name: kvraft\n    type: prometheus\n    \
-             access: proxy\n    url: http://{}\n    isDefault: true\n    jsonData:\n      \
-             timeInterval: 1s\n",
-            ops.prometheus.at
-        );
-        let dashboards = format!(
-            "apiVersion: 1\nproviders:\n  - name: kvraft\n    folder: kvraft\n    type: file\n    \
-             options:\n      path: {}\n",
-            yaml_text(&self.dashboards())?
-        );
-        replace_file(&provisioning.join("datasources/kvraft.yaml"), source.as_bytes())?;
-        replace_file(&provisioning.join("dashboards/kvraft.yaml"), dashboards.as_bytes())?;
+    fn write_grafana(&self, ops: &MonitoringSettings) -> io::Result<()> {
+        let provisioning = self.ops.join("grafana/provisioning");
+        for directory in grafana::PROVISIONING_DIRECTORIES {
+            create(&provisioning.join(directory))?;
+        }
+        for (name, text) in grafana::provisioning(ops.prometheus.at, &self.dashboards())? {
+            replace_file(&provisioning.join(name), text.as_bytes())?;
+        }
         let Some(grafana) = &ops.grafana else { return Ok(()) };
         let settings = GrafanaSettings {
-            program: &grafana.program,
+            program: Some(&grafana.program),
             address: grafana.at,
             data: &self.data(Sidecar::Grafana),
-            provisioning,
+            provisioning: &provisioning,
             home_dashboard: &self.dashboards().join(HOME_DASHBOARD),
         };
         replace_file(&self.config(Sidecar::Grafana), settings.to_ini()?.as_bytes())
@@ -224,14 +220,8 @@ pub fn count_rules() -> usize {
     [RULES, ALERTS].iter().map(|rules| rules.lines().filter(is_rule).count()).sum()
 }
 
-/// Quotes a path for a YAML file that Grafana reads. JSON strings are valid YAML. Grafana treats
-/// `$` as the beginning of a variable unless it is doubled.
-fn yaml_text(path: &Path) -> io::Result<String> {
-    Ok(serde_json::to_string(&path.display().to_string().replace('$', "$$"))?)
-}
-
 /// Creates a directory and its missing parents. Only its owner may enter them.
-fn create(directory: &Path) -> io::Result<()> {
+pub(crate) fn create(directory: &Path) -> io::Result<()> {
     use std::os::unix::fs::DirBuilderExt;
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
@@ -239,12 +229,6 @@ fn create(directory: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_path_is_quoted_for_the_yaml_files_of_grafana() {
-        let yaml = |path: &str| yaml_text(Path::new(path)).unwrap();
-        assert_eq!(yaml("/a b: [c] 'd' \"e\" $HOME"), r#""/a b: [c] 'd' \"e\" $$HOME""#);
-    }
 
     #[test]
     fn every_rule_is_counted() {

@@ -58,9 +58,14 @@ mode = console
 level = warn
 ";
 
+/// Directories of the provisioning. Grafana logs an error for each one that is missing.
+pub const PROVISIONING_DIRECTORIES: [&str; 5] =
+    ["alerting", "dashboards", "datasources", "notifiers", "plugins"];
+
 /// Settings of one cluster's Grafana.
 pub struct GrafanaSettings<'a> {
-    pub program: &'a Path,
+    /// `None` in a container.
+    pub program: Option<&'a Path>,
     pub address: SocketAddr,
     pub data: &'a Path,
     pub provisioning: &'a Path,
@@ -70,9 +75,10 @@ pub struct GrafanaSettings<'a> {
 impl GrafanaSettings<'_> {
     /// Returns the text of `grafana.ini`.
     pub fn to_ini(&self) -> io::Result<String> {
-        let bundled_plugins = match has_moved_plugins(self.program) {
-            true => format!("bundled_plugins = {PACKAGE_PLUGINS}\n"),
-            false => String::new(),
+        let bundled_plugins = if self.program.is_some_and(has_moved_plugins) {
+            format!("bundled_plugins = {PACKAGE_PLUGINS}\n")
+        } else {
+            String::new()
         };
         // The fixed domain prevents DNS rebinding.
         Ok(format!(
@@ -106,6 +112,31 @@ impl GrafanaSettings<'_> {
     }
 }
 
+/// Returns the path and the text of each file of the provisioning.
+pub fn provisioning(
+    prometheus: SocketAddr,
+    dashboards: &Path,
+) -> io::Result<[(&'static str, String); 2]> {
+    let source = format!(
+        "apiVersion: 1\ndatasources:\n  - name: kvraft\n    type: prometheus\n    \
+         access: proxy\n    url: http://{prometheus}\n    isDefault: true\n    jsonData:\n      \
+         timeInterval: 1s\n"
+    );
+    let provider = format!(
+        "apiVersion: 1\nproviders:\n  - name: kvraft\n    folder: kvraft\n    type: file\n    \
+         options:\n      path: {}\n",
+        yaml_text(dashboards)?
+    );
+    Ok([("datasources/kvraft.yaml", source), ("dashboards/kvraft.yaml", provider)])
+}
+
+/// Returns the address in a text from [`GrafanaSettings::to_ini`].
+pub fn address_in(ini: &str) -> Option<SocketAddr> {
+    let value =
+        |key: &str| ini.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(" = "));
+    Some(SocketAddr::new(value("http_addr")?.parse().ok()?, value("http_port")?.parse().ok()?))
+}
+
 /// Returns the directory with Grafana's defaults and web pages: beside the `bin` of an unpacked
 /// archive, or where packages and containers install it.
 pub fn home(program: &Path) -> Option<PathBuf> {
@@ -121,6 +152,12 @@ fn has_moved_plugins(program: &Path) -> bool {
         && Path::new(PACKAGE_PLUGINS).join("prometheus").is_dir()
 }
 
+/// Quotes a path for a YAML file that Grafana reads. JSON strings are valid YAML. Grafana treats
+/// `$` as the beginning of a variable unless it is doubled.
+fn yaml_text(path: &Path) -> io::Result<String> {
+    Ok(serde_json::to_string(&path.display().to_string().replace('$', "$$"))?)
+}
+
 /// Quotes a path for `grafana.ini`. Between quotation marks that the path does not contain, `#`,
 /// `;` and other quotes have no special meaning.
 fn ini_text(path: &Path) -> io::Result<String> {
@@ -133,6 +170,12 @@ fn ini_text(path: &Path) -> io::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_path_is_quoted_for_the_yaml_files_of_grafana() {
+        let yaml = |path: &str| yaml_text(Path::new(path)).unwrap();
+        assert_eq!(yaml("/a b: [c] 'd' \"e\" $HOME"), r#""/a b: [c] 'd' \"e\" $$HOME""#);
+    }
 
     #[test]
     fn a_path_is_quoted_with_marks_that_it_does_not_contain() {

@@ -16,10 +16,13 @@
 //!   this program. For rehearsals, all time windows are shortened by a factor of 60
 //!   ([`alert_windows`]). A real etcd gets only the panels that it can fill (`etcd_dashboards`).
 //! - Alerts are added to the cluster's history (`alerts`).
-//! - Both programs listen on 127.0.0.1 only.
+//! - Both programs listen on 127.0.0.1 only, and keep their ports unless others take them.
+//! - A user without Grafana can start its official image instead ([`container`]).
 
 pub mod alert_windows;
 mod alerts;
+mod command;
+pub mod container;
 mod etcd_dashboards;
 pub mod files;
 mod grafana;
@@ -29,4 +32,4 @@ mod sidecars;
 mod state;
 
 pub use sidecars::{MonitoredCluster, Monitoring};
-pub use state::{MonitoringSettings, Sidecar, SidecarRecord};
+pub use state::{MonitoringAddresses, MonitoringSettings, Sidecar, SidecarRecord};

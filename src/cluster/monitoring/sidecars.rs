@@ -16,20 +16,20 @@ use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
-use std::process::Command;
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::{LocalBoxFuture, join_all};
 
 use super::alerts::{self, Firing, firing};
+use super::command::command;
 use super::files::{MonitoringPaths, Targets};
-use super::{MonitoringSettings, Sidecar, SidecarRecord, grafana, load_check, probe};
+use super::{
+    MonitoringAddresses, MonitoringSettings, Sidecar, SidecarRecord, container, load_check, probe,
+};
 use kvraft_config::ClusterDirectory;
 use kvraft_control::{MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus};
 use kvraft_process::port_holder::is_taken;
-use kvraft_process::port_reservation::choose_port;
 use kvraft_process::spawn::{detached_with_stdout, last_lines_from, open_stderr_file};
 use kvraft_process::{self as process, Notifier, Process, Signal};
 use kvraft_types::NodeId;
@@ -75,7 +75,10 @@ enum WatchOutcome {
 pub trait MonitoredCluster {
     /// Returns the settings in the cluster's state file.
     fn settings(&self) -> RefMut<'_, Option<MonitoringSettings>>;
-    /// Has the settings written. The future ends when they are on disk, and may be dropped.
+    /// Returns the addresses in the cluster's state file.
+    fn addresses(&self) -> RefMut<'_, MonitoringAddresses>;
+    /// Has the settings and the addresses written. The future ends when they are on disk, and may
+    /// be dropped.
     fn save_settings(&self) -> LocalBoxFuture<'_, ()>;
     /// Returns `None` once the cluster is going down.
     fn targets(&self) -> Option<Targets>;
@@ -100,6 +103,13 @@ impl Monitoring {
         directory: &ClusterDirectory,
         updates: &Notifier,
     ) -> Rc<Monitoring> {
+        // A state file of an older version has the addresses only in the records.
+        let settings = cluster.settings().clone();
+        for sidecar in Sidecar::ALL {
+            if let Some(record) = settings.as_ref().and_then(|it| it.record(sidecar)) {
+                cluster.addresses().set(sidecar, record.at);
+            }
+        }
         let (directory, updates) = (directory.clone(), updates.clone());
         Rc::new(Monitoring { cluster, directory, updates, sidecars: RefCell::default() })
     }
@@ -161,12 +171,14 @@ impl Monitoring {
                 if let Some(missing) = programs.iter().find(|program| !program.is_file()) {
                     return Err(format!("there is no program {}", missing.display()));
                 }
+                self.assign_grafana_address().await.map_err(|error| error.to_string())?;
                 let last = self.cluster.settings().clone();
                 let record = |sidecar, program| -> Result<SidecarRecord, String> {
                     match last.as_ref().and_then(|ops| ops.record(sidecar)).cloned() {
                         Some(last) => Ok(SidecarRecord { program, ..last }),
                         None => {
-                            let at = choose_port().map_err(|error| error.to_string())?;
+                            let at = self.cluster.addresses().get_or_choose(sidecar);
+                            let at = at.map_err(|error| error.to_string())?;
                             Ok(SidecarRecord { program, at, process: None, restarts: 0 })
                         }
                     }
@@ -189,9 +201,28 @@ impl Monitoring {
         Ok(self.probe_monitoring_status().await)
     }
 
-    fn start_monitoring(&self, ops: MonitoringSettings) -> io::Result<()> {
+    /// Gives Grafana an address even if it is not installed, because its container needs one.
+    async fn assign_grafana_address(&self) -> io::Result<()> {
+        let at = self.cluster.addresses().get_or_choose(Sidecar::Grafana)?;
+        // The container itself may hold the port. A sidecar's port is checked when it starts.
+        let is_lost = self.record(Sidecar::Grafana).is_none()
+            && is_taken(at)
+            && !probe::is_ready(at, Sidecar::Grafana.readiness()).await;
+        if is_lost {
+            self.cluster.addresses().choose(Sidecar::Grafana)?;
+        }
+        Ok(())
+    }
+
+    fn write_files(&self, ops: &MonitoringSettings) -> io::Result<()> {
         let paths = MonitoringPaths::of(&self.directory);
-        paths.write(&ops)?;
+        paths.write(ops)?;
+        let grafana = self.cluster.addresses().get_or_choose(Sidecar::Grafana)?;
+        container::write(&paths, grafana, ops.prometheus.at)
+    }
+
+    fn start_monitoring(&self, ops: MonitoringSettings) -> io::Result<()> {
+        self.write_files(&ops)?;
         for sidecar in Sidecar::ALL {
             if ops.record(sidecar).is_some() {
                 self.set_sidecar_state(sidecar, SidecarState::Starting, None);
@@ -363,54 +394,18 @@ impl Monitoring {
     }
 
     fn start_sidecar(&self, sidecar: Sidecar) -> io::Result<std::process::Child> {
-        let record = {
-            let mut settings = self.cluster.settings();
-            let ops = settings.as_mut().and_then(|ops| ops.record_mut(sidecar));
-            let record = ops.ok_or_else(|| io::Error::other("it is no longer enabled"))?;
-            if is_taken(record.at) {
-                record.at = choose_port()?;
-            }
-            record.clone()
-        };
+        let disabled = || io::Error::other("it is no longer enabled");
+        // A copy, because the settings and the addresses cannot be borrowed together.
+        let mut ops = self.cluster.settings().clone().ok_or_else(disabled)?;
+        let record = ops.record_mut(sidecar).ok_or_else(disabled)?;
+        if is_taken(record.at) {
+            record.at = self.cluster.addresses().choose(sidecar)?;
+        }
         let paths = MonitoringPaths::of(&self.directory);
+        let command = command(sidecar, record, &paths);
         // A port may have changed since the files were written.
-        if let Some(ops) = &*self.cluster.settings() {
-            paths.write(ops)?;
-        }
-        let mut command = Command::new(&record.program);
-        match sidecar {
-            Sidecar::Prometheus => {
-                let config = paths.config(sidecar);
-                // Prometheus joins relative paths in the configuration to the path of that file and
-                // then treats them as patterns. So the file is given relative to the working
-                // directory.
-                command.current_dir(config.parent().unwrap_or(Path::new("/")));
-                command
-                    .arg("--config.file")
-                    .args(config.file_name())
-                    .arg("--storage.tsdb.path")
-                    .arg(paths.data(sidecar))
-                    .arg(format!("--web.listen-address={}", record.at))
-                    // By default, pages of every origin may read the metrics.
-                    .arg("--web.cors.origin=none")
-                    .args(["--storage.tsdb.retention.time=7d"])
-                    // Every target is scraped once per second, so a value that is older than this
-                    // is outdated. With the default, old values would count for five minutes after
-                    // a restart.
-                    .arg("--query.lookback-delta=15s")
-                    .args(["--storage.tsdb.retention.size=1GB", "--log.level=warn"]);
-            }
-            Sidecar::Grafana => {
-                // The program `grafana` has several subcommands.
-                if record.program.file_name().is_some_and(|name| name == "grafana") {
-                    command.arg("server");
-                }
-                command.arg("--config").arg(paths.config(sidecar));
-                if let Some(home) = grafana::home(&record.program) {
-                    command.arg("--homepath").arg(home);
-                }
-            }
-        }
+        self.write_files(&ops)?;
+        *self.cluster.settings() = Some(ops);
         // Grafana writes its log and its fatal errors to standard output.
         detached_with_stdout(command, &paths.log(sidecar))
     }

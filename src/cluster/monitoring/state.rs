@@ -1,5 +1,7 @@
 //! Persistent data about the sidecars.
 
+use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -7,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use kvraft_control::AlertWindows;
 use kvraft_process::Identity;
+use kvraft_process::port_reservation::choose_port;
 
 /// Program that can run beside a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -53,6 +56,41 @@ pub struct MonitoringSettings {
     pub version: u64,
     pub prometheus: SidecarRecord,
     pub grafana: Option<SidecarRecord>,
+}
+
+/// Addresses that the programs were last given. They outlast `ops down`, because users put them
+/// into bookmarks and into their own Grafana.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MonitoringAddresses(BTreeMap<Sidecar, SocketAddr>);
+
+impl MonitoringAddresses {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = SocketAddr> {
+        self.0.values().copied()
+    }
+
+    pub(crate) fn get(&self, sidecar: Sidecar) -> Option<SocketAddr> {
+        self.0.get(&sidecar).copied()
+    }
+
+    pub(crate) fn set(&mut self, sidecar: Sidecar, address: SocketAddr) {
+        self.0.insert(sidecar, address);
+    }
+
+    /// Returns the program's address. Chooses one if it has none yet.
+    pub(crate) fn get_or_choose(&mut self, sidecar: Sidecar) -> io::Result<SocketAddr> {
+        self.get(sidecar).map_or_else(|| self.choose(sidecar), Ok)
+    }
+
+    /// Gives the program a new address.
+    pub(crate) fn choose(&mut self, sidecar: Sidecar) -> io::Result<SocketAddr> {
+        let address = choose_port()?;
+        self.set(sidecar, address);
+        Ok(address)
+    }
 }
 
 /// Persistent data about one program.

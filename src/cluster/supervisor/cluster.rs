@@ -22,7 +22,7 @@ use crate::state::{NodeRecord, StateFile, addresses_in};
 use kvraft_config::{Address, ClusterConfig, ClusterDirectory};
 use kvraft_control::{Stopped, VerdictReport};
 use kvraft_monitoring::files::{Labels, Target, Targets};
-use kvraft_monitoring::{MonitoredCluster, MonitoringSettings};
+use kvraft_monitoring::{MonitoredCluster, MonitoringAddresses, MonitoringSettings};
 use kvraft_process::Notifier;
 use kvraft_process::port_reservation::PortClaims;
 use kvraft_text::unix_millis;
@@ -109,7 +109,7 @@ impl Cluster {
         self.state_mut().nodes.get_mut(&id).map(update);
     }
 
-    /// Reserves the ports of the current nodes and clients, and releases all others.
+    /// Reserves the ports of the current nodes, clients and sidecars, and releases all others.
     pub fn claim_ports(&self) {
         self.ports.borrow_mut().set(&addresses_in(&self.state()));
     }
@@ -240,7 +240,12 @@ impl MonitoredCluster for Cluster {
         RefMut::map(self.state_mut(), |state| &mut state.ops)
     }
 
+    fn addresses(&self) -> RefMut<'_, MonitoringAddresses> {
+        RefMut::map(self.state_mut(), |state| &mut state.ops_addresses)
+    }
+
     fn save_settings(&self) -> LocalBoxFuture<'_, ()> {
+        self.claim_ports();
         self.mark_dirty();
         Box::pin(self.wait_until_saved())
     }

@@ -19,7 +19,7 @@ use kvraft_config::{
     TlsMode, Transport, replace_file, rescue_directory, rescued_files,
 };
 use kvraft_control::MembershipIntent;
-use kvraft_monitoring::MonitoringSettings;
+use kvraft_monitoring::{MonitoringAddresses, MonitoringSettings};
 use kvraft_process::Identity;
 use kvraft_process::port_holder::is_taken;
 use kvraft_types::{ClusterId, NodeId};
@@ -63,6 +63,8 @@ pub struct StateFile {
     /// Settings of the sidecars.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) ops: Option<MonitoringSettings>,
+    #[serde(default, skip_serializing_if = "MonitoringAddresses::is_empty")]
+    pub(super) ops_addresses: MonitoringAddresses,
 }
 
 /// Persistent data of one node. Records of removed nodes are kept, so that ids are never reused.
@@ -196,6 +198,7 @@ impl StateFile {
             chaos: ChaosState::default(),
             clients: ClientState::default(),
             ops: None,
+            ops_addresses: MonitoringAddresses::default(),
         })
     }
 

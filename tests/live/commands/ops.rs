@@ -95,6 +95,7 @@ fn an_alert_that_fires_is_shown() {
     let table = home.ok(&["ops", "status"]);
     let line = table.lines().find(|line| line.starts_with("KvraftMemberDown")).unwrap();
     assert!(line.contains(alert["summary"].as_str().unwrap()), "{line}");
+    assert!(line.contains("kvctl help runbook member-down "), "{line}");
 }
 
 #[test]

@@ -120,6 +120,7 @@ fn detach_from_original(state: &mut StateFile) -> std::io::Result<()> {
     state.supervisor = None;
     state.chaos = Default::default();
     state.ops = None;
+    state.ops_addresses = Default::default();
     let mut ports = PortAllocator::default();
     state.http = ports.allocate()?;
     for node in state.nodes.values_mut().filter(|node| node.retired.is_none()) {

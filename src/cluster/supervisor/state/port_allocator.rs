@@ -31,7 +31,7 @@ pub(crate) fn addresses_in(state: &StateFile) -> Vec<SocketAddr> {
     let nodes = state.live().map(|(_, node)| node);
     let used = nodes.flat_map(|it| [tcp(&it.peer), tcp(&it.client), Some(it.http), it.grpc]);
     let relayed = state.clients.ports.values().flat_map(|ports| ports.values().copied());
-    used.flatten().chain([state.http]).chain(relayed).collect()
+    used.flatten().chain([state.http]).chain(relayed).chain(state.ops_addresses.all()).collect()
 }
 
 /// Source of ports, which [stay reserved](kvraft_process::port_reservation).
