@@ -141,14 +141,15 @@ pip_install() {
     cp "$2" "$1/installed"
 }
 
-# npm_install PLACE DIRECTORY: that directory's packages, updated when its lock file changes.
+# npm_install PLACE DIRECTORY [OPTION...]: that directory's packages, updated when its lock file
+# changes.
 npm_install() {
     need_node
     cmp -s "$2/package-lock.json" "$1/installed" && return
     say "installing $2/package.json"
     mkdir -p "$1"
     cp "$2"/package*.json "$1/"
-    (cd "$1" && npm ci --loglevel error --no-audit --no-fund >&2)
+    (cd "$1" && npm ci --loglevel error --no-audit --no-fund "${@:3}" >&2)
     cp "$2/package-lock.json" "$1/installed"
 }
 
@@ -311,21 +312,44 @@ test_on_hosts() {
         "$python" "$@")
 }
 
+# unpack_unstable PLACE PACKAGE: like unpack, from Debian unstable.
+unpack_unstable() {
+    local place=$1 package=$2 lists=$target/debian-unstable mirror
+    mirror=$(apt-get download --print-uris base-files | sed -n "s|^'\(.*\)/pool/.*|\1|p")
+    mkdir -p "$place" "$lists/lists/partial"
+    echo "deb $mirror sid main" >"$lists/sources.list"
+    # Private lists leave the system's packages as they are.
+    local apt=(apt-get -qq -o "Dir::Etc::SourceList=$lists/sources.list" -o Dir::Etc::SourceParts=-
+        -o "Dir::State::Lists=$lists/lists" -o "Dir::Cache=$lists")
+    say "fetching $package from Debian unstable"
+    (cd "$place" && rm -f ./*.deb && "${apt[@]}" update && "${apt[@]}" download "$package" &&
+        dpkg-deb -x ./*.deb .)
+}
+
 # Exports ETCD: the newest one that Debian has, unless the caller has chosen one.
 need_newest_etcd() {
     [ -z "${ETCD:-}" ] || return 0
-    local place=$target/newest-etcd mirror
+    local place=$target/newest-etcd
     export ETCD=$place/usr/bin/etcd
     [ ! -x "$ETCD" ] || return 0
     have apt-get || die "set ETCD to the path of an etcd program"
-    mirror=$(apt-get download --print-uris base-files | sed -n "s|^'\(.*\)/pool/.*|\1|p")
-    mkdir -p "$place/lists/partial"
-    echo "deb $mirror sid main" >"$place/sources.list"
-    # Private lists leave the system's packages as they are.
-    local apt=(apt-get -qq -o "Dir::Etc::SourceList=$place/sources.list" -o Dir::Etc::SourceParts=-
-        -o "Dir::State::Lists=$place/lists" -o "Dir::Cache=$place")
-    say "fetching etcd from Debian unstable"
-    (cd "$place" && "${apt[@]}" update && "${apt[@]}" download etcd-server &&
-        dpkg-deb -x etcd-server_*.deb . && "$ETCD" --version >/dev/null) ||
+    unpack_unstable "$place" etcd-server && "$ETCD" --version >/dev/null ||
         die "could not fetch a current etcd: set ETCD to the path of one"
+}
+
+# need_compose: exports COMPOSE, the program behind `docker compose`. Tests use it only to read a
+# file, so they need no Docker. Debian 12 has only the former program in Python.
+need_compose() {
+    [ -z "${COMPOSE:-}" ] || return 0
+    local place=$target/compose
+    export COMPOSE=$place/usr/libexec/docker/cli-plugins/docker-compose
+    [ ! -x "$COMPOSE" ] || return 0
+    have apt-get && unpack_unstable "$place" docker-compose && [ -x "$COMPOSE" ] ||
+        die "could not fetch Docker Compose: set COMPOSE to the path of its program"
+}
+
+# need_grafana_library: the part of Grafana that turns data into a panel's texts and colours.
+need_grafana_library() {
+    # Its peers include a linter, which it never loads.
+    npm_install "$target/grafana_display" tests/grafana_display --omit peer
 }

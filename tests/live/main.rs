@@ -13,6 +13,7 @@ mod chaos;
 mod cluster;
 mod commands;
 mod console;
+mod dashboards;
 mod etcd;
 mod etcd_api;
 mod etcd_gateway;

@@ -21,7 +21,16 @@ pub struct StandaloneNode(Child);
 
 impl StandaloneNode {
     pub fn start(home: &Home, host: &str, arguments: &[&str]) -> StandaloneNode {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_kvnode"));
+        StandaloneNode::start_as(Command::new(env!("CARGO_BIN_EXE_kvnode")), home, host, arguments)
+    }
+
+    /// Like [`StandaloneNode::start`], with a `command` that runs kvnode.
+    pub fn start_as(
+        mut command: Command,
+        home: &Home,
+        host: &str,
+        arguments: &[&str],
+    ) -> StandaloneNode {
         command.args(["run", "--insecure", "--host", host]).args(arguments);
         let log = home.path().join(format!("{host}.stderr"));
         let log = File::options().create(true).append(true).open(log).unwrap();

@@ -9,3 +9,8 @@ npm_install "$place" tests/grafana_schema
 # TypeScript resolves types relative to the importing file.
 cp tests/grafana_schema/* "$place/"
 node "$place/check.js" dashboards/*.json
+
+# The script with which the system tests read the dashboards needs its library's types.
+need_grafana_library
+cp tests/grafana_display/{display.js,tsconfig.json} "$target/grafana_display/"
+node "$place/node_modules/typescript/bin/tsc" --project "$target/grafana_display"

@@ -28,11 +28,16 @@ provide_tools() {
         die "these are missing, and cannot be installed here:$(printf '\n  %s' "${missing[@]}")"
 
     [ ${#packages[@]} = 0 ] || apt_install "${packages[@]}"
+    # This download takes as long as the others together.
+    need_grafana_library &
+    local library=$!
     # The data of a release is that of etcd 3.5, which is newer than Debian's stable one.
     [ -n "${NEWEST_ETCD:-}" ] || NEWEST_ETCD=$(unset ETCD && need_newest_etcd && echo "$ETCD")
     export NEWEST_ETCD
     need_etcd
     need_prometheus
+    need_compose
+    wait "$library"
 }
 
 need_build_tools

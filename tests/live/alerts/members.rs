@@ -57,7 +57,7 @@ fn hosts_of_two_clusters_that_list_each_other_fire_an_alert() {
         let put = ["put", "k", "v", "--endpoints", &format!("{host}:{CLIENT_PORT}")];
         wait_until("no cluster", || it.home.command(&put).output().unwrap().status.success());
     }
-    let _nodes = hosts.each_ref().map(|host| start(host, &hosts));
+    let [_first, second] = hosts.each_ref().map(|host| start(host, &hosts));
     let targets = serde_json::json!([{
         "targets": [format!("{}:{HTTP_PORT}", hosts[0])],
         "labels": { "cluster": "hosts", "node": "1" },
@@ -65,4 +65,15 @@ fn hosts_of_two_clusters_that_list_each_other_fire_an_alert() {
     let file = it.home.path().join("default/ops/prometheus/targets/nodes.json");
     std::fs::write(file, targets.to_string()).unwrap();
     it.wait_for_alerts(&["HostsDisagree"]);
+    // The runbook's steps: the second host gives up its history, and joins the first.
+    drop(second);
+    let data = it.home.path().join(&hosts[1]);
+    std::fs::rename(data.join("log"), data.join("former-log-1")).unwrap();
+    std::fs::remove_file(it.home.path().join(format!("{}.cluster", hosts[1]))).unwrap();
+    let _second = start(&hosts[1], &hosts);
+    let disagreements = "max(kvraft_host_disagreements{cluster=\"hosts\"})";
+    wait_until("the alert does not clear", || {
+        it.prometheus.query(disagreements)[0]["value"][1] == "0"
+            && !it.prometheus.firing().contains("KvraftHostsDisagree")
+    });
 }

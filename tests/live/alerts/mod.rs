@@ -26,6 +26,7 @@ fn every_alert_has_a_test() {
         include_str!("quorum.rs"),
         include_str!("replication.rs"),
         include_str!("rolled_back.rs"),
+        include_str!("../dashboards/incidents.rs"),
     ];
     let names = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
     for name in names {

@@ -1,0 +1,15 @@
+//! What the dashboards show, compared with what clients and `kvctl cluster status` see.
+//!
+//! A real Prometheus scrapes a cluster under load, and Grafana's library turns its answers into the
+//! texts and colours of the panels. No real Grafana takes part.
+
+mod clients;
+mod grafana;
+mod hosts;
+mod scene;
+mod session;
+
+mod conventions;
+mod incidents;
+mod setup;
+mod tiles;

@@ -1,0 +1,105 @@
+//! Cases in which a tile could easily mislead: no requests, no answers, and other kinds of quorum.
+
+use super::grafana::Colour::{Grey, Red, Yellow};
+use super::grafana::DASHBOARDS;
+use super::scene::{Health, Kind, Scene, require};
+use crate::support::wait::wait_until;
+
+#[test]
+#[ignore = "needs Prometheus and Grafana's library"]
+fn an_idle_cluster_is_ready_and_shows_nothing_red() {
+    let mut scene = Scene::start(Kind::Local, 3);
+    scene.stop_clients();
+    scene.expect(|look| {
+        require!(look.overview.tile("Health").text == "ready" && look.alerts.is_empty());
+        require!(look.overview.tile("Requests").number == Some(0.0));
+        require!(look.shows("p99 commit", "no commits", Grey));
+        require!(look.shows("Errors", "no requests", Grey));
+        Ok(())
+    });
+    scene.expect_nothing_red();
+}
+
+/// Prometheus ends a series when a scrape fails, but only if it has scraped that series since its
+/// own start. Otherwise a query finds the last value for another five minutes.
+#[test]
+#[ignore = "needs Prometheus and Grafana's library"]
+fn nodes_that_died_while_prometheus_was_down_show_no_values() {
+    let mut scene = Scene::start(Kind::Standalone, 3);
+    scene.hosts.as_mut().unwrap().stop_prometheus();
+    for node in scene.nodes_except(0) {
+        scene.kill(node);
+    }
+    scene.hosts.as_mut().unwrap().start_prometheus(&scene.home);
+    scene.expect(|look| {
+        require!(look.shows("Health", "unreachable", Red));
+        require!(look.shows("Nodes up", "0", Yellow));
+        for title in ["Leader", "Term", "Requests"] {
+            require!(look.shows(title, "no data", Grey));
+        }
+        require!(look.fires(&["MemberDown", "NoLeader", "QuorumLost"]));
+        Ok(())
+    });
+    let old_values = scene.prometheus.query("kvraft_term");
+    assert_eq!(old_values.as_array().unwrap().len(), 3, "the test needs the old values");
+
+    // Only these panels tell of a node that does not answer.
+    let of_scrapes = ["Health", "Nodes up", "Leader and roles", "Node states"];
+    // This one adds up the whole time range.
+    let of_the_past = "gRPC calls by method and code";
+    for dashboard in DASHBOARDS {
+        let screen = scene.show(dashboard);
+        for panel in screen.0.iter().filter(|it| !of_scrapes.contains(&it.title.as_str())) {
+            let has_number = panel.values.iter().any(|it| it.number.is_some());
+            assert!(!has_number || panel.title == of_the_past, "{}{screen}", panel.title);
+        }
+    }
+    scene.repair();
+}
+
+/// Of seven nodes, four are a majority but no Byzantine quorum.
+#[test]
+#[ignore = "needs Prometheus and Grafana's library"]
+fn a_byzantine_cluster_needs_more_than_two_thirds() {
+    let mut scene = Scene::start(Kind::Byzantine, 7);
+    scene.kill(1);
+    scene.expect_health(Health::Degraded, |_| Ok(()));
+    scene.kill(2);
+    scene.kill(3);
+    scene.expect_health(Health::NotReady, |look| {
+        require!(look.fires(&["QuorumLost", "NoLeader"]));
+        Ok(())
+    });
+    scene.repair();
+}
+
+/// The leader names a follower by its ID, and Prometheus by its host.
+#[test]
+#[ignore = "needs Prometheus and Grafana's library"]
+fn a_lagging_host_fires_an_alert() {
+    let mut scene = Scene::start(Kind::Standalone, 3);
+    scene.ok("chaos isolate follower --yes");
+    scene.expect_health(Health::Degraded, |look| {
+        require!(look.fires(&["LaggingFollower"]));
+        Ok(())
+    });
+    scene.repair();
+}
+
+#[test]
+#[ignore = "needs Prometheus and Grafana's library"]
+fn slow_links_raise_the_election_timeout_and_then_stop_the_clients() {
+    let mut scene = Scene::start(Kind::Local, 3);
+    scene.ok("chaos delay 400ms");
+    wait_until("the panels do not show the delay", || {
+        let raft = scene.show("raft");
+        let seconds = |title, name| raft.current(title, name).and_then(|it| it.number);
+        let configured = seconds("Election timeout", "node 1 configured");
+        configured == Some(1.0)
+            && seconds("Election timeout", "node 1 current") > configured
+            && seconds("Latencies behind the timeout", "node 1 round trip") > Some(0.4)
+    });
+    scene.ok("chaos delay 1500ms");
+    scene.expect_health(Health::NotReady, |_| Ok(()));
+    scene.repair();
+}
