@@ -120,7 +120,7 @@ pub const SYNONYMS: &[Synonym] = &[
     Synonym(Suggest, "monitor|stats", "top"),
     Synonym(Suggest, "top node|nodes", "top"),
     Synonym(Suggest, "ui|web|gui|dashboard|open ..", "console .."),
-    Synonym(Suggest, "grafana|prometheus", "ops up"),
+    Synonym(Suggest, "grafana|prometheus|dashboards", "ops up"),
     Synonym(Suggest, "cluster log ..", "cluster logs .."),
     Synonym(Suggest, "node logs ..", "cluster logs .."),
     Synonym(Suggest, "tail ..", "cluster logs -f .."),
