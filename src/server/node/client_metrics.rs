@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use prometheus::{Histogram, IntCounter};
 
 use kvraft_control::ServedRequests;
-use kvraft_kv::Answer;
+use kvraft_kv::{Answer, OperationResult, Outcome, Refusal};
 use kvraft_observe::{LATENCY_BUCKETS, MetricError, Registry};
 use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 
@@ -54,7 +54,12 @@ const OUTCOMES: [&str; 10] = [
 const OK: usize = 0;
 const UNKNOWN: usize = 1;
 const NO_LEADER: usize = 2;
+const NO_SPACE: usize = 5;
 const TIMED_OUT: usize = 6;
+const DISAGREEMENT: usize = 8;
+
+/// An encoded refusal is shorter than this, so longer results need no decoding.
+const MAX_REFUSAL_BYTES: usize = 64;
 
 /// Wait after which an abandoned request counts as failed. A client that leaves sooner has
 /// probably just exited, which says nothing about the cluster.
@@ -62,18 +67,32 @@ const MIN_ABANDONED_WAIT: Duration = Duration::from_millis(100);
 
 fn outcome(response: &Response) -> usize {
     match response {
-        Response::Written(_) | Response::Answer(_) | Response::Member(_) => OK,
+        Response::Written(result) => outcome_of_write(result),
+        Response::Answer(_) | Response::Member(_) => OK,
         Response::Unknown(_) => UNKNOWN,
         Response::Refused { why, .. } => match why {
             RefusalReason::NoLeader { .. } => NO_LEADER,
             RefusalReason::Busy { .. } => 3,
             RefusalReason::Invalid => 4,
-            RefusalReason::NoSpace => 5,
+            RefusalReason::NoSpace => NO_SPACE,
             RefusalReason::TimedOut => TIMED_OUT,
             RefusalReason::Stopping => 7,
-            RefusalReason::Disagreement => 8,
+            RefusalReason::Disagreement => DISAGREEMENT,
             RefusalReason::Repairing => 9,
         },
+    }
+}
+
+/// During an alarm, a write is committed, and the state machine then refuses it. Its other refusals
+/// answer the request, as "key not found" does.
+fn outcome_of_write(result: &[u8]) -> usize {
+    if result.len() > MAX_REFUSAL_BYTES {
+        return OK;
+    }
+    match Outcome::decode(result).map(|outcome| outcome.effect) {
+        Ok(OperationResult::Refused(Refusal::NoSpace)) => NO_SPACE,
+        Ok(OperationResult::Refused(Refusal::Corrupt)) => DISAGREEMENT,
+        _ => OK,
     }
 }
 

@@ -107,6 +107,22 @@ fn a_put_whose_client_gives_up_counts_as_unknown() {
     });
 }
 
+#[test]
+fn a_put_that_an_alarm_refuses_counts_as_failed() {
+    let home = Home::new();
+    home.up_with(1, &["quota = \"1MiB\""]);
+    wait_until("the quota is not reached", || {
+        home.run_with(&["put", &format!("big/{}", rand::random::<u32>()), "-"], &[b'x'; 400_000]);
+        home.ok(&["alarm", "list"]).contains("nospace")
+    });
+    let (_, node) = &scrape_targets(&home)[0];
+    let series = "kvraft_client_requests_total{kind=\"write\",outcome=\"no_space\"}";
+    let before = value(&scrape(node), series);
+    // This put would fit, so it reaches the state machine.
+    home.fails(1, &["put", "k", "v"]);
+    assert_eq!(value(&scrape(node), series), before + 1.0);
+}
+
 /// Returns the row that `docs/metrics.md` must have for each metric of a scrape.
 fn manual_rows(text: &str) -> BTreeSet<String> {
     #[derive(Default)]

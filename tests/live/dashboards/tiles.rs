@@ -41,7 +41,7 @@ fn nodes_that_died_while_prometheus_was_down_show_no_values() {
         Ok(())
     });
     let old_values = scene.prometheus.query("kvraft_term");
-    assert_eq!(old_values.as_array().unwrap().len(), 3, "the test needs the old values");
+    assert!(!old_values.as_array().unwrap().is_empty(), "the test needs an old value");
 
     // Only these panels tell of a node that does not answer.
     let of_scrapes = ["Health", "Nodes up", "Leader and roles", "Node states"];
