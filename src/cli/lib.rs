@@ -66,7 +66,7 @@ Examples:
   kvctl up -n 5
   kvctl chaos partition 1,2/3,4,5 --for 10s
   kvctl verify --duration 20s
-  kvctl ops up                             Grafana dashboards and Prometheus alerts"
+  kvctl ops up                   Grafana dashboards and Prometheus alerts"
 )]
 pub struct Arguments {
     #[command(flatten)]

@@ -173,7 +173,7 @@ fn other_numbers_match_but_other_words_and_lines_do_not() {
 }
 
 #[test]
-#[ignore = "needs make"]
+#[ignore = "needs make and Prometheus"]
 fn the_readme_is_true() {
     follow("README.md", 7);
 }
