@@ -53,7 +53,8 @@ pub enum Health {
 /// Ends a check with an error unless the condition holds.
 macro_rules! require {
     ($condition:expr) => {
-        if !$condition {
+        let holds: bool = $condition;
+        if !holds {
             return Err(format!("line {}: {}", line!(), stringify!($condition)));
         }
     };
@@ -259,7 +260,7 @@ impl Scene {
     ) -> Look {
         self.hold(|scene, look| {
             look.agree_on(health)?;
-            require!(scene.health_without_supervisor() == (health as u8).to_string());
+            require!(scene.health_without_supervisor() == Some(health as i8));
             check(look)
         })
     }
@@ -299,12 +300,12 @@ impl Scene {
     }
 
     /// Returns the number that the first tile would get if the supervisor had died just now.
-    fn health_without_supervisor(&self) -> Value {
+    fn health_without_supervisor(&self) -> Option<i8> {
         let overview = include_str!("../../../dashboards/overview.json");
         let overview: Value = serde_json::from_str(overview).unwrap();
         let query = overview["panels"][1]["targets"][0]["expr"].as_str().unwrap();
         let query = query.replace("$cluster", "default").replace("kvraft_supervisor_", "absent_");
-        self.prometheus.query(&query)[0]["value"][1].clone()
+        self.prometheus.query(&query)[0]["value"][1].as_str()?.parse().ok()
     }
 
     /// Waits until every tile of the overview shows a good value, and the alerts have cleared.
