@@ -32,6 +32,7 @@ impl OwnView {
             leader: status.leader,
             voters: status.voters.iter().copied().collect(),
             members: members.iter().map(|node| observation(*node, status, condition)).collect(),
+            has_served_read: false,
         });
         let leads = status.role == Role::Leader && model.capabilities().stable_leader;
         let has_problem = |node| report.problems.iter().any(|it| it.nodes.contains(&node));
@@ -62,6 +63,7 @@ fn observation(member: NodeId, status: &NodeStatus, condition: &Condition) -> Me
         should_run: true,
         is_disk_full: is_self && status.disk_full,
         condition: Some(if is_self { condition.clone() } else { assumed() }),
+        silence: None,
     }
 }
 

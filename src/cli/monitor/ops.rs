@@ -1,17 +1,16 @@
 //! `kvctl ops`: Prometheus and Grafana beside the cluster.
 
 use std::env;
-use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
 use crate::Global;
-use crate::command_line::quote;
 use crate::common::units::{short_duration, since};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
+use kvraft_advice::Command;
 use kvraft_control::{
     AlertWindows, FiringAlert, MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus,
 };
@@ -114,7 +113,8 @@ impl ContainerOffer {
         }
         let directory = global.cluster().directory().ok()?;
         let GrafanaContainer { compose_file, address } = GrafanaContainer::find(&directory)?;
-        let command = format!("docker compose --file {} up", quote(&[compose_file.clone().into()]));
+        let command =
+            Command::new("docker compose --file").path(&compose_file).words("up").to_string();
         Some(ContainerOffer { command, compose_file, address })
     }
 }
@@ -174,15 +174,15 @@ impl Up {
     }
 
     /// Returns the user's own command, for a second run that starts Grafana too.
-    fn with_grafana(&self, global: &Global) -> String {
-        let mut words = Vec::from(["kvctl", "ops", "up"].map(OsString::from));
+    fn with_grafana(&self, global: &Global) -> Command {
+        let mut command = global.command("ops up");
         if let Some(program) = &self.prometheus {
-            words.extend(["--prometheus".into(), program.into()]);
+            command = command.option("--prometheus", program.display());
         }
         if self.windows == AlertWindows::Short {
-            words.extend(["--windows".into(), "short".into()]);
+            command = command.words("--windows short");
         }
-        format!("{}{}", quote(&words), global.flag())
+        command
     }
 }
 
@@ -202,8 +202,7 @@ fn find_program(named: &Path) -> Option<PathBuf> {
 
 fn print(global: &Global, command: &Ops, status: &MonitoringStatus) -> Result<(), Failure> {
     if status.side_cars.is_empty() {
-        let next = format!("`kvctl ops up{}`", global.flag());
-        output::note(format!("monitoring is not running; {next} starts Prometheus"));
+        output::note(format!("monitoring is not running; start it: {}", global.command("ops up")));
         return Ok(());
     }
     for it in &status.side_cars {
@@ -251,7 +250,7 @@ fn print_ways_to_grafana(
 /// Returns the command that prints the runbook at `path`, such as `ops/runbooks/quota.md`.
 fn runbook_command(path: &str) -> Option<String> {
     let name = Path::new(path).file_stem()?;
-    Some(format!("kvctl help runbook {}", quote(&[name.into()])))
+    Some(Command::kvctl("help runbook").arg(name.display()).to_string())
 }
 
 /// Prints the firing alerts, if Prometheus is running.
