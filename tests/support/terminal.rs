@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::support::kvctl_home::{self, Home};
+use crate::support::kvctl_home::Home;
 use crate::support::test_directory::TestDirectory;
 use crate::support::wait::wait_for;
 
@@ -50,9 +50,9 @@ impl Terminal {
             .stdin(Stdio::null())
             .output()
             .expect("tmux is Debian's package tmux");
-        let ended = kvctl_home::decode_output(output);
-        assert_eq!(ended.code, 0, "{arguments:?}: {}", ended.err);
-        ended.out
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{arguments:?}: {errors}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
     pub fn screen(&self) -> String {

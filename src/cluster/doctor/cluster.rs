@@ -16,7 +16,8 @@ pub fn check_local(kvctl: &Kvctl, store: Store<'_>, report: &ClusterReport) -> D
     let ClusterReport { status, health } = report;
     let problems = Vec::from_iter(&health.problems);
     let commands = remedy::restore_nodes(kvctl, status);
-    let of_nodes = (!commands.is_empty()).then(|| Advice::new("bring the nodes back", commands));
+    let of_nodes = (!commands.is_empty())
+        .then(|| Advice::new("end any faults, and start the nodes", commands));
     // The remedies of the store need a quorum.
     let advice = match (of_nodes, of_store(kvctl, store, health, &problems)) {
         (Some(advice), _) | (None, Some(advice)) => advice,

@@ -185,9 +185,8 @@ pub fn bring_back(kvctl: &Kvctl, node: &NodeState) -> Option<Command> {
 
 /// Returns the commands that end the faults of a cluster of this machine, and start its nodes.
 pub fn restore_nodes(kvctl: &Kvctl, status: &ClusterStatus) -> Vec<Command> {
-    // The end of a fault brings back the nodes that it keeps down, and a start would then fail.
-    if status.faults > 0 {
-        return vec![kvctl.command("chaos heal")];
-    }
-    status.nodes.iter().filter_map(|node| bring_back(kvctl, node)).collect()
+    let heal = (status.faults > 0).then(|| kvctl.command("chaos heal"));
+    // The status does not tell which nodes a fault keeps down. A start after its end does nothing.
+    let starts = status.nodes.iter().filter_map(|node| bring_back(kvctl, node));
+    heal.into_iter().chain(starts).collect()
 }

@@ -63,7 +63,7 @@ fn a_cluster_without_its_nodes() {
     user.ok("cluster up -n 3");
     for (steps, verdict) in [
         (["node stop 1", "node pause 2"], "fail"),
-        (["chaos kill 1", "chaos pause 2"], "fail"),
+        (["chaos isolate 1", "node stop 2"], "fail"),
         (["node stop 3", "cluster wait"], "warn"),
     ] {
         steps.iter().for_each(|step| drop(user.ok(step)));

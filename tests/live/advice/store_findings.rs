@@ -30,6 +30,19 @@ fn faults_durability_and_voters_of_standalone_nodes() {
     user.insist("put key value");
 }
 
+/// Raises the alarm as etcd 3.4 and 3.5 do, with no member.
+fn raise_corrupt(endpoint: &str) {
+    let alarm = pb::AlarmRequest {
+        action: pb::alarm_request::AlarmAction::Activate.into(),
+        member_id: 0,
+        alarm: pb::AlarmType::Corrupt.into(),
+    };
+    wait_until("the alarm is not raised", || {
+        block_on(async { Client::new([endpoint], Options::default()).unwrap().alarm(alarm).await })
+            .is_ok()
+    });
+}
+
 /// Starts three members under a supervisor. Returns the option for the first one too.
 fn supervised_etcd() -> (Home, String) {
     let home = Home::within(in_memory("advice-"));
@@ -106,16 +119,7 @@ fn the_alarm_corrupt_stays_until_the_member_that_differs_is_replaced() {
     let endpoint = option.trim_start_matches("--endpoints ");
     diverge(endpoint, "diverged");
     owner.insist("put key value");
-    // As etcd 3.4 and 3.5 do it, with no member.
-    let alarm = pb::AlarmRequest {
-        action: pb::alarm_request::AlarmAction::Activate.into(),
-        member_id: 0,
-        alarm: pb::AlarmType::Corrupt.into(),
-    };
-    wait_until("the alarm is not raised", || {
-        block_on(async { Client::new([endpoint], Options::default()).unwrap().alarm(alarm).await })
-            .is_ok()
-    });
+    raise_corrupt(endpoint);
     assert_eq!(user.finding("alarms", "fail")["commands"], serde_json::json!([]));
     let status = owner.run("cluster status").err;
     assert!(status.contains(" doctor\n") && !status.contains("alarm disarm"), "{status}");
@@ -156,4 +160,18 @@ fn versions_and_certificates_of_etcd() {
     user.ok("cluster wait --timeout 60s");
     user.finding("versions", "ok");
     user.insist("put key value");
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_remedy_for_a_full_store_does_not_clear_the_alarm_corrupt() {
+    let etcd = OwnEtcd::ready("ETCD", 1, "--quota-backend-bytes=1000000");
+    let user = User::new(&etcd.home, &etcd.option(1));
+    user.fill();
+    raise_corrupt(&etcd.clients[0]);
+    for command in ["doctor", "cluster status"] {
+        let ended = user.run(command);
+        let said = ended.out + &ended.err;
+        assert!(said.contains("CORRUPT") && !said.contains("alarm disarm"), "{said}");
+    }
 }

@@ -54,7 +54,9 @@ fn of_corruption(examination: &Examination<'_>, comparison: &Comparison) -> Advi
             "follow the advice of the check `hashes`, and keep the alarm until that passes".into()
         }
         Comparison::Equal { .. } | Comparison::Unknown(_) => {
-            "keep the alarm until the check `hashes` has compared every voter".into()
+            let text = "keep the alarm until the check `hashes` has compared every voter, or until \
+                        you have compared the data with a backup";
+            Advice::by_hand(text)
         }
     }
 }

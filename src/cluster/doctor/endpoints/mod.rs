@@ -15,7 +15,7 @@ mod versions;
 
 use self::examination::Examination;
 use super::cluster;
-use super::finding::DoctorCheck;
+use super::finding::{CheckStatus, DoctorCheck};
 use kvraft_advice::Kvctl;
 use kvraft_etcd_client::Client;
 use kvraft_etcd_client::health::judge;
@@ -66,8 +66,10 @@ async fn check_examined(
         syncs::check(examination),
         certificates::check(examination),
     );
-    let mut checks = vec![alarms::check(examination, health, &comparison)];
-    checks.extend(space::check(examination));
+    let alarms = alarms::check(examination, health, &comparison);
+    let has_alarm = alarms.verdict == CheckStatus::Fail;
+    let mut checks = vec![alarms];
+    checks.extend(space::check(examination, has_alarm));
     checks.extend([lag, hashes::check(examination, &comparison), syncs]);
     checks.extend(certificates);
     checks

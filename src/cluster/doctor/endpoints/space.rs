@@ -42,11 +42,11 @@ fn quota(member: &Member) -> Result<Option<u64>, Obstacle> {
     Ok(Some(bytes.ok_or_else(|| member.obstacle())?).filter(|bytes| *bytes > 0))
 }
 
-pub fn check(examination: &Examination<'_>) -> [DoctorCheck; 2] {
-    [check_quota(examination), check_fragmentation(examination)]
+pub fn check(examination: &Examination<'_>, has_alarm: bool) -> [DoctorCheck; 2] {
+    [check_quota(examination, has_alarm), check_fragmentation(examination)]
 }
 
-fn check_quota(examination: &Examination<'_>) -> DoctorCheck {
+fn check_quota(examination: &Examination<'_>, has_alarm: bool) -> DoctorCheck {
     const NAME: &str = "quota";
     let mut obstacle = None;
     let mut usages = Vec::new();
@@ -69,7 +69,10 @@ fn check_quota(examination: &Examination<'_>) -> DoctorCheck {
     let finding = format!("{} has {total} of {quota} ({}%)", member.name, percent(size));
     let kvctl = examination.cluster.kvctl;
     let store = examination.store();
-    if size.is_full() && examination.cluster.is_etcd {
+    if has_alarm && percent(size) >= QUOTA_WARN_PERCENT {
+        // The remedy below would clear any alarm, also CORRUPT.
+        DoctorCheck::warn(NAME, finding, "follow the advice of the check `alarms` first")
+    } else if size.is_full() && examination.cluster.is_etcd {
         let finding = format!("{finding}, so the next put is refused");
         DoctorCheck::fail(NAME, finding, remedy::free_space(kvctl, store))
     } else if percent(size) >= QUOTA_WARN_PERCENT {
