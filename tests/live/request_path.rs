@@ -7,6 +7,7 @@ mod support {
     pub mod first_leader;
     pub mod kvctl_home;
     pub mod node_limit;
+    pub mod suggestions;
     pub mod test_directory;
     pub mod timings;
     pub mod wait;
