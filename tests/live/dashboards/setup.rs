@@ -96,8 +96,8 @@ fn the_printed_command_describes_a_grafana_on_loopback_with_our_provisioning() {
     assert_eq!(ended.code, 0, "{}", ended.err);
     let commands: Vec<_> = ended.err.lines().filter_map(|line| line.strip_prefix("  ")).collect();
     let [with_docker, after_installing] = commands[..] else { panic!("{}", ended.err) };
-    assert!(after_installing.starts_with("kvctl ops up "), "{after_installing}");
-    assert!(after_installing.ends_with(" --windows short --name demo"), "{after_installing}");
+    assert!(after_installing.starts_with("kvctl --name demo ops up "), "{after_installing}");
+    assert!(after_installing.ends_with(" --windows short"), "{after_installing}");
     let status = home.json(&["ops", "status", "--name", "demo"]);
     assert_eq!(status["grafana_container"]["command"], with_docker);
     let [prometheus, grafana] = addresses(&status);

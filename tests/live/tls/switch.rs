@@ -56,7 +56,7 @@ fn an_edit_that_skips_modes_does_not_cut_off_a_restarted_node() {
     let edited = fs::read_to_string(&path).unwrap().replace("mode = \"off\"", "mode = \"require\"");
     fs::write(path, edited).unwrap();
     it.ok("cluster restart");
-    assert!(it.ok("cluster logs").contains("use `kvctl cluster tls require`"));
+    assert!(it.ok("cluster logs").contains("use `cluster tls require`"));
     assert!(serves_plain_text(&it));
 }
 
