@@ -40,13 +40,3 @@ pub async fn finish_compaction(member: &Client, limit: Duration) -> bool {
     let request = pb::CompactionRequest { revision: -1, physical: true };
     timeout(limit, member.call::<_, pb::CompactionResponse>(COMPACT, request)).await.is_ok()
 }
-
-/// Waits until `member` answers a read. A refusal, such as that of a user without rights, counts.
-pub async fn read_from(member: &Client, serializable: bool) -> Result<(), Error> {
-    let key = "health".into();
-    let read = pb::RangeRequest { key, serializable, count_only: true, ..Default::default() };
-    match member.range(read).await {
-        Err(error) if error.kind != Kind::Refused => Err(error),
-        _ => Ok(()),
-    }
-}

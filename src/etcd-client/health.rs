@@ -60,8 +60,14 @@ pub async fn members_over_quota(survey: &Survey, tls: Option<&Credentials>) -> V
 /// Fails unless `member` answers a linearizable read, for which a quorum must confirm the leader.
 /// etcd checks the user's rights only after that, so a refusal proves the quorum too.
 pub async fn prove_quorum(member: &Client) -> Result<(), Error> {
-    let member = member.with_options(Options { timeout: TIMEOUT, attempt_timeout: TIMEOUT });
-    let read = pb::RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
+    let options = Options { timeout: TIMEOUT, attempt_timeout: TIMEOUT };
+    read_from(&member.with_options(options), false).await
+}
+
+/// Waits until `member` answers a read. A refusal, such as that of a user without rights, counts.
+pub async fn read_from(member: &Client, serializable: bool) -> Result<(), Error> {
+    let key = "health".into();
+    let read = pb::RangeRequest { key, serializable, count_only: true, ..Default::default() };
     match member.range(read).await {
         Err(error) if error.kind != Kind::Refused => Err(error),
         _ => Ok(()),

@@ -36,28 +36,40 @@ pub fn client(
     Ok((client.with_login(cluster.login()?), directory))
 }
 
-/// Same as [`client`], but the endpoints may also be sockets of the native protocol. The nodes then
-/// name the addresses at which they serve etcd's API.
+/// Same as [`client`], but the endpoints may also be the native sockets of a cluster of this
+/// machine, whose nodes serve etcd's API at other addresses.
 pub async fn maintenance_client(
     cluster: &ClusterHandle,
     timeout: Duration,
 ) -> Result<(Client, Option<ClusterDirectory>), HandleError> {
-    let selection = &cluster.selection;
-    let is_socket = |endpoint: &Endpoint| matches!(endpoint, Endpoint::Native(_));
-    if !selection.replaces_local_cluster || !selection.endpoints.iter().any(is_socket) {
+    let Some(addresses) = addresses_beside_sockets(cluster).await else {
         return client(cluster, timeout);
-    }
-    let status = match cluster.kind {
-        Kind::Attached(_) => cluster.status().await?,
-        _ => cluster.attach(None, Duration::ZERO).await?.status().await?,
     };
-    let addresses = Vec::from_iter(status.nodes.iter().filter_map(|it| Some(it.grpc?.to_string())));
-    if addresses.is_empty() {
-        return client(cluster, timeout);
-    }
     let options = Options { timeout, ..Options::default() };
     let client = Client::with_tls(addresses, options, cluster.credentials(None)?.as_ref());
     Ok((client.map_err(HandleError::InvalidEndpoints)?.with_login(cluster.login()?), None))
+}
+
+/// Asks the nodes at the endpoints where they serve etcd's API. Returns `None` unless they are
+/// native sockets of this machine. A standalone node serves both APIs at one port.
+async fn addresses_beside_sockets(cluster: &ClusterHandle) -> Option<Vec<String>> {
+    let selection = &cluster.selection;
+    let is_socket = |endpoint: &Endpoint| matches!(endpoint, Endpoint::Native(_));
+    if !selection.replaces_local_cluster || !selection.endpoints.iter().all(is_socket) {
+        return None;
+    }
+    let status = match cluster.kind {
+        Kind::Attached(_) => cluster.status().await.ok()?,
+        _ => cluster.attach(None, Duration::ZERO).await.ok()?.status().await.ok()?,
+    };
+    let address_of = |endpoint: &Endpoint| {
+        let node =
+            status.nodes.iter().find(|it| Endpoint::Native(it.client.clone()) == *endpoint)?;
+        Some(node.grpc.filter(|address| address.ip().is_loopback())?.to_string())
+    };
+    let addresses = Vec::from_iter(selection.endpoints.iter().filter_map(address_of));
+    // A node that is down tells no address.
+    (!addresses.is_empty()).then_some(addresses)
 }
 
 /// Returns the endpoint that answers, if the user has named endpoints and they are a real etcd's.

@@ -78,11 +78,13 @@ fn of_a_byzantine_kvraft() {
 
 #[test]
 fn of_kvraft_at_its_own_socket() {
-    let home = local_kvraft("-n 1");
+    let home = local_kvraft("-n 3");
     let status = User::new(&home, "--name full").status();
     let option = format!("--endpoints {}", status["nodes"][0]["client"]);
     assert!(option.contains("unix:"), "{option}");
-    fill_and_cure(&User::new(&home, &option), &[Source::Put, Source::Status]);
+    let user = User::new(&home, &option);
+    fill_and_cure(&user, &[Source::Put, Source::Status]);
+    assert_eq!(user.ok("defrag -o name").lines().count(), 1, "only the named node is meant");
 }
 
 #[test]
@@ -172,13 +174,19 @@ fn a_defragmentation_waits_for_a_compaction_by_another_client() {
     let flags = format!("{ETCD_QUOTA} --experimental-compaction-batch-limit=1");
     let etcd = OwnEtcd::ready("ETCD", 3, &flags);
     let user = User::new(&etcd.home, &etcd.option(1));
+    let options = etcd.option(1);
+    // etcd pauses after each batch, and comes to the large revisions only after these small ones.
+    let small = r#"yes '{"key":"small","value":""}' | head -n 300"#;
+    assert_eq!(user.shell(&format!("{small} | kvctl {options} import -")).code, 0);
     user.fill();
     let revision = &user.status()["nodes"][0]["report"]["revision"];
-    let options = etcd.option(1);
     let steps = format!(
         "${{ETCDCTL:-etcdctl}} {options} compact {revision} && kvctl {options} defrag --cluster"
     );
     assert_eq!(user.shell(&steps).out.matches(" done in ").count(), 3);
+    for node in user.status()["nodes"].as_array().unwrap() {
+        assert!(node["report"]["database_bytes"].as_u64().unwrap() < 500_000, "{node}");
+    }
     user.ok("alarm disarm");
     user.assert_accepts_puts();
 }

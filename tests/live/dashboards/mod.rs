@@ -1,4 +1,4 @@
-//! What the dashboards show, compared with what clients and `kvctl cluster status` see.
+//! The dashboards, compared with what clients and `kvctl cluster status` see.
 //!
 //! A real Prometheus scrapes a cluster under load, and Grafana's library turns its answers into the
 //! texts and colours of the panels. No real Grafana takes part.

@@ -1,4 +1,4 @@
-//! What the readers of all formats produce.
+//! Records, as the readers of all formats produce them.
 
 use std::fmt;
 

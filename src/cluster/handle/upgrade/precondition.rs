@@ -1,4 +1,4 @@
-//! What etcd's guides demand before a change of its minor version.
+//! Preconditions that etcd's guides name for a change of its minor version.
 //!
 //! Most failed upgrades come from old data, which a new or restored cluster does not have. So a
 //! rehearsal can pass where production fails. It therefore names each precondition, and enforces
