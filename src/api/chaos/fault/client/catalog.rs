@@ -7,7 +7,7 @@ use super::description::{Description, Parameter, Symptom, Target};
 use super::kind::ClientFaultKind as Kind;
 
 /// All faults, in the order in which `kvctl chaos test --faults` lists them.
-pub const ALL: [&Description; 16] = [
+pub const ALL: [&Description; 17] = [
     &CUT,
     &RESET,
     &REFUSE,
@@ -24,6 +24,7 @@ pub const ALL: [&Description; 16] = [
     &REVOKE_LEASES,
     &DELAY_WATCH,
     &LAG_WATCH,
+    &EXPIRE_TOKEN,
 ];
 
 pub fn describe(kind: Kind) -> &'static Description {
@@ -44,6 +45,7 @@ pub fn describe(kind: Kind) -> &'static Description {
         Kind::RevokeLeases => &REVOKE_LEASES,
         Kind::DelayWatch { .. } => &DELAY_WATCH,
         Kind::LagWatch { .. } => &LAG_WATCH,
+        Kind::ExpireToken => &EXPIRE_TOKEN,
     }
 }
 
@@ -240,6 +242,18 @@ const LAG_WATCH: Description = Description {
     },
     target: Target::Events,
     symptom: Symptom::Silence,
+};
+
+const EXPIRE_TOKEN: Description = Description {
+    name: "expire-token",
+    about: "End the client's token, as a restart of etcd does\n\n\
+            The client's connections are reset, and each call with that token fails until the \
+            client logs in again. If the client has no token, the fault waits for one.",
+    examples: "kvctl chaos client expire-token worker-a",
+    help_position: 17,
+    parameter: Parameter::None(Kind::ExpireToken),
+    target: Target::Tokens,
+    symptom: Symptom::Errors,
 };
 
 #[cfg(test)]

@@ -61,6 +61,8 @@ pub enum Target {
     AllEvents,
     /// All leases of the client, once.
     Leases,
+    /// The tokens that the client has, once.
+    Tokens,
 }
 
 /// Option that narrows the target of a fault.
@@ -90,7 +92,7 @@ impl Target {
             Target::WatchRequests => &[Key, Skip, Count, Nodes],
             Target::Events => &[Key, Deletions, Skip, Count, Nodes],
             Target::AllEvents => &[Key, Deletions, Skip, Nodes],
-            Target::Leases => &[],
+            Target::Leases | Target::Tokens => &[],
         }
     }
 
@@ -100,7 +102,7 @@ impl Target {
 
     /// Returns the number of times that a fault fires unless it has a count of its own.
     pub(super) fn default_count(self) -> Option<u64> {
-        (self.takes(Filter::Count) || self == Target::Leases).then_some(1)
+        (self.takes(Filter::Count) || matches!(self, Target::Leases | Target::Tokens)).then_some(1)
     }
 }
 

@@ -53,6 +53,8 @@ pub enum ClientFaultKind {
     LagWatch {
         millis: u64,
     },
+    /// The client's token is no longer accepted, and its connections are reset.
+    ExpireToken,
 }
 
 /// Error of etcd after which a later attempt may succeed.
