@@ -3,9 +3,15 @@
 //! Commands that need cleanup wait for these signals beside their work. All other commands are
 //! killed by them as usual. A second Ctrl-C terminates the process at once.
 
+use std::time::Duration;
+
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::failure::Failure;
+
+/// Time in which a further signal is a copy of the first. `timeout` signals its child, and then its
+/// whole process group.
+const ECHO_TIME: Duration = Duration::from_millis(200);
 
 /// Receiver of Ctrl-C and SIGTERM.
 pub struct Interrupt {
@@ -40,9 +46,9 @@ impl Interrupt {
         }
         self.signalled().await;
         self.seen = true;
-        let again = Interrupt::new();
-        tokio::task::spawn_local(async move {
-            if let Ok(Interrupt { mut int, .. }) = again {
+        tokio::task::spawn_local(async {
+            tokio::time::sleep(ECHO_TIME).await;
+            if let Ok(Interrupt { mut int, .. }) = Interrupt::new() {
                 int.recv().await;
                 std::process::exit(130);
             }
