@@ -23,6 +23,7 @@
 
 pub mod arguments;
 pub mod command_guard;
+pub mod connections;
 mod descendants;
 pub mod guard;
 pub mod kernel;

@@ -38,6 +38,8 @@ pub struct Scenario {
     pub etcd_flags: Vec<String>,
     /// Workloads of the clients on a live cluster. None means `register`.
     pub workloads: Vec<WorkloadKind>,
+    /// Test of a user's suite that `kvctl chaos test` runs under the steps.
+    pub test: Option<String>,
 }
 
 /// Workload of the clients.

@@ -87,6 +87,7 @@ fn parse_scenario<'t>(
     }
     let etcd_flags = etcd_flags(&mut fields);
     let workloads = workloads(&mut fields);
+    let test = fields.text("test").map(|text| text.text);
     fields.finish();
     diagnostics.append(&mut nested);
     Scenario {
@@ -104,6 +105,7 @@ fn parse_scenario<'t>(
         mentions: reader.mentions,
         etcd_flags,
         workloads,
+        test,
     }
 }
 

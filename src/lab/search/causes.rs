@@ -1,7 +1,7 @@
 //! Causes of failures, and the runs that share one.
 
 use crate::classification::FailureKind;
-use crate::findings::Finding;
+use crate::findings::{Finding, FindingKind};
 
 #[derive(Clone)]
 pub enum Cause {
@@ -12,6 +12,12 @@ pub enum Cause {
     Unknown {
         failure: FailureKind,
         fault: String,
+    },
+    /// A service has exited under a fault, and was started again.
+    ServiceExit {
+        service: String,
+        code: i32,
+        last_line: Option<String>,
     },
 }
 
@@ -24,8 +30,16 @@ impl Cause {
                 Cause::Unknown { failure, fault },
                 Cause::Unknown { failure: other_failure, fault: other_fault },
             ) => failure == other_failure && fault == other_fault,
+            (
+                Cause::ServiceExit { service, code, .. },
+                Cause::ServiceExit { service: other_service, code: other_code, .. },
+            ) => service == other_service && code == other_code,
             _ => false,
         }
+    }
+
+    pub fn finding_kind(&self) -> Option<FindingKind> {
+        if let Cause::Finding(finding) = self { Some(finding.kind) } else { None }
     }
 
     /// Returns true if the cause says the same as `finding`, which may be of another run.
@@ -34,23 +48,43 @@ impl Cause {
     }
 }
 
-/// Runs with the same kind of cause. The cause and the faults are those of the first.
+/// Runs of one test with the same kind of cause. The other fields are those of the first run.
 pub struct Group {
     pub cause: Cause,
     pub runs: u32,
     pub faults: Vec<String>,
+    pub test: Option<String>,
+    /// File of the given scenario.
+    pub file: Option<String>,
+    /// Line with which the test has reported its failure.
+    pub message: Option<String>,
+    /// Reason why the runs do not fail the test.
+    pub remark: Option<String>,
+}
+
+impl Group {
+    fn is_like(&self, other: &Group) -> bool {
+        // Most tests of a suite give up, and all meet the same services.
+        let spans_tests = matches!(self.cause, Cause::GaveUp | Cause::ServiceExit { .. });
+        self.cause.is_like(&other.cause)
+            && (spans_tests || self.test == other.test)
+            && (&self.file, &self.remark) == (&other.file, &other.remark)
+    }
 }
 
 #[derive(Default)]
 pub struct Groups(Vec<Group>);
 
 impl Groups {
-    /// Counts a run.
-    pub(crate) fn add(&mut self, cause: Cause, faults: Vec<String>) {
-        match self.0.iter_mut().find(|group| group.cause.is_like(&cause)) {
-            Some(group) => group.runs += 1,
-            None => self.0.push(Group { cause, runs: 1, faults }),
+    pub(crate) fn add(&mut self, added: Group) {
+        match self.0.iter_mut().find(|group| group.is_like(&added)) {
+            Some(group) => group.runs += added.runs,
+            None => self.0.push(added),
         }
+    }
+
+    pub(crate) fn has_like(&self, other: &Group) -> bool {
+        self.0.iter().any(|group| group.is_like(other))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Group> {

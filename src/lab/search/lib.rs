@@ -3,14 +3,15 @@
 //! A [run](run()) starts the [`Application`] under a scenario, and collects a [`RunRecord`] of its
 //! calls, its output and the store's changes. The [search](search()) makes many runs:
 //!
-//! 1. The first run has no faults, and shows the phases of each client (`phases.rs`).
-//! 2. The catalogue has a plan for each fault that can meet a phase (`catalogue/`), and the planner
-//!    decides their order (`planner.rs`).
-//! 3. After a failure, another run without faults shows that a fault is to blame.
-//! 4. The reduction removes the steps that the failure does not need (`reduction.rs`).
+//! 1. If the tests of a suite can run alone, each is a case of its own (`case.rs`).
+//! 2. The first run of a case has no faults, and shows the phases of each client (`phases.rs`).
+//! 3. The catalogue has a plan for each fault that can meet a phase (`catalogue/`), and one table
+//!    decides their order (`order.rs`).
+//! 4. After a failure, further runs show that a fault is to blame (`search/examination.rs`).
+//! 5. The reduction removes the steps that the failure does not need (`reduction.rs`).
 //!
-//! The exit code is the verdict, because only the program knows what it must guarantee. The
-//! [`FailureKind`], each [`Finding`] and the [`Report`] help to explain it.
+//! The program's own result is the verdict, because only the program knows what it must guarantee.
+//! The [`FailureKind`], each [`Finding`] and the [`Report`] help to explain it.
 //!
 //! A controller of Kubernetes reaches the store through an API server, which then is the only
 //! client. Its plans and findings refer to resources and requests instead of keys and calls
@@ -19,18 +20,23 @@
 //! The caller provides a new cluster for each run, as a [`Runner`]. It learns of the [`Progress`],
 //! and words the [`Results`].
 
+mod accepted;
+mod case;
 mod catalogue;
 mod causes;
 mod classification;
+mod client_processes;
+mod complaint;
 mod findings;
+mod injected_errors;
 mod kubernetes;
 mod options;
+mod order;
 mod phases;
 mod plan;
 mod planner;
 mod preparation;
 mod program;
-mod rank;
 mod record;
 mod reduction;
 mod report;
@@ -40,9 +46,12 @@ mod runner;
 mod scenarios;
 mod search;
 mod services;
+mod shown_run;
 mod store_changes;
 mod timeline;
 
+pub use accepted::{AcceptedError, AcceptedFailures};
+pub use case::Given;
 pub use causes::{Cause, Group, Groups};
 pub use classification::FailureKind;
 pub use findings::{Finding, FindingKind};
@@ -52,8 +61,9 @@ pub use planner::Coverage;
 pub use preparation::{PreparationError, TestProgram, Variables};
 pub use record::{Ending, Outcome, RunRecord};
 pub use report::Report;
-pub use results::{Conclusion, Counts, Reproduced, Results, ShownRun, Verdict};
+pub use results::{CaseResult, Conclusion, Counts, Results, Skip, Standing, Verdict};
 pub use run::{Application, run};
 pub use runner::{Progress, RunName, RunRequest, Runner};
-pub use scenarios::{InvalidScenario, check_services, describe, empty_scenario};
+pub use scenarios::{InvalidScenario, check_services, describe, empty_scenario, fault_kinds};
 pub use search::search;
+pub use shown_run::{Reproduced, ShownRun};

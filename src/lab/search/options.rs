@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
+use crate::accepted::AcceptedFailures;
 use crate::classification::FailureKind;
 use crate::plan::PlannedKind;
 
+#[derive(Default)]
 pub struct SearchOptions {
     /// True to run only the scenario's own steps, and to plan no faults.
     pub has_given_faults: bool,
+    /// True if each test of the suite runs alone.
+    pub runs_single_tests: bool,
     /// Seed that decides the order of equally promising plans.
     pub seed: u64,
     /// Kinds of faults to plan. Empty for all.
@@ -22,7 +26,8 @@ pub struct SearchOptions {
     pub runs: Option<u32>,
     /// Number of runs at the same time.
     pub jobs: u32,
-    /// Number of runs that measure how often a reduced failure reproduces.
+    /// Number of runs that measure how often a reduced failure reproduces. With none, a failure
+    /// counts without having come again.
     pub repeat: u32,
     /// True to continue after a wrong result or a hang.
     pub keep_going: bool,
@@ -30,6 +35,7 @@ pub struct SearchOptions {
     pub fail_on_findings: bool,
     /// True if a command that stops at an injected error does not fail the test.
     pub allows_giving_up: bool,
+    pub accepted: AcceptedFailures,
 }
 
 impl SearchOptions {

@@ -4,7 +4,6 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::phases::Phase;
-use crate::rank::Rank;
 use kvraft_chaos::client::{self, ClientFaultSpec, ClientInjection, Description};
 use kvraft_chaos::{FaultSpec, NodeFault, NodeSelector};
 use kvraft_scenario::Step;
@@ -18,15 +17,94 @@ pub struct Plan {
     pub phase: Phase,
     /// Resource of Kubernetes that the faults aim at.
     pub resource: Option<String>,
-    pub rank: Rank,
+    pub variant: Variant,
+    /// The last fault is the one that the plan is about. Earlier ones prepare it.
     pub faults: Vec<PlannedFault>,
 }
 
+/// Difference between the plans of one kind and phase.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Variant {
+    pub form: Form,
+    /// True if the plan runs after the others in its row of the [order](crate::order). It is a
+    /// weaker form of one of them, or repeats it for other calls of the same code.
+    pub is_deferred: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// The fault ends before usual timeouts do.
+    Brief,
+    /// It outlasts them, and the client's leases.
+    Long,
+    /// It lasts until the end of the run.
+    Endless,
+    /// It acts once, and makes nobody wait.
+    Once,
+    /// It resets the connection of one call.
+    Reset,
+    /// It leaves one call without an answer.
+    Unanswered,
+    /// It hits the creation of an object, whose repetition makes a second one.
+    Creation,
+    /// It hits the event of a deletion, of which a later list shows no trace.
+    Deletion,
+    /// It delays a watch without a start revision, which then misses changes.
+    Gap,
+    /// It begins shortly before a call of a client that holds a lock.
+    BeforeCall,
+    /// It hits the recovery from a first fault.
+    InRecovery,
+    /// The same, where that recovery has made calls that no earlier run has shown.
+    InNewRecovery,
+}
+
+impl Form {
+    pub fn first(self) -> Variant {
+        self.deferred_if(false)
+    }
+
+    pub fn deferred_if(self, is_deferred: bool) -> Variant {
+        Variant { form: self, is_deferred }
+    }
+
+    /// Returns true if the fault adds little to the time of a run.
+    pub fn is_quick(self) -> bool {
+        matches!(self, Form::Brief | Form::Once | Form::Reset | Form::Creation)
+    }
+}
+
+/// Calls that a plan aims at, in terms that the tests of a suite share.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct AimedCalls {
+    phase: Phase,
+    method: Option<String>,
+    keys: Option<String>,
+}
+
 impl Plan {
+    fn main_fault(&self) -> &PlannedFault {
+        self.faults.last().expect("a plan has a fault")
+    }
+
+    pub fn kind(&self) -> PlannedKind {
+        self.main_fault().fault.kind()
+    }
+
+    pub fn aimed_calls(&self) -> AimedCalls {
+        let PlannedFault { start, fault, .. } = self.main_fault();
+        let trigger = start.calls.as_ref().and_then(|calls| calls.method.as_ref());
+        let (method, keys) = match fault {
+            Fault::Client(spec) => (spec.method.clone(), spec.key.clone().or(spec.prefix.clone())),
+            _ => (None, None),
+        };
+        AimedCalls { phase: self.phase, method: method.or(trigger.map(ToString::to_string)), keys }
+    }
+
     /// Returns true if the plans differ at most in the calls and times that they aim at.
     pub(crate) fn is_like(&self, other: &Plan) -> bool {
         let kinds = |plan: &Plan| Vec::from_iter(plan.faults.iter().map(|it| it.fault.kind()));
-        (&self.client, self.phase, self.rank) == (&other.client, other.phase, other.rank)
+        (&self.client, self.phase, self.variant) == (&other.client, other.phase, other.variant)
             && self.resource == other.resource
             && kinds(self) == kinds(other)
     }

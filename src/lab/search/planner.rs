@@ -1,8 +1,7 @@
-//! Order of the plans, and the share of them that has run.
+//! Plans of one test: those that wait, and the share of them that has run.
 //!
-//! A search rarely has time for all plans. So it goes by rank, and within a rank takes turns among
-//! the kinds of faults. A plan that makes the program send calls that no run has shown yet has
-//! reached its code for recovery, and gets a second fault there early.
+//! A plan that makes the program send calls that no run has shown yet has reached its code for
+//! recovery, and gets a second fault there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,9 +9,9 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::catalogue::{self, BRIEF, Setting};
+use crate::order;
 use crate::phases::{Keys, Phase, condition_for};
-use crate::plan::{Fault, Plan, PlannedFault, PlannedKind, Start};
-use crate::rank::{Rank, Tier};
+use crate::plan::{AimedCalls, Fault, Form, Plan, PlannedFault, PlannedKind, Start};
 use crate::record::{Outcome, RunRecord};
 use kvraft_chaos::client::{self, ClientFaultKind, ClientFaultSpec, Method};
 use kvraft_control::call_record::CallRecord;
@@ -51,6 +50,53 @@ pub struct Coverage {
     pub untried_kinds: Vec<&'static str>,
 }
 
+impl Coverage {
+    /// Returns the sum for several tests.
+    pub(crate) fn of<'p>(planners: impl IntoIterator<Item = &'p Planner>) -> Coverage {
+        let mut phases = BTreeMap::new();
+        let mut kinds: BTreeMap<&str, bool> = BTreeMap::new();
+        for (plan, is_tried) in planners.into_iter().flat_map(Planner::all) {
+            let Plan { client, phase, resource, .. } = plan;
+            let empty = PhaseCoverage {
+                client: client.clone(),
+                phase: *phase,
+                resource: resource.clone(),
+                planned: 0,
+                tried: 0,
+            };
+            let coverage = phases.entry((client, phase, resource)).or_insert(empty);
+            coverage.planned += 1;
+            coverage.tried += usize::from(is_tried);
+            for planned in &plan.faults {
+                *kinds.entry(planned.fault.kind().name()).or_default() |= is_tried;
+            }
+        }
+        kinds.retain(|_, is_tried| !*is_tried);
+        Coverage {
+            phases: phases.into_values().collect(),
+            untried_kinds: kinds.into_keys().collect(),
+        }
+    }
+}
+
+/// Calls that a fault has met in any test of the suite, with the kinds of those faults.
+#[derive(Default)]
+pub struct CoveredCalls(BTreeMap<AimedCalls, BTreeSet<&'static str>>);
+
+impl CoveredCalls {
+    pub fn add(&mut self, plan: &Plan) {
+        self.0.entry(plan.aimed_calls()).or_default().insert(plan.kind().name());
+    }
+}
+
+/// Wishes of a suite for the next plan of one of its tests.
+#[derive(Clone, Copy)]
+pub struct Preference<'c> {
+    pub covered: &'c CoveredCalls,
+    /// True while other tests wait for their first fault.
+    pub prefers_quick: bool,
+}
+
 pub struct Planner {
     /// Latest run that no fault has affected.
     reference: RunRecord,
@@ -60,10 +106,14 @@ pub struct Planner {
     /// Empty if all kinds are allowed.
     allowed: Vec<PlannedKind>,
     random: Random,
-    /// Plans that have not run, in their order.
+    /// Plans that have not run, in random order.
     queue: Vec<Plan>,
     /// Plans that have run, and whether all of their faults fired.
     done: Vec<(Plan, bool)>,
+    /// Number of turns that each kind has had.
+    turns: BTreeMap<&'static str, u32>,
+    /// Kinds of which a plan has missed the program.
+    missed: BTreeSet<&'static str>,
     seen: BTreeSet<Signature>,
 }
 
@@ -82,6 +132,8 @@ impl Planner {
             random: Random::from_seed(seed),
             queue: Vec::new(),
             done: Vec::new(),
+            turns: BTreeMap::new(),
+            missed: BTreeSet::new(),
             seen: reference.calls.iter().map(signature).collect(),
         };
         planner.note_failover(reference);
@@ -98,16 +150,10 @@ impl Planner {
     pub fn refill(&mut self) {
         let mut plans = catalogue::plans(&self.reference, &self.setting, &mut self.random);
         plans.retain(|plan| plan.faults.iter().all(|it| self.allows(&it.fault)));
-        let mut turns: BTreeMap<(Rank, &str), usize> = BTreeMap::new();
-        let mut ordered = Vec::new();
+        self.queue.clear();
         while !plans.is_empty() {
-            let plan = plans.swap_remove(self.random.below(plans.len() as u64) as usize);
-            let turn = turns.entry((plan.rank, plan.faults[0].fault.kind().name())).or_default();
-            *turn += 1;
-            ordered.push(((plan.rank, *turn), plan));
+            self.queue.push(plans.swap_remove(self.random.below(plans.len() as u64) as usize));
         }
-        ordered.sort_by_key(|(order, _)| *order);
-        self.queue = ordered.into_iter().map(|(_, plan)| plan).collect();
     }
 
     fn allows(&self, fault: &Fault) -> bool {
@@ -122,19 +168,33 @@ impl Planner {
         self.allowed.is_empty() || is_allowed(fault.kind()) || is_allowed(stands_for)
     }
 
-    pub fn take_next(&mut self) -> Option<Plan> {
-        (!self.queue.is_empty()).then(|| self.queue.remove(0))
+    /// Returns the best plan of a kind that has had the fewest turns.
+    pub fn take_next(&mut self, preference: Preference<'_>) -> Option<Plan> {
+        let position = |(_, plan): &(usize, &Plan)| {
+            let kind = plan.kind().name();
+            let turns = self.turns.get(kind).copied().unwrap_or_default();
+            let is_too_slow = preference.prefers_quick && !plan.variant.form.is_quick();
+            let tried_kinds = preference.covered.0.get(&plan.aimed_calls());
+            let is_tried = tried_kinds.is_some_and(|kinds| kinds.contains(kind));
+            let is_covered = tried_kinds.is_some();
+            (turns, is_too_slow, is_tried, order::row(plan), plan.variant.is_deferred, is_covered)
+        };
+        let (index, _) = self.queue.iter().enumerate().min_by_key(position)?;
+        let plan = self.queue.remove(index);
+        *self.turns.entry(plan.kind().name()).or_default() += 1;
+        Some(plan)
     }
 
     /// Records the run of a plan, and plans a second fault for the recovery from the first.
     pub fn learn(&mut self, plan: Plan, run: &RunRecord) {
         let has_fired = run.faults.iter().all(|fault| fault.fired);
-        if has_fired
-            && run.exit_code == Some(0)
-            && let Some(sequence) = self.during_recovery(&plan, run)
-        {
-            let position = self.queue.iter().position(|it| it.rank > sequence.rank);
-            self.queue.insert(position.unwrap_or(self.queue.len()), sequence);
+        if has_fired && run.has_passed() {
+            self.queue.extend(self.during_recovery(&plan, run));
+        }
+        // A kind whose first plan has missed has not been tried yet.
+        let kind = plan.kind().name();
+        if !has_fired && self.missed.insert(kind) {
+            self.turns.entry(kind).and_modify(|turns| *turns -= 1);
         }
         self.seen.extend(run.calls.iter().map(signature));
         self.done.push((plan, has_fired));
@@ -190,9 +250,9 @@ impl Planner {
         let is_new =
             |call: &&CallRecord| is_recovery(call) && !self.seen.contains(&signature(call));
         let is_own = |call: &&CallRecord| is_recovery(call) && call.client == plan.client;
-        let (index, rank) = match since_start.iter().position(is_new) {
-            Some(index) => (index, Tier::MayChangeBelief.first()),
-            None => (since_start.iter().position(is_own)?, Tier::NeedsRetry.deferred()),
+        let (index, form) = match since_start.iter().position(is_new) {
+            Some(index) => (index, Form::InNewRecovery),
+            None => (since_start.iter().position(is_own)?, Form::InRecovery),
         };
         let call = since_start[index];
         let mut counted = since_start[..=index].to_vec();
@@ -204,35 +264,14 @@ impl Planner {
         let start = Start { calls: Some(condition_for(call, &counted)), ..Start::default() };
         let second = PlannedFault { start, fault, lasts };
         let is_allowed = self.allows(&second.fault);
-        is_allowed.then(|| Plan { rank, faults: vec![first.clone(), second], ..plan.clone() })
+        let faults = vec![first.clone(), second];
+        is_allowed.then(|| Plan { variant: form.first(), faults, ..plan.clone() })
     }
 
-    pub fn coverage(&self) -> Coverage {
+    /// Returns each plan, and whether its faults have fired in a run.
+    fn all(&self) -> impl Iterator<Item = (&Plan, bool)> {
         let waiting = self.queue.iter().map(|plan| (plan, false));
-        let all = self.done.iter().map(|(plan, has_fired)| (plan, *has_fired)).chain(waiting);
-        let mut phases = BTreeMap::new();
-        let mut kinds: BTreeMap<&str, bool> = BTreeMap::new();
-        for (plan, is_tried) in all {
-            let Plan { client, phase, resource, .. } = plan;
-            let empty = PhaseCoverage {
-                client: client.clone(),
-                phase: *phase,
-                resource: resource.clone(),
-                planned: 0,
-                tried: 0,
-            };
-            let coverage = phases.entry((client, phase, resource)).or_insert(empty);
-            coverage.planned += 1;
-            coverage.tried += usize::from(is_tried);
-            for planned in &plan.faults {
-                *kinds.entry(planned.fault.kind().name()).or_default() |= is_tried;
-            }
-        }
-        kinds.retain(|_, is_tried| !*is_tried);
-        Coverage {
-            phases: phases.into_values().collect(),
-            untried_kinds: kinds.into_keys().collect(),
-        }
+        self.done.iter().map(|(plan, has_fired)| (plan, *has_fired)).chain(waiting)
     }
 }
 
@@ -261,14 +300,38 @@ mod tests {
         Planner::new(reference, setting, seed, &Vec::from_iter(allowed))
     }
 
+    impl Planner {
+        pub(crate) fn next_alone(&mut self) -> Option<Plan> {
+            self.take_next(Preference { covered: &CoveredCalls::default(), prefers_quick: false })
+        }
+    }
+
+    #[test]
+    fn no_kind_runs_twice_before_each_has_run_once() {
+        let mut planner = planner(&sample(HOLDER), 1, &[]);
+        let all = BTreeSet::from_iter(planner.queue.iter().map(|plan| plan.kind().name()));
+        let first = (0..all.len()).map(|_| planner.next_alone().unwrap().kind().name());
+        assert_eq!(BTreeSet::from_iter(first), all);
+    }
+
+    #[test]
+    fn a_test_prefers_the_calls_that_no_other_has_covered() {
+        let mut covered = CoveredCalls::default();
+        covered.add(&planner(&sample("a Put setup 2"), 1, &[]).next_alone().unwrap());
+        let preference = Preference { covered: &covered, prefers_quick: true };
+        let mut second = planner(&sample("a Put setup 2; a Put setup 3; a Put own 4"), 1, &[]);
+        let text = describe(&second.take_next(preference).unwrap().steps()[0]);
+        assert_eq!(text, "client lose-response a --reset --method Put --key own");
+    }
+
     #[test]
     fn every_plan_reads_back_from_its_file_and_every_kind_runs_alone() {
-        let reference = sample(HOLDER);
+        let reference = sample(&format!("a Authenticate - 1; {HOLDER}"));
         let mut planner = planner(&reference, 1, &[]);
         planner.setting.with_failover.insert("a".to_owned());
         planner.refill();
         let mut alone = BTreeSet::new();
-        while let Some(plan) = planner.take_next() {
+        while let Some(plan) = planner.next_alone() {
             assert_reads_back(&with_steps(&empty_scenario(3), plan.steps()).unwrap());
             alone.extend((plan.faults.len() == 1).then(|| plan.faults[0].fault.kind().name()));
         }
@@ -284,7 +347,7 @@ mod tests {
         let reference = sample(HOLDER);
         for seed in 0..20 {
             let mut planner = planner(&reference, seed, &[]);
-            let first = (0..8).map(|_| describe(&planner.take_next().unwrap().steps()[0]));
+            let first = (0..8).map(|_| describe(&planner.next_alone().unwrap().steps()[0]));
             let first: Vec<_> = first.collect();
             for fault in ["expire-leases a", "cut a --for 3.0s, after 1 Txn call by a", "pause a"] {
                 assert!(first.iter().any(|it| it.contains(fault)), "{fault}: {first:#?}");
@@ -293,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn only_holders_that_are_independent_of_each_other_have_the_same_rank() {
+    fn only_holders_that_are_independent_of_each_other_are_equally_early() {
         for (first, second, expected) in [
             ("Txn lock", "Txn lock", Ordering::Less),
             ("Put member", "Txn lock", Ordering::Greater),
@@ -303,8 +366,9 @@ mod tests {
             let calls = format!("{first} 2 7; b LeaseGrant - 2 8; b {second} 3 8");
             let calls = HOLDER.replacen("Txn lock 2 7", &calls, 1) + "; b LeaseKeepAlive - 5 8";
             let planner = planner(&sample(&calls), 1, &["expire-leases"]);
-            let rank = |client| planner.queue.iter().find(|it| it.client == client).unwrap().rank;
-            assert_eq!(rank("a").cmp(&rank("b")), expected, "{first}, {second}");
+            let plan = |client| planner.queue.iter().find(|it| it.client == client).unwrap();
+            let order = plan("a").variant.is_deferred.cmp(&plan("b").variant.is_deferred);
+            assert_eq!(order, expected, "{first}, {second}");
         }
     }
 
@@ -313,7 +377,7 @@ mod tests {
         let mut reference = sample(HOLDER);
         reference.calls.iter_mut().filter(|call| call.ttl > 0).for_each(|call| call.ttl = 60);
         let mut planner = planner(&reference, 1, &["expire-leases"]);
-        assert_eq!(planner.take_next().unwrap().faults[0].fault.kind().name(), "revoke-leases");
+        assert_eq!(planner.next_alone().unwrap().faults[0].fault.kind().name(), "revoke-leases");
         assert_eq!(planner.remaining(), 0);
     }
 
@@ -322,7 +386,7 @@ mod tests {
         let mut reference = sample(&format!("a LeaseGrant - 1 9; a Txn info 1 9; {HOLDER}"));
         reference.calls[0].ttl = 60;
         assert_eq!(planner(&reference, 1, &["expire-leases"]).remaining(), 0);
-        let first = planner(&reference, 1, &["cut"]).take_next().unwrap();
+        let first = planner(&reference, 1, &["cut"]).next_alone().unwrap();
         assert!(describe(&first.steps()[0]).contains("after 2 Txn calls by a"));
     }
 
@@ -330,14 +394,14 @@ mod tests {
     fn a_new_call_during_recovery_gets_a_second_fault_and_coverage_counts_what_fired() {
         let reference = sample("a Put k 2; a Put k 3");
         let mut planner = planner(&reference, 1, &["lose-response", "refuse"]);
-        let plan = planner.take_next().unwrap();
+        let plan = planner.next_alone().unwrap();
         let mut run = sample("a Put! k 2; a Range k 2; a Put k 3; a Put k 4");
         run.faults.push(sample_fault());
         planner.learn(plan, &run);
         let sequence = planner.queue.iter().find(|plan| plan.faults.len() == 2).unwrap();
-        assert_eq!(sequence.rank, Tier::MayChangeBelief.first());
+        assert_eq!(sequence.variant.form, Form::InNewRecovery);
         assert!(describe(&sequence.steps()[1]).ends_with("after 1 Range call by a"));
-        let coverage = planner.coverage();
+        let coverage = Coverage::of([&planner]);
         assert_eq!(coverage.phases.iter().map(|it| it.tried).sum::<usize>(), 1);
         assert_eq!(coverage.untried_kinds, ["refuse"]);
     }
@@ -346,7 +410,7 @@ mod tests {
     fn a_run_that_its_fault_has_missed_becomes_the_reference_unless_it_was_cut_short() {
         for (calls, writer) in [("a Put k 2; b Range k 2", "a"), ("a Put k 2", "b")] {
             let mut planner = planner(&sample("b Put k 2; a Range k 2"), 1, &["lose-response"]);
-            let plan = planner.take_next().unwrap();
+            let plan = planner.next_alone().unwrap();
             let mut run = sample(calls);
             run.faults.push(Default::default());
             planner.learn(plan, &run);

@@ -4,14 +4,17 @@ use std::env;
 use std::ffi::OsString;
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use crate::program::Program;
 use crate::record::Ending;
 use crate::run::{Application, Kubernetes};
+use crate::runner::RunRequest;
 use kvraft_control::relay::Recording;
 use kvraft_control::{ControlError, SupervisorClient, named_clients};
 use kvraft_kube_apiserver::ApiServer;
+use kvraft_suite::{Invocation, Suite};
 
 /// Time limit of the first run, and of the setup.
 pub const FIRST_TIMEOUT: Duration = Duration::from_secs(300);
@@ -24,7 +27,7 @@ pub type Variables = Vec<(&'static str, OsString)>;
 
 /// Program under test, as the user has described it.
 pub struct TestProgram {
-    pub command: Vec<OsString>,
+    pub suite: Suite,
     /// Name of the command's client.
     pub client: String,
     /// Name and shell command of each service.
@@ -36,6 +39,8 @@ pub struct TestProgram {
     /// Clients with a fixed port for the first node.
     pub fixed_ports: Vec<(String, u16)>,
     pub recording: Recording,
+    /// Shows the last lines of a program that has made no call for some time.
+    pub show_silence: fn(Duration, &[String]),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +50,8 @@ pub enum PreparationError {
     FixedPort(ControlError),
     #[error(transparent)]
     Control(ControlError),
+    #[error("cannot prepare the command: {0}")]
+    Command(io::Error),
     #[error("cannot run --setup: {0}")]
     SetupNotRun(io::Error),
     #[error("--setup {ending}")]
@@ -62,12 +69,13 @@ impl TestProgram {
     /// recorded, or else a user of the API server.
     ///
     /// `cluster_variables` returns the variables with which a process finds the cluster, through
-    /// the name and the ports of a client if it has one.
+    /// the name and the ports of a client if it has one. `directory` belongs to this run alone.
     pub async fn prepare<E: From<PreparationError>>(
         &self,
         supervisor: &SupervisorClient,
         server: Option<&ApiServer>,
-        timeout: Duration,
+        request: &RunRequest,
+        directory: &Path,
         cluster_variables: impl Fn(Option<(&str, &[SocketAddr])>) -> Result<Variables, E>,
     ) -> Result<Application, E> {
         for (client, port) in &self.fixed_ports {
@@ -96,9 +104,13 @@ impl TestProgram {
             let ports = named_clients::add(supervisor, name).await;
             program(name, Some(&ports.map_err(PreparationError::Control)?), words)
         };
-        let command = tested(&self.client, self.command.clone()).await?;
+        let invocation = self.suite.invocation(request.test.as_ref(), directory);
+        let Invocation { words, variables, results } =
+            invocation.map_err(PreparationError::Command)?;
+        let mut command = tested(&self.client, words).await?;
         let final_check = self.final_check.as_deref().map(in_shell);
         let final_check = final_check.map(|words| Program { words, ..command.clone() });
+        command.variables.extend(variables);
         let mut services = Vec::new();
         for (name, command) in &self.services {
             services.push((name.clone(), tested(name, in_shell(command)).await?));
@@ -107,7 +119,17 @@ impl TestProgram {
             command_user: self.client.clone(),
             audit_log: server.audit_log(),
         });
-        Ok(Application { services, command, final_check, timeout, kubernetes })
+        Ok(Application {
+            services,
+            command,
+            client: self.client.clone(),
+            results,
+            expected_end: request.expected_end.clone(),
+            show_silence: self.show_silence,
+            final_check,
+            timeout: request.timeout,
+            kubernetes,
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Processes of the program under test.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -10,12 +11,13 @@ use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::unix::pipe;
+use tokio::sync::OnceCell;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, timeout};
 
 use crate::record::RunRecord;
 use kvraft_process::spawn::program;
-use kvraft_process::{Exit, Process, Signal, reaper};
+use kvraft_process::{Exit, Identity, Process, Signal, connections, reaper};
 
 /// Time for the last output to arrive after a program has ended.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,7 +37,7 @@ impl Program {
     pub async fn run(&self, limit: Duration) -> io::Result<RunRecord> {
         let record = Rc::new(RefCell::new(RunRecord::default()));
         let began = Instant::now();
-        let mut running = self.start(None, &record)?;
+        let running = self.start(None, &record)?;
         let exit_code = timeout(limit, running.ended()).await.ok().transpose()?;
         let lasted = began.elapsed();
         running.stop().await?;
@@ -56,24 +58,29 @@ impl Program {
         let reaper = Process::of_child(command.spawn()?)?;
         let pipe = pipe::Receiver::from_owned_fd(reader.into())?;
         let output = spawn_local(read_lines(pipe, service.map(str::to_owned), record.clone()));
-        Ok(RunningProgram { reaper, output, exit_code: None })
+        Ok(RunningProgram { reaper, output, exit_code: OnceCell::new() })
     }
 }
 
 pub struct RunningProgram {
     reaper: Process,
     output: JoinHandle<()>,
-    exit_code: Option<i32>,
+    exit_code: OnceCell<i32>,
 }
 
 impl RunningProgram {
     /// Waits for the exit code.
-    pub async fn ended(&mut self) -> io::Result<i32> {
-        if let Some(code) = self.exit_code {
-            return Ok(code);
-        }
-        let code = if let Exit::Code(code) = self.reaper.ended().await? { code } else { 1 };
-        Ok(*self.exit_code.insert(code))
+    pub async fn ended(&self) -> io::Result<i32> {
+        let wait = async || {
+            let exit = self.reaper.ended().await?;
+            Ok(if let Exit::Code(code) = exit { code } else { 1 })
+        };
+        self.exit_code.get_or_try_init(wait).await.copied()
+    }
+
+    /// Returns each of the program's processes that has connections, with their remote ports.
+    pub fn remote_ports(&self) -> io::Result<Vec<(Identity, BTreeSet<u16>)>> {
+        connections::remote_ports(&self.reaper)
     }
 
     /// Sends a signal to each of the program's processes.

@@ -1,6 +1,6 @@
 //! Record of one run of a program. Times are Unix microseconds.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
@@ -10,9 +10,13 @@ use crate::kubernetes::record::KubernetesRecord;
 use crate::kubernetes::resource::Resource;
 use kvraft_chaos::client::{ClientFaultKind, ClientFaultSpec};
 use kvraft_control::call_record::{CallRecord, unix_micros};
+use kvraft_suite::{ResultsError, TestFailure, TestId, TestResult};
 use kvraft_text::units::short_duration;
 
 const MAX_LINES: usize = 5_000;
+
+/// Time in which the record learns of a change, or of a line of output.
+const NOTICE_MICROS: u64 = 100_000;
 
 #[derive(Clone, Default)]
 pub struct RunRecord {
@@ -20,12 +24,19 @@ pub struct RunRecord {
     pub lasted: Duration,
     /// `None` if the program was stopped at the time limit.
     pub exit_code: Option<i32>,
+    /// Results that the runner has written. `None` if the exit code is the only result.
+    pub results: Option<Result<Vec<TestResult>, ResultsError>>,
+    pub services: Vec<String>,
+    /// Other clients that have a process to themselves, which a fault can pause.
+    pub with_own_process: BTreeSet<String>,
     /// Named clients that have connected, or else the users of the API server.
     pub clients: Vec<String>,
     /// Calls in the order of their end.
     pub calls: Vec<CallRecord>,
     /// Changes by any client, in the order of their revisions.
     pub changes: Vec<Change>,
+    /// Changes after the command's end. They count only for the end state.
+    pub late_changes: Vec<Change>,
     /// True if some changes are missing.
     pub lacks_changes: bool,
     /// Last lines of both output streams.
@@ -109,6 +120,8 @@ pub struct FaultRecord {
     /// `None` for a fault of nodes or of a service.
     #[serde(skip)]
     pub of_client: Option<ClientFaultSpec>,
+    #[serde(skip)]
+    pub is_of_service: bool,
 }
 
 impl FaultRecord {
@@ -138,11 +151,48 @@ impl RunRecord {
     pub fn outcome(&self) -> Outcome {
         match self.exit_code {
             None => Outcome::Hung,
-            Some(0) if self.clients.is_empty() => Outcome::NeverConnected,
-            Some(0) if self.faults.iter().any(|fault| !fault.fired) => Outcome::NotFired,
-            Some(0) => Outcome::Passed,
-            Some(_) => Outcome::Failed,
+            _ if !self.has_passed() => Outcome::Failed,
+            _ if self.clients.is_empty() => Outcome::NeverConnected,
+            _ if self.faults.iter().any(|fault| !fault.fired) => Outcome::NotFired,
+            _ => Outcome::Passed,
         }
+    }
+
+    /// Returns true if the exit code and the runner's results agree that nothing has failed.
+    pub fn has_passed(&self) -> bool {
+        self.exit_code == Some(0)
+            && self.results_error().is_none()
+            && self.failed_tests().next().is_none()
+    }
+
+    pub fn results_error(&self) -> Option<&ResultsError> {
+        self.results.as_ref()?.as_ref().err()
+    }
+
+    pub fn failed_tests(&self) -> impl Iterator<Item = (&TestId, &TestFailure)> {
+        let results = self.results.iter().flatten().flatten();
+        results.filter_map(|result| Some((&result.id, result.failure.as_ref()?)))
+    }
+
+    pub fn has_fired(&self) -> bool {
+        self.faults.iter().any(|fault| fault.fired)
+    }
+
+    /// Returns the last line that a service has written before it exited.
+    pub fn last_line_before(&self, exit: &ServiceExit) -> Option<&str> {
+        let own = self.output.iter().filter(|it| it.service.as_ref() == Some(&exit.service));
+        let mut earlier = own.filter(|line| line.micros < exit.micros + NOTICE_MICROS);
+        earlier.rfind(|line| !line.text.is_empty()).map(|line| line.text.as_str())
+    }
+
+    /// Separates what the services did after the command had ended and the faults were healed. It
+    /// cannot have caused the command's result, and would hide that a service had fallen behind.
+    pub(crate) fn cut_at_the_end(&mut self) {
+        let end = self.ended_micros();
+        self.calls.retain(|call| call.began_micros <= end);
+        let last_seen = self.calls.iter().map(|call| call.revision).max().unwrap_or_default();
+        let is_in_time = |it: &Change| it.revision <= last_seen || it.micros < end + NOTICE_MICROS;
+        self.late_changes = self.changes.split_off(self.changes.partition_point(is_in_time));
     }
 
     pub fn ending(&self) -> Ending {
@@ -188,11 +238,6 @@ impl RunRecord {
         self.faults.iter().filter_map(hit).min()
     }
 
-    /// Returns true if a fault may have affected `client`.
-    pub fn is_faulty(&self, client: &str) -> bool {
-        self.faults.iter().any(|it| it.of_client.as_ref().is_none_or(|spec| spec.client == client))
-    }
-
     /// Returns the time from which no fault has kept a client from working.
     pub fn undisturbed_since(&self) -> u64 {
         // A new connection gets past a half-open one.
@@ -221,6 +266,7 @@ impl fmt::Display for Ending {
         let code = self.exit_code.unwrap_or_default();
         match self.outcome {
             Outcome::Passed => write!(f, "passed in {time}"),
+            Outcome::Failed if code == 0 => write!(f, "failed after {time}, despite exit code 0"),
             Outcome::Failed => write!(f, "failed with exit code {code} after {time}"),
             Outcome::Hung => write!(f, "hung, and was stopped after {time}"),
             Outcome::NeverConnected => write!(f, "ended after {time} and never connected"),

@@ -1,33 +1,27 @@
 //! Reduction of a failing scenario to the steps that the failure needs.
 
-use crate::record::RunRecord;
 use crate::scenarios::with_steps;
 use kvraft_scenario::{Scenario, Step};
 
 /// Number of runs without a step that must succeed before the step counts as needed.
 const ATTEMPTS: usize = 2;
 
-/// Runs of the program, and the receiver of what they show.
+/// Runs of the program.
 #[allow(async_fn_in_trait, reason = "experiments run on one thread")]
 pub trait Runner {
     type Error;
 
-    /// Runs the program with `scenario`, which lacks the step `removed`.
-    async fn run_without(
+    /// Returns true if the program still fails with `smaller`, which lacks the step `removed`.
+    async fn fails_without(
         &mut self,
         removed: &Step,
-        scenario: &Scenario,
-    ) -> Result<RunRecord, Self::Error>;
-
-    /// Takes a smaller scenario with which the program still fails. The reduction may be
-    /// interrupted later.
-    fn reduced(&mut self, scenario: &Scenario, run: RunRecord);
+        smaller: &Scenario,
+    ) -> Result<bool, Self::Error>;
 }
 
-/// Removes the steps without which the program still ends with `exit_code`. At least one stays.
+/// Removes the steps without which the program still fails. At least one stays.
 pub async fn reduce<R: Runner>(
     mut scenario: Scenario,
-    exit_code: Option<i32>,
     runner: &mut R,
 ) -> Result<Scenario, R::Error> {
     for index in (0..scenario.steps.len()).rev() {
@@ -38,9 +32,7 @@ pub async fn reduce<R: Runner>(
             continue;
         };
         for _ in 0..ATTEMPTS {
-            let run = runner.run_without(&removed, &smaller).await?;
-            if run.exit_code == exit_code {
-                runner.reduced(&smaller, run);
+            if runner.fails_without(&removed, &smaller).await? {
                 scenario = smaller;
                 break;
             }
@@ -65,17 +57,12 @@ mod tests {
     impl Runner for Flaky {
         type Error = ();
 
-        async fn run_without(&mut self, _: &Step, scenario: &Scenario) -> Result<RunRecord, ()> {
+        async fn fails_without(&mut self, _: &Step, scenario: &Scenario) -> Result<bool, ()> {
             let has = |text: &str| scenario.steps.iter().any(|step| step.text == text);
             let can_fail = has("isolate 1") && has("pause 3");
             self.fails ^= can_fail;
-            Ok(RunRecord {
-                exit_code: Some((can_fail && !self.fails).into()),
-                ..Default::default()
-            })
+            Ok(can_fail && !self.fails)
         }
-
-        fn reduced(&mut self, _: &Scenario, _: RunRecord) {}
     }
 
     #[test]
@@ -84,7 +71,7 @@ mod tests {
         let steps = steps.map(|text| format!("{{ do = '{text}', for = '1s' }}")).join(",");
         let text = &format!("name = 'a'\nteaches = 'b'\nlasts = '9s'\nstep = [{steps}]");
         let scenario = read(Source { name: "", text }).unwrap();
-        let reduced = reduce(scenario, Some(1), &mut Flaky::default()).now_or_never();
+        let reduced = reduce(scenario, &mut Flaky::default()).now_or_never();
         let texts: Vec<_> = reduced.unwrap().unwrap().steps.into_iter().map(|it| it.text).collect();
         assert_eq!(texts, ["isolate 1", "pause 3"]);
     }

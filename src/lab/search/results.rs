@@ -1,18 +1,15 @@
 //! Results of a search so far, and the conclusion that follows from them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
-
-use crate::causes::{Cause, Groups};
-use crate::classification::{FailureKind, classify};
-use crate::findings::{self, Finding};
+use crate::accepted::Observed;
+use crate::causes::{Cause, Group, Groups};
+use crate::classification::FailureKind;
 use crate::options::SearchOptions;
 use crate::planner::Coverage;
 use crate::record::{Ending, Outcome, RunRecord};
-use crate::runner::RunName;
-use crate::scenarios::describe;
-use kvraft_scenario::Scenario;
+use crate::runner::{RunName, RunRequest};
+use crate::shown_run::ShownRun;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -45,45 +42,45 @@ pub enum Conclusion {
     Abandoned,
 }
 
-#[derive(Clone, Copy, Serialize)]
-pub struct Reproduced {
-    pub failures: u32,
-    pub runs: u32,
+/// Meaning of a run for the verdict.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Standing {
+    NoFailure,
+    /// The command has stopped at an injected error, as the options allow.
+    Allowed,
+    /// The entries at these positions accept the failure.
+    Accepted(BTreeSet<usize>),
+    Unconfirmed(Doubt),
+    Confirmed,
 }
 
-/// Run that the report shows.
-#[derive(Default)]
-pub struct ShownRun {
-    pub name: RunName,
-    pub scenario: Scenario,
-    pub run: RunRecord,
-    pub findings: Vec<Finding>,
-    /// Set if the run fails the test.
-    pub failure: Option<FailureKind>,
+/// Reason why no fault is blamed for a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Doubt {
+    NeverFired,
+    NotRepeated,
+    FailsWithoutFaults,
+    Unfinished,
 }
 
-impl ShownRun {
-    pub fn faults(&self) -> Vec<String> {
-        self.scenario.steps.iter().map(describe).collect()
-    }
+kvraft_text::impl_words!(Doubt: NeverFired = "its fault never fired",
+    NotRepeated = "it did not come again",
+    FailsWithoutFaults = "the test also fails without faults",
+    Unfinished = "the search ended before it could repeat it");
 
-    /// Returns a value that is greater for a run that deserves the report more.
-    fn interest(&self) -> (Option<FailureKind>, bool) {
-        (self.failure, self.findings.iter().any(|finding| finding.suspicious))
-    }
-
-    /// Returns `None` if the command has not failed, or if nothing can explain its failure.
-    pub fn cause(&self) -> Option<Cause> {
-        Some(match (classify(&self.run)?, findings::cause(&self.findings)) {
-            (FailureKind::GaveUp, _) => Cause::GaveUp,
-            (_, Some(finding)) => Cause::Finding(finding.clone()),
-            (failure, None) => {
-                let words = self.scenario.steps.first()?.text.split(' ').take(2);
-                Cause::Unknown { failure, fault: Vec::from_iter(words).join(" ") }
-            }
-        })
-    }
+/// Reason why a test of a suite gets no faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Skip {
+    NoCall,
+    NoFaultApplies,
+    NoResult,
+    FailsWithoutFaults,
+    NotInSuite,
 }
+
+kvraft_text::impl_words!(Skip: NoCall = "no-call", NoFaultApplies = "no-fault-applies",
+    NoResult = "no-result", FailsWithoutFaults = "fails-without-faults",
+    NotInSuite = "not-in-suite");
 
 /// Numbers of the runs with faults.
 #[derive(Clone, Copy, Default)]
@@ -92,7 +89,39 @@ pub struct Counts {
     pub passed: u32,
     /// Runs in which the command has stopped at an injected error, as the options allow.
     pub gave_up: u32,
+    pub accepted: u32,
+    pub unconfirmed: u32,
+    pub failed: u32,
     pub not_fired: u32,
+}
+
+impl Counts {
+    fn add(&mut self, run: &RunRecord, standing: &Standing) {
+        self.all += 1;
+        let count = match standing {
+            Standing::NoFailure if run.outcome() == Outcome::Passed => &mut self.passed,
+            Standing::NoFailure => &mut self.not_fired,
+            Standing::Allowed => &mut self.gave_up,
+            Standing::Accepted(_) => &mut self.accepted,
+            Standing::Unconfirmed(_) => &mut self.unconfirmed,
+            Standing::Confirmed => &mut self.failed,
+        };
+        *count += 1;
+    }
+
+    /// Returns true if some run shows how the program behaves under a fault.
+    pub fn has_met_a_fault(&self) -> bool {
+        self.passed + self.gave_up + self.accepted + self.failed > 0
+    }
+}
+
+/// Results of one test, or of the whole command, under one given scenario.
+pub struct CaseResult {
+    pub test: Option<String>,
+    /// File of the given scenario.
+    pub file: Option<String>,
+    pub skip: Option<Skip>,
+    pub counts: Counts,
 }
 
 /// Results of the runs so far. They stay valid if the search ends early.
@@ -100,9 +129,14 @@ pub struct Results<'o> {
     pub options: &'o SearchOptions,
     pub shown: ShownRun,
     pub counts: Counts,
+    pub cases: Vec<CaseResult>,
     pub failures: Groups,
+    pub accepted: Groups,
+    pub unconfirmed: Groups,
     pub suspicious: Groups,
-    pub reproduced: Option<Reproduced>,
+    pub service_exits: Groups,
+    /// Positions of the accepted failures that have occurred.
+    pub used_entries: BTreeSet<usize>,
     pub coverage: Option<Coverage>,
     /// `None` while further runs can change it.
     conclusion: Option<Conclusion>,
@@ -114,9 +148,13 @@ impl<'o> Results<'o> {
             options,
             shown: ShownRun::default(),
             counts: Counts::default(),
+            cases: Vec::new(),
             failures: Groups::default(),
+            accepted: Groups::default(),
+            unconfirmed: Groups::default(),
             suspicious: Groups::default(),
-            reproduced: None,
+            service_exits: Groups::default(),
+            used_entries: BTreeSet::new(),
             coverage: None,
             conclusion: None,
         }
@@ -148,9 +186,20 @@ impl<'o> Results<'o> {
     }
 
     fn is_tested(&self) -> bool {
-        let Counts { passed, gave_up, not_fired, .. } = self.counts;
-        // Some planned faults are bound to miss, but each fault of a written scenario must fire.
-        passed + gave_up > 0 && (not_fired == 0 || !self.options.has_given_faults)
+        self.counts.has_met_a_fault() && self.untested_files().is_empty()
+    }
+
+    /// Returns the given scenarios that have tested nothing. Some planned faults are bound to miss,
+    /// but each fault of a written scenario must fire.
+    pub fn untested_files(&self) -> Vec<&str> {
+        let mut files = BTreeMap::<&str, bool>::new();
+        for CaseResult { file, counts, .. } in &self.cases {
+            if let Some(file) = file {
+                let is_tested = counts.has_met_a_fault() && counts.not_fired == 0;
+                *files.entry(file).or_default() |= is_tested;
+            }
+        }
+        files.into_iter().filter(|(_, is_tested)| !is_tested).map(|(file, _)| file).collect()
     }
 
     /// Concludes a search that has lost a part of its setting, such as the API server. A failure
@@ -162,44 +211,77 @@ impl<'o> Results<'o> {
         }
     }
 
-    /// Counts a run, and shows it unless an earlier one deserves the report more.
-    pub(crate) fn add(&mut self, added: ShownRun) {
-        if !added.scenario.steps.is_empty() {
-            self.counts.all += 1;
-            match added.run.outcome() {
-                Outcome::Passed => self.counts.passed += 1,
-                Outcome::NeverConnected | Outcome::NotFired => self.counts.not_fired += 1,
-                Outcome::Failed | Outcome::Hung if added.failure.is_none() => {
-                    self.counts.gave_up += 1;
-                }
-                Outcome::Failed | Outcome::Hung => {}
+    /// Counts a run with faults, and shows it unless an earlier one deserves the report more.
+    pub(crate) fn add(&mut self, mut added: ShownRun, standing: &Standing) {
+        self.counts.add(&added.run, standing);
+        self.cases[added.case].counts.add(&added.run, standing);
+        if let Some(cause) = added.cause() {
+            self.add_failure(added.group(cause), standing);
+        }
+        self.add_service_exits(&added);
+        match standing {
+            Standing::NoFailure | Standing::Allowed => {
+                added.failure = None;
+                self.remove_accepted_findings(&mut added);
             }
-            if let Some(cause) = added.cause() {
-                self.failures.add(cause, added.faults());
+            Standing::Confirmed => {}
+            // Their findings belong to a failure that does not count.
+            Standing::Accepted(_) | Standing::Unconfirmed(_) => {
+                added.failure = None;
+                added.findings.clear();
             }
         }
         let mut kinds = BTreeSet::new();
         for finding in &added.findings {
             if finding.suspicious && kinds.insert(finding.kind) {
-                self.suspicious.add(Cause::Finding(finding.clone()), added.faults());
+                let group = added.group(Cause::Finding(finding.clone()));
+                self.suspicious.add(Group { message: None, ..group });
             }
         }
-        if added.interest() > self.shown.interest() || self.shown.interest() == (None, false) {
-            self.shown = added;
+        self.show(added);
+    }
+
+    pub(crate) fn show(&mut self, run: ShownRun) {
+        if run.interest() > self.shown.interest() || self.shown.interest() == (None, false) {
+            self.shown = run;
         }
     }
 
-    /// Shows a smaller scenario with the same failure.
-    pub(crate) fn show_reduced(
-        &mut self,
-        scenario: &Scenario,
-        run: RunRecord,
-        findings: Vec<Finding>,
-    ) {
-        self.shown.failure = classify(&run);
-        self.shown.scenario = scenario.clone();
-        self.shown.run = run;
-        self.shown.findings = findings;
+    fn add_failure(&mut self, group: Group, standing: &Standing) {
+        match standing {
+            Standing::Accepted(entries) => self.add_accepted(group, entries),
+            Standing::Unconfirmed(doubt) => {
+                self.unconfirmed.add(Group { remark: Some(doubt.to_string()), ..group });
+            }
+            _ => self.failures.add(group),
+        }
+    }
+
+    fn add_accepted(&mut self, group: Group, entries: &BTreeSet<usize>) {
+        let reasons = entries.iter().map(|it| self.options.accepted.entries[*it].reason.as_str());
+        self.accepted.add(Group { remark: Some(Vec::from_iter(reasons).join("; ")), ..group });
+        self.used_entries.extend(entries);
+    }
+
+    fn remove_accepted_findings(&mut self, run: &mut ShownRun) {
+        for finding in std::mem::take(&mut run.findings) {
+            let observed = Observed::finding(&run.scenario, &finding);
+            match self.options.accepted.matching(&[observed]) {
+                Some(entries) => self.add_accepted(run.group(Cause::Finding(finding)), &entries),
+                None => run.findings.push(finding),
+            }
+        }
+    }
+
+    fn add_service_exits(&mut self, added: &ShownRun) {
+        let mut seen = BTreeSet::new();
+        for exit in added.run.service_exits.iter().filter(|it| seen.insert((&it.service, it.code)))
+        {
+            let last_line = added.run.last_line_before(exit).map(str::to_owned);
+            let service = exit.service.clone();
+            let cause = Cause::ServiceExit { service, code: exit.code, last_line };
+            self.service_exits.add(added.group(cause));
+        }
     }
 
     pub(crate) fn conclude(&mut self, conclusion: Conclusion) {
@@ -207,14 +289,11 @@ impl<'o> Results<'o> {
     }
 
     /// Concludes from a run that had no faults, and did not pass.
-    pub(crate) fn conclude_without_faults(
-        &mut self,
-        name: RunName,
-        scenario: Scenario,
-        run: RunRecord,
-    ) {
+    pub(crate) fn conclude_without_faults(&mut self, request: RunRequest, run: RunRecord) {
         self.conclude(Conclusion::NotPassedWithoutFaults);
+        let RunRequest { name, scenario, .. } = request;
         self.shown = ShownRun { name, scenario, run, ..ShownRun::default() };
         self.failures = Groups::default();
+        self.unconfirmed = Groups::default();
     }
 }

@@ -1,30 +1,37 @@
 //! One run of a program on a fresh cluster.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::future::pending;
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::findings::EndState;
 use crate::kubernetes::record::KubernetesRecord;
 use crate::kubernetes::resource::concerns_tested_object;
 use crate::program::{Program, RunningProgram};
 use crate::record::{FaultRecord, RunRecord};
 use crate::services::{Service, Services};
-use crate::store_changes;
+use crate::{client_processes, store_changes};
 use kvraft_chaos::client::{ClientFault, ClientFaultKind};
 use kvraft_config::ClusterDirectory;
 use kvraft_control::call_record::{CallRecord, MAX_RECORDING_BYTES, unix_micros};
-use kvraft_control::named_clients;
 use kvraft_control::relay::calls_file;
+use kvraft_control::{SupervisorClient, named_clients};
 use kvraft_etcd_client::{Client, Options};
-use kvraft_kube_apiserver::audit;
+use kvraft_kube_apiserver::{CLIENT, audit};
 use kvraft_scenario::Scenario;
 use kvraft_scenario::action::StepAction;
+use kvraft_scenario::program::{ServiceFault, ServiceFaultKind};
+use kvraft_suite::ResultsFile;
 use kvraft_supervisor::launch::{self, StartOptions};
 use kvraft_trial::experiment::cluster::RunningCluster;
 use kvraft_trial::experiment::{
@@ -36,10 +43,31 @@ use kvraft_trial::scenario_runner::TimedMessage;
 use kvraft_trial::{HistoryHandle, InjectedFault, LiveScenarioRunner, TrialError};
 use kvraft_types::Revision;
 
+/// Time without a call after which a run without faults shows its output.
+const SILENCE: Duration = Duration::from_secs(15);
+
+/// Number of lines that it then shows.
+const SHOWN_LINES: usize = 10;
+
+/// Interval at which a run without faults looks for the processes of its clients.
+const PROCESS_INTERVAL: Duration = Duration::from_millis(700);
+
+/// Time in which services must reach the expected end state, and the interval of the comparison.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Everything that a run starts.
 pub struct Application {
     pub services: Vec<Service>,
     pub command: Program,
+    /// Name of the command's own client.
+    pub client: String,
+    /// File in which the command reports its tests.
+    pub results: Option<ResultsFile>,
+    /// State that the services get time to reach after the command has passed.
+    pub expected_end: Option<Rc<RefCell<EndState>>>,
+    /// Shows the last lines of a program that has made no call for some time.
+    pub show_silence: fn(Duration, &[String]),
     /// Runs after the command has passed and the faults have ended, while the services still run.
     pub final_check: Option<Program>,
     /// Time limit of the command, and of the final check.
@@ -70,6 +98,11 @@ struct ApplicationLoad<'a> {
     began: Instant,
     /// Without faults, a service has no reason to exit, and doing so ends the run.
     has_faults: bool,
+    supervisor: &'a SupervisorClient,
+    /// Clients that the scenario pauses, although they are no services.
+    paused_clients: &'a BTreeSet<String>,
+    /// Those of them that had no process of their own.
+    missed_pauses: &'a RefCell<BTreeSet<String>>,
     link: Rc<ProgramLink>,
     record: Rc<RefCell<RunRecord>>,
 }
@@ -92,17 +125,21 @@ pub async fn run(
         Some(_) => store_changes::next_revision(&store).await.map_err(io::Error::other)?,
         None => Revision(1),
     };
+    let supervisor = launch::connect(directory).await?;
     let clock = HistoryHandle::start(1, None);
     let mut faults =
         ScenarioFaults::start(scenario, &cluster.supervisor, true, None, &clock).await?;
-    let names = application.services.iter().map(|(name, _)| name.clone());
+    let services = Vec::from_iter(application.services.iter().map(|(name, _)| name.clone()));
+    let paused_clients = paused_clients(scenario, &services);
+    let missed_pauses = RefCell::default();
+    let names = services.iter().chain(&paused_clients).cloned();
     let link = Rc::new(ProgramLink::new(calls_file(directory), application.call_filter(), names));
     faults.runner.link(link.clone());
     let scenario_micros = unix_micros();
     begin_due_steps(&mut faults).await?;
 
     let began = Instant::now();
-    let mut record = RunRecord { began_micros: unix_micros(), ..RunRecord::default() };
+    let mut record = RunRecord { began_micros: unix_micros(), services, ..RunRecord::default() };
     let mut watcher = JoinSet::new();
     if let Some(kubernetes) = &application.kubernetes {
         record.kubernetes = Some(KubernetesRecord::new(&kubernetes.command_user));
@@ -126,6 +163,9 @@ pub async fn run(
         command,
         began,
         has_faults: !scenario.steps.is_empty(),
+        supervisor: &supervisor,
+        paused_clients: &paused_clients,
+        missed_pauses: &missed_pauses,
         link,
         record: record.clone(),
     };
@@ -137,11 +177,29 @@ pub async fn run(
 
     let Observed { observations: of_clients, faults, .. } = observed?;
     record.faults = fault_records(scenario, &faults.runner, clock.began_unix_millis(), &of_clients);
+    for service in missed_pauses.take() {
+        let what = ServiceFault { kind: ServiceFaultKind::Pause, service }.to_string();
+        for fault in record.faults.iter_mut().filter(|fault| fault.what == what) {
+            fault.what += " (never fired: it is no service, and has no process of its own)";
+            fault.fired = false;
+        }
+    }
+    if record.kubernetes.is_none() {
+        record.cut_at_the_end();
+    }
     let timed = |(at, text): TimedMessage| (scenario_micros + at.as_micros() as u64, text);
     record.events = faults.messages.into_iter().map(timed).collect();
     record.events.extend(record.service_exits.iter().map(|it| (it.micros, it.to_string())));
     record.note_dropped_lines();
     Ok(record)
+}
+
+fn paused_clients(scenario: &Scenario, services: &[String]) -> BTreeSet<String> {
+    let names = scenario.steps.iter().filter_map(|step| match &step.action {
+        StepAction::ServiceFault(fault) => Some(fault.service.clone()),
+        _ => None,
+    });
+    names.filter(|name| !services.contains(name)).collect()
 }
 
 fn compacts_a_watch(scenario: &Scenario) -> bool {
@@ -165,6 +223,66 @@ async fn begin_due_steps(faults: &mut ScenarioFaults) -> Result<(), ExperimentEr
     }
 }
 
+impl ApplicationLoad<'_> {
+    /// Pauses the processes of clients whenever the scenario says so.
+    async fn pause_clients(&self, command: &RunningProgram) -> io::Result<Infallible> {
+        let keep = async |client: &String| -> io::Result<Infallible> {
+            loop {
+                let on_miss = || self.missed_pauses.borrow_mut().extend([client.clone()]);
+                client_processes::pause_next(command, self.supervisor, &self.link, client, on_miss)
+                    .await?;
+            }
+        };
+        try_join_all(self.paused_clients.iter().map(keep)).await?;
+        pending().await
+    }
+
+    /// Notes the clients that a later run can pause. The command's own client would take the test's
+    /// clock with it.
+    async fn note_client_processes(&self, command: &RunningProgram) -> Infallible {
+        loop {
+            sleep(PROCESS_INTERVAL).await;
+            let mut found =
+                client_processes::find(command, self.supervisor).await.unwrap_or_default();
+            found.remove(&self.application.client);
+            self.record.borrow_mut().with_own_process.extend(found.into_keys());
+        }
+    }
+
+    /// Shows the output of a program that makes no call, because it may wait for minutes otherwise.
+    async fn report_silence(&self) -> Infallible {
+        sleep(SILENCE).await;
+        let status = named_clients::status(self.supervisor).await.unwrap_or_default();
+        let mut tested = status.clients.iter().filter(|(name, _)| *name != CLIENT);
+        if tested.all(|(_, traffic)| traffic.calls == 0) {
+            let output = &self.record.borrow().output;
+            let last = output.iter().skip(output.len().saturating_sub(SHOWN_LINES));
+            (self.application.show_silence)(
+                SILENCE,
+                &Vec::from_iter(last.map(ToString::to_string)),
+            );
+        }
+        pending().await
+    }
+
+    /// Gives the services time to react to what the faults have held back.
+    async fn let_services_catch_up(&self) {
+        let Application { services, kubernetes, expected_end, .. } = self.application;
+        // The end states of runs without faults are what the others are compared with.
+        if kubernetes.is_some() || (!services.is_empty() && !self.has_faults) {
+            store_changes::settle(&self.link).await;
+        }
+        let can_change = !services.is_empty() && self.record.borrow().has_passed();
+        let Some(expected) = expected_end.as_ref().filter(|_| can_change) else { return };
+        let caught_up = async {
+            while expected.borrow().compare(&self.record.borrow()).is_some() {
+                sleep(CATCH_UP_INTERVAL).await;
+            }
+        };
+        let _ = timeout(CATCH_UP_TIMEOUT, caught_up).await;
+    }
+}
+
 impl Load for ApplicationLoad<'_> {
     /// All faults of clients. Everything else is in the record.
     type Observations = Vec<ClientFault>;
@@ -173,11 +291,14 @@ impl Load for ApplicationLoad<'_> {
     const ENDS_WITH_FAULTS: bool = false;
 
     async fn run(&mut self) -> Result<(), ExperimentError> {
-        let Some(command) = &mut self.command else { return Ok(()) };
+        let Some(command) = &self.command else { return Ok(()) };
         let has_service_exited = || !self.record.borrow().service_exits.is_empty();
         let exit_code = tokio::select! {
             ended = timeout(self.application.timeout, command.ended()) => ended.ok().transpose()?,
             () = self.link.changes.wait_for(has_service_exited), if !self.has_faults => Some(1),
+            failed = self.pause_clients(command) => match failed? {},
+            never = self.note_client_processes(command), if !self.has_faults => match never {},
+            never = self.report_silence(), if !self.has_faults => match never {},
         };
         let mut record = self.record.borrow_mut();
         record.exit_code = exit_code;
@@ -197,15 +318,14 @@ impl Load for ApplicationLoad<'_> {
         let supervisor = launch::start(self.directory, self.start_options).await?;
         // A fault of the nodes that cannot be healed does not change what the program did.
         let _ = supervisor.heal(&[]).await;
-        let has_passed = self.record.borrow().exit_code == Some(0);
+        self.record.borrow_mut().results = self.application.results.as_ref().map(ResultsFile::read);
+        let has_passed = self.record.borrow().has_passed();
         if let Some(check) = self.application.final_check.as_ref().filter(|_| has_passed) {
             self.command = Some(check.start(None, &self.record)?);
             self.run().await?;
             self.stop().await;
         }
-        if self.application.kubernetes.is_some() {
-            store_changes::settle(&self.link).await;
-        }
+        self.let_services_catch_up().await;
 
         let named = named_clients::status(&supervisor).await?;
         let mut record = self.record.borrow_mut();
@@ -242,6 +362,7 @@ fn fault_records(
     let of_processes = runner.injected_faults().into_iter().filter(is_of_process);
     let mut faults: Vec<_> = of_processes
         .map(|it| FaultRecord {
+            is_of_service: it.id.is_none(),
             what: it.what,
             fired: true,
             span: Some((micros(it.begun), micros(it.ended))),
@@ -253,6 +374,7 @@ fn fault_records(
         fired: it.fired > 0,
         span: it.ended_millis.map(|end| (it.since_millis * 1000, end * 1000)),
         of_client: Some(it.spec.clone()),
+        is_of_service: false,
     }));
     faults.sort_by_key(|fault| fault.span);
     let (next, why) = runner.waits_for().unwrap_or((usize::MAX, String::new()));
@@ -265,7 +387,7 @@ fn fault_records(
             _ if index == next => format!("{} (never began: {why})", step.text),
             _ => format!("{} (never began)", step.text),
         };
-        faults.push(FaultRecord { what, fired: index < next, span: None, of_client: None });
+        faults.push(FaultRecord { what, fired: index < next, ..FaultRecord::default() });
     }
     faults
 }

@@ -1,12 +1,17 @@
 //! Interface between the search and its caller, who starts the clusters and shows the progress.
 
+use std::cell::RefCell;
 use std::fmt;
+use std::rc::Rc;
 use std::time::Duration;
 
 use crate::classification::FailureKind;
+use crate::findings::EndState;
 use crate::record::RunRecord;
+use crate::results::{Skip, Standing};
 use crate::scenarios::InvalidScenario;
 use kvraft_scenario::Scenario;
+use kvraft_suite::TestId;
 
 /// Runs the program, each time on a new cluster.
 #[allow(async_fn_in_trait, reason = "experiments run on one thread")]
@@ -21,52 +26,74 @@ pub trait Runner {
 
 pub struct RunRequest {
     pub name: RunName,
+    /// Position of the given scenario, whose kind of cluster the run needs.
+    pub given: usize,
+    /// `None` to run the whole command.
+    pub test: Option<TestId>,
     pub scenario: Scenario,
     /// Time after which the run counts as hung.
     pub timeout: Duration,
+    /// State that the services get time to reach after the command has passed.
+    pub expected_end: Option<Rc<RefCell<EndState>>>,
 }
 
 /// Place of a run in the search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum RunName {
-    /// The first run, which has no faults.
+    /// The run that names the tests of a suite.
+    Listing,
+    /// The first run of a test, which has no faults.
     #[default]
     Reference,
     WithFaults {
         number: u32,
-        total: u32,
+        /// `None` while some tests have no plans yet.
+        total: Option<u32>,
     },
     /// A later run without faults.
     Control,
+    /// The repetition of a run whose end state differed.
+    CatchingUp,
     /// A run of the reduction, which lacks the step with this text.
-    Without {
-        step: String,
-    },
-    /// A run of the reduced scenario.
-    Repetition {
-        number: u32,
-        total: u32,
-    },
+    Without { step: String },
+    /// A run that shows whether a failure comes again.
+    Repetition { number: u32 },
 }
 
 impl fmt::Display for RunName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            RunName::Listing => f.write_str("listing the tests"),
             RunName::Reference => f.write_str("without faults"),
-            RunName::WithFaults { number, total } => write!(f, "run {number} of {total}"),
+            RunName::WithFaults { number, total: Some(total) } => {
+                write!(f, "run {number} of {total}")
+            }
+            RunName::WithFaults { number, total: None } => write!(f, "run {number}"),
+            RunName::CatchingUp => f.write_str("again, with time to catch up"),
             RunName::Control => f.write_str("again without faults"),
             RunName::Without { step } => write!(f, "trying without `{step}`"),
-            RunName::Repetition { number, total } => {
-                write!(f, "repeating the failure, {number} of {total}")
-            }
+            RunName::Repetition { number } => write!(f, "repetition {number}"),
         }
     }
 }
 
-/// Run that has ended.
 pub enum Progress<'a> {
-    /// The run counts for the results. It has a `failure` if its command has failed under faults.
-    Counted { name: &'a RunName, run: &'a RunRecord, failure: Option<FailureKind> },
-    /// The run only examines the result of another.
-    Examined { name: &'a RunName, run: &'a RunRecord },
+    Listed {
+        tests: usize,
+    },
+    /// A run has ended. It has a `failure` if its command has failed under faults.
+    Ended {
+        request: &'a RunRequest,
+        run: &'a RunRecord,
+        failure: Option<FailureKind>,
+    },
+    /// That run counts for the results, and is not only the examination of another.
+    Counted {
+        request: &'a RunRequest,
+        run: &'a RunRecord,
+        failure: Option<FailureKind>,
+        standing: &'a Standing,
+    },
+    /// The test of the last run gets no further run.
+    Skipped(Skip),
 }

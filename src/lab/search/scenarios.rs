@@ -1,9 +1,12 @@
 //! Scenarios that the search makes, checks and describes.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::plan::PlannedKind;
 use kvraft_scenario::action::StepAction;
+use kvraft_scenario::program::ServiceFaultKind;
 use kvraft_scenario::trigger::Condition;
 use kvraft_scenario::{Diagnostic, Scenario, Step, lint};
 use kvraft_text::units::short_duration;
@@ -43,6 +46,7 @@ pub fn with_steps(scenario: &Scenario, mut steps: Vec<Step>) -> Result<Scenario,
         nodes: scenario.nodes,
         lasts: scenario.lasts,
         lease: scenario.lease,
+        test: scenario.test.clone(),
         steps,
         mentions,
         ..Scenario::default()
@@ -52,16 +56,37 @@ pub fn with_steps(scenario: &Scenario, mut steps: Vec<Step>) -> Result<Scenario,
     if mistakes.is_empty() { Ok(scenario) } else { Err(InvalidScenario(mistakes)) }
 }
 
-/// Returns an error for each step that names none of the `services`.
+/// Returns an error for each step that names none of the `services`. A pause may also name a client
+/// with a process of its own.
 pub fn check_services(scenario: &Scenario, services: &[String]) -> Vec<Diagnostic> {
     let check = |step: &Step| {
         let StepAction::ServiceFault(fault) = &step.action else { return None };
         let name = &fault.service;
         let error = Diagnostic::new(step.at.clone(), format!("there is no service `{name}`"));
         let help = format!("start it with --service {name}=COMMAND");
-        (!services.contains(name)).then(|| error.help(help))
+        (!services.contains(name) && fault.kind != ServiceFaultKind::Pause)
+            .then(|| error.help(help))
     };
     scenario.steps.iter().filter_map(check).collect()
+}
+
+/// Returns the kinds of the scenario's faults, as `--faults` names them.
+pub fn fault_kinds(scenario: &Scenario) -> BTreeSet<String> {
+    let mut kinds = BTreeSet::new();
+    for step in &scenario.steps {
+        match &step.action {
+            StepAction::ClientFault(injection) => {
+                kinds.extend(injection.clients.iter().map(|spec| spec.kind.name()));
+            }
+            StepAction::ServiceFault(fault) => {
+                kinds.insert(PlannedKind::Service(fault.kind).name());
+            }
+            StepAction::Nothing | StepAction::Heal => {}
+            // The step's text is a command of `kvctl chaos`, which begins with the fault's name.
+            _ => kinds.extend(step.text.split_whitespace().next()),
+        }
+    }
+    kinds.into_iter().map(str::to_owned).collect()
 }
 
 /// Describes a step with its duration and its start.

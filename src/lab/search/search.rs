@@ -1,123 +1,72 @@
-//! The search: a run without faults, the planned runs, and the confirmation of a failure.
+//! The search: its cases, and the share of the time that each of them gets.
+//!
+//! A suite may have more tests than there is time for. So each test first gets one quick fault, in
+//! an order that the seed decides. After that, the next run goes to the test that has had the least
+//! time.
 
+mod examination;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use crate::catalogue::Setting;
-use crate::classification::{FailureKind, classify};
-use crate::findings::{EndState, Finding, find};
+use crate::case::{Case, Given};
 use crate::plan::Plan;
-use crate::planner::Planner;
-use crate::preparation::FIRST_TIMEOUT;
+use crate::planner::{Coverage, CoveredCalls, Preference};
 use crate::record::{Outcome, RunRecord};
-use crate::reduction;
-use crate::results::{Conclusion, Reproduced, Results, ShownRun};
+use crate::results::{CaseResult, Conclusion, Counts, Results, Skip, Standing};
 use crate::runner::{Progress, RunName, RunRequest, Runner};
 use crate::scenarios::{InvalidScenario, with_steps};
-use kvraft_config::{ClusterConfig, Timings};
-use kvraft_scenario::{Scenario, Step};
-
-/// A planned run may take this many times as long as the first run, and the allowance on top.
-const SLOWDOWN: u32 = 3;
-const FAULT_ALLOWANCE: Duration = Duration::from_secs(30);
+use crate::shown_run::ShownRun;
+use kvraft_suite::TestId;
+use kvraft_types::Random;
 
 const DEFAULT_TIME: Duration = Duration::from_secs(300);
+
+/// Number of runs in which a test may be missed by its faults before the next test has its turn.
+const FIRST_ATTEMPTS: u32 = 3;
 
 /// Receiver of the progress. Its error ends the search.
 type Show<'a, E> = &'a mut dyn FnMut(Progress<'_>) -> Result<(), E>;
 
-/// Searches on clusters with `config`, and adds each run to `results`. Planned faults take the
-/// place of the steps in `given`.
+/// Searches under each of `given`, of which there is at least one, and adds each run to `results`.
 pub async fn search<R: Runner>(
     runner: &mut R,
-    config: &ClusterConfig,
-    given: &Scenario,
+    given: &[Given],
     results: &mut Results<'_>,
     show: Show<'_, R::Error>,
 ) -> Result<(), R::Error> {
-    let began = Instant::now();
     let options = results.options;
-    let calm = Scenario { steps: Vec::new(), ..given.clone() };
-    let mut timeout = options.timeout.unwrap_or(FIRST_TIMEOUT);
-    let first = || RunRequest { name: RunName::Reference, scenario: calm.clone(), timeout };
-    let reference = runner.run(&first()).await?;
-    count(results, show, first(), reference.clone(), find(&reference, &reference))?;
-    if reference.outcome() != Outcome::Passed {
-        results.conclude_without_faults(RunName::Reference, calm, reference);
-        return Ok(());
-    }
-
-    let mut planner = None;
-    if !options.has_given_faults {
-        timeout = options.timeout.unwrap_or(FAULT_ALLOWANCE + reference.lasted * SLOWDOWN);
-        let setting = setting(config, &options.services);
-        planner = Some(Planner::new(&reference, setting, options.seed, &options.kinds));
-    }
-    if given.steps.is_empty() && planner.as_ref().is_none_or(|it| it.remaining() == 0) {
-        results.conclude(Conclusion::NoFaultApplies);
-        return Ok(());
-    }
-    let time = options.time.or(options.runs.is_none().then_some(DEFAULT_TIME));
+    let is_bounded = options.runs.is_some() || options.has_given_faults;
+    let time = options.time.or((!is_bounded).then_some(DEFAULT_TIME));
     let mut search = Search {
-        end_state: EndState::of(&reference),
-        has_control: false,
-        deadline: time.and_then(|time| began.checked_add(time)),
-        timeout,
-        runs: 0,
-        reference: &reference,
-        calm: &calm,
-        given,
-        planner,
         runner,
         show,
         results,
+        cases: Vec::new(),
+        covered: CoveredCalls::default(),
+        deadline: time.and_then(|time| Instant::now().checked_add(time)),
+        runs: 0,
     };
-    search.run().await
-}
-
-fn setting(config: &ClusterConfig, services: &[String]) -> Setting {
-    let Timings { election_timeout_max_millis: millis, slow, .. } = config.timings;
-    let election = Duration::from_millis(millis + millis / 2) * slow.0;
-    Setting {
-        nodes: config.nodes,
-        election: config.consensus.capabilities().stable_leader.then_some(election),
-        services: services.to_vec(),
-        with_failover: Default::default(),
+    if !options.runs_single_tests {
+        given.iter().enumerate().for_each(|given| search.add_case(given, None));
+    } else if let Some(tests) = search.list_tests(&given[0]).await? {
+        given.iter().enumerate().for_each(|given| search.add_tests(given, &tests));
+    } else {
+        return Ok(());
     }
-}
-
-/// Shows a run, and adds it to the results even if that fails.
-fn count<E>(
-    results: &mut Results<'_>,
-    show: Show<'_, E>,
-    RunRequest { name, scenario, .. }: RunRequest,
-    run: RunRecord,
-    findings: Vec<Finding>,
-) -> Result<(), E> {
-    let failure = classify(&run).filter(|_| !scenario.steps.is_empty());
-    let shown = show(Progress::Counted { name: &name, run: &run, failure });
-    let failure = failure.filter(|kind| !results.options.allows(*kind));
-    results.add(ShownRun { name, scenario, run, findings, failure });
-    shown
+    search.run().await
 }
 
 struct Search<'a, 'o, R: Runner> {
     runner: &'a mut R,
     show: Show<'a, R::Error>,
     results: &'a mut Results<'o>,
-    given: &'a Scenario,
-    calm: &'a Scenario,
-    reference: &'a RunRecord,
-    /// `None` if the user has given the faults.
-    planner: Option<Planner>,
-    end_state: EndState,
-    /// True once a second run without faults has shown which values are the same in every run.
-    has_control: bool,
+    /// In the same order as in the results.
+    cases: Vec<Case<'a>>,
+    covered: CoveredCalls,
     deadline: Option<Instant>,
-    /// Time limit of each run.
-    timeout: Duration,
     /// Number of runs with faults that have begun.
     runs: u32,
 }
@@ -126,52 +75,90 @@ struct Search<'a, 'o, R: Runner> {
 #[derive(Default)]
 struct Batch {
     requests: Vec<RunRequest>,
-    /// Plan of each request, or none if the user has given the faults.
-    plans: Vec<Plan>,
+    /// Case of each request, and its plan unless it has no faults or the user's.
+    origins: Vec<(usize, Option<Plan>)>,
 }
 
 /// Next step of the search after a run.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Next {
     Continue,
     /// The failure is serious enough.
-    Confirm,
-    /// The command fails anyway.
+    Stop,
+    /// The search has its conclusion, because no fault can be tested.
     Abandon,
 }
 
-impl<R: Runner> Search<'_, '_, R> {
+impl<'a, R: Runner> Search<'a, '_, R> {
+    /// Returns the suite's tests in random order, or `None` if the runner cannot name them.
+    async fn list_tests(&mut self, given: &Given) -> Result<Option<Vec<TestId>>, R::Error> {
+        let options = self.results.options;
+        let request = Case::new((0, given), None, options).request_without_faults(RunName::Listing);
+        let run = self.runner.run(&request).await?;
+        // A failed test explains an exit code. Otherwise, the runner may have missed some tests.
+        let is_complete = run.has_passed() || run.failed_tests().next().is_some();
+        let Some(Ok(results)) = run.results.as_ref().filter(|_| is_complete) else {
+            self.show_without_faults(&request, &run)?;
+            self.results.conclude_without_faults(request, run);
+            return Ok(None);
+        };
+        let mut tests = Vec::from_iter(BTreeSet::from_iter(results.iter().map(|it| it.id.clone())));
+        let mut random = Random::from_seed(options.seed);
+        tests.sort_by_cached_key(|_| random.bits());
+        (self.show)(Progress::Listed { tests: tests.len() })?;
+        Ok(Some(tests))
+    }
+
+    fn add_tests(&mut self, given: (usize, &'a Given), tests: &[TestId]) {
+        let Some(name) = &given.1.scenario.test else {
+            return tests.iter().for_each(|test| self.add_case(given, Some(test.clone())));
+        };
+        if let Some(test) = tests.iter().find(|test| test.to_string() == *name) {
+            return self.add_case(given, Some(test.clone()));
+        }
+        self.add_case(given, Some(TestId { name: name.clone(), ..TestId::default() }));
+        self.finish(self.cases.len() - 1, Skip::NotInSuite);
+    }
+
+    fn add_case(&mut self, given: (usize, &'a Given), test: Option<TestId>) {
+        let options = self.results.options;
+        self.results.cases.push(CaseResult {
+            test: test.as_ref().map(TestId::to_string),
+            file: options.has_given_faults.then(|| given.1.scenario.file.clone()),
+            skip: None,
+            counts: Counts::default(),
+        });
+        self.cases.push(Case::new(given, test, options));
+    }
+
     async fn run(&mut self) -> Result<(), R::Error> {
         let mut next = Next::Continue;
         while next == Next::Continue {
-            let Batch { requests, plans } = self.next_batch()?;
+            let Batch { requests, origins } = self.next_batch()?;
             if requests.is_empty() {
                 break;
             }
             let records = self.runner.run_all(&requests).await;
-            let mut plans = plans.into_iter();
-            for (request, record) in requests.into_iter().zip(records) {
-                let record = record?;
-                if let (Some(planner), Some(plan)) = (&mut self.planner, plans.next()) {
-                    planner.learn(plan, &record);
-                    self.results.coverage = Some(planner.coverage());
-                }
-                match self.examine(request, record).await? {
+            for ((request, (case, plan)), run) in requests.into_iter().zip(origins).zip(records) {
+                match self.take(case, plan, request, run?).await? {
                     Next::Abandon => return Ok(()),
-                    Next::Confirm => next = Next::Confirm,
+                    Next::Stop => next = Next::Stop,
                     Next::Continue => {}
                 }
             }
         }
-        self.results.conclude(self.results.conclusion());
-        match self.results.shown.failure {
-            Some(_) => self.reduce().await,
-            None => Ok(()),
-        }
+        self.results.conclude(self.conclusion());
+        self.reduce().await
     }
 
-    fn request(&self, name: RunName, scenario: Scenario) -> RunRequest {
-        RunRequest { name, scenario, timeout: self.timeout }
+    fn conclusion(&self) -> Conclusion {
+        let Results { cases, shown, counts, .. } = &*self.results;
+        let has_only_failed = cases.iter().all(|case| case.skip == Some(Skip::FailsWithoutFaults));
+        if has_only_failed && counts.all == 0 && shown.run.outcome().is_failure() {
+            Conclusion::NotPassedWithoutFaults
+        } else {
+            self.results.conclusion()
+        }
     }
 
     /// Returns the runs that begin next.
@@ -182,111 +169,154 @@ impl<R: Runner> Search<'_, '_, R> {
         if self.runs > 0 && self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             return Ok(batch);
         }
-        while batch.requests.len() < options.jobs as usize {
-            let planned = self.planner.as_ref().map_or(1, |it| self.runs + it.remaining() as u32);
-            let total = options.runs.unwrap_or(planned);
-            if self.runs >= total {
-                break;
-            }
-            self.runs += 1;
-            let plan = self.planner.as_mut().and_then(|planner| {
-                if planner.remaining() == 0 {
-                    planner.refill();
-                }
-                planner.take_next()
-            });
-            let scenario = match &plan {
-                Some(plan) => with_steps(self.given, plan.steps())?,
-                None => self.given.clone(),
+        while batch.requests.len() < options.jobs as usize
+            && options.runs.is_none_or(|limit| self.runs < limit)
+            && let Some(index) = self.next_case(&batch)
+        {
+            let (request, plan) = match self.cases[index].baseline {
+                Some(_) => self.next_run(index)?,
+                None => (self.cases[index].request_without_faults(RunName::Reference), None),
             };
-            let name = RunName::WithFaults { number: self.runs, total };
-            batch.requests.push(self.request(name, scenario));
-            batch.plans.extend(plan);
+            batch.requests.push(request);
+            batch.origins.push((index, plan));
         }
         Ok(batch)
     }
 
-    async fn examine(&mut self, request: RunRequest, run: RunRecord) -> Result<Next, R::Error> {
+    fn next_case(&self, batch: &Batch) -> Option<usize> {
+        let repeats_plans = self.results.options.runs.is_some();
+        let running = |index: usize| batch.origins.iter().filter(|it| it.0 == index).count();
+        let can_run = |(index, case): &(usize, &Case<'_>)| match case.baseline {
+            _ if case.is_finished => false,
+            None => running(*index) == 0,
+            Some(_) => case.remaining() > 0 || repeats_plans,
+        };
+        let position = |(index, case): &(usize, &Case<'_>)| {
+            let has_had_its_turn = case.has_met_a_fault || case.runs >= FIRST_ATTEMPTS;
+            let time_spent = has_had_its_turn.then_some(case.time_spent);
+            (has_had_its_turn, case.remaining() == 0, running(*index), time_spent)
+        };
+        self.cases.iter().enumerate().filter(can_run).min_by_key(position).map(|(index, _)| index)
+    }
+
+    fn next_run(&mut self, index: usize) -> Result<(RunRequest, Option<Plan>), InvalidScenario> {
         let options = self.results.options;
-        let kind = classify(&run).filter(|kind| !options.allows(*kind));
-        let is_most_serious = kind > self.results.shown.failure;
-        let differs = run.exit_code == Some(0) && self.end_state.compare(&run).is_some();
-        if differs && !self.has_control && !self.control().await? {
+        let planned = || self.runs + self.cases.iter().map(Case::remaining).sum::<u32>();
+        let is_known = options.has_given_faults || !options.runs_single_tests;
+        let total = options.runs.or(is_known.then(planned));
+        let has_others = self.cases.len() > 1;
+        let case = &mut self.cases[index];
+        let prefers_quick = has_others && !case.has_met_a_fault;
+        let plan = case.planner.as_mut().and_then(|planner| {
+            if planner.remaining() == 0 {
+                planner.refill();
+            }
+            planner.take_next(Preference { covered: &self.covered, prefers_quick })
+        });
+        let scenario = match &plan {
+            Some(plan) => with_steps(&case.scenario, plan.steps())?,
+            None => case.scenario.clone(),
+        };
+        self.runs += 1;
+        case.runs += 1;
+        Ok((case.request(RunName::WithFaults { number: self.runs, total }, scenario), plan))
+    }
+
+    /// Learns from a run of the batch, and examines its result.
+    async fn take(
+        &mut self,
+        index: usize,
+        plan: Option<Plan>,
+        request: RunRequest,
+        run: RunRecord,
+    ) -> Result<Next, R::Error> {
+        let has_others = self.cases.len() > 1;
+        let case = &mut self.cases[index];
+        case.time_spent += run.lasted;
+        if request.name == RunName::Reference {
+            return self.take_reference(index, request, run);
+        }
+        case.has_met_a_fault |= run.has_fired();
+        if let Some((planner, plan)) = case.planner.as_mut().zip(plan) {
+            if has_others && run.has_fired() {
+                self.covered.add(&plan);
+            }
+            planner.learn(plan, &run);
+            let planners = self.cases.iter().filter_map(|case| case.planner.as_ref());
+            self.results.coverage = Some(Coverage::of(planners));
+        }
+        self.examine(index, request, run).await
+    }
+
+    fn take_reference(
+        &mut self,
+        index: usize,
+        request: RunRequest,
+        run: RunRecord,
+    ) -> Result<Next, R::Error> {
+        self.show_without_faults(&request, &run)?;
+        if run.outcome() != Outcome::Passed {
+            return self.take_failure_without_faults(index, request, run);
+        }
+        let case = &mut self.cases[index];
+        case.begin(&run, self.results.options);
+        let has_plans = case.planner.as_ref().is_some_and(|planner| planner.remaining() > 0);
+        let has_faults = has_plans || !case.scenario.steps.is_empty();
+        self.show_in_report(request, run);
+        if has_faults {
+            Ok(Next::Continue)
+        } else if self.cases.len() > 1 {
+            self.skip(index, Skip::NoFaultApplies)
+        } else {
+            self.results.conclude(Conclusion::NoFaultApplies);
+            Ok(Next::Abandon)
+        }
+    }
+
+    /// Skips a test of a suite that has not passed. For the whole command, it ends the search.
+    fn take_failure_without_faults(
+        &mut self,
+        index: usize,
+        request: RunRequest,
+        run: RunRecord,
+    ) -> Result<Next, R::Error> {
+        if request.test.is_none() {
+            self.results.conclude_without_faults(request, run);
             return Ok(Next::Abandon);
         }
-        let findings = self.findings(&run);
-        count(self.results, self.show, request, run, findings)?;
-        // A test may fail by itself, for example at a file that its first run has left.
-        if is_most_serious && !self.control().await? {
-            return Ok(Next::Abandon);
-        }
-        let is_enough = kind > Some(FailureKind::GaveUp) && !options.keep_going;
-        let is_given = self.planner.is_none() && kind.is_some() && !options.keep_going;
-        Ok(if is_enough || is_given { Next::Confirm } else { Next::Continue })
+        let skip = match run.outcome() {
+            Outcome::NeverConnected => Skip::NoCall,
+            _ if run.exit_code == Some(0) && run.results_error().is_some() => Skip::NoResult,
+            _ => Skip::FailsWithoutFaults,
+        };
+        self.show_in_report(request, run);
+        self.skip(index, skip)
     }
 
-    fn findings(&self, run: &RunRecord) -> Vec<Finding> {
-        let mut findings = find(run, self.reference);
-        // A program that stops early leaves other values in any case.
-        if self.has_control && run.exit_code == Some(0) {
-            findings.extend(self.end_state.compare(run));
-        }
-        findings
+    fn skip(&mut self, index: usize, skip: Skip) -> Result<Next, R::Error> {
+        self.finish(index, skip);
+        (self.show)(Progress::Skipped(skip)).map(|()| Next::Continue)
     }
 
-    /// Makes and shows a run that does not count for the results.
-    async fn run_aside(
+    fn finish(&mut self, index: usize, skip: Skip) {
+        self.cases[index].is_finished = true;
+        self.results.cases[index].skip = Some(skip);
+    }
+
+    fn show_without_faults(
         &mut self,
-        name: RunName,
-        scenario: &Scenario,
-    ) -> Result<RunRecord, R::Error> {
-        let request = self.request(name, scenario.clone());
-        let run = self.runner.run(&request).await?;
-        (self.show)(Progress::Examined { name: &request.name, run: &run })?;
-        Ok(run)
+        request: &RunRequest,
+        run: &RunRecord,
+    ) -> Result<(), R::Error> {
+        (self.show)(Progress::Ended { request, run, failure: None })?;
+        let standing = &Standing::NoFailure;
+        (self.show)(Progress::Counted { request, run, failure: None, standing })
     }
 
-    /// Runs the command without faults again. Returns true if it passes.
-    async fn control(&mut self) -> Result<bool, R::Error> {
-        let run = self.run_aside(RunName::Control, self.calm).await?;
-        if run.outcome().is_failure() {
-            self.results.conclude_without_faults(RunName::Control, self.calm.clone(), run);
-            return Ok(false);
+    /// Shows a run without faults in the report, until there is one with faults.
+    fn show_in_report(&mut self, RunRequest { name, scenario, .. }: RunRequest, run: RunRecord) {
+        if self.results.counts.all == 0 {
+            self.results.show(ShownRun { name, scenario, run, ..ShownRun::default() });
         }
-        self.end_state.keep_common(&run);
-        self.has_control = true;
-        Ok(true)
-    }
-
-    /// Removes the steps without which the command fails in the same way, and repeats the rest.
-    async fn reduce(&mut self) -> Result<(), R::Error> {
-        let exit_code = self.results.shown.run.exit_code;
-        let scenario = self.results.shown.scenario.clone();
-        let scenario = reduction::reduce(scenario, exit_code, self).await?;
-        let total = self.results.options.repeat;
-        let mut failures = 0;
-        for number in 1..=total {
-            let request = self.request(RunName::Repetition { number, total }, scenario.clone());
-            failures += u32::from(self.runner.run(&request).await?.exit_code == exit_code);
-            self.results.reproduced = Some(Reproduced { failures, runs: number });
-        }
-        Ok(())
-    }
-}
-
-impl<R: Runner> reduction::Runner for Search<'_, '_, R> {
-    type Error = R::Error;
-
-    async fn run_without(
-        &mut self,
-        removed: &Step,
-        scenario: &Scenario,
-    ) -> Result<RunRecord, R::Error> {
-        self.run_aside(RunName::Without { step: removed.text.clone() }, scenario).await
-    }
-
-    fn reduced(&mut self, scenario: &Scenario, run: RunRecord) {
-        let findings = self.findings(&run);
-        self.results.show_reduced(scenario, run, findings);
     }
 }

@@ -14,9 +14,7 @@ use super::{BRIEF, MIN_LONG, TRIGGER_DELAY, UNTIL_THE_END};
 use crate::kubernetes::record::KubernetesRecord;
 use crate::kubernetes::resource::Resource;
 use crate::phases::Phase;
-use crate::plan::{Fault, Plan, PlannedFault, Start};
-use crate::rank::Rank;
-use crate::rank::Tier::{self, ChangesBelief, MayChangeBelief, NeedsRecovery, NeedsRetry};
+use crate::plan::{Fault, Form, Plan, PlannedFault, Start, Variant};
 use crate::record::RunRecord;
 use kvraft_chaos::client::{ClientFaultKind as Kind, ClientFaultSpec, Method, TransientError};
 use kvraft_control::call_record::CallRecord;
@@ -86,17 +84,17 @@ impl<'a> Builder<'a> {
         if revisions.is_empty() {
             return;
         }
-        let mut add = |tier: Tier, spec: ClientFaultSpec| {
+        let mut add = |variant: Variant, spec: ClientFaultSpec| {
             let lasts = spec.count.is_none().then_some(UNTIL_THE_END);
             let fault = PlannedFault { lasts, ..from_the_start(spec) };
-            self.plans.push(plan(user, Phase::Watching, resource, tier.first(), vec![fault]));
+            self.plans.push(plan(user, Phase::Watching, resource, variant, vec![fault]));
         };
         let lag = |time: Duration| Kind::LagWatch { millis: time.as_millis() as u64 };
         // A steady lag opens every window between a write and its event in a single run.
-        for (time, tier) in [(SHORT_LAG, ChangesBelief), (MIN_LONG, NeedsRecovery)] {
+        for time in [SHORT_LAG, MIN_LONG] {
             let mut spec = selecting(lag(time), resource, 0);
             spec.count = None;
-            add(tier, spec);
+            add(Form::Endless.deferred_if(time != SHORT_LAG), spec);
         }
         // An update that is missed comes again with the next list, but a deletion leaves no trace.
         let deletions = self.reference.changes.iter().filter(|change| change.is_delete);
@@ -104,12 +102,12 @@ impl<'a> Builder<'a> {
         for skip in 0..deletions.min(MAX_AIMED) {
             let mut spec = selecting(Kind::CompactWatch, resource, skip);
             spec.only_deletions = true;
-            add(if skip == 0 { ChangesBelief } else { MayChangeBelief }, spec);
+            add(Form::Deletion.deferred_if(skip > 0), spec);
         }
         for skip in 0..revisions.len().min(MAX_AIMED) {
-            add(MayChangeBelief, selecting(lag(MIN_LONG), resource, skip));
-            add(NeedsRecovery, selecting(lag(LONG_LAG), resource, skip));
-            add(NeedsRecovery, selecting(Kind::CompactWatch, resource, skip));
+            add(Form::Long.first(), selecting(lag(MIN_LONG), resource, skip));
+            add(Form::Long.deferred_if(true), selecting(lag(LONG_LAG), resource, skip));
+            add(Form::Once.first(), selecting(Kind::CompactWatch, resource, skip));
         }
     }
 
@@ -147,26 +145,25 @@ impl<'a> Builder<'a> {
             }
             // A later write of the same kind probably comes from the same code.
             let is_first = kinds_seen.insert((write.user, write.verb, &write.resource));
-            let rank = |tier: Tier| if is_first { tier.first() } else { tier.weaker().deferred() };
-            // Repeating a creation makes a second object, unless the controller chooses its name.
+            let variant = |form: Form| form.deferred_if(!is_first);
             let of_lost_response =
-                if *write.verb == Verb::Create { ChangesBelief } else { MayChangeBelief };
+                if *write.verb == Verb::Create { Form::Creation } else { Form::Reset };
             let late_millis = BRIEF.as_millis() as u64;
-            for (kind, tier) in [
+            for (kind, form) in [
                 (Kind::LoseResponse { reset: true }, of_lost_response),
-                (Kind::Error { error: TransientError::LeaderChanged }, NeedsRecovery),
-                (Kind::HoldWrite { late_millis }, NeedsRecovery),
+                (Kind::Error { error: TransientError::LeaderChanged }, Form::Once),
+                (Kind::HoldWrite { late_millis }, Form::Unanswered),
             ] {
-                self.add_for(write, rank(tier), vec![aimed_at(kind, write)]);
+                self.add_for(write, variant(form), vec![aimed_at(kind, write)]);
             }
             if let Some(previous) = previous.filter(|it| it.user == write.user) {
-                self.add_crash(previous, write, rank(MayChangeBelief));
+                self.add_crash(previous, write, variant(Form::Brief));
             }
         }
     }
 
     /// Adds a crash of a service between two of its writes.
-    fn add_crash(&mut self, first: &Write<'_>, second: &Write<'_>, rank: Rank) {
+    fn add_crash(&mut self, first: &Write<'_>, second: &Write<'_>, variant: Variant) {
         if !self.is_service(second.user) {
             return;
         }
@@ -176,20 +173,20 @@ impl<'a> Builder<'a> {
         if Duration::from_micros(gap) < TRIGGER_DELAY {
             faults.insert(0, aimed_at(Kind::LoseRequest { reset: false }, second));
         }
-        self.add_for(second, rank, faults);
+        self.add_for(second, variant, faults);
     }
 
     /// Adds plans in which a service is down while the command makes a write.
     fn add_downtime(&mut self, previous: &Write<'_>, write: &Write<'_>) {
-        let tier = if *write.verb == Verb::Delete { NeedsRecovery } else { NeedsRetry };
+        let variant = Form::Long.deferred_if(*write.verb != Verb::Delete);
         for service in self.services {
             let faults = vec![kill_after(previous, service, MIN_LONG)];
-            self.plans.push(plan(service, Phase::Watching, &write.resource, tier.first(), faults));
+            self.plans.push(plan(service, Phase::Watching, &write.resource, variant, faults));
         }
     }
 
-    fn add_for(&mut self, write: &Write<'_>, rank: Rank, faults: Vec<PlannedFault>) {
-        self.plans.push(plan(write.user, Phase::Writing, &write.resource, rank, faults));
+    fn add_for(&mut self, write: &Write<'_>, variant: Variant, faults: Vec<PlannedFault>) {
+        self.plans.push(plan(write.user, Phase::Writing, &write.resource, variant, faults));
     }
 }
 
@@ -197,10 +194,10 @@ fn plan(
     user: &str,
     phase: Phase,
     resource: &Resource,
-    rank: Rank,
+    variant: Variant,
     faults: Vec<PlannedFault>,
 ) -> Plan {
-    Plan { client: user.to_owned(), phase, resource: Some(resource.to_string()), rank, faults }
+    Plan { client: user.to_owned(), phase, resource: Some(resource.to_string()), variant, faults }
 }
 
 fn selecting(kind: Kind, resource: &Resource, skip: usize) -> ClientFaultSpec {

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use super::{BRIEF, Builder, EXPIRY_MARGIN, MIN_TIME_TO_MEET, TRIGGER_DELAY};
 use crate::phases::{ClientProfile, Hold, IdleTime, MAX_TTL, Phase};
-use crate::plan::{Fault, PlannedFault, Start};
-use crate::rank::Rank;
-use crate::rank::Tier::{ChangesBelief, NeedsRecovery};
+use crate::plan::{Fault, Form, PlannedFault, Start};
 use kvraft_chaos::client::{ClientFaultKind as Kind, ClientFaultSpec};
 
 /// Shortest time between two requests at which a pause is aimed.
@@ -38,7 +36,7 @@ impl Builder<'_> {
             let fault = Fault::Client(self.spec(kind));
             self.add(
                 Phase::Holding,
-                Rank { tier: ChangesBelief, is_deferred },
+                Form::Long.deferred_if(is_deferred),
                 vec![PlannedFault { start, fault, lasts: None }],
             );
         }
@@ -46,7 +44,7 @@ impl Builder<'_> {
             for start in self.starts_before_calls(hold) {
                 let lasts = Some(self.beyond_leases());
                 let planned = PlannedFault { start, fault: fault.clone(), lasts };
-                self.add(Phase::Holding, Rank { tier: ChangesBelief, is_deferred }, vec![planned]);
+                self.add(Phase::Holding, Form::BeforeCall.deferred_if(is_deferred), vec![planned]);
             }
         }
         self.add_timed(Phase::Holding, hold.call, is_deferred);
@@ -79,7 +77,7 @@ impl Builder<'_> {
         {
             let start = Start { calls: None, wait: takeover };
             let second = PlannedFault { start, fault: cut(other.name), lasts };
-            self.add(Phase::Holding, NeedsRecovery.deferred(), vec![first.clone(), second]);
+            self.add(Phase::Holding, Form::InRecovery.first(), vec![first.clone(), second]);
         }
     }
 }

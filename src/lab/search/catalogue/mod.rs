@@ -1,21 +1,18 @@
 //! All plans for a program: each kind of fault alone, for each client and phase, and then
 //! sequences.
 //!
-//! A plan exists only if the run without faults shows traffic that its fault would meet. Its
-//! [`Rank`] decides how soon it runs.
+//! A plan exists only if the run without faults shows traffic that its fault would meet. The
+//! [order](crate::order) decides how soon it runs.
 
 mod controllers;
 mod holding;
-mod tiers;
 mod watches;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::phases::{CallGroup, ClientProfile, Hold, Keys, MAX_TTL, Phase};
-use crate::plan::{Fault, Plan, PlannedFault, Start, StoreFault};
-use crate::rank::Rank;
-use crate::rank::Tier::{ChangesBelief, MayChangeBelief, NeedsRecovery, NeedsRetry};
+use crate::plan::{Fault, Form, Plan, PlannedFault, Start, StoreFault, Variant};
 use crate::record::RunRecord;
 use kvraft_chaos::NodeSelector;
 use kvraft_chaos::client::{
@@ -23,7 +20,6 @@ use kvraft_chaos::client::{
 };
 use kvraft_scenario::program::{ServiceFault, ServiceFaultKind};
 use kvraft_types::{NodeId, Random};
-use tiers::Length;
 
 /// Duration of a fault that ends before usual timeouts do.
 pub const BRIEF: Duration = Duration::from_millis(500);
@@ -94,6 +90,7 @@ pub fn plans(reference: &RunRecord, setting: &Setting, random: &mut Random) -> V
         let mut builder = Builder { reference, setting, profile, earlier, long, random, plans };
         builder.add_connecting();
         builder.add_failing_node();
+        builder.add_expired_token();
         builder.add_groups();
         if let Some(hold) = &profile.hold {
             // A later holder often only waits for an earlier one, or only registers beside it.
@@ -123,18 +120,18 @@ impl Builder<'_> {
         ClientFaultSpec::new(self.profile.name, kind)
     }
 
-    fn add(&mut self, phase: Phase, rank: Rank, faults: Vec<PlannedFault>) {
+    fn add(&mut self, phase: Phase, variant: Variant, faults: Vec<PlannedFault>) {
         if self.plans.iter().all(|plan| plan.faults != faults) {
             let client = self.profile.name.to_owned();
-            self.plans.push(Plan { client, phase, resource: None, rank, faults });
+            self.plans.push(Plan { client, phase, resource: None, variant, faults });
         }
     }
 
     /// Adds a fault that is in place from the start, and selects its call by counting.
-    fn add_counted(&mut self, phase: Phase, rank: Rank, spec: ClientFaultSpec) {
+    fn add_counted(&mut self, phase: Phase, variant: Variant, spec: ClientFaultSpec) {
         let fault =
             PlannedFault { start: Start::default(), fault: Fault::Client(spec), lasts: None };
-        self.add(phase, rank, vec![fault]);
+        self.add(phase, variant, vec![fault]);
     }
 
     /// Returns the faults of whole connections.
@@ -173,9 +170,17 @@ impl Builder<'_> {
 
     fn service_faults(&self) -> Vec<Fault> {
         use ServiceFaultKind::{Kill, Pause, Terminate};
-        let service = self.setting.services.iter().find(|name| *name == self.profile.name);
-        let fault = |kind| Some(Fault::Service(ServiceFault { kind, service: service?.clone() }));
-        [Pause, Kill, Terminate].into_iter().filter_map(fault).collect()
+        let service = self.profile.name.to_owned();
+        let kinds: &[_] = if self.setting.services.contains(&service) {
+            &[Pause, Kill, Terminate]
+        } else if self.reference.with_own_process.contains(&service) {
+            // Nobody would start that process again.
+            &[Pause]
+        } else {
+            &[]
+        };
+        let fault = |kind| Fault::Service(ServiceFault { kind, service: service.clone() });
+        kinds.iter().copied().map(fault).collect()
     }
 
     /// Returns the shortest duration after which the leases have certainly ended.
@@ -185,11 +190,12 @@ impl Builder<'_> {
 
     /// Returns the brief and the long duration of a fault that begins at `start`. If the leases
     /// allow it, the long one leaves the program time to recover before its run ends.
-    fn durations(&self, fault: &Fault, start: Duration) -> [Duration; 2] {
+    fn durations(&self, fault: &Fault, start: Duration) -> [(Duration, Form); 2] {
         let election = self.setting.election.filter(|_| matches!(fault, Fault::Store(..)));
         let available = self.reference.lasted.saturating_sub(start + RECOVERY);
         let long = self.long.min(available.max(self.beyond_leases()));
-        [BRIEF, long].map(|time| time.max(election.unwrap_or_default()))
+        [(BRIEF, Form::Brief), (long, Form::Long)]
+            .map(|(time, form)| (time.max(election.unwrap_or_default()), form))
     }
 
     /// Adds faults that are in place before the first call, which nothing can trigger.
@@ -200,14 +206,14 @@ impl Builder<'_> {
         let mut faults = self.connection_faults();
         faults.extend(self.store_faults());
         for fault in faults {
-            for time in self.durations(&fault, until_connected) {
+            for (time, form) in self.durations(&fault, until_connected) {
                 let lasts = Some(until_connected + time);
                 let planned = PlannedFault { start: Start::default(), fault: fault.clone(), lasts };
-                self.add(Phase::Connecting, NeedsRetry.first(), vec![planned.clone()]);
+                self.add(Phase::Connecting, form.deferred_if(true), vec![planned.clone()]);
                 if is_native && self.reference.lasted > MIN_NATIVE_RUN {
                     let start = Start { calls: None, wait: self.reference.lasted / 3 };
                     let planned = PlannedFault { start, lasts: Some(time), ..planned };
-                    self.add(Phase::Running, NeedsRecovery.first(), vec![planned]);
+                    self.add(Phase::Running, form.first(), vec![planned]);
                 }
             }
         }
@@ -225,7 +231,21 @@ impl Builder<'_> {
         let fault = Fault::Client(spec);
         let Some(start) = self.start_after(0, &fault, self.long) else { return };
         let planned = PlannedFault { start, fault, lasts: Some(UNTIL_THE_END) };
-        self.add(Phase::Connecting, ChangesBelief.deferred(), vec![planned]);
+        self.add(Phase::Connecting, Form::Endless.first(), vec![planned]);
+    }
+
+    /// Adds the end of the client's token, after the first call that has used it.
+    fn add_expired_token(&mut self) {
+        let calls = &self.profile.calls;
+        let Some(login) = calls.iter().position(|it| it.method == Method::Authenticate) else {
+            return;
+        };
+        let fault = Fault::Client(self.spec(Kind::ExpireToken));
+        let mut starts = (login..=login + 1).rev().filter(|index| *index < calls.len());
+        if let Some(start) = starts.find_map(|index| self.start_after(index, &fault, MAX_TTL)) {
+            let planned = PlannedFault { start, fault, lasts: None };
+            self.add(Phase::Connecting, Form::Once.first(), vec![planned]);
+        }
     }
 
     /// Returns the start at the end of call `index`.
@@ -258,13 +278,22 @@ impl Builder<'_> {
         faults.extend(self.store_faults());
         faults.extend(self.service_faults());
         for fault in faults {
-            let durations = self.durations(&fault, self.profile.time_of(index));
-            for (lasts, length) in durations.into_iter().zip([Length::Brief, Length::Long]) {
+            for (lasts, form) in self.durations(&fault, self.profile.time_of(index)) {
                 let Some(start) = self.start_after(index, &fault, lasts) else { continue };
-                let rank = Rank { tier: tiers::tier(phase, &fault, length), is_deferred };
+                let variant = form.deferred_if(is_deferred || self.is_partial(&fault));
                 let planned = PlannedFault { start, fault: fault.clone(), lasts: Some(lasts) };
-                self.add(phase, rank, vec![planned]);
+                self.add(phase, variant, vec![planned]);
             }
+        }
+    }
+
+    /// Returns true if another fault of the same kind disturbs more.
+    fn is_partial(&self, fault: &Fault) -> bool {
+        match fault {
+            Fault::Client(spec) => spec.direction != Direction::Both,
+            Fault::Store(StoreFault::Kill, NodeSelector::Leader) => self.setting.nodes > 2,
+            Fault::Store(_, nodes) => *nodes == NodeSelector::Minority,
+            Fault::Service(_) => false,
         }
     }
 
@@ -320,36 +349,33 @@ impl Builder<'_> {
             return;
         }
         let mut kinds = vec![
-            (Kind::LoseRequest { reset: false }, NeedsRetry),
-            (Kind::LoseRequest { reset: true }, NeedsRetry),
+            (Kind::LoseRequest { reset: false }, Form::Unanswered),
+            (Kind::LoseRequest { reset: true }, Form::Reset),
         ];
         let errors: &[_] = match group.method {
             _ if self.profile.calls[index].is_local => &[],
             // A node passes these on to the next leader.
-            Method::LeaseKeepAlive | Method::LeaseTimeToLive => {
-                &[(NoLeader, NeedsRecovery), (Timeout, NeedsRetry)]
-            }
-            _ => &[(NoLeader, NeedsRecovery), (LeaderChanged, NeedsRetry), (Timeout, NeedsRetry)],
+            Method::LeaseKeepAlive | Method::LeaseTimeToLive => &[NoLeader, Timeout],
+            _ => &[NoLeader, LeaderChanged, Timeout],
         };
-        kinds.extend(errors.iter().map(|(error, tier)| (Kind::Error { error: *error }, *tier)));
+        kinds.extend(errors.iter().map(|error| (Kind::Error { error: *error }, Form::Once)));
         if matches!(group.phase, Phase::Acquiring | Phase::Writing | Phase::Releasing)
             && group.method.is_proposal()
         {
-            let tier = if group.phase == Phase::Writing { ChangesBelief } else { MayChangeBelief };
             let late = |time: Duration| Kind::HoldWrite { late_millis: time.as_millis() as u64 };
             kinds.extend([
-                (Kind::LoseResponse { reset: true }, tier),
-                (Kind::LoseResponse { reset: false }, tier.weaker()),
-                (late(BRIEF), tier.weaker()),
-                (late(self.long), NeedsRecovery),
+                (Kind::LoseResponse { reset: true }, Form::Reset),
+                (Kind::LoseResponse { reset: false }, Form::Unanswered),
+                (late(BRIEF), Form::Unanswered),
+                (late(self.long), Form::Long),
             ]);
         }
         let earlier = self.profile.calls[..index].iter();
         let skip = earlier.filter(|it| it.method == group.method && group.keys.selects(it)).count();
-        for (kind, tier) in kinds {
+        for (kind, form) in kinds {
             let mut spec = self.selecting(kind, &group.keys, skip);
             spec.method = Some(group.method.to_string());
-            self.add_counted(group.phase, Rank { tier, is_deferred }, spec);
+            self.add_counted(group.phase, form.deferred_if(is_deferred), spec);
         }
     }
 }

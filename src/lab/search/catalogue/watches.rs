@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{BRIEF, Builder, TRIGGER_DELAY};
 use crate::phases::{CallGroup, Keys, MAX_TTL, Phase};
-use crate::plan::{Fault, PlannedFault, Start};
-use crate::rank::Rank;
-use crate::rank::Tier::{ChangesBelief, MayChangeBelief, NeedsRecovery, NeedsRetry};
+use crate::plan::{Fault, Form, PlannedFault, Start};
 use kvraft_chaos::client::{ClientFaultKind as Kind, Method};
 
 impl Builder<'_> {
@@ -23,9 +21,9 @@ impl Builder<'_> {
         if delay <= MAX_TTL {
             let kind = Kind::DelayWatch { millis: delay.as_millis() as u64 };
             let spec = self.selecting(kind, &group.keys, 0);
-            let tier =
-                if profile.calls[watch].has_start_revision { NeedsRetry } else { ChangesBelief };
-            self.add_counted(Phase::Watching, Rank { tier, is_deferred }, spec);
+            let form =
+                if profile.calls[watch].has_start_revision { Form::Brief } else { Form::Gap };
+            self.add_counted(Phase::Watching, form.deferred_if(is_deferred), spec);
         }
     }
 
@@ -51,21 +49,17 @@ impl Builder<'_> {
         let lasts = Some(lead + self.long);
         // A client with one endpoint has nowhere else to go, so its connection comes back.
         let silence = lasts.filter(|_| !self.setting.with_failover.contains(self.profile.name));
-        for (kind, lasts, tier) in [
+        for (kind, lasts, form) in [
             // This one usually ends when it fires, so it can allow for a slow start.
-            (Kind::CompactWatch, lasts.map(|time| time * 2), ChangesBelief),
-            (
-                Kind::HalfOpen,
-                silence,
-                if silence.is_none() { ChangesBelief } else { NeedsRecovery },
-            ),
-            (Kind::StallWatch, lasts, MayChangeBelief),
-            (Kind::LagWatch { millis: BRIEF.as_millis() as u64 }, lasts, NeedsRetry),
+            (Kind::CompactWatch, lasts.map(|time| time * 2), Form::Once),
+            (Kind::HalfOpen, silence, if silence.is_none() { Form::Endless } else { Form::Long }),
+            (Kind::StallWatch, lasts, Form::Long),
+            (Kind::LagWatch { millis: BRIEF.as_millis() as u64 }, lasts, Form::Brief),
         ] {
             if kind != Kind::CompactWatch || is_written_later {
                 let fault = Fault::Client(self.selecting(kind, &keys, skip));
                 let planned = PlannedFault { start: start.clone(), fault, lasts };
-                self.add(Phase::Watching, Rank { tier, is_deferred }, vec![planned]);
+                self.add(Phase::Watching, form.deferred_if(is_deferred), vec![planned]);
             }
         }
     }

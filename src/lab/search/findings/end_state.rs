@@ -50,7 +50,7 @@ impl EndKeys {
     fn of(run: &RunRecord) -> EndKeys {
         let mut values = BTreeMap::new();
         let mut leased = BTreeSet::new();
-        for change in run.changes.iter().filter(|_| !run.lacks_changes) {
+        for change in run.changes.iter().chain(&run.late_changes).filter(|_| !run.lacks_changes) {
             let Change { key, value_hash, is_delete, .. } = change;
             values.insert(key.clone(), (!is_delete).then_some(*value_hash));
             leased.extend((change.lease != 0).then_some(key));

@@ -108,7 +108,7 @@ fn plans(services: &[&str]) -> Vec<String> {
     let services = services.iter().map(ToString::to_string).collect();
     let setting = Setting { nodes: 3, election: None, services, with_failover: BTreeSet::new() };
     let mut planner = Planner::new(&run.0, setting, 1, &[]);
-    let described = std::iter::from_fn(|| planner.take_next()).map(|plan| {
+    let described = std::iter::from_fn(|| planner.next_alone()).map(|plan| {
         let scenario = with_steps(&empty_scenario(3), plan.steps()).unwrap();
         assert_reads_back(&scenario);
         Vec::from_iter(scenario.steps.iter().map(describe)).join("; ")
@@ -219,6 +219,6 @@ fn only_a_command_that_ends_at_its_own_failed_request_has_given_up() {
         run.request("app", if is_repeated { "create" } else { "delete" }, "secrets", 200);
         run.0.exit_code = Some(1);
         run.0.faults.push(FaultRecord { fired: true, span: Some((0, 1)), ..Default::default() });
-        assert_eq!(classify(&run.0), Some(expected), "{user}, {is_repeated}");
+        assert_eq!(classify(&run.0, Duration::ZERO), Some(expected), "{user}, {is_repeated}");
     }
 }

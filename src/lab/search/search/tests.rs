@@ -1,28 +1,32 @@
-//! Searches with a made-up program.
+//! Searches with made-up programs.
 
 use futures::FutureExt;
 
 use super::*;
+use crate::accepted::AcceptedFailures;
 use crate::options::SearchOptions;
 use crate::record::{FaultRecord, sample};
 use crate::results::Verdict;
 use crate::scenarios::empty_scenario;
+use kvraft_config::ClusterConfig;
+use kvraft_suite::TestResult;
 
-/// Program whose exit codes are fixed in advance. It passes when they are used up.
-struct Scripted {
-    exit_codes: Vec<i32>,
-    names: Vec<RunName>,
+const CALLS: &str = "a Put k 2; a Put k 3";
+
+/// Program whose runs a function makes, from the request and the number of earlier runs.
+struct Scripted<F> {
+    make: F,
+    /// Test and name of each run.
+    log: Vec<String>,
 }
 
-impl Runner for Scripted {
+impl<F: Fn(&RunRequest, usize) -> RunRecord> Runner for Scripted<F> {
     type Error = InvalidScenario;
 
     async fn run(&mut self, request: &RunRequest) -> Result<RunRecord, InvalidScenario> {
-        let mut run = sample("a Put k 2; a Put k 3");
-        run.exit_code = Some(self.exit_codes.get(self.names.len()).copied().unwrap_or(0));
-        let fired = FaultRecord { fired: true, span: Some((0, 1)), ..FaultRecord::default() };
-        run.faults = vec![fired; request.scenario.steps.len()];
-        self.names.push(request.name.clone());
+        let run = (self.make)(request, self.log.len());
+        let test = request.scenario.test.as_ref().map_or(String::new(), |it| format!("{it}: "));
+        self.log.push(format!("{test}{}", request.name));
         Ok(run)
     }
 
@@ -31,63 +35,147 @@ impl Runner for Scripted {
     }
 }
 
-static OPTIONS: SearchOptions = SearchOptions {
-    has_given_faults: false,
-    seed: 1,
-    kinds: Vec::new(),
-    services: Vec::new(),
-    timeout: None,
-    time: None,
-    runs: Some(2),
-    jobs: 1,
-    repeat: 1,
-    keep_going: false,
-    fail_on_findings: false,
-    allows_giving_up: false,
-};
+fn options(runs: u32) -> SearchOptions {
+    SearchOptions { seed: 1, runs: Some(runs), jobs: 1, repeat: 1, ..SearchOptions::default() }
+}
 
-fn search_with(exit_codes: &[i32]) -> (Results<'static>, Vec<RunName>) {
-    let mut program = Scripted { exit_codes: exit_codes.to_vec(), names: Vec::new() };
-    let mut results = Results::new(&OPTIONS);
+/// Returns a run in which all faults have fired.
+fn fired(request: &RunRequest, calls: &str, exit_code: i32) -> RunRecord {
+    let fault = FaultRecord { fired: true, span: Some((0, 1)), ..FaultRecord::default() };
+    let faults = vec![fault; request.scenario.steps.len()];
+    RunRecord { exit_code: Some(exit_code), faults, ..sample(calls) }
+}
+
+fn search_with(
+    options: &SearchOptions,
+    make: impl Fn(&RunRequest, usize) -> RunRecord,
+) -> (Results<'_>, Vec<String>) {
+    let mut program = Scripted { make, log: Vec::new() };
+    let mut results = Results::new(options);
     let config = ClusterConfig::new("test".parse().unwrap(), 3);
-    let given = empty_scenario(config.nodes);
-    search(&mut program, &config, &given, &mut results, &mut |_| Ok(()))
-        .now_or_never()
-        .unwrap()
-        .unwrap();
-    (results, program.names)
+    let given = [Given { scenario: empty_scenario(config.nodes), config }];
+    search(&mut program, &given, &mut results, &mut |_| Ok(())).now_or_never().unwrap().unwrap();
+    (results, program.log)
+}
+
+/// Searches with exit codes that are fixed in advance. The program passes when they are used up.
+fn with_exit_codes<'o>(options: &'o SearchOptions, codes: &[i32]) -> (Results<'o>, Vec<String>) {
+    search_with(options, |request, index| fired(request, CALLS, *codes.get(index).unwrap_or(&0)))
 }
 
 #[test]
-fn a_failure_is_confirmed_by_a_run_without_faults_and_then_repeated() {
-    let (mut results, names) = search_with(&[0, 1, 0, 1]);
-    let expected = [
-        RunName::Reference,
-        RunName::WithFaults { number: 1, total: 2 },
-        RunName::Control,
-        RunName::Repetition { number: 1, total: 1 },
-    ];
-    assert_eq!(names, expected);
-    assert_eq!(results.reproduced.unwrap().failures, 1);
+fn a_failure_is_confirmed_by_a_run_without_faults_and_a_repetition() {
+    let options = options(2);
+    let (mut results, log) = with_exit_codes(&options, &[0, 1, 0, 1]);
+    assert_eq!(log, ["without faults", "run 1 of 2", "again without faults", "repetition 1"]);
+    assert_eq!(results.shown.reproduced.unwrap().failures, 1);
     results.abandon();
     assert_eq!(results.verdict(), Verdict::Failed);
 }
 
 #[test]
+fn a_failure_that_does_not_come_again_is_unconfirmed_and_the_search_goes_on() {
+    let options = options(2);
+    let (results, log) = with_exit_codes(&options, &[0, 1]);
+    assert_eq!(log[3..], ["repetition 1", "repetition 2", "repetition 3", "run 2 of 2"]);
+    assert_eq!((results.verdict(), results.unconfirmed.runs()), (Verdict::Passed, 1));
+
+    // After that, one repetition is no longer enough.
+    let (results, _) = with_exit_codes(&options, &[0, 1, 0, 0, 0, 0, 1, 0, 1]);
+    assert_eq!((results.verdict(), results.unconfirmed.runs()), (Verdict::NotTested, 2));
+}
+
+#[test]
+fn a_fault_that_never_fired_is_not_blamed() {
+    let options = options(1);
+    let (results, _) = search_with(&options, |request, _| {
+        let mut run = fired(request, CALLS, request.scenario.steps.len() as i32);
+        run.faults.iter_mut().for_each(|fault| fault.fired = false);
+        run
+    });
+    assert_eq!((results.verdict(), results.unconfirmed.runs()), (Verdict::NotTested, 1));
+}
+
+#[test]
 fn no_fault_is_to_blame_if_the_command_fails_without_one() {
-    for exit_codes in [&[1][..], &[0, 1, 1]] {
-        let (results, names) = search_with(exit_codes);
+    let options = options(2);
+    for exit_codes in [&[1][..], &[0, 1, 1], &[0, 1, 0, 0, 1, 1]] {
+        let (results, log) = with_exit_codes(&options, exit_codes);
         assert_eq!(results.verdict(), Verdict::FailsWithoutFaults);
-        assert_eq!(names.len(), exit_codes.len());
+        assert_eq!(log.len(), exit_codes.len());
         assert_eq!(results.failures.runs(), 0);
     }
 }
 
 #[test]
 fn passed_runs_prove_nothing_if_the_search_is_abandoned() {
-    let (mut results, _) = search_with(&[]);
+    let options = options(2);
+    let (mut results, _) = with_exit_codes(&options, &[]);
     assert_eq!(results.counts.passed, 2);
     assert_eq!(results.verdict(), Verdict::Passed);
     results.abandon();
     assert_eq!(results.verdict(), Verdict::NotTested);
+}
+
+#[test]
+fn a_finding_counts_only_if_no_run_without_faults_has_it() {
+    let held = "a LeaseGrant - 1 7; a Txn lock 2 7; b LeaseGrant - 2 8";
+    let stolen = &format!("{held}; b Put lock 3 8");
+    let options = options(1);
+    for (runs, expected) in [([held, stolen, held], 1), ([held, stolen, stolen], 0)] {
+        let (results, _) = search_with(&options, |request, index| fired(request, runs[index], 0));
+        assert_eq!(results.suspicious.runs(), expected);
+    }
+}
+
+#[test]
+fn an_end_state_differs_only_if_it_still_does_with_time_to_catch_up() {
+    let behind = "a Put k 2";
+    let options = options(1);
+    for (last, expected) in [(CALLS, 0), (behind, 1)] {
+        let (results, _) = search_with(&options, |request, index| {
+            assert_eq!(request.expected_end.is_some(), index == 3);
+            fired(request, [CALLS, behind, CALLS, last][index], 0)
+        });
+        assert_eq!(results.suspicious.runs(), expected);
+    }
+}
+
+#[test]
+fn an_accepted_failure_stays_in_the_results_and_the_next_one_is_found() {
+    let file = "[[failure]]\nfaults = ['lose-response']\nkind = 'wrong-result'\n\
+                message = 'known'\nreason = 'issue 7'";
+    let options = SearchOptions { accepted: AcceptedFailures::parse(file).unwrap(), ..options(2) };
+    let (results, _) = search_with(&options, |request, _| {
+        let mut run = fired(request, CALLS, request.scenario.steps.len() as i32);
+        run.add_line(None, "the known failure".to_owned());
+        run
+    });
+    assert_eq!(results.accepted.iter().next().unwrap().remark.as_deref(), Some("issue 7"));
+    assert_eq!((results.verdict(), results.counts.failed), (Verdict::Failed, 1));
+}
+
+#[test]
+fn each_test_meets_a_fault_before_the_time_is_shared() {
+    let options = SearchOptions { runs_single_tests: true, ..options(6) };
+    let (results, log) = search_with(&options, |request, _| {
+        let passed = |name: &str| TestResult {
+            id: TestId { name: name.to_owned(), ..TestId::default() },
+            failure: None,
+        };
+        let mut run = fired(request, CALLS, 0);
+        match request.scenario.test.as_deref() {
+            None => run.results = Some(Ok(["quick", "slow", "idle", "broken"].map(passed).into())),
+            Some("slow") => run.lasted *= 10,
+            Some("idle") => run.clients.clear(),
+            Some("broken") => run.exit_code = Some(1),
+            Some(_) => {}
+        }
+        run
+    });
+    let case = |name| results.cases.iter().find(|it| it.test.as_deref() == Some(name)).unwrap();
+    assert_eq!(case("idle").skip, Some(Skip::NoCall));
+    assert_eq!(case("broken").skip, Some(Skip::FailsWithoutFaults));
+    assert_eq!((case("slow").counts.all, case("quick").counts.all), (1, 5), "{log:#?}");
+    assert_eq!(results.verdict(), Verdict::Passed);
 }

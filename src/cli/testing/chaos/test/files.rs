@@ -1,6 +1,6 @@
 //! Files of `kvctl chaos test`.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::path::PathBuf;
 
 use super::options::Test;
@@ -9,9 +9,16 @@ use crate::testing::experiment::output_files::{
     self, create_run_directory, temporary_runs_directory,
 };
 use kvraft_config::Home;
+use kvraft_scenario::Scenario;
+use kvraft_scenario::write::steps_to_toml;
+use kvraft_search::fault_kinds;
+
+/// Number of characters of a test's name that go into the name of a file.
+const MAX_NAME_CHARS: usize = 80;
 
 pub struct Files {
-    pub scenario: PathBuf,
+    /// File for the scenario, or a directory of scenarios.
+    saved: PathBuf,
     pub report: PathBuf,
     pub junit: PathBuf,
     /// Keeps other tests from removing the default directory.
@@ -31,11 +38,36 @@ impl Files {
         let junit = or(&test.junit, "junit.xml");
         output_files::create(&report).and(output_files::create(&junit))?;
         // An earlier scenario stays unless this test finds a failure.
-        let scenario = or(&test.save, "scenario.toml");
-        if !scenario.exists() || scenario.is_dir() {
-            output_files::create(&scenario)?;
-            let _ = std::fs::remove_file(&scenario);
+        let saved = or(&test.save, "scenario.toml");
+        if saved.as_os_str().as_encoded_bytes().ends_with(b"/") {
+            fs::create_dir_all(&saved).map_err(|error| {
+                Failure::failed(format!("cannot create {}: {error}", saved.display()))
+            })?;
+        } else if !saved.exists() {
+            output_files::create(&saved)?;
+            let _ = fs::remove_file(&saved);
         }
-        Ok(Files { scenario, report, junit, _lock })
+        Ok(Files { saved, report, junit, _lock })
+    }
+
+    /// Returns the file for `scenario`. In a directory, it replaces no other scenario.
+    pub fn scenario(&self, scenario: &Scenario) -> PathBuf {
+        if !self.saved.is_dir() {
+            return self.saved.clone();
+        }
+        let test = scenario.test.iter().flat_map(|test| test.rsplit("::").next());
+        let parts = test.map(str::to_owned).chain(fault_kinds(scenario));
+        let name = Vec::from_iter(parts).join("-");
+        let plain =
+            name.chars().map(|c| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' });
+        let stem = String::from_iter(plain.take(MAX_NAME_CHARS));
+        let text = steps_to_toml(scenario);
+        let mut file = self.saved.join(format!("{stem}.toml"));
+        let mut number = 1;
+        while fs::read(&file).is_ok_and(|other| other != text.as_bytes()) {
+            number += 1;
+            file.set_file_name(format!("{stem}-{number}.toml"));
+        }
+        file
     }
 }

@@ -1,6 +1,7 @@
 //! `kvctl chaos test`: runs a user's test under faults, and reduces those that make it fail.
 
 mod files;
+mod given;
 mod options;
 mod results;
 mod run_log;
@@ -9,60 +10,28 @@ mod wording;
 
 pub use options::Test;
 
-use super::lint::load;
-use super::run::CLOCK_ERROR_MILLIS;
 use crate::Global;
 use crate::cluster::kubernetes::Launcher;
-use crate::failure::{CommandResult, Exit, Failure};
-use crate::output;
+use crate::failure::{CommandResult, Exit};
 use files::Files;
-use kvraft_scenario::lint::check_leaderless;
-use kvraft_search::{Results, Verdict, check_services, empty_scenario, search};
-use kvraft_trial::engine_fit::check_engine;
+use kvraft_search::{Results, Verdict, search};
 use results::Publication;
 use run_log::RunLog;
 use session::{Session, Setup};
 use wording::EarlyEnd;
 
-pub async fn run(global: &Global, mut test: Test) -> CommandResult {
+pub async fn run(global: &Global, test: Test) -> CommandResult {
     test.validate()?;
     let interrupts = Session::interrupts(&test)?;
-    let options = test.search_options();
-    let mut config = test.cluster.config(global)?;
-    let has_leader = config.consensus.capabilities().stable_leader;
-    let scenario = match &test.scenario {
-        Some(file) => {
-            let scenario = load(file, |scenario| {
-                let mut errors = check_engine(scenario, test.cluster.engine.engine());
-                errors.extend(check_services(scenario, &options.services));
-                if !has_leader {
-                    errors.extend(check_leaderless(scenario));
-                }
-                errors
-            })?;
-            test.cluster.engine.add_flags(&scenario.etcd_flags);
-            scenario
-        }
-        None => empty_scenario(config.nodes),
-    };
-    if scenario.expected().next().is_some() {
-        output::note("the scenario's expectations are ignored: the command's exit code decides");
-    }
-    config.nodes = scenario.nodes as u32;
-    if scenario.lease {
-        config.timings.lease_clock_error_millis.get_or_insert(CLOCK_ERROR_MILLIS);
-    }
-    config.validate().map_err(Failure::usage)?;
-
-    let engine = test.cluster.engine.resolve(&mut config).await?;
+    let options = test.search_options()?;
+    let (given, engines) = given::load_all(global, &test, &options.services).await?;
     let launcher = test.cluster.kubernetes.then(Launcher::with_audit).transpose()?;
     let files = Files::choose(&test, options.seed)?;
     let mut log = RunLog::start(global.output, &options)?;
-    let setup = Setup { global, program: test.program(), config: &config, engine, launcher };
+    let setup = Setup { global, program: test.program(), given: &given, engines, launcher };
     let mut session = Session { setup, interrupts };
     let mut results = Results::new(&options);
-    let searched =
-        search(&mut session, &config, &scenario, &mut results, &mut |run| log.add(run)).await;
+    let searched = search(&mut session, &given, &mut results, &mut |run| log.add(run)).await;
     let early_end = match &searched {
         Ok(()) => None,
         Err(failure) if failure.exit == Exit::Undecided => {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -11,21 +11,30 @@ use crate::cluster::options::ClusterOptions;
 use crate::command_line::quote;
 use crate::common::units::parse_positive_duration;
 use crate::failure::Failure;
+use crate::output;
 use kvraft_chaos::client::check_client_name;
 use kvraft_control::relay::Recording;
-use kvraft_search::{PlannedKind, SearchOptions, TestProgram};
+use kvraft_search::{AcceptedFailures, PlannedKind, SearchOptions, TestProgram};
+use kvraft_suite::{Selection, Suite, Template, names_results};
+use kvraft_text::limited;
+use kvraft_text::units::short_duration;
 
 const PROGRAM: &str = "Your program";
+const SUITE: &str = "Your test suite";
 const SEARCH: &str = "Search";
 const VERDICT: &str = "Verdict and files";
+
+const MAX_ACCEPTED_BYTES: u64 = 1 << 20;
 
 /// Run your own test under faults, and find those that make it fail
 ///
 /// Each run has a new cluster, which COMMAND finds through ETCDCTL_ENDPOINTS or KVRAFT_ENDPOINTS.
 /// The first run has no faults, and shows when each client connects, acquires, holds, watches and
-/// writes. Later runs try each fault in each of these phases, the most promising first. The
-/// command's exit code is the verdict. After a failure, kvctl checks that the command still passes
-/// without faults, saves the needed faults as a scenario, and repeats it.
+/// writes. Later runs try each fault in each of these phases, the most promising first. A
+/// failure counts if its fault has fired, the command still passes without faults, and the failure
+/// comes again. kvctl then saves the needed faults as a scenario.
+///
+/// With --pytest or --each-test, each test of a suite is searched alone, and they share the time.
 ///
 /// To tell several programs apart, start each as a --service, or with `kvctl env --client NAME`.
 ///
@@ -37,9 +46,12 @@ Examples:
   kvctl chaos test -- ./my-test.sh
   kvctl chaos test --service a=./worker --service b=./worker --time 5m -- ./check.sh
   kvctl chaos test --runs 20 --faults lose-response,cut --junit junit.xml -- pytest
+  kvctl chaos test --pytest --allow-giving-up --accept known.toml -- pytest tests
+  kvctl chaos test --each-test './run {results} {class}.{name}' -- ./run {results}
   kvctl chaos test --engine etcd -- ./my-test.sh
   kvctl chaos test --kubernetes --service operator=./operator -- pytest
   kvctl chaos test --scenario failure.toml -- ./my-test.sh
+  kvctl chaos test --pytest --scenario tests/faults -- pytest tests
 
 By default, the files go to .verify/… next to the clusters, which keeps the last five tests. The
 report shows the reduced failure, or else the first run with a finding, or else the last run.
@@ -48,12 +60,14 @@ Exit codes: 0 passed; 4 the command failed or hung under faults; 1 it failed or 
 5 nothing was tested, because it never connected, the faults never fired, or the API server exited.
 
 JSON fields: schema_version, verdict (passed, failed, fails-without-faults, not-tested), summary,
-seed, runs (each: name, outcome: passed, failed, hung, never-connected or not-fired; failure,
-exit_code, seconds, faults: what, fired), failure (wrong-result, hang or gave-up), cause, faults (of
-the saved scenario), reproduced (failures, runs), findings (of the report's run; each: kind, text,
-suspicious), failures and suspicious (of all runs, grouped; each: kind, text, runs, faults),
-coverage (phases: client, phase, resource with --kubernetes, planned, tried; untried_kinds),
-scenario, report, junit")]
+seed, runs (each: name, test, outcome: passed, failed, hung, never-connected or not-fired; failure,
+standing: confirmed, unconfirmed, accepted or allowed; exit_code, seconds, faults: what, fired),
+failure (wrong-result, hang or gave-up), test, cause, faults (of the saved scenario), reproduced
+(failures, runs), findings (of the report's run; each: kind, text, suspicious), failures, accepted,
+unconfirmed, suspicious and service_exits (of all runs, grouped; each: kind, text, runs, faults,
+test, scenario, message, remark), tests (each: test, scenario, runs, met_a_fault, skipped: no-call,
+no-fault-applies, no-result, fails-without-faults or not-in-suite), coverage (phases: client, phase,
+resource with --kubernetes, planned, tried; untried_kinds), scenario, report, junit")]
 pub struct Test {
     /// Run this shell command beside COMMAND, as the client NAME; can be repeated
     #[arg(long = "service", value_name = "NAME=COMMAND", value_parser = parse_service,
@@ -84,11 +98,24 @@ pub struct Test {
           help_heading = PROGRAM)]
     pub timeout: Option<Duration>,
 
-    /// Time after which no further run begins [default: 5m, or none with --runs]
+    /// Search each test of a suite alone; COMMAND is pytest, or a script that runs it
+    #[arg(long, conflicts_with_all = ["each_test", "results"], help_heading = SUITE)]
+    pub pytest: bool,
+
+    /// Search each test alone with this command, in which {name}, {class}, {file} and {pattern} (a
+    /// regular expression for the name) select the test
+    #[arg(long, value_name = "TEMPLATE", help_heading = SUITE)]
+    pub each_test: Option<Template>,
+
+    /// File to which the runner writes JUnit XML; or else put {results} into its arguments
+    #[arg(long, value_name = "FILE", help_heading = SUITE)]
+    pub results: Option<PathBuf>,
+
+    /// Time after which no further run begins [default: 5m, or none with --runs or --scenario]
     #[arg(long, value_name = "TIME", value_parser = parse_positive_duration, help_heading = SEARCH)]
     pub time: Option<Duration>,
 
-    /// Number of runs with faults [default: one for each plan, or 1 with --scenario]
+    /// Number of runs with faults [default: one for each plan, or for each scenario]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000),
           help_heading = SEARCH)]
     pub runs: Option<u32>,
@@ -102,8 +129,9 @@ pub struct Test {
     #[arg(long, help_heading = SEARCH)]
     pub keep_going: bool,
 
-    /// Take the faults and the number of nodes from this file; its time starts with the command
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "faults", "nodes"],
+    /// Take the faults and the number of nodes from this file, or from each file in this directory;
+    /// a scenario's time starts with the command
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["seed", "faults", "nodes"],
           help_heading = SEARCH)]
     pub scenario: Option<PathBuf>,
 
@@ -124,7 +152,11 @@ pub struct Test {
     #[arg(long, help_heading = VERDICT)]
     pub allow_giving_up: bool,
 
-    /// Number of runs that measure how often a reduced failure reproduces
+    /// Do not fail for the known failures in this file; a failure prints its entry
+    #[arg(long, value_name = "FILE", help_heading = VERDICT)]
+    pub accept: Option<PathBuf>,
+
+    /// Least number of runs that repeat a failure; with 0, a failure counts at once
     #[arg(long, default_value_t = 1, value_name = "N", help_heading = VERDICT)]
     pub repeat: u32,
 
@@ -132,8 +164,8 @@ pub struct Test {
     #[arg(long, help_heading = VERDICT)]
     pub values: bool,
 
-    /// File for the scenario of a failure
-    #[arg(long, value_name = "FILE", help_heading = VERDICT)]
+    /// File for the scenario of a failure, or a directory to add it to
+    #[arg(long, value_name = "PATH", help_heading = VERDICT)]
     pub save: Option<PathBuf>,
 
     /// File for the report, which is a single HTML page
@@ -190,6 +222,22 @@ fn parse_port(text: &str) -> Result<PortOption, String> {
     }
 }
 
+fn read_accepted(path: &Path) -> Result<AcceptedFailures, Failure> {
+    let refuse = |why: String| Failure::usage(format!("cannot read {}: {why}", path.display()));
+    let text = limited::read_text(path, MAX_ACCEPTED_BYTES).map_err(|it| refuse(it.to_string()))?;
+    AcceptedFailures::parse(&text).map_err(|error| refuse(error.to_string()))
+}
+
+fn show_silence(time: Duration, last_lines: &[String]) {
+    let output = if last_lines.is_empty() { "no output" } else { "this output" };
+    output::warn(format!(
+        "after {}, the command has made no call through ETCDCTL_ENDPOINTS or KUBECONFIG, and has \
+         {output}",
+        short_duration(time)
+    ));
+    last_lines.iter().for_each(|line| output::note(format!("    {line}")));
+}
+
 impl Test {
     /// Refuses combinations that clap cannot check.
     pub fn validate(&self) -> Result<(), Failure> {
@@ -201,13 +249,25 @@ impl Test {
             return Err(Failure::usage("runs at the same time cannot share a --client-port")
                 .next("omit --jobs"));
         }
+        if self.jobs > 1 && self.results.is_some() {
+            return Err(Failure::usage("runs at the same time cannot share the file of --results")
+                .next("omit --jobs, or give the runner {results} as its file"));
+        }
+        if let Some(template) = self.each_test.as_ref().filter(|_| self.results.is_none())
+            && !(template.names_results() && names_results(&self.command))
+        {
+            let message = "--each-test needs JUnit XML from the command and from the template";
+            return Err(Failure::usage(message)
+                .next("give the runner {results} as its file in both, or name it with --results"));
+        }
         Ok(())
     }
 
     /// Returns the options of the search, with a random seed unless the user has given one.
-    pub fn search_options(&self) -> SearchOptions {
-        SearchOptions {
+    pub fn search_options(&self) -> Result<SearchOptions, Failure> {
+        Ok(SearchOptions {
             has_given_faults: self.scenario.is_some(),
+            runs_single_tests: self.runs_single_tests(),
             seed: self.seed.unwrap_or_else(|| rand::random::<u32>().into()),
             kinds: self.faults.clone(),
             services: self.services.iter().map(|service| service.name.clone()).collect(),
@@ -219,20 +279,35 @@ impl Test {
             keep_going: self.keep_going,
             fail_on_findings: self.fail_on_findings,
             allows_giving_up: self.allows_giving_up(),
-        }
+            accepted: self.accept.as_deref().map(read_accepted).transpose()?.unwrap_or_default(),
+        })
+    }
+
+    pub fn runs_single_tests(&self) -> bool {
+        self.pytest || self.each_test.is_some()
     }
 
     pub fn program(&self) -> TestProgram {
         let service = |ServiceOption { name, command }| (name, command);
         let port = |PortOption { client, port }| (client.unwrap_or(self.client.clone()), port);
+        let selection = match &self.each_test {
+            Some(template) => Selection::Template(template.clone()),
+            None if self.pytest => Selection::Pytest,
+            None => Selection::None,
+        };
         TestProgram {
-            command: self.command.clone(),
+            suite: Suite {
+                command: self.command.clone(),
+                selection,
+                results: self.results.clone(),
+            },
             client: self.client.clone(),
             services: self.services.iter().cloned().map(service).collect(),
             setup: self.setup.clone(),
             final_check: self.final_check.clone(),
             fixed_ports: self.client_ports.iter().cloned().map(port).collect(),
             recording: if self.values { Recording::KeysAndValues } else { Recording::Keys },
+            show_silence,
         }
     }
 
@@ -257,6 +332,8 @@ impl Test {
         }
         self.setup.iter().for_each(|command| option("--setup", command.into()));
         self.final_check.iter().for_each(|command| option("--final-check", command.into()));
+        self.each_test.iter().for_each(|template| option("--each-test", (&template.text).into()));
+        self.results.iter().for_each(|file| option("--results", file.into()));
         if self.client != "app" {
             option("--client", (&self.client).into());
         }
@@ -273,6 +350,8 @@ impl Test {
         cluster.engine.binary.iter().for_each(|binary| option("--binary", binary.into()));
         cluster.settings.iter().for_each(|setting| option("--set", setting.into()));
         cluster.engine.etcd_flag.iter().for_each(|flag| option("--etcd-flag", flag.into()));
+        words.extend(self.pytest.then(|| "--pytest".into()));
+        words.extend(self.allow_giving_up.then(|| "--allow-giving-up".into()));
         words.extend(cluster.tls.then(|| "--tls".into()));
         words.extend(cluster.kubernetes.then(|| "--kubernetes".into()));
         words.extend(self.fail_on_findings.then(|| "--fail-on-findings".into()));

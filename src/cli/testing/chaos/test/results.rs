@@ -14,12 +14,16 @@ use crate::testing::check::render::write_junit;
 use crate::testing::experiment::output_files;
 use kvraft_scenario::write::steps_to_toml;
 use kvraft_search::{
-    Cause, FailureKind, Finding, Group, Groups, Outcome, Report, Results, RunName, ShownRun,
-    Verdict,
+    AcceptedFailures, CaseResult, FailureKind, Finding, Group, Groups, Outcome, Report, Results,
+    RunName, ShownRun, Skip, Verdict,
 };
 
 /// Number of a failed command's last lines that are printed.
 const SHOWN_LINES: usize = 10;
+
+/// Numbers of the failed tests and of the calls that are printed.
+const SHOWN_TESTS: usize = 3;
+const SHOWN_CALLS: usize = 6;
 
 /// Label and text of something that a reader needs first.
 type Fact = (&'static str, String);
@@ -28,7 +32,7 @@ type Fact = (&'static str, String);
 pub struct Publication<'a> {
     pub test: &'a Test,
     pub files: &'a Files,
-    pub log: &'a RunLog<'a>,
+    pub log: &'a RunLog,
     pub results: &'a Results<'a>,
     pub early_end: Option<EarlyEnd<'a>>,
 }
@@ -46,15 +50,10 @@ impl Publication<'_> {
         }
     }
 
-    /// Returns the cause of the failure that fails the test.
-    fn cause(&self) -> Option<Cause> {
-        let shown = &self.results.shown;
-        shown.failure.and_then(|_| shown.cause())
-    }
-
     /// Returns the groups of failures and of findings that the facts list, each with its label.
     fn listed_groups(&self) -> Vec<(&'static str, &Group)> {
-        let Results { shown, failures, suspicious, .. } = self.results;
+        let Results { shown, failures, suspicious, accepted, unconfirmed, service_exits, .. } =
+            self.results;
         let mut groups = Vec::new();
         if failures.runs() > 1 {
             groups.extend(failures.iter().map(|group| ("failure", group)));
@@ -62,6 +61,9 @@ impl Publication<'_> {
         if shown.failure.is_none() || self.test.keep_going {
             groups.extend(suspicious.iter().map(|group| ("finding", group)));
         }
+        groups.extend(service_exits.iter().map(|group| ("service", group)));
+        groups.extend(accepted.iter().map(|group| ("known", group)));
+        groups.extend(unconfirmed.iter().map(|group| ("unconfirmed", group)));
         groups
     }
 
@@ -69,15 +71,16 @@ impl Publication<'_> {
         let shown = &self.results.shown;
         let verdict = self.results.verdict();
         let mut facts = Vec::new();
+        if verdict != Verdict::Passed {
+            facts.extend(shown.scenario.test.clone().map(|test| ("test", test)));
+        }
         if verdict == Verdict::Failed {
+            facts.extend(shown.file.clone().map(|file| ("from", file)));
             facts.extend(shown.faults().into_iter().map(|fault| ("fault", fault)));
         }
-        facts.extend(self.cause().map(|cause| ("cause", wording::cause(&cause))));
+        facts.extend(shown.cause().map(|cause| ("cause", wording::cause(&cause))));
         if verdict != Verdict::Passed {
-            let exited = shown.run.service_exits.first().map(|exit| exit.service.as_str());
-            let exited = exited.filter(|_| verdict == Verdict::FailsWithoutFaults);
-            let lines = shown.run.last_lines(exited, SHOWN_LINES);
-            facts.extend((!lines.is_empty()).then(|| ("output", lines.join("\n"))));
+            facts.extend(self.evidence());
         }
         if let Some(EarlyEnd { failure, has_lost_server: true }) = self.early_end {
             let log = failure.hints.join("\n");
@@ -88,6 +91,48 @@ impl Publication<'_> {
         }
         if shown.failure <= Some(FailureKind::GaveUp) || self.test.keep_going {
             facts.extend(self.results.coverage.iter().flat_map(wording::coverage));
+        }
+        facts.extend(self.gaps());
+        facts
+    }
+
+    /// Returns what the shown run has done and written.
+    fn evidence(&self) -> Vec<Fact> {
+        let shown = &self.results.shown;
+        let mut facts = Vec::new();
+        if shown.failure.is_some() {
+            facts.push(("calls", shown.calls_at_the_fault(SHOWN_CALLS).join("\n")));
+        }
+        for (test, failure) in shown.run.failed_tests().take(SHOWN_TESTS) {
+            if shown.scenario.test.is_none() {
+                facts.push(("test", test.to_string()));
+            }
+            let reason = Vec::from_iter(failure.reason().lines().take(SHOWN_LINES));
+            facts.push(("message", reason.join("\n")));
+        }
+        facts.extend(shown.run.results_error().map(|error| ("results", error.to_string())));
+        let exited = shown.run.service_exits.first().map(|exit| exit.service.as_str());
+        let exited = exited.filter(|_| self.results.verdict() == Verdict::FailsWithoutFaults);
+        facts.push(("output", shown.run.last_lines(exited, SHOWN_LINES).join("\n")));
+        facts.retain(|(_, text)| !text.is_empty());
+        facts
+    }
+
+    /// Returns the tests, the scenarios and the known failures that the runs have not reached.
+    fn gaps(&self) -> Vec<Fact> {
+        let Results { options, cases, used_entries, .. } = self.results;
+        let mut facts = Vec::new();
+        if options.runs_single_tests && !cases.is_empty() {
+            facts.push(("tests", wording::tests(cases)));
+        }
+        let untested = self.results.untested_files();
+        if self.test.scenario.as_ref().is_some_and(|path| path.is_dir()) && !untested.is_empty() {
+            facts.push(("untested", untested.join("\n")));
+        }
+        for (index, entry) in options.accepted.entries.iter().enumerate() {
+            if !used_entries.contains(&index) {
+                facts.push(("unseen", format!("known failure {}: {}", index + 1, entry.reason)));
+            }
         }
         facts
     }
@@ -112,33 +157,45 @@ impl Publication<'_> {
         facts.push(("report", self.files.report.display().to_string()));
         facts.push(("junit", self.files.junit.display().to_string()));
         if self.results.verdict() == Verdict::Failed {
-            facts.push(("repeat", self.test.repeat_command(self.files.scenario.clone())));
+            // The files of a job in CI may be gone when somebody reads its log.
+            let shown = &self.results.shown;
+            let file = self.files.scenario(&shown.scenario);
+            facts
+                .push(("saved", format!("{}\n{}", file.display(), steps_to_toml(&shown.scenario))));
+            let entries = AcceptedFailures::text_for(&shown.observed());
+            let advice = "to go on despite this failure, add a reason and pass it with --accept";
+            facts.push(("accept", format!("{advice}\n{entries}")));
+            facts.push(("repeat", self.test.repeat_command(file)));
         }
         output::line(format!("\n{summary}"))?;
         for (label, text) in facts {
             let first = format!("{label}:");
             for (index, line) in text.lines().enumerate() {
                 let label = if index == 0 || label == "output" { first.as_str() } else { "" };
-                output::line(format!("{label:<8} {line}"))?;
+                output::line(format!("{label:<8} {line}").trim_end())?;
             }
         }
         Ok(())
     }
 
     fn to_json(&self, summary: &str) -> Value {
-        let Files { scenario, report, junit, .. } = self.files;
-        let Results { options, shown, reproduced, failures, suspicious, coverage, .. } =
-            self.results;
+        let Files { report, junit, .. } = self.files;
+        let Results { options, shown, failures, suspicious, coverage, cases, .. } = self.results;
         let verdict = self.results.verdict();
         let saved = Some(&shown.scenario).filter(|_| verdict == Verdict::Failed);
         let faults = Vec::from_iter(saved.iter().flat_map(|it| &it.steps).map(|step| &step.text));
-        let cause = self.cause().as_ref().map(wording::cause);
+        let cause = shown.cause().as_ref().map(wording::cause);
+        let file = saved.map(|it| self.files.scenario(it).to_string_lossy().into_owned());
         json!({
             "verdict": verdict.as_str(), "summary": summary, "seed": options.seed,
             "runs": self.log.json, "failure": shown.failure, "cause": cause, "faults": faults,
-            "reproduced": reproduced, "findings": shown.findings,
+            "test": saved.and(shown.test()), "reproduced": shown.reproduced,
+            "findings": shown.findings, "tests": Vec::from_iter(cases.iter().map(case_to_json)),
+            "accepted": groups_to_json(&self.results.accepted),
+            "unconfirmed": groups_to_json(&self.results.unconfirmed),
+            "service_exits": groups_to_json(&self.results.service_exits),
             "failures": groups_to_json(failures), "suspicious": groups_to_json(suspicious),
-            "coverage": coverage, "scenario": saved.map(|_| scenario.to_string_lossy()),
+            "coverage": coverage, "scenario": file,
             "report": report.to_string_lossy(), "junit": junit.to_string_lossy(),
         })
     }
@@ -146,6 +203,7 @@ impl Publication<'_> {
     fn write_files(&self, summary: &str, facts: &[Fact]) -> Result<(), Failure> {
         let files = self.files;
         let ShownRun { run, findings, scenario, failure, .. } = &self.results.shown;
+        let scenario_file = files.scenario(scenario);
         let scenario = &steps_to_toml(scenario);
         let mut suite = self.log.suite.clone();
         let mut add_case = |name: &str, kind| {
@@ -159,11 +217,11 @@ impl Publication<'_> {
                 if failure.is_none() {
                     add_case("the calls show no findings", NonSuccessKind::Failure);
                 }
-                output_files::write(&files.scenario, scenario)?;
+                output_files::write(&scenario_file, scenario)?;
                 Outcome::Failed
             }
             Verdict::FailsWithoutFaults => {
-                if self.results.counts.all > 0 {
+                if self.results.counts.all > 0 || self.results.shown.scenario.test.is_some() {
                     add_case(&RunName::Control.to_string(), NonSuccessKind::Failure);
                 }
                 Outcome::Failed
@@ -184,9 +242,18 @@ impl Publication<'_> {
 }
 
 fn groups_to_json(groups: &Groups) -> Vec<Value> {
-    let to_json = |Group { cause, runs, faults }: &Group| {
-        let kind = wording::cause_kind(cause);
-        json!({ "kind": kind, "text": wording::cause(cause), "runs": runs, "faults": faults })
+    let to_json = |Group { cause, runs, faults, test, file, message, remark }: &Group| {
+        json!({
+            "kind": wording::cause_kind(cause), "text": wording::cause(cause), "runs": runs,
+            "faults": faults, "test": test, "scenario": file, "message": message, "remark": remark,
+        })
     };
     groups.iter().map(to_json).collect()
+}
+
+fn case_to_json(CaseResult { test, file, skip, counts }: &CaseResult) -> Value {
+    json!({
+        "test": test, "scenario": file, "runs": counts.all,
+        "met_a_fault": counts.has_met_a_fault(), "skipped": skip.map(Skip::as_str),
+    })
 }

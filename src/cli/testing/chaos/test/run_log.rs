@@ -3,21 +3,25 @@
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 use serde_json::{Value, json};
 
+use super::wording;
 use crate::failure::Failure;
 use crate::output::{self, Format};
-use kvraft_search::{FailureKind, Outcome, Progress, RunName, RunRecord, SearchOptions};
+use kvraft_search::{
+    FailureKind, Outcome, Progress, RunName, RunRecord, RunRequest, SearchOptions, Standing,
+};
 
-pub struct RunLog<'o> {
+pub struct RunLog {
     format: Format,
-    options: &'o SearchOptions,
+    /// Test of the last run that was printed.
+    test: Option<String>,
     pub json: Vec<Value>,
     pub suite: TestSuite,
 }
 
-impl<'o> RunLog<'o> {
+impl RunLog {
     /// Prints the seed, if the search uses one.
-    pub fn start(format: Format, options: &'o SearchOptions) -> Result<RunLog<'o>, Failure> {
-        let log = RunLog { format, options, json: Vec::new(), suite: TestSuite::new("runs") };
+    pub fn start(format: Format, options: &SearchOptions) -> Result<RunLog, Failure> {
+        let log = RunLog { format, test: None, json: Vec::new(), suite: TestSuite::new("runs") };
         if !options.has_given_faults {
             log.print(format!("seed {}", options.seed))?;
         }
@@ -30,28 +34,83 @@ impl<'o> RunLog<'o> {
 
     pub fn add(&mut self, progress: Progress<'_>) -> Result<(), Failure> {
         match progress {
-            Progress::Counted { name, run, failure } => self.add_counted(name, run, failure),
-            Progress::Examined { name, run } => self.print(format!("{name}: {}", run.ending())),
+            Progress::Listed { tests } => self.print(format!("tests in the suite: {tests}")),
+            Progress::Ended { request, run, failure } => self.print_run(request, run, failure),
+            Progress::Counted { request, run, failure, standing } => {
+                self.add_counted(request, run, failure, standing);
+                match standing {
+                    Standing::Unconfirmed(doubt) => {
+                        self.print(format!("{} is unconfirmed: {doubt}", request.name))
+                    }
+                    Standing::Accepted(_) => self.print("    a known failure".to_owned()),
+                    _ => Ok(()),
+                }
+            }
+            Progress::Skipped(skip) => self.print(format!("    skipped: {}", wording::skip(skip))),
         }
+    }
+
+    fn print_run(
+        &mut self,
+        request: &RunRequest,
+        run: &RunRecord,
+        failure: Option<FailureKind>,
+    ) -> Result<(), Failure> {
+        if self.test != request.scenario.test {
+            self.test = request.scenario.test.clone();
+            self.print(format!("\ntest {}", self.test.as_deref().unwrap_or_default()))?;
+        }
+        let label = failure.filter(|kind| *kind != FailureKind::Hang);
+        let label = label.map_or(String::new(), |kind| format!(" ({kind})"));
+        let mut details = String::new();
+        if matches!(request.name, RunName::WithFaults { .. }) {
+            details = fault_lines(run);
+        }
+        details.extend(run.results_error().map(|error| format!("\n    {error}")));
+        self.print(format!("{}: {}{label}{details}", request.name, run.ending()))
     }
 
     fn add_counted(
         &mut self,
-        name: &RunName,
+        request: &RunRequest,
         run: &RunRecord,
         failure: Option<FailureKind>,
-    ) -> Result<(), Failure> {
-        let name = name.to_string();
+        standing: &Standing,
+    ) {
+        let test = &request.scenario.test;
+        let standing_name = match standing {
+            Standing::NoFailure => None,
+            Standing::Allowed => Some("allowed"),
+            Standing::Accepted(_) => Some("accepted"),
+            Standing::Unconfirmed(_) => Some("unconfirmed"),
+            Standing::Confirmed => Some("confirmed"),
+        };
         self.json.push(json!({
-            "name": name, "outcome": run.outcome(), "failure": failure, "exit_code": run.exit_code,
+            "name": request.name.to_string(), "test": test, "outcome": run.outcome(),
+            "failure": failure, "standing": standing_name, "exit_code": run.exit_code,
             "seconds": run.lasted.as_secs_f64(), "faults": run.faults,
         }));
-        let faults = String::from_iter(run.faults.iter().map(|it| format!("\n    {}", it.what)));
-        let is_allowed = failure.is_some_and(|kind| self.options.allows(kind));
-        self.suite.add_test_case(test_case(&name, run, &faults, is_allowed));
-        let label = failure.filter(|kind| *kind != FailureKind::Hang);
-        let label = label.map_or(String::new(), |kind| format!(" ({kind})"));
-        self.print(format!("{name}: {}{label}{faults}", run.ending()))
+        let mut status = match standing {
+            Standing::Confirmed => TestCaseStatus::non_success(NonSuccessKind::Failure),
+            Standing::NoFailure if run.outcome() == Outcome::Passed => TestCaseStatus::success(),
+            // The search only skips a single test that fails by itself.
+            Standing::NoFailure if run.outcome().is_failure() && test.is_none() => {
+                TestCaseStatus::non_success(NonSuccessKind::Failure)
+            }
+            _ => TestCaseStatus::skipped(),
+        };
+        let remark = standing_name.map_or(String::new(), |name| format!(" ({name})"));
+        status.set_message(format!("the command {}{remark}", run.ending()));
+        status.set_description(fault_lines(run));
+        let mut case = TestCase::new(request.name.to_string(), status);
+        case.set_time(run.lasted);
+        if let Some(test) = test {
+            case.set_classname(test);
+        }
+        if run.outcome().is_failure() {
+            case.set_system_out(String::from_iter(run.output.iter().map(|it| format!("{it}\n"))));
+        }
+        self.suite.add_test_case(case);
     }
 
     /// Prints a line, unless the output is for a program.
@@ -60,18 +119,6 @@ impl<'o> RunLog<'o> {
     }
 }
 
-fn test_case(name: &str, run: &RunRecord, faults: &str, is_allowed: bool) -> TestCase {
-    let mut status = match run.outcome() {
-        _ if is_allowed => TestCaseStatus::skipped(),
-        Outcome::Passed => TestCaseStatus::success(),
-        Outcome::Failed | Outcome::Hung => TestCaseStatus::non_success(NonSuccessKind::Failure),
-        Outcome::NeverConnected | Outcome::NotFired => TestCaseStatus::skipped(),
-    };
-    status.set_message(format!("the command {}", run.ending())).set_description(faults);
-    let mut case = TestCase::new(name, status);
-    case.set_time(run.lasted);
-    if run.outcome().is_failure() {
-        case.set_system_out(String::from_iter(run.output.iter().map(|line| format!("{line}\n"))));
-    }
-    case
+fn fault_lines(run: &RunRecord) -> String {
+    run.faults.iter().map(|fault| format!("\n    {}", fault.what)).collect()
 }

@@ -2,7 +2,6 @@
 
 use std::future::pending;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::join_all;
 
@@ -15,12 +14,11 @@ use crate::common::variables::variables;
 use crate::failure::{Exit, Failure};
 use crate::output::Progress;
 use crate::testing::experiment::{Terminal, Wording, on_new_cluster};
-use kvraft_config::ClusterConfig;
 use kvraft_control::ClusterStatus;
 use kvraft_kube_apiserver::ApiServer;
 use kvraft_search::{
-    Application, InvalidScenario, PreparationError, RunRecord, RunRequest, Runner, TestProgram,
-    Variables, run,
+    Application, Given, InvalidScenario, PreparationError, RunRecord, RunRequest, Runner,
+    TestProgram, Variables, run,
 };
 use kvraft_supervisor::engine::EngineSettings;
 use kvraft_supervisor::launch;
@@ -35,8 +33,9 @@ pub struct Session<'t> {
 pub struct Setup<'t> {
     pub global: &'t Global,
     pub program: TestProgram,
-    pub config: &'t ClusterConfig,
-    pub engine: EngineSettings,
+    pub given: &'t [Given],
+    /// One for each given scenario.
+    pub engines: Vec<EngineSettings>,
     pub launcher: Option<Launcher>,
 }
 
@@ -66,13 +65,16 @@ impl Runner for Session<'_> {
 impl Setup<'_> {
     async fn run(
         &self,
-        RunRequest { name, scenario, timeout }: &RunRequest,
+        request: &RunRequest,
         interrupt: &mut Interrupt,
     ) -> Result<RunRecord, Failure> {
-        on_new_cluster(self.config, &self.engine, interrupt, async |cluster, status, interrupt| {
+        let RunRequest { name, scenario, given, .. } = request;
+        let config = &self.given[*given].config;
+        let engine = &self.engines[*given];
+        on_new_cluster(config, engine, interrupt, async |cluster, status, interrupt| {
             let start = async {
                 let server = self.start_api_server(cluster, &status).await?;
-                let application = self.prepare(cluster, &status, server.as_ref(), *timeout).await?;
+                let application = self.prepare(cluster, &status, server.as_ref(), request).await?;
                 Ok::<_, Failure>((server, application))
             };
             let (server, application) = tokio::select! {
@@ -118,10 +120,11 @@ impl Setup<'_> {
         cluster: &TemporaryCluster,
         status: &ClusterStatus,
         server: Option<&ApiServer>,
-        timeout: Duration,
+        request: &RunRequest,
     ) -> Result<Application, Failure> {
         let supervisor = launch::connect(&cluster.directory).await?;
-        let prepared = self.program.prepare(&supervisor, server, timeout, |client| {
+        let directory = cluster.directory.path();
+        let prepared = self.program.prepare(&supervisor, server, request, directory, |client| {
             let texts = variables(status, client)?.into_iter();
             let mut all: Variables = texts.map(|(name, value)| (name, value.into())).collect();
             all.push(("KVRAFT_HOME", cluster.home.path().into()));
@@ -139,7 +142,7 @@ impl From<PreparationError> for Failure {
                 Failure::from(error).with_context("--client-port")
             }
             PreparationError::Control(error) => error.into(),
-            PreparationError::SetupNotRun(_) => failure,
+            PreparationError::Command(_) | PreparationError::SetupNotRun(_) => failure,
             PreparationError::SetupFailed { last_lines, .. } => {
                 last_lines.into_iter().fold(failure, Failure::next)
             }

@@ -1,10 +1,16 @@
 //! Sentences about the results of `kvctl chaos test`.
 
+use std::collections::BTreeMap;
+
 use crate::failure::Failure;
 use kvraft_search::{
-    Cause, Conclusion, Counts, Coverage, FailureKind, Group, Reproduced, Results, RunName, ShownRun,
+    CaseResult, Cause, Conclusion, Counts, Coverage, FailureKind, Group, Reproduced, Results,
+    RunName, ShownRun, Skip,
 };
 use kvraft_text::units::short_duration;
+
+/// Number of tests that are named for each reason to skip them.
+const NAMED_TESTS: usize = 3;
 
 /// Reason why a search has not finished.
 #[derive(Clone, Copy)]
@@ -29,15 +35,17 @@ pub fn summary(results: &Results<'_>, early_end: Option<EarlyEnd<'_>>) -> String
             "{} Its calls show findings, which --fail-on-findings does not allow.",
             counts(results.counts)
         ),
+        Conclusion::NoFailure if results.counts.all == 0 => "No test has met a fault.".to_owned(),
         Conclusion::NoFailure => counts(results.counts),
         Conclusion::Abandoned => {
             let why = early_end.map_or("", |end| &end.failure.message);
             return format!("The test stopped: {why}.");
         }
     };
-    let reproduced = results.reproduced.map_or(String::new(), |Reproduced { failures, runs }| {
-        format!(" The saved scenario reproduced that in {failures} of {runs} runs.")
-    });
+    let reproduced =
+        results.shown.reproduced.map_or(String::new(), |Reproduced { failures, runs }| {
+            format!(" The saved scenario reproduced that in {failures} of {runs} runs.")
+        });
     let Some(end) = early_end else { return format!("{conclusion}{reproduced}") };
     let unfinished = format!(" The test did not finish: {}.", end.failure.message);
     if end.has_lost_server {
@@ -49,7 +57,8 @@ pub fn summary(results: &Results<'_>, early_end: Option<EarlyEnd<'_>>) -> String
 
 fn without_faults(ShownRun { name, run, .. }: &ShownRun, counts: Counts) -> String {
     let when = match name {
-        RunName::Control => "In a second run without any fault",
+        RunName::Control => "In a later run without any fault",
+        RunName::Listing => "When it was to list the tests",
         _ => "Without any fault",
     };
     let ending = run.ending();
@@ -59,7 +68,10 @@ fn without_faults(ShownRun { name, run, .. }: &ShownRun, counts: Counts) -> Stri
             "{when}, the command {ending}, so no fault is to blame. It is flaky, or it depends on \
              what an earlier run has left."
         ),
-        None if run.clients.is_empty() => {
+        None if let Some(error) = run.results_error() => {
+            format!("{when}, the command {ending}: {error}.")
+        }
+        None if run.clients.is_empty() && *name != RunName::Listing => {
             let unused = match run.kubernetes {
                 Some(_) => "the API server in KUBECONFIG",
                 None => "the endpoints in ETCDCTL_ENDPOINTS",
@@ -70,10 +82,17 @@ fn without_faults(ShownRun { name, run, .. }: &ShownRun, counts: Counts) -> Stri
     }
 }
 
-fn counts(Counts { all, passed, gave_up, not_fired }: Counts) -> String {
+fn counts(counts: Counts) -> String {
+    let Counts { all, passed, gave_up, accepted, unconfirmed, not_fired, .. } = counts;
     let mut text = format!("The command passed {passed} of {all} runs with faults.");
     if gave_up > 0 {
         text += &format!(" In {gave_up}, it gave up at the injected error.");
+    }
+    if accepted > 0 {
+        text += &format!(" In {accepted}, it had a known failure.");
+    }
+    if unconfirmed > 0 {
+        text += &format!(" In {unconfirmed}, it had a failure that is unconfirmed.");
     }
     if not_fired > 0 {
         text += &format!(" In {not_fired}, a fault never fired.");
@@ -87,6 +106,7 @@ pub fn cause_kind(cause: &Cause) -> String {
         Cause::GaveUp => "gave-up".to_owned(),
         Cause::Finding(finding) => finding.kind.to_string(),
         Cause::Unknown { failure, fault } => format!("{failure} after {fault}"),
+        Cause::ServiceExit { .. } => "service-exit".to_owned(),
     }
 }
 
@@ -97,20 +117,61 @@ pub fn cause(cause: &Cause) -> String {
         Cause::Unknown { failure, .. } => {
             format!("{failure} after the fault; the calls show no known pattern")
         }
+        Cause::ServiceExit { service, code, last_line } => {
+            let line = last_line.as_ref().map_or(String::new(), |line| format!(" after `{line}`"));
+            format!("{service} exited with code {code}{line}, and was started again")
+        }
     }
 }
 
 pub fn group(group: &Group) -> String {
-    let text = cause(&group.cause);
-    let faults = if group.faults.is_empty() {
-        "without faults".to_owned()
-    } else {
-        format!("with {}", group.faults.join("; "))
+    let mut lines = vec![cause(&group.cause)];
+    lines.extend(group.message.clone());
+    let place = match (&group.test, &group.file) {
+        (Some(test), Some(file)) => format!("in {test} under {file} "),
+        (Some(test), None) => format!("in {test} "),
+        (None, Some(file)) => format!("under {file} "),
+        (None, None) => String::new(),
     };
-    match group.runs {
-        1 => format!("{text}\n(in 1 run, {faults})"),
-        runs => format!("{text}\n(in {runs} runs, first {faults})"),
+    let faults = group.faults.join("; ");
+    lines.push(match group.runs {
+        1 => format!("(in 1 run, {place}with {faults})"),
+        runs => format!("(in {runs} runs, first {place}with {faults})"),
+    });
+    lines.extend(group.remark.as_ref().map(|remark| format!("reason: {remark}")));
+    lines.join("\n")
+}
+
+pub fn skip(skip: Skip) -> &'static str {
+    match skip {
+        Skip::NoCall => "it makes no call",
+        Skip::NoFaultApplies => "no fault applies to its calls",
+        Skip::NoResult => "the runner reported no result for it",
+        Skip::FailsWithoutFaults => "it fails without faults",
+        Skip::NotInSuite => "the suite has no such test",
     }
+}
+
+/// Returns the number of tests that have met a fault, and the reasons for the others.
+pub fn tests(cases: &[CaseResult]) -> String {
+    let met = cases.iter().filter(|case| case.counts.has_met_a_fault()).count();
+    let mut lines = vec![format!("{met} of {} met a fault", cases.len())];
+    let mut others = BTreeMap::<&str, Vec<&str>>::new();
+    for case in cases {
+        let reason = match case.skip {
+            Some(reason) => skip(reason),
+            None if case.counts.has_met_a_fault() => continue,
+            None if case.counts.all > 0 => "no run counts",
+            None => "the search ended first",
+        };
+        others.entry(reason).or_default().extend(case.test.as_deref());
+    }
+    for (reason, tests) in others {
+        let more = if tests.len() > NAMED_TESTS { ", …" } else { "" };
+        let names = tests[..tests.len().min(NAMED_TESTS)].join(", ");
+        lines.push(format!("{} skipped ({reason}): {names}{more}", tests.len()));
+    }
+    lines.join("\n")
 }
 
 /// Returns the plans that were tried for each client and phase, and the kinds that were not.

@@ -1,0 +1,210 @@
+//! File of known failures, which do not fail the test.
+//!
+//! An entry that named only a test would also hide that test's next bug. So a failure must agree
+//! with an entry in its test, its faults, its kind, its cause and its message.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::classification::FailureKind;
+use crate::complaint::{Complaint, complaints};
+use crate::findings::{Finding, FindingKind};
+use crate::record::RunRecord;
+use crate::scenarios::fault_kinds;
+use kvraft_scenario::Scenario;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AcceptedFailures {
+    #[serde(default, rename = "failure")]
+    pub entries: Vec<Entry>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Entry {
+    pub test: Option<String>,
+    /// Kinds of faults. A run matches if it has no other kind.
+    pub faults: BTreeSet<String>,
+    pub kind: EntryKind,
+    /// Kind of the finding that explains the failure.
+    pub cause: Option<String>,
+    /// Part of the test's complaint, in which `*` stands for any text.
+    pub message: Option<String>,
+    pub reason: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum EntryKind {
+    GaveUp,
+    Hang,
+    WrongResult,
+    /// A suspicious finding in a run that has passed.
+    Finding,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum AcceptedError {
+    #[error(transparent)]
+    Syntax(#[from] toml::de::Error),
+    #[error("failure {number} needs a `{key}`, {why}")]
+    Incomplete { number: usize, key: &'static str, why: &'static str },
+}
+
+/// Failure or finding, in the terms of an entry.
+pub struct Observed {
+    test: Option<String>,
+    faults: BTreeSet<String>,
+    kind: EntryKind,
+    cause: Option<FindingKind>,
+    complaint: Option<Complaint>,
+}
+
+impl Observed {
+    /// Returns one failure for each failed test.
+    pub fn failures(
+        scenario: &Scenario,
+        run: &RunRecord,
+        kind: FailureKind,
+        cause: Option<FindingKind>,
+    ) -> Vec<Observed> {
+        let observe = |complaint: Complaint| Observed {
+            test: complaint.test.clone().or(scenario.test.clone()),
+            faults: fault_kinds(scenario),
+            kind: match kind {
+                FailureKind::GaveUp => EntryKind::GaveUp,
+                FailureKind::Hang => EntryKind::Hang,
+                FailureKind::WrongResult => EntryKind::WrongResult,
+            },
+            cause,
+            complaint: (kind != FailureKind::Hang).then_some(complaint),
+        };
+        complaints(run).into_iter().map(observe).collect()
+    }
+
+    pub fn finding(scenario: &Scenario, finding: &Finding) -> Observed {
+        Observed {
+            test: scenario.test.clone(),
+            faults: fault_kinds(scenario),
+            kind: EntryKind::Finding,
+            cause: Some(finding.kind),
+            complaint: None,
+        }
+    }
+
+    /// Returns the entry that accepts this, once the user has added a reason.
+    fn to_entry(&self) -> Entry {
+        Entry {
+            test: self.test.clone(),
+            faults: self.faults.clone(),
+            kind: self.kind,
+            cause: self.cause.map(|kind| kind.to_string()),
+            message: self.complaint.as_ref().map(|complaint| complaint.headline.clone()),
+            reason: String::new(),
+        }
+    }
+}
+
+impl AcceptedFailures {
+    pub fn parse(text: &str) -> Result<AcceptedFailures, AcceptedError> {
+        let accepted: AcceptedFailures = toml::from_str(text)?;
+        for (number, entry) in (1..).zip(&accepted.entries) {
+            let hides = "or else it hides other failures";
+            let (key, why) = match entry.kind {
+                _ if entry.reason.trim().is_empty() => ("reason", "which the report shows"),
+                EntryKind::WrongResult if entry.message.is_none() => ("message", hides),
+                EntryKind::Finding if entry.cause.is_none() => ("cause", hides),
+                _ => continue,
+            };
+            return Err(AcceptedError::Incomplete { number, key, why });
+        }
+        Ok(accepted)
+    }
+
+    /// Returns a file with an entry for each of `observed`.
+    pub fn text_for(observed: &[Observed]) -> String {
+        let entries = observed.iter().map(Observed::to_entry).collect();
+        toml::to_string(&AcceptedFailures { entries }).unwrap_or_default()
+    }
+
+    /// Returns the positions of the entries that accept `observed`, unless one of these has none.
+    pub(crate) fn matching(&self, observed: &[Observed]) -> Option<BTreeSet<usize>> {
+        observed.iter().map(|it| self.entries.iter().position(|entry| entry.accepts(it))).collect()
+    }
+}
+
+impl Entry {
+    fn accepts(&self, observed: &Observed) -> bool {
+        let Observed { test, faults, kind, cause, complaint } = observed;
+        let has_message = |pattern: &String| match complaint {
+            // An empty message would be a part of every complaint.
+            Some(complaint) if pattern.is_empty() => complaint.headline.is_empty(),
+            Some(complaint) => {
+                contains_pattern(&complaint.reason, pattern)
+                    || contains_pattern(&complaint.headline, pattern)
+            }
+            None => false,
+        };
+        self.test == *test
+            && self.faults.is_superset(faults)
+            && self.kind == *kind
+            && self.cause.as_deref().is_none_or(|own| cause.is_some_and(|it| it.as_str() == own))
+            && self.message.as_ref().is_none_or(has_message)
+    }
+}
+
+fn contains_pattern(text: &str, pattern: &str) -> bool {
+    pattern.split('*').try_fold(text, |rest, part| Some(rest.split_once(part)?.1)).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::sample;
+    use kvraft_scenario::{Source, read};
+
+    const FILE: &str = "[[failure]]\ntest = 'a'\nfaults = ['reset', 'kill']\n\
+        kind = 'wrong-result'\ncause = 'applied-twice'\nmessage = 'counted * of 20'\nreason = '#7'";
+
+    fn observe(test: &str, fault: &str, cause: FindingKind, line: &str) -> Vec<Observed> {
+        let text = &format!(
+            "name = ''\nteaches = ''\nlasts = '9s'\nclients = ['b']\ntest = '{test}'\n\
+             step = [{{ do = '{fault}', for = '1s' }}]"
+        );
+        let scenario = read(Source { name: "", text }).unwrap();
+        let mut run = sample("b Put k 2");
+        run.add_line(None, line.to_owned());
+        Observed::failures(&scenario, &run, FailureKind::WrongResult, Some(cause))
+    }
+
+    #[test]
+    fn an_entry_accepts_its_own_failure_and_no_other() {
+        use FindingKind::{AppliedTwice, WatchGap};
+        let accepted = AcceptedFailures::parse(FILE).unwrap();
+        for (test, fault, cause, line, is_accepted) in [
+            ("a", "client reset b", AppliedTwice, "counted 21 of 20", true),
+            ("a", "kill leader", AppliedTwice, "we counted 22 of 20 jobs", true),
+            ("other", "client reset b", AppliedTwice, "counted 21 of 20", false),
+            ("a", "client cut b", AppliedTwice, "counted 21 of 20", false),
+            ("a", "client reset b", WatchGap, "counted 21 of 20", false),
+            ("a", "client reset b", AppliedTwice, "two leaders", false),
+        ] {
+            let observed = observe(test, fault, cause, line);
+            assert_eq!(accepted.matching(&observed).is_some(), is_accepted, "{fault}: {line}");
+            let printed = AcceptedFailures::text_for(&observed);
+            assert!(AcceptedFailures::parse(&printed).unwrap_err().to_string().contains("reason"));
+            let filled = printed.replace("reason = \"\"", "reason = 'known'");
+            assert!(AcceptedFailures::parse(&filled).unwrap().matching(&observed).is_some());
+        }
+    }
+
+    #[test]
+    fn an_entry_that_would_hide_too_much_is_refused() {
+        for (from, to, error) in [("message =", "# ", "`message`"), ("cause", "casue", "casue")] {
+            let message = AcceptedFailures::parse(&FILE.replace(from, to)).unwrap_err().to_string();
+            assert!(message.contains(error), "{message}");
+        }
+    }
+}

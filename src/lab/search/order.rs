@@ -1,0 +1,84 @@
+//! Order of the plans.
+//!
+//! A search rarely has time for all plans, and one kind of fault can have dozens. So it runs in
+//! rounds: each kind gets one run before any kind gets another. One table decides the rest, both
+//! which kind goes first in a round and which of its plans goes first.
+
+use crate::phases::Phase::{self, Acquiring, Connecting, Holding, Releasing, Watching, Writing};
+use crate::plan::Form::{self, *};
+use crate::plan::Plan;
+
+/// Kind of fault, phases and form. An empty list stands for any phase, and `None` for any form.
+type Row = (&'static str, &'static [Phase], Option<Form>);
+
+/// A plan belongs to the first row that fits it. A plan that fits none comes last.
+const ORDER: &[Row] = &[
+    // The client's lease has ended, its write has an unknown outcome, or its watch is broken.
+    ("expire-leases", &[], None),
+    ("revoke-leases", &[], None),
+    ("expire-token", &[], None),
+    ("lose-response", &[], Some(Creation)),
+    ("compact-watch", &[], Some(Deletion)),
+    ("lag-watch", &[], Some(Endless)),
+    ("service-pause", &[], Some(BeforeCall)),
+    ("cut", &[Holding], Some(Long)),
+    ("lose-response", &[Writing], Some(Reset)),
+    ("half-open", &[], Some(Endless)),
+    ("reset", &[Watching], Some(Brief)),
+    ("compact-watch", &[], None),
+    ("delay-watch", &[], Some(Gap)),
+    ("error", &[Connecting], Some(Endless)),
+    // The same can follow, but that depends on timing or on the client's library.
+    ("refuse", &[], Some(InNewRecovery)),
+    ("lose-response", &[Acquiring, Releasing], Some(Reset)),
+    ("lose-response", &[], None),
+    ("hold-write", &[Writing], Some(Unanswered)),
+    ("service-kill", &[Holding, Writing], None),
+    ("refuse", &[Holding, Watching], Some(Long)),
+    ("kill", &[Holding, Watching], Some(Long)),
+    ("stall-watch", &[], None),
+    ("service-pause", &[Holding], None),
+    ("service-terminate", &[Holding, Writing], None),
+    // The client must reconnect, or wait for the store.
+    ("hold-write", &[], None),
+    ("half-open", &[], None),
+    ("error", &[Acquiring, Holding, Writing], None),
+    ("lag-watch", &[], Some(Long)),
+    ("cut", &[Watching], Some(Long)),
+    ("reset", &[Holding, Watching], None),
+    ("pause", &[Holding, Watching], None),
+    ("isolate", &[Holding, Watching], None),
+    ("lose-request", &[Acquiring, Holding, Writing], None),
+    ("service-kill", &[], None),
+    ("kill", &[Holding, Watching, Writing], None),
+];
+
+/// Returns the number of the plan's row.
+pub fn row(plan: &Plan) -> usize {
+    let fits = |(kind, phases, form): &Row| {
+        *kind == plan.kind().name()
+            && (phases.is_empty() || phases.contains(&plan.phase))
+            && form.is_none_or(|form| form == plan.variant.form)
+    };
+    ORDER.iter().position(fits).unwrap_or(ORDER.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::PlannedKind;
+
+    #[test]
+    fn each_row_names_a_kind_and_no_earlier_row_hides_it() {
+        for (index, (kind, phases, form)) in ORDER.iter().enumerate() {
+            assert!(PlannedKind::all().any(|it| it.name() == *kind), "{kind}");
+            let hides = |(earlier_kind, earlier_phases, earlier_form): &Row| {
+                let has_all = phases.iter().all(|phase| earlier_phases.contains(phase));
+                earlier_kind == kind
+                    && (earlier_phases.is_empty() || (has_all && !phases.is_empty()))
+                    && (earlier_form.is_none() || earlier_form == form)
+            };
+            assert!(!ORDER[..index].iter().any(hides), "row {index}");
+        }
+    }
+}

@@ -1,0 +1,284 @@
+//! Examination of a run with faults, before the search blames them for anything.
+//!
+//! Tests are flaky, and a search makes hundreds of runs. So a failure counts only if a fault has
+//! fired, the test still passes without faults, and the failure comes again with them. Each sign of
+//! flakiness raises the number of runs that must agree.
+
+use std::time::Duration;
+
+use super::{Next, Search};
+use crate::classification::{FailureKind, classify};
+use crate::findings::{Finding, FindingKind};
+use crate::record::RunRecord;
+use crate::reduction;
+use crate::results::{Doubt, Standing};
+use crate::runner::{Progress, RunName, RunRequest, Runner};
+use crate::shown_run::{Reproduced, ShownRun};
+use kvraft_scenario::{Scenario, Step};
+
+/// Number of repetitions that may pass before a failure counts as unconfirmed.
+const ALLOWED_MISSES: u32 = 2;
+
+/// Highest number of earlier doubts for which a failure must come once more.
+const MAX_DOUBTS: u32 = 3;
+
+/// A test that is shorter than this gets further runs without faults, because they cost little.
+const SHORT_TEST: Duration = Duration::from_secs(1);
+const CHEAP_CONTROLS: u32 = 2;
+
+/// Run without faults that has failed.
+type FailedControl = Option<(RunRequest, RunRecord)>;
+
+impl<R: Runner> Search<'_, '_, R> {
+    pub(super) async fn examine(
+        &mut self,
+        index: usize,
+        request: RunRequest,
+        run: RunRecord,
+    ) -> Result<Next, R::Error> {
+        let failure = classify(&run, self.cases[index].usual_time());
+        (self.show)(Progress::Ended { request: &request, run: &run, failure })?;
+        let mut shown = ShownRun {
+            name: request.name.clone(),
+            case: index,
+            file: self.results.cases[index].file.clone(),
+            scenario: request.scenario.clone(),
+            findings: self.findings(index, &run),
+            run,
+            failure,
+            reproduced: None,
+        };
+        let mut failed_control = None;
+        let judged = match failure {
+            Some(kind) => self.judge_failure(&mut shown, kind, &mut failed_control).await,
+            None => self.judge_findings(&mut shown, &mut failed_control).await,
+        };
+        // The run is worth keeping, even if its examination was interrupted.
+        let standing = match (&judged, failure) {
+            (Ok(standing), _) => standing.clone(),
+            (Err(_), Some(_)) => Standing::Unconfirmed(Doubt::Unfinished),
+            (Err(_), None) => Standing::NoFailure,
+        };
+        let run = &shown.run;
+        let counted =
+            (self.show)(Progress::Counted { request: &request, run, failure, standing: &standing });
+        self.results.add(shown, &standing);
+        judged.and(counted)?;
+        match failed_control {
+            Some((request, run)) => self.take_failure_without_faults(index, request, run),
+            None => Ok(self.next_after(index, failure, &standing)),
+        }
+    }
+
+    fn next_after(
+        &mut self,
+        index: usize,
+        failure: Option<FailureKind>,
+        standing: &Standing,
+    ) -> Next {
+        let options = self.results.options;
+        let case = &mut self.cases[index];
+        case.doubts += u32::from(matches!(standing, Standing::Unconfirmed(_)));
+        if *standing != Standing::Confirmed || options.keep_going {
+            Next::Continue
+        } else if options.has_given_faults {
+            // A suite of scenarios reports on each of them.
+            case.is_finished = true;
+            Next::Continue
+        } else if failure == Some(FailureKind::GaveUp) {
+            Next::Continue
+        } else {
+            Next::Stop
+        }
+    }
+
+    fn findings(&self, index: usize, run: &RunRecord) -> Vec<Finding> {
+        self.cases[index].baseline.as_ref().map_or(Vec::new(), |baseline| baseline.findings(run))
+    }
+
+    async fn judge_failure(
+        &mut self,
+        shown: &mut ShownRun,
+        kind: FailureKind,
+        failed_control: &mut FailedControl,
+    ) -> Result<Standing, R::Error> {
+        if shown.run.has_fired()
+            && let Some(standing) = self.known_standing(shown, kind)
+        {
+            return Ok(standing);
+        }
+        // A test may fail by itself, for example at a file that its first run has left.
+        *failed_control = self.control(shown.case, 1).await?;
+        if failed_control.is_some() {
+            return Ok(Standing::Unconfirmed(Doubt::FailsWithoutFaults));
+        }
+        if !shown.run.has_fired() {
+            return Ok(Standing::Unconfirmed(Doubt::NeverFired));
+        }
+        shown.findings = self.findings(shown.case, &shown.run);
+        if self.results.options.repeat == 0 {
+            return Ok(Standing::Confirmed);
+        }
+
+        let case = &self.cases[shown.case];
+        let doubts = case.doubts.min(MAX_DOUBTS);
+        let is_cheap = case.usual_time() < SHORT_TEST && kind != FailureKind::GaveUp;
+        let mut reproduced = Reproduced::default();
+        while reproduced.failures <= doubts {
+            if reproduced.runs - reproduced.failures > ALLOWED_MISSES {
+                return Ok(Standing::Unconfirmed(Doubt::NotRepeated));
+            }
+            self.repeat(shown.case, &shown.scenario, kind, &mut reproduced).await?;
+        }
+        shown.reproduced = Some(reproduced);
+        let misses = reproduced.runs - reproduced.failures;
+        let controls = doubts + misses + if is_cheap { CHEAP_CONTROLS } else { 0 };
+        *failed_control = self.control(shown.case, controls).await?;
+        Ok(match failed_control {
+            Some(_) => Standing::Unconfirmed(Doubt::FailsWithoutFaults),
+            None => Standing::Confirmed,
+        })
+    }
+
+    /// Returns the standing of a failure that needs no further run.
+    fn known_standing(&self, shown: &ShownRun, kind: FailureKind) -> Option<Standing> {
+        let options = self.results.options;
+        if options.allows(kind) {
+            return Some(Standing::Allowed);
+        }
+        if let Some(entries) = options.accepted.matching(&shown.observed()) {
+            return Some(Standing::Accepted(entries));
+        }
+        self.results.failures.has_like(&shown.group(shown.cause()?)).then_some(Standing::Confirmed)
+    }
+
+    /// Removes the findings of a passed run that do not hold up.
+    async fn judge_findings(
+        &mut self,
+        shown: &mut ShownRun,
+        failed_control: &mut FailedControl,
+    ) -> Result<Standing, R::Error> {
+        let index = shown.case;
+        let has_control = self.cases[index].baseline.as_ref().is_some_and(|it| it.has_control);
+        if !has_control && shown.findings.iter().any(|finding| finding.suspicious) {
+            shown.findings.clear();
+            *failed_control = self.control(index, 1).await?;
+            if failed_control.is_some() {
+                return Ok(Standing::NoFailure);
+            }
+            shown.findings = self.findings(index, &shown.run);
+        }
+        let is_difference = |finding: &Finding| finding.kind == FindingKind::EndStateDiffers;
+        if !shown.findings.iter().any(is_difference) {
+            return Ok(Standing::NoFailure);
+        }
+        // The services may still have been at work, or the run may differ by chance.
+        shown.findings.retain(|finding| !is_difference(finding));
+        let run = self.run_aside(index, RunName::CatchingUp, shown.scenario.clone()).await?;
+        let difference = self.findings(index, &run).into_iter().find(is_difference);
+        if let Some((difference, baseline)) = difference.zip(self.cases[index].baseline.as_mut()) {
+            shown.findings.push(Finding { micros: shown.run.ended_micros(), ..difference });
+            baseline.stop_comparing_end_states();
+        }
+        Ok(Standing::NoFailure)
+    }
+
+    /// Makes and shows a run that does not count for the results.
+    async fn run_aside(
+        &mut self,
+        index: usize,
+        name: RunName,
+        scenario: Scenario,
+    ) -> Result<RunRecord, R::Error> {
+        let request = self.cases[index].request(name, scenario);
+        let run = self.runner.run(&request).await?;
+        let failure = classify(&run, self.cases[index].usual_time()).filter(|_| run.has_fired());
+        (self.show)(Progress::Ended { request: &request, run: &run, failure })?;
+        Ok(run)
+    }
+
+    /// Runs the test without faults `count` times, or until it fails.
+    async fn control(&mut self, index: usize, count: u32) -> Result<FailedControl, R::Error> {
+        for _ in 0..count {
+            let request = self.cases[index].request_without_faults(RunName::Control);
+            let run = self.run_aside(index, RunName::Control, request.scenario.clone()).await?;
+            if run.outcome().is_failure() {
+                return Ok(Some((request, run)));
+            }
+            self.cases[index].baseline.iter_mut().for_each(|baseline| baseline.add_control(&run));
+        }
+        Ok(None)
+    }
+
+    async fn repeat(
+        &mut self,
+        index: usize,
+        scenario: &Scenario,
+        kind: FailureKind,
+        reproduced: &mut Reproduced,
+    ) -> Result<(), R::Error> {
+        let name = RunName::Repetition { number: reproduced.runs + 1 };
+        let run = self.run_aside(index, name, scenario.clone()).await?;
+        reproduced.runs += 1;
+        reproduced.failures += u32::from(self.fails_alike(index, &run, kind));
+        Ok(())
+    }
+
+    /// Returns true if a fault has fired, and the run has failed as seriously as with `kind`. The
+    /// same bug may show as a hang in one run, and as a wrong result in the next.
+    fn fails_alike(&self, index: usize, run: &RunRecord, kind: FailureKind) -> bool {
+        let has_given_up = |kind| kind == FailureKind::GaveUp;
+        let failure = classify(run, self.cases[index].usual_time());
+        run.has_fired() && failure.is_some_and(|it| has_given_up(it) == has_given_up(kind))
+    }
+
+    /// Removes the steps without which the shown failure still occurs, and repeats the rest.
+    pub(super) async fn reduce(&mut self) -> Result<(), R::Error> {
+        let ShownRun { case, scenario, failure: Some(kind), .. } = &self.results.shown else {
+            return Ok(());
+        };
+        let index = *case;
+        let kind = *kind;
+        let scenario = reduction::reduce(scenario.clone(), self).await?;
+        let mut reproduced = self.results.shown.reproduced.unwrap_or_default();
+        while reproduced.runs < self.results.options.repeat {
+            self.repeat(index, &scenario, kind, &mut reproduced).await?;
+            self.results.shown.reproduced = Some(reproduced);
+        }
+        Ok(())
+    }
+}
+
+impl<R: Runner> reduction::Runner for Search<'_, '_, R> {
+    type Error = R::Error;
+
+    async fn fails_without(
+        &mut self,
+        removed: &Step,
+        smaller: &Scenario,
+    ) -> Result<bool, R::Error> {
+        let index = self.results.shown.case;
+        let name = RunName::Without { step: removed.text.clone() };
+        let run = self.run_aside(index, name, smaller.clone()).await?;
+        let kind = self.results.shown.failure;
+        if !kind.is_some_and(|kind| self.fails_alike(index, &run, kind)) {
+            return Ok(false);
+        }
+        let reduced = ShownRun {
+            name: self.results.shown.name.clone(),
+            case: index,
+            file: self.results.shown.file.clone(),
+            scenario: smaller.clone(),
+            findings: self.findings(index, &run),
+            failure: classify(&run, self.cases[index].usual_time()),
+            run,
+            reproduced: None,
+        };
+        // The smaller scenario may show only a known failure.
+        let is_new = self.results.options.accepted.matching(&reduced.observed()).is_none();
+        if is_new {
+            self.results.shown = reduced;
+        }
+        Ok(is_new)
+    }
+}
