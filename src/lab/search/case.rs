@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::assumptions::Assumptions;
 use crate::catalogue::Setting;
+use crate::classification::{FailureKind, classify};
 use crate::findings::{EndState, Finding, FindingKind, find};
 use crate::options::SearchOptions;
 use crate::planner::Planner;
@@ -19,6 +21,11 @@ use kvraft_suite::TestId;
 /// A planned run may take this many times as long as the first run, and the allowance on top.
 const SLOWDOWN: u32 = 3;
 const FAULT_ALLOWANCE: Duration = Duration::from_secs(30);
+
+/// The same for the first try of an immediate error in a suite, whose other tests wait meanwhile. A
+/// hang counts only if it comes again with the full time.
+const IMMEDIATE_SLOWDOWN: u32 = 2;
+const IMMEDIATE_ALLOWANCE: Duration = Duration::from_secs(5);
 
 /// Time limit of a single test's first run. One that hangs must leave time for the others.
 const FIRST_TEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,6 +44,7 @@ pub struct Case<'g> {
     pub test: Option<TestId>,
     /// Time limit of each run.
     timeout: Duration,
+    pub short_timeout: Duration,
     /// `None` until the first run has passed.
     pub baseline: Option<Baseline>,
     /// `None` also if the user has given the faults.
@@ -77,6 +85,7 @@ impl<'g> Case<'g> {
             scenario,
             test,
             timeout: options.timeout.unwrap_or(first_timeout),
+            short_timeout: first_timeout,
             baseline: None,
             planner: None,
             is_finished: false,
@@ -108,8 +117,14 @@ impl<'g> Case<'g> {
     pub fn begin(&mut self, reference: &RunRecord, options: &SearchOptions) {
         if !options.has_given_faults {
             self.timeout = options.timeout.unwrap_or(FAULT_ALLOWANCE + reference.lasted * SLOWDOWN);
+            let immediate = IMMEDIATE_ALLOWANCE + reference.lasted * IMMEDIATE_SLOWDOWN;
+            self.short_timeout = options.timeout.unwrap_or(immediate);
             let setting = setting(self.config, &options.services);
-            self.planner = Some(Planner::new(reference, setting, options.seed, &options.kinds));
+            let mut planner = Planner::new(reference, setting, options.seed, &options.kinds);
+            if self.test.is_some() && options.kinds.is_empty() {
+                planner.assumptions = Assumptions::of(reference);
+            }
+            self.planner = Some(planner);
         }
         self.baseline = Some(Baseline {
             reference: reference.clone(),
@@ -128,9 +143,9 @@ impl<'g> Case<'g> {
         }
     }
 
-    /// Returns the time of the command without faults.
-    pub fn usual_time(&self) -> Duration {
-        self.baseline.as_ref().map_or(Duration::ZERO, |baseline| baseline.reference.lasted)
+    /// Returns `None` if the command has not failed.
+    pub fn classify(&self, run: &RunRecord) -> Option<FailureKind> {
+        classify(run, self.baseline.as_ref().map_or(run, |baseline| &baseline.reference))
     }
 }
 

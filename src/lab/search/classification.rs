@@ -4,24 +4,25 @@
 //! therefore a wrong result unless all of this holds for each failed test:
 //!
 //! 1. A fault has caused an error for the command itself, shortly before its end.
-//! 2. The test's complaint names that error, and no failed assertion.
-//! 3. If the complaint is only the command's output, which may be a log: the command has not gone
-//!    on with the keys of the failed call.
+//! 2. The test's complaint names that error.
+//! 3. It reports no failed assertion, except one about that very error.
+//! 4. If the error may merely have been logged: the command has not gone on after the failed call.
+//!
+//! A test that hangs has given up only if it is waiting for the writes of a part that has.
 
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
-use std::time::Duration;
 
 use serde::Serialize;
 
 use crate::complaint::{Complaint, complaints, reports_assertion};
 use crate::injected_errors::{EXIT_TIME, InjectedErrors, own_calls};
 use crate::kubernetes::record::KubernetesRecord;
-use crate::record::RunRecord;
+use crate::record::{Change, RunRecord};
 use kvraft_chaos::client::Method;
-use kvraft_control::call_record::CallRecord;
+use kvraft_control::call_record::{CallRecord, range_contains};
 use kvraft_trial::program_link::is_successful;
 
 /// The more serious kinds come later.
@@ -44,18 +45,17 @@ impl fmt::Display for FailureKind {
     }
 }
 
-/// Returns `None` if the command has not failed. `usual` is its time without faults.
-pub fn classify(run: &RunRecord, usual: Duration) -> Option<FailureKind> {
+/// Returns `None` if the command has not failed. `reference` is its run without faults.
+pub fn classify(run: &RunRecord, reference: &RunRecord) -> Option<FailureKind> {
     if run.has_passed() {
         return None;
     }
     if run.exit_code.is_none() {
-        return Some(FailureKind::Hang);
+        let has_given_up = waits_for_abandoned_writes(run, reference);
+        return Some(if has_given_up { FailureKind::GaveUp } else { FailureKind::Hang });
     }
-    let errors = InjectedErrors::of(run, usual);
-    let has_given_up = |complaint: &Complaint| {
-        !reports_assertion(&complaint.details) && is_at_injected_error(run, &errors, complaint)
-    };
+    let errors = InjectedErrors::of(run, reference.lasted);
+    let has_given_up = |complaint: &Complaint| is_at_injected_error(run, &errors, complaint);
     if run.has_fired() && complaints(run).iter().all(has_given_up) {
         Some(FailureKind::GaveUp)
     } else {
@@ -64,15 +64,57 @@ pub fn classify(run: &RunRecord, usual: Duration) -> Option<FailureKind> {
 }
 
 fn is_at_injected_error(run: &RunRecord, errors: &InjectedErrors, complaint: &Complaint) -> bool {
+    let is_assertion = reports_assertion(&complaint.details);
     if let Some(kubernetes) = &run.kubernetes {
-        has_ended_at_failed_request(run, kubernetes)
-    } else if complaint.test.is_some() {
-        errors.are_named_in(complaint)
-    } else if complaint.details.is_empty() {
-        has_ended_at_failed_call(run)
-    } else {
-        errors.are_named_in(complaint) && !has_gone_on(run)
+        return !is_assertion && has_ended_at_failed_request(run, kubernetes);
     }
+    let has_stopped = !has_gone_on(run);
+    match complaint.test {
+        Some(_) if is_assertion => has_stopped && errors.are_named_in(&complaint.reason),
+        Some(_) => {
+            // A library may wrap the error, and a program that the test has called only prints it.
+            errors.are_named_in(&complaint.reason)
+                || errors.are_quoted_in(&complaint.details)
+                || (has_stopped && !has_written_since(run) && errors.are_named_in(&output(run)))
+        }
+        None if complaint.details.is_empty() => has_ended_at_failed_call(run),
+        None => !is_assertion && has_stopped && errors.are_named_in(&complaint.reason),
+    }
+}
+
+fn output(run: &RunRecord) -> String {
+    let own = run.output.iter().filter(|line| line.service.is_none());
+    Vec::from_iter(own.map(|line| line.text.as_str())).join("\n")
+}
+
+/// Returns true if the command has stored a value after its faults.
+fn has_written_since(run: &RunRecord) -> bool {
+    let since = run.undisturbed_since();
+    let mut writes = own_calls(run).filter(|it| it.is_applied && it.method != Method::DeleteRange);
+    writes.any(|call| call.began_micros > since && call.fault.is_none())
+}
+
+/// Returns true if a part of the test has stopped at a failed call, while another part was already
+/// watching for writes that the first would have made.
+fn waits_for_abandoned_writes(run: &RunRecord, reference: &RunRecord) -> bool {
+    let Some(failed) = last_failed_call(run).filter(|call| call.method.is_selectable()) else {
+        return false;
+    };
+    let lacks_writes = |watch: &CallRecord| {
+        let start = watch.keys.first().map_or("", String::as_str);
+        let is_watched = |change: &&Change| {
+            range_contains(start.as_bytes(), watch.range_end.as_bytes(), change.key.as_bytes())
+        };
+        let count = |run: &RunRecord| run.changes.iter().filter(is_watched).count();
+        count(run) < count(reference)
+    };
+    let watches = own_calls(run).filter(|call| call.method == Method::Watch);
+    let mut earlier = watches.filter(|watch| watch.ended_micros < failed.began_micros);
+    !has_gone_on(run) && !has_written_since(run) && earlier.any(lacks_writes)
+}
+
+fn last_failed_call(run: &RunRecord) -> Option<&CallRecord> {
+    own_calls(run).filter(|call| is_failed_by_fault(call)).max_by_key(|call| call.began_micros)
 }
 
 fn is_failed_by_fault(call: &CallRecord) -> bool {
@@ -90,8 +132,7 @@ fn has_ended_at_failed_call(run: &RunRecord) -> bool {
 /// Returns true if a client has used the keys of its last failed call again, other than to delete
 /// them.
 fn has_gone_on(run: &RunRecord) -> bool {
-    let failed = own_calls(run).filter(|call| is_failed_by_fault(call));
-    let Some(failed) = failed.max_by_key(|call| call.began_micros) else { return false };
+    let Some(failed) = last_failed_call(run) else { return false };
     own_calls(run).any(|call| {
         let is_related = if failed.keys.is_empty() {
             call.method == failed.method

@@ -14,25 +14,39 @@ use kvraft_control::{SupervisorClient, named_clients};
 use kvraft_process::{Identity, Process, Signal};
 use kvraft_trial::program_link::ProgramLink;
 
-/// Returns the processes of each client that has any to itself.
-pub async fn find(
-    command: &RunningProgram,
-    supervisor: &SupervisorClient,
-) -> io::Result<BTreeMap<String, Vec<Identity>>> {
-    let mut owners = BTreeMap::new();
-    let status = named_clients::status(supervisor).await.map_err(io::Error::other)?;
-    for name in status.clients.into_keys() {
-        let addresses = named_clients::add(supervisor, &name).await.map_err(io::Error::other)?;
-        owners.extend(addresses.iter().map(|address| (address.port(), name.clone())));
-    }
-    let mut processes = BTreeMap::<_, Vec<_>>::new();
-    for (identity, ports) in command.remote_ports()? {
-        let clients = BTreeSet::from_iter(ports.iter().filter_map(|port| owners.get(port)));
-        if let [client] = Vec::from_iter(clients)[..] {
-            processes.entry(client.clone()).or_default().push(identity);
+/// Processes of a command, each with all clients that it has been seen to act as.
+#[derive(Default)]
+pub struct ClientProcesses(Vec<(Identity, BTreeSet<String>)>);
+
+impl ClientProcesses {
+    /// Adds the connections that exist now.
+    pub async fn update(
+        &mut self,
+        command: &RunningProgram,
+        supervisor: &SupervisorClient,
+    ) -> io::Result<()> {
+        let status = named_clients::status(supervisor).await.map_err(io::Error::other)?;
+        let mut owners = BTreeMap::new();
+        for name in status.clients.into_keys() {
+            let addresses =
+                named_clients::add(supervisor, &name).await.map_err(io::Error::other)?;
+            owners.extend(addresses.iter().map(|address| (address.port(), name.clone())));
         }
+        for (identity, ports) in command.remote_ports()? {
+            let clients = ports.iter().filter_map(|port| owners.get(port).cloned());
+            match self.0.iter_mut().find(|(known, _)| *known == identity) {
+                Some((_, known)) => known.extend(clients),
+                None => self.0.push((identity, clients.collect())),
+            }
+        }
+        Ok(())
     }
-    Ok(processes)
+
+    /// Returns the processes that have acted as a single client, each with that client.
+    pub fn exclusive(&self) -> impl Iterator<Item = (&Identity, &String)> {
+        let exclusive = self.0.iter().filter(|(_, clients)| clients.len() == 1);
+        exclusive.filter_map(|(identity, clients)| Some((identity, clients.first()?)))
+    }
 }
 
 /// Waits for the next pause of `client`, and keeps its processes paused until that ends. Calls
@@ -46,11 +60,12 @@ pub async fn pause_next(
 ) -> io::Result<()> {
     link.changes.wait_for(|| link.fault_of(client).is_some()).await;
     let Some((_, until)) = link.fault_of(client) else { return Ok(()) };
-    // The program may have stopped the supervisor.
-    let mut found = find(command, supervisor).await.unwrap_or_default();
+    let mut found = ClientProcesses::default();
+    // The program may have stopped the supervisor. The pause then misses.
+    let _ = found.update(command, supervisor).await;
     let mut processes = Vec::new();
-    for identity in found.remove(client).unwrap_or_default() {
-        processes.extend(Process::of_identity(&identity)?);
+    for (identity, _) in found.exclusive().filter(|(_, name)| *name == client) {
+        processes.extend(Process::of_identity(identity)?);
     }
     if processes.is_empty() {
         on_miss();

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use crate::complaint::Complaint;
 use crate::record::{FaultRecord, RunRecord};
 use kvraft_chaos::client::ClientFaultKind as Kind;
 use kvraft_control::call_record::CallRecord;
@@ -92,12 +91,15 @@ impl InjectedErrors {
         errors
     }
 
-    pub fn are_named_in(&self, complaint: &Complaint) -> bool {
-        let reason = squashed(&complaint.reason);
-        // A library may wrap the node's error in one of its own.
-        let trace = if complaint.test.is_some() { &squashed(&complaint.details) } else { &reason };
-        self.words.iter().any(|word| reason.contains(word))
-            || self.texts.iter().any(|text| trace.contains(text))
+    pub fn are_named_in(&self, text: &str) -> bool {
+        let squashed = squashed(text);
+        self.words.iter().any(|word| squashed.contains(word)) || self.are_quoted_in(text)
+    }
+
+    /// Returns true if `text` contains what a node or the relay has sent.
+    pub fn are_quoted_in(&self, text: &str) -> bool {
+        let squashed = squashed(text);
+        self.texts.iter().any(|sent| squashed.contains(sent))
     }
 }
 

@@ -21,6 +21,7 @@
 //! and words the [`Results`].
 
 mod accepted;
+mod assumptions;
 mod case;
 mod catalogue;
 mod causes;

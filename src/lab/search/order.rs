@@ -14,7 +14,6 @@ type Row = (&'static str, &'static [Phase], Option<Form>);
 /// A plan belongs to the first row that fits it. A plan that fits none comes last.
 const ORDER: &[Row] = &[
     // The client's lease has ended, its write has an unknown outcome, or its watch is broken.
-    ("expire-leases", &[], None),
     ("revoke-leases", &[], None),
     ("expire-token", &[], None),
     ("lose-response", &[], Some(Creation)),
@@ -22,6 +21,8 @@ const ORDER: &[Row] = &[
     ("lag-watch", &[], Some(Endless)),
     ("service-pause", &[], Some(BeforeCall)),
     ("cut", &[Holding], Some(Long)),
+    ("expire-leases", &[], None),
+    ("refuse", &[Holding], Some(Long)),
     ("lose-response", &[Writing], Some(Reset)),
     ("half-open", &[], Some(Endless)),
     ("reset", &[Watching], Some(Brief)),
@@ -34,7 +35,7 @@ const ORDER: &[Row] = &[
     ("lose-response", &[], None),
     ("hold-write", &[Writing], Some(Unanswered)),
     ("service-kill", &[Holding, Writing], None),
-    ("refuse", &[Holding, Watching], Some(Long)),
+    ("refuse", &[Watching], Some(Long)),
     ("kill", &[Holding, Watching], Some(Long)),
     ("stall-watch", &[], None),
     ("service-pause", &[Holding], None),
@@ -42,7 +43,8 @@ const ORDER: &[Row] = &[
     // The client must reconnect, or wait for the store.
     ("hold-write", &[], None),
     ("half-open", &[], None),
-    ("error", &[Acquiring, Holding, Writing], None),
+    ("error", &[Holding], None),
+    ("error", &[Acquiring, Writing], None),
     ("lag-watch", &[], Some(Long)),
     ("cut", &[Watching], Some(Long)),
     ("reset", &[Holding, Watching], None),

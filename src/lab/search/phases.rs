@@ -136,7 +136,8 @@ impl<'r> ClientProfile<'r> {
         ClientProfile { name, calls, groups, hold, run }
     }
 
-    /// Returns the times of more than `shortest` between two requests, from call `first` on.
+    /// Returns the times of more than `shortest` between two requests, from call `first` on. The
+    /// first one belongs to the client's main loop: no other method is more often waited for.
     pub fn idle_times(&self, first: usize, shortest: Duration) -> Vec<IdleTime> {
         let is_request = |index: &usize| self.calls[*index].method != Method::WatchEvents;
         let requests = Vec::from_iter((first..self.calls.len()).filter(is_request));
@@ -148,13 +149,15 @@ impl<'r> ClientProfile<'r> {
                 by_next_method.entry(&next.method).or_default().push((time, after));
             }
         }
+        let commonest = by_next_method.values().max_by_key(|times| times.len());
+        let in_main_loop = commonest.and_then(|times| times.iter().map(|(_, after)| *after).min());
         let mut all = Vec::new();
         for mut times in by_next_method.into_values() {
             times.sort();
             let (usual, _) = times[(times.len() - 1) / 2];
             all.extend(times.into_iter().map(|(_, after)| IdleTime { after, usual }));
         }
-        all.sort_by_key(|idle| idle.after);
+        all.sort_by_key(|idle| (Some(idle.after) != in_main_loop, idle.after));
         all
     }
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::phases::Phase;
-use kvraft_chaos::client::{self, ClientFaultSpec, ClientInjection, Description};
+use kvraft_chaos::client::{self, ClientFaultKind, ClientFaultSpec, ClientInjection, Description};
 use kvraft_chaos::{FaultSpec, NodeFault, NodeSelector};
 use kvraft_scenario::Step;
 use kvraft_scenario::action::StepAction;
@@ -67,11 +67,6 @@ impl Form {
     pub fn deferred_if(self, is_deferred: bool) -> Variant {
         Variant { form: self, is_deferred }
     }
-
-    /// Returns true if the fault adds little to the time of a run.
-    pub fn is_quick(self) -> bool {
-        matches!(self, Form::Brief | Form::Once | Form::Reset | Form::Creation)
-    }
 }
 
 /// Calls that a plan aims at, in terms that the tests of a suite share.
@@ -89,6 +84,18 @@ impl Plan {
 
     pub fn kind(&self) -> PlannedKind {
         self.main_fault().fault.kind()
+    }
+
+    /// Returns true if the program gets an error at once, and is not made to wait.
+    pub fn is_immediate(&self) -> bool {
+        let breaks = |spec: &ClientFaultSpec| {
+            matches!(spec.kind, ClientFaultKind::Reset | ClientFaultKind::Refuse)
+        };
+        match self.variant.form {
+            Form::Once | Form::Reset | Form::Creation => true,
+            Form::Brief => matches!(&self.main_fault().fault, Fault::Client(spec) if breaks(spec)),
+            _ => false,
+        }
     }
 
     pub fn aimed_calls(&self) -> AimedCalls {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::assumptions::Assumptions;
 use crate::catalogue::{self, BRIEF, Setting};
 use crate::order;
 use crate::phases::{Keys, Phase, condition_for};
@@ -105,6 +106,7 @@ pub struct Planner {
     setting: Setting,
     /// Empty if all kinds are allowed.
     allowed: Vec<PlannedKind>,
+    pub assumptions: Assumptions,
     random: Random,
     /// Plans that have not run, in random order.
     queue: Vec<Plan>,
@@ -129,6 +131,7 @@ impl Planner {
             first_calls: reference.calls.len(),
             setting,
             allowed: allowed.to_vec(),
+            assumptions: Assumptions::default(),
             random: Random::from_seed(seed),
             queue: Vec::new(),
             done: Vec::new(),
@@ -141,9 +144,15 @@ impl Planner {
         planner
     }
 
-    /// Returns the number of plans that have not run.
+    /// Returns the number of plans that can run next.
     pub fn remaining(&self) -> usize {
-        self.queue.len()
+        self.available().count()
+    }
+
+    /// Returns those plans with their positions in the queue.
+    fn available(&self) -> impl Iterator<Item = (usize, &Plan)> {
+        let allows_all = self.assumptions.allow_slow_faults();
+        self.queue.iter().enumerate().filter(move |(_, plan)| allows_all || plan.is_immediate())
     }
 
     /// Queues all plans, aimed at other calls than before where there is a choice.
@@ -173,13 +182,17 @@ impl Planner {
         let position = |(_, plan): &(usize, &Plan)| {
             let kind = plan.kind().name();
             let turns = self.turns.get(kind).copied().unwrap_or_default();
-            let is_too_slow = preference.prefers_quick && !plan.variant.form.is_quick();
+            let is_too_slow = preference.prefers_quick && !plan.is_immediate();
             let tried_kinds = preference.covered.0.get(&plan.aimed_calls());
             let is_tried = tried_kinds.is_some_and(|kinds| kinds.contains(kind));
             let is_covered = tried_kinds.is_some();
-            (turns, is_too_slow, is_tried, order::row(plan), plan.variant.is_deferred, is_covered)
+            // Among equal plans, one for another client may show what an earlier kind has missed.
+            let is_alike = |done: &Plan| done.client == plan.client && done.phase == plan.phase;
+            let alike = self.done.iter().filter(|(done, _)| is_alike(done)).count();
+            let in_table = (order::row(plan), plan.variant.is_deferred);
+            (turns, is_too_slow, is_tried, in_table, is_covered, alike)
         };
-        let (index, _) = self.queue.iter().enumerate().min_by_key(position)?;
+        let (index, _) = self.available().min_by_key(position)?;
         let plan = self.queue.remove(index);
         *self.turns.entry(plan.kind().name()).or_default() += 1;
         Some(plan)
@@ -189,6 +202,7 @@ impl Planner {
     pub fn learn(&mut self, plan: Plan, run: &RunRecord) {
         let has_fired = run.faults.iter().all(|fault| fault.fired);
         if has_fired && run.has_passed() {
+            self.assumptions.learn(run, &self.reference);
             self.queue.extend(self.during_recovery(&plan, run));
         }
         // A kind whose first plan has missed has not been tried yet.
@@ -312,6 +326,20 @@ mod tests {
         let all = BTreeSet::from_iter(planner.queue.iter().map(|plan| plan.kind().name()));
         let first = (0..all.len()).map(|_| planner.next_alone().unwrap().kind().name());
         assert_eq!(BTreeSet::from_iter(first), all);
+    }
+
+    #[test]
+    fn a_test_with_a_lease_gets_slow_faults_only_after_it_has_survived_a_failed_renewal() {
+        let calls = "a LeaseGrant - 1 7; a Txn lock 2 7; a LeaseKeepAlive - 2 7; a Range lock 2";
+        let mut planner = planner(&sample(calls), 1, &[]);
+        planner.assumptions = Assumptions::of(&sample(calls));
+        for (failed, has_cut) in [("Txn", false), ("LeaseKeepAlive", true)] {
+            let mut run = sample(&calls.replace(failed, &format!("{failed}!")));
+            run.faults.push(sample_fault());
+            let plan = planner.next_alone().unwrap();
+            planner.learn(plan, &run);
+            assert_eq!(planner.available().any(|(_, it)| it.kind().name() == "cut"), has_cut);
+        }
     }
 
     #[test]

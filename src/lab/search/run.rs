@@ -14,13 +14,14 @@ use futures::future::try_join_all;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::client_processes::{self, ClientProcesses};
 use crate::findings::EndState;
 use crate::kubernetes::record::KubernetesRecord;
 use crate::kubernetes::resource::concerns_tested_object;
 use crate::program::{Program, RunningProgram};
 use crate::record::{FaultRecord, RunRecord};
 use crate::services::{Service, Services};
-use crate::{client_processes, store_changes};
+use crate::store_changes;
 use kvraft_chaos::client::{ClientFault, ClientFaultKind};
 use kvraft_config::ClusterDirectory;
 use kvraft_control::call_record::{CallRecord, MAX_RECORDING_BYTES, unix_micros};
@@ -240,12 +241,14 @@ impl ApplicationLoad<'_> {
     /// Notes the clients that a later run can pause. The command's own client would take the test's
     /// clock with it.
     async fn note_client_processes(&self, command: &RunningProgram) -> Infallible {
+        let mut processes = ClientProcesses::default();
         loop {
             sleep(PROCESS_INTERVAL).await;
-            let mut found =
-                client_processes::find(command, self.supervisor).await.unwrap_or_default();
-            found.remove(&self.application.client);
-            self.record.borrow_mut().with_own_process.extend(found.into_keys());
+            // The program may have stopped the supervisor for a while.
+            let _ = processes.update(command, self.supervisor).await;
+            let clients = processes.exclusive().map(|(_, client)| client.clone());
+            let others = clients.filter(|client| *client != self.application.client);
+            self.record.borrow_mut().with_own_process = others.collect();
         }
     }
 

@@ -219,7 +219,11 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         };
         self.runs += 1;
         case.runs += 1;
-        Ok((case.request(RunName::WithFaults { number: self.runs, total }, scenario), plan))
+        let mut request = case.request(RunName::WithFaults { number: self.runs, total }, scenario);
+        if has_others && options.repeat > 0 && plan.as_ref().is_some_and(Plan::is_immediate) {
+            request.timeout = case.short_timeout;
+        }
+        Ok((request, plan))
     }
 
     /// Learns from a run of the batch, and examines its result.

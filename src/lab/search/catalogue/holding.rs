@@ -19,9 +19,13 @@ const MIN_IDLE_TIME: Duration = TRIGGER_DELAY.checked_div(2).unwrap();
 /// 4. It continues, and writes.
 const PAUSE_WINDOW: Duration = TRIGGER_DELAY.saturating_mul(4);
 
-/// The pauses begin a half, a quarter and a third of that window before the request. The calls do
-/// not show when the holder makes its check, so each plan tries another moment.
-const LEAD_DIVISORS: [u32; 3] = [2, 4, 3];
+/// The pauses begin a quarter, a half and a third of that window before the request. The calls do
+/// not show when the holder makes its check, but a later pause is more likely to come after it.
+const LEAD_DIVISORS: [u32; 3] = [4, 2, 3];
+
+fn cut(client: &str) -> Fault {
+    Fault::Client(ClientFaultSpec::new(client, Kind::Cut))
+}
 
 impl Builder<'_> {
     pub(super) fn add_holding(&mut self, hold: &Hold, is_deferred: bool) {
@@ -41,10 +45,11 @@ impl Builder<'_> {
             );
         }
         if let Some(fault) = self.service_faults().into_iter().next() {
-            for start in self.starts_before_calls(hold) {
+            for (index, start) in self.starts_before_calls(hold).into_iter().enumerate() {
                 let lasts = Some(self.beyond_leases());
                 let planned = PlannedFault { start, fault: fault.clone(), lasts };
-                self.add(Phase::Holding, Form::BeforeCall.deferred_if(is_deferred), vec![planned]);
+                let variant = Form::BeforeCall.deferred_if(is_deferred || index > 0);
+                self.add(Phase::Holding, variant, vec![planned]);
             }
         }
         self.add_timed(Phase::Holding, hold.call, is_deferred);
@@ -63,7 +68,6 @@ impl Builder<'_> {
 
     /// Adds plans that cut off the holder, and then the client that takes over.
     pub(super) fn add_holders_in_turn(&mut self, hold: &Hold, profiles: &[ClientProfile<'_>]) {
-        let cut = |name: &str| Fault::Client(ClientFaultSpec::new(name, Kind::Cut));
         let own_cut = cut(self.profile.name);
         let Some(start) = self.start_after(hold.call, &own_cut, self.long) else { return };
         let takeover = hold.ttl + EXPIRY_MARGIN;

@@ -1,6 +1,8 @@
 //! Failures of made-up runs, each with the nearest one of the other kind.
 
-use super::FailureKind::{GaveUp, WrongResult};
+use std::time::Duration;
+
+use super::FailureKind::{GaveUp, Hang, WrongResult};
 use super::*;
 use crate::record::{FaultRecord, OutputLine, sample};
 use kvraft_chaos::client::{ClientFaultKind, ClientFaultSpec};
@@ -8,7 +10,7 @@ use kvraft_suite::parse;
 
 const RESET: ClientFaultKind = ClientFaultKind::LoseResponse { reset: true };
 const SILENT: ClientFaultKind = ClientFaultKind::LoseResponse { reset: false };
-const USUAL: Duration = Duration::from_secs(2);
+const USUAL: &str = "a Watch k 1; a Put k 2; a Put k 3";
 
 /// Returns a run whose fault is over with the first call, and that ends with this output.
 fn failed(kind: ClientFaultKind, calls: &str, output: &str) -> RunRecord {
@@ -24,7 +26,7 @@ fn failed(kind: ClientFaultKind, calls: &str, output: &str) -> RunRecord {
 }
 
 fn kind(run: &RunRecord) -> FailureKind {
-    classify(run, USUAL).unwrap()
+    classify(run, &sample(USUAL)).unwrap()
 }
 
 #[test]
@@ -84,6 +86,38 @@ fn the_error_of_a_retry_is_not_the_injected_one() {
 }
 
 #[test]
+fn a_hang_is_one_unless_the_test_waits_for_a_writer_that_has_given_up() {
+    for (calls, expected) in [
+        ("a Watch k 1; a Put! k 2", GaveUp),
+        ("a Put! k 2; a Watch k 2", Hang),
+        ("a Watch k 1; a Put! k 2; a Range k 2", Hang),
+        ("a Watch k 1; a Put k 2; a Put! k 3", Hang),
+        ("a Put! k 2", Hang),
+    ] {
+        let mut run = failed(RESET, calls, "");
+        run.exit_code = None;
+        assert_eq!(kind(&run), expected, "{calls}");
+    }
+}
+
+#[test]
+fn a_test_may_assert_on_the_error_or_get_it_from_another_program() {
+    for (calls, message, output, expected) in [
+        ("a Put! k 2", "AssertionError: ConnectionResetError is no KeyError", "", GaveUp),
+        ("a Put! k 2; a Put k 3", "AssertionError: 21 after ConnectionResetError", "", WrongResult),
+        ("a Put! k 2", "AssertionError: 21 != 20", "connection reset", WrongResult),
+        ("a Put! k 2", "exit status 1", "connection reset", GaveUp),
+        ("a Put! k 2; a Put other 3", "exit status 1", "connection reset", WrongResult),
+    ] {
+        let mut run = failed(RESET, calls, output);
+        let xml =
+            format!("<testsuite><testcase><error message='{message}'/></testcase></testsuite>");
+        run.results = Some(Ok(parse(&xml).unwrap()));
+        assert_eq!(kind(&run), expected, "{calls}: {message}");
+    }
+}
+
+#[test]
 fn the_results_of_each_runner_tell_the_kinds_apart() {
     for runner in ["nextest", "node", "pytest", "unittest"] {
         let path = format!("{}/../suite/samples/{runner}.xml", env!("CARGO_MANIFEST_DIR"));
@@ -98,7 +132,7 @@ fn the_results_of_each_runner_tell_the_kinds_apart() {
                 "test_stops_at_the_error" => Some(GaveUp),
                 _ => Some(WrongResult),
             };
-            assert_eq!(classify(&run, USUAL), expected, "{runner}: {}", result.id);
+            assert_eq!(classify(&run, &sample(USUAL)), expected, "{runner}: {}", result.id);
         }
         run.results = Some(Ok(results));
         assert_eq!(kind(&run), WrongResult);

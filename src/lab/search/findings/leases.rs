@@ -210,13 +210,20 @@ fn never_returned(
     client: &str,
     loss: &Change,
 ) -> Option<Finding> {
-    let last = |run: &RunRecord, key: &str| {
-        let change = run.changes.iter().rev().find(|it| it.key == key)?;
-        Some((change.revision, change.is_delete))
+    // The key may contain an id that differs from run to run.
+    let has_similar = |run: &RunRecord, key: &str| {
+        let keys = Keys::of(key);
+        let is_similar =
+            |other: &str| other == key || (keys != Keys::Any && Keys::of(other) == keys);
+        let similar = run.changes.iter().filter(|change| is_similar(&change.key));
+        let last_changes = BTreeMap::from_iter(similar.map(|change| (&change.key, change)));
+        last_changes.values().any(|change| !change.is_delete)
     };
     let is_missing = |key: &&str| {
-        last(run, key) == Some((loss.revision, true))
-            && last(reference, key).is_some_and(|(_, is_delete)| !is_delete)
+        let last = run.changes.iter().rfind(|change| change.key == *key);
+        last.is_some_and(|change| change.revision == loss.revision)
+            && (!has_similar(run, key) || reference.changes.iter().any(|it| it.key == *key))
+            && has_similar(reference, key)
     };
     let key = deleted_with(run, loss).into_iter().find(is_missing)?;
     let text = format!(

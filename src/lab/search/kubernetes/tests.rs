@@ -219,6 +219,10 @@ fn only_a_command_that_ends_at_its_own_failed_request_has_given_up() {
         run.request("app", if is_repeated { "create" } else { "delete" }, "secrets", 200);
         run.0.exit_code = Some(1);
         run.0.faults.push(FaultRecord { fired: true, span: Some((0, 1)), ..Default::default() });
-        assert_eq!(classify(&run.0, Duration::ZERO), Some(expected), "{user}, {is_repeated}");
+        assert_eq!(
+            classify(&run.0, &RunRecord::default()),
+            Some(expected),
+            "{user}, {is_repeated}"
+        );
     }
 }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::{Next, Search};
-use crate::classification::{FailureKind, classify};
+use crate::classification::FailureKind;
 use crate::findings::{Finding, FindingKind};
 use crate::record::RunRecord;
 use crate::reduction;
@@ -19,12 +19,12 @@ use kvraft_scenario::{Scenario, Step};
 /// Number of repetitions that may pass before a failure counts as unconfirmed.
 const ALLOWED_MISSES: u32 = 2;
 
-/// Highest number of earlier doubts for which a failure must come once more.
-const MAX_DOUBTS: u32 = 3;
+/// Highest number of earlier doubts that raise the demands on a failure.
+const MAX_DOUBTS: u32 = 4;
 
-/// A test that is shorter than this gets further runs without faults, because they cost little.
-const SHORT_TEST: Duration = Duration::from_secs(1);
-const CHEAP_CONTROLS: u32 = 2;
+/// A failure that takes less time than this must come once more. Such a test makes many runs, and so
+/// has many chances to fail twice by accident.
+const SHORT_FAILURE: Duration = Duration::from_secs(2);
 
 /// Run without faults that has failed.
 type FailedControl = Option<(RunRequest, RunRecord)>;
@@ -36,7 +36,7 @@ impl<R: Runner> Search<'_, '_, R> {
         request: RunRequest,
         run: RunRecord,
     ) -> Result<Next, R::Error> {
-        let failure = classify(&run, self.cases[index].usual_time());
+        let failure = self.cases[index].classify(&run);
         (self.show)(Progress::Ended { request: &request, run: &run, failure })?;
         let mut shown = ShownRun {
             name: request.name.clone(),
@@ -122,9 +122,10 @@ impl<R: Runner> Search<'_, '_, R> {
 
         let case = &self.cases[shown.case];
         let doubts = case.doubts.min(MAX_DOUBTS);
-        let is_cheap = case.usual_time() < SHORT_TEST && kind != FailureKind::GaveUp;
+        let is_short = shown.run.lasted < SHORT_FAILURE && kind != FailureKind::GaveUp;
+        let needed = 1 + u32::from(is_short) + doubts / 2;
         let mut reproduced = Reproduced::default();
-        while reproduced.failures <= doubts {
+        while reproduced.failures < needed {
             if reproduced.runs - reproduced.failures > ALLOWED_MISSES {
                 return Ok(Standing::Unconfirmed(Doubt::NotRepeated));
             }
@@ -132,7 +133,7 @@ impl<R: Runner> Search<'_, '_, R> {
         }
         shown.reproduced = Some(reproduced);
         let misses = reproduced.runs - reproduced.failures;
-        let controls = doubts + misses + if is_cheap { CHEAP_CONTROLS } else { 0 };
+        let controls = u32::from(is_short) + doubts + misses;
         *failed_control = self.control(shown.case, controls).await?;
         Ok(match failed_control {
             Some(_) => Standing::Unconfirmed(Doubt::FailsWithoutFaults),
@@ -192,7 +193,7 @@ impl<R: Runner> Search<'_, '_, R> {
     ) -> Result<RunRecord, R::Error> {
         let request = self.cases[index].request(name, scenario);
         let run = self.runner.run(&request).await?;
-        let failure = classify(&run, self.cases[index].usual_time()).filter(|_| run.has_fired());
+        let failure = self.cases[index].classify(&run).filter(|_| run.has_fired());
         (self.show)(Progress::Ended { request: &request, run: &run, failure })?;
         Ok(run)
     }
@@ -228,7 +229,7 @@ impl<R: Runner> Search<'_, '_, R> {
     /// same bug may show as a hang in one run, and as a wrong result in the next.
     fn fails_alike(&self, index: usize, run: &RunRecord, kind: FailureKind) -> bool {
         let has_given_up = |kind| kind == FailureKind::GaveUp;
-        let failure = classify(run, self.cases[index].usual_time());
+        let failure = self.cases[index].classify(run);
         run.has_fired() && failure.is_some_and(|it| has_given_up(it) == has_given_up(kind))
     }
 
@@ -270,7 +271,7 @@ impl<R: Runner> reduction::Runner for Search<'_, '_, R> {
             file: self.results.shown.file.clone(),
             scenario: smaller.clone(),
             findings: self.findings(index, &run),
-            failure: classify(&run, self.cases[index].usual_time()),
+            failure: self.cases[index].classify(&run),
             run,
             reproduced: None,
         };

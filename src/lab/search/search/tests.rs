@@ -79,10 +79,15 @@ fn a_failure_that_does_not_come_again_is_unconfirmed_and_the_search_goes_on() {
     let (results, log) = with_exit_codes(&options, &[0, 1]);
     assert_eq!(log[3..], ["repetition 1", "repetition 2", "repetition 3", "run 2 of 2"]);
     assert_eq!((results.verdict(), results.unconfirmed.runs()), (Verdict::Passed, 1));
+}
 
-    // After that, one repetition is no longer enough.
-    let (results, _) = with_exit_codes(&options, &[0, 1, 0, 0, 0, 0, 1, 0, 1]);
-    assert_eq!((results.verdict(), results.unconfirmed.runs()), (Verdict::NotTested, 2));
+#[test]
+fn a_flaky_test_must_repeat_its_failure_more_often() {
+    let options = options(3);
+    let unconfirmed = [1, 0, 0, 0, 0];
+    let codes = [&[0][..], &unconfirmed, &unconfirmed, &[1, 0, 1]].concat();
+    let (results, _) = with_exit_codes(&options, &codes);
+    assert_eq!((results.verdict(), results.unconfirmed.runs()), (Verdict::NotTested, 3));
 }
 
 #[test]

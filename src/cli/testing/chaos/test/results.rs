@@ -110,7 +110,8 @@ impl Publication<'_> {
             let reason = Vec::from_iter(failure.reason().lines().take(SHOWN_LINES));
             facts.push(("message", reason.join("\n")));
         }
-        facts.extend(shown.run.results_error().map(|error| ("results", error.to_string())));
+        let results_error = shown.run.results_error().filter(|_| shown.run.exit_code.is_some());
+        facts.extend(results_error.map(|error| ("results", error.to_string())));
         let exited = shown.run.service_exits.first().map(|exit| exit.service.as_str());
         let exited = exited.filter(|_| self.results.verdict() == Verdict::FailsWithoutFaults);
         facts.push(("output", shown.run.last_lines(exited, SHOWN_LINES).join("\n")));

@@ -66,7 +66,8 @@ impl RunLog {
         if matches!(request.name, RunName::WithFaults { .. }) {
             details = fault_lines(run);
         }
-        details.extend(run.results_error().map(|error| format!("\n    {error}")));
+        let results_error = run.results_error().filter(|_| run.exit_code.is_some());
+        details.extend(results_error.map(|error| format!("\n    {error}")));
         self.print(format!("{}: {}{label}{details}", request.name, run.ending()))
     }
 

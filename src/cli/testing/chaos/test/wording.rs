@@ -12,6 +12,9 @@ use kvraft_text::units::short_duration;
 /// Number of tests that are named for each reason to skip them.
 const NAMED_TESTS: usize = 3;
 
+/// Length of the message that stands for a group of failures.
+const MESSAGE_CHARS: usize = 160;
+
 /// Reason why a search has not finished.
 #[derive(Clone, Copy)]
 pub struct EarlyEnd<'f> {
@@ -68,7 +71,7 @@ fn without_faults(ShownRun { name, run, .. }: &ShownRun, counts: Counts) -> Stri
             "{when}, the command {ending}, so no fault is to blame. It is flaky, or it depends on \
              what an earlier run has left."
         ),
-        None if let Some(error) = run.results_error() => {
+        None if let Some(error) = run.results_error().filter(|_| run.exit_code.is_some()) => {
             format!("{when}, the command {ending}: {error}.")
         }
         None if run.clients.is_empty() && *name != RunName::Listing => {
@@ -126,7 +129,7 @@ pub fn cause(cause: &Cause) -> String {
 
 pub fn group(group: &Group) -> String {
     let mut lines = vec![cause(&group.cause)];
-    lines.extend(group.message.clone());
+    lines.extend(group.message.as_deref().map(shortened));
     let place = match (&group.test, &group.file) {
         (Some(test), Some(file)) => format!("in {test} under {file} "),
         (Some(test), None) => format!("in {test} "),
@@ -140,6 +143,13 @@ pub fn group(group: &Group) -> String {
     });
     lines.extend(group.remark.as_ref().map(|remark| format!("reason: {remark}")));
     lines.join("\n")
+}
+
+fn shortened(line: &str) -> String {
+    match line.char_indices().nth(MESSAGE_CHARS) {
+        Some((end, _)) => format!("{}…", &line[..end]),
+        None => line.to_owned(),
+    }
 }
 
 pub fn skip(skip: Skip) -> &'static str {

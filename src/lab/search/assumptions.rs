@@ -1,0 +1,49 @@
+//! Assumptions that an ordinary test makes about time.
+//!
+//! A test that was not written for faults grants a lease for a second and then reads its key, or
+//! sleeps until its watch has surely begun. Any slow fault breaks such a test, although the program
+//! is correct. So a test of a suite that uses leases or watches first gets only immediate errors.
+//! It gets the other faults once it has shown that it is meant to cope: it has passed although a
+//! renewal failed, or after it has opened a broken watch again.
+
+use crate::record::RunRecord;
+use kvraft_chaos::client::Method;
+use kvraft_control::call_record::CallRecord;
+use kvraft_trial::program_link::is_successful;
+
+#[derive(Default)]
+pub struct Assumptions {
+    leases_last: bool,
+    watches_are_prompt: bool,
+}
+
+impl Assumptions {
+    /// Returns what a test with this run without faults may assume.
+    pub fn of(reference: &RunRecord) -> Assumptions {
+        // Only a test that is meant for faults gives its programs names of their own.
+        if reference.clients.len() > 1 || !reference.services.is_empty() {
+            return Assumptions::default();
+        }
+        Assumptions {
+            leases_last: count(reference, Method::LeaseGrant) > 0,
+            watches_are_prompt: count(reference, Method::Watch) > 0,
+        }
+    }
+
+    /// Drops the assumptions without which a run has passed.
+    pub fn learn(&mut self, passed: &RunRecord, reference: &RunRecord) {
+        let is_failed_renewal = |call: &CallRecord| {
+            call.method == Method::LeaseKeepAlive && call.fault.is_some() && !is_successful(call)
+        };
+        self.leases_last &= !passed.calls.iter().any(is_failed_renewal);
+        self.watches_are_prompt &= count(passed, Method::Watch) <= count(reference, Method::Watch);
+    }
+
+    pub fn allow_slow_faults(&self) -> bool {
+        !self.leases_last && !self.watches_are_prompt
+    }
+}
+
+fn count(run: &RunRecord, method: Method) -> usize {
+    run.calls.iter().filter(|call| call.method == method).count()
+}
