@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::http::fetch_as;
 use crate::peers::peer_url;
 use crate::status::Member;
-use crate::token::lent_token;
+use crate::token::{lent_token, operator_token};
 use kvraft_consensus::MembershipChange::{self, AddLearner, Promote, Remove};
 use kvraft_control::NOT_ALLOWED;
 use kvraft_protocol::AdminResult;
@@ -48,7 +48,11 @@ async fn id_of(member: &Member, node: NodeId) -> Result<String> {
 }
 
 async fn call(member: &Member, path: &str, request: Value, limit: Duration) -> Result<AdminResult> {
-    let token = lent_token(member.peers.directory.path());
+    let directory = &member.peers.directory;
+    let token = match lent_token(directory.path()) {
+        None => operator_token(directory, member.client, limit).await,
+        lent => lent,
+    };
     let answer = fetch_as(token.as_deref(), member.client, path, Some(request), limit).await?;
     Ok(match serde_json::from_slice::<Value>(&answer)?["message"].as_str() {
         None => AdminResult::Done("done".to_owned()),

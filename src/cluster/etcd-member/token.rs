@@ -1,10 +1,29 @@
-//! The token that a command has lent to the sidecars, which have no login of their own.
+//! The token with which a sidecar changes the members or the leader. A command lends it, unless the
+//! cluster has an [operator](kvraft_config::operator).
 
 use std::fs::{self, File, TryLockError};
 use std::io;
+use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 
+use serde_json::{Value, json};
+
+use crate::http::fetch;
+use kvraft_config::ClusterDirectory;
 use kvraft_config::etcd::TOKEN_FILE_PREFIX;
+use kvraft_config::operator::{self, OPERATOR};
+
+/// Logs in at `member`. Returns `None` without an operator, or while nobody needs a token.
+pub async fn operator_token(
+    directory: &ClusterDirectory,
+    member: SocketAddr,
+    limit: Duration,
+) -> Option<String> {
+    let login = json!({ "name": OPERATOR, "password": operator::password(directory)? });
+    let answer = fetch(member, "/v3/auth/authenticate", Some(login), limit).await.ok()?;
+    serde_json::from_slice::<Value>(&answer).ok()?["token"].as_str().map(str::to_owned)
+}
 
 /// Returns the token of a command that still runs. One that was killed has left its file unlocked.
 pub fn lent_token(cluster_directory: &Path) -> Option<String> {

@@ -15,6 +15,7 @@ mod log_format;
 mod members;
 mod node;
 mod node_settings;
+pub mod operator;
 mod peer_urls;
 pub mod quota;
 mod rescue;
