@@ -69,7 +69,7 @@ impl CallKind {
     /// Returns `None` unless the sample counts calls that concern keys.
     pub fn of(sample: &Sample<'_>) -> Option<CallKind> {
         match sample.label("grpc_method")? {
-            "Range" => Some(CallKind::Read),
+            "Range" | "RangeStream" => Some(CallKind::Read),
             "Put" | "DeleteRange" | "Txn" => Some(CallKind::Write),
             _ => None,
         }
@@ -86,5 +86,19 @@ pub fn interpolate(from: &ServedRequests, to: &ServedRequests, share: f64) -> Se
         failed: mix(from.failed, to.failed),
         commits: mix(from.commits, to.commits),
         commit_micros: mix(from.commit_micros, to.commit_micros),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_streamed_range_counts_as_a_read() {
+        let line = |method| {
+            format!("grpc_server_handled_total{{grpc_code=\"OK\",grpc_method=\"{method}\"}} 2\n")
+        };
+        let metrics = Metrics::parse(["Range", "RangeStream", "Status"].map(line).concat());
+        assert_eq!(metrics.served.reads, 4);
     }
 }

@@ -98,6 +98,7 @@ fn a_watch_has_a_gap_unless_the_client_has_seen_the_change() {
         "a Watch k 1",
         "a Range k 2; a Watch k 3",
         "a Watch k 3; a Range k 3",
+        "a RangeStream k 2; a Watch k 3",
         "a WatchEvents k 2; a Watch k 3",
         "a WatchCancel k 0; a Watch k 3",
         "b Watch k 3",

@@ -11,7 +11,7 @@ use kvraft_chaos::client::Method;
 use kvraft_trial::program_link::is_successful;
 
 fn watched_ranges(run: &RunRecord) -> impl Iterator<Item = ClientRange<'_>> {
-    let watches = run.calls.iter().filter(|call| call.method == Method::Watch);
+    let watches = run.calls.iter().filter(|it| it.method == Method::Watch && it.error.is_none());
     watches.map(range_of).collect::<BTreeSet<_>>().into_iter().take(MAX_EXAMINED)
 }
 
@@ -27,7 +27,7 @@ fn gap(run: &RunRecord, range @ (client, key, _): ClientRange<'_>) -> Option<Fin
     for call in run.calls.iter().filter(|it| it.client == client && contains(range_of(it), key)) {
         let is_same = range_of(call) == range;
         match call.method {
-            Method::Watch if is_same && !call.is_lost => {
+            Method::Watch if is_same && is_successful(call) => {
                 // A first watch follows up on a read only if a fault has come between them.
                 let (verb, before) = match seen.replace(call.revision) {
                     None => ("began", read.filter(|_| call.fault.is_some())),
@@ -51,7 +51,9 @@ fn gap(run: &RunRecord, range @ (client, key, _): ClientRange<'_>) -> Option<Fin
             }
             Method::WatchEvents if is_same => seen = seen.max(Some(call.revision)),
             Method::WatchCancel if is_same && call.error.is_none() => seen = None,
-            Method::Range | Method::Txn if !call.is_applied && is_successful(call) => {
+            Method::Range | Method::RangeStream | Method::Txn
+                if !call.is_applied && is_successful(call) =>
+            {
                 read = Some(call.revision);
                 seen = seen.map(|seen| seen.max(call.revision));
                 open_gap.take_if(|(until, _)| call.revision >= *until);

@@ -39,6 +39,8 @@ macro_rules! methods {
 
 methods! {
     Range,
+    /// A range whose response comes in several messages.
+    RangeStream,
     Put,
     DeleteRange,
     Txn,
@@ -68,6 +70,7 @@ methods! {
     Alarm,
     Status,
     Authenticate,
+    UserList,
 }
 
 /// Methods that a fault can select, and that go through the log. Only these can commit late.
@@ -86,8 +89,9 @@ pub const PROPOSALS: [Method; 11] = [
 ];
 
 /// The other methods that a fault can select.
-const QUERIES: [Method; 8] = [
+const QUERIES: [Method; 9] = [
     Method::Range,
+    Method::RangeStream,
     Method::LeaseKeepAlive,
     Method::LeaseTimeToLive,
     Method::LeaseLeases,
