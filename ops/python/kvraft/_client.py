@@ -116,6 +116,10 @@ class Client:
         """Revokes the client's leases at once, as an operator could."""
         return self._inject("revoke-leases", {})
 
+    def expire_token(self) -> Fault:
+        """Ends the client's token and resets its connections, as a restart of etcd does."""
+        return self._inject("expire-token", {})
+
     def half_open(self, **options: Unpack[CountedChanges]) -> Fault:
         """Silences the one connection that carries the next event of a watch."""
         return self._inject("half-open", options)

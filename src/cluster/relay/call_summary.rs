@@ -64,7 +64,9 @@ impl Call {
         let is_built_on_others = path.starts_with("/v3");
         let mut call = Call { method, route, is_built_on_others, ..Call::default() };
         match call.method {
-            Method::Range => call.set_operation(Request::RequestRange(decode(bytes))),
+            Method::Range | Method::RangeStream => {
+                call.set_operation(Request::RequestRange(decode(bytes)));
+            }
             Method::Put => call.set_operation(Request::RequestPut(decode(bytes))),
             Method::DeleteRange => call.set_operation(Request::RequestDeleteRange(decode(bytes))),
             Method::Txn => call.set_operation(Request::RequestTxn(decode(bytes))),

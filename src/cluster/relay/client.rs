@@ -1,7 +1,7 @@
 //! State of a named client and of its connections.
 
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use tokio::sync::{Notify, OnceCell, Semaphore};
@@ -11,11 +11,12 @@ use crate::faults::{Claim, Faults};
 use crate::leases::Leases;
 use crate::recorder::Recorder;
 use crate::tls::RelayTls;
+use crate::tokens::{self, Tokens};
 use crate::upstream::Upstream;
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFaultKind, Direction, Method};
-use kvraft_config::ClusterDirectory;
 use kvraft_config::etcd::settings_file;
+use kvraft_config::{ClusterDirectory, operator};
 use kvraft_control::call_record::{CallRecord, unix_micros};
 use kvraft_control::relay::{ClientTraffic, RelayConfig, calls_file};
 use kvraft_types::NodeId;
@@ -29,6 +30,7 @@ const MAX_BYTES: usize = 128 << 20;
 /// State that all clients share.
 pub struct Shared {
     pub config: RefCell<RelayConfig>,
+    directory: ClusterDirectory,
     /// True if the nodes are members of a real etcd.
     runs_etcd: bool,
     pub tls: RelayTls,
@@ -41,12 +43,18 @@ impl Shared {
     pub fn new(directory: &ClusterDirectory) -> Shared {
         Shared {
             config: RefCell::default(),
+            directory: directory.clone(),
             runs_etcd: settings_file(directory.path()).exists(),
             tls: RelayTls::new(directory.tls()),
             recorder: Recorder::new(calls_file(directory)),
             request_bytes: Semaphore::new(MAX_BYTES),
             held_bytes: Arc::new(Semaphore::new(MAX_BYTES)),
         }
+    }
+
+    /// Reads the password each time, because the relay may be older than the operator.
+    pub fn operator_password(&self) -> Option<String> {
+        operator::password(&self.directory)
     }
 }
 
@@ -60,16 +68,40 @@ pub struct Client {
     pub shared: Rc<Shared>,
     pub faults: Faults,
     pub leases: Rc<Leases>,
+    pub tokens: Tokens,
     pub traffic: RefCell<ClientTraffic>,
     pub connections: Semaphore,
+    /// The connections that speak etcd's API. Some may have closed.
+    links: RefCell<Vec<Weak<LinkControl>>>,
 }
 
 impl Client {
     pub fn new(name: &str, shared: &Rc<Shared>) -> Rc<Client> {
-        let (name, shared) = (name.to_owned(), shared.clone());
-        let (faults, leases, traffic) = Default::default();
-        let connections = Semaphore::new(MAX_CONNECTIONS);
-        Rc::new(Client { name, shared, faults, leases, traffic, connections })
+        let client = Rc::new(Client {
+            name: name.to_owned(),
+            shared: shared.clone(),
+            faults: Faults::default(),
+            leases: Rc::new(Leases::new(shared.clone())),
+            tokens: Tokens::default(),
+            traffic: RefCell::default(),
+            connections: Semaphore::new(MAX_CONNECTIONS),
+            links: RefCell::default(),
+        });
+        tokio::task::spawn_local(tokens::end_at_faults(client.clone()));
+        client
+    }
+
+    fn add_link(&self, control: &Rc<LinkControl>) {
+        let mut links = self.links.borrow_mut();
+        links.retain(|link| link.strong_count() > 0);
+        links.push(Rc::downgrade(control));
+    }
+
+    /// Resets the open connections that speak etcd's API.
+    pub fn reset_connections(&self) {
+        for link in self.links.take().iter().filter_map(Weak::upgrade) {
+            link.reset.notify_one();
+        }
     }
 }
 
@@ -98,6 +130,7 @@ impl Connection {
         upstream: Upstream,
         control: Rc<LinkControl>,
     ) -> Rc<Connection> {
+        client.add_link(&control);
         Rc::new(Connection { client, node, upstream, control, engine: OnceCell::new() })
     }
 

@@ -14,8 +14,9 @@ use crate::client::{Client, Connection, cost};
 use crate::errors::{self, Failure};
 use crate::pending_call::PendingCall;
 use crate::wire::{Codec, Format, Piece, Reply};
-use crate::{keep_alive, watch};
+use crate::{keep_alive, range_stream, tokens, watch};
 use kvraft_chaos::client::Method;
+use kvraft_config::operator::OPERATOR;
 use kvraft_config::{CLIENT_PORT, HostPort};
 use kvraft_grpc::proxy::too_many_requests;
 use kvraft_schema::pb::etcdserverpb as pb;
@@ -25,7 +26,8 @@ pub async fn answer(
     connection: Rc<Connection>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
+    tokens::examine(&connection, &mut head);
     let upstream = &connection.upstream;
     let codec = Codec::of(upstream.format(), &head);
     let is_call = codec.is_some() || upstream.format() == Format::Grpc;
@@ -34,8 +36,9 @@ pub async fn answer(
     let answered = match codec.called_method() {
         Method::Watch => return watch::forward(connection, codec, head, body).await,
         Method::LeaseKeepAlive => keep_alive::forward(&connection, codec, head, body).await,
+        Method::RangeStream => forward_call(&connection, codec, head, body).await,
         _ if codec.method.server_streaming => return upstream.send(head, body).await,
-        _ => forward_unary(&connection, codec, head, body).await,
+        _ => forward_call(&connection, codec, head, body).await,
     };
     match answered {
         Ok(response) => Ok(response),
@@ -44,7 +47,8 @@ pub async fn answer(
     }
 }
 
-async fn forward_unary(
+/// Forwards a call that has a single request.
+async fn forward_call(
     connection: &Rc<Connection>,
     codec: Codec,
     head: Head,
@@ -64,8 +68,14 @@ async fn forward_unary(
     let _permit = permit.map_err(|_| Failure::Injected(too_many_requests()))?;
 
     let call = PendingCall::begin(connection, codec, &head, wire, message).await?;
-    let reply = async { Reply::collect(upstream.send(head, body).await?).await };
-    let mut reply = match reply.await {
+    let reply = match upstream.send(head, body).await {
+        Ok(response) if codec.method.server_streaming => {
+            return Ok(range_stream::forward(call, codec, response));
+        }
+        Ok(response) => Reply::collect(response).await,
+        Err(broken) => Err(broken),
+    };
+    let mut reply = match reply {
         Ok(reply) => reply,
         Err(broken) => {
             call.fail(&broken);
@@ -75,7 +85,12 @@ async fn forward_unary(
     match reply.decode(codec) {
         Ok(response) => {
             call.succeed(&response).await?;
-            if let Some(data) = rewrite_members(client, codec, &response) {
+            if codec.called_method() == Method::Authenticate {
+                client.tokens.issued(&decode::<pb::AuthenticateResponse>(&response).token);
+            }
+            let rewritten = rewrite_members(client, codec, &response)
+                .or_else(|| hide_operator(client, codec, &response));
+            if let Some(data) = rewritten {
                 reply.data = data?;
                 reply.head.headers.remove(CONTENT_LENGTH);
             }
@@ -83,6 +98,17 @@ async fn forward_unary(
         Err(refusal) => call.fail(&refusal),
     }
     Ok(reply.into_response())
+}
+
+/// Removes kvctl's own user from a list of users, so that a test finds only those that it has
+/// added. Returns `None` for any other response.
+fn hide_operator(client: &Client, codec: Codec, response: &Bytes) -> Option<Result<Bytes, Status>> {
+    if codec.called_method() != Method::UserList || client.shared.operator_password().is_none() {
+        return None;
+    }
+    let mut response: pb::AuthUserListResponse = decode(response);
+    response.users.retain(|name| name != OPERATOR);
+    Some(codec.encode_response(&response))
 }
 
 /// Replaces the nodes' URLs by the client's own, so that discovery does not lead past the relay.

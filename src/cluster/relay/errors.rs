@@ -63,6 +63,12 @@ impl Engine {
         matches!(self, Engine::Etcd { version: Some(version) } if version < Version::new(3, 5, 0))
     }
 
+    /// True if the node refuses every call of `method` as unknown, whatever its situation.
+    fn lacks(self, method: &Method) -> bool {
+        let Engine::Etcd { version: Some(version) } = self else { return false };
+        *method == Method::RangeStream && version < Version::new(3, 7, 0)
+    }
+
     /// True if the node's gRPC library gives Go's deadline its own code. These two releases brought
     /// such a library.
     fn knows_deadlines(self) -> bool {
@@ -74,6 +80,9 @@ impl Engine {
     /// Returns the error that the node gives `call` in `situation`, or `None` if it serves it.
     pub fn error(self, situation: TransientError, call: &Call) -> Option<Status> {
         use TransientError::{LeaderChanged, NoLeader, TooManyRequests};
+        if self.lacks(&call.method) {
+            return None;
+        }
         let route = match call.method {
             Method::MemberList if self.is_before_3_5() => Route::Local,
             _ => call.route,

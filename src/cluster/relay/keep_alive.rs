@@ -19,8 +19,10 @@ use crate::body::streaming;
 use crate::client::Connection;
 use crate::errors::{Failure, json_response};
 use crate::pending_call::PendingCall;
+use crate::tokens::Presented;
 use crate::upstream::Target;
 use crate::wire::{Codec, Format, Piece, Reader, error_in};
+use kvraft_chaos::client::Method;
 
 /// Number of renewals in JSON that may wait for their responses.
 const MAX_PENDING: usize = 4096;
@@ -38,11 +40,18 @@ pub async fn forward(
     body: Body,
 ) -> Result<Response<Body>, Failure> {
     head.headers.remove(CONTENT_LENGTH);
+    let presented = Presented::of(&head);
     let (begun, pending) = mpsc::channel(MAX_PENDING);
     let requests = forward_requests(connection.clone(), codec, head.clone(), body, begun);
     let (head, body) = connection.upstream.send(head, requests).await?.into_parts();
     let is_empty = body.is_end_stream();
-    let mut responses = Responses { codec, reader: codec.responses(body), pending };
+    let mut responses = Responses {
+        connection: connection.clone(),
+        presented: Some(presented),
+        codec,
+        reader: codec.responses(body),
+        pending,
+    };
     if is_empty {
         responses.end(error_in(&head.headers))?;
         return Ok(Response::from_parts(head, Body::empty()));
@@ -102,6 +111,9 @@ fn forward_requests(
 }
 
 struct Responses {
+    connection: Rc<Connection>,
+    /// `None` once the stream has ended.
+    presented: Option<Presented>,
     codec: Codec,
     reader: Reader,
     /// The node answers renewals in the order of their requests.
@@ -135,6 +147,14 @@ impl Responses {
 
     /// Ends the pending renewals. The node's own error takes precedence over an injected one.
     fn end(&mut self, error: Option<Status>) -> Result<(), Failure> {
+        // A node may refuse the stream before the client has sent a renewal.
+        if let (Some(presented), Some(error)) = (self.presented.take(), &error)
+            && self.pending.is_empty()
+            && let Some(record) =
+                presented.refusal(&self.connection, &Method::LeaseKeepAlive, error.message())
+        {
+            self.connection.client.shared.recorder.write(record);
+        }
         while let Ok(renewal) = self.pending.try_recv() {
             match (renewal.call, &error) {
                 (Ok(call), Some(error)) => call.fail(error),

@@ -12,9 +12,10 @@ use http::HeaderValue;
 use tokio::time::sleep;
 use tonic::Status;
 
+use crate::client::Shared;
 use crate::faults::ActiveFault;
+use crate::own_calls::OwnCalls;
 use crate::upstream::{POLL_INTERVAL, Target};
-use crate::wire::Format;
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::ClientFaultKind;
 use kvraft_process::Notifier;
@@ -24,8 +25,8 @@ use kvraft_text::unix_millis;
 /// Maximum number of leases that the relay remembers for one client.
 const MAX_LEASES: usize = 10_000;
 
-#[derive(Default)]
 pub struct Leases {
+    shared: Rc<Shared>,
     /// Unix time until which each lease is certainly alive.
     known: RefCell<BTreeMap<i64, u64>>,
     /// Node and token of the last grant or renewal.
@@ -35,6 +36,16 @@ pub struct Leases {
 }
 
 impl Leases {
+    pub fn new(shared: Rc<Shared>) -> Leases {
+        Leases {
+            shared,
+            known: RefCell::default(),
+            access: RefCell::default(),
+            blocked: RefCell::default(),
+            changes: Notifier::default(),
+        }
+    }
+
     pub fn renewed(&self, lease: i64, ttl: i64, target: &Target, token: Option<HeaderValue>) {
         let Ok(ttl @ 1..) = u64::try_from(ttl) else { return };
         let (mut known, now) = (self.known.borrow_mut(), unix_millis());
@@ -72,18 +83,16 @@ impl Leases {
         fault: &ActiveFault,
     ) -> Result<(), Status> {
         let Some((target, token)) = self.access.borrow().clone() else { return Ok(()) };
-        let upstream = target.connect(Format::Grpc).await?;
+        let mut node = OwnCalls::connect(&self.shared, &target, token).await?;
         while let Some(&id) = leases.first() {
             let request = pb::LeaseTimeToLiveRequest { id, keys: false };
-            let lease: pb::LeaseTimeToLiveResponse = upstream
-                .call("/etcdserverpb.Lease/LeaseTimeToLive", token.clone(), request)
-                .await?;
+            let lease: pb::LeaseTimeToLiveResponse =
+                node.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await?;
             if lease.granted_ttl == 0 {
                 leases.remove(&id);
             } else if fault.kind() == ClientFaultKind::RevokeLeases {
                 let request = pb::LeaseRevokeRequest { id };
-                let path = "/etcdserverpb.Lease/LeaseRevoke";
-                upstream.call::<()>(path, token.clone(), request).await?;
+                node.call::<()>("/etcdserverpb.Lease/LeaseRevoke", request).await?;
                 leases.remove(&id);
             } else {
                 fault.note.replace(Some(format!("lease {id:x} has {} s left", lease.ttl)));

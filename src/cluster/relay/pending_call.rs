@@ -9,7 +9,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::HeaderValue;
 use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::request::Parts as Head;
 use http_body_util::Full;
@@ -22,7 +21,8 @@ use crate::call_summary::{Call, Route, has_changed_keys, lease_of, record_respon
 use crate::client::{Client, Connection, cost};
 use crate::errors::{Failure, requires_leader};
 use crate::faults::{ActiveFault, Claim};
-use crate::upstream::{REQUEST_TIMEOUT, token};
+use crate::tokens::Presented;
+use crate::upstream::REQUEST_TIMEOUT;
 use crate::wire::{Codec, Reply};
 use kvraft_chaos::client::{ClientFaultKind, Method, TransientError};
 use kvraft_control::call_record::CallRecord;
@@ -32,7 +32,7 @@ use kvraft_grpc::proxy::timed_out;
 pub struct PendingCall {
     connection: Rc<Connection>,
     call: Call,
-    token: Option<HeaderValue>,
+    presented: Presented,
     record: PendingRecord,
     /// Claim of a fault that waits for the response.
     claim: Option<Claim>,
@@ -78,20 +78,28 @@ impl PendingCall {
             Method::LeaseRevoke => connection.client.leases.forget(call.lease),
             _ => {}
         }
-        let token = token(&head.headers);
-        Ok(PendingCall { connection: connection.clone(), call, token, record, claim })
+        let presented = Presented::of(head);
+        Ok(PendingCall { connection: connection.clone(), call, presented, record, claim })
     }
 
-    pub fn fail(self, status: &Status) {
+    /// True if a fault will keep the response from the client.
+    pub fn loses_response(&self) -> bool {
+        self.claim.is_some()
+    }
+
+    pub fn fail(mut self, status: &Status) {
+        if let Some(record) = &mut self.record.record {
+            record.fault = self.presented.cause_of(status.message());
+        }
         self.record.finish(Err(status));
     }
 
     /// Applies the faults of a response. The client is to get it unless this returns an error.
     pub async fn succeed(self, response: &Bytes) -> Result<(), Failure> {
-        let PendingCall { connection, call, token, mut record, claim } = self;
+        let PendingCall { connection, call, presented, mut record, claim } = self;
         let Connection { client, upstream, .. } = &*connection;
         if let Some((lease, ttl)) = lease_of(&call.method, response) {
-            client.leases.renewed(lease, ttl, &upstream.target, token);
+            client.leases.renewed(lease, ttl, &upstream.target, presented.token);
         }
         let is_write = !call.writes.is_empty();
         client.traffic.borrow_mut().writes += u64::from(is_write);

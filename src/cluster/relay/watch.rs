@@ -27,8 +27,10 @@ use crate::body::{Output, streaming};
 use crate::call_summary::{decode, selects_range};
 use crate::client::{Connection, cost};
 use crate::faults::Claim;
-use crate::upstream::{POLL_INTERVAL, token};
-use crate::wire::{Codec, Format, Piece, Reader};
+use crate::own_calls::OwnCalls;
+use crate::tokens::{Presented, is_denial};
+use crate::upstream::POLL_INTERVAL;
+use crate::wire::{Codec, Piece, Reader, error_in};
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::ClientFaultKind::{
     CompactWatch, DelayWatch, HalfOpen, LagWatch, StallWatch,
@@ -84,7 +86,7 @@ struct Release {
 struct WatchStream {
     connection: Rc<Connection>,
     codec: Codec,
-    token: Option<HeaderValue>,
+    presented: Presented,
     responses: Reader,
     /// The node confirms watches in the order of their requests.
     unconfirmed: mpsc::Receiver<Watch>,
@@ -100,18 +102,22 @@ pub async fn forward(
     head: Head,
     body: Body,
 ) -> Result<Response<Body>, Status> {
-    let (requested, unconfirmed) = mpsc::channel(MAX_UNCONFIRMED);
-    let token = token(&head.headers);
+    let (requested, mut unconfirmed) = mpsc::channel(MAX_UNCONFIRMED);
+    let presented = Presented::of(&head);
     let requests = forward_requests(connection.clone(), codec, body, requested);
     let response = connection.upstream.send(head, requests).await?;
     if response.body().is_end_stream() {
+        if let Some(refusal) = error_in(response.headers()) {
+            let watch = unconfirmed.try_recv().unwrap_or_default();
+            record_refusal(&connection, &presented, &watch, refusal.message());
+        }
         return Ok(response);
     }
     Ok(response.map(|body| {
         let stream = WatchStream {
             connection,
             codec,
-            token,
+            presented,
             responses: codec.responses(body),
             unconfirmed,
             watches: BTreeMap::new(),
@@ -172,6 +178,9 @@ impl WatchStream {
                 piece = self.responses.next(), if self.overflow.is_none() => match piece? {
                     Some(Piece::Message(wire)) => Vec::from_iter(self.receive(Message::new(wire))),
                     Some(Piece::Other(frame)) => {
+                        if let Some(refusal) = frame.trailers_ref().and_then(error_in) {
+                            self.note_end(&refusal);
+                        }
                         let _ = out.send(Ok(frame)).await;
                         continue;
                     }
@@ -184,17 +193,25 @@ impl WatchStream {
         }
     }
 
+    /// Notes the error with which the node has ended the stream.
+    fn note_end(&mut self, error: &Status) {
+        let watch = self.unconfirmed.try_recv().unwrap_or_default();
+        record_refusal(&self.connection, &self.presented, &watch, error.message());
+    }
+
     /// Returns the message if the client is to get it now.
     fn receive(&mut self, message: Message) -> Option<Bytes> {
         let Message { arrived, released_by, was_selected, .. } = message;
         let bytes = message.bytes.clone();
-        let Ok(decoded) = self.codec.decode_response(&bytes) else { return Some(bytes) };
+        let decoded = self.codec.decode_response(&bytes).inspect_err(|error| self.note_end(error));
+        let Ok(decoded) = decoded else { return Some(bytes) };
         let response: pb::WatchResponse = decode(&decoded);
         let (id, client) = (response.watch_id, &self.connection.client);
         let is_held = self.watches.get(&id).is_some_and(|watch| !watch.held.is_empty());
         if response.created && !is_held {
             let watch = self.unconfirmed.try_recv().unwrap_or_default();
             if response.canceled {
+                record_refusal(&self.connection, &self.presented, &watch, &response.cancel_reason);
                 return Some(bytes);
             }
             self.watches.insert(id, watch);
@@ -225,7 +242,8 @@ impl WatchStream {
             watch.held.push_back((Message { was_selected: claim.is_some(), ..message }, permit));
             let revision = response.events.first()?.kv.as_ref()?.mod_revision;
             let held = HeldEvent { watch_id: id, revision, arrived };
-            let (connection, token) = (self.connection.clone(), self.token.clone());
+            let connection = self.connection.clone();
+            let token = self.presented.token.clone();
             self.releases.push(hold(connection, token, held, claim?).boxed_local());
             return None;
         }
@@ -305,8 +323,13 @@ async fn hold(
                 Ok(at) => compact_revision = Some(at),
                 Err(status) => {
                     let why = status.message();
-                    let advice = "inject the fault with --user root";
-                    active.give_up(format!("cannot compact: {why}; {advice}"));
+                    let has_operator = connection.client.shared.operator_password().is_some();
+                    let advice = match (is_denial(why), has_operator) {
+                        (false, _) => "",
+                        (true, false) => "; inject the fault with --user root",
+                        (true, true) => "; the test has taken the role root from kvctl's user",
+                    };
+                    active.give_up(format!("cannot compact: {why}{advice}"));
                 }
             },
         }
@@ -321,20 +344,22 @@ async fn compact_beyond(
     token: Option<HeaderValue>,
     missed: i64,
 ) -> Result<i64, Status> {
-    let operator = connection.client.shared.config.borrow().token.clone();
-    let token = operator.and_then(|it| it.parse().ok()).or(token);
+    let shared = &connection.client.shared;
+    let lent = shared.config.borrow().token.as_ref().and_then(|it| it.parse().ok());
+    let tokens = Vec::from_iter(lent.into_iter().chain(token));
     let attempt = async || {
-        let node = connection.upstream.target.connect(Format::Grpc).await?;
+        let target = &connection.upstream.target;
+        let mut node = OwnCalls::connect(shared, target, tokens.clone()).await?;
         let revision = loop {
             let status: pb::StatusResponse =
-                node.call("/etcdserverpb.Maintenance/Status", token.clone(), ()).await?;
+                node.call("/etcdserverpb.Maintenance/Status", ()).await?;
             match status.header.filter(|it| it.revision > missed) {
                 Some(header) => break header.revision,
                 None => sleep(POLL_INTERVAL).await,
             }
         };
         let request = pb::CompactionRequest { revision, physical: false };
-        match node.call::<()>("/etcdserverpb.KV/Compact", token.clone(), request).await {
+        match node.call::<()>("/etcdserverpb.KV/Compact", request).await {
             // This code means that another compaction has come first.
             Err(status) if status.code() != Code::OutOfRange => Err(status),
             _ => Ok(revision),
@@ -347,6 +372,14 @@ async fn compact_beyond(
             _ => sleep(POLL_INTERVAL).await,
         }
     }
+}
+
+/// Records a watch that the node has refused, if its token has ended.
+fn record_refusal(connection: &Connection, presented: &Presented, watch: &Watch, error: &str) {
+    let Some(mut record) = presented.refusal(connection, &Method::Watch, error) else { return };
+    record.keys.extend((!watch.key.is_empty()).then(|| watch.key.clone()));
+    record.range_end = watch.range_end.clone();
+    connection.client.shared.recorder.write(record);
 }
 
 fn record(

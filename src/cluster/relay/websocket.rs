@@ -19,7 +19,8 @@ use crate::body::channel;
 use crate::client::Connection;
 use crate::dispatch;
 use crate::socket_lines::{open, receive, send};
-use crate::upstream::Upstream;
+use crate::tokens::{self, Presented};
+use crate::upstream::{Upstream, token};
 use crate::wire::Format;
 use kvraft_grpc::proxy::MAX_VALUE_BYTES;
 
@@ -30,6 +31,7 @@ pub async fn upgrade(
 ) -> Result<Response<Body>, Status> {
     let client_side = upgrade::on(&mut request);
     let (mut head, body) = request.into_parts();
+    tokens::examine(connection, &mut head);
     // The relay could not read compressed messages.
     head.headers.remove(SEC_WEBSOCKET_EXTENSIONS);
     // An upgrade ends the HTTP connection, which must not look like the node's shutdown.
@@ -72,6 +74,7 @@ async fn serve(
 /// Returns the head of the ordinary request that a handshake stands for.
 fn as_post(handshake: Head) -> Head {
     let mut head = Request::new(()).into_parts().0;
+    let mut presented = Presented::of(&handshake);
     head.method = Method::POST;
     head.uri = handshake.uri;
     for (name, value) in &handshake.headers {
@@ -85,5 +88,10 @@ fn as_post(handshake: Head) -> Head {
             head.headers.insert(name, value.clone());
         }
     }
+    // The token may have come as a protocol, which the relay's own calls could not send.
+    if presented.ended_by.is_none() {
+        presented.token = token(&head.headers);
+    }
+    head.extensions.insert(presented);
     head
 }

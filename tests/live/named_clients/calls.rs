@@ -47,6 +47,27 @@ fn a_response_is_lost_only_after_the_selected_commit() {
 }
 
 #[test]
+fn a_streamed_range_gets_the_faults_of_a_read() {
+    Fixture::new(1).run(async |it, app| {
+        let read = async || {
+            let mut parts = app.stream_one("/etcdserverpb.KV/RangeStream", get("k")).await?;
+            let mut keys = 0;
+            while let Some(pb::RangeStreamResponse { range_response }) = parts.message().await? {
+                keys += range_response.unwrap().kvs.len();
+            }
+            Ok::<_, tonic::Status>(keys)
+        };
+        app.set("k", "1").await;
+        it.ok("chaos client error app leader-changed --method read --key k");
+        assert_error(read().await, Code::Unavailable, "etcdserver: leader changed");
+        assert_eq!(read().await.unwrap(), 1);
+        it.ok("chaos client lose-response app --method RangeStream --reset");
+        read().await.unwrap_err();
+        it.ok("chaos wait 2");
+    });
+}
+
+#[test]
 fn a_held_write_commits_after_its_client_has_given_up() {
     Fixture::new(1).run(async |it, app| {
         it.ok("chaos client hold-write app --late 0s");

@@ -37,11 +37,12 @@ pub struct Caller<'a> {
     pub address: &'a str,
     pub format: Format,
     pub requires_leader: bool,
+    pub token: Option<&'a str>,
 }
 
 impl<'a> Caller<'a> {
     pub fn new(address: &'a str, format: Format) -> Caller<'a> {
-        Caller { address, format, requires_leader: false }
+        Caller { address, format, requires_leader: false, token: None }
     }
 
     /// Calls the method that has `path` in the gateway. Its requests are given as JSON.
@@ -88,6 +89,10 @@ impl<'a> Caller<'a> {
         if self.requires_leader {
             let prefix = if self.format == Format::Json { "grpc-metadata-" } else { "" };
             request = request.header(format!("{prefix}hasleader"), "true");
+        }
+        if let Some(token) = self.token {
+            let name = if self.format == Format::Json { "authorization" } else { "token" };
+            request = request.header(name, token);
         }
         if self.format == Format::Json {
             let (mut sender, connection) = http1::handshake(socket).await?;

@@ -63,7 +63,7 @@ async fn outcomes_of(
     for format in FORMATS {
         for (path, request) in CALLS {
             let name = format!("{format:?} {path} {request} hasleader={requires_leader}");
-            let caller = Caller { address, format, requires_leader };
+            let caller = Caller { requires_leader, ..Caller::new(address, format) };
             calls.extend(selects(&name).then_some(async move {
                 let error = caller.call(path, &[request]).await.error().await;
                 // etcd adds this guess to a timeout when it has noticed the broken link in time.
@@ -173,7 +173,7 @@ fn without_a_leader() {
         let mut streams = Vec::new();
         for (path, request) in [("watch", r#"{"create_request":{}}"#), ("lease/keepalive", "{}")] {
             for address in [&direct, relayed] {
-                let caller = Caller { address, format: Format::Grpc, requires_leader: true };
+                let caller = Caller { requires_leader: true, ..Caller::new(address, Format::Grpc) };
                 let open = eventually("the stream does not open", async || {
                     let mut stream = caller.stream(path, &[request]).await;
                     stream.next().await?.contains("header").then_some(stream)

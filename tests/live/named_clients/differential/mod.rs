@@ -5,6 +5,7 @@ mod client;
 mod errors;
 mod responses;
 mod stop;
+mod tokens;
 
 use super::{Fixture, words};
 use crate::support::kvctl_home::Home;

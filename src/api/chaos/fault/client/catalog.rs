@@ -170,7 +170,8 @@ const COMPACT_WATCH: Description = Description {
     about: "Let a watch fall behind a real compaction\n\n\
             The watch misses its next event. After one more write to any key, the history of \
             the whole store is compacted, and the watch ends with etcd's error. With \
-            authentication, pass --user root, because only root may compact.",
+            authentication, pass --user root, because only root may compact. `chaos test` \
+            needs no password.",
     examples: "kvctl chaos client compact-watch worker-a --prefix jobs/",
     help_position: 13,
     parameter: Parameter::None(Kind::CompactWatch),
@@ -248,7 +249,8 @@ const EXPIRE_TOKEN: Description = Description {
     name: "expire-token",
     about: "End the client's token, as a restart of etcd does\n\n\
             The client's connections are reset, and each call with that token fails until the \
-            client logs in again. If the client has no token, the fault waits for one.",
+            client logs in again. If the client has no token, the fault waits until it uses \
+            one.",
     examples: "kvctl chaos client expire-token worker-a",
     help_position: 17,
     parameter: Parameter::None(Kind::ExpireToken),

@@ -1,0 +1,248 @@
+//! The tokens of a client, and the fault that ends them.
+//!
+//! # The problem
+//!
+//! etcd forgets its simple tokens when it restarts, and every token expires. A client that logs in
+//! only once then fails for ever. No request ends a single token, and the refusal differs from one
+//! call and version to the next.
+//!
+//! # The rule
+//!
+//! The relay replaces an ended token by one that no node has issued, so the refusal is the node's
+//! own. A node checks the token of some streams only when they begin, so the fault also resets the
+//! client's connections, as the restart would.
+//!
+//! A token stays ended after its fault, until a login returns it again. Two JWTs of the same second
+//! can be equal. The relay remembers only keyed hashes of tokens.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::{BuildHasher, RandomState};
+use std::rc::Rc;
+
+use http::HeaderValue;
+use http::request::Parts as Head;
+
+use crate::client::{Client, Connection};
+use crate::upstream::token;
+use kvraft_chaos::FaultId;
+use kvraft_chaos::client::{ClientFaultKind, Method};
+use kvraft_control::call_record::CallRecord;
+use kvraft_etcd_client::{AuthError, Reason};
+use kvraft_net::login::PLACEHOLDER_TOKEN;
+use kvraft_types::NodeId;
+
+/// Maximum number of tokens that the relay remembers for one client.
+const MAX_TOKENS: usize = 10_000;
+
+/// Replacement of an ended token. It has the form of no real one, so a node refuses it at once.
+const UNKNOWN_TOKEN: &[u8] = b"ended";
+
+/// Headers of gRPC and of the gateway that may carry a token.
+const HEADERS: [&str; 4] =
+    ["token", "authorization", "grpc-metadata-token", "grpc-metadata-authorization"];
+
+/// Header that carries a token if it begins with [`BEARER`]. A browser has no other way.
+const SOCKET_HEADER: &str = "sec-websocket-protocol";
+
+const BEARER: &[u8] = b"Bearer";
+
+/// What a request has carried before the relay changed it. It is an extension of the request.
+#[derive(Clone, Default)]
+pub struct Presented {
+    pub token: Option<HeaderValue>,
+    /// Fault that has ended the token.
+    pub ended_by: Option<FaultId>,
+}
+
+impl Presented {
+    pub fn of(head: &Head) -> Presented {
+        head.extensions.get().cloned().unwrap_or_default()
+    }
+
+    /// Returns the fault that is to blame if the node has answered with `error`.
+    pub fn cause_of(&self, error: &str) -> Option<FaultId> {
+        self.ended_by.filter(|_| is_denial(error))
+    }
+
+    /// Returns the record of a stream or watch, if the node has refused it for its ended token.
+    pub fn refusal(
+        &self,
+        connection: &Connection,
+        method: &Method,
+        error: &str,
+    ) -> Option<CallRecord> {
+        let fault = self.cause_of(error)?;
+        let record = connection.new_record(method)?;
+        Some(CallRecord { fault: Some(fault), error: Some(error.to_owned()), ..record })
+    }
+}
+
+/// True if another token could avoid `error`. Older versions of etcd deny the permission for a
+/// watch whose token is unknown.
+pub fn is_denial(error: &str) -> bool {
+    use AuthError::{InvalidToken, NoUser, PermissionDenied};
+    matches!(Reason::of_text(error), Some(Reason::Auth(InvalidToken | NoUser | PermissionDenied)))
+}
+
+#[derive(Default)]
+pub struct Tokens {
+    /// The fault that has ended each token, by the token's hash.
+    ended_by: RefCell<BTreeMap<u64, Option<FaultId>>>,
+    /// The same hashes, with the oldest first.
+    order: RefCell<VecDeque<u64>>,
+    hasher: RandomState,
+}
+
+impl Tokens {
+    /// Notes the token that a login has returned to the client.
+    pub fn issued(&self, token: &str) {
+        let hash = self.remember(token.as_bytes());
+        self.ended_by.borrow_mut().insert(hash, None);
+    }
+
+    /// Adds a token unless it is known, and returns its hash.
+    fn remember(&self, token: &[u8]) -> u64 {
+        let hash = self.hasher.hash_one(token);
+        let mut ended_by = self.ended_by.borrow_mut();
+        let mut order = self.order.borrow_mut();
+        ended_by.entry(hash).or_insert_with(|| {
+            order.push_back(hash);
+            None
+        });
+        if order.len() > MAX_TOKENS
+            && let Some(oldest) = order.pop_front()
+        {
+            ended_by.remove(&oldest);
+        }
+        hash
+    }
+
+    fn fault_of(&self, hash: u64) -> Option<FaultId> {
+        self.ended_by.borrow().get(&hash).copied().flatten()
+    }
+
+    fn has_valid(&self) -> bool {
+        self.ended_by.borrow().values().any(Option::is_none)
+    }
+
+    fn end_all(&self, fault: FaultId) {
+        for ended_by in self.ended_by.borrow_mut().values_mut() {
+            ended_by.get_or_insert(fault);
+        }
+    }
+}
+
+/// Replaces the ended tokens of a request, and adds [`Presented`] to it.
+///
+/// A fault that waits for a token fires here, and not at the login. The reset would otherwise lose
+/// the login's response, and the client would never hold the token that has ended.
+pub fn examine(connection: &Connection, head: &mut Head) {
+    // The request of a WebSocket was examined at its handshake.
+    if head.extensions.get::<Presented>().is_some() {
+        return;
+    }
+    let client = &connection.client;
+    let mut presented = Presented { token: token(&head.headers), ended_by: None };
+    for (name, value) in &mut head.headers {
+        let Some((scheme, token)) = split_token(name.as_str(), value.as_bytes()) else { continue };
+        let hash = client.tokens.remember(token);
+        if client.tokens.fault_of(hash).is_none() {
+            end_if_due(client);
+        }
+        if let Some(fault) = client.tokens.fault_of(hash)
+            && let Ok(replacement) = HeaderValue::from_bytes(&[scheme, UNKNOWN_TOKEN].concat())
+        {
+            *value = replacement;
+            presented.ended_by = Some(fault);
+        }
+    }
+    head.extensions.insert(presented);
+}
+
+/// Returns what precedes the token in a header, and the token.
+fn split_token<'v>(name: &str, value: &'v [u8]) -> Option<(&'v [u8], &'v [u8])> {
+    let after_bearer = value.strip_prefix(BEARER).filter(|rest| !separators(rest).is_empty());
+    let start = match after_bearer {
+        Some(rest) if HEADERS.contains(&name) || name == SOCKET_HEADER => {
+            BEARER.len() + separators(rest).len()
+        }
+        None if HEADERS.contains(&name) => 0,
+        _ => return None,
+    };
+    let (scheme, token) = value.split_at(start);
+    (!token.is_empty() && PLACEHOLDER_TOKEN != token).then_some((scheme, token))
+}
+
+/// Returns the commas and spaces with which `text` begins.
+fn separators(text: &[u8]) -> &[u8] {
+    &text[..text.iter().take_while(|byte| b", ".contains(byte)).count()]
+}
+
+/// Ends the tokens that the client already has when a fault begins.
+pub async fn end_at_faults(client: Rc<Client>) {
+    let mut changes = client.faults.changes.subscribe();
+    loop {
+        end_if_due(&client);
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn end_if_due(client: &Client) {
+    // This fault cannot be limited to nodes, so any node finds it.
+    let claim = client.faults.claim(NodeId(0), |spec| spec.kind == ClientFaultKind::ExpireToken);
+    let Some(mut claim) = claim else { return };
+    if client.tokens.has_valid() {
+        claim.fire();
+        client.tokens.end_all(claim.active.fault.id);
+        client.reset_connections();
+    } else {
+        claim.active.note.replace(Some("the client has no token".to_owned()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_found_in_each_header_that_a_node_reads() {
+        for (name, value, expected) in [
+            ("token", "abc.7", Some(("", "abc.7"))),
+            ("token", "Bearers.7", Some(("", "Bearers.7"))),
+            ("authorization", "Bearer abc.7", Some(("Bearer ", "abc.7"))),
+            ("grpc-metadata-token", "abc.7", Some(("", "abc.7"))),
+            (SOCKET_HEADER, "Bearer, abc.7", Some(("Bearer, ", "abc.7"))),
+            (SOCKET_HEADER, "chat", None),
+            ("user-agent", "Bearer abc.7", None),
+            ("token", "", None),
+            ("token", "none", None),
+        ] {
+            let expected = expected.map(|(scheme, token)| (scheme.as_bytes(), token.as_bytes()));
+            assert_eq!(split_token(name, value.as_bytes()), expected, "{name}: {value}");
+        }
+    }
+
+    #[test]
+    fn only_a_login_makes_an_ended_token_valid_again() {
+        let tokens = Tokens::default();
+        let fault_of = |token: &str| tokens.fault_of(tokens.remember(token.as_bytes()));
+        tokens.issued("old");
+        tokens.end_all(FaultId(1));
+        assert!(!tokens.has_valid());
+        assert_eq!((fault_of("old"), fault_of("new")), (Some(FaultId(1)), None));
+        tokens.end_all(FaultId(2));
+        assert_eq!((fault_of("old"), fault_of("new")), (Some(FaultId(1)), Some(FaultId(2))));
+        tokens.issued("old");
+        assert_eq!((fault_of("old"), fault_of("new")), (None, Some(FaultId(2))));
+    }
+
+    #[test]
+    fn the_number_of_tokens_is_limited() {
+        let tokens = Tokens::default();
+        (0..MAX_TOKENS + 5).for_each(|number| tokens.issued(&number.to_string()));
+        assert_eq!(tokens.ended_by.borrow().len(), MAX_TOKENS);
+    }
+}
