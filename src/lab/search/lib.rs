@@ -31,6 +31,7 @@ mod complaint;
 mod findings;
 mod injected_errors;
 mod kubernetes;
+mod operator;
 mod options;
 mod order;
 mod phases;

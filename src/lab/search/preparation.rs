@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use crate::operator;
 use crate::program::Program;
 use crate::record::Ending;
 use crate::run::{Application, Kubernetes};
@@ -78,6 +79,10 @@ impl TestProgram {
         directory: &Path,
         cluster_variables: impl Fn(Option<(&str, &[SocketAddr])>) -> Result<Variables, E>,
     ) -> Result<Application, E> {
+        // An API server has users of its own, and none in the store.
+        if server.is_none() {
+            operator::add(supervisor).await.map_err(PreparationError::Control)?;
+        }
         for (client, port) in &self.fixed_ports {
             let added = named_clients::add_at(supervisor, client, *port).await;
             added.map_err(PreparationError::FixedPort)?;

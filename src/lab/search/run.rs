@@ -21,7 +21,7 @@ use crate::kubernetes::resource::concerns_tested_object;
 use crate::program::{Program, RunningProgram};
 use crate::record::{FaultRecord, RunRecord};
 use crate::services::{Service, Services};
-use crate::store_changes;
+use crate::{operator, store_changes};
 use kvraft_chaos::client::{ClientFault, ClientFaultKind};
 use kvraft_config::ClusterDirectory;
 use kvraft_control::call_record::{CallRecord, MAX_RECORDING_BYTES, unix_micros};
@@ -120,7 +120,8 @@ pub async fn run(
     let cluster = RunningCluster::connect(&directory.supervisor_address(), None).await?;
     let endpoints = cluster.status.nodes.iter().filter_map(|node| Some(node.grpc?.to_string()));
     let store = Client::with_tls(endpoints, Options::default(), cluster.credentials.tls.as_ref());
-    let store = store.map_err(TrialError::NotNow)?;
+    let login = operator::login(directory);
+    let store = store.map_err(TrialError::NotNow)?.with_login(login.clone());
     // The writes of an API server's start, and of the setup, are no part of the run.
     let first_revision = match application.kubernetes {
         Some(_) => store_changes::next_revision(&store).await.map_err(io::Error::other)?,
@@ -129,7 +130,7 @@ pub async fn run(
     let supervisor = launch::connect(directory).await?;
     let clock = HistoryHandle::start(1, None);
     let mut faults =
-        ScenarioFaults::start(scenario, &cluster.supervisor, true, None, &clock).await?;
+        ScenarioFaults::start(scenario, &cluster.supervisor, true, login, &clock).await?;
     let services = Vec::from_iter(application.services.iter().map(|(name, _)| name.clone()));
     let paused_clients = paused_clients(scenario, &services);
     let missed_pauses = RefCell::default();

@@ -10,14 +10,18 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::kubernetes::resource::Resource;
 use crate::record::{Change, RunRecord};
+use kvraft_config::operator::OPERATOR;
 use kvraft_control::call_record::{recorded_text, unix_micros};
 use kvraft_etcd_client::{
-    Client, Error, Event, WatchError, WatchOptions, WatchResponse, is_delete, pb,
+    Client, Error, Event, Reason, WatchError, WatchOptions, WatchResponse, is_delete, pb,
 };
 use kvraft_trial::program_link::ProgramLink;
 use kvraft_types::Revision;
 
 const MAX_CHANGES: usize = 200_000;
+
+/// Number of refusals in a row after which kvctl's user counts as having lost its rights.
+const MAX_DENIALS: u32 = 3;
 
 /// Time without a change after which controllers count as idle, and the limit of the wait for it.
 const QUIET_TIME: Duration = Duration::from_millis(400);
@@ -43,6 +47,7 @@ pub async fn collect(
     let all = WatchOptions { key: "\0".into(), range_end: "\0".into(), ..WatchOptions::default() };
     let watch = |start| store.watch(WatchOptions { start: Some(start), ..all.clone() });
     let mut watcher = watch(first);
+    let mut denials = 0;
     let omission = loop {
         match watcher.next().await {
             Ok(WatchResponse::Events { events, .. }) => {
@@ -52,10 +57,20 @@ pub async fn collect(
                     break format!("findings about leases and watches after {MAX_CHANGES} changes");
                 }
             }
+            Ok(WatchResponse::Standing { .. }) => denials = 0,
             Ok(_) => {}
             Err(WatchError::Compacted { compacted, .. }) => {
                 record.borrow_mut().lacks_changes = true;
                 watcher = watch(compacted);
+            }
+            // The test may have enabled authentication between the login and the watch.
+            Err(error) if is_denial(&error) && denials < MAX_DENIALS => {
+                denials += 1;
+                watcher = watch(watcher.position().unwrap_or(first));
+            }
+            Err(error) if is_denial(&error) => {
+                let why = format!("the test has deleted or changed kvctl's user `{OPERATOR}`");
+                break format!("findings about leases and watches, because {why}: {error}");
             }
             Err(error) => break format!("findings about leases and watches: {error}"),
         }
@@ -63,6 +78,10 @@ pub async fn collect(
     let mut record = record.borrow_mut();
     record.lacks_changes = true;
     record.omissions.push(omission);
+}
+
+fn is_denial(error: &WatchError) -> bool {
+    matches!(Reason::of_text(&error.to_string()), Some(Reason::Auth(_)))
 }
 
 fn add(event: &Event, link: &ProgramLink, record: &mut RunRecord) {
