@@ -9,6 +9,7 @@ mod end_objects;
 mod end_state;
 mod kind;
 mod leases;
+mod tokens;
 mod watches;
 mod writes;
 
@@ -54,6 +55,7 @@ pub fn find(run: &RunRecord, reference: &RunRecord) -> Vec<Finding> {
         all.extend(writes::repetitions(run));
         all.extend(leases::losses(run, reference));
         all.extend(leases::overwritten_keys(run));
+        all.extend(tokens::never_renewed(run));
         all.extend(watches::gaps(run));
         all.extend(watches::never_resumed(run, reference));
     }
