@@ -6,6 +6,7 @@ mod connections;
 mod differential;
 mod kubernetes;
 mod life_cycle;
+mod users;
 mod watches;
 
 use std::time::Duration;
