@@ -1,6 +1,6 @@
 //! Clients that went on with a token that had ended.
 
-use super::{Finding, FindingKind, MAX_FINDINGS};
+use super::{Finding, FindingKind, MAX_FINDINGS, had_time_to_recover};
 use crate::record::RunRecord;
 use kvraft_chaos::client::Method;
 use kvraft_control::call_record::CallRecord;
@@ -31,12 +31,19 @@ fn finding(run: &RunRecord, client: &str) -> Option<Finding> {
     // The token ended at a fault, so this finding precedes those that follow from it.
     let starts = run.faults.iter().filter_map(|fault| Some(fault.span?.0));
     let micros = starts.filter(|start| *start <= first.ended_micros).max();
+    let micros = micros.unwrap_or(first.ended_micros);
+    let is_repeated = last.began_micros >= first.ended_micros + IN_FLIGHT_MICROS;
+    // The refusal of a call that was under way may arrive after the new login.
+    let has_logged_in = run.calls.iter().any(|call| {
+        call.client == client && call.method == Method::Authenticate && call.began_micros > micros
+    });
+    let is_stuck = !has_logged_in && had_time_to_recover(run, first.ended_micros);
     Some(Finding {
         kind: FindingKind::TokenNeverRenewed,
         text,
         // A client that stops at the refusal may leave the login to its caller.
-        suspicious: last.began_micros >= first.ended_micros + IN_FLIGHT_MICROS,
-        micros: micros.unwrap_or(first.ended_micros),
+        suspicious: is_repeated || is_stuck,
+        micros,
     })
 }
 
@@ -92,6 +99,17 @@ mod tests {
             assert!(after(rest).is_empty(), "{rest}");
         }
         assert_eq!(after("; a Authenticate - 1; a Range k 0"), [false]);
+    }
+
+    #[test]
+    fn a_single_refusal_is_suspicious_if_the_run_goes_on_without_a_login() {
+        let idle = "; b Range - 1".repeat(6);
+        for (calls, expected) in [("a Watch k 0", true), ("a Authenticate - 1; a Watch k 0", false)]
+        {
+            let mut run = run(&format!("{calls}{idle}"), INVALID);
+            run.faults.push(FaultRecord { span: Some((1, 1)), ..Default::default() });
+            assert_eq!(found(&run), [expected], "{calls}");
+        }
     }
 
     #[test]
