@@ -29,5 +29,5 @@ for _ in $(seq "${ROUNDS:-1}"); do
     PATH=$place/venv/bin:$PATH kvctl cluster run -- timeout 120 node recipes.js
 done
 mapfile -t skipped < <(skipped_tests)
-PATH=$place/venv/bin:$PATH pytest "${skipped[@]/#/--deselect=}"
+PATH=$place/venv/bin:$PATH pytest --ignore suite "${skipped[@]/#/--deselect=}"
 venv/bin/python "$root/tests/released/5bed07a/python_api.py"

@@ -4,6 +4,7 @@ mod calls;
 mod chaos_test;
 mod connections;
 mod differential;
+mod gate;
 mod kubernetes;
 mod life_cycle;
 mod users;

@@ -41,7 +41,7 @@ pub enum Chaos {
     Heal(Heal),
     Lint(Lint),
     Run(run::Run),
-    Test(test::Test),
+    Test(Box<test::Test>),
 }
 
 /// Show active faults: their start, their end and their origin
@@ -109,7 +109,7 @@ pub async fn run(global: &Global, command: Chaos) -> CommandResult {
         Chaos::Drill(drill) => drill::run(global, drill).await,
         Chaos::Lint(lint) => lint::run(global, &lint),
         Chaos::Run(run) => run::run(global, run).await,
-        Chaos::Test(test) => test::run(global, test).await,
+        Chaos::Test(test) => test::run(global, *test).await,
         Chaos::Wait(wait) => wait::run(global, wait).await,
         Chaos::Fault(fault) => inject::run(global, fault).await,
     }

@@ -179,7 +179,7 @@ pub fn tests(cases: &[CaseResult]) -> String {
     for (reason, tests) in others {
         let more = if tests.len() > NAMED_TESTS { ", …" } else { "" };
         let names = tests[..tests.len().min(NAMED_TESTS)].join(", ");
-        lines.push(format!("{} skipped ({reason}): {names}{more}", tests.len()));
+        lines.push(format!("{} did not ({reason}): {names}{more}", tests.len()));
     }
     lines.join("\n")
 }
