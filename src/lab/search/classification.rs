@@ -4,7 +4,8 @@
 //! therefore a wrong result unless all of this holds for each failed test:
 //!
 //! 1. A fault has caused an error for the command itself, shortly before its end.
-//! 2. The test's complaint names that error.
+//! 2. The test's complaint names that error, or the test has ended right at the failed call with an
+//!    exception or without a word.
 //! 3. It reports no failed assertion, except one about that very error.
 //! 4. If the error may merely have been logged: the command has not gone on after the failed call.
 //!
@@ -73,9 +74,11 @@ fn is_at_injected_error(run: &RunRecord, errors: &InjectedErrors, complaint: &Co
         Some(_) if is_assertion => has_stopped && errors.are_named_in(&complaint.reason),
         Some(_) => {
             // A library may wrap the error, and a program that the test has called only prints it.
+            let is_printed = || !has_written_since(run) && errors.are_named_in(&output(run));
+            let is_shown_elsewhere = has_ended_at_failed_call(run) || (has_stopped && is_printed());
             errors.are_named_in(&complaint.reason)
                 || errors.are_quoted_in(&complaint.details)
-                || (has_stopped && !has_written_since(run) && errors.are_named_in(&output(run)))
+                || (complaint.is_exception && is_shown_elsewhere)
         }
         None if complaint.details.is_empty() => has_ended_at_failed_call(run),
         None => !is_assertion && has_stopped && errors.are_named_in(&complaint.reason),
@@ -121,12 +124,17 @@ fn is_failed_by_fault(call: &CallRecord) -> bool {
     call.fault.is_some() && !is_successful(call)
 }
 
-/// Returns true if a command without output has exited right after a fault failed its last call.
+/// Returns true if the command has exited right after a failed call, and has at most cleaned up.
 fn has_ended_at_failed_call(run: &RunRecord) -> bool {
-    let last = own_calls(run).max_by_key(|call| call.began_micros);
-    last.is_some_and(|call| {
-        is_failed_by_fault(call) && run.lasted < run.offset(call.ended_micros) + EXIT_TIME
-    })
+    let Some(failed) = last_failed_call(run) else { return false };
+    let later = own_calls(run).filter(|call| call.began_micros > failed.began_micros);
+    let mut requests = later.filter(|call| call.method.is_selectable());
+    let is_cleanup = |call: &CallRecord| {
+        matches!(call.method, Method::DeleteRange | Method::LeaseRevoke)
+            && call.method != failed.method
+    };
+    requests.next().is_none_or(is_cleanup)
+        && run.lasted < run.offset(failed.ended_micros) + EXIT_TIME
 }
 
 /// Returns true if a client has used the keys of its last failed call again, other than to delete

@@ -17,6 +17,8 @@ pub struct Complaint {
     pub details: String,
     /// The line that says it best.
     pub headline: String,
+    /// True if the runner has reported an exception, and not only what the test has printed.
+    pub is_exception: bool,
 }
 
 /// Returns a complaint for each failed test, or else one for the whole command.
@@ -35,6 +37,7 @@ fn of_test(test: &TestId, failure: &TestFailure) -> Complaint {
         reason: format!("{kind}\n{reason}"),
         details: format!("{kind}\n{message}\n{details}"),
         headline: after_title.or(reason.lines().next()).unwrap_or(kind).trim().to_owned(),
+        is_exception: reason == message,
     }
 }
 
@@ -46,6 +49,7 @@ fn of_command(run: &RunRecord) -> Complaint {
             reason: text.clone(),
             details: text.clone(),
             headline: text,
+            is_exception: false,
         };
     }
     let since = run.first_hit().unwrap_or_default();
@@ -70,6 +74,7 @@ fn of_command(run: &RunRecord) -> Complaint {
         reason: Vec::from_iter(new).join("\n"),
         details: texts.join("\n"),
         headline: headline.map_or("", |text| text.trim()).to_owned(),
+        is_exception: false,
     }
 }
 

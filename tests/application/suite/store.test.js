@@ -3,8 +3,9 @@ const assert = require('node:assert');
 const { test } = require('node:test');
 
 async function call(path, body) {
-  const url = `${process.env.ETCDCTL_ENDPOINTS.split(',')[0]}/v3/kv/${path}`;
+  const url = `http://${process.env.ETCDCTL_ENDPOINTS.split(',')[0]}/v3/kv/${path}`;
   const response = await fetch(url, { method: 'POST', body: JSON.stringify(body) });
+  if (!response.ok) throw new Error(await response.text());
   return response.json();
 }
 

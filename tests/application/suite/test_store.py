@@ -7,7 +7,7 @@ import urllib.request
 
 
 def call(path, **body):
-    url = os.environ["ETCDCTL_ENDPOINTS"].split(",")[0] + "/v3/kv/" + path
+    url = "http://" + os.environ["ETCDCTL_ENDPOINTS"].split(",")[0] + "/v3/kv/" + path
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     return json.load(opener.open(url, json.dumps(body).encode()))
 

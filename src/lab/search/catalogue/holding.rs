@@ -7,8 +7,11 @@ use crate::phases::{ClientProfile, Hold, IdleTime, MAX_TTL, Phase};
 use crate::plan::{Fault, Form, PlannedFault, Start};
 use kvraft_chaos::client::{ClientFaultKind as Kind, ClientFaultSpec};
 
+/// Time by which a fault usually begins later than planned.
+const USUAL_TRIGGER_DELAY: Duration = TRIGGER_DELAY.checked_div(2).unwrap();
+
 /// Shortest time between two requests at which a pause is aimed.
-const MIN_IDLE_TIME: Duration = TRIGGER_DELAY.checked_div(2).unwrap();
+const MIN_IDLE_TIME: Duration = USUAL_TRIGGER_DELAY;
 
 /// Last part of an idle time, in which the pause of a holder begins. The pause does harm between a
 /// check and the request that relies on it:
@@ -59,9 +62,10 @@ impl Builder<'_> {
     fn starts_before_calls(&self, hold: &Hold) -> Vec<Start> {
         let profile = self.profile;
         let idle_times = profile.idle_times(hold.call, MIN_IDLE_TIME);
-        let start = |(idle, divisor): (&IdleTime, u32)| Start {
-            calls: Some(profile.condition_after(idle.after)),
-            wait: idle.usual - idle.usual.min(PAUSE_WINDOW) / divisor,
+        let start = |(idle, divisor): (&IdleTime, u32)| {
+            let lead = idle.usual.min(PAUSE_WINDOW) / divisor + USUAL_TRIGGER_DELAY;
+            let calls = Some(profile.condition_after(idle.after));
+            Start { calls, wait: idle.usual.saturating_sub(lead) }
         };
         idle_times.iter().zip(LEAD_DIVISORS).map(start).collect()
     }

@@ -107,6 +107,8 @@ fn a_test_may_assert_on_the_error_or_get_it_from_another_program() {
         ("a Put! k 2; a Put k 3", "AssertionError: 21 after ConnectionResetError", "", WrongResult),
         ("a Put! k 2", "AssertionError: 21 != 20", "connection reset", WrongResult),
         ("a Put! k 2", "exit status 1", "connection reset", GaveUp),
+        ("a Put! k 2; a DeleteRange k 3", "fetch failed", "", GaveUp),
+        ("a Put! k 2; a Range other 2", "KeyError", "", WrongResult),
         ("a Put! k 2; a Put other 3", "exit status 1", "connection reset", WrongResult),
     ] {
         let mut run = failed(RESET, calls, output);
