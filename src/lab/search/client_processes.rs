@@ -1,8 +1,8 @@
 //! Processes that the command has started for its named clients.
 //!
 //! A test often starts the program's members itself, and not as services. Their worst bugs need a
-//! pause of the process, which no fault of the network can imitate. A process belongs to a client if
-//! it is connected to that client's ports, and to no other client's.
+//! pause of the process, which no fault of the network can imitate. A process belongs to a client
+//! if it is connected to that client's ports, and to no other client's.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

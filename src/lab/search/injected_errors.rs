@@ -1,8 +1,8 @@
 //! Errors that the faults of a run have caused for the command, and the names of those errors.
 //!
 //! A node's error has a known text. A broken or silent connection has none, so each client reports
-//! it with the word of its operating system, of gRPC or of HTTP. Names are compared without case and
-//! separators, so that `DEADLINE_EXCEEDED` and `DeadlineExceeded` are the same.
+//! it with the word of its operating system, of gRPC or of HTTP. Names are compared without case
+//! and separators, so that `DEADLINE_EXCEEDED` and `DeadlineExceeded` are the same.
 
 use std::time::Duration;
 

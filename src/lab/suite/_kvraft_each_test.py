@@ -3,9 +3,10 @@
 It writes JUnit XML of its own, because pytest's names in that format cannot select a test.
 """
 
+from __future__ import annotations
+
 import os
 from pathlib import Path
-from typing import Optional
 from xml.etree import ElementTree
 
 import pytest
@@ -30,7 +31,7 @@ def pytest_cmdline_main(config: pytest.Config) -> None:
             setattr(config.option, option, value)
 
 
-def pytest_ignore_collect(collection_path: Path) -> Optional[bool]:
+def pytest_ignore_collect(collection_path: Path) -> bool | None:
     """Saves the time to import the other tests."""
     if RESULTS is None or not FILE or collection_path.name == "__init__.py":
         return None

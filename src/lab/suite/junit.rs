@@ -167,7 +167,9 @@ impl Parser {
 
 fn attribute(element: &BytesStart<'_>, name: &str) -> Result<String, quick_xml::Error> {
     let Some(attribute) = element.try_get_attribute(name)? else { return Ok(String::new()) };
-    Ok(attribute.normalized_value(XmlVersion::Implicit1_0)?.into_owned())
+    // A message may refer to a character that XML forbids.
+    let value = attribute.normalized_value(XmlVersion::Implicit1_0);
+    Ok(value.unwrap_or_else(|_| String::from_utf8_lossy(&attribute.value)).into_owned())
 }
 
 /// Returns the end of a long stack trace, because the exception usually comes last.
@@ -211,7 +213,7 @@ mod tests {
 
     #[test]
     fn references_are_resolved_and_only_the_first_failure_counts() {
-        let xml = "<testsuite><testcase name='a &lt;&#233;'><failure>1 &amp; 2</failure>\
+        let xml = "<testsuite><testcase name='a &lt;&#233;' file='&#0;'><failure>1 &amp; 2</failure>\
                    <error message='teardown'>3</error><skipped/></testcase></testsuite>";
         let [result] = &parse(xml).unwrap()[..] else { panic!() };
         assert_eq!(result.id.to_string(), "a <é");

@@ -1,7 +1,7 @@
 //! File in which a runner is to report the results of one run.
 //!
-//! A runner that crashes leaves no file, half a file, or that of an earlier run. Each of these is an
-//! error, because it would otherwise pass for a run without failures.
+//! A runner that crashes leaves no file, half a file, or that of an earlier run. Each of these is
+//! an error, because it would otherwise pass for a run without failures.
 
 use std::fs;
 use std::io::ErrorKind;

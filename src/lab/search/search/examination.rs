@@ -22,8 +22,8 @@ const ALLOWED_MISSES: u32 = 2;
 /// Highest number of earlier doubts that raise the demands on a failure.
 const MAX_DOUBTS: u32 = 4;
 
-/// A failure that takes less time than this must come once more. Such a test makes many runs, and so
-/// has many chances to fail twice by accident.
+/// A failure that takes less time than this must come once more. Such a test makes many runs, and
+/// so has many chances to fail twice by accident.
 const SHORT_FAILURE: Duration = Duration::from_secs(2);
 
 /// Run without faults that has failed.
