@@ -9,7 +9,7 @@
 //! 3. It reports no failed assertion, except one about that very error.
 //! 4. If the error may merely have been logged: the command has not gone on after the failed call.
 //!
-//! A test that hangs has given up only if it is waiting for the writes of a part that has.
+//! A test has also given up if one of its threads has, and another waits in vain for its writes.
 
 #[cfg(test)]
 mod tests;
@@ -51,9 +51,12 @@ pub fn classify(run: &RunRecord, reference: &RunRecord) -> Option<FailureKind> {
     if run.has_passed() {
         return None;
     }
+    // A second failed test may have nothing to do with those writes.
+    if run.failed_tests().count() <= 1 && waits_for_abandoned_writes(run, reference) {
+        return Some(FailureKind::GaveUp);
+    }
     if run.exit_code.is_none() {
-        let has_given_up = waits_for_abandoned_writes(run, reference);
-        return Some(if has_given_up { FailureKind::GaveUp } else { FailureKind::Hang });
+        return Some(FailureKind::Hang);
     }
     let errors = InjectedErrors::of(run, reference.lasted);
     let has_given_up = |complaint: &Complaint| is_at_injected_error(run, &errors, complaint);
@@ -74,8 +77,13 @@ fn is_at_injected_error(run: &RunRecord, errors: &InjectedErrors, complaint: &Co
         Some(_) if is_assertion => has_stopped && errors.are_named_in(&complaint.reason),
         Some(_) => {
             // A library may wrap the error, and a program that the test has called only prints it.
-            let is_printed = || !has_written_since(run) && errors.are_named_in(&output(run));
-            let is_shown_elsewhere = has_ended_at_failed_call(run) || (has_stopped && is_printed());
+            let output = output(run);
+            let is_last = has_stopped && !has_written_since(run);
+            // A runner that tries a failed test again reports only that the test is flaky.
+            let is_rerun =
+                complaint.headline.to_lowercase().contains("flaky") && !reports_assertion(&output);
+            let is_printed = (is_last || is_rerun) && errors.are_named_in(&output);
+            let is_shown_elsewhere = is_printed || has_ended_at_failed_call(run);
             errors.are_named_in(&complaint.reason)
                 || errors.are_quoted_in(&complaint.details)
                 || (complaint.is_exception && is_shown_elsewhere)

@@ -108,6 +108,9 @@ fn a_test_may_assert_on_the_error_or_get_it_from_another_program() {
         ("a Put! k 2", "AssertionError: 21 != 20", "connection reset", WrongResult),
         ("a Put! k 2", "exit status 1", "connection reset", GaveUp),
         ("a Put! k 2; a DeleteRange k 3", "fetch failed", "", GaveUp),
+        ("a Watch k 1; a Put! k 2", "AssertionError: 1 event, not 2", "", GaveUp),
+        ("a Put! k 2; a Put k 3", "Flaky", "connection reset", GaveUp),
+        ("a Put! k 2; a Put k 3", "Flaky", "connection reset\nAssertionError", WrongResult),
         ("a Put! k 2; a Range other 2", "KeyError", "", WrongResult),
         ("a Put! k 2; a Put other 3", "exit status 1", "connection reset", WrongResult),
     ] {

@@ -67,6 +67,9 @@ impl RunLog {
             details = fault_lines(run);
         }
         let results_error = run.results_error().filter(|_| run.exit_code.is_some());
+        if let Some(error) = results_error.filter(|_| run.exit_code == Some(0)) {
+            return self.print(format!("{}: no result, because {error}{details}", request.name));
+        }
         details.extend(results_error.map(|error| format!("\n    {error}")));
         self.print(format!("{}: {}{label}{details}", request.name, run.ending()))
     }
