@@ -88,6 +88,7 @@ impl Engine {
             _ => call.route,
         };
         let status = match (situation, route) {
+            (TransientError::Unavailable, _) => return None,
             // The node checks this before the call reaches any service.
             (NoLeader, _) if call.requires_leader => return Some(no_leader()),
             (_, Route::Local) | (TooManyRequests, Route::Read | Route::Leader) => return None,

@@ -7,7 +7,7 @@ use super::command_line::CommandLine;
 use super::diagnostic::Diagnostic;
 use super::spanned::SpannedText;
 use super::trigger::parse_count;
-use kvraft_chaos::client::{CallSelector, Method, check_client_name};
+use kvraft_chaos::client::{CallSelector, Method, Verb, check_client_name};
 
 /// A watch's creation and its messages, which a condition can count but no fault can select.
 const WATCH_METHODS: [Method; 2] = [Method::Watch, Method::WatchEvents];
@@ -42,7 +42,7 @@ impl CallCondition {
 
     /// Returns true if a condition can name `method`.
     pub fn can_count(method: &Method) -> bool {
-        method.is_selectable() || WATCH_METHODS.contains(method)
+        method.is_selectable() || WATCH_METHODS.contains(method) || Verb::of(method).is_some()
     }
 }
 
@@ -50,6 +50,9 @@ fn parse_method(text: &str) -> Result<Method, String> {
     if let Some(method) = WATCH_METHODS.into_iter().find(|it| it.name().eq_ignore_ascii_case(text))
     {
         return Ok(method);
+    }
+    if let Ok(verb) = text.parse::<Verb>() {
+        return Ok(verb.method());
     }
     match text.parse()? {
         CallSelector::Method(method) => Ok(method),

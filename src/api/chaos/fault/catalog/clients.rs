@@ -20,8 +20,9 @@ const DIRECTION: Argument =
     Argument("[--direction WAY=both]", "Affected direction: `requests`, `responses` or `both`");
 const METHOD: Argument = Argument(
     "[--method NAME]",
-    "Select a method such as `Put`, `Txn` or `LeaseKeepAlive`, or else `write`, `read` or `any` \
-     [default: the calls that write keys; for `error`, all that can get it]",
+    "Select a method such as `Put` or `Txn`, a verb of Kubernetes such as `patch`, or else \
+     `write`, `read` or `any` [default: the calls that write keys; for `error`, all that can \
+     get it]",
 );
 const KEY: Argument = Argument("[--key KEY]", "Select only what touches this key");
 const PREFIX: Argument = Argument("[--prefix TEXT]", "Select only what touches such a key");
@@ -32,15 +33,18 @@ const RESET: Argument = Argument("[--reset]", "Reset the connection at once, ins
 const SIZE: Argument = Argument("SIZE", "Bytes per second");
 const LATE: Argument =
     Argument("[--late TIME=1s]", "Time from the client's giving up until the commit");
-const ERROR: Argument =
-    Argument("ERROR", "`no-leader`, `leader-changed`, `timeout` or `too-many-requests`");
+const ERROR: Argument = Argument(
+    "ERROR",
+    "`no-leader`, `leader-changed`, `timeout`, `too-many-requests` or `unavailable`",
+);
 
 /// It is built once and never freed, so its parts can be static like those of the other commands.
 pub static COMMAND: LazyLock<FaultCommand> = LazyLock::new(|| FaultCommand {
     name: "client",
     about: "Disturb the connections or single calls of your own program\n\n\
             The program must use the endpoints from `kvctl env --client NAME`. The first five \
-            faults also apply to the native protocol.",
+            faults also apply to the native protocol. With Kubernetes, the faults also apply to \
+            the client's requests to the API server, whose keys are RESOURCE/NAMESPACE/NAME.",
     examples: "\
   eval \"$(kvctl env --client worker-a)\"       then start the program
   kvctl chaos client cut worker-a --for 10s

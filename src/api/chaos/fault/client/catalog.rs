@@ -7,7 +7,7 @@ use super::description::{Description, Parameter, Symptom, Target};
 use super::kind::ClientFaultKind as Kind;
 
 /// All faults, in the order in which `kvctl chaos test --faults` lists them.
-pub const ALL: [&Description; 17] = [
+pub const ALL: [&Description; 18] = [
     &CUT,
     &RESET,
     &REFUSE,
@@ -25,6 +25,7 @@ pub const ALL: [&Description; 17] = [
     &DELAY_WATCH,
     &LAG_WATCH,
     &EXPIRE_TOKEN,
+    &RESTART_SERVER,
 ];
 
 pub fn describe(kind: Kind) -> &'static Description {
@@ -46,6 +47,7 @@ pub fn describe(kind: Kind) -> &'static Description {
         Kind::DelayWatch { .. } => &DELAY_WATCH,
         Kind::LagWatch { .. } => &LAG_WATCH,
         Kind::ExpireToken => &EXPIRE_TOKEN,
+        Kind::RestartServer => &RESTART_SERVER,
     }
 }
 
@@ -147,7 +149,9 @@ const HOLD_WRITE: Description = Description {
 
 const ERROR: Description = Description {
     name: "error",
-    about: "Answer a call with one of etcd's transient errors; the call has no effect",
+    about: "Answer a call with a transient error; the call has no effect\n\n\
+            Kubernetes' API server answers `too-many-requests` with 429, `unavailable` with \
+            503, `timeout` with 504, and the others with 500.",
     examples: "kvctl chaos client error worker-a no-leader --count all --for 3s",
     help_position: 9,
     parameter: Parameter::Error(|error| Kind::Error { error }),
@@ -250,11 +254,25 @@ const EXPIRE_TOKEN: Description = Description {
     about: "End the client's token, as a restart of etcd does\n\n\
             The client's connections are reset, and each call with that token fails until the \
             client logs in again. If the client has no token, the fault waits until it uses \
-            one.",
+            one.\n\n\
+            With Kubernetes, the client's kubeconfig and token file get a new token. The old one \
+            expires 70 s later, or at the end of --for.",
     examples: "kvctl chaos client expire-token worker-a",
     help_position: 17,
     parameter: Parameter::None(Kind::ExpireToken),
     target: Target::Tokens,
+    symptom: Symptom::Errors,
+};
+
+const RESTART_SERVER: Description = Description {
+    name: "restart-server",
+    about: "Let the client see a restart of Kubernetes' API server\n\n\
+            Its connections are closed, and new ones refused until the fault ends. A watch that \
+            it then resumes fails with 410 Gone. Other clients are still served.",
+    examples: "kvctl chaos client restart-server operator --for 3s",
+    help_position: 18,
+    parameter: Parameter::None(Kind::RestartServer),
+    target: Target::ApiServer,
     symptom: Symptom::Errors,
 };
 

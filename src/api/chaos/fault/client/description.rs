@@ -63,6 +63,8 @@ pub enum Target {
     Leases,
     /// The tokens that the client has, once.
     Tokens,
+    /// Kubernetes' API server, as the client sees it.
+    ApiServer,
 }
 
 /// Option that narrows the target of a fault.
@@ -92,7 +94,7 @@ impl Target {
             Target::WatchRequests => &[Key, Skip, Count, Nodes],
             Target::Events => &[Key, Deletions, Skip, Count, Nodes],
             Target::AllEvents => &[Key, Deletions, Skip, Nodes],
-            Target::Leases | Target::Tokens => &[],
+            Target::Leases | Target::Tokens | Target::ApiServer => &[],
         }
     }
 

@@ -55,9 +55,11 @@ pub enum ClientFaultKind {
     },
     /// The client's token is no longer accepted, and its connections are reset.
     ExpireToken,
+    /// Kubernetes' API server is down for the client, and then no longer resumes its watches.
+    RestartServer,
 }
 
-/// Error of etcd after which a later attempt may succeed.
+/// Error after which a later attempt may succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -66,7 +68,9 @@ pub enum TransientError {
     LeaderChanged,
     Timeout,
     TooManyRequests,
+    /// Status 503 of Kubernetes' API server. etcd has no such error.
+    Unavailable,
 }
 
 kvraft_text::impl_words!(TransientError: NoLeader = "no-leader", LeaderChanged = "leader-changed",
-    Timeout = "timeout", TooManyRequests = "too-many-requests");
+    Timeout = "timeout", TooManyRequests = "too-many-requests", Unavailable = "unavailable");

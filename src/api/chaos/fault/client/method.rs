@@ -6,6 +6,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::verb::Verb;
+
 /// Declares [`Method`], so that the name of each variant is its name in etcd's API.
 macro_rules! methods {
     ($($(#[$doc:meta])* $name:ident,)*) => {
@@ -102,6 +104,17 @@ const QUERIES: [Method; 9] = [
 ];
 
 impl Method {
+    /// Returns true if a user means the same by both. `get` and `delete` are verbs of Kubernetes,
+    /// and also etcdctl's names for `Range` and `DeleteRange`.
+    pub fn is_synonym_of(&self, other: &Method) -> bool {
+        let in_etcd = |method: &Method| match Verb::of(method) {
+            Some(Verb::Get) => Method::Range,
+            Some(Verb::Delete) => Method::DeleteRange,
+            _ => method.clone(),
+        };
+        in_etcd(self) == in_etcd(other)
+    }
+
     /// Returns true for one of the [`PROPOSALS`].
     pub fn is_proposal(&self) -> bool {
         PROPOSALS.contains(self)
@@ -110,6 +123,25 @@ impl Method {
     /// Returns true if a fault can select the calls of this method by its name.
     pub fn is_selectable(&self) -> bool {
         self.is_proposal() || QUERIES.contains(self)
+    }
+}
+
+impl Verb {
+    /// Returns `None` for a method of etcd alone.
+    pub fn of(method: &Method) -> Option<Verb> {
+        match method {
+            Method::Watch => Some(Verb::Watch),
+            Method::Other(name) => name.parse().ok(),
+            _ => None,
+        }
+    }
+
+    /// Returns the method under which a request with this verb is recorded.
+    pub fn method(self) -> Method {
+        match self {
+            Verb::Watch => Method::Watch,
+            _ => Method::Other(self.to_string()),
+        }
     }
 }
 
@@ -186,7 +218,9 @@ impl CallSelector {
         match self {
             CallSelector::Writes => true,
             CallSelector::Reads | CallSelector::Any => false,
-            CallSelector::Method(method) => method.is_proposal(),
+            CallSelector::Method(method) => {
+                method.is_proposal() || Verb::of(method).is_some_and(Verb::is_write)
+            }
         }
     }
 }
@@ -196,7 +230,8 @@ impl FromStr for CallSelector {
     type Err = String;
 
     fn from_str(text: &str) -> Result<CallSelector, String> {
-        let methods = PROPOSALS.into_iter().chain(QUERIES).map(CallSelector::Method);
+        let verbs = Verb::SELECTABLE.map(Verb::method);
+        let methods = PROPOSALS.into_iter().chain(QUERIES).chain(verbs).map(CallSelector::Method);
         let all = Vec::from_iter(CallSelector::GROUPS.into_iter().chain(methods));
         match text.replace(['-', '_'], "").to_lowercase().as_str() {
             "get" => Ok(CallSelector::Method(Method::Range)),
@@ -223,6 +258,19 @@ mod tests {
         for (json, method) in [("\"Put\"", Method::Put), ("\"put\"", unknown)] {
             assert_eq!(serde_json::from_str::<Method>(json).unwrap(), method);
             assert_eq!(serde_json::to_string(&method).unwrap(), json);
+        }
+    }
+
+    #[test]
+    fn a_verb_selects_its_own_requests_and_no_others() {
+        let verbs = Vec::from_iter(Verb::SELECTABLE.into_iter().chain([Verb::Get, Verb::Delete]));
+        for verb in &verbs {
+            let Ok(CallSelector::Method(selected)) = verb.as_str().parse() else {
+                panic!("{verb}")
+            };
+            for other in &verbs {
+                assert_eq!(selected.is_synonym_of(&other.method()), verb == other, "{verb}");
+            }
         }
     }
 

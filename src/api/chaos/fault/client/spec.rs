@@ -9,6 +9,7 @@ use super::catalog::describe;
 use super::description::{Filter, Target};
 use super::kind::{ClientFaultKind, TransientError};
 use super::method::{CallSelector, Method, PROPOSALS};
+use super::verb::Verb;
 use crate::NodeSelector;
 use crate::link::MAX_DELAY;
 
@@ -169,14 +170,22 @@ pub fn validate(spec: &mut ClientFaultSpec) -> Result<(), String> {
     }
     let selector = spec.method.as_deref().map(str::parse::<CallSelector>).transpose()?;
     spec.method = selector.as_ref().map(|selector| selector.name().to_owned());
-    let is_write = selector.is_none_or(|selector| selector.selects_only_writes());
+    // Unlike etcd, an API server also refuses reads when it has too many requests.
+    let may_be_throttled = |selector: &CallSelector| match selector {
+        CallSelector::Method(method) => Verb::of(method).is_some(),
+        _ => true,
+    };
+    let is_possible = selector.is_none_or(|selector| {
+        selector.selects_only_writes()
+            || (matches!(kind, Error { .. }) && may_be_throttled(&selector))
+    });
     Err(match kind {
         _ if spec.count == Some(0) => "the count must be at least 1".to_owned(),
         _ if keys().count() > 1 => "select a key or a prefix, not both".to_owned(),
         _ if keys().any(|it| !(1..=MAX_KEY_BYTES).contains(&it.len())) => {
             format!("a key or prefix must have 1 to {MAX_KEY_BYTES} bytes")
         }
-        _ if needs_proposal(kind) && !is_write => {
+        _ if needs_proposal(kind) && !is_possible => {
             let names = Vec::from_iter(PROPOSALS.iter().map(Method::name)).join(", ");
             format!("this can only happen to a write: {names}")
         }
