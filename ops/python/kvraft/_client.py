@@ -6,7 +6,7 @@ from typing import Any, Literal, TypedDict, Unpack
 from ._fault import Fault
 from ._kvctl import Kvctl, millis
 
-Error = Literal["no-leader", "leader-changed", "timeout", "too-many-requests"]
+Error = Literal["no-leader", "leader-changed", "timeout", "too-many-requests", "unavailable"]
 
 
 class Connections(TypedDict, total=False):
@@ -44,7 +44,8 @@ class Client:
     """Endpoints that belong to one program, and the faults that can happen to it.
 
     `endpoints` has one entry for each voter. `host` and `port` are those of the first. `env` has
-    the variables for a subprocess, including the files for TLS.
+    the variables for a subprocess, including the files for TLS. If the cluster runs Kubernetes,
+    `kubeconfig` is the path of this client's own, and the faults apply to its requests too.
     """
 
     def __init__(self, kvctl: Kvctl, name: str) -> None:
@@ -54,6 +55,7 @@ class Client:
         self.endpoints = self.env["ETCDCTL_ENDPOINTS"].split(",")
         self.host, port = self.endpoints[0].removeprefix("https://").split(":")
         self.port = int(port)
+        self.kubeconfig = self.env.get("KUBECONFIG")
         self._kvctl = kvctl
 
     def cut(self, **options: Unpack[Bytes]) -> Fault:
@@ -67,6 +69,10 @@ class Client:
     def refuse(self, **options: Unpack[Connections]) -> Fault:
         """Resets the open connections, and refuses new ones."""
         return self._inject("refuse", options)
+
+    def restart_server(self, *, seconds: float | None = None) -> Fault:
+        """Lets the client see a restart of Kubernetes' API server, until the fault ends."""
+        return Fault(self._kvctl, "client", "restart-server", self.name, seconds=seconds)
 
     def delay(self, by: float, **options: Unpack[Bytes]) -> Fault:
         """Delays all bytes `by` this many seconds."""

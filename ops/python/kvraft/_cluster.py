@@ -24,8 +24,8 @@ class Cluster:
     the `etcd_flags`, such as `["--max-txn-ops=16"]`.
 
     With `kubernetes=True`, an API server runs on the cluster as the client `kube-apiserver`.
-    `kubeconfig` is then the path of its kubeconfig, and `kubernetes_env` has the variables that
-    point a program to it.
+    `kubeconfig` is then the path of a kubeconfig for the client `admin`, and `kubernetes_env` has
+    the variables that point a program to it. Each other `client` has a kubeconfig of its own.
     """
 
     def __init__(

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::relay::API_SERVER;
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::Method;
 
@@ -41,9 +42,31 @@ pub struct CallRecord {
     #[serde(default)]
     pub has_start_revision: bool,
     pub lease: i64,
-    /// Seconds for which the call has granted or renewed the lease.
+    /// Seconds for which the call has granted or renewed the lease, or after which the API server
+    /// is to end the watch.
     pub ttl: i64,
     pub fault: Option<FaultId>,
+    /// Status that the client has got from the API server, in a response or at the end of a watch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<u16>,
+    /// For an event of the API server, what has happened to the object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<ObjectChange>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ObjectChange {
+    Added,
+    Modified,
+    Deleted,
+}
+
+impl CallRecord {
+    /// Returns true for a call to Kubernetes' API server. Its method is a
+    /// [`Verb`](kvraft_chaos::client::Verb), and its key is `RESOURCE/NAMESPACE/NAME`.
+    pub fn is_to_api_server(&self) -> bool {
+        self.node == API_SERVER.0
+    }
 }
 
 /// Returns the beginning of a key or value as text.

@@ -24,6 +24,8 @@ pub enum ClientsRequest {
     Status,
     Add(String),
     AddAt { name: String, first_port: u16 },
+    RelayApiServer(SocketAddr),
+    AddToApiServer(String),
     Record(Recording),
     Inject { injection: ClientInjection, yes: bool, token: Option<String> },
 }
@@ -113,6 +115,22 @@ pub async fn add_at(
 ) -> Result<Vec<SocketAddr>, ControlError> {
     let request = ClientsRequest::AddAt { name: name.to_owned(), first_port };
     Ok(call::<Ports>(supervisor, request).await?.into_values().collect())
+}
+
+/// Gives every client one more port, which leads to Kubernetes' API server at `address`.
+pub async fn relay_api_server(
+    supervisor: &SupervisorClient,
+    address: SocketAddr,
+) -> Result<(), ControlError> {
+    call(supervisor, ClientsRequest::RelayApiServer(address)).await
+}
+
+/// Creates a client unless it exists, and returns its address for the API server, if there is one.
+pub async fn add_to_api_server(
+    supervisor: &SupervisorClient,
+    name: &str,
+) -> Result<Option<SocketAddr>, ControlError> {
+    call(supervisor, ClientsRequest::AddToApiServer(name.to_owned())).await
 }
 
 /// Records the calls of all named clients from now on. [`status`] flushes the file.

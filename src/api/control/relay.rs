@@ -22,6 +22,9 @@ const MAX_MESSAGE_BYTES: u64 = 16 << 20;
 
 pub type Ports = BTreeMap<NodeId, SocketAddr>;
 
+/// Number that stands for Kubernetes' API server among the nodes. No node has it.
+pub const API_SERVER: NodeId = NodeId(0);
+
 pub fn relay_socket(directory: &ClusterDirectory) -> PathBuf {
     directory.path().join("relay.sock")
 }
@@ -42,7 +45,7 @@ pub enum Recording {
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RelayConfig {
-    /// Addresses at which the nodes serve etcd's API.
+    /// Addresses at which the nodes serve etcd's API, and that of the [`API_SERVER`].
     pub nodes: Ports,
     /// Suspended nodes. The relay must not answer pings in their place.
     pub paused: BTreeSet<NodeId>,

@@ -7,10 +7,10 @@ use crate::common::variables::{endpoints, tls_files, urls};
 use crate::failure::{Exit, Failure};
 use kvraft_config::retention::Retention;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
-use kvraft_control::{ClusterStatus, named_clients};
+use kvraft_control::{ClusterStatus, SupervisorClient, named_clients};
 use kvraft_etcd_client::{Client, Options};
 use kvraft_kube_apiserver::{
-    ApiServer, BootstrapObjects, CLIENT, ServerError, ServerOptions, find_program,
+    ApiServer, BootstrapObjects, CLIENT, Files, ServerError, ServerOptions, find_program,
 };
 use kvraft_net::tls::cluster_credentials;
 use kvraft_supervisor::launch;
@@ -30,29 +30,25 @@ pub fn adapt(config: &mut ClusterConfig) {
 /// Starter of API servers, one for each cluster.
 pub struct Launcher {
     program: PathBuf,
-    has_audit_log: bool,
     /// Objects of the first server, with which later ones start faster.
     bootstrap: OnceCell<BootstrapObjects>,
 }
 
 impl Launcher {
-    pub fn without_audit() -> Result<Launcher, Failure> {
+    pub fn new() -> Result<Launcher, Failure> {
         let program = find_program().map_err(|error| {
             HOW_TO_GET.into_iter().fold(Failure::failed(error.to_string()), Failure::next)
         })?;
-        Ok(Launcher { program, has_audit_log: false, bootstrap: OnceCell::new() })
+        Ok(Launcher { program, bootstrap: OnceCell::new() })
     }
 
-    pub fn with_audit() -> Result<Launcher, Failure> {
-        Ok(Launcher { has_audit_log: true, ..Launcher::without_audit()? })
-    }
-
-    /// Starts a server as a named client of the cluster, and waits until it is ready.
+    /// Starts a server as a named client of the cluster, and waits until it is ready. Each of
+    /// the `clients` gets a kubeconfig.
     pub async fn start(
         &self,
         directory: &ClusterDirectory,
         status: &ClusterStatus,
-        users: &[&str],
+        clients: &[String],
     ) -> Result<ApiServer, Failure> {
         let tls = tls_files(status)?;
         let credentials = cluster_credentials(directory)?;
@@ -63,15 +59,18 @@ impl Launcher {
             objects.write(&store).await?;
         }
 
-        let ports = named_clients::add(&launch::connect(directory).await?, CLIENT).await?;
+        let supervisor = launch::connect(directory).await?;
+        let ports = named_clients::add(&supervisor, CLIENT).await?;
         let server = ApiServer::spawn(ServerOptions {
             program: &self.program,
-            directory: directory.path().join("kubernetes"),
+            cluster: directory,
             store_urls: &urls(ports.iter(), tls.is_some()),
             store_tls: tls.as_ref(),
-            users,
-            has_audit_log: self.has_audit_log,
         })?;
+        named_clients::relay_api_server(&supervisor, server.address()).await?;
+        for client in clients {
+            add_client(&supervisor, directory, client).await?;
+        }
         server.wait_until_ready().await?;
 
         if self.bootstrap.get().is_none() {
@@ -80,6 +79,26 @@ impl Launcher {
         }
         Ok(server)
     }
+}
+
+/// Gives a named client a kubeconfig, and returns its path, if the cluster has an API server.
+pub async fn add_client(
+    supervisor: &SupervisorClient,
+    directory: &ClusterDirectory,
+    client: &str,
+) -> Result<Option<PathBuf>, Failure> {
+    let files = Files::of(directory);
+    if !files.exist() {
+        return Ok(None);
+    }
+    let Some(address) = named_clients::add_to_api_server(supervisor, client).await? else {
+        return Ok(None);
+    };
+    let kubeconfig = files.kubeconfig(client);
+    files.add_client(client, address).map_err(|error| {
+        Failure::failed(format!("cannot write {}: {error}", kubeconfig.display()))
+    })?;
+    Ok(Some(kubeconfig))
 }
 
 /// Stops the server, if there is one. Fails if it has not lasted until now.

@@ -29,7 +29,7 @@ use kvraft_control::ClusterStatus;
 use kvraft_supervisor::engine::EngineSettings;
 use kvraft_supervisor::launch::{self, LaunchError, RequestedSettings, StartOptions, Until};
 
-/// User of the API server.
+/// Name of the command as a client of the API server.
 const ADMIN: &str = "admin";
 
 /// Run a command with a temporary cluster
@@ -39,8 +39,9 @@ const ADMIN: &str = "admin";
 /// the cluster is removed with all its data, and kvctl returns the exit code of the command. If
 /// kvctl is killed, the command and the cluster end too.
 ///
-/// With --kubernetes, an API server uses the cluster as the client kube-apiserver. If it exits
-/// before the command, the exit code is 5.
+/// With --kubernetes, an API server uses the cluster as the client kube-apiserver. The command
+/// reaches it through KUBECONFIG, as the client admin. If the server exits before the command, the
+/// exit code is 5.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -68,7 +69,7 @@ pub struct Run {
 pub async fn run(global: &Global, command: Run) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     let mut config = command.cluster.config(global)?;
-    let launcher = command.cluster.kubernetes.then(Launcher::without_audit).transpose()?;
+    let launcher = command.cluster.kubernetes.then(Launcher::new).transpose()?;
     let engine = command.cluster.engine.resolve(&mut config).await?;
     warn_about_size(config.nodes as usize, config.fault_model());
     let mut cluster = TemporaryCluster::new(&config, &engine)?;
@@ -84,7 +85,7 @@ pub async fn run(global: &Global, command: Run) -> CommandResult {
             let status = cluster.start(config.nodes, command.timeout).await?;
             let Some(launcher) = &launcher else { return Ok((status, None)) };
             let _progress = Progress::spinner("starting the API server");
-            let server = launcher.start(&cluster.directory, &status, &[ADMIN]).await?;
+            let server = launcher.start(&cluster.directory, &status, &[ADMIN.to_owned()]).await?;
             Ok::<_, Failure>((status, Some(server)))
         };
         let (status, server) = tokio::select! {
@@ -93,7 +94,7 @@ pub async fn run(global: &Global, command: Run) -> CommandResult {
         };
         let mut child = subprocess::command(&command.command)?;
         child.env("KVRAFT_HOME", cluster.home.path()).envs(variables(&status, None)?);
-        child.envs(server.iter().flat_map(|server| server.variables(ADMIN)));
+        child.envs(server.iter().flat_map(|server| server.files().variables(ADMIN)));
         let code = subprocess::wait(&mut subprocess::spawn(child)?).await?;
         kubernetes::stop(server).await.map(|()| code)
     };

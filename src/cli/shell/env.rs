@@ -6,6 +6,7 @@ use futures::future::join_all;
 use serde::Serialize;
 
 use crate::Global;
+use crate::cluster::kubernetes;
 use crate::common::connection::{CLIENT_VARIABLE, is_named_client};
 use crate::common::variables::{
     TLS_VARIABLES, Variable, client_variables, endpoints, tls_files, urls, variables_for, voters,
@@ -14,6 +15,7 @@ use crate::failure::cluster::restart;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
 use kvraft_chaos::client::check_client_name;
+use kvraft_config::ClusterDirectory;
 use kvraft_control::named_clients;
 use kvraft_etcd_client::{Client, Options};
 use kvraft_net::tls::Credentials;
@@ -25,7 +27,8 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 ///
 /// etcdctl and most clients read ETCDCTL_ENDPOINTS, the addresses at which the nodes serve etcd's
 /// API. With TLS, they also get the authority, and the certificate and key of the client `root`.
-/// Learners are left out, because they refuse most requests.
+/// Learners are left out, because they refuse most requests. If the cluster has an API server of
+/// Kubernetes, --client also prints the KUBECONFIG of that client.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -62,6 +65,10 @@ pub async fn run(global: &Global, command: Env) -> CommandResult {
         native = client_variables(name, &ports, tls.as_ref());
         if let Some(cluster) = global.cluster().name_for_clients() {
             native.push(Variable { name: "KVRAFT_NAME", value: cluster.to_string() });
+        }
+        let directory = ClusterDirectory::at(&status.directory)?;
+        if let Some(path) = kubernetes::add_client(&supervisor, &directory, name).await? {
+            native.push(Variable { name: "KUBECONFIG", value: path.display().to_string() });
         }
         (urls(ports.iter(), tls.is_some()), tls)
     } else if global.remote.replaces_local_cluster() {

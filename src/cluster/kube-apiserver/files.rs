@@ -1,8 +1,9 @@
-//! Files of a server, in a directory that only its owner can read.
+//! Files of a server and of its clients, in a directory that only its owner can read.
 
+use std::ffi::OsString;
 use std::fs::{self, DirBuilder};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,94 +11,132 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::json;
 
+use crate::token::Token;
 use kvraft_ca::{Subject, TemporaryCertificate};
+use kvraft_config::{ClusterDirectory, create_file, replace_file};
 use kvraft_net::tls::TlsFiles;
 use kvraft_types::ClusterId;
 
 const VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Group of the users whose requests the audit log records.
-const AUDITED_GROUP: &str = "kvraft:tested";
-
-pub const TOKENS: &str = "tokens.csv";
-pub const AUDIT_POLICY: &str = "audit-policy.json";
+/// Columns that follow the token in the server's list: the user, its id and its group.
+const USER: &str = "admin,admin,system:masters";
 
 pub struct Files {
-    pub directory: PathBuf,
-    /// Token with which kvctl itself asks whether the server is ready.
-    pub own_token: String,
+    pub(crate) directory: PathBuf,
 }
 
 impl Files {
-    pub fn create(directory: PathBuf, address: SocketAddr, users: &[&str]) -> io::Result<Files> {
-        DirBuilder::new().mode(0o700).create(&directory)?;
-        let files = Files { directory, own_token: new_token() };
-        let hosts = vec![address.ip().to_string(), "localhost".to_owned()];
+    pub fn of(cluster: &ClusterDirectory) -> Files {
+        Files { directory: cluster.path().join("kubernetes") }
+    }
+
+    /// Returns true if a server has been started on the cluster.
+    pub fn exist(&self) -> bool {
+        self.tokens().exists()
+    }
+
+    /// Creates the directory, with a new certificate and a new token.
+    pub fn create(&self) -> io::Result<()> {
+        DirBuilder::new().mode(0o700).create(&self.directory)?;
+        let hosts = vec![Ipv4Addr::LOCALHOST.to_string(), "localhost".to_owned()];
         let subject = Subject { hosts, ..Subject::client(crate::CLIENT) };
         let issued = TemporaryCertificate::issue(ClusterId(rand::random()), subject, VALIDITY);
         let TemporaryCertificate { authority, certificate, key } =
             issued.map_err(io::Error::other)?;
-        fs::write(files.path(TlsFiles::CA), &authority)?;
-        fs::write(files.path(TlsFiles::CERTIFICATE), certificate)?;
-        fs::write(files.path(TlsFiles::KEY), key)?;
+        fs::write(self.path(TlsFiles::CA), authority)?;
+        fs::write(self.path(TlsFiles::CERTIFICATE), certificate)?;
+        fs::write(self.path(TlsFiles::KEY), key)?;
+        fs::write(self.tokens(), format!("{},{USER}\n", Token::generate()))
+    }
 
-        let mut tokens = format!("{},kvraft:kvctl,kvraft:kvctl,system:masters\n", files.own_token);
-        for user in users {
-            let token = new_token();
-            tokens += &format!("{token},{user},{user},\"system:masters,{AUDITED_GROUP}\"\n");
-            fs::write(files.kubeconfig(user), kubeconfig(address, &authority, user, &token))?;
+    /// Returns the files with which the server presents itself.
+    pub fn server_tls(&self) -> TlsFiles {
+        TlsFiles::in_directory(&self.directory)
+    }
+
+    pub fn client_tls(&self) -> TlsFiles {
+        TlsFiles { identity: None, ..self.server_tls() }
+    }
+
+    /// Writes the kubeconfig of a client that reaches the server at `address`, unless it has one.
+    pub fn add_client(&self, client: &str, address: SocketAddr) -> io::Result<()> {
+        let token = self.server_token()?;
+        let authority = fs::read(self.path(TlsFiles::CA))?;
+        let cluster = json!({
+            "server": format!("https://{address}"),
+            "certificate-authority-data": BASE64_STANDARD.encode(authority),
+        });
+        let user =
+            json!({ "token": token, "tokenFile": self.token_file(client).to_string_lossy() });
+        let context = json!({ "cluster": "kvraft", "user": client, "namespace": "default" });
+        // JSON is also valid YAML.
+        let config = json!({
+            "apiVersion": "v1",
+            "kind": "Config",
+            "clusters": [{ "name": "kvraft", "cluster": cluster }],
+            "users": [{ "name": client, "user": user }],
+            "contexts": [{ "name": "kvraft", "context": context }],
+            "current-context": "kvraft",
+        });
+        let files =
+            [(self.token_file(client), token), (self.kubeconfig(client), format!("{config:#}\n"))];
+        for (path, text) in files {
+            match create_file(&path, text.as_bytes()) {
+                Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+                _ => {}
+            }
         }
-        fs::write(files.path(TOKENS), tokens)?;
-        fs::write(files.path(AUDIT_POLICY), audit_policy())?;
-        Ok(files)
+        Ok(())
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
-        self.directory.join(name)
+    /// Puts a new token into the client's files, and returns the old one.
+    pub fn rotate_token(&self, client: &str) -> io::Result<Token> {
+        let old = Token::parse(&fs::read_to_string(self.token_file(client))?);
+        let new = old.rotated().to_string();
+        // kubectl may have rewritten the kubeconfig as YAML, and with other settings.
+        let config = fs::read_to_string(self.kubeconfig(client))?.replace(&old.to_string(), &new);
+        replace_file(&self.kubeconfig(client), config.as_bytes())?;
+        replace_file(&self.token_file(client), new.as_bytes())?;
+        Ok(old)
     }
 
-    pub fn kubeconfig(&self, user: &str) -> PathBuf {
-        self.path(&format!("{user}.kubeconfig"))
+    pub fn kubeconfig(&self, client: &str) -> PathBuf {
+        self.path(&format!("{client}.kubeconfig"))
     }
 
-    pub fn log(&self) -> PathBuf {
+    /// Returns the environment in which a program reaches this server as `client`, and no other.
+    pub fn variables(&self, client: &str) -> Vec<(&'static str, OsString)> {
+        vec![
+            ("KUBECONFIG", self.kubeconfig(client).into()),
+            // kubectl would write below the user's home directory.
+            ("KUBECACHEDIR", self.path("cache").into()),
+            // envtest would start a server of its own.
+            ("USE_EXISTING_CLUSTER", "true".into()),
+            // Inside a pod, clients would prefer the cluster that runs the pod.
+            ("KUBERNETES_SERVICE_HOST", OsString::new()),
+            ("KUBERNETES_MASTER", OsString::new()),
+        ]
+    }
+
+    pub(crate) fn server_token(&self) -> io::Result<String> {
+        let line = fs::read_to_string(self.tokens())?;
+        Ok(line.split(',').next().unwrap_or_default().to_owned())
+    }
+
+    pub(crate) fn tokens(&self) -> PathBuf {
+        self.path("tokens.csv")
+    }
+
+    pub(crate) fn log(&self) -> PathBuf {
         self.path("kube-apiserver.log")
     }
 
-    pub fn audit_log(&self) -> PathBuf {
-        self.path("audit.log")
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.directory.join(name)
     }
-}
 
-fn new_token() -> String {
-    hex::encode(rand::random::<[u8; 24]>())
-}
-
-/// Returns a kubeconfig as JSON, which is also valid YAML.
-fn kubeconfig(address: SocketAddr, authority: &str, user: &str, token: &str) -> String {
-    let cluster = json!({
-        "server": format!("https://{address}"),
-        "certificate-authority-data": BASE64_STANDARD.encode(authority),
-    });
-    let context = json!({ "cluster": "kvraft", "user": user, "namespace": "default" });
-    let config = json!({
-        "apiVersion": "v1",
-        "kind": "Config",
-        "clusters": [{ "name": "kvraft", "cluster": cluster }],
-        "users": [{ "name": user, "user": { "token": token } }],
-        "contexts": [{ "name": "kvraft", "context": context }],
-        "current-context": "kvraft",
-    });
-    format!("{config:#}\n")
-}
-
-/// Returns a policy that records requests without the objects in them.
-fn audit_policy() -> String {
-    let policy = json!({
-        "apiVersion": "audit.k8s.io/v1",
-        "kind": "Policy",
-        "omitStages": ["RequestReceived"],
-        "rules": [{ "level": "Metadata", "userGroups": [AUDITED_GROUP] }],
-    });
-    policy.to_string()
+    fn token_file(&self, client: &str) -> PathBuf {
+        self.path(&format!("{client}.token"))
+    }
 }

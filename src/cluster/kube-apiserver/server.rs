@@ -3,15 +3,17 @@
 use std::ffi::OsString;
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
 
-use crate::files::{AUDIT_POLICY, Files, TOKENS};
+use crate::files::Files;
 use crate::probe::Probe;
+use kvraft_config::ClusterDirectory;
 use kvraft_net::tls::{Credentials, TlsFiles};
 use kvraft_process::port_reservation::choose_port;
 use kvraft_process::{Exit, Process, Signal, reaper, spawn};
@@ -29,6 +31,8 @@ const SHOWN_LINES: usize = 3;
 /// The last of the objects that the server creates for itself, after it has reported to be ready.
 const LAST_OBJECT: &str = "/api/v1/namespaces/default/services/kubernetes";
 
+const SERVICE_RANGES: &str = "/apis/networking.k8s.io/v1/servicecidrs";
+
 const FIXED_FLAGS: [&str; 8] = [
     "--anonymous-auth=false",
     "--authorization-mode=RBAC",
@@ -45,13 +49,9 @@ const FIXED_FLAGS: [&str; 8] = [
 
 pub struct ServerOptions<'a> {
     pub program: &'a Path,
-    /// New directory for the server's files.
-    pub directory: PathBuf,
+    pub cluster: &'a ClusterDirectory,
     pub store_urls: &'a [String],
     pub store_tls: Option<&'a TlsFiles>,
-    /// Names of the users, who all have every right.
-    pub users: &'a [&'a str],
-    pub has_audit_log: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -89,10 +89,10 @@ pub struct ApiServer {
 impl ApiServer {
     pub fn spawn(options: ServerOptions<'_>) -> Result<ApiServer, ServerError> {
         let address = choose_port()?;
-        let files = Files::create(options.directory.clone(), address, options.users)?;
-        let authority = TlsFiles { ca: files.path(TlsFiles::CA), identity: None };
-        let authority = Credentials::load(authority).map_err(io::Error::other)?;
-        let probe = Probe { address, authority, token: files.own_token.clone() };
+        let files = Files::of(options.cluster);
+        files.create()?;
+        let authority = Credentials::load(files.client_tls()).map_err(io::Error::other)?;
+        let probe = Probe { address, authority, token: files.server_token()? };
 
         let mut command = Command::new(spawn::program("kvsupd").map_err(io::Error::other)?);
         command.arg("--reap").arg(options.program).args(flags(&options, &files, address));
@@ -110,6 +110,9 @@ impl ApiServer {
                     sleep(POLL_INTERVAL).await;
                 }
             }
+            // This fails before Kubernetes 1.33, which has only one range, and if the store has
+            // got the object from an earlier server.
+            self.probe.create(SERVICE_RANGES, &envtest_range()).await;
         };
         tokio::select! {
             ready = timeout(START_TIMEOUT, ready) => {
@@ -136,22 +139,13 @@ impl ApiServer {
         Err(exited.unwrap_or_else(|_| ServerError::Unresponsive { log: self.last_lines() }))
     }
 
-    /// Returns the environment in which a program reaches this server as `user`, and no other.
-    pub fn variables(&self, user: &str) -> Vec<(&'static str, OsString)> {
-        vec![
-            ("KUBECONFIG", self.files.kubeconfig(user).into()),
-            // kubectl would write below the user's home directory.
-            ("KUBECACHEDIR", self.files.path("cache").into()),
-            // envtest would start a server of its own.
-            ("USE_EXISTING_CLUSTER", "true".into()),
-            // Inside a pod, clients would prefer the cluster that runs the pod.
-            ("KUBERNETES_SERVICE_HOST", OsString::new()),
-            ("KUBERNETES_MASTER", OsString::new()),
-        ]
+    /// Returns the server's own address, which no fault of a client affects.
+    pub fn address(&self) -> SocketAddr {
+        self.probe.address
     }
 
-    pub fn audit_log(&self) -> PathBuf {
-        self.files.audit_log()
+    pub fn files(&self) -> &Files {
+        &self.files
     }
 
     /// Returns when the server's process is gone.
@@ -178,6 +172,11 @@ impl Drop for ApiServer {
     }
 }
 
+/// Returns the range from which envtest gives services their addresses. A test may name one.
+fn envtest_range() -> Value {
+    json!({ "metadata": { "name": "envtest" }, "spec": { "cidrs": ["10.0.0.0/24"] } })
+}
+
 fn flags(options: &ServerOptions<'_>, files: &Files, address: SocketAddr) -> Vec<OsString> {
     let mut flags = Vec::from(FIXED_FLAGS.map(OsString::from));
     let mut add = |name: &str, value: OsString| flags.extend([name.into(), value]);
@@ -189,7 +188,7 @@ fn flags(options: &ServerOptions<'_>, files: &Files, address: SocketAddr) -> Vec
     add("--tls-private-key-file", files.path(TlsFiles::KEY).into());
     add("--service-account-key-file", files.path(TlsFiles::CERTIFICATE).into());
     add("--service-account-signing-key-file", files.path(TlsFiles::KEY).into());
-    add("--token-auth-file", files.path(TOKENS).into());
+    add("--token-auth-file", files.tokens().into());
     add("--etcd-servers", options.store_urls.join(",").into());
     if let Some(TlsFiles { ca, identity }) = options.store_tls {
         add("--etcd-cafile", ca.into());
@@ -197,12 +196,6 @@ fn flags(options: &ServerOptions<'_>, files: &Files, address: SocketAddr) -> Vec
             add("--etcd-certfile", certificate.into());
             add("--etcd-keyfile", key.into());
         }
-    }
-    if options.has_audit_log {
-        add("--audit-policy-file", files.path(AUDIT_POLICY).into());
-        add("--audit-log-path", files.audit_log().into());
-        add("--audit-log-maxsize", crate::audit::MAX_MEGABYTES.to_string().into());
-        add("--audit-log-maxbackup", "1".into());
     }
     flags
 }

@@ -8,6 +8,7 @@ use tokio::sync::{Notify, OnceCell, Semaphore};
 
 use crate::errors::Engine;
 use crate::faults::{Claim, Faults};
+use crate::kubernetes::{ApiServerAccess, ClientView};
 use crate::leases::Leases;
 use crate::recorder::Recorder;
 use crate::tls::RelayTls;
@@ -34,6 +35,7 @@ pub struct Shared {
     /// True if the nodes are members of a real etcd.
     runs_etcd: bool,
     pub tls: RelayTls,
+    pub api_server: ApiServerAccess,
     pub recorder: Recorder,
     pub request_bytes: Semaphore,
     pub held_bytes: Arc<Semaphore>,
@@ -46,6 +48,7 @@ impl Shared {
             directory: directory.clone(),
             runs_etcd: settings_file(directory.path()).exists(),
             tls: RelayTls::new(directory.tls()),
+            api_server: ApiServerAccess::new(directory),
             recorder: Recorder::new(calls_file(directory)),
             request_bytes: Semaphore::new(MAX_BYTES),
             held_bytes: Arc::new(Semaphore::new(MAX_BYTES)),
@@ -69,6 +72,7 @@ pub struct Client {
     pub faults: Faults,
     pub leases: Rc<Leases>,
     pub tokens: Tokens,
+    pub kubernetes: ClientView,
     pub traffic: RefCell<ClientTraffic>,
     pub connections: Semaphore,
     /// The connections that speak etcd's API. Some may have closed.
@@ -83,6 +87,7 @@ impl Client {
             faults: Faults::default(),
             leases: Rc::new(Leases::new(shared.clone())),
             tokens: Tokens::default(),
+            kubernetes: ClientView::default(),
             traffic: RefCell::default(),
             connections: Semaphore::new(MAX_CONNECTIONS),
             links: RefCell::default(),
@@ -105,7 +110,7 @@ impl Client {
     }
 }
 
-/// Connection of a client that speaks etcd's API.
+/// Connection of a client that speaks etcd's API, or that of Kubernetes.
 pub struct Connection {
     pub client: Rc<Client>,
     pub node: NodeId,

@@ -26,7 +26,8 @@ use crate::client::{Client, Connection, LinkControl};
 use crate::shutdown::{Event, SETTLE_TIME, Shutdown};
 use crate::upstream::{REQUEST_TIMEOUT, Target};
 use crate::wire::Format;
-use crate::{dispatch, websocket};
+use crate::{dispatch, kubernetes, websocket};
+use kvraft_control::relay::API_SERVER;
 use kvraft_grpc::Unvectored;
 use kvraft_grpc::proxy::{FrameFilter, http2_builder, is_upgrade_request};
 use kvraft_net::tls::Protocol;
@@ -58,11 +59,21 @@ pub async fn serve(
     Ok(())
 }
 
+async fn answer(
+    connection: Rc<Connection>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Status> {
+    match connection.node {
+        API_SERVER => kubernetes::answer(connection, request).await,
+        _ => dispatch::answer(connection, request).await,
+    }
+}
+
 async fn serve_http2(stream: DuplexStream, connection: Rc<Connection>, shutdown: Rc<Shutdown>) {
     let service = service_fn(|request: Request<Incoming>| {
         let (connection, shutdown) = (connection.clone(), shutdown.clone());
         async move {
-            let (head, body) = match dispatch::answer(connection, request.map(Body::new)).await {
+            let (head, body) = match answer(connection, request.map(Body::new)).await {
                 Ok(response) => response.into_parts(),
                 Err(broken) => return Err(reset_for(broken, shutdown).await),
             };
@@ -134,7 +145,9 @@ async fn serve_http1(stream: DuplexStream, connection: Rc<Connection>, shutdown:
     let service = service_fn(|request: Request<Incoming>| async {
         let request = request.map(Body::new);
         let upstream = &connection.upstream;
-        if is_upgrade_request(&request) {
+        if connection.node == API_SERVER {
+            kubernetes::answer(connection.clone(), request).await
+        } else if is_upgrade_request(&request) {
             websocket::upgrade(&connection, request).await
         } else if policy.refusal(request.headers(), upstream.target.scheme()).is_some() {
             // A foreign web page must not use up a fault.

@@ -18,6 +18,9 @@
 //!                                 └─ native protocol, as bytes ───────────────┘
 //! ```
 //!
+//! If Kubernetes' API server runs on the cluster, each client has one more port for it. There,
+//! `kubernetes/` takes the place of `dispatch`.
+//!
 //! The relay is a process of its own, so connections and faults outlive the supervisor.
 
 mod body;
@@ -28,6 +31,7 @@ mod downstream;
 mod errors;
 mod faults;
 mod keep_alive;
+mod kubernetes;
 mod leases;
 mod link;
 mod own_calls;

@@ -18,8 +18,10 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::LOG_TARGET;
 use crate::client::{Client, LinkControl};
+use crate::faults::ActiveFault;
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFaultKind, Direction};
+use kvraft_control::relay::API_SERVER;
 use kvraft_net::carry::{PIECES_PER_SECOND, carry};
 use kvraft_types::NodeId;
 
@@ -114,4 +116,12 @@ fn drop_packets(socket: &Socket, is_dropping: bool) -> nix::Result<()> {
 pub fn is_refused(client: &Client, node: NodeId) -> bool {
     let active = client.faults.on_link(node, Direction::Both);
     active.iter().any(|it| it.kind() == ClientFaultKind::Refuse)
+        || !restarts(client, node).is_empty()
+}
+
+/// Returns the faults that let the client see a restart of `node` now.
+pub fn restarts(client: &Client, node: NodeId) -> Vec<Rc<ActiveFault>> {
+    let mut active = client.faults.on_link(node, Direction::Both);
+    active.retain(|it| node == API_SERVER && it.kind() == ClientFaultKind::RestartServer);
+    active
 }

@@ -1,4 +1,4 @@
-//! Port on which one client reaches one node.
+//! Port on which one client reaches one node, or the API server.
 
 use std::cell::RefCell;
 use std::io::{self, Cursor};
@@ -14,10 +14,11 @@ use tokio::task::{JoinHandle, JoinSet, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::Client;
-use crate::link::{Link, is_refused};
+use crate::link::{Link, is_refused, restarts};
 use crate::upstream::Target;
 use crate::{LOG_TARGET, downstream};
 use kvraft_chaos::client::Direction;
+use kvraft_control::relay::API_SERVER;
 use kvraft_grpc::GrpcLimits;
 use kvraft_grpc::proxy::speaks_http2;
 use kvraft_net::carry::CHUNK_BYTES;
@@ -48,6 +49,10 @@ pub fn open(client: Rc<Client>, node: NodeId, address: SocketAddr) -> io::Result
             }
             // A socket that is bound but does not listen refuses connections, and keeps its port.
             let socket = bind(address);
+            for restart in restarts(&client, node) {
+                client.kubernetes.history.forget(restart.fault.id);
+                restart.fire();
+            }
             changes.wait_for(|| !is_refused(&client, node)).await;
             listener = socket.and_then(|socket| socket.listen(BACKLOG));
         }
@@ -86,6 +91,10 @@ async fn serve_until_reset(link: &Link, stream: TcpStream) -> io::Result<()> {
         never = link.drop_packets_while_silenced(&socket) => match never {},
         ended = serve(link, stream) => return ended,
     }
+    // The connections of a process that exits are closed, and not reset.
+    if !restarts(&link.client, link.node).is_empty() {
+        return Ok(());
+    }
     socket.set_linger(Some(Duration::ZERO))
 }
 
@@ -93,7 +102,10 @@ async fn serve(link: &Link, stream: TcpStream) -> io::Result<()> {
     // A cut must also stop the TLS handshake, which takes place outside of the link.
     link.admit(Direction::Requests, Instant::now(), 1).await;
     let (client, node) = (link.client.clone(), link.node);
-    let (mut stream, tls) = client.shared.tls.accept(stream).await?;
+    let (mut stream, tls) = match node {
+        API_SERVER => client.shared.api_server.accept(stream).await?,
+        _ => client.shared.tls.accept(stream).await?,
+    };
     let address = client.shared.config.borrow().nodes.get(&node).copied();
     let target = Target { address: address.ok_or(io::ErrorKind::NotFound)?, tls };
     let mut preface = Vec::new();

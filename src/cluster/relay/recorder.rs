@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::fs::File;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, Hash, RandomState};
 use std::io::{self, Write};
 use std::path::PathBuf;
 
@@ -50,7 +50,11 @@ impl Recorder {
         (record.lease, record.revision) = (call.lease, call.revision);
         record.is_write = !call.writes.is_empty();
         record.is_local = call.route == Route::Local;
-        record.fingerprint = self.hasher.hash_one(request);
+        record.fingerprint = self.fingerprint(request);
+    }
+
+    pub fn fingerprint(&self, request: impl Hash) -> u64 {
+        self.hasher.hash_one(request)
     }
 
     pub fn write(&self, mut record: CallRecord) {

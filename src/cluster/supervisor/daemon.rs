@@ -156,6 +156,10 @@ impl Supervisor {
             ClientsRequest::AddAt { name, first_port } => {
                 json!(clients.add_at(&name, first_port).await?)
             }
+            ClientsRequest::RelayApiServer(address) => {
+                json!(clients.relay_api_server(address).await?)
+            }
+            ClientsRequest::AddToApiServer(name) => json!(clients.add_to_api_server(&name).await?),
             ClientsRequest::Record(recording) => {
                 self.cluster.state_mut().clients.recording = recording;
                 json!(clients.sync().await.map(drop)?)

@@ -1,6 +1,7 @@
 //! The faults in the state file.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
@@ -149,6 +150,9 @@ pub(super) struct ClientState {
     /// Active faults, and recently ended ones, for which a test may still wait.
     pub faults: Vec<ClientFault>,
     pub recording: Recording,
+    /// Address of Kubernetes' API server, for which each client then has a port too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub api_server: Option<SocketAddr>,
 }
 
 impl ClientState {

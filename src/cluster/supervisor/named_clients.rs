@@ -24,7 +24,7 @@ use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFault, check_client_name};
 use kvraft_control::State;
 use kvraft_control::named_clients::ClientsStatus;
-use kvraft_control::relay::{ClientTraffic, Ports, RelayConfig};
+use kvraft_control::relay::{API_SERVER, ClientTraffic, Ports, RelayConfig};
 use kvraft_text::unix_millis;
 
 const LOG_TARGET: &str = "kvraft::supervisor::clients";
@@ -50,8 +50,26 @@ pub struct NamedClients {
 }
 
 impl NamedClients {
-    /// Creates a client unless it exists, and returns its ports once they are open.
+    /// Creates a client unless it exists, and returns its ports for the nodes.
     pub async fn add(&self, name: &str) -> Result<Ports, Refusal> {
+        let mut ports = self.open_ports(name).await?;
+        ports.remove(&API_SERVER);
+        Ok(ports)
+    }
+
+    /// Creates a client unless it exists, and returns its port for the API server.
+    pub async fn add_to_api_server(&self, name: &str) -> Result<Option<SocketAddr>, Refusal> {
+        Ok(self.open_ports(name).await?.remove(&API_SERVER))
+    }
+
+    pub async fn relay_api_server(&self, address: SocketAddr) -> Result<(), Refusal> {
+        self.cluster.state_mut().clients.api_server = Some(address);
+        self.cluster.mark_dirty();
+        self.sync().await.map(drop)
+    }
+
+    /// Returns all ports of a client, once they are open.
+    async fn open_ports(&self, name: &str) -> Result<Ports, Refusal> {
         {
             let clients = &mut self.cluster.state_mut().clients.ports;
             if clients.len() >= MAX_CLIENTS && !clients.contains_key(name) {
@@ -80,7 +98,7 @@ impl NamedClients {
         if let Some(address) = wanted.values().find(is_used) {
             return Err(Refusal::PortOfAnotherClient(*address));
         }
-        self.cluster.state_mut().clients.ports.insert(name.to_owned(), wanted.clone());
+        self.cluster.state_mut().clients.ports.entry(name.to_owned()).or_default().extend(&wanted);
         self.cluster.mark_dirty();
         // The relay gets another port for each one that it cannot open.
         let opened = self.add(name).await?;
@@ -135,7 +153,9 @@ impl NamedClients {
     /// Gives each client a port for each node, and returns the resulting configuration.
     fn config(&self) -> Result<RelayConfig, Refusal> {
         let mut state = self.cluster.state_mut();
-        let nodes: Ports = state.live().filter_map(|(id, node)| Some((id, node.grpc?))).collect();
+        let mut nodes: Ports =
+            state.live().filter_map(|(id, node)| Some((id, node.grpc?))).collect();
+        nodes.extend(state.clients.api_server.map(|address| (API_SERVER, address)));
         let mut allocator = PortAllocator::beside(&state);
         for ports in state.clients.ports.values_mut() {
             ports.retain(|id, _| nodes.contains_key(id));
@@ -226,6 +246,9 @@ impl NamedClients {
         if let Err(error) = relay_process::stop(&self.cluster.directory).await {
             tracing::warn!(target: LOG_TARGET, %error, "cannot stop the relay");
         }
-        self.cluster.state_mut().clients.faults.clear();
+        let clients = &mut self.cluster.state_mut().clients;
+        clients.faults.clear();
+        // Another program could have the server's port when the cluster comes up again.
+        clients.api_server = None;
     }
 }

@@ -40,6 +40,8 @@ pub struct Scenario {
     pub workloads: Vec<WorkloadKind>,
     /// Test of a user's suite that `kvctl chaos test` runs under the steps.
     pub test: Option<String>,
+    /// Service that makes its first write before the others start, and so wins their election.
+    pub starts_first: Option<String>,
 }
 
 /// Workload of the clients.

@@ -88,6 +88,7 @@ fn parse_scenario<'t>(
     let etcd_flags = etcd_flags(&mut fields);
     let workloads = workloads(&mut fields);
     let test = fields.text("test").map(|text| text.text);
+    let starts_first = fields.text("starts_first").map(|text| text.text);
     fields.finish();
     diagnostics.append(&mut nested);
     Scenario {
@@ -106,6 +107,7 @@ fn parse_scenario<'t>(
         etcd_flags,
         workloads,
         test,
+        starts_first,
     }
 }
 

@@ -20,6 +20,7 @@ pub fn steps_to_toml(scenario: &Scenario) -> String {
         ("name", Some(scenario.name.as_str().into())),
         ("teaches", Some(scenario.teaches.as_str().into())),
         ("test", scenario.test.as_deref().map(Value::from)),
+        ("starts_first", scenario.starts_first.as_deref().map(Value::from)),
         ("nodes", Some((scenario.nodes as i64).into())),
         ("lease", scenario.lease.then(|| true.into())),
         ("clients", (!clients.is_empty()).then(|| Vec::from_iter(clients).into())),

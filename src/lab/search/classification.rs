@@ -9,7 +9,8 @@
 //! 3. It reports no failed assertion, except one about that very error.
 //! 4. If the error may merely have been logged: the command has not gone on after the failed call.
 //!
-//! A test has also given up if one of its threads has, and another waits in vain for its writes.
+//! A test has also given up if one of its threads has, and another waits in vain for its writes, or
+//! if it has not waited until a service could notice a silent connection.
 
 #[cfg(test)]
 mod tests;
@@ -20,7 +21,8 @@ use serde::Serialize;
 
 use crate::complaint::{Complaint, complaints, reports_assertion};
 use crate::injected_errors::{EXIT_TIME, InjectedErrors, own_calls};
-use crate::kubernetes::record::KubernetesRecord;
+use crate::kubernetes::request::has_server_failed;
+use crate::kubernetes::silence::has_ended_too_soon;
 use crate::record::{Change, RunRecord};
 use kvraft_chaos::client::Method;
 use kvraft_control::call_record::{CallRecord, range_contains};
@@ -51,6 +53,9 @@ pub fn classify(run: &RunRecord, reference: &RunRecord) -> Option<FailureKind> {
     if run.has_passed() {
         return None;
     }
+    if has_ended_too_soon(run) {
+        return Some(FailureKind::GaveUp);
+    }
     // A second failed test may have nothing to do with those writes.
     if run.failed_tests().count() <= 1 && waits_for_abandoned_writes(run, reference) {
         return Some(FailureKind::GaveUp);
@@ -69,8 +74,8 @@ pub fn classify(run: &RunRecord, reference: &RunRecord) -> Option<FailureKind> {
 
 fn is_at_injected_error(run: &RunRecord, errors: &InjectedErrors, complaint: &Complaint) -> bool {
     let is_assertion = reports_assertion(&complaint.details);
-    if let Some(kubernetes) = &run.kubernetes {
-        return !is_assertion && has_ended_at_failed_request(run, kubernetes);
+    if run.kubernetes.is_some() && !is_assertion && has_ended_at_failed_request(run) {
+        return true;
     }
     let has_stopped = !has_gone_on(run);
     match complaint.test {
@@ -164,14 +169,12 @@ fn has_gone_on(run: &RunRecord) -> bool {
 }
 
 /// Returns true if the command has ended soon after a failed request, without repeating it.
-fn has_ended_at_failed_request(run: &RunRecord, kubernetes: &KubernetesRecord) -> bool {
-    let mut own = kubernetes.requests.iter().filter(|it| it.user == kubernetes.command_user);
-    let Some(failed) = own.clone().rfind(|request| request.has_server_failed()) else {
+fn has_ended_at_failed_request(run: &RunRecord) -> bool {
+    let Some(failed) = own_calls(run).filter(|request| has_server_failed(request)).last() else {
         return false;
     };
-    let is_repeated = own.any(|request| {
-        (&request.verb, &request.target) == (&failed.verb, &failed.target)
-            && request.began_micros > failed.began_micros
+    let is_repeated = own_calls(run).any(|request| {
+        request.fingerprint == failed.fingerprint && request.began_micros > failed.began_micros
     });
     !is_repeated && run.offset(failed.ended_micros) + EXIT_TIME > run.lasted
 }

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use crate::kubernetes::request::has_server_failed;
 use crate::record::{FaultRecord, RunRecord};
 use kvraft_chaos::client::ClientFaultKind as Kind;
 use kvraft_control::call_record::CallRecord;
@@ -82,6 +83,9 @@ impl InjectedErrors {
             }
             let later = own_calls(run).filter(|call| call.ended_micros >= began);
             let refused = later.filter(|call| !repeats_a_lost_write(run, call));
+            // An API server answers 404 and 409 all the time, whatever the faults.
+            let refused =
+                refused.filter(|call| !call.is_to_api_server() || has_server_failed(call));
             let texts = refused.filter_map(|call| call.error.as_deref());
             errors.texts.extend(texts.map(|text| squashed(text.trim_start_matches("etcdserver:"))));
         }
@@ -131,7 +135,7 @@ impl Effects {
             | Kind::HoldWrite { .. } => {
                 Effects { silences_calls: true, latest_error: REQUEST_TIMEOUT, ..failing }
             }
-            Kind::Reset | Kind::Refuse => Effects { delays: true, ..failing },
+            Kind::Reset | Kind::Refuse | Kind::RestartServer => Effects { delays: true, ..failing },
             Kind::StallWatch
             | Kind::LagWatch { .. }
             | Kind::DelayWatch { .. }

@@ -13,8 +13,8 @@
 //! The program's own result is the verdict, because only the program knows what it must guarantee.
 //! The [`FailureKind`], each [`Finding`] and the [`Report`] help to explain it.
 //!
-//! A controller of Kubernetes reaches the store through an API server, which then is the only
-//! client. Its plans and findings refer to resources and requests instead of keys and calls
+//! A controller of Kubernetes reaches the store through an API server, and the relay sits
+//! between those two. Its plans and findings refer to resources and requests
 //! (`kubernetes/`).
 //!
 //! The caller provides a new cluster for each run, as a [`Runner`]. It learns of the [`Progress`],

@@ -15,6 +15,7 @@ type Row = (&'static str, &'static [Phase], Option<Form>);
 const ORDER: &[Row] = &[
     // The client's lease has ended, its write has an unknown outcome, or its watch is broken.
     ("revoke-leases", &[], None),
+    ("lose-request", &[], Some(Renewal)),
     ("expire-token", &[], None),
     ("lose-response", &[], Some(Creation)),
     ("compact-watch", &[], Some(Deletion)),
@@ -27,9 +28,11 @@ const ORDER: &[Row] = &[
     ("half-open", &[], Some(Endless)),
     ("reset", &[Watching], Some(Brief)),
     ("compact-watch", &[], None),
+    ("restart-server", &[], None),
     ("delay-watch", &[], Some(Gap)),
     ("error", &[Connecting], Some(Endless)),
     // The same can follow, but that depends on timing or on the client's library.
+    ("error", &[], Some(Renewal)),
     ("refuse", &[], Some(InNewRecovery)),
     ("lose-response", &[Acquiring, Releasing], Some(Reset)),
     ("lose-response", &[], None),
@@ -44,7 +47,7 @@ const ORDER: &[Row] = &[
     ("hold-write", &[], None),
     ("half-open", &[], None),
     ("error", &[Holding], None),
-    ("error", &[Acquiring, Writing], None),
+    ("error", &[Acquiring, Watching, Writing], None),
     ("lag-watch", &[], Some(Long)),
     ("cut", &[Watching], Some(Long)),
     ("reset", &[Holding, Watching], None),

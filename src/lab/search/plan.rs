@@ -53,6 +53,8 @@ pub enum Form {
     Gap,
     /// It begins shortly before a call of a client that holds a lock.
     BeforeCall,
+    /// It hits the request with which the leader of an election renews its lock.
+    Renewal,
     /// It hits the recovery from a first fault.
     InRecovery,
     /// The same, where that recovery has made calls that no earlier run has shown.

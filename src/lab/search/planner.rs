@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use crate::assumptions::Assumptions;
 use crate::catalogue::{self, BRIEF, Setting};
+use crate::kubernetes::locks::{Lock, locks};
 use crate::order;
 use crate::phases::{Keys, Phase, condition_for};
 use crate::plan::{AimedCalls, Fault, Form, Plan, PlannedFault, PlannedKind, Start};
@@ -174,7 +175,12 @@ impl Planner {
             _ => fault.kind(),
         };
         let is_allowed = |kind| self.allowed.contains(&kind);
-        self.allowed.is_empty() || is_allowed(fault.kind()) || is_allowed(stands_for)
+        // Many controllers are only ever given a token that does not expire.
+        let is_by_default = self.reference.kubernetes.is_none()
+            || !matches!(fault, Fault::Client(spec) if spec.kind == ClientFaultKind::ExpireToken);
+        (self.allowed.is_empty() && is_by_default)
+            || is_allowed(fault.kind())
+            || is_allowed(stands_for)
     }
 
     /// Returns the best plan of a kind that has had the fewest turns.
@@ -196,6 +202,13 @@ impl Planner {
         let plan = self.queue.remove(index);
         *self.turns.entry(plan.kind().name()).or_default() += 1;
         Some(plan)
+    }
+
+    /// Returns true if the plan aims at the leader of several services. Another one might otherwise
+    /// win the next election, and the fault would miss.
+    pub fn needs_to_lead(&self, plan: &Plan) -> bool {
+        let is_won = |lock: &Lock<'_>| lock.leader == plan.client && lock.has_rivals;
+        locks(&self.reference).iter().any(is_won) && self.setting.services.contains(&plan.client)
     }
 
     /// Records the run of a plan, and plans a second fault for the recovery from the first.
@@ -249,7 +262,7 @@ impl Planner {
 
     fn during_recovery(&self, plan: &Plan, run: &RunRecord) -> Option<Plan> {
         let [first] = &plan.faults[..] else { return None };
-        // The calls after the fault are the API server's own recovery, and not the controller's.
+        // A controller backs off for longer after each error, and would outlast a test's patience.
         if run.kubernetes.is_some() {
             return None;
         }
@@ -367,7 +380,7 @@ mod tests {
             .map(PlannedKind::name)
             .filter(|kind| !alone.contains(kind))
             .collect();
-        assert_eq!(missing, ["revoke-leases"]);
+        assert_eq!(missing, ["revoke-leases", "restart-server"]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::operator;
 use crate::program::Program;
 use crate::record::Ending;
-use crate::run::{Application, Kubernetes};
+use crate::run::Application;
 use crate::runner::RunRequest;
 use kvraft_control::relay::Recording;
 use kvraft_control::{ControlError, SupervisorClient, named_clients};
@@ -67,7 +67,7 @@ impl TestProgram {
     }
 
     /// Runs the setup. Then gives the command and each service a named client whose calls are
-    /// recorded, or else a user of the API server.
+    /// recorded. With an API server, they already have one.
     ///
     /// `cluster_variables` returns the variables with which a process finds the cluster, through
     /// the name and the ports of a client if it has one. `directory` belongs to this run alone.
@@ -89,7 +89,7 @@ impl TestProgram {
         }
         let program = |name: &str, ports: Option<&[SocketAddr]>, words: Vec<OsString>| {
             let mut variables = cluster_variables(ports.map(|ports| (name, ports)))?;
-            variables.extend(server.iter().flat_map(|server| server.variables(name)));
+            variables.extend(server.iter().flat_map(|server| server.files().variables(name)));
             variables.extend(path_with_kvctl().map(|path| ("PATH", path)));
             // Python would buffer its output, which would then appear at the end of the timeline.
             variables.push(("PYTHONUNBUFFERED", "1".into()));
@@ -120,10 +120,6 @@ impl TestProgram {
         for (name, command) in &self.services {
             services.push((name.clone(), tested(name, in_shell(command)).await?));
         }
-        let kubernetes = server.map(|server| Kubernetes {
-            command_user: self.client.clone(),
-            audit_log: server.audit_log(),
-        });
         Ok(Application {
             services,
             command,
@@ -133,7 +129,7 @@ impl TestProgram {
             show_silence: self.show_silence,
             final_check,
             timeout: request.timeout,
-            kubernetes,
+            uses_kubernetes: server.is_some(),
         })
     }
 }

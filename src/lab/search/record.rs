@@ -29,7 +29,7 @@ pub struct RunRecord {
     pub services: Vec<String>,
     /// Other clients that have a process to themselves, which a fault can pause.
     pub with_own_process: BTreeSet<String>,
-    /// Named clients that have connected, or else the users of the API server.
+    /// Named clients that have connected, or else those that have used the API server.
     pub clients: Vec<String>,
     /// Calls in the order of their end.
     pub calls: Vec<CallRecord>,
@@ -49,7 +49,8 @@ pub struct RunRecord {
     pub faults: Vec<FaultRecord>,
     /// Descriptions of what the record lacks.
     pub omissions: Vec<String>,
-    /// Set if the program has used an API server. The calls and changes then lack its housekeeping.
+    /// Set if the program has used an API server. The calls are then the requests to it, and the
+    /// changes lack its housekeeping.
     pub kubernetes: Option<KubernetesRecord>,
 }
 
@@ -231,7 +232,8 @@ impl RunRecord {
             let (began, _) = fault.span.filter(|_| fault.fired)?;
             // A fault with a count waits for its call.
             let counted = fault.of_client.as_ref().filter(|spec| spec.count.is_some());
-            let mut calls = self.calls.iter().filter(|call| call.fault.is_some());
+            let beneath = self.kubernetes.iter().flat_map(|it| &it.store_calls);
+            let mut calls = self.calls.iter().chain(beneath).filter(|call| call.fault.is_some());
             let call = counted.and_then(|spec| calls.find(|call| call.client == spec.client));
             Some(call.map_or(began, |call| call.began_micros))
         };
@@ -249,6 +251,11 @@ impl RunRecord {
     pub fn offset(&self, micros: u64) -> Duration {
         Duration::from_micros(micros.saturating_sub(self.began_micros))
     }
+}
+
+/// Returns the calls in the relay's recording. Its last line may be incomplete.
+pub(crate) fn parse_calls(lines: &[u8]) -> impl Iterator<Item = CallRecord> {
+    lines.split(|byte| *byte == b'\n').flat_map(serde_json::from_slice)
 }
 
 /// End of a run, without the rest of its record.

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::future::pending;
 use std::io;
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +17,9 @@ use crate::client_processes::{self, ClientProcesses};
 use crate::findings::EndState;
 use crate::kubernetes::record::KubernetesRecord;
 use crate::kubernetes::resource::concerns_tested_object;
+use crate::kubernetes::silence;
 use crate::program::{Program, RunningProgram};
-use crate::record::{FaultRecord, RunRecord};
+use crate::record::{FaultRecord, RunRecord, parse_calls};
 use crate::services::{Service, Services};
 use crate::{operator, store_changes};
 use kvraft_chaos::client::{ClientFault, ClientFaultKind};
@@ -28,7 +28,7 @@ use kvraft_control::call_record::{CallRecord, MAX_RECORDING_BYTES, unix_micros};
 use kvraft_control::relay::calls_file;
 use kvraft_control::{SupervisorClient, named_clients};
 use kvraft_etcd_client::{Client, Options};
-use kvraft_kube_apiserver::{CLIENT, audit};
+use kvraft_kube_apiserver::CLIENT;
 use kvraft_scenario::Scenario;
 use kvraft_scenario::action::StepAction;
 use kvraft_scenario::program::{ServiceFault, ServiceFaultKind};
@@ -73,20 +73,18 @@ pub struct Application {
     pub final_check: Option<Program>,
     /// Time limit of the command, and of the final check.
     pub timeout: Duration,
-    /// Set if the programs use an API server that is already running.
-    pub kubernetes: Option<Kubernetes>,
-}
-
-pub struct Kubernetes {
-    /// User of the command and of the final check.
-    pub command_user: String,
-    pub audit_log: PathBuf,
+    /// True if the programs use an API server that is already running.
+    pub uses_kubernetes: bool,
 }
 
 impl Application {
     /// Returns the test for the calls that belong to the program.
     fn call_filter(&self) -> fn(&CallRecord) -> bool {
-        if self.kubernetes.is_some() { concerns_tested_object } else { |_| true }
+        if self.uses_kubernetes {
+            |call| call.is_to_api_server() || concerns_tested_object(call)
+        } else {
+            |_| true
+        }
     }
 }
 
@@ -123,9 +121,10 @@ pub async fn run(
     let login = operator::login(directory);
     let store = store.map_err(TrialError::NotNow)?.with_login(login.clone());
     // The writes of an API server's start, and of the setup, are no part of the run.
-    let first_revision = match application.kubernetes {
-        Some(_) => store_changes::next_revision(&store).await.map_err(io::Error::other)?,
-        None => Revision(1),
+    let first_revision = if application.uses_kubernetes {
+        store_changes::next_revision(&store).await.map_err(io::Error::other)?
+    } else {
+        Revision(1)
     };
     let supervisor = launch::connect(directory).await?;
     let clock = HistoryHandle::start(1, None);
@@ -143,9 +142,9 @@ pub async fn run(
     let began = Instant::now();
     let mut record = RunRecord { began_micros: unix_micros(), services, ..RunRecord::default() };
     let mut watcher = JoinSet::new();
-    if let Some(kubernetes) = &application.kubernetes {
-        record.kubernetes = Some(KubernetesRecord::new(&kubernetes.command_user));
-        if compacts_a_watch(scenario) {
+    if application.uses_kubernetes {
+        record.kubernetes = Some(KubernetesRecord::default());
+        if compacts_the_store(scenario) {
             watcher.spawn_local(store_changes::keep_writing(store.clone()));
         }
     }
@@ -156,7 +155,8 @@ pub async fn run(
         link.clone(),
         record.clone(),
     ));
-    let services = Services::start(&application.services, &link, &record)?;
+    let services =
+        Services::start(&application.services, scenario.starts_first.as_deref(), &link, &record)?;
     let command = Some(application.command.start(None, &record)?);
     let load = ApplicationLoad {
         application,
@@ -204,10 +204,11 @@ fn paused_clients(scenario: &Scenario, services: &[String]) -> BTreeSet<String> 
     names.filter(|name| !services.contains(name)).collect()
 }
 
-fn compacts_a_watch(scenario: &Scenario) -> bool {
+fn compacts_the_store(scenario: &Scenario) -> bool {
     scenario.steps.iter().any(|step| match &step.action {
         StepAction::ClientFault(injection) => {
-            injection.clients.iter().any(|spec| spec.kind == ClientFaultKind::CompactWatch)
+            let mut beneath = injection.clients.iter().filter(|spec| spec.client == CLIENT);
+            beneath.any(|spec| spec.kind == ClientFaultKind::CompactWatch)
         }
         _ => false,
     })
@@ -271,9 +272,9 @@ impl ApplicationLoad<'_> {
 
     /// Gives the services time to react to what the faults have held back.
     async fn let_services_catch_up(&self) {
-        let Application { services, kubernetes, expected_end, .. } = self.application;
+        let Application { services, uses_kubernetes, expected_end, .. } = self.application;
         // The end states of runs without faults are what the others are compared with.
-        if kubernetes.is_some() || (!services.is_empty() && !self.has_faults) {
+        if *uses_kubernetes || (!services.is_empty() && !self.has_faults) {
             store_changes::settle(&self.link).await;
         }
         let can_change = !services.is_empty() && self.record.borrow().has_passed();
@@ -304,9 +305,11 @@ impl Load for ApplicationLoad<'_> {
             never = self.note_client_processes(command), if !self.has_faults => match never {},
             never = self.report_silence(), if !self.has_faults => match never {},
         };
-        let mut record = self.record.borrow_mut();
-        record.exit_code = exit_code;
-        record.lasted = self.began.elapsed();
+        self.record.borrow_mut().exit_code = exit_code;
+        self.record.borrow_mut().lasted = self.began.elapsed();
+        if exit_code != Some(0) && self.application.uses_kubernetes {
+            silence::observe(self.supervisor, &calls_file(self.directory), &self.record).await;
+        }
         Ok(())
     }
 
@@ -339,15 +342,12 @@ impl Load for ApplicationLoad<'_> {
         if lines.len() as u64 >= MAX_RECORDING_BYTES {
             record.omissions.push("the calls after the recording was full".to_owned());
         }
-        let calls = lines.split(|byte| *byte == b'\n').flat_map(serde_json::from_slice);
-        record.calls = calls.filter(self.application.call_filter()).collect();
-        let record = &mut *record;
-        if let Some((setup, seen)) =
-            self.application.kubernetes.as_ref().zip(record.kubernetes.as_mut())
-        {
-            seen.requests = audit::read(&setup.audit_log)?;
-            seen.requests.retain(|request| request.began_micros >= record.began_micros);
-            record.clients = seen.users();
+        record.calls = parse_calls(&lines).filter(self.application.call_filter()).collect();
+        let RunRecord { kubernetes, calls, clients, .. } = &mut *record;
+        if let Some(kubernetes) = kubernetes {
+            kubernetes.store_calls = calls.extract_if(.., |it| !it.is_to_api_server()).collect();
+            *clients =
+                Vec::from_iter(BTreeSet::from_iter(calls.iter().map(|it| it.client.clone())));
         }
         Ok(named.client_faults)
     }

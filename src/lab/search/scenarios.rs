@@ -46,6 +46,7 @@ pub fn with_steps(scenario: &Scenario, mut steps: Vec<Step>) -> Result<Scenario,
         nodes: scenario.nodes,
         lasts: scenario.lasts,
         lease: scenario.lease,
+        starts_first: scenario.starts_first.clone(),
         test: scenario.test.clone(),
         steps,
         mentions,
@@ -67,7 +68,12 @@ pub fn check_services(scenario: &Scenario, services: &[String]) -> Vec<Diagnosti
         (!services.contains(name) && fault.kind != ServiceFaultKind::Pause)
             .then(|| error.help(help))
     };
-    scenario.steps.iter().filter_map(check).collect()
+    let unknown = scenario.starts_first.iter().filter(|name| !services.contains(name));
+    let of_first = unknown.map(|name| {
+        Diagnostic::new(0..0, format!("`starts_first` names `{name}`, which is no service"))
+            .help(format!("start it with --service {name}=COMMAND"))
+    });
+    of_first.chain(scenario.steps.iter().filter_map(check)).collect()
 }
 
 /// Returns the kinds of the scenario's faults, as `--faults` names them.

@@ -213,10 +213,13 @@ impl<'a, R: Runner> Search<'a, '_, R> {
             }
             planner.take_next(Preference { covered: &self.covered, prefers_quick })
         });
-        let scenario = match &plan {
+        let mut scenario = match &plan {
             Some(plan) => with_steps(&case.scenario, plan.steps())?,
             None => case.scenario.clone(),
         };
+        if let Some((planner, plan)) = case.planner.as_ref().zip(plan.as_ref()) {
+            scenario.starts_first = planner.needs_to_lead(plan).then(|| plan.client.clone());
+        }
         self.runs += 1;
         case.runs += 1;
         let mut request = case.request(RunName::WithFaults { number: self.runs, total }, scenario);

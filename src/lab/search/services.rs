@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout_at};
+use tokio::time::{sleep, timeout, timeout_at};
 
 use crate::program::{Program, RunningProgram};
 use crate::record::{RunRecord, ServiceExit};
@@ -22,6 +22,11 @@ use kvraft_trial::program_link::ProgramLink;
 /// Time from an exit that no fault has caused until the next start.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
+/// Longest time for which the services wait for the one that starts first.
+const MAX_HEAD_START: Duration = Duration::from_secs(10);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 /// Name and program of a service. The name is also that of its client.
 pub type Service = (String, Program);
 
@@ -31,18 +36,28 @@ pub struct Services {
 }
 
 impl Services {
-    /// Starts the services in their order. Must run on a `LocalSet`.
+    /// Starts the services in their order, or else `first` before the others. Must run on a
+    /// `LocalSet`.
     pub fn start(
         services: &[Service],
+        first: Option<&str>,
         link: &Rc<ProgramLink>,
         record: &Rc<RefCell<RunRecord>>,
     ) -> io::Result<Services> {
         let is_stopping = watch::Sender::new(false);
         let mut tasks = JoinSet::new();
         for (name, program) in services.iter().cloned() {
-            let running = Some(program.start(Some(&name), record)?);
-            let keeper =
-                Keeper { name, program, running, link: link.clone(), record: record.clone() };
+            let follows = first.filter(|first| *first != name).map(str::to_owned);
+            let running =
+                follows.is_none().then(|| program.start(Some(&name), record)).transpose()?;
+            let keeper = Keeper {
+                name,
+                program,
+                follows,
+                running,
+                link: link.clone(),
+                record: record.clone(),
+            };
             tasks.spawn_local(keeper.run(is_stopping.subscribe()));
         }
         Ok(Services { tasks, is_stopping })
@@ -55,10 +70,18 @@ impl Services {
     }
 }
 
+async fn until_first_write(link: &ProgramLink, service: &str) {
+    while !link.has_written(service) {
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
 /// Keeps one service running, and applies its faults.
 struct Keeper {
     name: String,
     program: Program,
+    /// Service for whose first write this one waits.
+    follows: Option<String>,
     running: Option<RunningProgram>,
     link: Rc<ProgramLink>,
     record: Rc<RefCell<RunRecord>>,
@@ -78,7 +101,10 @@ impl Keeper {
 
     /// Runs until a process cannot be started or signalled.
     async fn keep(&mut self) -> io::Result<()> {
-        let Keeper { name, program, running, link, record } = self;
+        let Keeper { name, program, follows, running, link, record } = self;
+        if let Some(first) = follows {
+            let _ = timeout(MAX_HEAD_START, until_first_write(link, first)).await;
+        }
         loop {
             let process = match running {
                 Some(process) => process,

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use crate::kubernetes::record::KubernetesRecord;
+use crate::kubernetes::request;
 use crate::kubernetes::resource::Resource;
 use crate::record::RunRecord;
 use kvraft_chaos::client::Method;
 use kvraft_control::call_record::CallRecord;
-use kvraft_kube_apiserver::audit::ApiRequest;
 use kvraft_text::units::short_duration;
 
 /// Later kinds are drawn on top of earlier ones.
@@ -48,10 +48,13 @@ fn of_call(call: &CallRecord) -> Entry<'_> {
     Entry { client, began_micros: *began_micros, ended_micros: *ended_micros, kind, text }
 }
 
-/// Returns the requests, and of the API server's own calls only the events that came late.
+/// Returns the requests and events, and those events of the store that the server got late.
 fn of_controllers<'r>(run: &'r RunRecord, kubernetes: &'r KubernetesRecord) -> Vec<Entry<'r>> {
-    let mut entries: Vec<_> = kubernetes.requests.iter().map(of_request).collect();
-    for call in run.calls.iter().filter(|it| it.method == Method::WatchEvents && it.fault.is_some())
+    let mut entries: Vec<_> = run.calls.iter().map(of_request).collect();
+    for call in kubernetes
+        .store_calls
+        .iter()
+        .filter(|it| it.method == Method::WatchEvents && it.fault.is_some())
     {
         let Some(change) = run.changes.iter().find(|it| it.revision == call.revision) else {
             continue;
@@ -65,20 +68,40 @@ fn of_controllers<'r>(run: &'r RunRecord, kubernetes: &'r KubernetesRecord) -> V
     entries
 }
 
-fn of_request(request: &ApiRequest) -> Entry<'_> {
-    let ApiRequest { user, status, began_micros, ended_micros, .. } = request;
-    let kind = if request.has_server_failed() {
-        EntryKind::Fault
-    } else if *status >= 400 {
-        EntryKind::Fail
-    } else if request.verb.is_read() {
-        EntryKind::Read
-    } else {
-        EntryKind::Write
+fn of_request(call: &CallRecord) -> Entry<'_> {
+    let took =
+        short_duration(Duration::from_micros(call.ended_micros.saturating_sub(call.began_micros)));
+    let request = request::describe(call);
+    let answer = call.status.map_or("no answer".to_owned(), |status| status.to_string());
+    let resource = request::key(call).split('/').next().unwrap_or_default();
+    let what = match call.method {
+        Method::WatchEvents => {
+            let event = format!("the watch of {resource}");
+            let change = request::describe_event(call);
+            match call {
+                CallRecord { is_lost: true, .. } => format!("{event} did not get {change}"),
+                CallRecord { fault: Some(_), .. } => format!("{event} got {change} {took} late"),
+                _ => format!("{event} got {change}"),
+            }
+        }
+        Method::WatchCancel if call.is_lost => {
+            format!("the end of the watch of {resource} did not arrive")
+        }
+        Method::WatchCancel if call.status.is_some() => {
+            format!("the watch of {resource} ended with {answer}")
+        }
+        Method::WatchCancel => format!("the watch of {resource} ended"),
+        _ if call.is_lost && call.is_applied => {
+            format!("{request} → {answer}, applied, response withheld ({took})")
+        }
+        _ => format!("{request} → {answer} ({took})"),
     };
-    let took = Duration::from_micros(ended_micros.saturating_sub(*began_micros));
-    let text = format!("{user}: {request} → {status} ({})", short_duration(took));
-    Entry { client: user, began_micros: *began_micros, ended_micros: *ended_micros, kind, text }
+    let mut entry = Entry { text: format!("{}: {what}", call.client), ..of_call(call) };
+    if call.method == Method::WatchCancel {
+        // Its record spans the whole watch.
+        entry.began_micros = entry.ended_micros;
+    }
+    entry
 }
 
 fn describe(call: &CallRecord) -> String {

@@ -3,7 +3,7 @@
 //! The steps wait for the program's calls and writes, and inject faults into its services.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
@@ -37,6 +37,7 @@ struct CallCounts {
     is_relevant: fn(&CallRecord) -> bool,
     /// Successful calls by client and method.
     counts: BTreeMap<(String, Method), u64>,
+    writers: BTreeSet<String>,
 }
 
 impl CallCounts {
@@ -50,6 +51,7 @@ impl CallCounts {
                 && is_successful(&call)
                 && (self.is_relevant)(&call)
             {
+                self.writers.extend(call.is_write.then(|| call.client.clone()));
                 *self.counts.entry((call.client, call.method)).or_default() += 1;
             }
             self.line.clear();
@@ -75,6 +77,7 @@ impl ProgramLink {
             line: Vec::new(),
             is_relevant,
             counts: BTreeMap::new(),
+            writers: BTreeSet::new(),
         };
         ProgramLink {
             calls: RefCell::new(counts),
@@ -89,9 +92,17 @@ impl ProgramLink {
         let mut calls = self.calls.borrow_mut();
         calls.update();
         let is_counted = |(client, method): &(String, Method)| {
-            *client == condition.client && condition.method.as_ref().is_none_or(|it| it == method)
+            *client == condition.client
+                && condition.method.as_ref().is_none_or(|it| it.is_synonym_of(method))
         };
         calls.counts.iter().filter(|(key, _)| is_counted(key)).map(|(_, count)| count).sum()
+    }
+
+    /// Returns true if `client` has made a successful write.
+    pub fn has_written(&self, client: &str) -> bool {
+        let mut calls = self.calls.borrow_mut();
+        calls.update();
+        calls.writers.contains(client)
     }
 
     /// Begins a fault. Returns false if the service has another one, or does not exist.

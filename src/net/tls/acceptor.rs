@@ -64,6 +64,8 @@ pub enum AcceptError {
 #[derive(Debug)]
 pub struct Acceptor {
     protocol: Protocol,
+    /// Names of the protocols, in the order of preference.
+    alpn: &'static [&'static [u8]],
     tls: RefCell<Option<ServerTls>>,
     pacer: Pacer,
     refused: Cell<u64>,
@@ -78,7 +80,13 @@ struct Refusal {
 
 impl Acceptor {
     pub fn new(protocol: Protocol, tls: Option<ServerTls>) -> Acceptor {
-        Acceptor { protocol, tls: RefCell::new(tls), pacer: Pacer::new(), refused: Cell::new(0) }
+        Acceptor {
+            protocol,
+            alpn: protocol.alpn(),
+            tls: RefCell::new(tls),
+            pacer: Pacer::new(),
+            refused: Cell::new(0),
+        }
     }
 
     /// Changes the settings for future connections.
@@ -147,7 +155,7 @@ impl Acceptor {
             builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key.clone())));
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
-        config.alpn_protocols = self.protocol.alpn().iter().map(|it| it.to_vec()).collect();
+        config.alpn_protocols = self.alpn.iter().map(|it| it.to_vec()).collect();
         match TlsAcceptor::from(Arc::new(config)).accept(socket).into_fallible().await {
             Ok(stream) => tls.credentials.established(stream.into(), &trust).map(Ok),
             Err((error, socket)) => {
@@ -155,6 +163,11 @@ impl Acceptor {
             }
         }
     }
+}
+
+/// Returns an acceptor that chooses HTTP/2 if a client offers both versions, as most servers do.
+pub fn preferring_http2(tls: ServerTls) -> Acceptor {
+    Acceptor { alpn: &[b"h2", b"http/1.1"], ..Acceptor::new(Protocol::Grpc, Some(tls)) }
 }
 
 fn describe(error: io::Error, verifier: &ClientVerifier) -> String {

@@ -30,7 +30,7 @@ mod remote;
 mod stream;
 mod trust;
 
-pub use acceptor::{AcceptError, Acceptor, ClientAuth, ServerTls};
+pub use acceptor::{AcceptError, Acceptor, ClientAuth, ServerTls, preferring_http2};
 pub use certificate::CertificateInfo;
 pub use cluster::{ADMIN, cluster_credentials, cluster_mode};
 pub use credentials::{Credentials, check_usages, use_for_host};

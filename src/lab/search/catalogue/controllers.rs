@@ -1,29 +1,31 @@
 //! Plans for controllers of Kubernetes.
 //!
-//! Each fault selects one resource, so the API server's housekeeping continues. A watch gets faults
-//! if a controller has cached its resource, and a write if a controller has made it. The
-//! controllers are the services. Without services, they must be inside the command.
+//! Each fault hits one controller, and never the test. The controllers are the services. Without
+//! services, they must be inside the command.
 //!
-//! Faults of watches and calls are in place from the start, and find their moment by counting. So
-//! they do not depend on how fast a controller starts.
+//! Most faults are in place from the start, and find their moment by counting the events or
+//! requests of one resource. So they do not depend on how fast a controller starts.
+//!
+//! A controller waits twice as long after each error, and adds jitter. An outage is therefore only
+//! so long that a correct one is back within the 20 s for which a test should wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{BRIEF, MIN_LONG, TRIGGER_DELAY, UNTIL_THE_END};
-use crate::kubernetes::record::KubernetesRecord;
-use crate::kubernetes::resource::Resource;
-use crate::phases::Phase;
+use crate::kubernetes::locks::{Lock, locks};
+use crate::kubernetes::request::{begins_watch, has_verb, is_beside, key, resource};
+use crate::phases::{Phase, condition_for};
 use crate::plan::{Fault, Form, Plan, PlannedFault, Start, Variant};
 use crate::record::RunRecord;
-use kvraft_chaos::client::{ClientFaultKind as Kind, ClientFaultSpec, Method, TransientError};
-use kvraft_control::call_record::CallRecord;
-use kvraft_kube_apiserver::CLIENT;
-use kvraft_kube_apiserver::audit::Verb;
-use kvraft_scenario::program::{CallCondition, ServiceFault, ServiceFaultKind};
-
-/// The API server makes every write with this method.
-const WRITE: Method = Method::Txn;
+use kvraft_chaos::client::TransientError::{
+    self, LeaderChanged, Timeout, TooManyRequests, Unavailable,
+};
+use kvraft_chaos::client::{CallSelector, ClientFaultKind as Kind, ClientFaultSpec, Method, Verb};
+use kvraft_control::call_record::{CallRecord, ObjectChange};
+use kvraft_kube_apiserver::TOKEN_OVERLAP;
+use kvraft_scenario::program::{ServiceFault, ServiceFaultKind};
+use kvraft_trial::program_link::is_successful;
 
 /// Lag of every event. It outlasts a reconciliation, but adds little to a test's time.
 const SHORT_LAG: Duration = Duration::from_secs(1);
@@ -32,177 +34,309 @@ const SHORT_LAG: Duration = Duration::from_secs(1);
 /// own write.
 const LONG_LAG: Duration = Duration::from_secs(6);
 
+/// Time for which the server is down. The watches then fail once more, with 410.
+const RESTART_TIME: Duration = Duration::from_secs(1);
+
+/// Time for which a leader cannot renew. It outlasts the short leases of tests.
+const LEADER_OUTAGE: Duration = Duration::from_secs(7);
+
+/// Statuses 429, 503, 504 and 500.
+const ERRORS: [TransientError; 4] = [TooManyRequests, Unavailable, Timeout, LeaderChanged];
+
 /// Number of events, and of writes, that get faults of their own in each resource.
 const MAX_AIMED: usize = 8;
 
-pub fn plans(reference: &RunRecord, seen: &KubernetesRecord, services: &[String]) -> Vec<Plan> {
-    let mut builder = Builder { reference, seen, services, plans: Vec::new() };
-    let changed = reference.changes.iter().filter_map(|change| Resource::of_key(&change.key));
-    for resource in BTreeSet::from_iter(changed) {
-        let mut readers =
-            seen.requests.iter().filter(|it| it.uses_cache && resource.is(&it.target));
-        if let Some(reader) = readers.find(|request| builder.is_controller(&request.user)) {
-            builder.add_watch_faults(&reader.user, &resource);
+pub fn plans(reference: &RunRecord, services: &[String]) -> Vec<Plan> {
+    let locks = locks(reference);
+    let mut builder = Builder { reference, services, locks: &locks, plans: Vec::new() };
+    let mut events = BTreeMap::<_, Vec<_>>::new();
+    for call in reference.calls.iter().filter(|call| builder.is_controller(&call.client)) {
+        if call.method == Method::WatchEvents && resource(call).is_some() {
+            events.entry((&call.client, resource(call))).or_default().push(call);
         }
     }
+    for events in events.values() {
+        builder.add_event_faults(events);
+        builder.add_failing_reads(events[0]);
+    }
+    for client in &reference.clients {
+        if builder.is_controller(client) {
+            builder.add_outages(client);
+        }
+    }
+    locks.iter().for_each(|lock| builder.add_renewal_faults(lock));
     builder.add_write_faults();
     builder.plans
 }
 
 struct Builder<'a> {
     reference: &'a RunRecord,
-    seen: &'a KubernetesRecord,
     services: &'a [String],
+    locks: &'a [Lock<'a>],
     plans: Vec<Plan>,
 }
 
-/// Write that has changed an object in the run without faults.
+/// Write that has succeeded in the run without faults.
 struct Write<'a> {
     call: &'a CallRecord,
-    resource: Resource,
-    user: &'a str,
-    verb: &'a Verb,
-    /// Number of earlier attempts to write this resource, and of those to write any.
-    earlier_in_resource: usize,
+    /// Number of its client's earlier attempts to write this resource.
     earlier: usize,
 }
 
 impl<'a> Builder<'a> {
-    fn is_controller(&self, user: &str) -> bool {
-        self.services.is_empty() || self.is_service(user)
+    fn is_controller(&self, client: &str) -> bool {
+        self.services.is_empty() || self.is_service(client)
     }
 
-    fn is_service(&self, user: &str) -> bool {
-        self.services.iter().any(|service| service == user)
+    fn is_service(&self, client: &str) -> bool {
+        self.services.iter().any(|service| service == client)
     }
 
-    fn add_watch_faults(&mut self, user: &str, resource: &Resource) {
-        let calls = self.reference.calls.iter();
-        let events =
-            calls.filter(|call| call.method == Method::WatchEvents && resource.concerns(call));
-        let revisions = BTreeSet::from_iter(events.map(|call| call.revision));
-        if revisions.is_empty() {
-            return;
-        }
+    fn is_of_lock(&self, call: &CallRecord) -> bool {
+        self.locks.iter().any(|lock| lock.key == key(call))
+    }
+
+    /// Adds a plan for the client and the resource of `call`.
+    fn add(
+        &mut self,
+        call: &CallRecord,
+        phase: Phase,
+        variant: Variant,
+        faults: Vec<PlannedFault>,
+    ) {
+        let client = call.client.clone();
+        let resource = resource(call).map(str::to_owned);
+        self.plans.push(Plan { client, phase, resource, variant, faults });
+    }
+
+    /// Returns the moment after `call`.
+    fn after(&self, call: &CallRecord) -> Start {
+        let own = self.reference.calls.iter().filter(|it| it.client == call.client);
+        let earlier = own.filter(|it| is_successful(it) && it.ended_micros <= call.ended_micros);
+        Start { calls: Some(condition_for(call, &Vec::from_iter(earlier))), ..Start::default() }
+    }
+
+    /// Adds the faults of one client's events of one resource.
+    fn add_event_faults(&mut self, events: &[&CallRecord]) {
+        let first = events[0];
+        let own_writes = || {
+            self.reference.calls.iter().filter(|call| {
+                call.is_applied && call.client == first.client && !self.is_of_lock(call)
+            })
+        };
+        // A cache that lacks the controller's own creation makes it create the object again.
+        let creations = Vec::from_iter(
+            own_writes().filter(|call| has_verb(call, Verb::Create) && resource(call).is_some()),
+        );
+        let is_second_choice =
+            !creations.is_empty() && !creations.iter().any(|it| is_beside(it, first));
+        // Only a service can be observed for long enough to tell whether it notices.
+        let can_be_silent = self.is_service(&first.client);
+
         let mut add = |variant: Variant, spec: ClientFaultSpec| {
             let lasts = spec.count.is_none().then_some(UNTIL_THE_END);
             let fault = PlannedFault { lasts, ..from_the_start(spec) };
-            self.plans.push(plan(user, Phase::Watching, resource, variant, vec![fault]));
+            self.add(first, Phase::Watching, variant, vec![fault]);
         };
         let lag = |time: Duration| Kind::LagWatch { millis: time.as_millis() as u64 };
         // A steady lag opens every window between a write and its event in a single run.
         for time in [SHORT_LAG, MIN_LONG] {
-            let mut spec = selecting(lag(time), resource, 0);
+            let mut spec = selecting(lag(time), first, 0);
             spec.count = None;
-            add(Form::Endless.deferred_if(time != SHORT_LAG), spec);
+            add(Form::Endless.deferred_if(time != SHORT_LAG || is_second_choice), spec);
         }
         // An update that is missed comes again with the next list, but a deletion leaves no trace.
-        let deletions = self.reference.changes.iter().filter(|change| change.is_delete);
-        let deletions = deletions.filter(|change| revisions.contains(&change.revision)).count();
+        let deletions = events.iter().filter(|it| it.change == Some(ObjectChange::Deleted)).count();
         for skip in 0..deletions.min(MAX_AIMED) {
-            let mut spec = selecting(Kind::CompactWatch, resource, skip);
+            let mut spec = selecting(Kind::CompactWatch, first, skip);
             spec.only_deletions = true;
             add(Form::Deletion.deferred_if(skip > 0), spec);
         }
-        for skip in 0..revisions.len().min(MAX_AIMED) {
-            add(Form::Long.first(), selecting(lag(MIN_LONG), resource, skip));
-            add(Form::Long.deferred_if(true), selecting(lag(LONG_LAG), resource, skip));
-            add(Form::Once.first(), selecting(Kind::CompactWatch, resource, skip));
+        for skip in 0..events.len().min(MAX_AIMED) {
+            add(Form::Long.first(), selecting(lag(MIN_LONG), first, skip));
+            add(Form::Long.deferred_if(true), selecting(lag(LONG_LAG), first, skip));
+            add(Form::Once.first(), selecting(Kind::CompactWatch, first, skip));
+        }
+        if can_be_silent {
+            add(Form::Endless.first(), selecting(Kind::HalfOpen, first, 0));
+        }
+    }
+
+    /// Adds errors for the list and the watch that have led to `event`, and a gap between them.
+    fn add_failing_reads(&mut self, event: &CallRecord) {
+        let reads = self.reference.calls.iter().filter(|call| {
+            is_beside(call, event) && Verb::of(&call.method).is_some_and(|verb| !verb.is_write())
+        });
+        let mut has_listed = false;
+        for (skip, read) in
+            reads.enumerate().take(MAX_AIMED).filter(|(_, it)| !has_verb(it, Verb::Get))
+        {
+            for error in ERRORS {
+                let mut spec = selecting(Kind::Error { error }, read, skip);
+                spec.method = Some(CallSelector::Reads.name().to_owned());
+                let variant = Form::Once.deferred_if(error != TooManyRequests);
+                self.add(read, Phase::Watching, variant, vec![from_the_start(spec)]);
+            }
+            if begins_watch(read) {
+                if has_listed && !read.has_start_revision {
+                    let delay = Kind::DelayWatch { millis: SHORT_LAG.as_millis() as u64 };
+                    let fault = from_the_start(selecting(delay, read, 0));
+                    self.add(read, Phase::Watching, Form::Gap.first(), vec![fault]);
+                }
+                break;
+            }
+            has_listed = true;
+        }
+    }
+
+    /// Adds the faults of all connections and requests of a client, once it is at work.
+    fn add_outages(&mut self, client: &str) {
+        let own =
+            || self.reference.calls.iter().filter(|it| it.client == client && is_successful(it));
+        let event = own().find(|call| call.method == Method::WatchEvents);
+        let Some(first) = event.or_else(|| own().find(|call| call.is_write)) else { return };
+        let phase = if event.is_some() { Phase::Watching } else { Phase::Writing };
+        let start = self.after(first);
+        let mut add = |variant: Variant, fault: PlannedFault| {
+            let client = client.to_owned();
+            self.plans.push(Plan { client, phase, resource: None, variant, faults: vec![fault] });
+        };
+        for (kind, lasts, variant) in [
+            (Kind::Reset, BRIEF, Form::Brief.first()),
+            (Kind::RestartServer, RESTART_TIME, Form::Brief.first()),
+            (Kind::Refuse, MIN_LONG, Form::Long.first()),
+            (Kind::Cut, MIN_LONG, Form::Long.first()),
+        ] {
+            add(variant, for_a_while(ClientFaultSpec::new(client, kind), &start, lasts));
+        }
+        for error in ERRORS {
+            let fault =
+                for_a_while(ClientFaultSpec::new(client, Kind::Error { error }), &start, MIN_LONG);
+            add(Form::Long.deferred_if(error != Unavailable), fault);
+        }
+        if self.reference.lasted > TOKEN_OVERLAP {
+            add(
+                Form::Once.first(),
+                from_the_start(ClientFaultSpec::new(client, Kind::ExpireToken)),
+            );
+        }
+    }
+
+    /// Adds plans in which a leader's renewal hangs, or fails until a rival can take over.
+    fn add_renewal_faults(&mut self, lock: &Lock<'_>) {
+        let acquisition = lock.writes[0];
+        let renewals = lock.writes[1..].iter().filter(|it| it.client == lock.leader).count();
+        if renewals == 0 {
+            return;
+        }
+        let of_lock = |kind| {
+            let mut spec = ClientFaultSpec::new(lock.leader, kind);
+            spec.key = Some(lock.key.to_owned());
+            spec
+        };
+        let mut hang = of_lock(Kind::LoseRequest { reset: false });
+        // The first renewal may still belong to the acquisition.
+        hang.skip = renewals.min(2) as u64;
+        self.add(acquisition, Phase::Holding, Form::Renewal.first(), vec![from_the_start(hang)]);
+
+        let start = self.after(acquisition);
+        let failing =
+            for_a_while(of_lock(Kind::Error { error: LeaderChanged }), &start, LEADER_OUTAGE);
+        self.add(acquisition, Phase::Holding, Form::Renewal.first(), vec![failing]);
+        if lock.has_rivals {
+            let cut =
+                for_a_while(ClientFaultSpec::new(lock.leader, Kind::Cut), &start, LEADER_OUTAGE);
+            self.add(acquisition, Phase::Holding, Form::Long.first(), vec![cut]);
         }
     }
 
     fn writes(&self) -> Vec<Write<'a>> {
-        let mut attempts: BTreeMap<Resource, usize> = BTreeMap::new();
+        let mut attempts: BTreeMap<_, usize> = BTreeMap::new();
         let mut writes = Vec::new();
-        let calls = self.reference.calls.iter().filter(|call| call.method == WRITE);
-        for (earlier, call) in calls.enumerate() {
-            let Some(resource) = call.keys.first().and_then(|key| Resource::of_key(key)) else {
-                continue;
-            };
-            let count = attempts.entry(resource.clone()).or_default();
-            let earlier_in_resource = *count;
-            *count += 1;
-            if call.is_applied
-                && earlier_in_resource < MAX_AIMED
-                && let Some(request) = self.seen.request_of(call)
-            {
-                let user = request.user.as_str();
-                let verb = &request.verb;
-                writes.push(Write { call, resource, user, verb, earlier_in_resource, earlier });
+        for call in self.reference.calls.iter().filter(|it| it.is_write && resource(it).is_some()) {
+            let count = attempts.entry((&call.client, resource(call))).or_default();
+            if call.is_applied && *count < MAX_AIMED {
+                writes.push(Write { call, earlier: *count });
             }
+            *count += 1;
         }
         writes
     }
 
     fn add_write_faults(&mut self) {
-        let writes = self.writes();
         let mut kinds_seen = BTreeSet::new();
-        for (index, write) in writes.iter().enumerate() {
-            let previous = index.checked_sub(1).map(|it| &writes[it]);
-            if !self.is_controller(write.user) {
-                previous.iter().for_each(|previous| self.add_downtime(previous, write));
+        let mut previous: Option<&CallRecord> = None;
+        for write @ Write { call, .. } in &self.writes() {
+            // A later write of the same kind probably comes from the same code.
+            let is_first = kinds_seen.insert((&call.client, &call.method, resource(call)));
+            if self.is_of_lock(call) {
+                if is_first {
+                    self.add_failing_write(write, Phase::Acquiring, true);
+                }
                 continue;
             }
-            // A later write of the same kind probably comes from the same code.
-            let is_first = kinds_seen.insert((write.user, write.verb, &write.resource));
-            let variant = |form: Form| form.deferred_if(!is_first);
-            let of_lost_response =
-                if *write.verb == Verb::Create { Form::Creation } else { Form::Reset };
-            let late_millis = BRIEF.as_millis() as u64;
-            for (kind, form) in [
-                (Kind::LoseResponse { reset: true }, of_lost_response),
-                (Kind::Error { error: TransientError::LeaderChanged }, Form::Once),
-                (Kind::HoldWrite { late_millis }, Form::Unanswered),
-            ] {
-                self.add_for(write, variant(form), vec![aimed_at(kind, write)]);
+            if self.is_controller(&call.client) {
+                self.add_failing_write(write, Phase::Writing, !is_first);
             }
-            if let Some(previous) = previous.filter(|it| it.user == write.user) {
-                self.add_crash(previous, write, variant(Form::Brief));
+            match previous.replace(call) {
+                Some(previous) if !self.is_controller(&call.client) => {
+                    self.add_downtime(previous, call)
+                }
+                Some(previous)
+                    if previous.client == call.client && self.is_service(&call.client) =>
+                {
+                    self.add_crash(previous, write, Form::Brief.deferred_if(!is_first));
+                }
+                _ => {}
             }
+        }
+    }
+
+    fn add_failing_write(&mut self, write: &Write<'_>, phase: Phase, is_deferred: bool) {
+        let mut add = |kind: Kind, variant: Variant| {
+            self.add(write.call, phase, variant, vec![aimed_at(kind, write)]);
+        };
+        let is_creation = has_verb(write.call, Verb::Create) && phase == Phase::Writing;
+        let of_lost_response = if is_creation { Form::Creation } else { Form::Reset };
+        add(Kind::LoseResponse { reset: true }, of_lost_response.deferred_if(is_deferred));
+        let late_millis = BRIEF.as_millis() as u64;
+        add(Kind::HoldWrite { late_millis }, Form::Unanswered.deferred_if(is_deferred));
+        add(Kind::Error { error: LeaderChanged }, Form::Once.deferred_if(is_deferred));
+        // These differ in how the library reads them, which is the same for each write.
+        for error in [TooManyRequests, Unavailable, Timeout].into_iter().filter(|_| !is_deferred) {
+            add(Kind::Error { error }, Form::Once.deferred_if(error != Timeout));
         }
     }
 
     /// Adds a crash of a service between two of its writes.
-    fn add_crash(&mut self, first: &Write<'_>, second: &Write<'_>, variant: Variant) {
-        if !self.is_service(second.user) {
-            return;
-        }
-        let mut faults = vec![kill_after(first, second.user, BRIEF)];
+    fn add_crash(&mut self, first: &CallRecord, second: &Write<'_>, variant: Variant) {
+        let mut faults = vec![kill(&first.client, self.after(first), BRIEF)];
         // The second write would be done before the signal arrives, so it must wait for it.
-        let gap = second.call.began_micros.saturating_sub(first.call.ended_micros);
+        let gap = second.call.began_micros.saturating_sub(first.ended_micros);
         if Duration::from_micros(gap) < TRIGGER_DELAY {
             faults.insert(0, aimed_at(Kind::LoseRequest { reset: false }, second));
         }
-        self.add_for(second, variant, faults);
+        self.add(second.call, Phase::Writing, variant, faults);
     }
 
     /// Adds plans in which a service is down while the command makes a write.
-    fn add_downtime(&mut self, previous: &Write<'_>, write: &Write<'_>) {
-        let variant = Form::Long.deferred_if(*write.verb != Verb::Delete);
+    fn add_downtime(&mut self, previous: &CallRecord, write: &CallRecord) {
         for service in self.services {
-            let faults = vec![kill_after(previous, service, MIN_LONG)];
-            self.plans.push(plan(service, Phase::Watching, &write.resource, variant, faults));
+            self.plans.push(Plan {
+                client: service.clone(),
+                phase: Phase::Watching,
+                resource: resource(write).map(str::to_owned),
+                variant: Form::Long.deferred_if(!has_verb(write, Verb::Delete)),
+                faults: vec![kill(service, self.after(previous), MIN_LONG)],
+            });
         }
     }
-
-    fn add_for(&mut self, write: &Write<'_>, variant: Variant, faults: Vec<PlannedFault>) {
-        self.plans.push(plan(write.user, Phase::Writing, &write.resource, variant, faults));
-    }
 }
 
-fn plan(
-    user: &str,
-    phase: Phase,
-    resource: &Resource,
-    variant: Variant,
-    faults: Vec<PlannedFault>,
-) -> Plan {
-    Plan { client: user.to_owned(), phase, resource: Some(resource.to_string()), variant, faults }
-}
-
-fn selecting(kind: Kind, resource: &Resource, skip: usize) -> ClientFaultSpec {
-    let mut spec = ClientFaultSpec::new(CLIENT, kind);
-    spec.prefix = Some(resource.prefix.clone());
+/// Returns a fault for the client and the resource of `call`.
+fn selecting(kind: Kind, call: &CallRecord, skip: usize) -> ClientFaultSpec {
+    let mut spec = ClientFaultSpec::new(&call.client, kind);
+    spec.prefix = resource(call).map(|resource| format!("{resource}/"));
     spec.skip = skip as u64;
     spec
 }
@@ -211,16 +345,21 @@ fn from_the_start(spec: ClientFaultSpec) -> PlannedFault {
     PlannedFault { start: Start::default(), fault: Fault::Client(spec), lasts: None }
 }
 
+fn for_a_while(mut spec: ClientFaultSpec, start: &Start, lasts: Duration) -> PlannedFault {
+    spec.count = None;
+    PlannedFault { start: start.clone(), fault: Fault::Client(spec), lasts: Some(lasts) }
+}
+
 fn aimed_at(kind: Kind, write: &Write<'_>) -> PlannedFault {
-    let mut spec = selecting(kind, &write.resource, write.earlier_in_resource);
-    spec.method = Some(WRITE.to_string());
+    let mut spec = selecting(kind, write.call, write.earlier);
+    // The other faults select writes by default.
+    if matches!(kind, Kind::Error { .. }) {
+        spec.method = Some(CallSelector::Writes.name().to_owned());
+    }
     from_the_start(spec)
 }
 
-fn kill_after(write: &Write<'_>, service: &str, lasts: Duration) -> PlannedFault {
-    let count = write.earlier as u64 + 1;
-    let calls = CallCondition { count, method: Some(WRITE), client: CLIENT.to_owned() };
+fn kill(service: &str, start: Start, lasts: Duration) -> PlannedFault {
     let fault = ServiceFault { kind: ServiceFaultKind::Kill, service: service.to_owned() };
-    let start = Start { calls: Some(calls), ..Start::default() };
     PlannedFault { start, fault: Fault::Service(fault), lasts: Some(lasts) }
 }

@@ -73,8 +73,8 @@ pub fn long_duration(reference: &RunRecord) -> Duration {
 }
 
 pub fn plans(reference: &RunRecord, setting: &Setting, random: &mut Random) -> Vec<Plan> {
-    if let Some(kubernetes) = &reference.kubernetes {
-        return controllers::plans(reference, kubernetes, &setting.services);
+    if reference.kubernetes.is_some() {
+        return controllers::plans(reference, &setting.services);
     }
     let mut profiles: Vec<_> =
         reference.clients.iter().map(|name| ClientProfile::new(reference, name)).collect();

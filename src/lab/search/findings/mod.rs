@@ -65,8 +65,12 @@ pub fn find(run: &RunRecord, reference: &RunRecord) -> Vec<Finding> {
 
 /// Returns the finding that best explains a failure.
 pub fn cause(findings: &[Finding]) -> Option<&Finding> {
-    // A lost lease explains less than what followed it.
-    findings.iter().min_by_key(|it| (!it.suspicious, it.kind == FindingKind::LeaseLost))
+    // A lost lease, or a failed renewal, explains less than what followed it.
+    let position = |it: &&Finding| {
+        let is_two_leaders = it.kind == FindingKind::TwoHolders;
+        (!it.suspicious, !it.suspicious && !is_two_leaders, it.kind == FindingKind::LeaseLost)
+    };
+    findings.iter().min_by_key(position)
 }
 
 /// Client, start and end of a range.

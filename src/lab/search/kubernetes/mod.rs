@@ -1,14 +1,16 @@
 //! Controllers of Kubernetes as the program under test.
 //!
-//! A controller reads objects from a cache, which a watch fills. The API server in turn serves
-//! that watch from its own watch of the store. So a fault of the server's watch of one [`resource`]
-//! makes every cache of that resource stale, whatever language the controller is written in.
+//! The relay records each [`request`] of a program to the API server, and each event that the
+//! program gets. Plans aim at those, so a fault hits only its controller. The store shows how the
+//! objects of each [`resource`] change, and how they end.
 //!
-//! The store sees only the API server. The server's audit log, which is part of the [`record`],
-//! tells which program has watched a resource or made a write.
+//! A scenario can also aim at the server's own calls to the store. The [`record`] keeps them apart.
 
+pub mod locks;
 pub mod record;
+pub mod request;
 pub mod resource;
+pub mod silence;
 
 #[cfg(test)]
 mod tests;

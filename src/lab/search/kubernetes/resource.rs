@@ -9,7 +9,6 @@ use std::fmt;
 
 use kvraft_control::call_record::CallRecord;
 use kvraft_kube_apiserver::REGISTRY;
-use kvraft_kube_apiserver::audit::Target;
 
 /// Paths below the registry that differ from the name of their resource.
 const RENAMED: [(&str, &str); 5] = [
@@ -20,7 +19,8 @@ const RENAMED: [(&str, &str); 5] = [
     ("ingress", "ingresses"),
 ];
 
-/// Paths that the server writes for itself, or that change at times which no test controls.
+/// Paths that the server writes for itself, or that change at times which no test controls. Their
+/// objects are not compared.
 const HOUSEKEEPING: [&str; 11] = [
     "apiextensions.k8s.io",
     "apiregistration.k8s.io",
@@ -39,8 +39,6 @@ const HOUSEKEEPING: [&str; 11] = [
 pub struct Resource {
     /// Plural, such as `secrets`.
     name: String,
-    /// `None` for a built-in resource, whose keys do not name its group.
-    group: Option<String>,
     /// Beginning of all its keys.
     pub prefix: String,
 }
@@ -53,22 +51,21 @@ impl Resource {
             return None;
         }
         let second = rest.split('/').next().unwrap_or_default();
-        let group = first.contains('.').then(|| first.to_owned());
-        let path = match group.is_some() || first == "services" {
+        let is_custom = first.contains('.');
+        let path = match is_custom || first == "services" {
             true => format!("{first}/{second}"),
             false => first.to_owned(),
         };
         let name = match RENAMED.into_iter().find(|(renamed, _)| *renamed == path) {
             Some((_, name)) => name,
-            None if group.is_some() => second,
+            None if is_custom => second,
             None => first,
         };
-        Some(Resource { name: name.to_owned(), group, prefix: format!("{REGISTRY}{path}/") })
+        Some(Resource { name: name.to_owned(), prefix: format!("{REGISTRY}{path}/") })
     }
 
-    /// Returns true if a request for `target` is one for this resource.
-    pub fn is(&self, target: &Target) -> bool {
-        self.name == target.resource && self.group.as_ref().is_none_or(|it| *it == target.api_group)
+    pub fn name(&self) -> &str {
+        &self.name
     }
 
     pub fn contains(&self, key: &str) -> bool {

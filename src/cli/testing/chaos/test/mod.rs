@@ -1,5 +1,6 @@
 //! `kvctl chaos test`: runs a user's test under faults, and reduces those that make it fail.
 
+mod control_plane;
 mod files;
 mod given;
 mod options;
@@ -11,8 +12,9 @@ mod wording;
 pub use options::Test;
 
 use crate::Global;
-use crate::cluster::kubernetes::Launcher;
 use crate::failure::{CommandResult, Exit};
+use crate::output;
+use control_plane::ControlPlanes;
 use files::Files;
 use kvraft_search::{Results, Verdict, search};
 use results::Publication;
@@ -25,13 +27,21 @@ pub async fn run(global: &Global, test: Test) -> CommandResult {
     let interrupts = Session::interrupts(&test)?;
     let options = test.search_options()?;
     let (given, engines) = given::load_all(global, &test, &options.services).await?;
-    let launcher = test.cluster.kubernetes.then(Launcher::with_audit).transpose()?;
+    let program = test.program();
+    let control_planes = test.cluster.kubernetes.then(|| ControlPlanes::new(&program.users()));
+    let control_planes = control_planes.transpose()?;
     let files = Files::choose(&test, options.seed)?;
     let mut log = RunLog::start(global.output, &options)?;
-    let setup = Setup { global, program: test.program(), given: &given, engines, launcher };
+    let setup = Setup { global, program, given: &given, engines, control_planes };
     let mut session = Session { setup, interrupts };
     let mut results = Results::new(&options);
     let searched = search(&mut session, &given, &mut results, &mut |run| log.add(run)).await;
+    if let Some(planes) = &session.setup.control_planes
+        && let Err(failure) = planes.stop().await
+    {
+        // No run has used that cluster, so the results stand.
+        output::warn(failure.message);
+    }
     let early_end = match &searched {
         Ok(()) => None,
         Err(failure) if failure.exit == Exit::Undecided => {

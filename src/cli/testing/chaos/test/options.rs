@@ -38,8 +38,8 @@ const MAX_ACCEPTED_BYTES: u64 = 1 << 20;
 ///
 /// To tell several programs apart, start each as a --service, or with `kvctl env --client NAME`.
 ///
-/// With --kubernetes, the programs use a real API server through KUBECONFIG. The faults then make
-/// the watches of their resources lag or miss events, and their writes fail after taking effect.
+/// With --kubernetes, the programs use a real API server through KUBECONFIG. The faults then come
+/// between each service and the server: watches lag, go silent or miss events, and requests fail.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

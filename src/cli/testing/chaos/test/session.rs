@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 
+use super::control_plane::ControlPlanes;
 use super::options::Test;
 use crate::Global;
 use crate::cluster::TemporaryCluster;
-use crate::cluster::kubernetes::{self, Launcher};
+use crate::cluster::kubernetes;
 use crate::common::interrupt::Interrupt;
 use crate::common::variables::variables;
 use crate::failure::{Exit, Failure};
@@ -36,7 +37,7 @@ pub struct Setup<'t> {
     pub given: &'t [Given],
     /// One for each given scenario.
     pub engines: Vec<EngineSettings>,
-    pub launcher: Option<Launcher>,
+    pub control_planes: Option<ControlPlanes>,
 }
 
 impl Session<'_> {
@@ -68,51 +69,65 @@ impl Setup<'_> {
         request: &RunRequest,
         interrupt: &mut Interrupt,
     ) -> Result<RunRecord, Failure> {
-        let RunRequest { name, scenario, given, .. } = request;
-        let config = &self.given[*given].config;
-        let engine = &self.engines[*given];
-        on_new_cluster(config, engine, interrupt, async |cluster, status, interrupt| {
-            let start = async {
-                let server = self.start_api_server(cluster, &status).await?;
-                let application = self.prepare(cluster, &status, server.as_ref(), request).await?;
-                Ok::<_, Failure>((server, application))
-            };
-            let (server, application) = tokio::select! {
-                started = start => started?,
-                () = interrupt.wait() => return Err(Failure::new(Exit::Interrupted, "interrupted")),
-            };
-            let server_exit = async || match &server {
-                Some(server) => drop(server.exited().await),
-                None => pending().await,
-            };
-            let terminal = Terminal::new(self.global, Wording::default(), None);
-            let record = run(
-                &cluster.directory,
-                &TemporaryCluster::start_options(),
-                &Arc::new(scenario.clone()),
-                &application,
-                &terminal,
-                async || tokio::select! { () = interrupt.wait() => {}, () = server_exit() => {} },
+        let config = &self.given[request.given].config;
+        let engine = &self.engines[request.given];
+        let Some(planes) = &self.control_planes else {
+            return on_new_cluster(
+                config,
+                engine,
+                interrupt,
+                async |cluster, status, interrupt| {
+                    self.run_on(cluster, &status, None, request, interrupt).await
+                },
             )
             .await;
-            let record = terminal.end_stage(record);
-            kubernetes::stop(server).await.map_err(|failure| failure.with_context(name))?;
-            record.map_err(|failure| match failure.exit {
-                Exit::Interrupted => failure,
-                _ => Failure::failed(format!("{name}: {}", failure.message)),
-            })
-        })
-        .await
+        };
+        planes
+            .on_new(
+                request.given,
+                config,
+                engine,
+                interrupt,
+                async |cluster, status, server, interrupt| {
+                    self.run_on(cluster, &status, Some(server), request, interrupt).await
+                },
+            )
+            .await
     }
 
-    /// Starts the API server, if the test needs one. The command and each service are its users.
-    async fn start_api_server(
+    async fn run_on(
         &self,
         cluster: &TemporaryCluster,
         status: &ClusterStatus,
-    ) -> Result<Option<ApiServer>, Failure> {
-        let Some(launcher) = &self.launcher else { return Ok(None) };
-        launcher.start(&cluster.directory, status, &self.program.users()).await.map(Some)
+        server: Option<ApiServer>,
+        request: &RunRequest,
+        interrupt: &mut Interrupt,
+    ) -> Result<RunRecord, Failure> {
+        let RunRequest { name, scenario, .. } = request;
+        let application = tokio::select! {
+            prepared = self.prepare(cluster, status, server.as_ref(), request) => prepared?,
+            () = interrupt.wait() => return Err(Failure::new(Exit::Interrupted, "interrupted")),
+        };
+        let server_exit = async || match &server {
+            Some(server) => drop(server.exited().await),
+            None => pending().await,
+        };
+        let terminal = Terminal::new(self.global, Wording::default(), None);
+        let record = run(
+            &cluster.directory,
+            &TemporaryCluster::start_options(),
+            &Arc::new(scenario.clone()),
+            &application,
+            &terminal,
+            async || tokio::select! { () = interrupt.wait() => {}, () = server_exit() => {} },
+        )
+        .await;
+        let record = terminal.end_stage(record);
+        kubernetes::stop(server).await.map_err(|failure| failure.with_context(name))?;
+        record.map_err(|failure| match failure.exit {
+            Exit::Interrupted => failure,
+            _ => Failure::failed(format!("{name}: {}", failure.message)),
+        })
     }
 
     async fn prepare(
