@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -65,3 +66,48 @@ def test_public_bug_of_kopf(controller, test, cause):
 def test_public_controller_passes(controller, test):
     found = chaos_test(controller, ["pytest", f"public/test_{test}.py"], "--seed=1", "--runs=4")
     assert found["verdict"] == "passed" and not found["suspicious"], found
+
+
+def test_two_leaders_are_found_and_named():
+    options = ["--service=rival=python public/candidate.py rival", "--seed=1", "--repeat=1"]
+    found = chaos_test(
+        "python public/candidate.py operator", ["pytest", "public/test_election.py"], *options
+    )
+    assert found["verdict"] == "failed" and "two leaders at once" in found["cause"], found
+    assert "starts_first" in Path(found["scenario"]).read_text()
+
+
+def test_a_watch_without_a_read_timeout_stays_silent():
+    test = ["pytest", "public/test_cache.py"]
+    found = chaos_test("python public/follower.py", test, "--faults=half-open", "--repeat=0")
+    assert found["verdict"] == "failed" and "never resumed" in found["cause"], found
+    corrected = chaos_test("python public/follower.py 12", test, "--scenario", found["scenario"])
+    assert corrected["verdict"] == "passed", corrected
+
+
+def test_client_go_is_not_blamed_for_noticing_a_silence_later_than_the_test():
+    test = ["pytest", "public/test_replica_set.py"]
+    found = chaos_test(REPLICA_SET, test, "--faults=half-open", "--runs=1")
+    assert found["verdict"] == "passed" and not found["suspicious"], found
+    assert found["runs"][-1]["failure"] == "gave-up", found
+
+
+def test_the_recording_has_the_requests_but_no_token():
+    script = """
+        kubectl create secret generic web --from-literal=a=b && kvctl chaos status || exit
+        files=$(dirname "$KUBECONFIG")
+        grep -q secrets/default/web "$files/../calls.jsonl" &&
+            ! grep -rF --devices=skip --exclude-dir=kubernetes -f "$files/app.token" "$KVRAFT_HOME"
+    """
+    found = chaos_test("sleep 600", ["sh", "-c", script], "--runs=1")
+    assert found["runs"][0]["outcome"] == "passed", found
+
+
+def test_a_scenario_can_aim_beneath_the_server(tmp_path):
+    scenario = tmp_path / "beneath.toml"
+    fault = "client compact-watch kube-apiserver --prefix /registry/configmaps/ --deletions"
+    head = 'name = "a"\nteaches = "b"\nlasts = "5m"\nclients = ["kube-apiserver"]'
+    scenario.write_text(f'{head}\n[[step]]\ndo = "{fault}"\n')
+    options = [f"--scenario={scenario}", "--repeat=0"]
+    found = chaos_test(f"{KOPF} public/kopf_index.py", ["pytest", "public/test_cache.py"], *options)
+    assert found["verdict"] == "failed" and "was never delivered" in found["cause"], found

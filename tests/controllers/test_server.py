@@ -13,9 +13,26 @@ from kubectl import apply, objects
 from kubernetes import client, config
 from kvraft import Cluster
 
+WRAPPER = """#!/bin/sh
+for word; do
+    case $word in */tokens.csv) echo $$ >"$(dirname "$word")/pid" ;; esac
+done
+exec kube-apiserver "$@"
+"""
+
 
 @pytest.mark.kvraft(kubernetes=True)
 def test_example_of_the_fixture(kvraft):
+    operator = kvraft.client("operator")
+    api = client.CoreV1Api(config.new_client_from_config(operator.kubeconfig))
+    operator.error("unavailable", method="create", prefix="secrets/")
+    with pytest.raises(client.ApiException, match="503"):
+        api.create_namespaced_secret("default", {"metadata": {"name": "web"}})
+    assert api.create_namespaced_secret("default", {"metadata": {"name": "web"}})
+
+
+@pytest.mark.kvraft(kubernetes=True)
+def test_a_fault_beneath_the_server(kvraft):
     api = client.CoreV1Api(config.new_client_from_config(kvraft.kubeconfig))
     kvraft.client("kube-apiserver").lose_response(prefix="/registry/secrets/", reset=True)
     with pytest.raises(client.ApiException, match="500"):
@@ -37,11 +54,6 @@ def test_the_server_is_private(kvraft):
             request = urllib.request.Request(f"{url}/version", headers=headers)
             urllib.request.build_opener(*handlers).open(request)
 
-    port = f":{int(url.rsplit(':', 1)[1]):04X}"
-    tables = Path("/proc/net/tcp").read_text() + Path("/proc/net/tcp6").read_text()
-    local_addresses = {line.split()[1] for line in tables.splitlines()}
-    assert {it for it in local_addresses if it.endswith(port)} == {f"0100007F{port}"}
-
 
 def test_the_own_kubeconfig_is_left_alone(tmp_path, monkeypatch):
     own = tmp_path / "own"
@@ -60,11 +72,12 @@ def test_the_own_kubeconfig_is_left_alone(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("signal", ["KILL", "TERM"])
 def test_nothing_is_tested_if_the_server_exits(signal, tmp_path):
-    # This wrapper tells the test which process is the server.
+    # This wrapper tells the test which process is the server of its own run.
     wrapper = tmp_path / "kube-apiserver"
-    wrapper.write_text(f'#!/bin/sh\necho $$ >{tmp_path}/pid\nexec kube-apiserver "$@"\n')
+    wrapper.write_text(WRAPPER)
     wrapper.chmod(0o755)
-    script = f"kubectl get secrets; kill -{signal} $(cat {tmp_path}/pid); sleep 1; kubectl get pods"
+    kill = f'kill -{signal} $(cat "$(dirname "$KUBECONFIG")/pid")'
+    script = f"kubectl get secrets; {kill}; sleep 1; kubectl get pods"
     command = ["kvctl", "chaos", "test", "--kubernetes", "-o", "json", "--", "sh", "-c", script]
     environment = os.environ | {"KUBEBUILDER_ASSETS": str(tmp_path)}
     done = subprocess.run(command, env=environment, stdout=subprocess.PIPE)

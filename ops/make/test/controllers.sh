@@ -19,4 +19,4 @@ export PYTHONPATH=$root/ops/python:$root/tests/controllers/example PYTHONDONTWRI
 export PYTEST_ADDOPTS="--quiet -p no:cacheprovider"
 cd tests/controllers || exit
 # shellcheck disable=SC2086
-pytest -p kvraft._pytest test_search.py test_server.py ${TESTS:-}
+pytest -p kvraft._pytest test_*.py ${TESTS:-}
