@@ -66,6 +66,7 @@ impl Launcher {
             cluster: directory,
             store_urls: &urls(ports.iter(), tls.is_some()),
             store_tls: tls.as_ref(),
+            users: clients,
         })?;
         named_clients::relay_api_server(&supervisor, server.address()).await?;
         for client in clients {

@@ -1,5 +1,6 @@
 //! Files of a server and of its clients, in a directory that only its owner can read.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -19,8 +20,8 @@ use kvraft_types::ClusterId;
 
 const VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Columns that follow the token in the server's list: the user, its id and its group.
-const USER: &str = "admin,admin,system:masters";
+/// User of kvctl itself, and of each client that is added after the server's start.
+const DEFAULT_USER: &str = "admin";
 
 pub struct Files {
     pub(crate) directory: PathBuf,
@@ -36,8 +37,8 @@ impl Files {
         self.tokens().exists()
     }
 
-    /// Creates the directory, with a new certificate and a new token.
-    pub fn create(&self) -> io::Result<()> {
+    /// Creates the directory, with a new certificate, and a new token for each of the `users`.
+    pub fn create(&self, users: &[String]) -> io::Result<()> {
         DirBuilder::new().mode(0o700).create(&self.directory)?;
         let hosts = vec![Ipv4Addr::LOCALHOST.to_string(), "localhost".to_owned()];
         let subject = Subject { hosts, ..Subject::client(crate::CLIENT) };
@@ -47,7 +48,10 @@ impl Files {
         fs::write(self.path(TlsFiles::CA), authority)?;
         fs::write(self.path(TlsFiles::CERTIFICATE), certificate)?;
         fs::write(self.path(TlsFiles::KEY), key)?;
-        fs::write(self.tokens(), format!("{},{USER}\n", Token::generate()))
+        let users = BTreeSet::from_iter(users.iter().map(String::as_str).chain([DEFAULT_USER]));
+        // The columns are the token, the user, its id and its group.
+        let line = |user| format!("{},{user},{user},system:masters\n", Token::generate());
+        fs::write(self.tokens(), String::from_iter(users.into_iter().map(line)))
     }
 
     /// Returns the files with which the server presents itself.
@@ -61,7 +65,7 @@ impl Files {
 
     /// Writes the kubeconfig of a client that reaches the server at `address`, unless it has one.
     pub fn add_client(&self, client: &str, address: SocketAddr) -> io::Result<()> {
-        let token = self.server_token()?;
+        let token = self.token_of(client)?;
         let authority = fs::read(self.path(TlsFiles::CA))?;
         let cluster = json!({
             "server": format!("https://{address}"),
@@ -120,8 +124,18 @@ impl Files {
     }
 
     pub(crate) fn server_token(&self) -> io::Result<String> {
-        let line = fs::read_to_string(self.tokens())?;
-        Ok(line.split(',').next().unwrap_or_default().to_owned())
+        self.token_of(DEFAULT_USER)
+    }
+
+    /// Returns the token of the user with this name, or else that of the default user.
+    fn token_of(&self, name: &str) -> io::Result<String> {
+        let list = fs::read_to_string(self.tokens())?;
+        let find = |user: &str| {
+            let mut lines = list.lines().filter_map(|line| line.split_once(','));
+            lines.find(|(_, rest)| rest.split(',').next() == Some(user))
+        };
+        let (token, _) = find(name).or_else(|| find(DEFAULT_USER)).unwrap_or_default();
+        Ok(token.to_owned())
     }
 
     pub(crate) fn tokens(&self) -> PathBuf {

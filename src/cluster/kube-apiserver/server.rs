@@ -52,6 +52,8 @@ pub struct ServerOptions<'a> {
     pub cluster: &'a ClusterDirectory,
     pub store_urls: &'a [String],
     pub store_tls: Option<&'a TlsFiles>,
+    /// Names of the users, who all have every right.
+    pub users: &'a [String],
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -90,7 +92,7 @@ impl ApiServer {
     pub fn spawn(options: ServerOptions<'_>) -> Result<ApiServer, ServerError> {
         let address = choose_port()?;
         let files = Files::of(options.cluster);
-        files.create()?;
+        files.create(options.users)?;
         let authority = Credentials::load(files.client_tls()).map_err(io::Error::other)?;
         let probe = Probe { address, authority, token: files.server_token()? };
 

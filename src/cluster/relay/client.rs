@@ -8,16 +8,16 @@ use tokio::sync::{Notify, OnceCell, Semaphore};
 
 use crate::errors::Engine;
 use crate::faults::{Claim, Faults};
+use crate::known_tokens::Tokens;
 use crate::kubernetes::{ApiServerAccess, ClientView};
 use crate::leases::Leases;
 use crate::recorder::Recorder;
 use crate::tls::RelayTls;
-use crate::tokens::{self, Tokens};
 use crate::upstream::Upstream;
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFaultKind, Direction, Method};
+use kvraft_config::ClusterDirectory;
 use kvraft_config::etcd::settings_file;
-use kvraft_config::{ClusterDirectory, operator};
 use kvraft_control::call_record::{CallRecord, unix_micros};
 use kvraft_control::relay::{ClientTraffic, RelayConfig, calls_file};
 use kvraft_types::NodeId;
@@ -31,7 +31,7 @@ const MAX_BYTES: usize = 128 << 20;
 /// State that all clients share.
 pub struct Shared {
     pub config: RefCell<RelayConfig>,
-    directory: ClusterDirectory,
+    pub directory: ClusterDirectory,
     /// True if the nodes are members of a real etcd.
     runs_etcd: bool,
     pub tls: RelayTls,
@@ -53,11 +53,6 @@ impl Shared {
             request_bytes: Semaphore::new(MAX_BYTES),
             held_bytes: Arc::new(Semaphore::new(MAX_BYTES)),
         }
-    }
-
-    /// Reads the password each time, because the relay may be older than the operator.
-    pub fn operator_password(&self) -> Option<String> {
-        operator::password(&self.directory)
     }
 }
 
@@ -81,19 +76,17 @@ pub struct Client {
 
 impl Client {
     pub fn new(name: &str, shared: &Rc<Shared>) -> Rc<Client> {
-        let client = Rc::new(Client {
+        Rc::new(Client {
             name: name.to_owned(),
             shared: shared.clone(),
             faults: Faults::default(),
-            leases: Rc::new(Leases::new(shared.clone())),
+            leases: Rc::new(Leases::new(shared.directory.clone())),
             tokens: Tokens::default(),
             kubernetes: ClientView::default(),
             traffic: RefCell::default(),
             connections: Semaphore::new(MAX_CONNECTIONS),
             links: RefCell::default(),
-        });
-        tokio::task::spawn_local(tokens::end_at_faults(client.clone()));
-        client
+        })
     }
 
     fn add_link(&self, control: &Rc<LinkControl>) {

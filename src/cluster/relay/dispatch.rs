@@ -103,7 +103,9 @@ async fn forward_call(
 /// Removes kvctl's own user from a list of users, so that a test finds only those that it has
 /// added. Returns `None` for any other response.
 fn hide_operator(client: &Client, codec: Codec, response: &Bytes) -> Option<Result<Bytes, Status>> {
-    if codec.called_method() != Method::UserList || client.shared.operator_password().is_none() {
+    if codec.called_method() != Method::UserList
+        || kvraft_config::operator::password(&client.shared.directory).is_none()
+    {
         return None;
     }
     let mut response: pb::AuthUserListResponse = decode(response);

@@ -12,12 +12,12 @@ use http::HeaderValue;
 use tokio::time::sleep;
 use tonic::Status;
 
-use crate::client::Shared;
 use crate::faults::ActiveFault;
 use crate::own_calls::OwnCalls;
 use crate::upstream::{POLL_INTERVAL, Target};
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::ClientFaultKind;
+use kvraft_config::ClusterDirectory;
 use kvraft_process::Notifier;
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_text::unix_millis;
@@ -26,7 +26,7 @@ use kvraft_text::unix_millis;
 const MAX_LEASES: usize = 10_000;
 
 pub struct Leases {
-    shared: Rc<Shared>,
+    cluster: ClusterDirectory,
     /// Unix time until which each lease is certainly alive.
     known: RefCell<BTreeMap<i64, u64>>,
     /// Node and token of the last grant or renewal.
@@ -36,9 +36,9 @@ pub struct Leases {
 }
 
 impl Leases {
-    pub fn new(shared: Rc<Shared>) -> Leases {
+    pub fn new(cluster: ClusterDirectory) -> Leases {
         Leases {
-            shared,
+            cluster,
             known: RefCell::default(),
             access: RefCell::default(),
             blocked: RefCell::default(),
@@ -83,7 +83,7 @@ impl Leases {
         fault: &ActiveFault,
     ) -> Result<(), Status> {
         let Some((target, token)) = self.access.borrow().clone() else { return Ok(()) };
-        let mut node = OwnCalls::connect(&self.shared, &target, token).await?;
+        let mut node = OwnCalls::connect(&self.cluster, &target, token).await?;
         while let Some(&id) = leases.first() {
             let request = pb::LeaseTimeToLiveRequest { id, keys: false };
             let lease: pb::LeaseTimeToLiveResponse =

@@ -31,6 +31,7 @@ mod downstream;
 mod errors;
 mod faults;
 mod keep_alive;
+mod known_tokens;
 mod kubernetes;
 mod leases;
 mod link;

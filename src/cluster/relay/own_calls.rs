@@ -11,11 +11,11 @@ use http::HeaderValue;
 use prost::Message;
 use tonic::{Code, Status};
 
-use crate::client::Shared;
-use crate::tokens::is_denial;
+use crate::known_tokens::is_denial;
 use crate::upstream::{Target, Upstream};
 use crate::wire::Format;
-use kvraft_config::operator::OPERATOR;
+use kvraft_config::ClusterDirectory;
+use kvraft_config::operator::{self, OPERATOR};
 use kvraft_etcd_client::{AuthError, Reason};
 use kvraft_schema::pb::etcdserverpb as pb;
 
@@ -29,14 +29,15 @@ pub struct OwnCalls {
 
 impl OwnCalls {
     pub async fn connect(
-        shared: &Shared,
+        cluster: &ClusterDirectory,
         target: &Target,
         tokens: impl IntoIterator<Item = HeaderValue>,
     ) -> Result<OwnCalls, Status> {
         Ok(OwnCalls {
             node: target.connect(Format::Grpc).await?,
             tokens: tokens.into_iter().collect(),
-            operator_password: shared.operator_password(),
+            // The relay may be older than the operator, so it reads the password each time.
+            operator_password: operator::password(cluster),
         })
     }
 

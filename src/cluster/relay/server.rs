@@ -13,7 +13,7 @@ use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::time::timeout;
 
 use crate::client::{Client, Shared};
-use crate::{LOG_TARGET, leases, port};
+use crate::{LOG_TARGET, leases, port, tokens};
 use kvraft_chaos::client::{Target, describe};
 use kvraft_config::{Address, ClusterDirectory};
 use kvraft_control::relay::{RelayConfig, RelayReport, receive, send};
@@ -62,7 +62,11 @@ impl Relay {
         self.ports.extract_if(.., |at, _| !used.contains(at)).for_each(|(_, task)| task.abort());
         for (name, ports) in &config.clients {
             let client = self.clients.entry(name.clone());
-            let client = client.or_insert_with(|| Client::new(name, &self.shared));
+            let client = client.or_insert_with(|| {
+                let client = Client::new(name, &self.shared);
+                spawn_local(tokens::end_at_faults(client.clone()));
+                client
+            });
             for (node, address) in ports {
                 if let Entry::Vacant(entry) = self.ports.entry(*address) {
                     match port::open(client.clone(), *node, *address) {

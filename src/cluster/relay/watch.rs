@@ -27,8 +27,9 @@ use crate::body::{Output, streaming};
 use crate::call_summary::{decode, selects_range};
 use crate::client::{Connection, cost};
 use crate::faults::Claim;
+use crate::known_tokens::is_denial;
 use crate::own_calls::OwnCalls;
-use crate::tokens::{Presented, is_denial};
+use crate::tokens::Presented;
 use crate::upstream::POLL_INTERVAL;
 use crate::wire::{Codec, Piece, Reader, error_in};
 use kvraft_chaos::FaultId;
@@ -323,7 +324,7 @@ async fn hold(
                 Ok(at) => compact_revision = Some(at),
                 Err(status) => {
                     let why = status.message();
-                    let has_operator = connection.client.shared.operator_password().is_some();
+                    let has_operator = kvraft_config::operator::password(&connection.client.shared.directory).is_some();
                     let advice = match (is_denial(why), has_operator) {
                         (false, _) => "",
                         (true, false) => "; inject the fault with --user root",
@@ -349,7 +350,7 @@ async fn compact_beyond(
     let tokens = Vec::from_iter(lent.into_iter().chain(token));
     let attempt = async || {
         let target = &connection.upstream.target;
-        let mut node = OwnCalls::connect(shared, target, tokens.clone()).await?;
+        let mut node = OwnCalls::connect(&shared.directory, target, tokens.clone()).await?;
         let revision = loop {
             let status: pb::StatusResponse =
                 node.call("/etcdserverpb.Maintenance/Status", ()).await?;

@@ -262,7 +262,7 @@ impl Planner {
 
     fn during_recovery(&self, plan: &Plan, run: &RunRecord) -> Option<Plan> {
         let [first] = &plan.faults[..] else { return None };
-        // A controller backs off for longer after each error, and would outlast a test's patience.
+        // A controller backs off for longer after each error, and would outlast a test's waits.
         if run.kubernetes.is_some() {
             return None;
         }

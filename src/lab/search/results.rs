@@ -10,6 +10,7 @@ use crate::planner::Coverage;
 use crate::record::{Ending, Outcome, RunRecord};
 use crate::runner::{RunName, RunRequest};
 use crate::shown_run::ShownRun;
+use crate::standing::{Skip, Standing};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -41,46 +42,6 @@ pub enum Conclusion {
     /// The runs so far prove nothing, because the search could not go on.
     Abandoned,
 }
-
-/// Meaning of a run for the verdict.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
-    NoFailure,
-    /// The command has stopped at an injected error, as the options allow.
-    Allowed,
-    /// The entries at these positions accept the failure.
-    Accepted(BTreeSet<usize>),
-    Unconfirmed(Doubt),
-    Confirmed,
-}
-
-/// Reason why no fault is blamed for a failure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Doubt {
-    NeverFired,
-    NotRepeated,
-    FailsWithoutFaults,
-    Unfinished,
-}
-
-kvraft_text::impl_words!(Doubt: NeverFired = "its fault never fired",
-    NotRepeated = "it did not come again",
-    FailsWithoutFaults = "the test also fails without faults",
-    Unfinished = "the search ended before it could repeat it");
-
-/// Reason why a test of a suite gets no faults.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Skip {
-    NoCall,
-    NoFaultApplies,
-    NoResult,
-    FailsWithoutFaults,
-    NotInSuite,
-}
-
-kvraft_text::impl_words!(Skip: NoCall = "no-call", NoFaultApplies = "no-fault-applies",
-    NoResult = "no-result", FailsWithoutFaults = "fails-without-faults",
-    NotInSuite = "not-in-suite");
 
 /// Numbers of the runs with faults.
 #[derive(Clone, Copy, Default)]

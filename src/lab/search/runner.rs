@@ -8,8 +8,8 @@ use std::time::Duration;
 use crate::classification::FailureKind;
 use crate::findings::EndState;
 use crate::record::RunRecord;
-use crate::results::{Skip, Standing};
 use crate::scenarios::InvalidScenario;
+use crate::standing::{Skip, Standing};
 use kvraft_scenario::Scenario;
 use kvraft_suite::TestId;
 

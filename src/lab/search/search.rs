@@ -15,10 +15,11 @@ use crate::case::{Case, Given};
 use crate::plan::Plan;
 use crate::planner::{Coverage, CoveredCalls, Preference};
 use crate::record::{Outcome, RunRecord};
-use crate::results::{CaseResult, Conclusion, Counts, Results, Skip, Standing};
+use crate::results::{CaseResult, Conclusion, Counts, Results};
 use crate::runner::{Progress, RunName, RunRequest, Runner};
 use crate::scenarios::{InvalidScenario, with_steps};
 use crate::shown_run::ShownRun;
+use crate::standing::{Skip, Standing};
 use kvraft_suite::TestId;
 use kvraft_types::Random;
 

@@ -213,7 +213,8 @@ mod tests {
 
     #[test]
     fn references_are_resolved_and_only_the_first_failure_counts() {
-        let xml = "<testsuite><testcase name='a &lt;&#233;' file='&#0;'><failure>1 &amp; 2</failure>\
+        let xml = "<testsuite><testcase name='a &lt;&#233;' file='&#0;'>\
+                   <failure>1 &amp; 2</failure>\
                    <error message='teardown'>3</error><skipped/></testcase></testsuite>";
         let [result] = &parse(xml).unwrap()[..] else { panic!() };
         assert_eq!(result.id.to_string(), "a <é");

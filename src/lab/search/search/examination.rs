@@ -11,9 +11,9 @@ use crate::classification::FailureKind;
 use crate::findings::{Finding, FindingKind};
 use crate::record::RunRecord;
 use crate::reduction;
-use crate::results::{Doubt, Standing};
 use crate::runner::{Progress, RunName, RunRequest, Runner};
 use crate::shown_run::{Reproduced, ShownRun};
+use crate::standing::{Doubt, Standing};
 use kvraft_scenario::{Scenario, Step};
 
 /// Number of repetitions that may pass before a failure counts as unconfirmed.
