@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 import httpx
 import pytest
-from conftest import Server
+from fixtures import Server
 from kubectl import eventually
 from kvraft import Client
 

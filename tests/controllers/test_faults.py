@@ -7,7 +7,7 @@ from pathlib import Path
 import httpx
 import pytest
 import websocket
-from conftest import Server
+from fixtures import Server
 from kubectl import eventually
 from kvraft import Client
 

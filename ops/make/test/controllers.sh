@@ -18,5 +18,6 @@ export NODE_PATH=$place/node/node_modules OLD_KOPF=$place/old-kopf/bin/kopf
 export PYTHONPATH=$root/ops/python:$root/tests/controllers/example PYTHONDONTWRITEBYTECODE=1
 export PYTEST_ADDOPTS="--quiet -p no:cacheprovider"
 cd tests/controllers || exit
+# A conftest.py would also be loaded by the tests that the search runs, in the directories below.
 # shellcheck disable=SC2086
-pytest -p kvraft._pytest test_*.py ${TESTS:-}
+python -m pytest -p kvraft._pytest -p fixtures test_*.py ${TESTS:-}
