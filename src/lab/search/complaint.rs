@@ -8,6 +8,10 @@ use kvraft_suite::{TestFailure, TestId};
 /// Longest pause between two lines of one report.
 const PAUSE_MICROS: u64 = 300_000;
 
+/// Time by which a fault of nodes can precede its record, which begins when the supervisor has
+/// confirmed it.
+const NODE_FAULT_MICROS: u64 = 1_000_000;
+
 pub struct Complaint {
     /// `None` if the runner has named no failed test.
     pub test: Option<String>,
@@ -52,7 +56,9 @@ fn of_command(run: &RunRecord) -> Complaint {
             is_exception: false,
         };
     }
-    let since = run.first_hit().unwrap_or_default();
+    let has_node_fault = run.faults.iter().any(|fault| fault.of_client.is_none());
+    let head_start = if has_node_fault { NODE_FAULT_MICROS } else { 0 };
+    let since = run.first_hit().unwrap_or_default().saturating_sub(head_start);
     let own = run.output.iter().filter(|it| it.service.is_none() && !it.text.trim().is_empty());
     let lines = Vec::from_iter(own.filter(|line| line.micros >= since));
     let pause = lines.windows(2).rposition(|pair| pair[1].micros > pair[0].micros + PAUSE_MICROS);

@@ -24,7 +24,7 @@ pub enum Doubt {
 }
 
 kvraft_text::impl_words!(Doubt: NeverFired = "its fault never fired",
-    NotRepeated = "it did not come again",
+    NotRepeated = "it did not come again reliably",
     FailsWithoutFaults = "the test also fails without faults",
     Unfinished = "the search ended before it could repeat it");
 

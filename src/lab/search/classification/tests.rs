@@ -77,6 +77,15 @@ fn the_error_must_be_the_commands_own_and_recent() {
 }
 
 #[test]
+fn a_program_may_report_a_killed_node_before_the_supervisor_does() {
+    let mut run = failed(RESET, "a Put k 2", "connection reset");
+    let confirmed = run.ended_micros() + 1_000;
+    run.faults[0].span = Some((confirmed, confirmed));
+    run.faults[0].of_client = None;
+    assert_eq!(kind(&run), GaveUp);
+}
+
+#[test]
 fn the_error_of_a_retry_is_not_the_injected_one() {
     let mut run = failed(RESET, "a LeaseRevoke! - 2; a LeaseRevoke - 2", "lease not found");
     run.calls[1].error = Some("etcdserver: lease not found".to_owned());
