@@ -17,7 +17,7 @@ use crate::wire::{Codec, Format, Piece, Reply};
 use crate::{keep_alive, range_stream, tokens, watch};
 use kvraft_chaos::client::Method;
 use kvraft_config::operator::OPERATOR;
-use kvraft_config::{CLIENT_PORT, HostPort};
+use kvraft_config::{CLIENT_PORT, HostPort, operator};
 use kvraft_grpc::proxy::too_many_requests;
 use kvraft_schema::pb::etcdserverpb as pb;
 
@@ -104,7 +104,7 @@ async fn forward_call(
 /// added. Returns `None` for any other response.
 fn hide_operator(client: &Client, codec: Codec, response: &Bytes) -> Option<Result<Bytes, Status>> {
     if codec.called_method() != Method::UserList
-        || kvraft_config::operator::password(&client.shared.directory).is_none()
+        || operator::password(&client.shared.directory).is_none()
     {
         return None;
     }

@@ -37,6 +37,7 @@ use kvraft_chaos::client::ClientFaultKind::{
     CompactWatch, DelayWatch, HalfOpen, LagWatch, StallWatch,
 };
 use kvraft_chaos::client::{ClientFaultSpec, Method};
+use kvraft_config::operator;
 use kvraft_control::call_record::recorded_text;
 use kvraft_schema::pb::etcdserverpb::{self as pb, watch_request::RequestUnion};
 use kvraft_schema::pb::mvccpb::{Event, event::EventType};
@@ -324,7 +325,8 @@ async fn hold(
                 Ok(at) => compact_revision = Some(at),
                 Err(status) => {
                     let why = status.message();
-                    let has_operator = kvraft_config::operator::password(&connection.client.shared.directory).is_some();
+                    let cluster = &connection.client.shared.directory;
+                    let has_operator = operator::password(cluster).is_some();
                     let advice = match (is_denial(why), has_operator) {
                         (false, _) => "",
                         (true, false) => "; inject the fault with --user root",
