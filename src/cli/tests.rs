@@ -58,8 +58,9 @@ fn examples_in_the_help_parse() {
             // The command ends where its explanation or the rest of the shell line begins.
             let line = line.trim_start();
             let end = ["   ", " | ", " > ", " < "].iter().filter_map(|s| line.find(s)).min();
-            let line = line[..end.unwrap_or(line.len())].replace(['\'', '"'], "");
-            let words: Vec<_> = line.split_whitespace().skip(1).map(Into::into).collect();
+            let line = &line[..end.unwrap_or(line.len())];
+            let words = shlex::split(line).unwrap_or_else(|| panic!("{line}: a quote is open"));
+            let words: Vec<_> = words.into_iter().skip(1).map(Into::into).collect();
             let parsed = command_line::parse(&words);
             assert!(matches!(parsed, command_line::Parsed::Run(_)), "{line}: {parsed:?}");
             seen += 1;
