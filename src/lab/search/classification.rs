@@ -56,8 +56,9 @@ pub fn classify(run: &RunRecord, reference: &RunRecord) -> Option<FailureKind> {
     if has_ended_too_soon(run) {
         return Some(FailureKind::GaveUp);
     }
-    // A second failed test may have nothing to do with those writes.
-    if run.failed_tests().count() <= 1 && waits_for_abandoned_writes(run, reference) {
+    // A second failure may have nothing to do with those writes.
+    let is_one_failure = run.exit_code.is_none() || run.failed_tests().count() == 1;
+    if is_one_failure && waits_for_abandoned_writes(run, reference) {
         return Some(FailureKind::GaveUp);
     }
     if run.exit_code.is_none() {
@@ -90,7 +91,7 @@ fn is_at_injected_error(run: &RunRecord, errors: &InjectedErrors, complaint: &Co
             let is_printed = (is_last || is_rerun) && errors.are_named_in(&output);
             let is_shown_elsewhere = is_printed || has_ended_at_failed_call(run);
             errors.are_named_in(&complaint.reason)
-                || errors.are_quoted_in(&complaint.details)
+                || (has_stopped && errors.are_quoted_in(&complaint.details))
                 || (complaint.is_exception && is_shown_elsewhere)
         }
         None if complaint.details.is_empty() => has_ended_at_failed_call(run),
@@ -126,7 +127,9 @@ fn waits_for_abandoned_writes(run: &RunRecord, reference: &RunRecord) -> bool {
     };
     let watches = own_calls(run).filter(|call| call.method == Method::Watch);
     let mut earlier = watches.filter(|watch| watch.ended_micros < failed.began_micros);
-    !has_gone_on(run) && !has_written_since(run) && earlier.any(lacks_writes)
+    let has_retried =
+        has_gone_on(run) || own_calls(run).filter(|it| is_failed_by_fault(it)).count() > 1;
+    !has_retried && !has_written_since(run) && earlier.any(lacks_writes)
 }
 
 fn last_failed_call(run: &RunRecord) -> Option<&CallRecord> {

@@ -101,6 +101,7 @@ fn a_hang_is_one_unless_the_test_waits_for_a_writer_that_has_given_up() {
         ("a Put! k 2; a Watch k 2", Hang),
         ("a Watch k 1; a Put! k 2; a Range k 2", Hang),
         ("a Watch k 1; a Put k 2; a Put! k 3", Hang),
+        ("a Watch k 1; a Range! k 1; a Range! k 1", Hang),
         ("a Put! k 2", Hang),
     ] {
         let mut run = failed(RESET, calls, "");

@@ -19,7 +19,7 @@ use kvraft_control::{SupervisorClient, named_clients};
 use kvraft_text::unix_millis;
 
 /// Time in which a client must notice. It outlasts the common read timeout of a minute.
-const MAX_PATIENCE: Duration = Duration::from_secs(65);
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(65);
 
 /// Time in which it must notice that the server has not ended a watch when it was asked to.
 const OVERDUE: Duration = Duration::from_secs(15);
@@ -101,10 +101,10 @@ fn silence<'c>(
         reactions.filter(|it| (event.ended_micros..healed_micros).contains(it)).min();
 
     let watch = watches().rfind(|watch| watch.began_micros <= event.began_micros)?;
-    let patience = match watch.ttl.unsigned_abs() {
-        0 => MAX_PATIENCE,
-        seconds => Duration::from_secs(seconds).saturating_add(OVERDUE).min(MAX_PATIENCE),
+    let timeout = match watch.ttl.unsigned_abs() {
+        0 => NOTICE_TIMEOUT,
+        seconds => Duration::from_secs(seconds).saturating_add(OVERDUE).min(NOTICE_TIMEOUT),
     };
-    let deadline_micros = event.ended_micros + patience.as_micros() as u64;
+    let deadline_micros = event.ended_micros + timeout.as_micros() as u64;
     Some(Silence { event, noticed_micros, deadline_micros, healed_micros })
 }
