@@ -10,9 +10,9 @@ from typing import Any, Literal
 
 import httpx
 import pytest
-from fixtures import Server
 from kubectl import eventually
 from kvraft import Client
+from shared_server import Server
 
 from api import DIALECTS, MAPS, Api, new_name
 

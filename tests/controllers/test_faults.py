@@ -7,9 +7,9 @@ from pathlib import Path
 import httpx
 import pytest
 import websocket
-from fixtures import Server
 from kubectl import eventually
 from kvraft import Client
+from shared_server import Server
 
 from api import MAPS, PREFIX, Api, new_name
 

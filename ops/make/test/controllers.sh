@@ -20,4 +20,4 @@ export PYTEST_ADDOPTS="--quiet -p no:cacheprovider"
 cd tests/controllers || exit
 # A conftest.py would also be loaded by the tests that the search runs, in the directories below.
 # shellcheck disable=SC2086
-python -m pytest -p kvraft._pytest -p fixtures test_*.py ${TESTS:-}
+python -m pytest -p kvraft._pytest -p shared_server test_*.py ${TESTS:-}
