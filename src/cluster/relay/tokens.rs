@@ -41,7 +41,7 @@ const SOCKET_HEADER: &str = "sec-websocket-protocol";
 
 const BEARER: &[u8] = b"Bearer";
 
-/// What a request has carried before the relay changed it. It is an extension of the request.
+/// Token that a request carried before the relay changed it. It is an extension of the request.
 #[derive(Clone, Default)]
 pub struct Presented {
     pub token: Option<HeaderValue>,

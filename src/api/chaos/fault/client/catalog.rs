@@ -3,7 +3,7 @@
 //! A new fault needs a variant of [`ClientFaultKind`](Kind), its description here, and its effect
 //! in the relay.
 
-use super::description::{Description, Parameter, Symptom, Target};
+use super::description::{Description, Parameter, Target};
 use super::kind::ClientFaultKind as Kind;
 
 /// All faults, in the order in which `kvctl chaos test --faults` lists them.
@@ -60,7 +60,6 @@ const CUT: Description = Description {
     help_position: 1,
     parameter: Parameter::None(Kind::Cut),
     target: Target::Bytes,
-    symptom: Symptom::Errors,
 };
 
 const RESET: Description = Description {
@@ -70,7 +69,6 @@ const RESET: Description = Description {
     help_position: 2,
     parameter: Parameter::None(Kind::Reset),
     target: Target::Connections,
-    symptom: Symptom::Errors,
 };
 
 const REFUSE: Description = Description {
@@ -81,7 +79,6 @@ const REFUSE: Description = Description {
     help_position: 3,
     parameter: Parameter::None(Kind::Refuse),
     target: Target::Connections,
-    symptom: Symptom::Errors,
 };
 
 const DELAY: Description = Description {
@@ -94,7 +91,6 @@ const DELAY: Description = Description {
         kind: |millis| Kind::Delay { millis },
     },
     target: Target::Bytes,
-    symptom: Symptom::Errors,
 };
 
 const RATE: Description = Description {
@@ -104,7 +100,6 @@ const RATE: Description = Description {
     help_position: 5,
     parameter: Parameter::Rate(|bytes_per_second| Kind::Rate { bytes_per_second }),
     target: Target::Bytes,
-    symptom: Symptom::Errors,
 };
 
 const LOSE_REQUEST: Description = Description {
@@ -116,7 +111,6 @@ const LOSE_REQUEST: Description = Description {
     help_position: 6,
     parameter: Parameter::Reset(|reset| Kind::LoseRequest { reset }),
     target: Target::Writes,
-    symptom: Symptom::Errors,
 };
 
 const LOSE_RESPONSE: Description = Description {
@@ -130,7 +124,6 @@ const LOSE_RESPONSE: Description = Description {
     help_position: 7,
     parameter: Parameter::Reset(|reset| Kind::LoseResponse { reset }),
     target: Target::Writes,
-    symptom: Symptom::Errors,
 };
 
 const HOLD_WRITE: Description = Description {
@@ -144,7 +137,6 @@ const HOLD_WRITE: Description = Description {
     help_position: 8,
     parameter: Parameter::Late(|late_millis| Kind::HoldWrite { late_millis }),
     target: Target::Writes,
-    symptom: Symptom::Errors,
 };
 
 const ERROR: Description = Description {
@@ -156,7 +148,6 @@ const ERROR: Description = Description {
     help_position: 9,
     parameter: Parameter::Error(|error| Kind::Error { error }),
     target: Target::Calls,
-    symptom: Symptom::Errors,
 };
 
 const STALL_WATCH: Description = Description {
@@ -166,7 +157,6 @@ const STALL_WATCH: Description = Description {
     help_position: 12,
     parameter: Parameter::None(Kind::StallWatch),
     target: Target::AllEvents,
-    symptom: Symptom::Silence,
 };
 
 const COMPACT_WATCH: Description = Description {
@@ -180,7 +170,6 @@ const COMPACT_WATCH: Description = Description {
     help_position: 13,
     parameter: Parameter::None(Kind::CompactWatch),
     target: Target::Events,
-    symptom: Symptom::Errors,
 };
 
 const EXPIRE_LEASES: Description = Description {
@@ -192,7 +181,6 @@ const EXPIRE_LEASES: Description = Description {
     help_position: 14,
     parameter: Parameter::None(Kind::ExpireLeases),
     target: Target::Leases,
-    symptom: Symptom::Silence,
 };
 
 const HALF_OPEN: Description = Description {
@@ -204,7 +192,6 @@ const HALF_OPEN: Description = Description {
     help_position: 16,
     parameter: Parameter::None(Kind::HalfOpen),
     target: Target::Events,
-    symptom: Symptom::Silence,
 };
 
 const REVOKE_LEASES: Description = Description {
@@ -216,7 +203,6 @@ const REVOKE_LEASES: Description = Description {
     help_position: 15,
     parameter: Parameter::None(Kind::RevokeLeases),
     target: Target::Leases,
-    symptom: Symptom::Silence,
 };
 
 const DELAY_WATCH: Description = Description {
@@ -231,7 +217,6 @@ const DELAY_WATCH: Description = Description {
         kind: |millis| Kind::DelayWatch { millis },
     },
     target: Target::WatchRequests,
-    symptom: Symptom::Silence,
 };
 
 const LAG_WATCH: Description = Description {
@@ -246,7 +231,6 @@ const LAG_WATCH: Description = Description {
         kind: |millis| Kind::LagWatch { millis },
     },
     target: Target::Events,
-    symptom: Symptom::Silence,
 };
 
 const EXPIRE_TOKEN: Description = Description {
@@ -261,7 +245,6 @@ const EXPIRE_TOKEN: Description = Description {
     help_position: 17,
     parameter: Parameter::None(Kind::ExpireToken),
     target: Target::Tokens,
-    symptom: Symptom::Errors,
 };
 
 const RESTART_SERVER: Description = Description {
@@ -273,7 +256,6 @@ const RESTART_SERVER: Description = Description {
     help_position: 18,
     parameter: Parameter::None(Kind::RestartServer),
     target: Target::ApiServer,
-    symptom: Symptom::Errors,
 };
 
 #[cfg(test)]

@@ -13,7 +13,6 @@ pub struct Description {
     pub help_position: u8,
     pub parameter: Parameter,
     pub target: Target,
-    pub symptom: Symptom,
 }
 
 /// The name identifies a description.
@@ -106,13 +105,4 @@ impl Target {
     pub(super) fn default_count(self) -> Option<u64> {
         (self.takes(Filter::Count) || matches!(self, Target::Leases | Target::Tokens)).then_some(1)
     }
-}
-
-/// Effect of a fault that a client may see.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Symptom {
-    /// Calls or watches may fail or time out.
-    Errors,
-    /// No call fails. The client only knows less than it believes: it lacks events or leases.
-    Silence,
 }

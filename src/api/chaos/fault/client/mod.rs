@@ -13,7 +13,7 @@ mod spec;
 mod verb;
 
 pub use catalog::{ALL, describe};
-pub use description::{Description, Filter, Parameter, Symptom, Target};
+pub use description::{Description, Filter, Parameter, Target};
 pub use fault::{ClientFault, ClientInjection, follow_partition, is_on, next_change, start};
 pub use kind::{ClientFaultKind, TransientError};
 pub use method::{CallSelector, Method, PROPOSALS};
