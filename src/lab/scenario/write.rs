@@ -16,6 +16,7 @@ pub fn steps_to_toml(scenario: &Scenario) -> String {
         _ => None,
     });
     let clients: BTreeSet<_> = faults.flatten().map(|fault| fault.client.as_str()).collect();
+    let flags = &scenario.etcd_flags;
     let mut text = table([
         ("name", Some(scenario.name.as_str().into())),
         ("teaches", Some(scenario.teaches.as_str().into())),
@@ -23,6 +24,7 @@ pub fn steps_to_toml(scenario: &Scenario) -> String {
         ("starts_first", scenario.starts_first.as_deref().map(Value::from)),
         ("nodes", Some((scenario.nodes as i64).into())),
         ("lease", scenario.lease.then(|| true.into())),
+        ("etcd_flags", (!flags.is_empty()).then(|| flags.clone().into())),
         ("clients", (!clients.is_empty()).then(|| Vec::from_iter(clients).into())),
         ("lasts", Some(time(scenario.lasts))),
     ]);

@@ -48,6 +48,7 @@ pub fn with_steps(scenario: &Scenario, mut steps: Vec<Step>) -> Result<Scenario,
         lease: scenario.lease,
         starts_first: scenario.starts_first.clone(),
         test: scenario.test.clone(),
+        etcd_flags: scenario.etcd_flags.clone(),
         steps,
         mentions,
         ..Scenario::default()
@@ -147,6 +148,15 @@ mod tests {
     #[test]
     fn the_empty_scenario_reads_back() {
         assert_reads_back(&empty_scenario(3));
+    }
+
+    #[test]
+    fn a_saved_scenario_keeps_the_flags_that_its_etcd_needs() {
+        let text = &format!("etcd_flags = ['--snapshot-count=100']\n{GIVEN}");
+        let given = read(Source { name: "", text }).unwrap();
+        let saved = with_steps(&given, given.steps[2..].to_vec()).unwrap();
+        assert_eq!(saved.etcd_flags, ["--snapshot-count=100"]);
+        assert_reads_back(&saved);
     }
 
     #[test]
