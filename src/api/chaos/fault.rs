@@ -5,6 +5,7 @@ pub mod client;
 mod display;
 pub mod grammar;
 pub mod members;
+mod netem;
 mod resolved;
 pub mod selector_parser;
 

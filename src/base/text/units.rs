@@ -46,9 +46,9 @@ const SECOND: u128 = 1_000_000_000;
 fn nanos_of(unit: &str) -> Option<u128> {
     Some(match unit {
         "ns" => 1,
-        "us" | "\u{b5}s" | "\u{3bc}s" => MICROSECOND,
-        "ms" => 1_000 * MICROSECOND,
-        "s" => SECOND,
+        "us" | "usec" | "usecs" | "\u{b5}s" | "\u{3bc}s" => MICROSECOND,
+        "ms" | "msec" | "msecs" => 1_000 * MICROSECOND,
+        "s" | "sec" | "secs" => SECOND,
         "m" | "min" => 60 * SECOND,
         "h" => 3_600 * SECOND,
         "d" => 86_400 * SECOND,
@@ -122,8 +122,17 @@ pub fn parse_size(text: &str) -> Result<usize, String> {
 }
 
 /// Parses a rate in bytes per second: a size, optionally followed by `/s`, as kvctl prints it.
+/// The units of tc(8) work too: `1mbit` is a million bits, and `1mbps` a million bytes.
 pub fn parse_rate(text: &str) -> Result<usize, String> {
-    parse_size(text.strip_suffix("/s").unwrap_or(text))
+    let amount = text.strip_suffix("/s").unwrap_or(text).to_ascii_lowercase();
+    let bytes = if let Some(bits) = amount.strip_suffix("bit") {
+        parse_size(&format!("{bits}b")).map(|bits| bits.div_ceil(8))
+    } else if let Some(bytes) = amount.strip_suffix("bps") {
+        parse_size(&format!("{bytes}b"))
+    } else {
+        parse_size(&amount)
+    };
+    bytes.map_err(|_| format!("`{text}` is not a valid rate: write `64KiB`, `1MB` or `1mbit`"))
 }
 
 /// Parses a fraction between 0 and 1: `5%` or `0.05`.
@@ -252,6 +261,8 @@ mod tests {
             assert!(parse_size(text).is_err(), "{text}");
         }
         assert_eq!(parse_rate("65536 B/s"), parse_rate("64KiB"));
+        let of_tc = ["1mbit", "1Mbit/s", "1kibit", "800bit", "2kbps", "1bit"].map(parse_rate);
+        assert_eq!(of_tc, [125_000, 125_000, 128, 100, 2_000, 1].map(Ok));
     }
 
     proptest! {

@@ -225,8 +225,8 @@ pub const SYNONYMS: &[Synonym] = &[
 
     // Faults and checks.
     Synonym(Suggest, "faults", "chaos status"),
-    Synonym(Suggest, "fault|faults|inject|nemesis ..", "chaos .."),
-    Synonym(Suggest, "chaos inject|add|network|net ..", "chaos .."),
+    Synonym(Suggest, "fault|faults|inject|nemesis|netem ..", "chaos .."),
+    Synonym(Suggest, "chaos inject|add|network|net|netem ..", "chaos .."),
     Synonym(Accept, "chaos ls", "chaos status"),
     Synonym(Suggest, "chaos list|ps|show", "chaos status"),
     Synonym(Suggest, "chaos heal all|--all|-a", "chaos heal"),
@@ -243,7 +243,8 @@ pub const SYNONYMS: &[Synonym] = &[
     Synonym(Suggest, "chaos latency|lag ..", "chaos delay .."),
     Synonym(Suggest, "chaos slow <time> ..", "chaos delay <time> .."),
     Synonym(Suggest, "chaos drop|lose|packet-loss ..", "chaos loss .."),
-    Synonym(Suggest, "chaos duplicate ..", "chaos dup .."),
+    Synonym(Suggest, "chaos slot <time> ..", "chaos delay <time>"),
+    Synonym(Suggest, "chaos limit ..", "chaos rate"),
     Synonym(Suggest, "chaos bandwidth|throttle ..", "chaos rate .."),
     Synonym(Suggest, "chaos skew|clock-skew ..", "chaos clock jump .."),
     Synonym(Suggest, "chaos clock skew ..", "chaos clock jump .."),

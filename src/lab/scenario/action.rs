@@ -102,7 +102,7 @@ pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepA
         "snapshot" => admin(snapshot(line)?),
         "compact" => line.finish().map(|()| StepAction::Admin(AdminStep::Compact)),
         "defrag" => admin(defrag(line, reader)?),
-        name if let Some(command) = catalog::commands().find(|it| it.name == name) => {
+        name if let Some(command) = catalog::commands().find(|it| it.is_called(name)) => {
             Ok(match fault(command, line, reader)? {
                 ParsedFault::Nodes(spec) => StepAction::Fault(spec),
                 ParsedFault::Clients(injection) => StepAction::ClientFault(injection),
@@ -156,6 +156,7 @@ fn fault(
         }
         let text = match name {
             "GROUPS" | "NODES" | "LINKS" if has_one_word => Some(line.rest(what)?),
+            "NETEM" => line.rest(what).ok(),
             _ if !is_option(name) => Some(line.expect(what)?),
             _ if argument.is_required() => Some(line.required_option(name, what)?),
             _ if argument.value_name().is_none() => line.flag(name).then(|| implied("")),

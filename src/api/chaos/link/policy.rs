@@ -68,6 +68,7 @@ impl FromStr for Distribution {
             "uniform" => Ok(Distribution::Uniform),
             "normal" => Ok(Distribution::Normal),
             "long-tail" => Ok(Distribution::LongTail),
+            "pareto" | "paretonormal" => Err("the nearest distribution is `long-tail`".to_owned()),
             _ => Err("write uniform, normal or long-tail".to_owned()),
         }
     }

@@ -50,8 +50,8 @@ impl FaultArgs {
 }
 
 fn command(fault: &FaultCommand) -> Command {
-    let command =
-        Command::new(fault.name).args(fault.arguments.iter().map(|it| arg(fault.name, *it)));
+    let command = Command::new(fault.name).aliases(fault.alias());
+    let command = command.args(fault.arguments.iter().map(|it| arg(fault.name, *it)));
     // An argument with the id of the global `--key` takes its place, and frees that name.
     let has_key = fault.arguments.iter().any(|it| it.name() == "--key");
     let tls_key =
@@ -72,7 +72,8 @@ fn command(fault: &FaultCommand) -> Command {
 }
 
 fn arg(fault: &str, argument: Argument) -> Arg {
-    let (name, Argument(usage, help)) = (argument.name(), argument);
+    let name = argument.name();
+    let Argument(_, help) = argument;
     let arg = Arg::new(name).long(name.strip_prefix("--")).help(help);
     let arg = arg.required(argument.is_required()).default_value(argument.default());
     match argument.value_name() {
@@ -81,7 +82,9 @@ fn arg(fault: &str, argument: Argument) -> Arg {
                 (fault == "liar").then_some("Lies (any number; default: --equivocate)"),
             )
         }
-        Some(value) if usage.ends_with("...") => arg.value_name(value).action(ArgAction::Append),
+        Some(value) if argument.takes_several_words() => {
+            arg.value_name(value).action(ArgAction::Append)
+        }
         // A jump may be negative, and a negative delay gets a clear error. Elsewhere, this would
         // take an option such as `-ojson` for the time.
         Some(value) => arg
@@ -176,6 +179,6 @@ impl Subcommand for FaultArgs {
     }
 
     fn has_subcommand(name: &str) -> bool {
-        catalog::commands().any(|it| it.name == name)
+        catalog::commands().any(|it| it.is_called(name))
     }
 }

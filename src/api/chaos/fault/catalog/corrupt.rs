@@ -10,6 +10,7 @@ use super::{
     NodeFault, RandomFault, Stop, Symptom,
 };
 use crate::FaultSpec;
+use crate::fault::netem;
 use kvraft_types::{NodeId, Random};
 
 pub(super) static DESCRIPTION: FaultDescription = FaultDescription {
@@ -25,6 +26,10 @@ pub(super) static DESCRIPTION: FaultDescription = FaultDescription {
             Argument("[--segment NUMBER]", "Segment to corrupt; 0 is the oldest [default: any]"),
         ],
         body: Fault(|it| {
+            let nodes = it.texts["NODES"];
+            if nodes.text.contains('%') {
+                return Err(nodes.error(netem::CORRUPT));
+            }
             let segment = it.has("--segment").then(|| it.number("--segment")).transpose()?;
             it.on_nodes(NodeFault::Corrupt(Corruption { segment }))
         }),

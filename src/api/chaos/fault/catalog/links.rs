@@ -7,15 +7,21 @@ use super::syntax::Body::{Clients, Fault};
 use super::{
     Argument, Engines, FaultCommand, FaultDescription, FaultKind, Layer, RandomFault, Symptom,
 };
+use crate::fault::netem::Clause;
 use crate::link::{Policy, check_possible};
 use crate::{FaultSpec, LinkSelector, Links, NodeSelector};
-use kvraft_text::units::{parse_duration, parse_fraction, parse_positive_duration, parse_rate};
+use kvraft_text::units::{parse_duration, parse_positive_duration};
 use kvraft_types::{NodeId, Random};
 
 const LINKS: Argument = Argument(
     "[--links LINKS]",
     "Affected links: `2-3` for both directions, `1:2` for 1 to 2 only; separated by commas \
      [default: all]",
+);
+
+const NETEM: Argument = Argument(
+    "[NETEM...]",
+    "More words in the syntax of Linux's netem, as in `delay 100ms 20ms loss 1% rate 1mbit`",
 );
 
 pub(super) static PARTITION: FaultDescription = FaultDescription {
@@ -193,9 +199,11 @@ pub(super) static DELAY: FaultDescription = FaultDescription {
         about: "Delay messages",
         examples: "\
   kvctl chaos delay 100ms
+  kvctl chaos delay 100ms 20ms                with a jitter of 20 ms, as netem takes it
   kvctl chaos delay 40ms --jitter 10ms --distribution long-tail --links leader-followers",
         arguments: &[
             Argument("TIME", "Delay of each message, in one direction"),
+            NETEM,
             Argument(
                 "[--jitter TIME=0s]",
                 "Variation of the delay. Messages keep their order, so on a busy link each also \
@@ -209,10 +217,10 @@ pub(super) static DELAY: FaultDescription = FaultDescription {
             LINKS,
         ],
         body: Fault(|it| {
-            let delay = it.get("TIME", parse_duration)?;
             let jitter = it.get("--jitter", parse_duration)?;
             let distribution = it.get("--distribution", str::parse)?;
-            let policy = Policy { delay, jitter, distribution, ..Default::default() };
+            let options = Policy { jitter, distribution, ..Default::default() };
+            let policy = it.netem(Clause::Delay, "TIME", options)?;
             check_possible(&policy).map_err(|why| it.texts["--jitter"].error(why.to_string()))?;
             it.on_links(policy)
         }),
@@ -240,6 +248,7 @@ pub(super) static LOSS: FaultDescription = FaultDescription {
   kvctl chaos loss 20% --burst 10 --links 2-3    the same share, ten in a row on average",
         arguments: &[
             Argument("SHARE", "Share of messages to drop: `5%` or `0.05`; `1` is 100%"),
+            NETEM,
             Argument(
                 "[--burst MESSAGES=1]",
                 "Average number of messages lost in a row; with 1, each loss is independent",
@@ -247,9 +256,8 @@ pub(super) static LOSS: FaultDescription = FaultDescription {
             LINKS,
         ],
         body: Fault(|it| {
-            let loss = it.get("SHARE", parse_fraction)?;
-            let loss_burst = it.number("--burst")?;
-            let policy = Policy { loss, loss_burst, ..Default::default() };
+            let options = Policy { loss_burst: it.number("--burst")?, ..Default::default() };
+            let policy = it.netem(Clause::Loss, "SHARE", options)?;
             check_possible(&policy).map_err(|why| it.texts["--burst"].error(why.to_string()))?;
             it.on_links(policy)
         }),
@@ -269,16 +277,17 @@ pub(super) static DUP: FaultDescription = FaultDescription {
     command: FaultCommand {
         name: "dup",
         about: "Deliver a share of all messages twice",
-        examples: "kvctl chaos dup 10%",
+        examples: "\
+  kvctl chaos dup 10%
+  kvctl chaos duplicate 10%                   the same, by netem's name",
         arguments: &[
             Argument("SHARE", "Share of messages to duplicate: `5%` or `0.05`; `1` is 100%"),
+            NETEM,
             LINKS,
         ],
         body: Fault(|it| {
-            it.on_links(Policy {
-                duplicate: it.get("SHARE", parse_fraction)?,
-                ..Default::default()
-            })
+            let policy = it.netem(Clause::Duplicate, "SHARE", Policy::default())?;
+            it.on_links(policy)
         }),
     },
     layer: Layer::Links,
@@ -299,13 +308,15 @@ pub(super) static REORDER: FaultDescription = FaultDescription {
         examples: "kvctl chaos reorder 10% --hold 20ms",
         arguments: &[
             Argument("SHARE", "Share of messages to hold back: `5%` or `0.05`; `1` is 100%"),
+            NETEM,
             Argument("[--hold TIME=10ms]", "Time for which a message is held back"),
             LINKS,
         ],
         body: Fault(|it| {
-            let reorder = it.get("SHARE", parse_fraction)?;
             let reorder_hold = it.get("--hold", parse_positive_duration)?;
-            it.on_links(Policy { reorder, reorder_hold, ..Default::default() })
+            let options = Policy { reorder_hold, ..Default::default() };
+            let policy = it.netem(Clause::Reorder, "SHARE", options)?;
+            it.on_links(policy)
         }),
     },
     layer: Layer::Links,
@@ -324,11 +335,17 @@ pub(super) static RATE: FaultDescription = FaultDescription {
     command: FaultCommand {
         name: "rate",
         about: "Limit the bandwidth of links",
-        examples: "kvctl chaos rate 64KiB --links leader:2",
-        arguments: &[Argument("SIZE", "Bytes per second on each link: `64KiB`, `1MB`"), LINKS],
+        examples: "\
+  kvctl chaos rate 64KiB --links leader:2
+  kvctl chaos rate 1mbit",
+        arguments: &[
+            Argument("SIZE", "Bytes per second on each link: `64KiB`, `1MB`; or bits: `1mbit`"),
+            NETEM,
+            LINKS,
+        ],
         body: Fault(|it| {
-            let rate = Some(it.get("SIZE", parse_rate)? as u64);
-            it.on_links(Policy { rate, ..Default::default() })
+            let policy = it.netem(Clause::Rate, "SIZE", Policy::default())?;
+            it.on_links(policy)
         }),
     },
     layer: Layer::Links,

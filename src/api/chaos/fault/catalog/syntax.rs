@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use crate::client::ClientInjection;
+use crate::fault::netem::{self, Clause};
 use crate::link::Policy;
 use crate::{FaultSpec, Links, NodeFault, NodeSelector, SelectorParser};
 use kvraft_storage::DiskFaultPolicy;
@@ -18,6 +19,17 @@ pub struct FaultCommand {
     pub examples: &'static str,
     pub arguments: &'static [Argument],
     pub body: Body,
+}
+
+impl FaultCommand {
+    /// Returns netem's name for the command, if that differs.
+    pub fn alias(&self) -> Option<&'static str> {
+        (self.name == "dup").then_some("duplicate")
+    }
+
+    pub fn is_called(&self, name: &str) -> bool {
+        self.name == name || self.alias() == Some(name)
+    }
 }
 
 pub enum Body {
@@ -65,6 +77,10 @@ impl Argument {
         self.words().nth(2)
     }
 
+    pub fn takes_several_words(self) -> bool {
+        self.0.trim_end_matches(']').ends_with("...")
+    }
+
     pub fn is_required(self) -> bool {
         !self.0.starts_with('[')
     }
@@ -108,6 +124,16 @@ impl Values<'_> {
 
     pub fn node(&mut self, name: &str) -> Result<NodeSelector, Diagnostic> {
         self.selectors.selector(self.texts[name])
+    }
+
+    /// Adds the argument `name` and the words of `NETEM` to the policy of the options.
+    pub(super) fn netem(
+        &self,
+        command: Clause,
+        name: &str,
+        options: Policy,
+    ) -> Result<Policy, Diagnostic> {
+        netem::parse(command, self.texts[name], self.texts.get("NETEM").copied(), options)
     }
 
     pub fn on_links(&mut self, policy: Policy) -> Result<FaultSpec, Diagnostic> {
