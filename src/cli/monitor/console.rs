@@ -60,6 +60,9 @@ pub async fn run(global: &Global, command: Console) -> CommandResult {
     if let Some(interrupt) = &mut interrupt {
         output::note("this command serves the console; Ctrl-C ends it");
         browser::open_and_wait(opens.then_some(&url), interrupt).await;
+        if let Some(hosts) = global.cluster().hosts() {
+            hosts.close_console().await;
+        }
     } else if opens {
         browser::open(&url).await;
     }

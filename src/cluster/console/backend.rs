@@ -4,6 +4,7 @@ use futures::future::LocalBoxFuture;
 use tokio::sync::watch;
 
 use super::node_client::ClientPort;
+use super::traffic::Traffic;
 use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::ClusterConfig;
@@ -26,6 +27,7 @@ pub trait Backend {
     /// Returns the active faults of named clients.
     fn client_faults(&self) -> Vec<ClientFault>;
     fn throughput(&self) -> Vec<Throughput>;
+    fn traffic(&self) -> &Traffic;
     fn events_before(&self, sequence: u64, limit: usize) -> Vec<Event>;
     fn events_after(&self, sequence: u64, limit: usize) -> Vec<Event>;
     /// Returns a receiver that is notified of every visible change.

@@ -46,7 +46,7 @@ struct GetRequest {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct UserLogin {
+pub(super) struct UserLogin {
     user: String,
     password: String,
     /// Token from an earlier response.
@@ -72,15 +72,17 @@ enum Outcome {
         revision: Revision,
         value: Option<ShownValue>,
     },
+    #[serde(untagged)]
+    Failed(Failure),
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+#[serde(tag = "outcome", rename_all = "kebab-case")]
+pub(super) enum Failure {
     /// The request certainly had no effect.
-    Refused {
-        reason: String,
-        needs_login: bool,
-    },
+    Refused { reason: String, needs_login: bool },
     /// The write may or may not take effect, now or later.
-    Unknown {
-        reason: String,
-    },
+    Unknown { reason: String },
 }
 
 /// Beginning of a value.
@@ -132,15 +134,11 @@ async fn through_node(
         Some(user) => Some(user.into_login().await),
         None => None,
     };
-    let outcome = match supervisor.client_port(node) {
-        Ok(port) => {
-            match node_client::connect(supervisor.config(), node, port, login.clone()).await {
-                Ok(client) => call(client).await.unwrap_or_else(|it| failure(it, login.is_some())),
-                Err(error) => Outcome::refused(error.to_string()),
-            }
-        }
-        Err(refusal) => Outcome::refused(refusal.to_string()),
+    let result = match node_client::connect(supervisor, node, login.clone()).await {
+        Ok(client) => call(client).await.map_err(|error| failure(error, login.is_some())),
+        Err(error) => Err(Failure::refused(error.to_string())),
     };
+    let outcome = result.unwrap_or_else(Outcome::Failed);
     let token = match &login {
         Some(login) => token_of(login).await.map(hex::encode),
         None => None,
@@ -148,18 +146,18 @@ async fn through_node(
     json(StatusCode::OK, &DataResponse { outcome, token })
 }
 
-fn failure(error: ClientError, has_login: bool) -> Outcome {
+pub(super) fn failure(error: ClientError, has_login: bool) -> Failure {
     match error {
-        ClientError::Unknown(details) => Outcome::Unknown { reason: details.last },
+        ClientError::Unknown(details) => Failure::Unknown { reason: details.last },
         ClientError::NoQuorum(details) | ClientError::NotProposed(details) => {
-            Outcome::refused(details.last)
+            Failure::refused(details.last)
         }
         ClientError::Refused(why) if is_about_login(&why) => {
             let anonymous = "this cluster has users: enter a name and a password";
             let reason = if has_login { why } else { anonymous.to_owned() };
-            Outcome::Refused { reason, needs_login: true }
+            Failure::Refused { reason, needs_login: true }
         }
-        ClientError::Refused(why) | ClientError::Invalid(why) => Outcome::refused(why),
+        ClientError::Refused(why) | ClientError::Invalid(why) => Failure::refused(why),
     }
 }
 
@@ -169,14 +167,14 @@ fn is_about_login(why: &str) -> bool {
     matches!(refusal_text::auth_error(why), Some(NoUser | InvalidToken | LoginFailed))
 }
 
-impl Outcome {
-    fn refused(reason: String) -> Outcome {
-        Outcome::Refused { reason, needs_login: false }
+impl Failure {
+    fn refused(reason: String) -> Failure {
+        Failure::Refused { reason, needs_login: false }
     }
 }
 
 impl UserLogin {
-    async fn into_login(self) -> Login {
+    pub(super) async fn into_login(self) -> Login {
         let login = Login::new(self.user, self.password);
         match self.token.and_then(|token| hex::decode(token).ok()) {
             Some(token) => with_token(login, Bytes::from(token)).await,

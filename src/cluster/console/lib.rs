@@ -24,19 +24,22 @@
 //! Actions use the same code and safety checks as the command line (`actions`). Updates are pushed
 //! as they happen (`stream`). A page that does not read them is disconnected after a while, and
 //! until then it costs only a few buffered frames. Writes and reads go to one node, with the
-//! rights of the user that the page names (`data`).
+//! rights of the user that the page names (`data`). So does the traffic that a page can switch on
+//! (`traffic`).
 
 mod actions;
 mod auth;
 mod backend;
 mod chapter;
 mod data;
+mod headline;
 mod node_client;
 mod page;
 mod redirect;
 mod response;
 pub mod site;
 mod stream;
+mod traffic;
 
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -55,6 +58,7 @@ pub use auth::{Token, TokenError};
 pub use backend::{Backend, Reply};
 pub use node_client::ClientPort;
 pub use redirect::Redirect;
+pub use traffic::Traffic;
 
 const LOG_TARGET: &str = "kvraft::supervisor::console";
 
@@ -116,8 +120,9 @@ impl Console {
             ("/heal", Method::POST) => actions::heal(supervisor, request).await,
             ("/put", Method::POST) => data::put(&*supervisor, request).await,
             ("/get", Method::POST) => data::get(&*supervisor, request).await,
+            ("/traffic", Method::POST) => traffic::begin(supervisor, request).await,
             ("/stream" | "/history" | "/throughput", _) => not_allowed("GET"),
-            ("/act" | "/fault" | "/heal" | "/put" | "/get", _) => not_allowed("POST"),
+            ("/act" | "/fault" | "/heal" | "/put" | "/get" | "/traffic", _) => not_allowed("POST"),
             _ => error_response(StatusCode::NOT_FOUND, "the console has no such path"),
         }
     }

@@ -14,8 +14,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::Backend;
 use kvraft_client::{Client, ClientError, EndpointState, Options};
-use kvraft_config::{ClusterConfig, PeerEndpoint};
+use kvraft_config::PeerEndpoint;
+use kvraft_control::Refused;
 use kvraft_net::login::{Login, PLACEHOLDER_TOKEN, token_or_log_in};
 use kvraft_net::tls::Credentials;
 use kvraft_store_client::StoreClient;
@@ -42,15 +44,18 @@ pub enum ConnectError {
     Unreachable { node: NodeId, why: String },
     #[error("another node answers at the address of node {0}")]
     OtherNode(NodeId),
+    #[error("{0}")]
+    NoPort(Refused),
 }
 
 /// Connects to `node`. The client acts as the user of `login`, or else as nobody.
 pub async fn connect(
-    config: &ClusterConfig,
+    supervisor: &dyn Backend,
     node: NodeId,
-    port: ClientPort,
     login: Option<Login>,
 ) -> Result<StoreClient, ConnectError> {
+    let port = supervisor.client_port(node).map_err(ConnectError::NoPort)?;
+    let config = supervisor.config();
     let timeout = Duration::from_millis(config.timings.slow.stretch(TIMEOUT_MILLIS));
     let timeout = timeout.min(MAX_TIMEOUT);
     let unreachable = |why| ConnectError::Unreachable { node, why };

@@ -24,7 +24,7 @@ pub fn file(path: &str) -> Option<(&'static str, &'static str)> {
         SCRIPT: "console.js" "actions.js" "captions.js" "charts.js" "data.js" "dom.js"
                 "failure.js" "links.js" "messages.js" "model.js" "net.js" "outcomes.js" "panels.js"
                 "quorum.js" "ring.js" "ring_shapes.js" "split.js" "state_diff.js" "steps.js"
-                "theme.js" "timeline.js";
+                "theme.js" "timeline.js" "traffic.js";
     }
 }
 

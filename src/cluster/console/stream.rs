@@ -22,6 +22,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::Backend;
 use super::actions::WithText;
+use super::headline::Headline;
 use super::response::{error_response, json, with_headers};
 use kvraft_chaos::catalog::Layer;
 use kvraft_chaos::client::ClientFault;
@@ -42,7 +43,7 @@ const SLOW_MOTION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Interval at which the state is sent without changes, so that the page knows that the connection
 /// works.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Maximum number of events in one frame.
 const MAX_EVENTS: usize = 200;
@@ -57,6 +58,7 @@ struct StateUpdate {
     cluster: ClusterStatus,
     /// Health in the words of `kvctl cluster status`.
     health: String,
+    headline: Headline,
     /// Problems that the picture of the nodes does not show.
     problems: Vec<String>,
     consensus: Algorithm,
@@ -145,13 +147,20 @@ impl StatePublisher {
 
 /// Begins to send updates.
 pub fn begin(states: Rc<StatePublisher>) -> Response<RouteBody> {
-    let (frames, receiver) = mpsc::channel(BUFFERED_FRAMES);
+    let (frames, response) = response();
     tokio::task::spawn_local(send(states, frames));
+    response
+}
+
+/// Returns a response whose body has the frames that are sent to it.
+pub(super) fn response() -> (mpsc::Sender<Bytes>, Response<RouteBody>) {
+    let (sender, receiver) = mpsc::channel(BUFFERED_FRAMES);
     let frames = futures::stream::unfold(receiver, |mut receiver| async move {
         let bytes: Bytes = receiver.recv().await?;
         Some((Ok(Frame::data(bytes)), receiver))
     });
-    with_headers(StatusCode::OK, "text/event-stream", StreamBody::new(frames).boxed_unsync())
+    let body = StreamBody::new(frames).boxed_unsync();
+    (sender, with_headers(StatusCode::OK, "text/event-stream", body))
 }
 
 /// Returns events before the one in `query`: `before=SEQUENCE`.
@@ -182,12 +191,15 @@ async fn send(states: Rc<StatePublisher>, frames: mpsc::Sender<Bytes>) {
 
 fn state(supervisor: &dyn Backend) -> StateUpdate {
     let (faults, ended) = supervisor.faults();
+    let report = supervisor.report();
+    let model = supervisor.config().fault_model();
+    let now = unix_millis();
+    let headline = Headline::of(&report, model, &faults, now);
     let faults = faults.into_iter().map(LabelledFault::from).collect();
     let ended = ended.into_iter().map(WithText::from).collect();
-    let ClusterReport { status: cluster, health } = supervisor.report();
+    let ClusterReport { status: cluster, health } = report;
     let causes = health.problems.iter().filter(|problem| problem.kind.label().is_some());
     let problems = causes.map(|problem| problem.detail.clone()).collect();
-    let model = supervisor.config().fault_model();
     // A client of the etcd API can add voters that the supervisor does not run.
     let voters = cluster.nodes.iter().filter_map(|node| Some(node.report.as_ref()?.voters.len()));
     let most = voters.fold(cluster.nodes.len(), usize::max);
@@ -195,11 +207,11 @@ fn state(supervisor: &dyn Backend) -> StateUpdate {
     let quorums = (0..=most).map(|voters| model.quorum(voters)).collect();
     let client_faults = supervisor.client_faults().into_iter().map(WithText::from).collect();
     let foreign_engine = supervisor.foreign_engine(&cluster);
-    let now = unix_millis();
     StateUpdate {
         now,
         cluster,
         health: health.to_string(),
+        headline,
         problems,
         consensus,
         foreign_engine,
@@ -211,7 +223,7 @@ fn state(supervisor: &dyn Backend) -> StateUpdate {
     }
 }
 
-fn frame(name: &str, data: &impl Serialize) -> Bytes {
+pub(super) fn frame(name: &str, data: &impl Serialize) -> Bytes {
     // Serialising our own types cannot fail, because they have no maps with unusual keys. The JSON
     // has no line breaks.
     let data = serde_json::to_string(data).unwrap_or_default();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kvraft_config::{Endpoint, HostPort};
-use kvraft_supervisor::remote::{Attachment, stray_endpoints};
+use kvraft_supervisor::remote::{Attachment, close_console, stray_endpoints};
 use kvraft_types::NodeId;
 
 #[derive(Clone, Copy)]
@@ -30,6 +30,11 @@ impl<'a> Hosts<'a> {
 
     pub fn accept_faults(self) -> bool {
         self.0.can_inject()
+    }
+
+    /// Ends the traffic of the console's pages, and removes its keys.
+    pub async fn close_console(self) {
+        close_console(self.0).await;
     }
 
     /// Describes the endpoints that do not belong to a member.

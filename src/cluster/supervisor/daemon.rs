@@ -37,6 +37,7 @@ use super::refusal::Refusal;
 use super::state::Mode;
 use super::throughput::ThroughputHistory;
 use super::tls::ClusterTls;
+use kvraft_console::Traffic;
 use kvraft_control::named_clients::ClientsRequest;
 use kvraft_control::{Action, Stopped};
 use kvraft_monitoring::Monitoring;
@@ -54,6 +55,7 @@ pub struct Supervisor {
     pub membership: Rc<Membership>,
     pub monitoring: Rc<Monitoring>,
     pub throughput: Rc<RefCell<ThroughputHistory>>,
+    pub traffic: Traffic,
     pub foreground: bool,
     pub since_millis: u64,
 }
@@ -118,6 +120,7 @@ impl Supervisor {
             membership,
             monitoring,
             throughput,
+            traffic: Traffic::default(),
             foreground,
             since_millis: unix_millis(),
         })
@@ -183,6 +186,7 @@ impl Supervisor {
         for record in self.cluster.state_mut().nodes.values_mut() {
             (record.stay_down, record.given_up) = (false, None);
         }
+        self.traffic.close().await;
         let leader = self.leadership.leader.get();
         self.cluster.record_event(None, ClusterEvent::GoingDown { grace });
         // A start in progress either has its process by now or gives up.

@@ -228,6 +228,7 @@ async fn handle_signal(supervisor: &Rc<Supervisor>, name: &str) -> SupervisorExi
         supervisor.down(None).await;
         return SupervisorExit::Down;
     }
+    supervisor.traffic.close().await;
     supervisor.cluster.record_event(None, ClusterEvent::SupervisorStopped { signal: name });
     supervisor.cluster.wait_until_saved().await;
     SupervisorExit::NodesRunOn

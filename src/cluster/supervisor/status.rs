@@ -9,7 +9,7 @@ use super::state::StateFile;
 use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::{Address, ClusterConfig, PeerEndpoint};
-use kvraft_console::{ClientPort, Reply};
+use kvraft_console::{ClientPort, Reply, Traffic};
 use kvraft_control::health::{ClusterReport, judge, judge_remote};
 use kvraft_control::{
     Action, ClusterStatus, EndedFault, Event, HealResult, InjectionResult, NodeState, Refused,
@@ -172,6 +172,10 @@ impl kvraft_console::Backend for Supervisor {
 
     fn throughput(&self) -> Vec<Throughput> {
         self.throughput.borrow().after(0)
+    }
+
+    fn traffic(&self) -> &Traffic {
+        &self.traffic
     }
 
     fn events_before(&self, sequence: u64, limit: usize) -> Vec<Event> {

@@ -76,9 +76,18 @@ impl Console {
     }
 
     pub fn stream(&self) -> Stream {
+        self.follow("GET /console/stream", "")
+    }
+
+    /// Starts traffic, which ends with the stream. The stream's state is that of the clients.
+    pub fn traffic(&self, login: &Value) -> Stream {
+        self.follow("POST /console/traffic", &serde_json::json!({ "login": login }).to_string())
+    }
+
+    fn follow(&self, line: &str, body: &str) -> Stream {
         let authorization = self.authorization();
         let headers = [("Host", self.address.as_str()), ("Authorization", authorization.as_str())];
-        let stream = self.send("GET /console/stream", &headers, "");
+        let stream = self.send(line, &headers, body);
         Stream { lines: BufReader::new(stream), state: Value::Null, history: Vec::new() }
     }
 }
@@ -104,7 +113,7 @@ impl Stream {
             } else if let Some(data) = line.strip_prefix("data: ") {
                 let data: Value = serde_json::from_str(data).unwrap();
                 match event.as_str() {
-                    "state" => self.state = data,
+                    "state" | "clients" | "denied" => self.state = data,
                     "history" => self.history.extend(data.as_array().unwrap().iter().cloned()),
                     other => panic!("an event of the kind {other}"),
                 }

@@ -17,3 +17,4 @@ mod performance;
 mod pictures;
 mod script_failure;
 mod slow_motion;
+mod traffic;

@@ -40,6 +40,7 @@ export class Actions {
     this.menu = byId("menu");
     this.duration = null;
     this.view = null;
+    this.newestFault = 0;
     this.menu.addEventListener("keydown", (event) => this.key(event));
     document.addEventListener("pointerdown", (event) => {
       if (!this.menu.hidden && !this.menu.contains(event.target)) this.close();
@@ -53,7 +54,10 @@ export class Actions {
 
   // Reports the faults that ended since the previous state, whether they expired or any client
   // healed them.
-  take({ ended }) {
+  take({ ended, faults }) {
+    // A receipt beside a later fault would seem to say that this one is healed.
+    if (faults.some(({ id }) => id > this.newestFault)) setHidden(byId("receipt"), true);
+    this.newestFault = Math.max(this.newestFault, ...faults.map(({ id }) => id));
     const known = this.ended;
     this.ended = new Set(ended.map(({ id }) => id));
     const over = known ? ended.filter(({ id }) => !known.has(id)) : [];
@@ -270,10 +274,9 @@ function receipt(ended) {
   button.addEventListener("click", () => setHidden(card, true));
   const items = ended.map((one) => make("li", { "data-fault-id": one.id },
     make("b", {}, one.what),
-    make("span", {}, ` for ${span(one.lasted_millis)}: ${one.why ?? "healed"}`),
-    make("p", {}, one.text)));
+    make("span", {}, ` for ${span(one.lasted_millis)}${one.why ? `: ${one.why}` : ""}`),
+    make("span", { class: "meanwhile" }, ` · ${one.text}`)));
   const title = ended.every((one) => one.why) ? "Ended by itself" : "Healed";
-  card.replaceChildren(make("header", {}, make("h2", {}, title), button),
-    make("ul", {}, ...items));
+  card.replaceChildren(make("h2", {}, title), make("ul", {}, ...items), button);
   setHidden(card, false);
 }

@@ -13,6 +13,7 @@ import { SplitDialog } from "./split.js";
 import { Steps } from "./steps.js";
 import { otherTheme, startTheme } from "./theme.js";
 import { Timeline } from "./timeline.js";
+import { Traffic } from "./traffic.js";
 
 // Redraw interval. The displayed ages advance even without updates.
 const TICK = 1000;
@@ -28,6 +29,7 @@ class Page {
     this.charts = new Charts();
     this.timeline = new Timeline();
     this.steps = new Steps();
+    this.traffic = new Traffic(this.data, () => this.draw());
     this.state = null;
     this.heard = Date.now();
     this.offline = false;
@@ -97,11 +99,12 @@ class Page {
   frame() {
     // Use the supervisor's clock, because the browser may run on another machine.
     const now = this.state.now + (performance.now() - this.arrived);
-    const view = viewOf(this.state, now, this.offline);
+    const view = viewOf(this.state, now, this.offline, this.traffic.clients);
     if (this.fresh && !this.offline) this.charts.sample(view, this.rates);
     this.fresh = false;
     this.actions.update(view);
     this.data.update(view);
+    this.traffic.update(view);
     this.split.update(view);
     this.ring.update(view, this.rates);
     this.panels.update(view);
@@ -121,6 +124,7 @@ function listenToKeys(page) {
   const keys = {
     "?": () => byId("help").showModal(),
     t: otherTheme,
+    c: () => byId("traffic").click(),
     h: () => byId("heal-all").click(),
     s: () => byId("split-open").click(),
     w: () => byId("data-key").focus(),

@@ -84,7 +84,12 @@ export class DataPanel {
     const finish = addCall(call);
     const outcome = await this.request(call);
     finish(outcome);
-    if (outcome.outcome === "refused" && outcome.needs_login) askForLogin();
+    if (outcome.outcome === "refused" && outcome.needs_login) this.askForLogin();
+  }
+
+  askForLogin() {
+    setHidden(byId("data-login"), false);
+    field(field("data-user").value === "" ? "data-user" : "data-password").focus();
   }
 
   /**
@@ -122,9 +127,4 @@ export class DataPanel {
     }
     return null;
   }
-}
-
-function askForLogin() {
-  setHidden(byId("data-login"), false);
-  field(field("data-user").value === "" ? "data-user" : "data-password").focus();
 }

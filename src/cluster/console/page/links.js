@@ -11,6 +11,12 @@ const FEW = 3;
 const LETTER = 7.9;
 const LINE = 15;
 
+// Shifts of a label along its line, as shares of the line. The first that avoids the cards applies.
+const LABEL_SHIFTS = [0, 0.06, -0.06, 0.12, -0.12, 0.18, -0.18, 0.24, -0.24];
+
+const pointAt = (from, to, share) =>
+  ({ x: from.x + (to.x - from.x) * share, y: from.y + (to.y - from.y) * share });
+
 export class Links {
   constructor(wires, labels) {
     this.wires = new Keyed(wires, wire);
@@ -28,7 +34,8 @@ export class Links {
     this.labels.keep([...this.ends.keys()]);
   }
 
-  place(places, narrow) {
+  // `isOnCard(point)` is true where a label would cover a node.
+  place(places, narrow, isOnCard) {
     this.narrow = narrow;
     for (const [key, [a, b]] of this.ends) {
       const [from, to] = [places.get(a), places.get(b)];
@@ -39,13 +46,17 @@ export class Links {
       const at = this.at(from, to);
       setAttribute(parts.arrow, "transform", `translate(${at(0.7)}) rotate(${turned})`);
       setAttribute(parts.backArrow, "transform", `translate(${at(0.3)}) rotate(${turned + 180})`);
-      setAttribute(this.labels.get(key), "transform", `translate(${at(this.share(a, b))})`);
+      const shares = LABEL_SHIFTS.map((shift) => this.share(a, b) + shift);
+      const free = shares.find((share) => !isOnCard(pointAt(from, to, share))) ?? shares[0];
+      setAttribute(this.labels.get(key), "transform", `translate(${at(free)})`);
     }
   }
 
   at(from, to) {
-    const between = (a, b, share) => (a + (b - a) * share).toFixed(1);
-    return (share) => `${between(from.x, to.x, share)} ${between(from.y, to.y, share)}`;
+    return (share) => {
+      const { x, y } = pointAt(from, to, share);
+      return `${x.toFixed(1)} ${y.toFixed(1)}`;
+    };
   }
 
   // Returns the position of a label along its line. Labels of lines through the centre of the ring

@@ -24,10 +24,11 @@ export const isSlow = (cluster) => cluster.slow > 1;
 export const isByzantine = (state) => state.consensus === "bft";
 
 // Returns the view of a state. If `offline`, the supervisor does not respond and everything is
-// unknown.
-export function viewOf(state, now, offline) {
+// unknown. `clients` has the state of each node's client while the traffic is on.
+export function viewOf(state, now, offline, clients) {
   const { cluster } = state;
   const nodes = cluster.nodes.map((node) => nodeView(node, cluster, now, offline));
+  for (const node of nodes) node.client = clients[node.id] ?? null;
   if (!isSlow(cluster)) align(nodes, cluster);
   if (isByzantine(state)) nodes.forEach((node) => asVoter(node, state));
   return {
@@ -37,7 +38,7 @@ export function viewOf(state, now, offline) {
     byzantine: isByzantine(state),
     engine: state.foreign_engine ?? null,
     cluster,
-    health: state.health,
+    headline: state.headline,
     problems: offline ? [] : state.problems,
     nodes,
     faults: withClientFaults(state),

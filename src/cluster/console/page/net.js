@@ -48,18 +48,37 @@ function authorised(more = {}) {
   return { Authorization: `Bearer ${token}`, ...more };
 }
 
+function posting(body) {
+  const headers = authorised({ "Content-Type": "application/json" });
+  return { method: "POST", headers, body: JSON.stringify(body) };
+}
+
 // Sends a request and returns the response. `status` is 0 if there was none.
 export async function post(path, body) {
   try {
-    const response = await fetch(path, {
-      method: "POST",
-      headers: authorised({ "Content-Type": "application/json" }),
-      body: JSON.stringify(body),
-    });
+    const response = await fetch(path, posting(body));
     return { status: response.status, body: await json(response) };
   } catch {
     return { status: 0, body: {} };
   }
+}
+
+// Sends a request, and passes each event of the response to the function of its name in `on`.
+// Returns when the response ends or `signal` aborts it: the server's refusal, or else `null`.
+export async function postAndFollow(path, body, on, signal) {
+  const watch = new Watchdog();
+  signal.addEventListener("abort", () => watch.stop());
+  try {
+    const response = await fetch(path, { ...posting(body), signal: watch.signal });
+    if (!response.ok) return (await json(response)).refused;
+    const frames = new Frames((kind, data) => on[kind]?.(JSON.parse(data)));
+    await pump(response.body.getReader(), frames, watch);
+  } catch {
+    // A broken stream is treated like one that ended.
+  } finally {
+    watch.stop();
+  }
+  return null;
 }
 
 export const olderEvents = (before) => get(`/console/history?before=${before}`);

@@ -43,7 +43,9 @@ export class Panels {
     if (view.byzantine) useByzantineLabels();
     setText(byId("leader"), view.offline ? "unknown" : (view.leader ?? "none"));
     setText(byId("term"), view.offline ? "–" : cluster.term);
-    setText(byId("status-line"), statusText(view));
+    const { words, severity } = headline(view);
+    setText(byId("status-line"), words);
+    setAttribute(byId("status-line"), "data-severity", severity);
     setHidden(byId("problems"), view.problems.length === 0);
     setText(byId("problems"), view.problems.join("; "));
     setText(byId("live"), leaderText(view));
@@ -115,10 +117,14 @@ function timeText(fault, now) {
   return `${seconds(fault.until_millis - now)} left${flaps}`;
 }
 
-function statusText({ offline, cluster, health, nodes }) {
-  if (offline) return "state unknown";
-  const running = nodes.filter((node) => node.state === "running").length;
-  return `${running} of ${nodes.length} nodes running · ${health} · ${cluster.transport}`;
+function headline(view) {
+  if (view.offline) return { words: "state unknown", severity: "not-ready" };
+  const { nodes, writes, severity } = view.headline;
+  // Real requests know more than the nodes' reports, for example on links that lose messages.
+  if (severity !== "not-ready" && view.nodes.every((node) => node.client?.state === "failing")) {
+    return { words: `${nodes}; the clients of all nodes fail`, severity: "not-ready" };
+  }
+  return { words: `${nodes}; ${writes}`, severity };
 }
 
 function useByzantineLabels() {
@@ -128,10 +134,11 @@ function useByzantineLabels() {
   fill(byId("beliefs").tHead.rows[0], ["Source", "Proposer", "View", "Caught up"]);
 }
 
-function leaderText({ offline, byzantine, leader, cluster, health }) {
+function leaderText(view) {
+  const { offline, byzantine, leader, cluster } = view;
   if (offline) return "the supervisor does not answer";
   // A screen reader announces each change of this text, so it omits the view.
-  if (byzantine) return health;
+  if (byzantine) return headline(view).words;
   return leader === null ? "nobody leads" : `node ${leader} leads in term ${cluster.term}`;
 }
 

@@ -15,6 +15,14 @@ const BAR = { x: 12, width: 182, height: 7, top: 62, step: 10 };
 const BARS = ["applied", "committed", "durable"];
 const NARROW = 560;
 
+// Label on the lower edge of a card, which says how the traffic through the node fares.
+const CLIENTS = { width: 176, height: 22 };
+const CLIENT_WORDS = {
+  succeeding: ["✓", "clients succeed"],
+  waiting: ["…", "clients wait"],
+  failing: ["✕", "clients fail"],
+};
+
 // Minimum font size on the screen, however small the cards are, and the width of a letter relative
 // to its height.
 const LEAST_LETTER = 12;
@@ -86,7 +94,7 @@ export class Ring {
       const [left, top] = [x - (CARD.width / 2) * scale, y - (CARD.height / 2) * scale];
       setAttribute(this.cards.get(id), "transform", `translate(${left} ${top}) scale(${scale})`);
     });
-    this.links.place(this.places, narrow);
+    this.links.place(this.places, narrow, (point) => isOnCard(point, places, scale));
   }
 
   updateCard(element, node, view) {
@@ -96,17 +104,22 @@ export class Ring {
       fault.nodes?.includes(node.id) && isInForce(fault, view.now))
       .map((fault) => fault.label ?? fault.text);
     if (node.convicted) faults.unshift("convicted");
+    const clients = CLIENT_WORDS[node.client?.state] ?? [];
+    const description = [describeNode(node), ...faults, ...clients.slice(1)];
     setAttributes(element, {
+      "data-clients": node.client?.state ?? "off",
       "data-role": node.role,
       "data-state": node.state,
       "data-unknown": node.unknown,
       "data-pretends": isStale,
-      "aria-label": [describeNode(node), ...faults].join(", "),
+      "aria-label": description.join(", "),
     });
     setAttribute(parts.badge, "d", badgeShape(node.role));
     setText(parts.role, node.unknown ? silenceText(node, view) : roleText(node, isStale));
     setText(parts.term, node.unknown ? `since ${clock(node.since)}` : termText(node));
     updateLog(parts, node, view.scale, this.letters);
+    setText(parts.clients, clients.join(" "));
+    setText(parts.reason, node.client?.reason ?? "");
     setText(parts.fault, faults.join(", "));
     setAttribute(parts.fault, "visibility", faults.length > 0 ? "visible" : "hidden");
   }
@@ -188,7 +201,12 @@ function card(id) {
     lag: draw("text", { class: "small lag", x: BAR.x + BAR.width, y: 106, "text-anchor": "end" }),
     last: draw("rect", { class: "last", y: BAR.top - 2, width: 2.5, height: 31 }),
     fault: draw("text", { class: "fault", x: CARD.width - 8, y: -6, "text-anchor": "end" }),
+    clients: draw("text", { x: CLIENTS.width / 2, y: 16, "text-anchor": "middle" }),
+    reason: draw("title"),
   };
+  const below = `translate(${(CARD.width - CLIENTS.width) / 2} ${CARD.height - 2})`;
+  const clients = draw("g", { class: "clients", transform: below },
+    draw("rect", { rx: CLIENTS.height / 2, ...CLIENTS }), parts.clients, parts.reason);
   const frame = { rx: 12, width: CARD.width, height: CARD.height };
   const badge = draw("g", { transform: "translate(32 32)" },
     draw("circle", { class: "second-ring", r: 26 }), parts.badge,
@@ -201,7 +219,8 @@ function card(id) {
   },
   draw("rect", { class: "frame", ...frame }),
   draw("rect", { class: "veil", fill: "url(#hatch)", ...frame }),
-  badge, parts.role, parts.term, ...bars, parts.last, parts.commit, parts.lag, parts.fault);
+  badge, parts.role, parts.term, ...bars, parts.last, parts.commit, parts.lag, parts.fault,
+  clients);
   group.parts = parts;
   return group;
 }
@@ -271,10 +290,22 @@ function fitCards(many, width, height, narrow) {
 }
 
 function along(many, width, height, scale, narrow) {
-  const middle = { x: width / 2, y: height / 2 + 10 };
+  const middle = { x: width / 2, y: height / 2 };
   const rx = Math.max(1, (width - CARD.width * scale) / 2 - 6);
-  const ry = Math.max(1, (height - CARD.height * scale) / 2 - 20);
+  const ry = Math.max(1, (height - CARD.height * scale) / 2 - 22);
   return ringPlaces(many, middle, { x: rx, y: ry }, narrow);
+}
+
+// True if a link's label at `point` would cover a card or the state of its clients.
+function isOnCard(point, places, scale) {
+  const margin = 8;
+  return places.some((place) => {
+    const x = Math.abs(point.x - place.x) / scale;
+    const y = (point.y - place.y) / scale;
+    const below = x < CLIENTS.width / 2 + margin ? CLIENTS.height : 0;
+    const half = CARD.height / 2 + margin;
+    return x < CARD.width / 2 + margin && y > -half && y < half + below;
+  });
 }
 
 function areApart(places, scale, gap) {

@@ -57,6 +57,7 @@ export class Timeline {
     this.last = 0;
     this.unread = 0;
     this.follows = true;
+    this.size = "";
     byId("filters").append(...FILTERS.map((name) => this.filter(name)));
     this.box.addEventListener("scroll", () => this.scrolled(), { passive: true });
     new ResizeObserver(() => this.follows && this.toEnd()).observe(this.box);
@@ -101,6 +102,8 @@ export class Timeline {
   }
 
   toEnd() {
+    this.follows = true;
+    this.size = this.measure();
     this.box.scrollTop = this.box.scrollHeight;
     this.addUnread(-this.unread);
   }
@@ -129,7 +132,13 @@ export class Timeline {
     this.box.scrollTop = this.box.scrollHeight - before;
   }
 
+  measure() {
+    return `${this.box.clientHeight} of ${this.box.scrollHeight}`;
+  }
+
   scrolled() {
+    // The event of our own scrolling comes later, when a notice may have made the box smaller.
+    if (this.follows && this.size !== this.measure()) this.toEnd();
     const { scrollHeight, scrollTop, clientHeight } = this.box;
     this.follows = scrollHeight - scrollTop - clientHeight < NEAR;
     if (this.follows && this.unread > 0) this.addUnread(-this.unread);

@@ -231,3 +231,8 @@ pub fn stray_endpoints(attachment: &Attachment) -> Vec<String> {
     let strays = places.values().filter(|place| !members.values().any(|it| Rc::ptr_eq(it, place)));
     strays.filter_map(|place| place.problem()).collect()
 }
+
+/// Ends the traffic of the console's pages, and removes its keys.
+pub async fn close_console(attachment: &Attachment) {
+    attachment.supervisor.traffic.close().await;
+}
