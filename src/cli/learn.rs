@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::Global;
 use super::failure::{CommandResult, Exit, Failure};
-use super::output::{self, Format};
+use super::output::{self, Format, Table};
 use crate::common::browser;
 use crate::common::interrupt::Interrupt;
 use kvraft_advice::Command;
@@ -104,9 +104,9 @@ fn list(global: &Global) -> CommandResult {
         Format::Name => items.iter().try_for_each(|item| output::line(item.name))?,
         Format::Table => {
             let (scripts, course): (Vec<_>, _) = items.iter().partition(|it| it.kind == "script");
-            let mut table = output::table(&["NAME", "KIND", "QUESTION"]);
+            let mut table = Table::new(&["NAME", "KIND", "QUESTION"]);
             table.add_rows(course.iter().map(|item| [item.name, item.kind, &item.question]));
-            output::print_table(&mut table)?;
+            table.print()?;
             output::note(format!("-o name also lists the core's {} test scripts", scripts.len()));
         }
     }

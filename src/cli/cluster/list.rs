@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use crate::Global;
 use crate::failure::{CommandResult, Failure};
-use crate::output::{self, Format};
+use crate::output::{self, Format, Table};
 use kvraft_config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
 use kvraft_control::{ClusterStatus, State, SupervisorClient};
 
@@ -89,7 +89,8 @@ async fn status(directory: &ClusterDirectory) -> Option<ClusterStatus> {
 }
 
 fn print_table(clusters: &[ClusterRow]) -> Result<(), Failure> {
-    let mut table = output::table(&["name", "state", "nodes", "leader", "transport", "directory"]);
+    let mut table = Table::new(&["name", "state", "nodes", "leader", "transport", "directory"])
+        .optional(&["directory", "transport"]);
     for cluster in clusters {
         let none = || "-".to_owned();
         table.add_row([
@@ -101,5 +102,5 @@ fn print_table(clusters: &[ClusterRow]) -> Result<(), Failure> {
             cluster.directory.display().to_string(),
         ]);
     }
-    output::print_table(&mut table)
+    table.print()
 }

@@ -11,7 +11,7 @@ use crate::cluster::standalone::refusal;
 use crate::common::connection;
 use crate::common::units::{parse_positive_duration, short_duration, since};
 use crate::failure::{CommandResult, Failure};
-use crate::output::{self, Format};
+use crate::output::{self, Format, Table};
 use crate::{Global, cluster};
 use kvraft_config::{Address, HostPort};
 use kvraft_control::{ClusterStatus, MembershipIntent, NodeStatus, State};
@@ -342,8 +342,8 @@ fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<MemberRow> {
 }
 
 fn print_table(status: &ClusterStatus, rows: &[MemberRow]) -> Result<(), Failure> {
-    let mut table =
-        output::table(&["id", "role", "state", "match", "lag", "address", "membership"]);
+    let mut table = Table::new(&["id", "role", "state", "match", "lag", "address", "membership"])
+        .optional(&["address", "match"]);
     let leader = status.leader.filter(|_| status.consensus().capabilities().stable_leader);
     for row in rows {
         let none = || "-".to_owned();
@@ -359,7 +359,7 @@ fn print_table(status: &ClusterStatus, rows: &[MemberRow]) -> Result<(), Failure
             membership(row),
         ]);
     }
-    output::print_table(&mut table)
+    table.print()
 }
 
 /// Describes the membership of a node unless it is an ordinary member.

@@ -16,7 +16,7 @@ use crate::common::connection;
 use crate::common::units::parse_positive_duration;
 use crate::failure::maintenance::of_recovery;
 use crate::failure::{CommandResult, Exit, Failure};
-use crate::output::{self, Format, format_ids};
+use crate::output::{self, Format, Table, format_ids};
 use crate::storage::revision_bump::RevisionBump;
 use kvraft_config::{HostPort, PEER_PORT, PeerUrls};
 use kvraft_handle::error::Runbook;
@@ -207,12 +207,11 @@ fn print_survivors(
     comparison: &Comparison,
     loss: &str,
 ) -> Result<(), Failure> {
-    let mut table =
-        output::table(&["node", "term", "last entry", "its term", "committed", "verdict"]);
+    let mut table = Table::new(&["node", "term", "last entry", "its term", "committed", "verdict"]);
     for survivor in &plan.survivors {
         table.add_row(row(plan, comparison, survivor, loss));
     }
-    output::print_table(&mut table)?;
+    table.print()?;
     let (all, gone) = (plan.voters_before.len(), plan.missing.len());
     output::line(format!(
         "voters: {}; missing: {} ({gone} of {all})",

@@ -9,7 +9,7 @@ use super::{disk, ports, surveyed};
 use crate::Global;
 use crate::common::units::{self, short_duration};
 use crate::failure::{CommandResult, Failure};
-use crate::output::{self, Format};
+use crate::output::{self, Format, Table};
 use kvraft_advice::Command;
 use kvraft_config::{Address, ClusterDirectory, Durability, HostPort, SlowMotion, TlsMode};
 use kvraft_consensus::{Algorithm, Capabilities};
@@ -119,7 +119,7 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
         None => "no leader".to_owned(),
     };
     let remote = global.cluster().hosts();
-    output::line(format!(
+    output::paragraph(format!(
         "cluster {}: {running} of {} nodes {}, {leader}, {}, transport {}{}{}{}{}",
         remote.map_or_else(|| status.name.clone(), |_| status.cluster.0.to_string()),
         status.nodes.len(),
@@ -142,7 +142,12 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
     let engine = engine::of_status(status);
     let has_versions = !engine.versions(status).is_empty();
     let titles = columns().map(|at| head[at]).chain(has_versions.then_some("version"));
-    let mut table = output::table(&titles.collect::<Vec<_>>());
+    // Users name a node by its number. Only on other machines does its endpoint tell them more.
+    let optional: &[&str] = match remote {
+        Some(_) => &["applied", "pid", "keys", "up", "endpoint"],
+        None => &["endpoint", "applied", "pid", "restarts", "up", "keys"],
+    };
+    let mut table = Table::new(&titles.collect::<Vec<_>>()).optional(optional);
     for node in &status.nodes {
         let client = match remote {
             Some(remote) => remote.endpoint(node.node).map_or("-".to_owned(), |it| it.to_string()),
@@ -151,20 +156,20 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
         let cells = row(node, output::escaped(client), stable_leader);
         let version = node.report.as_ref().and_then(|report| engine.version_of(report));
         let version = has_versions.then(|| output::escaped(version.unwrap_or("-")));
-        table.add_row(columns().map(|at| cells[at].clone()).chain(version));
+        table.add_styled_row(columns().map(|at| cells[at].clone()).chain(version).collect());
     }
-    output::print_rows(&mut table, |row| output::styled_line(row))?;
+    table.print()?;
     if let Some(remote) = remote {
         remote.stray_endpoints().into_iter().for_each(output::warn);
     } else {
-        output::line(format!(
+        output::paragraph(format!(
             "supervisor: pid {}, {}://{}/metrics   directory: {}",
             status.supervisor_pid,
             tls.scheme(),
             status.http_address,
             status.directory.display()
         ))?;
-        output::line(ports::line(status))?;
+        output::paragraph(ports::line(status))?;
         disk::warn_if_full(status);
     }
     super::health::warn(global, health);

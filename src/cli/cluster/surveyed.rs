@@ -6,7 +6,7 @@ use super::health;
 use crate::Global;
 use crate::common::units::short_size;
 use crate::failure::Failure;
-use crate::output::{self, Format};
+use crate::output::{self, Format, Table};
 use kvraft_doctor::remedy::Store;
 use kvraft_etcd_client::survey::{Contact, Survey, SurveyedMember};
 use kvraft_health::{HealthReport, ProblemKind};
@@ -80,7 +80,7 @@ fn node_json(member: &SurveyedMember) -> Value {
 }
 
 fn print_table(global: &Global, survey: &Survey, report: &HealthReport) -> Result<(), Failure> {
-    output::line(format!(
+    output::paragraph(format!(
         "etcd cluster {}: {} of {} nodes {}, {}, {report}",
         survey.cluster,
         survey.contacts().count(),
@@ -91,7 +91,7 @@ fn print_table(global: &Global, survey: &Survey, report: &HealthReport) -> Resul
     let head = [
         "node", "name", "state", "role", "term", "commit", "applied", "size", "version", "endpoint",
     ];
-    let mut table = output::table(&head);
+    let mut table = Table::new(&head).optional(&["applied", "node", "size", "endpoint", "version"]);
     for member in &survey.members {
         let listed = &member.listed;
         let mut row = vec![listed.id.to_string(), listed.name.clone(), state(member).to_owned()];
@@ -109,7 +109,7 @@ fn print_table(global: &Global, survey: &Survey, report: &HealthReport) -> Resul
         row.resize(head.len(), "-".to_owned());
         table.add_row(row.iter().map(output::escaped));
     }
-    output::print_table(&mut table)?;
+    table.print()?;
     let of_nodes = report.problems.iter().filter(|it| it.kind == ProblemKind::NodeNotReady);
     of_nodes.for_each(|problem| output::warn(&problem.detail));
     health::warn_of(global, Store::ForeignEtcd(Some(survey)), report);

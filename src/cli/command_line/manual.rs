@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::line::Line;
 use crate::GlobalArguments;
 use crate::failure::{CommandResult, Failure};
-use crate::output::{self, Format};
+use crate::output::{self, Format, Table};
 use kvraft_manual::{Book, Page};
 
 /// Maximum number of pages that are suggested for an unknown name.
@@ -126,9 +126,9 @@ fn print(page: &Page, format: Format) -> Result<(), Failure> {
 fn list(book: Book, format: Format) -> Result<(), Failure> {
     match format {
         Format::Table => {
-            let mut table = output::table(&["name", "subject"]);
+            let mut table = Table::new(&["name", "subject"]);
             table.add_rows(book.pages().map(|page| [page.name, page.subject()]));
-            output::print_table(&mut table)?;
+            table.print()?;
             output::note(format!("print a page: kvctl help {} NAME", book.topic()));
             Ok(())
         }

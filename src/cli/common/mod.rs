@@ -13,6 +13,7 @@ pub mod node_or_directory;
 pub mod operator;
 pub mod remote;
 pub mod requirements;
+pub mod sparkline;
 pub mod subprocess;
 pub mod supervisor_call;
 pub mod tls_options;

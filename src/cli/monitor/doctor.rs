@@ -84,6 +84,9 @@ pub fn print(global: &Global, checks: Vec<DoctorCheck>) -> CommandResult {
     }
 }
 
+/// Position of a finding, after its verdict and its name.
+const FINDING_COLUMN: usize = 20;
+
 fn print_check(check: &DoctorCheck) -> Result<(), Failure> {
     use anstyle::{AnsiColor, Style};
     let (word, colour) = match check.verdict {
@@ -94,7 +97,8 @@ fn print_check(check: &DoctorCheck) -> Result<(), Failure> {
     let style = Style::new().fg_color(Some(colour.into()));
     let name = output::escaped(&check.name);
     let finding = output::escaped(&check.finding);
-    output::styled_line(format!("{style}{word}{style:#}  {name:<13} {finding}"))?;
+    let line = format!("{style}{word}{style:#}  {name:<13} {finding}");
+    output::styled_line(output::wrapped(&line, FINDING_COLUMN))?;
     match &check.advice {
         Some(advice) => {
             let advice = advice.replace('\n', &format!("\n{:17}", ""));

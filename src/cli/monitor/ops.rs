@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::Global;
 use crate::common::units::{short_duration, since};
 use crate::failure::{CommandResult, Exit, Failure};
-use crate::output::{self, Format, Progress};
+use crate::output::{self, Format, Progress, Table};
 use kvraft_advice::Command;
 use kvraft_control::{
     AlertWindows, FiringAlert, MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus,
@@ -261,7 +261,8 @@ fn print_alerts(prometheus: &SidecarStatus, alerts: &[FiringAlert]) -> Result<()
     if alerts.is_empty() {
         return output::line("no alerts are firing");
     }
-    let mut table = output::table(&["alert", "node", "severity", "since", "runbook", "summary"]);
+    let mut table = Table::new(&["alert", "node", "severity", "since", "runbook", "summary"])
+        .optional(&["since", "runbook", "severity"]);
     for FiringAlert { name, node, severity, summary, runbook, since_millis } in alerts {
         let or_none = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
         table.add_row([
@@ -273,5 +274,5 @@ fn print_alerts(prometheus: &SidecarStatus, alerts: &[FiringAlert]) -> Result<()
             or_none(summary.clone()),
         ]);
     }
-    output::print_table(&mut table)
+    table.print()
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::Global;
 use crate::common::{connection, units};
 use crate::failure::{CommandResult, Failure};
-use crate::output::{self, Format, Progress};
+use crate::output::{self, Format, Progress, Table};
 use kvraft_access::{AuditLog, AuditRecord};
 use kvraft_advice::Command;
 use kvraft_handle::HandleError;
@@ -148,7 +148,8 @@ fn read(path: &Path, mut take: impl FnMut(AuditRecord)) -> io::Result<u64> {
 }
 
 fn print_table(records: impl Iterator<Item = AuditRecord>) -> Result<(), Failure> {
-    let mut table = output::table(&["time", "node", "index", "user", "from", "action", "result"]);
+    let mut table = Table::new(&["time", "node", "index", "user", "from", "action", "result"])
+        .optional(&["index", "node", "from"]);
     for record in records {
         let result = match (record.allowed, record.error) {
             (_, None) => "allowed".to_owned(),
@@ -166,5 +167,5 @@ fn print_table(records: impl Iterator<Item = AuditRecord>) -> Result<(), Failure
             result,
         ]);
     }
-    output::print_table(&mut table)
+    table.print()
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::Global;
 use crate::common::node_or_directory;
 use crate::failure::{CommandResult, Exit, Failure};
-use crate::output::{self, Format};
+use crate::output::{self, Format, Table};
 use kvraft_storage::inspect::{InspectedRecord, Inspection, inspect};
 use kvraft_storage::{LogError, ReadOnlyDisk};
 use kvraft_types::{LogIndex, NodeId, Term};
@@ -302,41 +302,42 @@ fn print(found: &LogOutput) -> Result<(), Failure> {
         ))?;
     }
     let mut table =
-        output::table(&["segment", "version", "first", "groups", "entries", "used", "length"]);
+        Table::new(&["segment", "version", "first", "groups", "entries", "used", "length"])
+            .optional(&["version", "groups", "length"]);
     for s in &found.segments {
         let numbers = [s.groups, s.entries, s.end, s.length].map(|number| number.to_string());
         let names = [s.sequence.to_string(), s.version.to_string(), s.first_index.to_string()];
         table.add_row(names.into_iter().chain(numbers));
     }
     output::line("")?;
-    output::print_table(&mut table)?;
+    table.print()?;
     if !found.snapshots.is_empty() {
-        let mut table = output::table(&["snapshot", "term", "bytes", "state"]);
+        let mut table = Table::new(&["snapshot", "term", "bytes", "state"]);
         for s in &found.snapshots {
             let state = s.damage.clone().unwrap_or_else(|| "intact".to_owned());
             table.add_row([s.index.to_string(), s.term.to_string(), s.bytes.to_string(), state]);
         }
         output::line("")?;
-        output::print_table(&mut table)?;
+        table.print()?;
     }
     if !found.damage.is_empty() {
-        let mut table = output::table(&["damaged", "term", "offset", "file"]);
+        let mut table = Table::new(&["damaged", "term", "offset", "file"]);
         for d in &found.damage {
             let term = d.term.map_or_else(|| "?".to_owned(), |term| term.to_string());
             table.add_row([d.index.to_string(), term, d.offset.to_string(), d.file.clone()]);
         }
         output::line("")?;
-        output::print_table(&mut table)?;
+        table.print()?;
     }
     if let Some(records) = found.records.as_ref().filter(|records| !records.is_empty()) {
-        let mut table = output::table(&["offset", "kind", "term", "index", "bytes", "file"]);
+        let mut table = Table::new(&["offset", "kind", "term", "index", "bytes", "file"]);
         for r in records {
             let numbers = [r.term.0, r.index.0, r.bytes as u64].map(|number| number.to_string());
             let row = [r.offset.to_string(), r.kind.to_owned()].into_iter().chain(numbers);
             table.add_row(row.chain([r.file.clone()]));
         }
         output::line("")?;
-        output::print_table(&mut table)?;
+        table.print()?;
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use crate::common::connection::{self, ClusterConnection, ConnectOptions};
 use crate::common::interrupt::Interrupt;
 use crate::common::units::{self, short_duration};
 use crate::failure::{CommandResult, Exit, Failure};
-use crate::output::{self, Format, Progress};
+use crate::output::{self, Format, Progress, Table};
 use kvraft_client::Options;
 use kvraft_client::load_generator::{self, Mix, Report, Workload};
 use kvraft_control::State;
@@ -295,7 +295,7 @@ fn print(
     }
     let head =
         ["op", "clients", "ops/s", "p50", "p90", "p99", "p99.9", "max", "longest gap", "errors"];
-    let mut table = output::table(&head);
+    let mut table = Table::new(&head).optional(&["p90", "p99.9", "clients", "max"]);
     let latency = |quantile| short_duration(at(quantile));
     table.add_row([
         command.op.as_str().to_owned(),
@@ -309,9 +309,9 @@ fn print(
         short_duration(report.gap_at(1.0)),
         report.errors.to_string(),
     ]);
-    output::print_table(&mut table)?;
+    table.print()?;
     let unknown = || "unknown".to_owned();
-    output::line(format!(
+    output::paragraph(format!(
         "{} B values, {} keys, {connections} connections, {}; {} of {} nodes, durability {}, \
          transport {}, build {}; kvctl is a {} build",
         command.value_size,

@@ -260,14 +260,13 @@ async fn read_everywhere(
         (missing > 0).then(|| format!("node {} left {missing} unanswered", node.node))
     });
     let missing: Vec<String> = join_all(readers).await.into_iter().flatten().collect();
-    let count = keys.len();
     let all = nodes.len();
     let done = match missing.is_empty() && !nodes.is_empty() {
-        true => Ok(format!("{count} keys were read through each of {all} nodes")),
+        true => Ok(format!("every value was read through each of {all} nodes")),
         false => {
             let missing =
                 if nodes.is_empty() { "no node is running".into() } else { missing.join(", ") };
-            let why = format!("of {count} keys that were read, {missing}");
+            let why = format!("of {} reads through each node, {missing}", keys.len());
             Err(if seen { Unmet::Broken(why) } else { Unmet::Unseen(why) })
         }
     };

@@ -19,7 +19,7 @@ const MAX_SHORT: usize = 20;
 pub struct PropertyVerdict {
     pub name: &'static str,
     pub held: ExpectationResult,
-    /// Number of keys or watched ranges behind the verdict.
+    /// Number of keys or watched ranges that violate it or are undecided.
     pub detail: String,
 }
 
@@ -109,7 +109,7 @@ fn verdict(history: &History, subjects: &[Subject], property: Property) -> Prope
     let violated = count(&violates);
     let undecided = count(&|it| matches!(it, SubjectVerdict::Unknown(_)));
     let (held, detail) = match (violated, undecided) {
-        (0, 0) => (ExpectationResult::Yes, format!("{} checked", noun(count(&|_| true)))),
+        (0, 0) => (ExpectationResult::Yes, "no violation".to_owned()),
         (0, undecided) => {
             (ExpectationResult::Unknown, format!("{} could not be decided", noun(undecided)))
         }

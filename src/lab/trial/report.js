@@ -50,19 +50,24 @@ function head() {
   const when = new Date(data.began_unix_millis).toISOString().replace("T", " ").slice(0, 19);
   const about = `${many(data.operations.count, "operation")} on ` +
     `${many(data.keys_judged, "key")}, ${many(injected, "fault")} in ${time(statistics.seconds)}.`;
-  const looks = { yes: {}, no: { class: "broken" }, unknown: { class: "unseen" } };
-  const checks = [...data.properties, ...data.expectations].map((it) =>
-    element("li", looks[it.held], element("b", null, it.name), `: ${it.detail}`));
-  const bugs = data.known_bugs.map((it) => element("li", looks[it.accepted ? "unknown" : "no"],
-    element("b", null, it.note), `: ${it.summary}`));
   return [
     element("div", { class: "top" }, element("h1", null, "kvctl verify"),
       element("span", null, `cluster ${data.cluster.name} · seed ${data.seed} · ${when} UTC`)),
     element("section", { class: `card ${data.verdict}` },
       element("div", { class: "verdict" }, element("span", { class: "badge" }, data.verdict),
-        element("p", null, `${about} ${sentence}`)),
-      element("ul", { class: "checks" }, ...checks, ...bugs)),
+        element("p", null, `${about} ${sentence}`))),
   ];
+}
+
+function guarantees() {
+  const looks = { yes: {}, no: { class: "broken" }, unknown: { class: "unseen" } };
+  const checks = [...data.properties, ...data.expectations].map((it) =>
+    element("li", looks[it.held], element("b", null, it.name), `: ${it.detail}`));
+  const bugs = data.known_bugs.map((it) => element("li", looks[it.accepted ? "unknown" : "no"],
+    element("b", null, it.note), `: ${it.summary}`));
+  return card(element("h2", null, "Guarantees"),
+    element("ul", { class: "checks" }, ...checks, ...bugs),
+    element("p", { class: "note" }, "Each lease and each watched range counts as a key."));
 }
 
 function tiles() {
@@ -565,8 +570,8 @@ function timeline() {
 }
 
 document.title = `${data.verdict}: kvctl verify, seed ${data.seed}`;
-document.getElementById("main").replaceChildren(...[...head(), tiles(), violations(), timeline(),
-  ...figures()].filter((it) => it !== null));
+document.getElementById("main").replaceChildren(...[...head(), timeline(), violations(),
+  guarantees(), tiles(), ...figures()].filter((it) => it !== null));
 draw();
 window.addEventListener("resize", draw);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", draw);

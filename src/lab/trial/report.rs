@@ -145,7 +145,7 @@ fn data<'a>(
         allowed_faults: &record.allowed_faults,
         properties: properties(history, &judgement.subjects),
         expectations: &record.checks,
-        keys_judged: history.keys.len(),
+        keys_judged: BTreeSet::from_iter(judgement.subjects.iter().flat_map(|it| &it.keys)).len(),
         statistics,
         curves: &statistics.curves,
         end: seconds(end(history).max(record.worked.as_nanos() as u64)),

@@ -36,6 +36,7 @@ mod runbooks;
 mod scenario;
 mod scenario_lint;
 mod sim;
+mod small_terminal;
 mod snapshot_damage;
 mod survivor;
 mod top;

@@ -34,7 +34,8 @@ fn the_leader_is_paused_by_a_click_and_another_one_leads() {
          return leader && leader.id !== 'node-{shows}' && leader.dataset.unknown === 'false'; }})()"
     ));
     println!("another one leads in the picture after {:?}", paused.elapsed());
-    page.until("document.querySelector('#status-line').textContent.includes('degraded: 4 of 5')");
+    let headline = "document.querySelector('#status-line').textContent";
+    page.until(&format!("{headline} === 'node {shows} is paused; writes continue'"));
     page.click(&format!("#node-{shows}"));
     page.click("[data-act=resume]");
     page.until(&format!("document.querySelector('#node-{shows}').dataset.state === 'running'"));
@@ -246,6 +247,20 @@ fn a_click_makes_a_node_lie_and_the_page_shows_its_conviction() {
     home.convict(3);
     page.until("document.querySelector('#node-3').textContent.includes('convicted')");
     page.until("document.querySelector('#teach').textContent.includes('Node 3 has signed two')");
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn the_report_begins_with_the_verdict_and_the_timeline_and_has_one_count_of_keys() {
+    let home = Home::with(1);
+    let trial = ["verify", "--duration", "1s", "--faults", "none", "--workloads", "lease,watch"];
+    let run = home.json(&trial);
+    let url = format!("file://{}", run["report"].as_str().unwrap());
+    let mut page = Browser::open(&url, (1366, 768));
+    page.until("document.querySelectorAll('.card')[1].querySelector('#plot')");
+    assert!(page.text(".card").starts_with("valid"));
+    let counts = page.evaluate(r"document.body.innerText.match(/\d+ keys\b(?! each)/g)");
+    assert_eq!(counts, serde_json::json!([format!("{} keys", run["check"]["keys"])]));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::Global;
 use crate::cluster::surveyed::state;
 use crate::failure::Failure;
-use crate::output::{self, Format};
+use crate::output::{self, Format, Table};
 use kvraft_etcd_client::survey::{Survey, SurveyedMember};
 use kvraft_types::NodeId;
 
@@ -28,7 +28,8 @@ pub fn list(global: &Global, survey: &Survey) -> Result<(), Failure> {
         })),
         Format::Name => members.try_for_each(|it| output::line(it.listed.id.to_string())),
         Format::Table => {
-            let mut table = output::table(&["id", "hex", "name", "role", "state", "address"]);
+            let mut table =
+                Table::new(&["id", "hex", "name", "role", "state", "address"]).optional(&["id"]);
             for member @ SurveyedMember { listed, .. } in members {
                 let leads = if leader == Some(NodeId(listed.id)) { " (leader)" } else { "" };
                 table.add_row([
@@ -40,7 +41,7 @@ pub fn list(global: &Global, survey: &Survey) -> Result<(), Failure> {
                     output::escaped(listed.peer_ur_ls.join(",")),
                 ]);
             }
-            output::print_table(&mut table)
+            table.print()
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::common::connection;
 use crate::common::interrupt::Interrupt;
 use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Exit, Failure};
-use crate::output::{self, Format, Progress, format_ids};
+use crate::output::{self, Format, Progress, Table, format_ids};
 use crate::testing::experiment::exit_code;
 use crate::testing::experiment::output_files::OutputFileArgs;
 use kvraft_control::ClusterStatus;
@@ -196,11 +196,11 @@ fn print(
 }
 
 fn print_table(result: &UpgradeOutput<'_>) -> Result<(), Failure> {
-    let mut table = output::table(&["node", "version"]);
+    let mut table = Table::new(&["node", "version"]);
     for NodeVersion { node, version } in &result.versions {
         table.add_row([node.to_string(), output::escaped(version.unwrap_or("-"))]);
     }
-    output::print_table(&mut table)?;
+    table.print()?;
     if !result.remaining.is_empty() {
         output::line(format!("not upgraded: node {}", format_ids(&result.remaining)))?;
     } else if result.upgraded.is_empty() {

@@ -1,35 +1,35 @@
-//! Drawing of the screen. It fits into 80 columns and 24 rows, and its colours only repeat what the
-//! text says.
+//! Drawing of the screen. A terminal that is too narrow for a line loses its least useful parts.
+//! The colours only repeat what the text says.
 
-use std::env;
 use std::time::Duration;
 
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
-use ratatui::style::{Color, Modifier, Style};
+use ratatui::style::{Color, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Clear, Paragraph};
 
-use super::sparkline;
-use super::view::{HISTORY_WINDOW, LogExtent, Panel, ViewState};
+use super::nodes;
+use super::text::{BOLD, DIM, fit, seconds, style};
+use super::view::{HISTORY_WINDOW, Panel, ViewState};
+use crate::common::sparkline;
 use crate::common::units::timestamp;
 use kvraft_chaos::Fault;
-use kvraft_consensus::Capabilities;
-use kvraft_control::{EventKind, Health, NodeState, Role, State, Throughput};
+use kvraft_control::{Event, EventKind, Health, Throughput};
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
-
-/// Width of the bar that shows the progress of a node's log.
-const BAR: usize = 14;
 
 /// Width of each of the three charts for the last two minutes.
 const HISTORY_CELLS: usize = 16;
 
-/// Minimum number of entries covered by the bar, counted from the newest.
-const WINDOW: u64 = 64;
-
 /// Minimum number of rows for events if links are shown as well.
 const MIN_EVENT_ROWS: u16 = 4;
+
+/// Maximum number of lines of one event.
+const MAX_EVENT_LINES: usize = 2;
+
+/// Width from which events have room for milliseconds, and for their kind as a column.
+const WIDTH_FOR_EVENT_COLUMNS: u16 = 120;
 
 const SHORT_KEYS: &str =
     "p pause  r resume  k kill  s stop  i isolate  d delay  h heal  ? keys  q quit";
@@ -46,36 +46,27 @@ d  delay its links by 100 ms
 l  drop 30 % of its messages
 t  transfer leadership to it                any key closes this";
 
-fn style(color: Color) -> Style {
-    match env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty()) {
-        true => Style::new(),
-        false => Style::new().fg(color),
-    }
-}
-
 /// Maximum number of lines in the footer.
 const MAX_FOOTER_LINES: usize = 6;
 
-/// Maximum number of lines for the problems of the cluster.
+/// Maximum number of lines for the problems of the cluster, and for its faults.
 const MAX_PROBLEM_LINES: usize = 2;
-
-const BOLD: Modifier = Modifier::BOLD;
-const DIM: Modifier = Modifier::DIM;
 
 /// Draws the whole screen.
 pub fn screen(frame: &mut Frame<'_>, view: &ViewState) {
     let nodes = view.nodes().len() as u16;
-    let footer_lines = footer(view, frame.area().width);
-    let problems = problem_lines(view, frame.area().width);
-    let heights = [2 + problems.len() as u16, nodes + 1, 1, 0, footer_lines.len() as u16];
+    let width = frame.area().width;
+    let footer_lines = footer(view, width);
+    let problems = [problem_lines(view, width), fault_lines(view, width)].concat();
+    let heights = [1 + problems.len() as u16, nodes + 1, 1, 0, footer_lines.len() as u16];
     let [head, table, history, rest, foot] = Layout::vertical(heights.map(|height| match height {
         0 => Constraint::Fill(1),
         height => Constraint::Length(height),
     }))
     .areas(frame.area());
     header(frame, head, view, problems);
-    frame.render_widget(Paragraph::new(node_lines(view)), table);
-    frame.render_widget(Paragraph::new(history_line(view)), history);
+    frame.render_widget(Paragraph::new(nodes::lines(view, width)), table);
+    frame.render_widget(Paragraph::new(history_line(view, width)), history);
     let links = nodes + 1;
     let both = view.panel == Panel::Both && rest.height >= links + 1 + MIN_EVENT_ROWS;
     let height = match view.panel {
@@ -85,16 +76,12 @@ pub fn screen(frame: &mut Frame<'_>, view: &ViewState) {
     };
     let [above, below] =
         Layout::vertical([Constraint::Length(height), Constraint::Fill(1)]).areas(rest);
-    frame.render_widget(Paragraph::new(link_lines(view)), above);
-    frame.render_widget(Paragraph::new(event_lines(view, below.height)), below);
+    frame.render_widget(Paragraph::new(link_lines(view, width)), above);
+    frame.render_widget(Paragraph::new(event_lines(view, below)), below);
     frame.render_widget(Paragraph::new(footer_lines), foot);
     if view.help {
         help(frame);
     }
-}
-
-fn capabilities(view: &ViewState) -> Capabilities {
-    view.status.as_ref().map(|status| status.consensus()).unwrap_or_default().capabilities()
 }
 
 fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState, problems: Vec<Line<'static>>) {
@@ -107,7 +94,7 @@ fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState, problems: Vec<Lin
     let mut first = vec![
         Span::styled(status.name.to_string(), BOLD),
         Span::styled(view.foreign_engine.map_or_else(String::new, |it| format!(" ({it})")), BOLD),
-        Span::raw(match capabilities(view).stable_leader {
+        Span::raw(match view.capabilities().stable_leader {
             false => format!(" BFT, view {}  ", status.term),
             true => format!(" {leader} leads, term {}  ", status.term),
         }),
@@ -124,11 +111,16 @@ fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState, problems: Vec<Lin
         }
     }
     let commit = if total.commits > 0.0 { short(total.commit) } else { "-".to_owned() };
-    first.push(Span::raw(format!(
-        "  write {:.0}/s {commit}  read {:.0}/s  fail {:.0}/s",
-        total.writes, total.reads, total.failed,
-    )));
-    let lines = [vec![Line::from(first)], problems, vec![fault_line(view)]].concat();
+    let writes = first.len();
+    first.extend([
+        Span::raw(format!("  write {:.0}/s", total.writes)),
+        Span::raw(format!(" {commit}")),
+        Span::raw(format!("  read {:.0}/s", total.reads)),
+        Span::raw(format!("  fail {:.0}/s", total.failed)),
+    ]);
+    // The latency goes first, then the reads, the failures and the writes.
+    let first = fit(first, &[writes + 1, writes + 2, writes + 3, writes], area.width);
+    let lines = [vec![Line::from(first)], problems].concat();
     frame.render_widget(Paragraph::new(lines), area);
 }
 
@@ -140,142 +132,64 @@ fn problem_lines(view: &ViewState, width: u16) -> Vec<Line<'static>> {
     if details.is_empty() || view.unreachable_for().is_some() {
         return Vec::new();
     }
-    let text = details.join("; ");
-    let lines = textwrap::wrap(&text, usize::from(width.max(1)));
-    let shown = lines.into_iter().take(MAX_PROBLEM_LINES);
-    shown.map(|line| Line::styled(line.into_owned(), style(Color::Red))).collect()
+    wrap(&details.join("; "), width, MAX_PROBLEM_LINES, style(Color::Red))
 }
 
-fn fault_line(view: &ViewState) -> Line<'static> {
+/// Breaks `text` into at most `max_lines` lines, and marks the place at which it is cut.
+fn wrap(text: &str, width: u16, max_lines: usize, style: Style) -> Vec<Line<'static>> {
+    const MARK: &str = "...";
+    let width = usize::from(width.max(1));
+    let mut lines = Vec::from_iter(textwrap::wrap(text, width).into_iter().map(String::from));
+    if lines.len() > max_lines {
+        lines.truncate(max_lines);
+        let last = lines.pop().unwrap_or_default();
+        let kept = last.chars().take(width.saturating_sub(MARK.len()));
+        lines.push(kept.chain(MARK.chars()).collect());
+    }
+    lines.into_iter().map(|line| Line::styled(line, style)).collect()
+}
+
+fn fault_lines(view: &ViewState, width: u16) -> Vec<Line<'static>> {
     let mut words: Vec<_> = view.faults.iter().map(|it| format!("{} {it}", it.id)).collect();
     words.extend(view.client_faults.iter().map(|it| format!("{} {it}", it.id)));
     if words.is_empty() {
-        return Line::styled("no active faults", DIM);
+        return vec![Line::styled("no active faults", DIM)];
     }
     let text = format!("FAULTS {}", words.join("; "));
-    Line::styled(text, style(Color::Magenta).add_modifier(BOLD))
+    wrap(&text, width, MAX_PROBLEM_LINES, style(Color::Magenta).add_modifier(BOLD))
 }
 
 /// Returns the charts for the last two minutes. Each one is scaled to its own maximum.
-fn history_line(view: &ViewState) -> Line<'static> {
+fn history_line(view: &ViewState, width: u16) -> Line<'static> {
     let end = unix_millis();
     let span = (end.saturating_sub(HISTORY_WINDOW.as_millis() as u64), end);
     let row = |name: &str, of: fn(&Throughput) -> Option<f64>| {
         let figures =
             view.history.iter().filter_map(|sample| Some((sample.at_millis, of(sample)?)));
-        format!("  {name} {}", sparkline::line(figures, span, HISTORY_CELLS, view.ascii))
+        let chart = sparkline::line(figures, span, HISTORY_CELLS, view.ascii);
+        Span::raw(format!("  {name} {chart}"))
     };
-    let rows = [
+    let parts = vec![
+        Span::raw("  2 min"),
         row("write", |sample| sample.writes),
         row("read", |sample| sample.reads),
         row("fail", |sample| sample.failed),
     ];
-    Line::styled(format!("  2 min{}", rows.concat()), DIM)
-}
-
-fn node_lines(view: &ViewState) -> Vec<Line<'static>> {
-    let Capabilities { term_name, signatures, .. } = capabilities(view);
-    let (term, last) =
-        (&term_name.to_uppercase(), if signatures { "EVIDENCE" } else { "BELIEVES" });
-    let head = format!(
-        "  {:<4} {:<13} {:<9} {:>5} {:>8} {:>6}  {:<BAR$}  {}",
-        "NODE", "STATE", "ROLE", term, "COMMIT", "LAG", "LOG", last,
-    );
-    let mut lines = vec![Line::styled(head, BOLD)];
-    let extents: Vec<_> = view.nodes().iter().map(|node| view.extent(node)).collect();
-    let most = extents.iter().flatten().map(LogExtent::behind).max().unwrap_or(0);
-    let window = WINDOW.max(most.saturating_mul(6) / 5);
-    let nodes = view.nodes().iter().zip(extents);
-    lines.extend(nodes.map(|(node, extent)| node_line(view, node, extent, window)));
-    lines
-}
-
-fn node_line(
-    view: &ViewState,
-    node: &NodeState,
-    extent: Option<LogExtent>,
-    window: u64,
-) -> Line<'static> {
-    let chosen = Some(node.node) == view.selected;
-    let mark = if chosen { ">" } else { " " };
-    let unknown = view.unknown_for(node);
-    let state = match (unknown, node.state) {
-        (Some(since), State::Running) => format!("unknown {}", seconds(since)),
-        (Some(since), state) => format!("{} {}", state.as_str(), seconds(since)),
-        (None, state) => state.as_str().to_owned(),
-    };
-    let (report, core) = (node.report.as_ref(), capabilities(view));
-    let role = match report.map(|it| it.role) {
-        Some(_) if !core.stable_leader => "voter".to_owned(),
-        Some(Role::PreCandidate) => "pre-cand.".to_owned(),
-        Some(role) => role.to_string(),
-        None => "-".to_owned(),
-    };
-    let number = |value: Option<u64>| value.map_or("-".to_owned(), |value| value.to_string());
-    let commit = report.map(|it| it.commit_index.0);
-    let lag = extent.as_ref().map(LogExtent::behind);
-    let believes = match (report.and_then(|it| it.leader), &view.status) {
-        (_, Some(status)) if core.signatures => {
-            if status.convicted().contains(&node.node) { "has lied" } else { "none" }.to_owned()
-        }
-        (Some(leader), Some(status)) if Some(leader) == status.leader => format!("{leader}"),
-        (Some(leader), _) => format!("{leader} (stale)"),
-        (None, _) => "nobody".to_owned(),
-    };
-    let bar = extent.map_or(String::new(), |LogExtent { committed, durable, last }| {
-        let at = |index: u64| (index + window).saturating_sub(last) * BAR as u64 / window.max(1);
-        bar(view.ascii, at(committed.min(durable)), at(durable), at(last))
-    });
-    let of_state = match node.state {
-        State::Running if unknown.is_none() => style(Color::Green),
-        State::Running | State::Starting | State::Stopping => style(Color::Yellow),
-        State::Paused => style(Color::Magenta),
-        _ => style(Color::Red),
-    };
-    let of_role = match report.map(|it| it.role) {
-        Some(Role::Leader) if unknown.is_none() && core.stable_leader => {
-            style(Color::Yellow).add_modifier(BOLD)
-        }
-        _ => Style::new(),
-    };
-    let term = number(report.map(|it| it.term.0));
-    let mut line = Line::from(vec![
-        Span::raw(format!("{mark} {:<4} ", node.node)),
-        Span::styled(format!("{state:<13} "), of_state),
-        Span::styled(format!("{role:<9} "), of_role),
-        Span::raw(format!("{term:>5} {:>8} {:>6}  ", number(commit), number(lag))),
-        Span::raw(format!("{bar:<BAR$}  ")),
-        Span::raw(believes),
-    ]);
-    if unknown.is_some() {
-        line = line.patch_style(DIM);
-    }
-    if chosen {
-        line = line.patch_style(Modifier::REVERSED);
-    }
-    line
-}
-
-/// Returns a bar of the committed entries, the durable entries and those that only the leader has.
-fn bar(ascii: bool, committed: u64, durable: u64, last: u64) -> String {
-    let [full, half, light] = if ascii { ['#', '=', '-'] } else { ['█', '▓', '░'] };
-    (0..BAR as u64)
-        .map(|at| match at {
-            at if at < committed => full,
-            at if at < durable => half,
-            at if at < last => light,
-            _ => ' ',
-        })
-        .collect()
+    // The reads go first, then the failures.
+    Line::from(fit(parts, &[2, 3], width)).style(DIM)
 }
 
 /// Returns a table of the links, from rows to columns, with messages per second and delivery time.
-fn link_lines(view: &ViewState) -> Vec<Line<'static>> {
-    const CELL: usize = 13;
+/// Narrow cells have only a link's fault, or else its messages.
+fn link_lines(view: &ViewState, width: u16) -> Vec<Line<'static>> {
+    const FULL_CELL: usize = 13;
+    const TITLE: &str = "  LINKS ";
     let ids: Vec<NodeId> = view.nodes().iter().map(|node| node.node).collect();
+    let room = usize::from(width).saturating_sub(TITLE.len()) / ids.len().max(1);
+    let cell = room.clamp(1, FULL_CELL);
     let arrow = if view.ascii { ">" } else { "→" };
-    let head = ids.iter().map(|id| format!("{:>CELL$}", format!("{arrow} {id}")));
-    let mut lines = vec![Line::styled(format!("  LINKS {}", head.collect::<String>()), BOLD)];
+    let head = ids.iter().map(|id| format!("{:>cell$}", format!("{arrow} {id}")));
+    let mut lines = vec![Line::styled(format!("{TITLE}{}", head.collect::<String>()), BOLD)];
     for from in &ids {
         let rates = view.rates.of(*from);
         let mut spans = vec![Span::raw(format!("  {from:<6}"))];
@@ -285,11 +199,13 @@ fn link_lines(view: &ViewState) -> Vec<Line<'static>> {
             let took = rate.delivery.map_or(String::new(), short);
             let text = match faulty {
                 _ if from == to => String::new(),
+                Some(word) if cell < FULL_CELL => word.to_owned(),
+                None if cell < FULL_CELL => format!("{:.0}/s", rate.messages),
                 Some(word) => format!("{word} {:.0}/s", rate.messages),
                 None => format!("{:.0}/s {took}", rate.messages),
             };
             let of = if faulty.is_some() { style(Color::Magenta) } else { Style::new() };
-            spans.push(Span::styled(format!(" {:>width$}", text.trim_end(), width = CELL - 1), of));
+            spans.push(Span::styled(format!(" {:>width$}", text.trim_end(), width = cell - 1), of));
         }
         lines.push(Line::from(spans));
     }
@@ -309,33 +225,54 @@ fn fault_on(faults: &[Fault], from: NodeId, to: NodeId) -> Option<&'static str> 
     })
 }
 
-fn event_lines(view: &ViewState, height: u16) -> Vec<Line<'static>> {
-    let rows = usize::from(height).saturating_sub(1);
-    let end = view.events.len().saturating_sub(view.scroll_back);
-    let begin = end.saturating_sub(rows);
+fn event_lines(view: &ViewState, area: Rect) -> Vec<Line<'static>> {
     let title = match view.scroll_back {
         0 => "  EVENTS".to_owned(),
         back => format!("  EVENTS, {back} newer ones below: Esc"),
     };
-    let mut lines = vec![Line::styled(title, BOLD)];
-    lines.extend(view.events.range(begin..end).map(|event| {
-        let node = event.node.map_or("-".to_owned(), |id| format!("node {id}"));
-        // Show only the time of day.
-        let time = timestamp(event.time_millis);
-        let time = time.split_once('T').or(time.split_once(' ')).map_or(&*time, |it| it.1);
-        let of = match event.kind {
-            EventKind::LeaderChanged => style(Color::Yellow),
-            EventKind::LeaderLost
-            | EventKind::LiarConvicted
-            | EventKind::NodeCrashLooping
-            | EventKind::TrialViolation
-            | EventKind::AlertFires => style(Color::Red),
-            EventKind::FaultBegan | EventKind::FaultEnded => style(Color::Magenta),
-            _ => Style::new(),
-        };
-        let text = format!("  {time:<13} {node:<7} {:<19} {}", event.kind, event.detail);
-        Line::styled(text, of)
-    }));
+    let rows = usize::from(area.height).saturating_sub(1);
+    let mut lines = Vec::new();
+    for event in view.events.iter().rev().skip(view.scroll_back) {
+        let own = lines_of_event(event, area.width, rows);
+        if lines.len() + own.len() > rows {
+            break;
+        }
+        lines.splice(..0, own);
+    }
+    lines.insert(0, Line::styled(title, BOLD));
+    lines
+}
+
+/// Returns an event in at most `rows` lines.
+fn lines_of_event(event: &Event, width: u16, rows: usize) -> Vec<Line<'static>> {
+    let node = event.node.map_or("-".to_owned(), |id| format!("node {id}"));
+    // Show only the time of day.
+    let time = timestamp(event.time_millis);
+    let time = time.split_once('T').map_or(&*time, |it| it.1);
+    let Event { kind, detail, .. } = event;
+    let (start, text) = if width >= WIDTH_FOR_EVENT_COLUMNS {
+        (format!("  {time:<13} {node:<7} {kind:<19} "), detail.clone())
+    } else {
+        let seconds = time.split('.').next().unwrap_or(time);
+        let colon = if detail.is_empty() { "" } else { ": " };
+        (format!("  {seconds} {node:<6} "), format!("{kind}{colon}{detail}"))
+    };
+    let of_kind = match kind {
+        EventKind::LeaderChanged => style(Color::Yellow),
+        EventKind::LeaderLost
+        | EventKind::LiarConvicted
+        | EventKind::NodeCrashLooping
+        | EventKind::TrialViolation
+        | EventKind::AlertFires => style(Color::Red),
+        EventKind::FaultBegan | EventKind::FaultEnded => style(Color::Magenta),
+        _ => Style::new(),
+    };
+    let room = width.saturating_sub(start.len() as u16);
+    let mut lines = wrap(&text, room, rows.clamp(1, MAX_EVENT_LINES), of_kind);
+    for (at, line) in lines.iter_mut().enumerate() {
+        let margin = if at == 0 { start.clone() } else { " ".repeat(start.len()) };
+        line.spans.insert(0, margin.into());
+    }
     lines
 }
 
@@ -346,12 +283,7 @@ fn footer(view: &ViewState, width: u16) -> Vec<Line<'static>> {
         (None, Some(message)) => (message.as_str(), Style::new().add_modifier(BOLD)),
         (None, None) => (SHORT_KEYS, Style::new().add_modifier(DIM)),
     };
-    let lines = textwrap::wrap(text, usize::from(width.max(1)));
-    lines
-        .into_iter()
-        .take(MAX_FOOTER_LINES)
-        .map(|line| Line::styled(line.into_owned(), text_style))
-        .collect()
+    wrap(text, width, MAX_FOOTER_LINES, text_style)
 }
 
 fn help(frame: &mut Frame<'_>) {
@@ -367,14 +299,6 @@ fn help(frame: &mut Frame<'_>) {
     frame.render_widget(Clear, popup);
     let block = ratatui::widgets::Block::bordered().title(" Keys ");
     frame.render_widget(Paragraph::new(lines).block(block), popup);
-}
-
-fn seconds(time: Duration) -> String {
-    match time.as_secs() {
-        0..=99 => format!("{} s", time.as_secs()),
-        100..=5999 => format!("{} min", time.as_secs() / 60),
-        _ => format!("{} h", time.as_secs() / 3600),
-    }
 }
 
 fn short(time: Duration) -> String {

@@ -11,9 +11,10 @@
 mod action;
 mod draw;
 mod key_bindings;
+mod nodes;
 mod poll;
 mod rates;
-mod sparkline;
+mod text;
 mod view;
 
 use std::io::IsTerminal;

@@ -7,6 +7,7 @@ use super::action::{ActionOutcome, UserAction};
 use super::rates::{RateTracker, Rates};
 use kvraft_chaos::Fault;
 use kvraft_chaos::client::ClientFault;
+use kvraft_consensus::Capabilities;
 use kvraft_control::health::{ClusterReport, known_match};
 use kvraft_control::{ClusterStatus, Event, NodeState, State, Throughput};
 use kvraft_health::HealthReport;
@@ -151,6 +152,10 @@ impl ViewState {
     pub fn supervisor_error(&self) -> Option<&str> {
         self.unreachable_for()?;
         Some(self.poll_error.as_deref().unwrap_or("the supervisor is running but does not answer"))
+    }
+
+    pub fn capabilities(&self) -> Capabilities {
+        self.status.as_ref().map(|status| status.consensus()).unwrap_or_default().capabilities()
     }
 
     pub fn nodes(&self) -> &[NodeState] {

@@ -10,7 +10,7 @@ use crate::common::etcd_connection::{self, EtcdConnectOptions};
 use crate::failure::CommandResult;
 use crate::keys::key_encoding::{Encoding, serialize_bytes_entry};
 use crate::keys::key_range::KeyRangeArgs;
-use crate::output::{self, Format};
+use crate::output::{self, Format, Table};
 use kvraft_client::prefix_end;
 use kvraft_etcd_client::{Permission, PermissionType};
 
@@ -168,9 +168,9 @@ fn show(global: &Global, role: &str, all: &[Permission], encoding: Encoding) -> 
         Format::Name => all.iter().try_for_each(|it| output::line(encoding.show(&it.key)))?,
         Format::Table if all.is_empty() => output::note(format!("{role} has no permissions")),
         Format::Table => {
-            let mut table = output::table(&["access", "keys"]);
+            let mut table = Table::new(&["access", "keys"]);
             table.add_rows(all.iter().map(|it| [access_of(it), keys(it)]));
-            output::print_table(&mut table)?;
+            table.print()?;
         }
     }
     Ok(0)

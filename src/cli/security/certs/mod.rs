@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::Global;
 use crate::common::units::timestamp;
 use crate::failure::{CommandResult, Failure};
-use crate::output::{self, Format};
+use crate::output::{self, Format, Table};
 use arguments::{Certs, Hosts, Issue, Revoke, Rotate};
 use kvraft_advice::Command;
 use kvraft_ca::{
@@ -210,14 +210,15 @@ fn print(global: &Global, rows: Vec<CertificateRow>) -> Result<(), Failure> {
         Format::Name => rows.iter().try_for_each(|row| output::line(&row.name)),
         Format::Table if rows.is_empty() => Ok(()),
         Format::Table => {
-            let mut table = output::table(&["name", "status", "expires", "serial"]);
+            let mut table =
+                Table::new(&["name", "status", "expires", "serial"]).optional(&["serial"]);
             for row in rows {
                 // Minutes are precise enough: `2026-11-23T23:31`.
                 let expires = row.expires_millis.map(timestamp).map(|it| format!("{it:.16}Z"));
                 let [expires, serial] = [expires, row.serial].map(|it| it.unwrap_or("-".into()));
                 table.add_row([row.name, row.status.to_owned(), expires, serial]);
             }
-            output::print_table(&mut table)
+            table.print()
         }
     }
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::Global;
 use crate::common::units::{short_duration, since, unix_millis};
 use crate::failure::CommandResult;
-use crate::output::{self, Format};
+use crate::output::{self, Format, Table};
 use kvraft_chaos::Fault;
 use kvraft_control::named_clients::{self, ClientsStatus};
 use kvraft_control::requests;
@@ -45,7 +45,8 @@ pub async fn run(global: &Global) -> CommandResult {
         }
         Format::Table if rows.is_empty() => output::line("no fault is active")?,
         Format::Table => {
-            let mut table = output::table(&["id", "fault", "links", "since", "ends in", "by"]);
+            let mut table = Table::new(&["id", "fault", "links", "since", "ends in", "by"])
+                .optional(&["by", "links", "since"]);
             for (id, what, links, since_millis, until_millis, by) in rows {
                 let left = match until_millis.map(|until| until.saturating_sub(unix_millis())) {
                     Some(millis) => short_duration(Duration::from_millis(millis)),
@@ -58,7 +59,7 @@ pub async fn run(global: &Global) -> CommandResult {
                 let since = format!("{} ago", short_duration(since(since_millis)));
                 table.add_row([id.to_string(), what, links, since, left, by.clone()]);
             }
-            output::print_table(&mut table)?;
+            table.print()?;
         }
     }
     for fault in &ended[ended.len().saturating_sub(MAX_ENDED)..] {

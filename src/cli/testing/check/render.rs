@@ -9,7 +9,7 @@ use super::CheckResult;
 use crate::Global;
 use crate::common::units::short_duration;
 use crate::failure::Failure;
-use crate::output::{self, Format};
+use crate::output::{self, Format, Table};
 use kvraft_checker::history::{Count, KeyKind};
 use kvraft_checker::judge::{Property, Subject, SubjectVerdict, UnknownReason};
 use kvraft_trial::known_bugs::BugMatch;
@@ -149,20 +149,20 @@ fn print_text(printed: &CheckJson<'_>, checked: &CheckResult<'_>) -> Result<(), 
 
 /// Prints the outcomes of the operations of each function.
 pub fn print_operations(counts: &[Count]) -> Result<(), Failure> {
-    let mut table = output::table(&["operation", "ok", "fail", "mismatch", "unknown"]);
+    let mut table = Table::new(&["operation", "ok", "fail", "mismatch", "unknown"]);
     for count in counts {
         let numbers = [count.ok, count.fail, count.mismatch, count.info].map(|n| n.to_string());
         table.add_row([count.f.to_owned()].into_iter().chain(numbers));
     }
-    output::print_table(&mut table)
+    table.print()
 }
 
 /// Prints one contradiction of each kind, and the known bugs among them.
 pub fn print_violations(printed: &CheckJson<'_>) -> Result<(), Failure> {
     for found in &printed.distinct {
         output::line(format!("\n{} of `{}` is violated:", found.property, found.key))?;
-        found.story.iter().try_for_each(|line| output::line(format!("  {line}")))?;
-        output::line(format!("  {}", found.why))?;
+        found.story.iter().try_for_each(|line| output::paragraph(format!("  {line}")))?;
+        output::paragraph(format!("  {}", found.why))?;
         if let Some(bug) = found.known_bug {
             output::line(format!("  This matches the known bug {}.", bug.name))?;
         }
@@ -171,7 +171,7 @@ pub fn print_violations(printed: &CheckJson<'_>) -> Result<(), Failure> {
         output::line(format!("\n… and {more} more, which `kvctl check -o json` lists"))?;
     }
     for bug in &printed.known_bugs {
-        output::line(format!("\n{}\n  {}", bug.note, bug.summary))?;
+        output::paragraph(format!("\n{}\n  {}", bug.note, bug.summary))?;
     }
     let open = printed.known_bugs.iter().filter(|bug| !bug.accepted);
     let open: Vec<_> = open.map(|bug| bug.name).collect();

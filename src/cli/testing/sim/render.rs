@@ -10,7 +10,7 @@ use super::pool::Totals;
 use crate::Global;
 use crate::common::units::short_duration;
 use crate::failure::Failure;
-use crate::output::{self, Format};
+use crate::output::{self, Format, Table};
 use kvraft_advice::Command;
 use kvraft_scenario::Finding;
 use kvraft_sim::schedule::FaultTrigger;
@@ -173,13 +173,13 @@ pub fn print_summary(
 
 /// Prints the counts of events. Many kinds exist only with a leader, so `omits_zeros` hides them.
 fn print_coverage(totals: &Totals, omits_zeros: bool) -> Result<(), Failure> {
-    let mut table = output::table(&["event", "count"]);
+    let mut table = Table::new(&["event", "count"]);
     for (kind, count) in
         coverage::rows(&totals.coverage).filter(|(_, count)| *count > 0 || !omits_zeros)
     {
         table.add_row([kind.to_owned(), count.to_string()]);
     }
-    output::print_table(&mut table)
+    table.print()
 }
 
 fn expectation((finding, held, judged): &(Finding, u64, u64)) -> Expectation<'_> {
@@ -187,12 +187,12 @@ fn expectation((finding, held, judged): &(Finding, u64, u64)) -> Expectation<'_>
 }
 
 fn print_expectations(expectations: &[Expectation<'_>]) -> Result<(), Failure> {
-    let mut table = output::table(&["line", "expectation", "held in"]);
+    let mut table = Table::new(&["line", "expectation", "held in"]);
     for Expectation { line, text, held, judged } in expectations {
         let held = format!("{held} of {judged} seeds");
         table.add_row([line.to_string(), (*text).to_owned(), held]);
     }
-    output::print_table(&mut table)
+    table.print()
 }
 
 fn warn_of_gaps(totals: &Totals, by_chance: bool) {
@@ -273,11 +273,11 @@ pub fn print_run(global: &Global, replay: String, report: &Report) -> Result<(),
 
 /// Prints the expectations of a scenario after one run.
 fn print_findings(findings: &[Finding]) -> Result<(), Failure> {
-    let mut table = output::table(&["line", "expectation", "held", "measured"]);
+    let mut table = Table::new(&["line", "expectation", "held", "measured"]);
     for Finding { text, line, held, measured } in findings {
         table.add_row([line.to_string(), text.clone(), held.to_string(), measured.clone()]);
     }
-    output::print_table(&mut table)
+    table.print()
 }
 
 /// Prints the nodes, clients and faults of a run before its trace.

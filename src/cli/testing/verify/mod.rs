@@ -6,6 +6,7 @@
 mod faults;
 mod own_keys;
 pub mod render;
+mod timeline;
 
 use std::collections::BTreeMap;
 use std::io::Write;

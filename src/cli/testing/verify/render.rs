@@ -6,11 +6,11 @@ use std::time::Duration;
 use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
 use serde::Serialize;
 
-use super::OutputFiles;
+use super::{OutputFiles, timeline};
 use crate::Global;
 use crate::common::units::{short_duration, timestamp};
 use crate::failure::Failure;
-use crate::output::{self, Format};
+use crate::output::{self, Format, Table};
 use crate::testing::check::{CheckResult, render};
 use crate::testing::experiment::Wording;
 use kvraft_advice::Command;
@@ -25,6 +25,9 @@ use kvraft_trial::verdict::ClusterDescription;
 use kvraft_trial::workload::listed;
 use kvraft_trial::{HistoryHandle, Statistics, TrialCheck, TrialRecording, TrialVerdict, Workload};
 use kvraft_types::NodeId;
+
+/// Rows from which a terminal has room for the statistics. The report always has them.
+const ROWS_FOR_STATISTICS: u16 = 50;
 
 /// Data to print.
 pub struct TrialSummary<'a> {
@@ -96,7 +99,10 @@ impl TrialSummary<'_> {
         match global.output {
             Format::Json => output::json(&self.to_json()),
             Format::Name => output::line(self.verdict.name()),
-            Format::Table => self.print_text(),
+            Format::Table => match output::terminal_size() {
+                Some((columns, rows)) => self.print_screen(columns, rows),
+                None => self.print_text(),
+            },
         }
     }
 
@@ -130,12 +136,62 @@ impl TrialSummary<'_> {
         }
     }
 
+    /// Prints everything, with the verdict at the end, where a script finds it.
     fn print_text(&self) -> Result<(), Failure> {
         let check = render::to_json(&self.checked);
+        self.print_statistics()?;
+        print_checks(&self.record.checks, self.checked.known_bugs)?;
+        render::print_violations(&check)?;
+        self.print_setup()?;
+        self.print_files()?;
+        output::line(self.verdict_line(&check))?;
+        self.print_next_steps(&check)
+    }
+
+    /// Prints the verdict and the timeline first, and then what the terminal has room for.
+    fn print_screen(&self, columns: u16, rows: u16) -> Result<(), Failure> {
+        let check = render::to_json(&self.checked);
+        output::paragraph(self.verdict_line(&check))?;
+        let timeline = timeline::lines(self.record, self.statistics, columns.into());
+        output::line(format!("\n{}\n", timeline.join("\n")))?;
+        if rows >= ROWS_FOR_STATISTICS {
+            self.print_statistics()?;
+            print_checks(&self.record.checks, self.checked.known_bugs)?;
+            self.print_setup()?;
+        } else {
+            self.print_checks_briefly()?;
+        }
+        render::print_violations(&check)?;
+        output::line("")?;
+        self.print_files()?;
+        if self.verdict != TrialVerdict::Valid {
+            // The violations may have moved the first line off the screen.
+            output::paragraph(self.verdict_line(&check))?;
+        }
+        self.print_next_steps(&check)
+    }
+
+    /// Prints only the names of the checks that held.
+    fn print_checks_briefly(&self) -> Result<(), Failure> {
+        let checks = &self.record.checks;
+        let held = checks.iter().filter(|check| check.held == ExpectationResult::Yes);
+        let names = Vec::from_iter(held.map(|check| check.name));
+        if !names.is_empty() {
+            output::paragraph(format!("held: {}", names.join(", ")))?;
+        }
+        for (index, check) in checks.iter().enumerate() {
+            if check.held != ExpectationResult::Yes {
+                print_check(check, self.checked.known_bugs.of_checks.get(&index))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn print_statistics(&self) -> Result<(), Failure> {
         let Statistics { latency_seconds: latency, longest_gap: gap, leaders, .. } =
             self.statistics;
         render::print_operations(&self.statistics.operations)?;
-        output::line(format!(
+        output::paragraph(format!(
             "{:.0} per second, answered in {} (p50), {} (p99), {} at most; {} final reads",
             self.statistics.ops_per_second,
             time(latency.p50),
@@ -144,13 +200,13 @@ impl TrialSummary<'_> {
             self.statistics.final_reads,
         ))?;
         self.print_faults()?;
-        output::line(format!(
+        output::paragraph(format!(
             "\nlongest time without an acknowledged write: {}, starting at {}",
             time(gap.seconds),
             time(gap.began_seconds),
         ))?;
         if let Some(watches) = &self.statistics.watches {
-            output::line(format!(
+            output::paragraph(format!(
                 "{} watches received {} events despite {} interruptions; {} restarted after a \
                  compaction; longest silence on a watch: {}",
                 watches.watches,
@@ -164,7 +220,7 @@ impl TrialSummary<'_> {
             leaders.nodes.iter().map(|led| format!("node {} {}", led.node, time(led.seconds)));
         // A Byzantine cluster has no leaders to observe.
         if !self.record.leaderships.is_empty() {
-            output::line(format!(
+            output::paragraph(format!(
                 "{} leaderships in terms {} to {}: {}; no leader {}",
                 leaders.leaderships,
                 leaders.first_term,
@@ -173,10 +229,7 @@ impl TrialSummary<'_> {
                 time(leaders.leaderless_seconds),
             ))?;
         }
-        output::line(describe_disruptions(&self.statistics.casualties))?;
-        print_checks(&self.record.checks, self.checked.known_bugs)?;
-        render::print_violations(&check)?;
-        self.print_verdict(&check)
+        output::paragraph(describe_disruptions(&self.statistics.casualties))
     }
 
     fn print_faults(&self) -> Result<(), Failure> {
@@ -185,7 +238,7 @@ impl TrialSummary<'_> {
         }
         output::line("")?;
         let head = ["fault", "injected", "silence", "at most", "recovery", "at most"];
-        let mut table = output::table(&head);
+        let mut table = Table::new(&head);
         for FaultKindStatistics { kind, injected, refused, silence_seconds, recovery_seconds } in
             &self.statistics.faults
         {
@@ -205,13 +258,13 @@ impl TrialSummary<'_> {
                 time(max),
             ]);
         }
-        output::print_table(&mut table)
+        table.print()
     }
 
-    fn print_verdict(&self, check: &render::CheckJson<'_>) -> Result<(), Failure> {
-        let TrialRecording { seed, workload, cluster, recording, .. } = self.record;
+    fn print_setup(&self) -> Result<(), Failure> {
+        let TrialRecording { workload, cluster, .. } = self.record;
         let kinds: Vec<_> = listed(&workload.kinds).map(|kind| kind.name()).collect();
-        output::line(format!(
+        output::paragraph(format!(
             "\n{} clients ({}), {}, transport {}, durability {}, build {}, {}",
             workload.clients,
             kinds.join(", "),
@@ -226,12 +279,21 @@ impl TrialSummary<'_> {
             let members = versions.iter().map(|(node, it)| format!("node {node} {it}"));
             output::line(format!("versions: {}", Vec::from_iter(members).join(", ")))?;
         }
+        Ok(())
+    }
+
+    fn print_files(&self) -> Result<(), Failure> {
+        let recording = &self.record.recording;
         let lines = recording.lines;
         let history = self.output_files.history.display();
-        output::line(format!("history: {history} ({lines} lines, XXH3 {})", recording.hash))?;
-        output::line(format!("report: {}", self.output_files.report.display()))?;
+        output::paragraph(format!("history: {history} ({lines} lines, XXH3 {})", recording.hash))?;
+        output::line(format!("report: {}", self.output_files.report.display()))
+    }
+
+    fn verdict_line(&self, check: &render::CheckJson<'_>) -> String {
+        let seed = self.record.seed;
         let cut = if self.interrupted { ", interrupted" } else { "" };
-        output::line(format!(
+        format!(
             "{}: {} operations on {} keys, {} faults in {}{cut}, seed {seed}; \
              {} keys valid, {} violated, {} unknown{}",
             self.verdict.name(),
@@ -243,7 +305,10 @@ impl TrialSummary<'_> {
             check.keys_violated,
             check.keys_unknown,
             describe_accepted(self.checked.known_bugs),
-        ))?;
+        )
+    }
+
+    fn print_next_steps(&self, check: &render::CheckJson<'_>) -> Result<(), Failure> {
         if self.verdict != TrialVerdict::Valid {
             output::line(format!("check it again: {}", self.check_again()))?;
         }
@@ -270,12 +335,16 @@ fn describe_disruptions(disruptions: &DisruptionTotals) -> String {
 
 /// Prints the results of the final checks.
 pub fn print_checks(checks: &[TrialCheck], known_bugs: &BugMatches) -> Result<(), Failure> {
-    for (index, TrialCheck { name, held, detail }) in checks.iter().enumerate() {
-        let bug = known_bugs.of_checks.get(&index);
-        let bug = bug.map(|bug| format!(" (known bug {})", bug.name)).unwrap_or_default();
-        output::line(format!("{name}: {}: {detail}{bug}", result_label(*held)))?;
+    for (index, check) in checks.iter().enumerate() {
+        print_check(check, known_bugs.of_checks.get(&index))?;
     }
     Ok(())
+}
+
+fn print_check(check: &TrialCheck, bug: Option<&BugMatch>) -> Result<(), Failure> {
+    let TrialCheck { name, held, detail } = check;
+    let bug = bug.map(|bug| format!(" (known bug {})", bug.name)).unwrap_or_default();
+    output::paragraph(format!("{name}: {}: {detail}{bug}", result_label(*held)))
 }
 
 /// Returns the end of a verdict's line, which names the bugs that the verdict ignores.

@@ -7,7 +7,7 @@ use super::{Run, ScenarioRunResult, exit_code, run_on_new_cluster, temporary_con
 use crate::Global;
 use crate::common::interrupt::Interrupt;
 use crate::failure::{CommandResult, Failure};
-use crate::output::{self, Format};
+use crate::output::{self, Format, Table};
 use kvraft_consensus::Algorithm;
 use kvraft_scenario::Scenario;
 
@@ -60,12 +60,12 @@ pub async fn run(
 
 fn print_table(algorithms: &[Algorithm], results: &[ScenarioRunResult]) -> Result<(), Failure> {
     let names = algorithms.iter().map(|it| it.slug());
-    let mut table = output::table(&["expectation"].into_iter().chain(names).collect::<Vec<_>>());
+    let mut table = Table::new(&["expectation"].into_iter().chain(names).collect::<Vec<_>>());
     // All runs have the same expectations, in the same order.
     for (at, finding) in results[0].result.findings.iter().enumerate() {
         let held = results.iter().map(|result| result.result.findings[at].held.to_string());
         table.add_row([finding.text.clone()].into_iter().chain(held));
     }
     table.add_row(["verdict"].into_iter().chain(results.iter().map(|it| it.verdict().name())));
-    output::print_table(&mut table)
+    table.print()
 }

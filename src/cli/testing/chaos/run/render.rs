@@ -6,7 +6,7 @@ use super::ScenarioRunResult;
 use crate::Global;
 use crate::common::units::short_duration;
 use crate::failure::Failure;
-use crate::output::{self, Format};
+use crate::output::{self, Format, Table};
 use crate::testing::check::{CheckResult, render};
 use crate::testing::verify::render::{describe_accepted, print_checks};
 use kvraft_scenario::Finding;
@@ -102,11 +102,11 @@ pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
     let ScenarioResult { scenario, judgement, findings, never_began, .. } = result;
     let Judgement { record, known_bugs, took, .. } = judgement;
     output::line("")?;
-    let mut table = output::table(&["line", "expectation", "held", "measured"]);
+    let mut table = Table::new(&["line", "expectation", "held", "measured"]);
     for Finding { line, text, held, measured } in findings {
         table.add_row([line.to_string(), text.clone(), held.to_string(), measured.clone()]);
     }
-    output::print_table(&mut table)?;
+    table.print()?;
     print_checks(&record.checks, known_bugs)?;
     if let Some((step, why)) = never_began {
         let line = scenario.steps.get(*step).map_or(0, |step| step.line);
@@ -115,14 +115,15 @@ pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
     let history = record.history();
     let checked =
         CheckResult { history, subjects: &judgement.result.subjects, known_bugs, elapsed: *took };
-    render::print_violations(&render::to_json(&checked))?;
+    let check = render::to_json(&checked);
+    render::print_violations(&check)?;
     output::line(format!("history: {}", output_files.history.display()))?;
     output::line(format!("report: {}", output_files.report.display()))?;
-    output::line(format!(
+    output::paragraph(format!(
         "{}: {} operations on {} keys, {} elections, checked in {}; seed {}{}",
         result.verdict().name(),
         history.operations.len(),
-        history.keys.len(),
+        check.keys,
         result.timeline.elections.len(),
         short_duration(*took),
         record.seed,

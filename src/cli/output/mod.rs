@@ -6,11 +6,12 @@
 //! help; fields are added but not removed. `-o name` prints bare names, one per line, for shells.
 //! Colours appear only on a terminal and follow `NO_COLOR` and `CLICOLOR_FORCE`.
 
+mod table;
+
 use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
 use std::time::Duration;
 
-use comfy_table::presets::NOTHING;
-use comfy_table::{ContentArrangement, Table};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use tokio::task::JoinHandle;
@@ -18,9 +19,13 @@ use tokio::time::sleep;
 
 use super::failure::Failure;
 use kvraft_types::NodeId;
+pub use table::{Table, columns_to_drop};
 
 /// Version of the JSON documents. It increases when a field is removed or changes its meaning.
 pub const SCHEMA_VERSION: u32 = 1;
+
+/// Indent of the continued lines of a paragraph. It is deeper than that of a list's items.
+const PARAGRAPH_INDENT: usize = 4;
 
 /// Output format of a result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -86,6 +91,43 @@ pub fn line(text: impl AsRef<str>) -> Result<(), Failure> {
     styled_line(escaped(text))
 }
 
+/// Returns the columns and rows of the terminal, or `None` if the output goes elsewhere.
+pub fn terminal_size() -> Option<(u16, u16)> {
+    size_of_terminal(io::stdout())
+}
+
+fn size_of_terminal(stream: impl AsFd) -> Option<(u16, u16)> {
+    let size = rustix::termios::tcgetwinsize(stream).ok()?;
+    // A serial line reports no size.
+    (size.ws_col > 0).then_some((size.ws_col, size.ws_row))
+}
+
+fn terminal_width() -> Option<u16> {
+    terminal_size().map(|(columns, _)| columns)
+}
+
+/// Prints prose, which a terminal gets broken between its words. A command must be a [`line()`],
+/// because it could not be copied from several.
+pub fn paragraph(text: impl AsRef<str>) -> Result<(), Failure> {
+    styled_line(wrapped(&escaped(text), PARAGRAPH_INDENT))
+}
+
+/// Breaks `text` for a terminal, and indents the continued lines. A long word, such as a path,
+/// stays whole.
+pub fn wrapped(text: &str, indent: usize) -> String {
+    wrapped_for(io::stdout(), text, indent)
+}
+
+fn wrapped_for(stream: impl AsFd, text: &str, indent: usize) -> String {
+    let Some((width, _)) = size_of_terminal(stream) else { return text.to_owned() };
+    let indent = " ".repeat(indent);
+    let options = textwrap::Options::new(width.into())
+        .subsequent_indent(&indent)
+        .break_words(false)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation);
+    Vec::from_iter(text.split('\n').map(|line| textwrap::fill(line, &options))).join("\n")
+}
+
 /// Prints a line with colours, if the terminal supports them. Its other text must be [`escaped`].
 pub fn styled_line(text: impl AsRef<str>) -> Result<(), Failure> {
     let mut out = anstream::stdout().lock();
@@ -137,36 +179,6 @@ pub fn warn(text: impl AsRef<str>) {
 pub fn hint(text: impl AsRef<str>) {
     let cyan = anstyle::Style::new().bold().fg_color(Some(anstyle::AnsiColor::Cyan.into()));
     anstream::eprintln!("{cyan}next:{cyan:#} {}", escaped(text));
-}
-
-/// Creates a table with a header and no borders.
-pub fn table(head: &[&str]) -> Table {
-    let mut table = Table::new();
-    table.load_style(NOTHING).set_content_arrangement(ContentArrangement::Disabled);
-    table.set_header(head.iter().map(|title| title.to_uppercase()));
-    table
-}
-
-/// Prints a table. Columns are separated by two spaces; lines have no trailing spaces.
-pub fn print_table(table: &mut Table) -> Result<(), Failure> {
-    print_rows(table, |row| line(row))
-}
-
-/// Prints a table with `print`.
-pub fn print_rows(
-    table: &mut Table,
-    print: fn(&str) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let columns = table.column_count();
-    for index in 0..columns {
-        if let Some(column) = table.column_mut(index) {
-            column.set_padding((0, 2));
-        }
-    }
-    for row in table.lines() {
-        print(row.trim_end())?;
-    }
-    Ok(())
 }
 
 /// Delay before a progress line appears. Shorter operations show none.
@@ -277,10 +289,12 @@ impl Failure {
         if self.quiet {
             return;
         }
-        use crate::output::escaped;
         use anstyle::{AnsiColor, Style};
         let red = Style::new().bold().fg_color(Some(AnsiColor::Red.into()));
-        anstream::eprintln!("{red}error:{red:#} {}", escaped(&self.message));
+        let message = format!("{red}error:{red:#} {}", escaped(&self.message));
+        // The lines after the first may point at a column of each other.
+        let (first, rest) = message.split_at(message.find('\n').unwrap_or(message.len()));
+        anstream::eprintln!("{}{rest}", wrapped_for(io::stderr(), first, PARAGRAPH_INDENT));
         self.hints.iter().for_each(hint);
     }
 }

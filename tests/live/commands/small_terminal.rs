@@ -1,0 +1,58 @@
+//! The commands of a demonstration in a terminal of 80 columns and 24 rows.
+
+use crate::support::kvctl_home::Home;
+use crate::support::node_limit;
+use crate::support::terminal::Terminal;
+
+/// Runs a command, and returns the screen at its end.
+fn screen_after(home: &Home, arguments: &str) -> String {
+    let terminal = Terminal::run(home, arguments, "");
+    terminal.until("the command does not end", |it| it.contains("ended with 0"))
+}
+
+/// Returns the lines from the one that begins with `title`.
+fn lines_from<'s>(screen: &'s str, title: &str) -> Vec<&'s str> {
+    let lines = Vec::from_iter(screen.lines().skip_while(|line| !line.starts_with(title)));
+    assert!(!lines.is_empty(), "no line begins with {title}:\n{screen}");
+    lines
+}
+
+#[test]
+#[ignore = "needs tmux"]
+fn each_row_of_a_table_takes_one_line_and_a_pipe_gets_every_column() {
+    node_limit::reserve(5);
+    let home = Home::new();
+    let screen = screen_after(&home, "cluster up -n 5");
+    let table = lines_from(&screen, "NODE");
+    for node in 1..=5 {
+        assert!(table[node].starts_with(&format!("{node}     running")), "{screen}");
+    }
+    assert!(table[0].contains("COMMIT") && !table[0].contains("ENDPOINT"), "{screen}");
+    assert!(home.ok(&["cluster", "status"]).contains("RESTARTS  ENDPOINT\n"));
+
+    let screen = screen_after(&home, "member list");
+    assert!(lines_from(&screen, "ID")[5].starts_with("5 "), "{screen}");
+}
+
+#[test]
+#[ignore = "needs tmux"]
+fn top_shows_every_link_of_seven_nodes_and_the_end_of_an_event() {
+    let home = Home::with(7);
+    home.ok(&["chaos", "partition", "1,2,3|4,5,6,7", "--by", "the last word"]);
+    let terminal = Terminal::run(&home, "top", "");
+    terminal.until("the event is cut", |it| it.contains("word") && it.contains("write 0/s"));
+    terminal.press("Tab");
+    terminal.until("a link is missing", |it| it.contains("→ 7") && it.matches("CUT").count() == 24);
+}
+
+#[test]
+#[ignore = "needs tmux"]
+fn the_verdict_and_the_timeline_come_first_and_stay_on_the_screen() {
+    let home = Home::with(3);
+    let screen = screen_after(&home, "verify --duration 1s --clients 2 --faults none");
+    assert!(screen.starts_with("valid: "), "{screen}");
+    let timeline = lines_from(&screen, "faults");
+    assert_eq!(timeline[0], format!("faults  {}", "·".repeat(72)));
+    assert!(timeline[1].ends_with(&home.leader().to_string()), "{screen}");
+    assert!(timeline[2].contains('█') && screen.contains("report: "), "{screen}");
+}
