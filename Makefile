@@ -10,7 +10,7 @@ export PREFIX NAME N ETCD FEATURES
 .PHONY: install up down ops test lint test-system dashboards soak operator museum fuzz watch-tests
 .PHONY: bench-links bench-engine instructions recipes
 .PHONY: clients bench otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
-.PHONY: controllers lessons ci stress test-full publish
+.PHONY: controllers lessons ci stress test-full publish pictures
 
 ifeq ($(shell command -v bash;),)
 $(error the scripts need bash; on Alpine, run `apk add bash`)
@@ -115,6 +115,9 @@ instructions: ## Compare the instructions per put and get with the checked-in fi
 
 docs: ## Build the documentation and say where it is
 	@bash ops/make/generate/docs.sh
+
+pictures: ## Take the pictures of the README and the manual again (TESTS=partition)
+	@bash ops/make/generate/pictures.sh
 
 help: ## Show this list
 	@awk -F ': ## ' '/^[a-z-]+: ## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)

@@ -1,4 +1,4 @@
-//! Pictures for the tour: `cargo test --test live console::pictures -- --ignored`.
+//! The pictures of the README and the manual, which `make pictures` takes.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -28,34 +28,31 @@ fn screenshot(page: &mut Browser, name: &str, theme: &str) {
 
 #[test]
 #[ignore = "it writes files, for people to look at"]
-fn pictures() {
-    let home = Home::with(5);
+fn partition() {
+    let home = Home::with_default_timings();
+    home.ok(&["cluster", "up", "-n", "5"]);
+    // The partition should cost an election.
+    home.ok(&["leader", "transfer", "1"]);
     let url = home.json(&["console"])["url"].as_str().unwrap().to_owned();
-    let mut load = home.command(&["bench", "--op", "mixed", "--clients", "4", "--duration", "60s"]);
-    let mut load = load.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    let mut page = Browser::open(&url, (1400, 900));
-    page.until("document.querySelectorAll('[data-role=leader]').length === 1");
-    std::thread::sleep(Duration::from_secs(6));
-    home.ok(&["chaos", "pause", "leader"]);
-    home.ok(&["cluster", "wait", "--leader"]);
-    std::thread::sleep(Duration::from_secs(4));
-    home.ok(&["chaos", "delay", "40ms", "--links", "1-2"]);
-    home.ok(&["chaos", "cut", "3-4"]);
-    page.until("document.querySelector('#link-3-4').dataset.fault === 'cut'");
-    std::thread::sleep(Duration::from_secs(3));
+    let mut page = Browser::open(&url, (1366, 768));
+    resize(&mut page, (1366, 768));
+    page.click("#traffic:enabled");
+    // These times are the lengths of the charts' lines before and after the partition.
+    std::thread::sleep(Duration::from_secs(60));
+    home.ok(&["chaos", "partition", "1,2|3,4,5", "--by", "you"]);
+    std::thread::sleep(Duration::from_secs(40));
+    page.until("document.querySelectorAll('[data-clients=failing]').length === 2");
     screenshot(&mut page, "wide-dark", "dark");
     screenshot(&mut page, "wide-light", "light");
     let narrow = json!({ "width": 390, "height": 844, "deviceScaleFactor": 1, "mobile": true });
     page.command("Emulation.setDeviceMetricsOverride", narrow);
     screenshot(&mut page, "narrow-light", "light");
     screenshot(&mut page, "narrow-dark", "dark");
-    load.kill().unwrap();
-    load.wait().unwrap();
 }
 
 #[test]
 #[ignore = "it writes files, for people to look at"]
-fn picture_of_slow_motion() {
+fn slow_motion() {
     let (home, mut page) = slow_page(5);
     home.ok(&["node", "kill", "leader"]);
     page.until("document.querySelector('#steps [data-step=leads]')");
@@ -70,7 +67,7 @@ fn picture_of_slow_motion() {
 
 #[test]
 #[ignore = "it writes files, for people to look at"]
-fn picture_of_a_lesson() {
+fn lesson() {
     let lessons = Lessons::start(&["figure-8"]);
     let mut page = lessons.open();
     resize(&mut page, (1366, 768));
