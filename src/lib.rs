@@ -22,29 +22,16 @@
 //! ```
 //!
 //! # Glossary
-//! Terms have the same meaning as in the Raft paper and in etcd.
+//! `docs/glossary.md`, which `kvctl help docs glossary` prints, explains the words of Raft and of
+//! kvraft. The code also uses these:
 //!
-//! - **Term**: Raft's logical clock: a number with at most one leader ([`consensus::types::Term`]).
-//! - **Index**: position of an entry in the log, counted from 1 ([`consensus::types::LogIndex`]).
-//! - **Entry**: a command, a configuration or a *no-op*, with its term and index.
-//! - **Committed**: stored on a majority of disks in such a way that every later leader has the
-//!   entry. *Commit index*: the last entry known to be committed.
-//! - **Applied**: executed by the state machine. Only committed entries are applied.
+//! - **Commit index**: the last entry known to be committed. Indexes count from 1.
 //! - **Hard state**: term and vote. They must be on disk before a message that depends on them is
 //!   sent.
 //! - **Match index, next index**: the last entry that a follower is known to have, and the next one
 //!   that the leader sends to it.
-//! - **Quorum**: a majority of the voters. Any two quorums share a member.
-//! - **Voter**: a member that counts towards quorums. **Learner**: a member that only receives the
-//!   log.
-//! - **Linearizable**: as if there were only one copy. A read sees every write that was
-//!   acknowledged before the read began. **Stale**: read from one replica, and possibly old.
-//! - **Revision**: version of the whole key space. Each change of a key increases it by one; all
-//!   changes of a transaction share one revision.
-//! - **Compaction** of keys: removal of the history before a revision, which can then be neither
-//!   read nor watched. Compaction of the log: removal of entries that a snapshot covers.
-//! - **Lease** on keys: the keys are deleted when it ends. Lease of a leader: the time in which no
-//!   other leader can be elected.
+//! - **Compaction of the log**: removal of the entries that a snapshot covers.
+//! - **Lease of a leader**: the time in which no other leader can be elected.
 //! - **Session**: identity of a client for exactly-once writes.
 //! - **Segment**: one file of the log. **Group commit**: many writes with one fdatasync.
 //! - **Torn tail**: an incomplete write at the end of the log after a crash. It was never durable
