@@ -1,5 +1,25 @@
-//! Security bugs that other systems had, by their number in `docs/security.md`. That page also
-//! names the tests of those that are not here.
+//! Security bugs that other systems had. Each has a test here, unless the list names another file.
+//! `kvctl sim --bug NAME` reintroduces those with a name.
+//!
+//! 1. The gateway's own certificate became the caller's identity.
+//! 2. A nested transaction skipped all checks (`nested-txn-unchecked`).
+//! 3. A put in a transaction showed `prev_kv` and attached foreign leases (`prev-kv-unchecked`).
+//! 4. Members, alarms, leases and compaction needed no login.
+//! 5. The right to read one key allowed a watch of all later keys.
+//! 6. A full quota removed the check (`quota-skips-check`).
+//! 7. LeaseTimeToLive showed forbidden keys.
+//! 8. One port ignored the revocation list (`tests/live/tls/rotation.rs`).
+//! 9. A change of any user invalidated every token (`change-ends-all-tokens`).
+//! 10. A watch with an expired token reported "permission denied".
+//! 11. Rights were not rebuilt after a restart (`rights-lost-in-restore`).
+//! 12. A new member did not know the tokens.
+//! 13. A watch never resumed after its user was deleted and added again.
+//! 14. Logs or files contained passwords or tokens.
+//! 15. A TLS handshake had no deadline (`tests/live/tls/bad_input.rs`).
+//! 16. Web pages reached the JSON gateway (`tests/live/etcd_gateway/origins.rs`).
+//! 17. The permissions of an existing directory were not checked
+//!     (`src/store/config/layout/private.rs`).
+//! 18. A follower lost the caller when it relayed a request (`relay-loses-caller`).
 
 use kvraft::grpc::pb::etcdserverpb::{self as pb, request_op::Request};
 use tonic::Code;
