@@ -3,10 +3,13 @@
 //! Errors and alerts send an operator to a page, often on a machine that has only the programs. So
 //! kvctl carries every page, and finds it by each name under which an operator may have met it.
 
+mod groups;
 mod links;
 
 #[cfg(test)]
 mod tests;
+
+pub use groups::{GROUPS, Group};
 
 /// Least similarity, from 0 to 1, of a mistyped name and the right one.
 const MIN_SIMILARITY: f64 = 0.7;
@@ -32,8 +35,12 @@ impl Book {
         }
     }
 
-    pub fn pages(self) -> impl Iterator<Item = &'static Page> {
-        PAGES.iter().filter(move |page| page.book == self)
+    /// Returns the runbooks by name, or the documentation in reading order.
+    pub fn pages(self) -> Vec<&'static Page> {
+        match self {
+            Book::Runbooks => PAGES.iter().filter(|page| page.book == self).collect(),
+            Book::Docs => GROUPS.iter().flat_map(Group::pages).collect(),
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests of the names and the links of the pages.
 
+use std::fs;
+
 use super::*;
 
 fn page(book: Book, name: &'static str, path: &'static str, markdown: &'static str) -> Page {
@@ -67,4 +69,32 @@ fn no_page_keeps_a_link_and_no_runbook_links_to_a_missing_page() {
         assert!(!page.text().contains("in kvraft's repository: docs/"), "{}", page.path);
         assert!(!page.text().contains("in kvraft's repository: ops/runbooks"), "{}", page.path);
     }
+}
+
+#[test]
+fn every_page_of_the_documentation_is_in_exactly_one_group() {
+    let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|group| group.names).copied().collect();
+    grouped.sort_unstable();
+    let docs = PAGES.iter().filter(|page| page.book == Book::Docs);
+    let mut embedded: Vec<&str> = docs.map(|page| page.name).collect();
+    embedded.sort_unstable();
+    assert_eq!(grouped, embedded, "groups.rs must name each page once");
+}
+
+#[test]
+fn the_index_of_the_readme_has_the_same_groups() {
+    let readme = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../README.md"));
+    let readme = readme.unwrap();
+    let index = readme.split("\n## ").find(|it| it.starts_with("Documentation")).unwrap();
+    let docs = Book::Docs.pages();
+    let mut listed: Vec<(&str, Vec<&str>)> = Vec::new();
+    for row in index.lines() {
+        if let Some(title) = row.split("**").nth(1) {
+            listed.push((title, Vec::new()));
+        } else if let Some(page) = docs.iter().find(|it| row.contains(&format!("({})", it.path))) {
+            listed.last_mut().expect("a group begins the index").1.push(page.name);
+        }
+    }
+    let expected: Vec<_> = GROUPS.iter().map(|it| (it.title, it.names.to_vec())).collect();
+    assert_eq!(listed, expected);
 }

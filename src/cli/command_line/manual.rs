@@ -7,7 +7,7 @@ use super::line::Line;
 use crate::GlobalArguments;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Table};
-use kvraft_manual::{Book, Page};
+use kvraft_manual::{Book, GROUPS, Group, Page};
 
 /// Maximum number of pages that are suggested for an unknown name.
 const MAX_SUGGESTIONS: usize = 3;
@@ -23,8 +23,8 @@ Examples:
   kvctl help runbook KvraftNoLeader
   kvctl help docs tls
 
-JSON fields: schema_version, name, subject, path, alerts, command, text; of a list: pages, without
-their text"
+JSON fields: schema_version, name, subject, group (null for a runbook), path, alerts, command, text;
+of a list: pages, without their text"
 )]
 pub struct Help {
     #[command(flatten)]
@@ -43,6 +43,7 @@ pub struct Help {
 struct PageJson {
     name: &'static str,
     subject: &'static str,
+    group: Option<&'static str>,
     path: &'static str,
     alerts: &'static [&'static str],
     command: String,
@@ -60,6 +61,7 @@ impl From<&Page> for PageJson {
         PageJson {
             name: page.name,
             subject: page.subject(),
+            group: Group::of(page).map(|group| group.title),
             path: page.path,
             alerts: page.alerts,
             command: page.command(),
@@ -124,15 +126,33 @@ fn print(page: &Page, format: Format) -> Result<(), Failure> {
 }
 
 fn list(book: Book, format: Format) -> Result<(), Failure> {
+    let pages = book.pages().into_iter();
     match format {
         Format::Table => {
-            let mut table = Table::new(&["name", "subject"]);
-            table.add_rows(book.pages().map(|page| [page.name, page.subject()]));
-            table.print()?;
+            match book {
+                Book::Runbooks => {
+                    let mut table = Table::new(&["name", "subject"]);
+                    table.add_rows(pages.map(|page| [page.name, page.subject()]));
+                    table.print()?;
+                }
+                Book::Docs => print_groups()?,
+            }
             output::note(format!("print a page: kvctl help {} NAME", book.topic()));
             Ok(())
         }
-        Format::Json => output::json(&ListJson { pages: book.pages().map(Into::into).collect() }),
-        Format::Name => book.pages().try_for_each(|page| output::line(page.name)),
+        Format::Json => output::json(&ListJson { pages: pages.map(Into::into).collect() }),
+        Format::Name => pages.map(|page| page.name).try_for_each(output::line),
     }
+}
+
+/// Prints the pages of the documentation under the titles of their groups.
+fn print_groups() -> Result<(), Failure> {
+    let width = Book::Docs.pages().iter().map(|page| page.name.len()).max().unwrap_or_default();
+    for group in GROUPS {
+        output::line(format!("{}:", group.title))?;
+        for page in group.pages() {
+            output::line(format!("  {:width$}  {}", page.name, page.subject()))?;
+        }
+    }
+    Ok(())
 }

@@ -24,13 +24,22 @@ fn no_page_is_left_out_and_each_keeps_its_commands() {
             let Some(name) = file.strip_suffix(".md") else { continue };
             let source = read(&format!("{directory}/{file}"));
             let title = source.lines().next().unwrap().trim_start_matches("# ");
-            let is_its_row = |row: &str| row.starts_with(name) && row.ends_with(title);
+            let is_its_row = |row: &str| row.trim().starts_with(name) && row.ends_with(title);
             assert!(list.lines().any(is_its_row), "{name} is not in:\n{list}");
             let printed = home.ok(&["help", topic, name]);
             let mut plain = source.lines().filter(|line| !line.contains(['[', ']']));
             assert_eq!(plain.find(|line| !printed.contains(line)), None, "{file}");
         }
     }
+}
+
+#[test]
+fn the_documentation_is_listed_by_audience() {
+    let home = Home::new();
+    let list = home.ok(&["help", "docs"]);
+    assert!(list.starts_with("Start:\n  install "), "{list}");
+    assert!(list.contains("\nTest your program:\n  testing-your-application "), "{list}");
+    assert_eq!(home.json(&["help", "docs"])["pages"][0]["group"], "Start");
 }
 
 #[test]
