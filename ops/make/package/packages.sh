@@ -46,14 +46,16 @@ fi
 strip "$stage/$name"/bin/*
 # `make bench PROGRAMS=target/packaged` measures these.
 install_programs "$stage/$name/bin" "$target/packaged"
-install -m 644 LICENSE "$notices" docs/deploy.md ops/systemd/kvraft.service "$stage/$name"
+# The page's relative links lead nowhere outside the repository, so kvctl turns them into commands.
+"$stage/$name/bin/kvctl" help docs deploy >"$stage/deploy.md"
+install -m 644 LICENSE "$notices" "$stage/deploy.md" ops/systemd/kvraft.service "$stage/$name"
 tar -C "$stage" --owner=0 --group=0 -czf "$out/$name.tar.gz" "$name"
 
 say "Debian package"
 deb=$stage/deb
 install -D -t "$deb/usr/bin" "$stage/$name"/bin/*
 install -D -m 644 -t "$deb/usr/lib/systemd/system" ops/systemd/kvraft.service
-install -D -m 644 -t "$deb/usr/share/doc/kvraft" docs/deploy.md "$stage/copyright"
+install -D -m 644 -t "$deb/usr/share/doc/kvraft" "$stage/deploy.md" "$stage/copyright"
 install -D -m 644 ops/make/package/debian/default "$deb/etc/default/kvraft"
 install -D -m 644 -t "$deb/etc/kvraft" ops/make/package/debian/peers
 install -d -m 700 "$deb/etc/kvraft/tls"
