@@ -3,6 +3,7 @@
 
 mod fuzz;
 mod layering;
+mod manual;
 mod paper;
 mod raft;
 mod released_store;
