@@ -1,4 +1,4 @@
-//! Sets `KVRAFT_PROFILE`, the kind of build that the programs report.
+//! Sets `KVRAFT_PROFILE`, the kind of build that the programs report, and links a quick kvctl.
 
 use std::env;
 
@@ -8,4 +8,13 @@ fn main() {
     let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
     let profile = if is_release { "full" } else { "quick" };
     println!("cargo:rustc-env=KVRAFT_PROFILE={profile}");
+
+    // Unoptimised code has so many relocations that they take 40 % of a short command, and the
+    // tests run thousands. The servers and the full build keep their random addresses.
+    let is_glibc = env::var("CARGO_CFG_TARGET_ENV").is_ok_and(|library| library == "gnu");
+    let is_static =
+        env::var("CARGO_CFG_TARGET_FEATURE").is_ok_and(|all| all.contains("crt-static"));
+    if !is_release && is_glibc && !is_static {
+        println!("cargo:rustc-link-arg-bin=kvctl=-no-pie");
+    }
 }

@@ -43,6 +43,6 @@ impl PeerBug {
                 "timeouts follow the measured round trips and disk writes",
             ),
         };
-        BugDescription { what, rule, section: "docs/architecture.md", seen: "kvraft at 504835f" }
+        BugDescription { what, rule, section: "docs/architecture.md", seen: "kvraft 0.1.1" }
     }
 }
