@@ -243,7 +243,7 @@ mod tests {
             "rate 1000kbit duplicate 50% 0% loss random 1% delay 0.1s 20msec distribution normal",
             "loss random 1% rate 125kbps dup 50% distribution normal latency 100000us 20ms 0",
         ] {
-            assert_eq!(policy(line), Ok(expected), "{line}");
+            assert_eq!(policy(line).as_ref(), Ok(&expected), "{line}");
         }
     }
 
