@@ -91,6 +91,11 @@ impl Clients {
         })
     }
 
+    /// Returns the latest client that has sent this write.
+    pub fn author_of(&self, write: &str) -> Option<usize> {
+        self.all.iter().rposition(|it| matches!(&it.request, Request::Write(text) if text == write))
+    }
+
     pub fn new_read(&self) -> Request {
         Request::Read { seen_before: self.seen.len() }
     }

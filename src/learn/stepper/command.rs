@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use kvraft_consensus::MembershipChange;
-use kvraft_known_bugs::Bug;
+use kvraft_known_bugs::{Bug, EnabledBug};
 use kvraft_types::{NodeId, Term};
 
 use crate::group::TICK_MILLIS;
@@ -13,6 +13,8 @@ use crate::machine::is_assignment;
 use crate::network::Selection;
 use crate::properties::Property;
 use crate::setup::Setup;
+use crate::shorthand::Words;
+use crate::visibility::{self, Part};
 
 /// Form and effect of each command.
 pub const COMMANDS: &[(&str, &str)] = &[
@@ -45,6 +47,8 @@ pub const COMMANDS: &[(&str, &str)] = &[
     ("lie FROM TO [nth=N] WRITE", "makes the sender replace the write in its messages"),
     ("forge FROM TO KIND NUMBER...", "delivers a message that no node has sent"),
     ("challenge PROPERTY", "asks the student to break it; the rest of the script is the solution"),
+    ("hide PART...", "hides parts of the page from the next step on"),
+    ("reveal PART...", "shows them again"),
     ("quietly COMMAND; COMMAND...", "runs the commands as one step"),
     ("expect-break COMMAND", "fails unless the command breaks a property"),
     ("status", "lists the nodes in the output of a golden test"),
@@ -57,13 +61,11 @@ const CLUSTER_OPTIONS: &str = "bug=NAME, logs=2,2|2|3, disks=by-hand, reads=by-l
 /// Highest term and other number in an option.
 const MAX_OPTION: u64 = 1000;
 
-/// Words of one command. They are parsed when it runs, because a word such as `leader` depends on
-/// the commands before it.
-pub type Words = Vec<String>;
-
 pub enum Line {
     Cluster(Cluster),
     Challenge(Property),
+    Hide(BTreeSet<Part>),
+    Reveal(BTreeSet<Part>),
     Quietly(Vec<Words>),
     Command(Words),
 }
@@ -77,6 +79,14 @@ pub struct Cluster {
     pub is_simplex: bool,
     /// Properties that the page lists. `None` for all.
     pub shown: Option<Vec<Property>>,
+}
+
+impl Cluster {
+    /// Returns the settings with the bug, and with explanations.
+    pub fn full_setup(&self) -> Setup {
+        let bugs = self.bug.map_or(EnabledBug::none(), EnabledBug::only);
+        Setup { bugs, explains: true, ..self.setup }
+    }
 }
 
 pub enum Command {
@@ -134,6 +144,8 @@ impl Line {
             }
             ["cluster", size, options @ ..] => Line::Cluster(cluster(size, options)?),
             ["challenge", name] => Line::Challenge(property(name)?),
+            ["hide", parts @ ..] => Line::Hide(visibility::parts(parts)?),
+            ["reveal", parts @ ..] => Line::Reveal(visibility::parts(parts)?),
             _ => Line::Command(commands.remove(0)),
         })
     }
@@ -142,7 +154,7 @@ impl Line {
         match self {
             Line::Quietly(commands) => commands,
             Line::Command(words) => std::slice::from_ref(words),
-            Line::Cluster(_) | Line::Challenge(_) => &[],
+            Line::Cluster(_) | Line::Challenge(_) | Line::Hide(_) | Line::Reveal(_) => &[],
         }
     }
 

@@ -1,11 +1,23 @@
 //! Entries in words.
 
-use kvraft_consensus::Entry;
+use bytes::Bytes;
+use kvraft_consensus::{Entry, Payload};
 use kvraft_printer::Printer;
+
+use crate::signed_write;
 
 /// Describes the content of an entry.
 pub fn content(entry: &Entry) -> String {
-    Printer::CORE.payload(&entry.payload)
+    match &entry.payload {
+        Payload::Command(command) => write_text(command),
+        other => Printer::CORE.payload(other),
+    }
+}
+
+/// Describes a client's write, without its signature.
+pub fn write_text(command: &Bytes) -> String {
+    let (write, _) = signed_write::open(command);
+    Printer::CORE.payload(&Payload::Command(write))
 }
 
 /// Describes an entry with its index and term.

@@ -1,17 +1,18 @@
 //! The execution of one line of a script, split into steps.
 
+use std::collections::BTreeSet;
 use std::mem;
 
 use bytes::Bytes;
 use kvraft_consensus::FaultModel;
 use kvraft_types::NodeId;
 
-use crate::command::{Command, NodeAction, Tampering, Words};
+use crate::command::{Command, NodeAction, Tampering};
 use crate::frame::{Frame, Sentence, node_list};
 use crate::group::{Group, TICK_MILLIS};
 use crate::limits;
 use crate::network::{Envelope, Selection};
-use crate::shorthand::expand;
+use crate::shorthand::{Words, expand};
 use crate::stepped_core::SteppedCore;
 
 /// Longest time that `next` waits for a timer.
@@ -46,23 +47,32 @@ impl<'a, C: SteppedCore> Execution<'a, C> {
 
     /// Returns a frame for each step of the command.
     pub fn step_by_step(mut self, words: &Words) -> Result<Vec<Frame>, String> {
-        let expanded = expand(words, self.group.roles())?;
-        if expanded != *words {
-            self.line = join(&expanded);
+        let [expanded] = &expand(words, &self.group.situation())?[..] else {
+            return Ok(vec![self.at_once(std::slice::from_ref(words))?]);
+        };
+        if expanded != words {
+            self.line = join(expanded);
         }
-        self.execute(&Command::parse(&expanded)?)?;
+        self.execute(&Command::parse(expanded)?)?;
         Ok(self.frames)
+    }
+
+    /// Runs the commands without ending a step. Returns them in the words of a script.
+    pub fn run_quietly(&mut self, commands: &[Words]) -> Result<Vec<Words>, String> {
+        self.is_quiet = true;
+        let mut expanded = Vec::new();
+        for words in commands {
+            for words in expand(words, &self.group.situation())? {
+                self.execute(&Command::parse(&words)?)?;
+                expanded.push(words);
+            }
+        }
+        Ok(expanded)
     }
 
     /// Returns one frame for all commands.
     pub fn at_once(mut self, commands: &[Words]) -> Result<Frame, String> {
-        self.is_quiet = true;
-        let mut expanded = Vec::new();
-        for words in commands {
-            let words = expand(words, self.group.roles())?;
-            self.execute(&Command::parse(&words)?)?;
-            expanded.push(words);
-        }
+        let expanded = self.run_quietly(commands)?;
         if expanded != commands {
             self.line = format!("quietly {}", Vec::from_iter(expanded.iter().map(join)).join("; "));
         }
@@ -192,21 +202,43 @@ impl<'a, C: SteppedCore> Execution<'a, C> {
                 network.in_flight.append(&mut network.held);
                 self.say("The delayed messages are in flight again.");
             }
-            Command::Partition(sides) => {
-                network.partition.clone_from(sides);
-                let sides: Vec<_> = sides.iter().map(|it| node_list(it.iter().copied())).collect();
-                self.say(format!("The network separates {}.", sides.join(" from ")));
-            }
+            Command::Partition(sides) => self.partition(sides),
             Command::Cut(from, to) => {
                 network.cuts.insert((*from, *to));
                 self.say(format!("New messages from node {from} to node {to} are lost."));
             }
             Command::Heal => {
                 network.heal();
-                self.say("All links work again.");
+                let down = self.group.situation().down;
+                if down.is_empty() || self.is_quiet {
+                    self.say("All links work again.");
+                } else {
+                    self.say(format!(
+                        "All links work again. Only `restart` starts {}.",
+                        node_list(down)
+                    ));
+                }
             }
         }
         self.end_step(self.line.clone())
+    }
+
+    fn partition(&mut self, named: &[BTreeSet<NodeId>]) {
+        let is_unnamed = |id: &NodeId| named.iter().all(|side| !side.contains(id));
+        let rest = BTreeSet::from_iter(self.group.node_ids().into_iter().filter(is_unnamed));
+        let sides = named.iter().chain([&rest]).filter(|side| !side.is_empty());
+        let sides = Vec::from_iter(sides.map(|side| node_list(side.iter().copied())));
+        let mut text = match &sides[..] {
+            [_] => "The partition separates nothing: all nodes are on one side.".to_owned(),
+            [one, other] => format!("The network separates {one} from {other}."),
+            _ => format!("The network splits into {} sides: {}.", sides.len(), sides.join("; ")),
+        };
+        let network = &mut self.group.network;
+        network.partition = named.to_vec();
+        if network.in_flight.iter().any(|it| network.is_cut(it.from, it.to)) {
+            text += " Messages that are in flight already can still arrive.";
+        }
+        self.say(text);
     }
 
     fn act(&mut self, id: NodeId, action: &NodeAction) -> Result<(), String> {
@@ -284,16 +316,23 @@ impl<'a, C: SteppedCore> Execution<'a, C> {
     }
 
     fn lie(&mut self, selection: Selection, write: &str) -> Result<(), String> {
-        let (network, mut link) = (&mut self.group.network, None);
+        let genuine = self.group.genuine_command(write);
+        let truth =
+            if genuine.is_some() { "which a client has sent" } else { "which no client has sent" };
+        let command = genuine.unwrap_or_else(|| Bytes::from(write.to_owned()));
+        let network = &mut self.group.network;
+        let mut link = None;
         for position in network.find(selection) {
             let Envelope { from, to, ref message, .. } = network.in_flight[position];
-            if let Some(altered) = C::with_write(message, &Bytes::from(write.to_owned())) {
+            if let Some(altered) = C::with_write(message, &command) {
                 network.in_flight[position] = network.register(from, to, altered);
                 link = Some((from, to));
             }
         }
         let (from, to) = link.ok_or("these messages carry no write; `propose` one first")?;
-        self.say(format!("Node {from} lies: it tells node {to} that the client wrote {write}."));
+        self.say(format!(
+            "Node {from} lies: it replaces the write for node {to} with {write}, {truth}."
+        ));
         Ok(())
     }
 
@@ -345,6 +384,8 @@ impl<'a, C: SteppedCore> Execution<'a, C> {
         let millis = ticks * TICK_MILLIS;
         if !has_expired && !self.is_quiet {
             self.say(format!("{millis} ms pass, and no timer expires."));
+        } else if !self.group.has_said_anything() && !self.is_quiet {
+            self.say(format!("{millis} ms pass, and no node has anything to send."));
         }
         self.end_step(format!("elapse {millis}"))
     }
@@ -364,7 +405,7 @@ impl<'a, C: SteppedCore> Execution<'a, C> {
 }
 
 /// Returns the words as a line, with quotes only around those that need them.
-fn join(words: &Words) -> String {
+pub fn join(words: &Words) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "=+-_.,|".contains(c);
     let quoted = words.iter().map(|word| match word.chars().all(is_plain) && !word.is_empty() {
         true => word.clone(),

@@ -6,6 +6,7 @@ use kvraft_types::{LogIndex, NodeId, Term};
 use serde::Serialize;
 
 use crate::properties::{Property, Violation};
+use crate::visibility::Part;
 
 /// One step. It holds only the nodes and messages that are new since the previous frame.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -14,6 +15,8 @@ pub struct Frame {
     pub command: String,
     /// Paragraphs of the comment before the command.
     pub note: Vec<String>,
+    /// Parts of the page that are hidden from this step on, if the script changes them here.
+    pub hidden: Option<BTreeSet<Part>>,
     /// The new cluster, if this step starts one.
     pub cluster: Option<ClusterView>,
     /// Property to break, if a challenge begins here. The later frames are its solution.
@@ -91,6 +94,8 @@ pub struct NodeView {
     pub discarded: LogIndex,
     /// Term and content of each entry after `discarded`.
     pub log: Vec<(Term, String)>,
+    /// Entries of `log` that are no-ops or members.
+    pub without_write: Vec<LogIndex>,
     pub commit: LogIndex,
     /// Values of its state machine, such as `x=1`.
     pub values: Vec<String>,

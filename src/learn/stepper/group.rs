@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kvraft_consensus::{
-    Config, Configuration, Consensus, Entry, Input, Lease, MembershipChange, Payload, Role,
-    SnapshotMetadata, Status, TermAndVote,
+    Config, Configuration, Entry, Input, Lease, MembershipChange, Payload, Role, SnapshotMetadata,
+    Status, TermAndVote,
 };
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
@@ -51,7 +51,7 @@ pub struct Group<C: SteppedCore> {
 }
 
 #[derive(Clone)]
-struct Node<C: Consensus> {
+struct Node<C: SteppedCore> {
     /// `None` if the node has crashed.
     core: Option<C>,
     disk: Disk<C::HardState>,
@@ -61,6 +61,7 @@ struct Node<C: Consensus> {
     /// The core's own votes, which it receives once the effects of its step are carried out.
     signed: VecDeque<C::Message>,
     restarts: u64,
+    notes: C::Notes,
 }
 
 /// Events since the last frame.
@@ -69,6 +70,8 @@ struct Journal {
     sentences: Vec<Sentence>,
     nodes: BTreeSet<NodeId>,
     delivered: Vec<u64>,
+    /// Receivers of each node's messages that a partition or a cut has lost.
+    blocked: BTreeMap<NodeId, BTreeSet<NodeId>>,
     /// Number of violations in earlier frames.
     old_violations: usize,
 }
@@ -115,8 +118,16 @@ impl<C: SteppedCore> Group<C> {
     }
 
     fn add(&mut self, id: NodeId, disk: Disk<C::HardState>) {
-        let (core, machine, held, signed, restarts) = Default::default();
-        self.nodes.insert(id, Node { core, disk, machine, held, signed, restarts });
+        let node = Node {
+            core: None,
+            disk,
+            machine: Machine::default(),
+            held: Vec::new(),
+            signed: VecDeque::new(),
+            restarts: 0,
+            notes: C::Notes::default(),
+        };
+        self.nodes.insert(id, node);
         self.check_log_matching(id);
         self.start(id);
     }
@@ -176,6 +187,17 @@ impl<C: SteppedCore> Group<C> {
         }
     }
 
+    fn explain(&mut self, id: NodeId, reason: C::Reason) {
+        let sentence = C::sentence(&reason);
+        let text = format!("Node {id} {}.", sentence.text);
+        self.say(Sentence { text, ..sentence });
+        self.reasons.push((id, reason));
+    }
+
+    pub(crate) fn has_said_anything(&self) -> bool {
+        !self.journal.sentences.is_empty()
+    }
+
     /// Lets a node work. A failed assertion stops it, as it stops a real node.
     fn guarded(&mut self, id: NodeId, work: impl FnOnce(&mut Self)) {
         let outcome = assertion::catch(|| {
@@ -196,7 +218,8 @@ impl<C: SteppedCore> Group<C> {
     fn input(&mut self, id: NodeId, input: Input<C>) {
         match self.core(id) {
             Some(_) => self.guarded(id, |group| group.step(id, input)),
-            None => self.say(Sentence::detail(None, format!("Node {id} is down, and misses it."))),
+            None => self
+                .say(Sentence::detail(None, format!("Node {id} is down, and misses the request."))),
         }
     }
 
@@ -221,8 +244,9 @@ impl<C: SteppedCore> Group<C> {
 
     /// Tells `id` that its leader seems to have exited.
     pub fn hint(&mut self, id: NodeId) {
-        if let Some(message) = self.core(id).and_then(|core| core.exit_hint(core.leader()?)) {
-            self.input(id, Input::Receive { from: id, message });
+        match self.core(id).and_then(|core| core.exit_hint(core.leader()?)) {
+            Some(message) => self.input(id, Input::Receive { from: id, message }),
+            None => self.say(Sentence::detail(None, format!("Node {id} follows no leader."))),
         }
     }
 
@@ -231,7 +255,7 @@ impl<C: SteppedCore> Group<C> {
         let Some(Status { applied_index, durable_index, snapshot_index, .. }) =
             self.core(id).map(C::status)
         else {
-            return;
+            return self.say(Sentence::detail(None, format!("Node {id} is down.")));
         };
         let index = applied_index.min(durable_index);
         self.guarded(id, |group| {
@@ -264,7 +288,10 @@ impl<C: SteppedCore> Group<C> {
             return self.say(Sentence::routine(None, text));
         }
         self.journal.delivered.push(number);
-        self.input(to, Input::Receive { from, message });
+        match C::verify(from, &message) {
+            Ok(()) => self.input(to, Input::Receive { from, message }),
+            Err(reason) => self.explain(to, reason),
+        }
     }
 
     /// Advances the time by ten milliseconds. Returns true if a timer expires.
@@ -318,6 +345,7 @@ impl<C: SteppedCore> Group<C> {
         node.core = None;
         node.held.clear();
         node.signed.clear();
+        node.notes = C::Notes::default();
         node.disk.crash();
         node.machine = Machine::default();
         self.abandon_clients(id);

@@ -1,7 +1,7 @@
 //! The interpreter, which runs a script line by line.
 
 use kvraft_consensus::raft::Raft;
-use kvraft_known_bugs::{EnabledBug, describe};
+use kvraft_known_bugs::describe;
 use kvraft_simplex::Simplex;
 
 use crate::command::{Cluster, Line};
@@ -9,7 +9,6 @@ use crate::execution::{Execution, Usage};
 use crate::frame::{ClusterView, Frame, Sentence, node_list};
 use crate::group::Group;
 use crate::properties::Property;
-use crate::setup::Setup;
 use crate::stepped_core::SteppedCore;
 
 #[derive(Clone, Default)]
@@ -76,21 +75,21 @@ impl Interpreter {
             return Err("a challenge allows no `lie`, `forge`, `cluster` or `challenge`".to_owned());
         }
         match line {
-            Line::Cluster(Cluster { size, setup, logs, bug, is_simplex, .. }) => {
-                self.has_bug = bug.is_some();
-                bug.take_if(|_| self.keeps_all_rules);
-                let bugs = bug.map_or(EnabledBug::none(), EnabledBug::only);
-                let setup = Setup { bugs, explains: true, ..*setup };
-                self.group = Some(match is_simplex {
-                    true => AnyGroup::Simplex(Group::new(*size, setup, logs)),
-                    false => AnyGroup::Raft(Group::new(*size, setup, logs)),
+            Line::Cluster(cluster) => {
+                self.has_bug = cluster.bug.is_some();
+                cluster.bug.take_if(|_| self.keeps_all_rules);
+                let setup = cluster.full_setup();
+                self.group = Some(if cluster.is_simplex {
+                    AnyGroup::Simplex(Group::new(cluster.size, setup, &cluster.logs))
+                } else {
+                    AnyGroup::Raft(Group::new(cluster.size, setup, &cluster.logs))
                 });
             }
             Line::Challenge(_) if !self.has_bug => {
                 return Err("a challenge needs a cluster with `bug=NAME`".to_owned());
             }
             Line::Challenge(goal) => self.goal = Some(*goal),
-            Line::Quietly(_) | Line::Command(_) => {}
+            Line::Hide(_) | Line::Reveal(_) | Line::Quietly(_) | Line::Command(_) => {}
         }
         Ok(())
     }
@@ -114,6 +113,9 @@ fn run<C: SteppedCore>(
     let frames = match line {
         Line::Command(command) => execution.step_by_step(command)?,
         Line::Quietly(commands) => vec![execution.at_once(commands)?],
+        Line::Hide(_) | Line::Reveal(_) => {
+            return Err("`hide` and `reveal` are no moves; write them into the script".to_owned());
+        }
         Line::Challenge(goal) => {
             let task = format!("The goal is to break {}: “{}”", goal.name(), goal.meaning());
             let sentences = vec![Sentence::notable(None, task)];

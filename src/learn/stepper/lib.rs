@@ -30,17 +30,20 @@ mod replayer;
 mod script;
 mod setup;
 mod shorthand;
+mod signed_write;
 mod simplex;
 mod stepped_core;
+mod visibility;
 
 #[cfg(test)]
 mod tests;
 
 pub use command::COMMANDS;
-pub use frame::{ClientView, Frame, NodeView};
+pub use frame::{ClientView, Frame, NodeView, Sentence};
 pub use group::Group;
 pub use interpreter::{Interpreter, Outcome};
 pub use network::Selection;
 pub use replayer::{Continuation, Replayer};
 pub use script::{Run, Script, ScriptError};
 pub use setup::Setup;
+pub use visibility::Part;

@@ -44,10 +44,14 @@ impl<M: Clone> Network<M> {
 
     pub(crate) fn post(&mut self, from: NodeId, to: NodeId, message: M) {
         let envelope = self.register(from, to, message);
-        let separates = |side: &BTreeSet<NodeId>| side.contains(&from) != side.contains(&to);
-        if !self.partition.iter().any(separates) && !self.cuts.contains(&(from, to)) {
+        if !self.is_cut(from, to) {
             self.in_flight.push(envelope);
         }
+    }
+
+    pub(crate) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+        let separates = |side: &BTreeSet<NodeId>| side.contains(&from) != side.contains(&to);
+        self.partition.iter().any(separates) || self.cuts.contains(&(from, to))
     }
 
     /// Numbers a new message, and notes it for the next frame.

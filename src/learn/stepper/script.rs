@@ -2,13 +2,18 @@
 //!
 //! A golden script has its expected output between `---` and the next empty line. That is skipped.
 
+use std::collections::BTreeSet;
 use std::{fmt, mem};
 
 use serde::Serialize;
 
+use crate::command::Line;
 use crate::comparison::Comparison;
 use crate::frame::Frame;
 use crate::interpreter::Interpreter;
+
+/// Beginning of the paragraph of a conclusion that is the lesson's exercise.
+const EXERCISE: &str = "Try it:";
 
 #[derive(Default)]
 pub struct Script<'a> {
@@ -31,6 +36,8 @@ pub struct Run {
     pub frames: Vec<Frame>,
     /// Paragraphs of the comment after the last step.
     pub conclusion: Vec<String>,
+    /// The one among them that stays on the page while the student does it.
+    pub exercise: Option<String>,
     /// Present if the script solves its challenge.
     pub comparison: Option<Comparison>,
     /// First line that breaks a property without `expect-break`.
@@ -75,16 +82,36 @@ impl<'a> Script<'a> {
         self.lines.first().and_then(|line| line.note.first()).map_or("", String::as_str)
     }
 
+    #[cfg(test)]
+    pub(crate) fn commands(&self) -> impl Iterator<Item = &'a str> {
+        self.lines.iter().map(|line| line.text)
+    }
+
     /// Runs the script. `name` serves as the title if the script has none.
     pub fn run(self, name: &str) -> Result<Run, ScriptError> {
         let mut run = Run { title: self.title.unwrap_or(name).to_owned(), ..Run::default() };
         let (mut interpreter, mut pending_note) = (Interpreter::default(), Vec::new());
         let mut solved_at = None;
+        let mut hidden = BTreeSet::new();
+        let mut was_hidden = BTreeSet::new();
         for CommandLine { number: line, text, note } in self.lines {
-            let mut outcome = interpreter.execute(text).map_err(|why| ScriptError { line, why })?;
+            let at_line = |why| ScriptError { line, why };
             pending_note.extend(note);
+            let mut outcome = match Line::parse(text) {
+                Ok(Line::Hide(parts)) => {
+                    hidden.extend(parts);
+                    continue;
+                }
+                Ok(Line::Reveal(parts)) => {
+                    hidden = &hidden - &parts;
+                    continue;
+                }
+                _ => interpreter.execute(text).map_err(at_line)?,
+            };
             if let Some(first) = outcome.frames.first_mut() {
                 first.note = mem::take(&mut pending_note);
+                first.hidden = (hidden != was_hidden).then(|| hidden.clone());
+                was_hidden.clone_from(&hidden);
             }
             if outcome.has_unexpected_violation {
                 run.unexpected_violation.get_or_insert(line);
@@ -94,15 +121,21 @@ impl<'a> Script<'a> {
             }
             run.frames.extend(outcome.frames);
         }
-        if run.frames.is_empty() {
+        let Some(last) = run.frames.last_mut() else {
             let why = "the script has no commands; begin with `cluster 3`".to_owned();
             return Err(ScriptError { line: 1, why });
+        };
+        // After the last step, a change appears together with the conclusion.
+        if hidden != was_hidden {
+            last.hidden = Some(hidden);
         }
         if let Some(line) = solved_at {
             let comparison = Comparison::of(run.frames.iter().map(|frame| &frame.command));
             run.comparison = Some(comparison.map_err(|why| ScriptError { line, why })?);
         }
-        Ok(Run { conclusion: [pending_note, self.conclusion].concat(), ..run })
+        let conclusion = [pending_note, self.conclusion].concat();
+        let exercise = conclusion.iter().find(|it| it.starts_with(EXERCISE)).cloned();
+        Ok(Run { conclusion, exercise, ..run })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kvraft_consensus::{Consensus, Effect, Entry, Input, Status, TermAndVote};
-use kvraft_types::{Instant, NodeId};
+use kvraft_types::{Instant, LogIndex, NodeId, Term};
 
 use crate::frame::Sentence;
 use crate::log::Log;
@@ -19,13 +19,20 @@ pub struct Transition<'a, C: Consensus> {
     pub core: &'a C,
     pub before: &'a Status,
     pub after: &'a Status,
-    /// The log after the call.
+    /// The log before and after the call.
+    pub old_log: &'a Log,
     pub log: &'a Log,
 }
 
 impl<C: SteppedCore> Transition<'_, C> {
     pub fn has_timer_expired(&self) -> bool {
         self.old_core.timer().is_some_and(|(_, deadline)| deadline <= self.now)
+    }
+
+    /// Returns the term of an entry after the call. That of the last discarded one is still known.
+    pub fn term_at(&self, index: LogIndex) -> Option<Term> {
+        let (start, term) = self.log.start;
+        self.log.get(index).map(|entry| entry.term).or((index == start).then_some(term))
     }
 
     pub fn sent(&self) -> impl Iterator<Item = (NodeId, &C::Message)> {
@@ -48,10 +55,18 @@ pub trait SteppedCore: Consensus {
     /// Something that the core did, with the facts that explain it.
     type Reason: Clone;
 
-    fn reasons(transition: &Transition<'_, Self>) -> Vec<Self::Reason>;
+    /// Facts for later reasons that the core keeps private. A restart clears them.
+    type Notes: Clone + Default;
+
+    fn reasons(transition: &Transition<'_, Self>, notes: &mut Self::Notes) -> Vec<Self::Reason>;
 
     /// Returns a sentence that begins with its verb. Its subject is the node.
     fn sentence(reason: &Self::Reason) -> Sentence;
+
+    /// Checks the signatures in a message, as a node does before its core gets the message.
+    fn verify(_from: NodeId, _message: &Self::Message) -> Result<(), Self::Reason> {
+        Ok(())
+    }
 
     /// Returns the state on the disk of a node that starts with older entries.
     fn hard_state_with(_: TermAndVote) -> Self::HardState {

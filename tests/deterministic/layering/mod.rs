@@ -53,6 +53,7 @@ const USES_THE_SYSTEM: &[&str] = &[
     "src/base/types/build.rs",
     "src/consensus/build.rs",
     "src/learn/course/build.rs",
+    "src/learn/stepper/tests/replay.rs",
     "src/store/simplex/build.rs",
     "src/store/simplex/tests/",
 ];

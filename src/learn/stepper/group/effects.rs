@@ -14,12 +14,15 @@ impl<C: SteppedCore> Group<C> {
     /// Steps a core, checks all properties, and executes its effects.
     pub(super) fn step(&mut self, id: NodeId, input: Input<C>) {
         let now = self.now;
-        let Some(Node { core: Some(core), disk, .. }) = self.nodes.get_mut(&id) else { return };
+        let Some(Node { core: Some(core), disk, notes, .. }) = self.nodes.get_mut(&id) else {
+            return;
+        };
         let (before, checkpoint) = (core.status(), core.checkpoint());
         let mut twin = core.clone();
         let effects = core.step(now, input.clone());
         core.assert_invariants(&checkpoint);
         let after = core.status();
+        let old_log = self.setup.explains.then(|| disk.effective_log().into_owned());
         let (mut truncates, mut marks_snapshot) = (false, false);
         for effect in &effects {
             let Effect::Persist(write) = effect else { continue };
@@ -27,7 +30,7 @@ impl<C: SteppedCore> Group<C> {
             marks_snapshot |= write.snapshot.is_some();
             disk.writing.push_back(write.clone());
         }
-        if self.setup.explains {
+        let reasons = old_log.map(|old_log| {
             let transition = Transition {
                 now,
                 setup: &self.setup,
@@ -37,16 +40,13 @@ impl<C: SteppedCore> Group<C> {
                 core,
                 before: &before,
                 after: &after,
+                old_log: &old_log,
                 log: &disk.effective_log(),
             };
-            for reason in C::reasons(&transition) {
-                let sentence = C::sentence(&reason);
-                let text = format!("Node {id} {}.", sentence.text);
-                self.journal.sentences.push(Sentence { text, ..sentence });
-                self.reasons.push((id, reason));
-            }
-        }
+            C::reasons(&transition, notes)
+        });
         assert!(twin.step(now, input) == effects && twin == *core, "a core is deterministic");
+        reasons.into_iter().flatten().for_each(|reason| self.explain(id, reason));
         if (before.role, before.term) != (after.role, after.term) {
             self.trace_line(format!("{id} is {} of term {}", after.role, after.term));
             self.check_leaders();
@@ -111,10 +111,14 @@ impl<C: SteppedCore> Group<C> {
     }
 
     fn send(&mut self, from: NodeId, to: NodeId, message: C::Message) {
-        match from == to {
-            true => self.node(from).signed.extend(C::sign(from, message)),
-            false => self.network.post(from, to, message),
+        if from == to {
+            self.node(from).signed.extend(C::sign(from, message));
+            return;
         }
+        if self.network.is_cut(from, to) {
+            self.journal.blocked.entry(from).or_default().insert(to);
+        }
+        self.network.post(from, to, message);
     }
 
     fn apply(&mut self, id: NodeId, term: Term, entries: &[Entry]) {

@@ -1,7 +1,7 @@
 //! Requests of clients: from their arrival, through a node's state machine, to their answer.
 
 use bytes::Bytes;
-use kvraft_consensus::{Entry, Input, Payload, Proposal};
+use kvraft_consensus::{Entry, FaultModel, Input, Payload, Proposal};
 use kvraft_known_bugs::Bug;
 use kvraft_types::{LogIndex, NodeId, RequestId};
 
@@ -11,6 +11,7 @@ use crate::entry_text::content;
 use crate::frame::Sentence;
 use crate::machine::{Applied, Write};
 use crate::properties::Property;
+use crate::signed_write;
 use crate::stepped_core::SteppedCore;
 
 impl<C: SteppedCore> Group<C> {
@@ -19,7 +20,7 @@ impl<C: SteppedCore> Group<C> {
         let client = self.clients.add(id, Request::Write(write.to_owned()), ticket);
         let text = format!("Client {} asks node {id} to write “{write}”.", name(client));
         self.say(Sentence::detail(None, text));
-        self.submit(id, ticket, write);
+        self.submit(id, ticket, Self::command(write, client));
     }
 
     /// Lets a client send its write again: the one with this name, or else the latest writer.
@@ -37,12 +38,24 @@ impl<C: SteppedCore> Group<C> {
         self.clients.send(client, id, ticket);
         let text = format!("Client {} sends “{write}” again, to node {id}.", name(client));
         self.say(Sentence::notable(None, text));
-        self.submit(id, ticket, &write);
+        self.submit(id, ticket, Self::command(&write, client));
         Ok(())
     }
 
-    fn submit(&mut self, id: NodeId, ticket: RequestId, write: &str) {
-        let command = Bytes::from(write.to_owned());
+    /// Returns a client's write as the nodes get it.
+    fn command(write: &str, client: usize) -> Bytes {
+        match C::FAULT_MODEL {
+            FaultModel::Crash => Bytes::from(write.to_owned()),
+            FaultModel::Byzantine => signed_write::sign(write, client),
+        }
+    }
+
+    /// Returns the command of the latest client that has sent this write.
+    pub(crate) fn genuine_command(&self, write: &str) -> Option<Bytes> {
+        self.clients.author_of(write).map(|client| Self::command(write, client))
+    }
+
+    fn submit(&mut self, id: NodeId, ticket: RequestId, command: Bytes) {
         self.request(id, Input::Propose(vec![Proposal { ticket, command }]));
     }
 
@@ -99,7 +112,11 @@ impl<C: SteppedCore> Group<C> {
         if !is_write {
             return;
         }
-        let client = self.clients.sender_of(&write);
+        let signer = match &entry.payload {
+            Payload::Command(command) => signed_write::open(command).1,
+            _ => None,
+        };
+        let client = signer.or_else(|| self.clients.sender_of(&write));
         let earlier = client.and_then(|client| self.nodes[&id].machine.write_of(client));
         let repeated = client.map(name).zip(earlier.map(|it| it.index));
         let is_skipped = repeated.is_some() && !self.setup.bugs.has(Bug::NoSessions);
@@ -159,7 +176,7 @@ impl<C: SteppedCore> Group<C> {
                     );
                     self.checks.report(Property::FreshReads, text);
                 }
-                format!("what it has read at entry {index}: {values}")
+                format!("what it has read: {values}")
             };
             let text = format!("Node {id} tells client {} {answer}.", name(client));
             self.say(Sentence::notable(None, text));

@@ -3,21 +3,27 @@
 use std::mem;
 
 use bytes::Bytes;
-use kvraft_consensus::{Consensus, Role, TermAndVote};
+use kvraft_consensus::{Payload, Role, TermAndVote};
 use kvraft_types::{Instant, LogIndex, NodeId};
 
 use super::{Group, Journal, Node};
-use crate::frame::{Frame, MessageView, NodeView};
+use crate::frame::{Frame, MessageView, NodeView, Sentence, node_list};
 use crate::network::Envelope;
-use crate::shorthand::Roles;
+use crate::shorthand::Situation;
 use crate::stepped_core::SteppedCore;
 
 impl<C: SteppedCore> Group<C> {
     /// Describes the changes since the last call.
     pub(crate) fn take_frame(&mut self, command: String) -> Frame {
         let next = Journal { old_violations: self.checks.violations.len(), ..Journal::default() };
-        let journal = mem::replace(&mut self.journal, next);
+        let mut journal = mem::replace(&mut self.journal, next);
         self.reasons.clear();
+        for (from, receivers) in journal.blocked {
+            let receivers = node_list(receivers);
+            let text =
+                format!("Node {from} is cut off from {receivers}, so what it sends there is lost.");
+            journal.sentences.push(Sentence::routine(None, text));
+        }
         let numbers = |all: &[Envelope<_>]| all.iter().map(|it| it.number).collect();
         Frame {
             command,
@@ -48,6 +54,17 @@ impl<C: SteppedCore> Group<C> {
         self.nodes[&id].disk.effective_log().into_owned()
     }
 
+    /// Returns the messages that wait for a node's disk, each with its receiver.
+    #[cfg(test)]
+    pub(crate) fn held(&self, id: NodeId) -> impl Iterator<Item = (NodeId, &C::Message)> {
+        self.nodes[&id].held.iter().map(|(_, to, message)| (*to, message))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn trace(&self) -> &str {
+        &self.trace
+    }
+
     #[cfg(test)]
     pub(crate) fn now(&self) -> Instant {
         self.now
@@ -58,13 +75,24 @@ impl<C: SteppedCore> Group<C> {
         self.nodes[&id].restarts
     }
 
-    /// Returns the leader of the latest term, and the first follower that is up.
-    pub(crate) fn roles(&self) -> Roles {
-        let all = || self.nodes.values().filter_map(|node| node.core.as_ref()).map(C::status);
-        let leaders = all().filter(|status| status.leader == Some(status.id));
-        let leader = leaders.max_by_key(|status| status.term).map(|status| status.id);
-        let follower = all().find(|it| it.role == Role::Follower && Some(it.id) != leader);
-        Roles { leader, follower: follower.map(|status| status.id) }
+    /// Returns what the words of a command can refer to at this moment.
+    pub(crate) fn situation(&self) -> Situation {
+        let up =
+            Vec::from_iter(self.nodes.values().filter_map(|it| it.core.as_ref()).map(C::status));
+        let leaders = up.iter().filter(|status| status.leader == Some(status.id));
+        let latest = leaders.max_by_key(|status| status.term);
+        let leader = latest.map(|status| status.id);
+        let follower = up.iter().find(|it| it.role == Role::Follower && Some(it.id) != leader);
+        let all = self.node_ids();
+        let voters = latest.map(|it| it.configuration.voters.iter().copied().collect());
+        Situation {
+            leader,
+            follower: follower.map(|status| status.id),
+            voters: voters.unwrap_or_else(|| all.clone()),
+            down: all.iter().copied().filter(|id| self.core(*id).is_none()).collect(),
+            all,
+            has_network_fault: !self.network.partition.is_empty() || !self.network.cuts.is_empty(),
+        }
     }
 
     /// Describes what a node would have after a restart.
@@ -110,6 +138,7 @@ fn message_view<C: SteppedCore>(envelope: Envelope<C::Message>) -> MessageView {
 fn node_view<C: SteppedCore>(id: NodeId, Node { core, disk, machine, .. }: &Node<C>) -> NodeView {
     let log = disk.effective_log();
     let TermAndVote { term, voted_for } = C::term_and_vote(&disk.hard_state);
+    let without_write = log.entries.iter().filter(|it| !matches!(it.payload, Payload::Command(_)));
     let on_disk = NodeView {
         id,
         role: "down".to_owned(),
@@ -117,6 +146,7 @@ fn node_view<C: SteppedCore>(id: NodeId, Node { core, disk, machine, .. }: &Node
         vote: voted_for,
         discarded: log.start.0,
         log: log.entries.iter().map(|entry| entry.term).zip(C::contents(&log.entries)).collect(),
+        without_write: without_write.map(|entry| entry.index).collect(),
         durable: log.last_index(),
         ..NodeView::default()
     };
@@ -138,7 +168,7 @@ fn node_view<C: SteppedCore>(id: NodeId, Node { core, disk, machine, .. }: &Node
     }
 }
 
-fn status<C: Consensus>(id: NodeId, node: &Node<C>) -> String {
+fn status<C: SteppedCore>(id: NodeId, node: &Node<C>) -> String {
     let entries = &node.disk.log.entries;
     let mut terms: Vec<_> = entries.iter().map(|entry| entry.term.to_string()).collect();
     let (start, term) = node.disk.log.start;

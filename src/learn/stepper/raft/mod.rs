@@ -48,8 +48,9 @@ impl SteppedCore for Raft {
     const RESTART_CHAPTER: &'static str = "state";
 
     type Reason = reason::Reason;
+    type Notes = ();
 
-    fn reasons(transition: &Transition<'_, Raft>) -> Vec<Self::Reason> {
+    fn reasons(transition: &Transition<'_, Raft>, (): &mut ()) -> Vec<Self::Reason> {
         explain::reasons(transition)
     }
 

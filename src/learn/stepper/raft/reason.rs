@@ -59,13 +59,16 @@ pub enum Election {
     BecomesCandidate {
         term: Term,
         is_alone: bool,
+        trigger: Trigger,
     },
     Leads {
         term: Term,
         no_op: LogIndex,
+        tally: Tally,
     },
     Grants {
         ballot: Ballot,
+        term: Term,
         candidate: NodeId,
         theirs: LastEntry,
         own: LastEntry,
@@ -102,6 +105,15 @@ pub enum Election {
     Leaves,
 }
 
+/// Event that starts an election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trigger {
+    Timeout,
+    PreVotes,
+    /// The command `campaign`, or the leader's request to take over.
+    Request,
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub enum Objection {
     OlderTerm { theirs: Term, own: Term },
@@ -126,22 +138,89 @@ pub struct Tally {
     pub agreeing: Nodes,
     pub members: Configuration,
     pub is_majority: bool,
+    /// True if the node itself does not count yet, because its disk is still writing.
+    pub awaits_disk: bool,
+}
+
+/// Place up to which a follower's log matches the leader's (section 5.3).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Match {
+    /// The message begins with the first entry.
+    Start,
+    SameTerm {
+        index: LogIndex,
+        term: Term,
+    },
+    /// The follower has discarded the entry, which is therefore committed.
+    Snapshot {
+        index: LogIndex,
+    },
+}
+
+/// Fact from a follower's refusal that sets its next index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mismatch {
+    EndsAt {
+        last: LogIndex,
+    },
+    /// The leader has no entry of the follower's term, which begins at `first`.
+    UnknownTerm {
+        term: Term,
+        first: LogIndex,
+    },
+    /// The leader's entries of the follower's term end at `last`.
+    SharedTerm {
+        term: Term,
+        last: LogIndex,
+    },
+    /// The refusal points further back than an earlier confirmation.
+    Confirmed {
+        index: LogIndex,
+    },
+    /// The refusal points no further back than the refused entry.
+    Refused {
+        index: LogIndex,
+    },
+}
+
+/// What a follower does with its entries after those of a message that it has already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rest {
+    /// Only a conflict removes entries.
+    NoConflict,
+    /// That rule is off, but no entry follows.
+    Empty,
+    /// That rule is off, but the follower knows that these entries are committed.
+    Committed(Entries),
+}
+
+/// How much a follower takes of the leader's commit index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Extent {
+    All,
+    UpToMatch {
+        announced: LogIndex,
+    },
+    /// The rule is off, and the follower goes beyond the last entry that is known to match.
+    PastMatch {
+        matched: LogIndex,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Replication {
     Heartbeats { to: Nodes },
-    AnswersHeartbeat { leader: NodeId, restarts_timer: bool },
+    AnswersHeartbeat { leader: NodeId, restarts_timer: bool, matched: Match },
     Accepts { index: LogIndex, content: String },
     LogTooShort { previous: LogIndex, last: LogIndex },
     TermsDiffer { previous: LogIndex, own: Term, leaders: Term },
-    Appends { added: Entries, previous: LogIndex },
-    Replaces { removed: Entries, added: Entries },
-    RemovesWithoutConflict { removed: Entries },
-    HasEntries { entries: Entries },
+    Appends { added: Entries, matched: Match },
+    Replaces { removed: Entries, added: Entries, own: Term, leaders: Term },
+    RemovesWithoutConflict { removed: Entries, spared: Option<Entries> },
+    HasEntries { entries: Entries, rest: Rest },
     LearnsMatch { follower: NodeId, index: LogIndex },
     LearnsNothingNew { follower: NodeId, is_refusal: bool },
-    MovesBack { follower: NodeId, from: LogIndex, to: LogIndex },
+    MovesBack { follower: NodeId, from: LogIndex, to: LogIndex, mismatch: Mismatch },
     NeedsSnapshot { follower: NodeId, rejected: LogIndex },
     DoesNotLead { sender: NodeId },
 }
@@ -170,29 +249,36 @@ pub enum Commit {
     },
     Learns {
         entries: Entries,
+        extent: Extent,
     },
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Read {
     AwaitsOwnEntry,
-    AwaitsMajority,
+    AwaitsMajority { uses_leases: bool },
     AwaitsLeader { leader: NodeId },
     AsksAgain { leader: NodeId },
     IsAsked { follower: NodeId },
-    Tells { follower: NodeId, index: LogIndex },
+    Tells { follower: NodeId, index: LogIndex, by: Confirmation },
     IgnoresAnswer { from: NodeId },
     Confirmed { index: LogIndex, by: Confirmation },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Confirmation {
-    Majority,
+    Majority {
+        is_joint: bool,
+    },
+    /// The follower that asks is a majority together with the leader.
+    Asker(NodeId),
     OnlyVoter,
     Lease,
     Leader(NodeId),
     /// The rule is off.
     Nobody,
+    /// The rule is off that a leader first commits an entry of its own term.
+    BeforeOwnEntry,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -200,10 +286,27 @@ pub enum Snapshot {
     Saves { index: LogIndex },
     Discards { to: LogIndex },
     Sends { follower: NodeId },
-    GetsPart { index: LogIndex, offset: u64, is_stored: bool },
+    GetsPart { index: LogIndex, offset: u64, part: Part },
     Installs { index: LogIndex },
     LearnsProgress { follower: NodeId, bytes: u64 },
     LearnsInstalled { follower: NodeId, index: LogIndex },
+}
+
+/// What a follower makes of a part of a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Part {
+    Stored,
+    /// The follower has every entry that the snapshot covers.
+    Needless,
+    OutOfOrder,
+}
+
+/// Work that a leader must finish before it changes the members or hands the leadership over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pending {
+    OwnEntry,
+    Change,
+    Transfer,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -239,6 +342,7 @@ pub enum Other {
         leader: NodeId,
     },
     Refuses(Refusal),
+    RefusesWhile(Pending),
     /// The request had waited for a leader that the node no longer is or follows.
     AbandonsRequest,
 }

@@ -5,7 +5,7 @@ use kvraft_consensus::{Configuration, Input, Role};
 use kvraft_known_bugs::Bug;
 use kvraft_types::{LogIndex, NodeId};
 
-use super::super::reason::{Commit, Entries, Tally};
+use super::super::reason::{Commit, Entries, Extent, Tally};
 use super::{Step, tally};
 
 pub fn of(step: &Step) -> Option<Commit> {
@@ -15,7 +15,8 @@ pub fn of(step: &Step) -> Option<Commit> {
     let follows = before.role != Role::Leader || after.term > before.term;
     if follows || after.leader.is_some_and(|leader| leader != after.id) {
         let is_by_snapshot = after.snapshot_index > before.snapshot_index;
-        return (has_committed && !is_by_snapshot).then_some(Commit::Learns { entries });
+        let learns = || Commit::Learns { entries, extent: extent(step) };
+        return (has_committed && !is_by_snapshot).then(learns);
     }
     if !has_committed {
         return hindrance(step);
@@ -26,6 +27,24 @@ pub fn of(step: &Step) -> Option<Commit> {
         if old.is_majority { old } else { holders(step, &after.configuration, entries.last) };
     let term = step.log.get(entries.last)?.term;
     Some(Commit::Commits { entries, term, own_term: after.term, tally })
+}
+
+/// Compares a follower's new commit index with the message that has raised it.
+fn extent(step: &Step) -> Extent {
+    let Input::Receive { message, .. } = step.input else { return Extent::All };
+    let Message::AppendEntries { prev_log_index, entries, leader_commit, .. } = message else {
+        return Extent::All;
+    };
+    let own = step.after;
+    let matched = *prev_log_index + entries.len() as u64;
+    // A log that ends with an entry of the leader's term matches up to its end.
+    if own.commit_index > matched && own.last_term < own.term {
+        Extent::PastMatch { matched }
+    } else if own.commit_index < *leader_commit {
+        Extent::UpToMatch { announced: *leader_commit }
+    } else {
+        Extent::All
+    }
 }
 
 /// Returns the follower whose answer has raised its match index, and that index.
@@ -46,7 +65,7 @@ fn news(step: &Step) -> Option<(NodeId, LogIndex)> {
 
 /// Counts the voters of which the leader knows that they have entry `index` on disk.
 fn holders(step: &Step, members: &Configuration, index: LogIndex) -> Tally {
-    tally(members, |id| match step.before.peers.get(&id) {
+    tally(step, members, |id| match step.before.peers.get(&id) {
         Some(peer) => {
             peer.match_index >= index || news(step).is_some_and(|it| it.0 == id && it.1 >= index)
         }

@@ -5,7 +5,7 @@ use kvraft_consensus::raft::state::RoleState;
 use kvraft_consensus::{Input, Role};
 use kvraft_types::NodeId;
 
-use super::super::reason::{Ballot, Election, LastEntry, Loyalty, Objection};
+use super::super::reason::{Ballot, Election, LastEntry, Loyalty, Objection, Tally, Trigger};
 use super::{Step, tally};
 
 pub fn timeout(step: &Step) -> Election {
@@ -63,7 +63,7 @@ pub fn answer(step: &Step, candidate: NodeId, request: &Message) -> Option<Elect
         let is_repeated = (before.term, before.voted_for) == (after.term, Some(candidate));
         return Some(match ballot {
             Ballot::Vote if is_repeated => Election::RepeatsVote { candidate, term: after.term },
-            _ => Election::Grants { ballot, candidate, theirs, own },
+            _ => Election::Grants { ballot, term: after.term, candidate, theirs, own },
         });
     }
     let rival = after.voted_for.filter(|node| *node != candidate && ballot == Ballot::Vote);
@@ -99,8 +99,30 @@ pub fn count(step: &Step, from: NodeId, reply: &Message) -> Option<Election> {
         _ => return None,
     };
     let agrees = |id| if id == from { is_granted } else { votes.get(&id) == Some(&true) };
-    let tally = tally(&step.before.configuration, agrees);
+    let tally = tally(step, &step.before.configuration, agrees);
     Some(Election::Counts { ballot, from, is_granted, tally })
+}
+
+/// Counts the votes of a node that has just won, including the one in this step's message.
+fn winning_votes(step: &Step) -> Tally {
+    let last_voter = match step.input {
+        Input::Receive { from, message: Message::RequestVoteReply { .. } } => *from,
+        _ => step.after.id,
+    };
+    let has_voted = |id| match step.old_core.role_state() {
+        RoleState::Candidate { votes, .. } => votes.get(&id) == Some(&true),
+        _ => false,
+    };
+    tally(step, &step.before.configuration, |id| id == last_voter || has_voted(id))
+}
+
+fn trigger(step: &Step) -> Trigger {
+    match step.input {
+        Input::Receive { message: Message::PreVoteReply { .. }, .. } => Trigger::PreVotes,
+        Input::Receive { .. } => Trigger::Request,
+        Input::Campaign if !step.has_timer_expired() => Trigger::Request,
+        _ => Trigger::Timeout,
+    }
 }
 
 /// Explains why a node follows another one in a term in which it had wanted to lead.
@@ -111,15 +133,20 @@ pub fn giving_up(step: &Step) -> Option<Election> {
     (wanted && after.term == before.term).then_some(Election::GivesUp { leader })
 }
 
+pub fn candidacy(step: &Step) -> Option<Election> {
+    (step.after.elections_started > step.before.elections_started).then(|| {
+        let asks = |(_, it): (_, &Message)| matches!(it, Message::RequestVote { .. });
+        let is_alone = !step.sent().any(asks);
+        Election::BecomesCandidate { term: step.after.term, is_alone, trigger: trigger(step) }
+    })
+}
+
 pub fn new_role(step: &Step) -> Option<Election> {
     let (before, after) = (step.before, step.after);
     let term = after.term;
     Some(match (before.role, after.role) {
         _ if after.elections_won > before.elections_won => {
-            Election::Leads { term, no_op: after.last_index }
-        }
-        _ if after.elections_started > before.elections_started => {
-            Election::BecomesCandidate { term, is_alone: step.sent().next().is_none() }
+            Election::Leads { term, no_op: after.last_index, tally: winning_votes(step) }
         }
         (_, Role::PreCandidate) if step.has_timer_expired() && *step.input == Input::Elapsed => {
             Election::AsksForPreVotes { term }

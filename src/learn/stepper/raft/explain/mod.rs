@@ -5,15 +5,16 @@
 
 mod commit;
 mod election;
+mod read;
 mod replication;
 
 use kvraft_consensus::raft::{Message, Raft, SnapshotResult, quorum};
 use kvraft_consensus::{Configuration, Effect, Input, Refusal, Role};
 use kvraft_known_bugs::Bug;
-use kvraft_types::{LogIndex, NodeId};
+use kvraft_types::NodeId;
 
 use super::reason::{
-    Commit, Confirmation, Election, Nodes, Other, Read, Reason, Replication, Snapshot, Tally,
+    Commit, Election, Nodes, Other, Part, Pending, Read, Reason, Replication, Snapshot, Tally,
 };
 use crate::entry_text::content;
 use crate::stepped_core::Transition;
@@ -28,11 +29,17 @@ pub fn reasons(step: &Step) -> Vec<Reason> {
     // A new entry comes before the members and the commit that follow from it.
     let (accepted, effects): (Vec<_>, Vec<_>) =
         effects.partition(|it| matches!(it, Reason::Replication(Replication::Accepts { .. })));
-    let causes = [newer_term(step), election::giving_up(step).map(Reason::from), cause];
+    let causes = [
+        newer_term(step),
+        election::giving_up(step).map(Reason::from),
+        cause,
+        read::held(step).map(Reason::from),
+    ];
     let changes = [
         commit::of(step).map(Reason::from),
         end_of_joint_phase(step),
         new_members(step),
+        election::candidacy(step).map(Reason::from),
         election::new_role(step).map(Reason::from),
     ];
     let causes = causes.into_iter().flatten().chain(accepted);
@@ -40,10 +47,12 @@ pub fn reasons(step: &Step) -> Vec<Reason> {
 }
 
 /// Counts the voters among `members` for which `agrees` holds.
-fn tally(members: &Configuration, agrees: impl Fn(NodeId) -> bool) -> Tally {
-    let voters = members.voters.union(&members.outgoing).copied();
+fn tally(step: &Step, members: &Configuration, agrees: impl Fn(NodeId) -> bool) -> Tally {
+    let voters = Nodes::from_iter(members.voters.union(&members.outgoing).copied());
+    let own = step.after.id;
     Tally {
-        agreeing: voters.filter(|id| agrees(*id)).collect(),
+        awaits_disk: voters.contains(&own) && !agrees(own),
+        agreeing: voters.into_iter().filter(|id| agrees(*id)).collect(),
         is_majority: quorum::quorum(members, agrees),
         members: members.clone(),
     }
@@ -59,7 +68,6 @@ fn input(step: &Step) -> Option<Reason> {
         Input::Receive { from, message } => receive(step, *from, message)?,
         Input::Elapsed => timer(step)?,
         Input::Campaign => election::campaign(step)?.into(),
-        Input::Read { .. } if after.pending_reads > before.pending_reads => held_read(step)?.into(),
         Input::Propose(_) if step.effects.is_empty() => Other::HoldsWrite.into(),
         Input::Transfer { .. } if after.transfer_to != before.transfer_to => {
             let waits_for_log = !step.setup.bugs.has(Bug::TransferToLagging);
@@ -68,16 +76,6 @@ fn input(step: &Step) -> Option<Reason> {
         Input::SnapshotSaved { index } => Snapshot::Saves { index: *index }.into(),
         _ => return None,
     })
-}
-
-fn held_read(step: &Step) -> Option<Read> {
-    let after = step.after;
-    if after.role != Role::Leader {
-        return Some(Read::AwaitsLeader { leader: after.leader? });
-    }
-    let committed = step.log.get(after.commit_index).map_or(step.log.start.1, |it| it.term);
-    let is_early = committed < after.term && !step.setup.bugs.has(Bug::ReadBeforeNoop);
-    Some(if is_early { Read::AwaitsOwnEntry } else { Read::AwaitsMajority })
 }
 
 fn timer(step: &Step) -> Option<Reason> {
@@ -116,8 +114,14 @@ fn receive(step: &Step, from: NodeId, message: &Message) -> Option<Reason> {
         }
         Message::AppendEntries { .. } => replication::append(step, from, message)?.into(),
         Message::InstallSnapshot { snapshot_index: index, offset, .. } => {
-            let is_stored = has_effect(|it| matches!(it, Effect::WriteSnapshot { .. }));
-            Snapshot::GetsPart { index, offset, is_stored }.into()
+            let part = if has_effect(|it| matches!(it, Effect::WriteSnapshot { .. })) {
+                Part::Stored
+            } else if step.after.commit_index >= index {
+                Part::Needless
+            } else {
+                Part::OutOfOrder
+            };
+            Snapshot::GetsPart { index, offset, part }.into()
         }
         Message::TimeoutNow { .. } if from == step.after.id => Election::ShortensTimeout.into(),
         Message::TimeoutNow { .. } => Other::IsAskedToTakeOver { leader: from }.into(),
@@ -191,12 +195,17 @@ fn effect(step: &Step, effect: &Effect<Raft>) -> Option<Reason> {
         Effect::Accepted { index, .. } => {
             Replication::Accepts { index: *index, content: content(step.log.get(*index)?) }.into()
         }
-        Effect::ServeRead { at, .. } => confirmed_read(step, *at).into(),
+        Effect::ServeRead { at, .. } => {
+            Read::Confirmed { index: *at, by: read::confirmation(step, *at) }.into()
+        }
         Effect::Send { to, message: Message::ReadIndexReply { at, .. }, .. } => {
-            Read::Tells { follower: *to, index: *at }.into()
+            Read::Tells { follower: *to, index: *at, by: read::confirmation(step, *at) }.into()
         }
         Effect::Refuse { why: Refusal::NotLeader { .. }, .. } if !is_request => {
             Other::AbandonsRequest.into()
+        }
+        Effect::Refuse { why: Refusal::ChangeUnderWay, .. } => {
+            Other::RefusesWhile(pending_work(step)).into()
         }
         Effect::Refuse { why, .. } => Other::Refuses(why.clone()).into(),
         Effect::ReadSnapshot { to, offset: 0, .. } => Snapshot::Sends { follower: *to }.into(),
@@ -209,16 +218,16 @@ fn effect(step: &Step, effect: &Effect<Raft>) -> Option<Reason> {
     })
 }
 
-fn confirmed_read(step: &Step, index: LogIndex) -> Read {
-    let own = step.after;
-    let by = match step.input {
-        Input::Receive { from, message: Message::ReadIndexReply { .. } } => {
-            Confirmation::Leader(*from)
-        }
-        _ if quorum::quorum(&own.configuration, |id| id == own.id) => Confirmation::OnlyVoter,
-        Input::Read { .. } if step.setup.bugs.has(Bug::UnconfirmedReads) => Confirmation::Nobody,
-        Input::Read { .. } => Confirmation::Lease,
-        _ => Confirmation::Majority,
-    };
-    Read::Confirmed { index, by }
+fn pending_work(step: &Step) -> Pending {
+    if step.before.transfer_to.is_some() {
+        Pending::Transfer
+    } else if has_committed_own_entry(step) {
+        Pending::Change
+    } else {
+        Pending::OwnEntry
+    }
+}
+
+fn has_committed_own_entry(step: &Step) -> bool {
+    step.term_at(step.after.commit_index) == Some(step.after.term)
 }

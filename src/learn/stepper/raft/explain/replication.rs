@@ -2,9 +2,10 @@
 
 use kvraft_consensus::raft::{AppendResult, Message};
 use kvraft_consensus::{Effect, Role};
-use kvraft_types::{NodeId, Term};
+use kvraft_known_bugs::Bug;
+use kvraft_types::{LogIndex, NodeId, Term};
 
-use super::super::reason::{Entries, Replication};
+use super::super::reason::{Entries, Match, Mismatch, Replication, Rest};
 use super::Step;
 
 pub fn append(step: &Step, leader: NodeId, request: &Message) -> Option<Replication> {
@@ -30,19 +31,50 @@ pub fn append(step: &Step, leader: NodeId, request: &Message) -> Option<Replicat
         (AppendResult::Conflict { term, .. }, ..) => {
             Replication::TermsDiffer { previous, own: term, leaders: *prev_log_term }
         }
-        (_, Some(removed), Some(added)) => Replication::Replaces { removed, added },
-        (_, Some(removed), None) => Replication::RemovesWithoutConflict { removed },
-        (_, None, Some(added)) => Replication::Appends { added, previous: added.first.previous() },
+        (_, Some(removed), Some(added)) => {
+            let own = step.old_log.get(removed.first)?.term;
+            let leaders = step.log.get(added.first)?.term;
+            Replication::Replaces { removed, added, own, leaders }
+        }
+        (_, Some(removed), None) => {
+            let spared = range(entries.last()?.index.next(), removed.first.previous());
+            Replication::RemovesWithoutConflict { removed, spared }
+        }
+        (_, None, Some(added)) => {
+            Replication::Appends { added, matched: match_at(step, added.first.previous()) }
+        }
         (_, None, None) => match entries.first().zip(entries.last()) {
             Some((first, last)) => Replication::HasEntries {
                 entries: Entries { first: first.index, last: last.index },
+                rest: rest_after(step, last.index),
             },
-            None => {
-                let restarts_timer = step.after.role != Role::Learner;
-                Replication::AnswersHeartbeat { leader, restarts_timer }
-            }
+            None => Replication::AnswersHeartbeat {
+                leader,
+                restarts_timer: step.after.role != Role::Learner,
+                matched: match_at(step, previous),
+            },
         },
     })
+}
+
+fn range(first: LogIndex, last: LogIndex) -> Option<Entries> {
+    (first <= last).then_some(Entries { first, last })
+}
+
+fn match_at(step: &Step, index: LogIndex) -> Match {
+    match step.term_at(index) {
+        _ if index == LogIndex(0) => Match::Start,
+        Some(term) => Match::SameTerm { index, term },
+        None => Match::Snapshot { index },
+    }
+}
+
+/// Explains why the entries after `index` have stayed.
+fn rest_after(step: &Step, index: LogIndex) -> Rest {
+    if !step.setup.bugs.has(Bug::ShortAppendTruncates) {
+        return Rest::NoConflict;
+    }
+    range(index.next(), step.after.last_index).map_or(Rest::Empty, Rest::Committed)
 }
 
 /// Explains what a leader learns from the answer of one of its followers.
@@ -59,8 +91,19 @@ pub fn progress(step: &Step, follower: NodeId, result: AppendResult) -> Replicat
         {
             Replication::NeedsSnapshot { follower, rejected }
         }
-        AppendResult::Conflict { .. } if new.next_index < old.next_index => {
-            Replication::MovesBack { follower, from: old.next_index, to: new.next_index }
+        AppendResult::Conflict { rejected, term, index } if new.next_index < old.next_index => {
+            let to = new.next_index;
+            let has_term = step.term_at(to.previous()) == Some(term);
+            let mismatch = match term {
+                Term(0) if to == index => Mismatch::EndsAt { last: index.previous() },
+                Term(1..) if has_term && step.term_at(to) != Some(term) => {
+                    Mismatch::SharedTerm { term, last: to.previous() }
+                }
+                Term(1..) if to == index => Mismatch::UnknownTerm { term, first: index },
+                _ if to == old.match_index.next() => Mismatch::Confirmed { index: old.match_index },
+                _ => Mismatch::Refused { index: rejected },
+            };
+            Replication::MovesBack { follower, from: old.next_index, to, mismatch }
         }
         _ => Replication::LearnsNothingNew { follower, is_refusal: true },
     }

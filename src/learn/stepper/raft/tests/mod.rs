@@ -1,6 +1,8 @@
-//! Random runs in which each reason is compared with the nodes' states and with the paper's rule.
+//! Scripts and random runs in which each explanation must be true, and must suffice.
 
+mod facts;
 mod oracle;
+mod sufficiency;
 
 use std::collections::BTreeSet;
 
@@ -13,7 +15,8 @@ use super::OUTSIDE_THE_CORE;
 use crate::group::Group;
 use crate::network::Selection;
 use crate::setup::Setup;
-use oracle::{Memory, Move};
+use crate::tests::replay::{Examiner, Move, course};
+use facts::Memory;
 
 const MOVES: usize = 600;
 
@@ -23,7 +26,7 @@ const NODES: u64 = 5;
 /// Makes a move other than a delivery.
 fn disturb(group: &mut Group<Raft>, random: &mut Random) {
     let node = NodeId(1 + random.below(NODES));
-    let leader = group.roles().leader.unwrap_or(node);
+    let leader = group.situation().leader.unwrap_or(node);
     let change = match random.below(6) {
         0 | 1 => MembershipChange::AddLearner { node, address: String::new() },
         2 | 3 => MembershipChange::Promote { node },
@@ -66,10 +69,11 @@ fn run(seed: u64, bug: Option<Bug>) -> BTreeSet<String> {
     };
     let mut group = Group::<Raft>::new(NODES - 2, setup, &[]);
     (NODES - 1..=NODES).for_each(|id| group.join(NodeId(id)));
-    let mut memory = Memory::default();
+    let mut examiner = Examiner::<Memory>::default();
     let mut kinds = BTreeSet::new();
     for number in 0..MOVES {
         group.take_frame(String::new());
+        group.take_trace();
         let before = group.clone();
         let in_flight = group.network.in_flight.len() as u64;
         let writing = group.node_ids().into_iter().find(|id| group.is_writing(*id));
@@ -88,10 +92,10 @@ fn run(seed: u64, bug: Option<Bug>) -> BTreeSet<String> {
             assert!(bug.is_some(), "{context}: {violation}");
             break;
         }
-        let made = Move { setup, before: &before, after: &group, delivered: delivered.as_ref() };
-        memory.observe(&made);
-        for (id, reason) in group.reasons() {
-            assert!(made.is_true(*id, reason, &memory), "{context}: node {id}: {reason:?}");
+        let delivered = delivered.as_ref();
+        let made = Move { setup, command: &[], before: &before, after: &group, delivered };
+        assert_eq!(examiner.examine(&made), Ok(()), "{context}");
+        for (_, reason) in group.reasons() {
             let name = format!("{reason:?}");
             kinds.insert(name.split([' ', ')']).next().unwrap().to_owned());
         }
@@ -101,7 +105,7 @@ fn run(seed: u64, bug: Option<Bug>) -> BTreeSet<String> {
 }
 
 /// Returns a node that has received a message or changed its state, without any reason.
-fn unexplained_node(made: &Move<'_>) -> Option<NodeId> {
+fn unexplained_node(made: &Move<'_, Raft>) -> Option<NodeId> {
     made.after.node_ids().into_iter().find(|id| {
         let Some((old, new)) = made.before.core(*id).zip(made.after.core(*id)) else {
             return false;
@@ -116,16 +120,75 @@ fn unexplained_node(made: &Move<'_>) -> Option<NodeId> {
 }
 
 #[test]
-fn every_reason_is_true_with_all_rules_on() {
-    let kinds = BTreeSet::from_iter((0..30).flat_map(|seed| run(seed, None)));
+fn every_reason_is_true_and_suffices_with_all_rules_on() {
+    let kinds =
+        BTreeSet::from_iter((0..kvraft_sweep::size(15, 60)).flat_map(|seed| run(seed, None)));
     // Only `RemovesWithoutConflict` and `Invalid` need a bug or a forged message.
     assert!(kinds.len() >= 60, "the runs have given only {} kinds: {kinds:#?}", kinds.len());
 }
 
 #[test]
-fn every_reason_is_true_with_each_rule_off() {
+fn every_reason_is_true_and_suffices_with_each_rule_off() {
     for bug in Bug::ALL.iter().filter(|bug| !OUTSIDE_THE_CORE.contains(bug)) {
         (0..kvraft_sweep::size(1, 3))
             .for_each(|seed| _ = run(u64::from(bug.number()) * 3 + seed, Some(*bug)));
     }
+}
+
+#[test]
+fn every_reason_in_the_course_is_true_and_suffices() {
+    let mut examiner = Examiner::<Memory>::default();
+    for (name, script) in course() {
+        assert_eq!(examiner.examine_script(&script), Ok(()), "{name}");
+    }
+    assert_eq!(examiner.decisions.len(), 22, "{:#?}", examiner.decisions);
+}
+
+const REFUSED_VOTE: &str = "cluster 3 logs=2|2,2|2,2\ncampaign 1\ndeliver";
+
+const JOINT_COMMIT: &str = "cluster 3
+    quietly campaign 3; deliver; join 4; join 5; member 3 add 4 add 5; run 200
+    member 3 promote 4 promote 5
+    quietly deliver 3 4; deliver 3 5; deliver 4 3; deliver 5 3; deliver 3 1; deliver 1 3";
+
+const LATE_COPY: &str = "cluster 3 bug=short-append-truncates
+    quietly campaign 1; run 50; propose 1 x=1; duplicate 1 2; hold 1 2 nth=2; propose 1 x=2
+    quietly run 50; release; deliver 1 2";
+
+const LEASE_READ: &str = "cluster 3 reads=by-lease\nquietly elapse 150; campaign 1; run 60; read 1";
+
+const PROBE: &str = "cluster 3 logs=2,4|2,3|2,4\ncampaign 1\ndeliver";
+
+/// Asserts that the oracle accepts a script, but not with other words in its sentences.
+fn assert_rejected(script: &str, decision: &str, old: &'static str, new: &'static str) {
+    let mut examiner = Examiner::<Memory>::default();
+    assert_eq!(examiner.examine_script(script), Ok(()));
+    examiner.rewording = Some((old, new));
+    let complaint = examiner.examine_script(script).expect_err(new);
+    assert!(complaint.contains(decision), "{complaint}");
+}
+
+#[test]
+fn the_oracle_rejects_a_wrong_sentence() {
+    assert_rejected(REFUSED_VOTE, "refuses a vote", "its own at 3", "its own at 4");
+    assert_rejected(
+        JOINT_COMMIT,
+        "commits",
+        "old voters (nodes 1 and 3)",
+        "old voters (nodes 2 and 3)",
+    );
+    assert_rejected(PROBE, "accepts a heartbeat", "both have term 2", "both have term 3");
+}
+
+#[test]
+fn the_oracle_rejects_a_sentence_that_is_true_but_does_not_suffice() {
+    let terms = "both logs end in term 2, the candidate's";
+    assert_rejected(REFUSED_VOTE, "refuses a vote", terms, "the candidate's log ends");
+    let both = "both a majority of the old voters (nodes 1 and 3) and a majority of the new ones";
+    assert_rejected(JOINT_COMMIT, "commits", both, "a majority");
+    let spared = "It keeps entry 4 only because it knows of the commit";
+    assert_rejected(LATE_COPY, "late copy", spared, "Nothing conflicts, so it removes nothing");
+    assert_rejected(LEASE_READ, "serves a read", "its lease is running, so ", "");
+    let matched = ": its log matches the leader's at entry 2, where both have term 2";
+    assert_rejected(PROBE, "accepts a heartbeat", matched, "");
 }

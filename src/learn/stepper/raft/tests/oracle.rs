@@ -1,134 +1,33 @@
-//! Checks of a reason against the states around a move, and against figure 2 of the Raft paper.
+//! Checks that a reason is true, by the states around a move and by figure 2 of the Raft paper.
 //!
 //! They use neither the core's effects nor its functions for majorities and logs.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use kvraft_consensus::raft::{AppendResult, Message, Raft, SnapshotResult};
-use kvraft_consensus::{Configuration, Consensus, Entry, Payload, Refusal, Role, Status};
+use kvraft_consensus::raft::{AppendResult, Message, SnapshotResult};
+use kvraft_consensus::{Entry, Payload, Refusal, Role, Status};
 use kvraft_known_bugs::Bug;
-use kvraft_types::{Instant, LogIndex, NodeId, Term};
+use kvraft_types::{LogIndex, NodeId};
 
 use super::super::reason::{
-    Ballot, Commit, Confirmation, Election, Entries, LastEntry, Loyalty, Nodes, Objection, Other,
-    Read, Reason, Replication, Snapshot, Tally,
+    Ballot, Commit, Confirmation, Election, Entries, Nodes, Objection, Other, Part, Pending, Read,
+    Reason, Replication, Snapshot, Tally,
 };
+use super::facts::{Facts, is_behind, is_majority, last_entry, term_at};
 use crate::entry_text::content;
-use crate::group::Group;
-use crate::log::Log;
-use crate::network::Envelope;
-use crate::setup::Setup;
-
-const SHORTEST_TIMEOUT_MILLIS: u128 = 150;
-
-pub struct Move<'a> {
-    pub setup: Setup,
-    pub before: &'a Group<Raft>,
-    pub after: &'a Group<Raft>,
-    pub delivered: Option<&'a Envelope<Message>>,
-}
-
-/// Votes, confirmations and heartbeats that the nodes have received so far.
-#[derive(Default)]
-pub struct Memory {
-    /// Candidate, term and voter of each granted vote or pre-vote that has arrived.
-    grants: BTreeSet<(NodeId, Term, NodeId)>,
-    /// Highest index that a follower has confirmed, by leader, term and follower.
-    confirmed: BTreeMap<(NodeId, Term, NodeId), LogIndex>,
-    heard_leader: BTreeMap<NodeId, Instant>,
-}
-
-impl Memory {
-    pub fn observe(&mut self, made: &Move<'_>) {
-        let Some(&Envelope { from, to, ref message, .. }) = made.delivered else { return };
-        match *message {
-            Message::RequestVoteReply { term, granted: true }
-            | Message::PreVoteReply { next_term: term, granted: true, .. } => {
-                self.grants.insert((to, term, from));
-            }
-            Message::AppendEntriesReply { term, result: AppendResult::Matched(index), .. }
-            | Message::InstallSnapshotReply {
-                term,
-                snapshot_index: index,
-                result: SnapshotResult::Installed,
-            } => {
-                let known = self.confirmed.entry((to, term, from)).or_default();
-                *known = index.max(*known);
-            }
-            Message::AppendEntries { term, .. } | Message::InstallSnapshot { term, .. }
-                if made.after.core(to).is_some_and(|core| core.status().term == term) =>
-            {
-                self.heard_leader.insert(to, made.after.now());
-            }
-            _ => {}
-        }
-    }
-}
-
-/// Section 6: a joint configuration needs separate majorities of the old and the new voters.
-fn is_majority(nodes: &Nodes, members: &Configuration) -> bool {
-    let of = |voters: &Nodes| voters.intersection(nodes).count() * 2 > voters.len();
-    of(&members.voters) && (members.outgoing.is_empty() || of(&members.outgoing))
-}
-
-/// Section 5.4.1: the later term wins, and for equal terms the longer log.
-fn is_behind(log: LastEntry, other: LastEntry) -> bool {
-    log.term < other.term || (log.term == other.term && log.index < other.index)
-}
-
-fn term_at(log: &Log, index: LogIndex) -> Option<Term> {
-    log.get(index).map(|entry| entry.term).or((index == log.start.0).then_some(log.start.1))
-}
-
-fn last_entry(log: &Log) -> LastEntry {
-    LastEntry { index: log.last_index(), term: term_at(log, log.last_index()).unwrap() }
-}
-
-/// One node's part in a move.
-struct Facts<'a> {
-    made: &'a Move<'a>,
-    memory: &'a Memory,
-    old: Status,
-    new: Status,
-    old_log: Log,
-    log: Log,
-    sender: Option<NodeId>,
-    message: Option<&'a Message>,
-}
-
-impl Move<'_> {
-    pub fn is_true(&self, id: NodeId, reason: &Reason, memory: &Memory) -> bool {
-        let (Some(old), Some(new)) = (self.before.core(id), self.after.core(id)) else {
-            return false;
-        };
-        let facts = Facts {
-            made: self,
-            memory,
-            old: old.status(),
-            new: new.status(),
-            old_log: self.before.log(id),
-            log: self.after.log(id),
-            sender: self.delivered.map(|envelope| envelope.from),
-            message: self.delivered.map(|envelope| &envelope.message),
-        };
-        // The state before a restart says nothing about a sole voter that then elects itself.
-        if self.after.restarts(id) > self.before.restarts(id) {
-            return is_majority(&[id].into(), &facts.new.configuration);
-        }
-        match reason {
-            Reason::Election(reason) => facts.election(reason),
-            Reason::Replication(reason) => facts.replication(reason),
-            Reason::Commit(reason) => facts.commit(reason),
-            Reason::Read(reason) => facts.read(reason),
-            Reason::Snapshot(reason) => facts.snapshot(reason),
-            Reason::Other(reason) => facts.other(reason),
-        }
-    }
-}
 
 impl Facts<'_> {
-    fn is_off(&self, rule: Bug) -> bool {
-        self.made.setup.bugs.has(rule)
+    pub fn is_true(&self, reason: &Reason) -> bool {
+        // The state before a restart says nothing about a sole voter that then elects itself.
+        if self.made.has_restarted(self.new.id) {
+            return is_majority(&[self.new.id].into(), &self.new.configuration);
+        }
+        match reason {
+            Reason::Election(reason) => self.election(reason),
+            Reason::Replication(reason) => self.replication(reason),
+            Reason::Commit(reason) => self.commit(reason),
+            Reason::Read(reason) => self.read(reason),
+            Reason::Snapshot(reason) => self.snapshot(reason),
+            Reason::Other(reason) => self.other(reason),
+        }
     }
 
     fn is_from(&self, node: &NodeId) -> bool {
@@ -153,34 +52,8 @@ impl Facts<'_> {
         self.old.role == Role::Leader || self.new.role == Role::Leader
     }
 
-    fn is_voter(&self) -> bool {
-        let Configuration { voters, outgoing, .. } = &self.new.configuration;
-        voters.contains(&self.new.id) || outgoing.contains(&self.new.id)
-    }
-
     fn are_members(&self, nodes: &Nodes) -> bool {
         !nodes.is_empty() && nodes.is_subset(&self.old.configuration.members())
-    }
-
-    fn request(&self, ballot: Ballot) -> Option<LastEntry> {
-        match (ballot, self.message?) {
-            (Ballot::PreVote, &Message::PreVote { last_log_term, last_log_index, .. })
-            | (Ballot::Vote, &Message::RequestVote { last_log_term, last_log_index, .. }) => {
-                Some(LastEntry { term: last_log_term, index: last_log_index })
-            }
-            _ => None,
-        }
-    }
-
-    fn is_loyal(&self, loyalty: Loyalty) -> bool {
-        let heard = self.memory.heard_leader.get(&self.new.id);
-        let is_recent =
-            |at: &Instant| self.made.after.now().since(*at).as_millis() < SHORTEST_TIMEOUT_MILLIS;
-        match loyalty {
-            Loyalty::Leads => self.old.role == Role::Leader,
-            Loyalty::HeardLeader => heard.is_some_and(is_recent),
-            Loyalty::HeardLeaderOrStarted => self.made.setup.leases,
-        }
     }
 
     /// Checks that only voters count, that each really agrees, and the conclusion.
@@ -206,15 +79,18 @@ impl Facts<'_> {
             Election::AsksForPreVotes { term } => {
                 (*term, new.role) == (old.term, Role::PreCandidate)
             }
-            Election::BecomesCandidate { term, is_alone } => {
+            Election::BecomesCandidate { term, is_alone, .. } => {
                 let has_others = old.configuration.members().iter().any(|id| *id != new.id);
                 *term > old.term && new.voted_for == Some(new.id) && *is_alone != has_others
             }
-            Election::Leads { term, no_op } => {
+            Election::Leads { term, no_op, tally } => {
                 let entry = self.log.get(*no_op).map(|entry| (entry.term, &entry.payload));
-                *term == new.term && entry == Some((*term, &Payload::Noop))
+                *term == new.term
+                    && entry == Some((*term, &Payload::Noop))
+                    && tally.is_majority
+                    && self.is_sound(tally, |id| self.supports(id, Ballot::Vote, *term))
             }
-            Election::Grants { ballot, candidate, theirs, own } => {
+            Election::Grants { ballot, candidate, theirs, own, .. } => {
                 let is_free = match ballot {
                     Ballot::PreVote => old.role != Role::Leader,
                     Ballot::Vote => old.voted_for.is_none() || new.term > old.term,
@@ -235,7 +111,7 @@ impl Facts<'_> {
             }
             Election::Counts { ballot, from, is_granted, tally } => {
                 let term = if *ballot == Ballot::Vote { old.term } else { old.term.next() };
-                let agrees = |id| id == new.id || self.memory.grants.contains(&(new.id, term, id));
+                let agrees = |id| self.supports(id, *ballot, term);
                 self.is_from(from)
                     && (!is_granted || agrees(*from))
                     && tally.members == old.configuration
@@ -289,7 +165,7 @@ impl Facts<'_> {
             |status: &Status, id| status.peers.get(id).map(|it| (it.match_index, it.next_index));
         match reason {
             Replication::Heartbeats { to } => self.leads() && self.are_members(to),
-            Replication::AnswersHeartbeat { leader, restarts_timer } => {
+            Replication::AnswersHeartbeat { leader, restarts_timer, .. } => {
                 self.is_from(leader)
                     && sent.is_empty()
                     && log.entries == old_log.entries
@@ -308,20 +184,18 @@ impl Facts<'_> {
                     && term_at(old_log, *previous) == Some(*own)
                     && own != leaders
             }
-            Replication::Appends { added, previous } => {
-                has_taken(added)
-                    && *previous == old_log.last_index()
-                    && added.first == previous.next()
+            Replication::Appends { added, .. } => {
+                has_taken(added) && added.first == old_log.last_index().next()
             }
-            Replication::Replaces { removed, added } => {
+            Replication::Replaces { removed, added, .. } => {
                 has_taken(added)
                     && (removed.first, removed.last) == (added.first, old_log.last_index())
                     && term_at(old_log, removed.first) != term_at(log, removed.first)
             }
-            Replication::RemovesWithoutConflict { removed } => {
+            Replication::RemovesWithoutConflict { removed, .. } => {
                 self.is_off(Bug::ShortAppendTruncates) && removed.first == log.last_index().next()
             }
-            Replication::HasEntries { entries } => {
+            Replication::HasEntries { entries, .. } => {
                 let has = |it: &Entry| {
                     it.index <= old_log.start.0 || term_at(old_log, it.index) == Some(it.term)
                 };
@@ -338,7 +212,7 @@ impl Facts<'_> {
                     && matched(&self.new) <= matched(&self.old)
                     && *is_refusal != is_match
             }
-            Replication::MovesBack { follower, from, to } => {
+            Replication::MovesBack { follower, from, to, .. } => {
                 let next = |status| peer(status, follower).map(|(_, next)| next);
                 (next(&self.old), next(&self.new)) == (Some(*from), Some(*to)) && to < from
             }
@@ -352,11 +226,6 @@ impl Facts<'_> {
                 self.is_from(sender) && !self.old.peers.contains_key(sender)
             }
         }
-    }
-
-    fn confirmed_by(&self, follower: NodeId) -> LogIndex {
-        let key = (self.new.id, self.new.term, follower);
-        self.memory.confirmed.get(&key).copied().unwrap_or_default()
     }
 
     /// Figure 2: a leader commits entry N if a majority has it, and its term is the current one.
@@ -389,7 +258,7 @@ impl Facts<'_> {
                 is_sound(tally, *index) && !tally.is_majority && may_count(*index)
             }
             Commit::Announces { to } => self.leads() && self.are_members(to),
-            Commit::Learns { entries } => is_new(entries) && new.applied_index >= entries.last,
+            Commit::Learns { entries, .. } => is_new(entries) && new.applied_index >= entries.last,
         }
     }
 
@@ -398,14 +267,14 @@ impl Facts<'_> {
         let has_own_commit = term_at(&self.log, new.commit_index) == Some(new.term);
         match reason {
             Read::AwaitsOwnEntry => self.leads() && !has_own_commit,
-            Read::AwaitsMajority => {
+            Read::AwaitsMajority { .. } => {
                 self.leads() && (has_own_commit || self.is_off(Bug::ReadBeforeNoop))
             }
             Read::AwaitsLeader { leader } | Read::AsksAgain { leader } => {
                 new.leader == Some(*leader)
             }
             Read::IsAsked { follower } => self.is_from(follower) && self.leads(),
-            Read::Tells { index, follower } => {
+            Read::Tells { index, follower, .. } => {
                 let tells =
                     |it: &Message| matches!(it, Message::ReadIndexReply { at, .. } if at == index);
                 self.leads() && *index <= new.commit_index && self.has_sent(*follower, tells)
@@ -420,6 +289,7 @@ impl Facts<'_> {
                     Confirmation::OnlyVoter => new.configuration.voters == [new.id].into(),
                     Confirmation::Lease => self.made.setup.leases,
                     Confirmation::Nobody => self.is_off(Bug::UnconfirmedReads),
+                    Confirmation::BeforeOwnEntry => self.is_off(Bug::ReadBeforeNoop),
                     _ => self.old.pending_reads > 0,
                 };
                 is_justified && self.leads() && *index <= new.commit_index
@@ -438,11 +308,16 @@ impl Facts<'_> {
                 self.leads() && self.are_members(&[*follower].into())
                     || new.peers.contains_key(follower)
             }
-            Snapshot::GetsPart { index, offset, .. } => matches!(
-                self.message,
-                Some(Message::InstallSnapshot { snapshot_index, offset: sent, .. })
-                    if (snapshot_index, sent) == (index, offset)
-            ),
+            Snapshot::GetsPart { index, offset, part } => {
+                let Some(Message::InstallSnapshot { snapshot_index, offset: sent, .. }) =
+                    self.message
+                else {
+                    return false;
+                };
+                let has_entry =
+                    self.old.commit_index >= *index || self.old_log.get(*index).is_some();
+                (snapshot_index, sent) == (index, offset) && (*part != Part::Needless || has_entry)
+            }
             Snapshot::Installs { index } => new.snapshot_index == *index,
             Snapshot::LearnsProgress { follower, bytes } => {
                 let Some(Message::InstallSnapshotReply { result, .. }) = self.message else {
@@ -485,6 +360,14 @@ impl Facts<'_> {
             Other::IsAskedToTakeOver { leader } => self.is_from(leader),
             Other::Refuses(Refusal::NotLeader { leader }) => !self.leads() && new.leader == *leader,
             Other::Refuses(_) => self.leads(),
+            Other::RefusesWhile(Pending::Transfer) => old.transfer_to.is_some(),
+            Other::RefusesWhile(Pending::OwnEntry) => {
+                term_at(&self.log, old.commit_index) != Some(old.term)
+            }
+            Other::RefusesWhile(Pending::Change) => {
+                let is_change = |it: &Entry| matches!(it.payload, Payload::Configuration(_));
+                self.log.entries.iter().any(|it| it.index > old.commit_index && is_change(it))
+            }
             Other::AbandonsRequest => (new.leader, new.term) != (old.leader, old.term),
         }
     }

@@ -1,6 +1,10 @@
+pub mod decision;
+mod kvctl_words;
+pub mod replay;
+
 use kvraft_types::Random;
 
-use crate::{COMMANDS, Frame, Interpreter, Replayer, Run, Script};
+use crate::{COMMANDS, Frame, Interpreter, Part, Replayer, Run, Script};
 
 fn run(script: &str) -> Result<Run, String> {
     Script::parse(script).run("test").map_err(|error| error.to_string())
@@ -16,7 +20,7 @@ fn an_error_names_its_line_and_what_is_possible() {
         ("delver 1 2", "`delver` is not a command; choose one of cluster, propose"),
         ("deliver 1", "`deliver [FROM TO [nth=N]]`"),
         ("deliver 1 4", "there is no node 4; the cluster has nodes 1, 2 and 3"),
-        ("crash 1 2", "`crash NODE`"),
+        ("read 1 2", "`read NODE`"),
         ("crash one", "a node from 1 to 9, found `one`"),
         ("join 2", "node 2 exists already"),
         ("propose 1 'x", "a quote is not closed"),
@@ -33,6 +37,8 @@ fn an_error_names_its_line_and_what_is_possible() {
         ("crash leader", "there is no leader now"),
         ("retry 1", "no client has sent a write"),
         ("run 5x", "5x"),
+        ("hide log", "`log` is not a part of the page; choose `all` or some of logs"),
+        ("reveal", "name some parts"),
         ("expect-break heal", "no property broke"),
     ] {
         let error = run(&format!("# A note.\r\ncluster 3\r\n\r\n{line}\r\n")).unwrap_err();
@@ -85,17 +91,38 @@ fn a_run_continues_from_any_step_as_a_script_would() {
 }
 
 #[test]
-fn words_of_kvctl_are_accepted_and_recorded_as_numbers() {
-    let start = "cluster 3\nquietly campaign 2; deliver\n";
-    for (line, recorded) in [
-        ("kill leader", "crash 2"),
-        ("isolate follower,3", "partition 1,3"),
-        ("elapse 0.01s", "elapse 10"),
-        ("put x 'a b'", "propose 2 'x=a b'"),
-        ("propose leader leader 'a;b' # c;d", "propose 2 leader 'a;b'"),
-        ("quietly crash leader;run 1s; get", "quietly crash 2; run 1000; read 1"),
+fn hide_and_reveal_make_no_step_and_apply_to_the_next() {
+    let script = "hide all\nreveal logs\ncluster 3\nheal\n# A note.\nreveal all\nhide terms, lies\n\
+                  heal\nheal\nreveal lies";
+    let frames = run(script).unwrap().frames;
+    let all_but_logs = Part::all().filter(|part| *part != Part::Logs).collect();
+    let expected = [
+        Some(all_but_logs),
+        None,
+        Some([Part::Terms, Part::Lies].into()),
+        Some([Part::Terms].into()),
+    ];
+    assert_eq!(Vec::from_iter(frames.iter().map(|frame| frame.hidden.clone())), expected);
+    assert_eq!(frames[2].note, ["A note."]);
+    let typed = Replayer::default().continue_after(&commands(&frames), "reveal all");
+    assert!(typed.unwrap_err().contains("write them into the script"));
+}
+
+#[test]
+fn a_partition_names_all_its_sides() {
+    for (line, expected) in [
+        ("partition 1|2", "The network splits into 3 sides: node 1; node 2; nodes 3, 4 and 5."),
+        ("partition 2,4", "The network separates nodes 2 and 4 from nodes 1, 3 and 5."),
+        ("partition all", "The partition separates nothing: all nodes are on one side."),
+        ("campaign 1\npartition 1", "in flight already can still arrive."),
+        (
+            "partition 1,2\ncampaign 1",
+            "is cut off from nodes 3, 4 and 5, so what it sends there is lost.",
+        ),
     ] {
-        assert_eq!(run(&format!("{start}{line}")).unwrap().frames[2].command, recorded);
+        let mut last = run(&format!("cluster 5\n{line}")).unwrap().frames.pop().unwrap();
+        let text = last.sentences.pop().unwrap().text;
+        assert!(text.ends_with(expected), "{line}: {text}");
     }
 }
 
