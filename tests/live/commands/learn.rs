@@ -48,9 +48,12 @@ fn errors_and_violations_have_their_exit_codes() {
 }
 
 #[test]
-fn the_manual_has_every_command() {
+fn the_manual_has_every_command_and_part() {
     let manual = include_str!("../../../docs/learn.md").replace("\\|", "|");
     for (form, _) in kvraft_stepper::COMMANDS {
         assert!(manual.contains(&format!("`{form}`")), "{form}");
+    }
+    for name in kvraft_stepper::Part::all().map(kvraft_stepper::Part::name) {
+        assert!(manual.contains(&format!("`{name}`")), "{name}");
     }
 }

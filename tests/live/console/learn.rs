@@ -95,6 +95,8 @@ fn figure_8_runs_both_ways_and_can_be_left_saved_and_opened() {
     }
     wait_for(page, "verdict", "Yes, it can.");
     assert!(!text(page, "nodes").to_string().contains("x=1"));
+    // The exercise takes room from the sequence diagram.
+    page.click("#end-exercise");
     for picture in pictures.iter().rev() {
         press(page, "ArrowLeft");
         assert_eq!(text(page, "stepper"), *picture);
@@ -124,6 +126,67 @@ fn figure_8_runs_both_ways_and_can_be_left_saved_and_opened() {
     wait_for(page, "position", "step 0 of 24");
     press(page, "End");
     assert_eq!(text(page, "nodes"), own);
+}
+
+/// Returns the ids of the panels on the screen.
+fn panels(page: &mut Browser) -> Value {
+    let all = "[...document.querySelectorAll('#stepper section, #reasons')]";
+    page.evaluate(&format!("{all}.filter((it) => it.checkVisibility()).map((it) => it.id)"))
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn the_first_lesson_shows_no_word_panel_or_move_before_its_note() {
+    let lessons = Lessons::start(&["first-steps"]);
+    let page = &mut lessons.open();
+    reduce_motion(page);
+    assert_eq!(panels(page), json!(["story", "ring-panel"]));
+    assert_eq!(page.evaluate("document.querySelectorAll('#ring [role=button]').length"), 0);
+    seek(page, 2);
+    page.click("#ring-node-1");
+    let moves = "[...document.querySelectorAll('#choice-body button')].map((it) => it.textContent)";
+    assert_eq!(page.evaluate(moves), json!(["Write", "Read"]));
+
+    let mut notes = String::new();
+    for step in 0..=page.evaluate("Number(slider.max)").as_u64().unwrap() {
+        seek(page, step);
+        notes += text(page, "note").as_str().unwrap();
+        let shown = page.evaluate("stepper.innerText + ring.textContent").to_string();
+        for word in ["leader", "vote", "election", "term", "commit", "index", "no-op", "match"] {
+            assert!(!shown.contains(word) || notes.contains(word), "step {step}: {word}");
+        }
+    }
+    assert_eq!(panels(page).as_array().unwrap().len(), 6);
+
+    // A saved script hides the same parts.
+    page.click("#edit");
+    page.click("#run");
+    wait_for(page, "position", "step 0 of");
+    assert_eq!(panels(page), json!(["story", "ring-panel"]));
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn an_exercise_stays_with_its_moves_until_it_is_closed() {
+    let lessons = Lessons::start(&["first-steps"]);
+    let page = &mut lessons.open();
+    reduce_motion(page);
+    let is_shown = |page: &mut Browser| page.evaluate("exercise.checkVisibility()") == true;
+    assert!(!is_shown(page));
+    press(page, "End");
+    wait_for(page, "exercise", "Try it: click node 1");
+    make_move(page, "crash 1");
+    assert!(is_shown(page));
+
+    page.evaluate("document.getElementById('why').textContent = ''");
+    page.command("Page.reload", json!({}));
+    page.until("document.getElementById('why')?.textContent.includes('Node 1 crashes')");
+    press(page, "Home");
+    assert!(is_shown(page));
+    assert_eq!(page.evaluate("line.checkVisibility()"), true);
+    page.click("#end-exercise");
+    assert!(!is_shown(page));
+    assert_eq!(page.evaluate("line.checkVisibility()"), false);
 }
 
 #[test]

@@ -58,6 +58,20 @@ fn no_lesson_or_challenge_is_clipped() {
 
 #[test]
 #[ignore = "needs Chromium"]
+fn a_phone_shows_all_logs_of_figure_8_without_scrolling() {
+    let lessons = Lessons::start(&["figure-8"]);
+    let page = &mut lessons.open();
+    resize(page, PHONE);
+    let fits = "nodes.getBoundingClientRect().bottom <= transport.getBoundingClientRect().top";
+    // The last step adds the conclusion and the exercise.
+    for step in 0..page.evaluate("Number(slider.max)").as_u64().unwrap() {
+        seek(page, step);
+        assert_eq!(page.evaluate(fits), true, "step {step}");
+    }
+}
+
+#[test]
+#[ignore = "needs Chromium"]
 fn no_dialog_covers_the_logs() {
     let lessons = Lessons::start(&["figure-8"]);
     let page = &mut lessons.open();

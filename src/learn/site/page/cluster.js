@@ -4,11 +4,12 @@
 import { drawClients } from "./clients.js";
 import { make } from "./dom.js";
 import { button, element, fill } from "./elements.js";
-import { openNodeMoves } from "./moves.js";
+import { hasNodeMoves, openNodeMoves } from "./moves.js";
+import { shownRole } from "./panels.js";
 import { sideOf } from "./traffic.js";
 
 /** @import { Player } from "./player.js" */
-/** @import { NodeView, Step } from "./run.js" */
+/** @import { NodeView } from "./run.js" */
 
 // Long logs take long to draw, so their beginning is folded away in parts of this size.
 const FOLD_SIZE = 12;
@@ -27,7 +28,9 @@ export function drawCluster(player) {
   const { nodes, cluster } = player.step;
   const columns = 1 + Math.max(...nodes.map((node) => node.discarded + node.log.length));
   const folded = isUnfolded ? 0 : Math.max(0, columns - (columns % FOLD_SIZE) - FOLD_SIZE);
-  const indexes = Array.from({ length: columns - folded }, (_, at) => folded + at + 1);
+  const all = Array.from({ length: columns - folded }, (_, at) => folded + at + 1);
+  const hasWrite = (/** @type {number} */ index) => nodes.some((node) => isWrite(node, index));
+  const indexes = player.shows("no-ops") ? all : all.filter(hasWrite);
   const unfold = () => {
     isUnfolded = true;
     drawCluster(player);
@@ -39,15 +42,21 @@ export function drawCluster(player) {
   while (box.children.length < nodes.length + 1) box.append(make("div"));
   const hasGrown = Number(box.style.getPropertyValue("--columns")) < columns;
   box.children[0].className = "row indexes";
+  box.children[0].toggleAttribute("hidden", !player.shows("indexes") && !folded);
   update(box.children[0], [part(`${folded}`, corner), ...head]);
   nodes.forEach((node, at) => drawNode(box.children[at + 1], player, node, indexes));
+  box.classList.toggle("with-progress", player.shows("progress"));
   box.style.setProperty("--columns", `${columns}`);
-  box.style.setProperty("--shown", `${indexes.length}`);
+  box.style.setProperty("--shown", `${Math.max(1, indexes.length)}`);
   fill("members", members(nodes));
   element("term-name").textContent = cluster.term_name;
   drawClients(player);
   if (hasGrown) box.scrollLeft = box.scrollWidth;
 }
+
+/** @type {(node: NodeView, index: number) => boolean} */
+const isWrite = (node, index) =>
+  index <= node.discarded + node.log.length && !node.without_write.includes(index);
 
 /**
  * Lists who uses which members, unless all nodes use the same and are all voters.
@@ -94,24 +103,26 @@ function update(row, parts) {
 function drawNode(row, player, node, indexes) {
   const { nodes, frame } = player.step;
   const leaders = nodes.filter(({ role }) => role === "leader").sort((a, b) => b.term - a.term);
-  const [match, next] = leaders[0]?.progress[node.id] ?? [];
+  const progress = player.shows("progress") ? leaders[0]?.progress[node.id] : null;
+  const [match, next] = progress ?? [];
   const cells = indexes.map((index) => {
     const marks = (index === match ? "●" : "") + (index === next ? "▲" : "");
     const [term, content = ""] = node.log[index - node.discarded - 1] ?? [];
-    const state = entryState(node, index);
+    const state = player.shows("no-ops") || isWrite(node, index) ? entryState(node, index) : "gap";
     const caption = captionOf(content, indexes.length);
-    return part(`${state} ${marks} ${term} ${content} ${caption}`, () => {
+    const number = player.shows("terms") || term === undefined ? term : 0;
+    return part(`${state} ${marks} ${number} ${content} ${caption}`, () => {
       const below = make("span", { class: "marks", title: "in the latest leader's view" }, marks);
-      return make("span", { class: "cell" }, entry(state, index, term, content, caption), below);
+      return make("span", { class: "cell" }, entry(state, index, number, content, caption), below);
     });
   });
   const attributes = { id: `node-${node.id}`, class: "card" };
   const card = () => button("", () => openNodeMoves(player, node.id), attributes);
   update(row, [part(attributes.id, card), ...cells]);
   row.className = frame.nodes.includes(node) ? "row node active" : "row node";
-  row.setAttribute("data-role", node.role);
-  row.children[0].toggleAttribute("disabled", !player.canMove);
-  row.children[0].replaceChildren(...facts(player.step, node));
+  row.setAttribute("data-role", shownRole(player, node));
+  row.children[0].toggleAttribute("disabled", !hasNodeMoves(player));
+  row.children[0].replaceChildren(...facts(player, node));
 }
 
 /**
@@ -139,7 +150,7 @@ function captionOf(content, columns) {
 /**
  * @param {string} state
  * @param {number} index
- * @param {number | undefined} term
+ * @param {number | undefined} term 0 while terms are hidden
  * @param {string} content
  * @param {string} caption
  */
@@ -147,30 +158,40 @@ function entry(state, index, term, content, caption) {
   if (state === "gap") return make("span", { class: state });
   if (term === undefined) return make("span", { class: state, title: "in the snapshot" }, "snap");
   const made = make("span", { class: state, title: `entry ${index}: ${content}` },
-    make("b", {}, `${term}`), make("small", {}, caption));
-  made.style.setProperty("--hue", `${term * HUE_PER_TERM}`);
+    term > 0 ? make("b", {}, `${term}`) : "", make("small", {}, caption));
+  if (term > 0) made.style.setProperty("--hue", `${term * HUE_PER_TERM}`);
   return made;
 }
 
 /**
- * @param {Step} step
+ * @param {Player} player
  * @param {NodeView} node
  * @returns {HTMLElement[]}
  */
-function facts(step, { id, role, term, vote, commit, timer, values }) {
+function facts(player, node) {
+  const { id, role, term, vote, commit, timer, values } = node;
+  const { step } = player;
   const { cluster, frame } = step;
-  const voted = cluster.core === "Raft" ? [vote ? `voted for ${vote}` : "no vote"] : [];
+  const ofTerm = player.shows("terms") ? ` · ${cluster.term_name} ${term} ` : " ";
+  const details = [];
+  if (cluster.core === "Raft" && player.shows("votes")) {
+    details.push(vote ? `voted for ${vote}` : "no vote");
+  }
+  if (role !== "down" && player.shows("commits") && player.shows("indexes")) {
+    details.push(`commit ${commit}`);
+  }
   const side = sideOf(step, id);
   const tag = side && make("b", { class: "side", title: "side of the partition" }, `◧ ${side}`);
   const state = make("b", { class: "values", title: "its state machine" },
     values.join(", ") || "no values");
+  const time = player.shows("timers") ? countdown(timer, frame.millis) : "";
   return [
     make("b", { class: "number" }, `${id}`),
     make("span", { class: "facts" },
-      make("span", {}, make("b", {}, role), ` · ${cluster.term_name} ${term} `, tag),
-      make("span", {}, voted.concat(role === "down" ? [] : `commit ${commit}`).join(" · ")),
+      make("span", {}, make("b", {}, shownRole(player, node)), ofTerm, tag),
+      make("span", {}, details.join(" · ")),
       state,
-      make("span", { class: "timer" }, countdown(timer, frame.millis))),
+      make("span", { class: "timer" }, time)),
   ];
 }
 

@@ -30,10 +30,14 @@ function uncoverLogs() {
   // Unless the student has scrolled since, the page returns to where it was.
   if (scrolled?.to === scrollY) scrollTo(0, scrolled.from);
   scrolled = null;
+  element("nodes-panel").style.marginTop = "";
   const cover = document.querySelector("dialog[open]")?.getBoundingClientRect();
   const logs = element("nodes-panel").getBoundingClientRect();
   if (!cover || cover.right <= logs.left || cover.bottom <= logs.top || logs.bottom <= 0) return;
   const from = scrollY;
-  scrollBy(0, Math.floor(logs.top - cover.bottom) - 4);
+  const overlap = Math.ceil(cover.bottom - logs.top) + 4;
+  scrollBy(0, -overlap);
+  // Near the top of the page, scrolling alone cannot move the logs far enough.
+  if (overlap > from) element("nodes-panel").style.marginTop = `${overlap - from}px`;
   scrolled = { from, to: scrollY };
 }

@@ -10,12 +10,13 @@ import { startEditor } from "./editor.js";
 import { dialog, element, field, fill, reporting } from "./elements.js";
 import { drawMessageList } from "./message_list.js";
 import { closeChoice, openNetworkMoves, openNodeMoves } from "./moves.js";
+import { drawPanels } from "./panels.js";
 import { Player } from "./player.js";
 import { drawRing } from "./ring_view.js";
 import * as savedMoves from "./saved_moves.js";
 import { drawSequence } from "./sequence.js";
 import { sharedScript } from "./sharing.js";
-import { drawStory } from "./story.js";
+import { drawStory, question } from "./story.js";
 import { otherTheme, startTheme } from "./theme.js";
 
 /** @import { RunData } from "./run.js" */
@@ -38,7 +39,7 @@ const KEYS = {
   Home: () => player?.seek(0),
   End: () => player?.seek(Infinity),
   " ": play,
-  n: () => player?.move("next"),
+  n: () => player?.shows("network") && player.move("next"),
   t: otherTheme,
   "?": help,
 };
@@ -47,13 +48,15 @@ const KEYS = {
 function draw(shown) {
   const { at, run, step } = shown;
   closeChoice();
+  drawPanels(shown);
   drawDiagrams(shown);
   document.body.classList.toggle("watching", !shown.canMove);
   field("slider").max = `${run.last}`;
   field("slider").value = `${at}`;
   fill("notes", run.data.frames.flatMap(({ note }, value) =>
     note.length > 0 ? [make("option", { value })] : []));
-  element("position").textContent = `step ${at} of ${run.last} · ${step.frame.millis} ms`;
+  const time = shown.shows("timers") ? ` · ${step.frame.millis} ms` : "";
+  element("position").textContent = `step ${at} of ${run.last}${time}`;
   element("play").textContent = shown.timer === undefined ? "Play" : "Pause";
   element("back").ariaDisabled = `${at === 0}`;
   element("forward").ariaDisabled = `${at === run.last}`;
@@ -65,7 +68,7 @@ function draw(shown) {
 /** @param {Player} shown */
 function drawDiagrams(shown) {
   drawRing(shown);
-  drawSequence(shown);
+  if (shown.shows("sequence")) drawSequence(shown);
 }
 
 /** @param {RunData} data */
@@ -73,11 +76,11 @@ function open(data) {
   player?.seek(0);
   player = new Player(data, draw);
   document.title = element("title").textContent = data.title;
-  element("question").textContent = data.frames[0].note.find((it) => it.endsWith("?")) ?? "";
+  element("question").textContent = question(data);
   element("catalog").hidden = element("banner").hidden = true;
   element("stepper").hidden = false;
   fill("nodes", []);
-  draw(player);
+  player.seek(player.at);
   return player.prepare();
 }
 
@@ -102,6 +105,7 @@ function connectControls() {
     const move = () => player?.move(button.getAttribute("data-line") ?? "");
     button.addEventListener("click", () => reporting("banner", move));
   }
+  element("end-exercise").addEventListener("click", () => player?.endExercise());
   field("slider").addEventListener("input", () => player?.seek(field("slider").valueAsNumber));
   element("moves").addEventListener("submit", (event) => {
     event.preventDefault();

@@ -18,7 +18,7 @@ const ROWS = 20;
  * @param {number} limit of the rows
  */
 export function drawMessageList(player, limit = ROWS) {
-  const { frame } = player.step;
+  const { frame, nodes } = player.step;
   const flying = pendingMessages(player.step).filter(({ isHeld }) => !isHeld);
   const rows = flying.slice(0, limit).map((message) => row(player, message));
   if (flying.length > limit) {
@@ -28,7 +28,9 @@ export function drawMessageList(player, limit = ROWS) {
   const idle = `No messages.${player.canMove ? " Click a node to make a move." : ""}`;
   fill("messages", rows.length > 0 ? rows : [make("li", {}, idle)]);
   const faults = frame.cuts.map(([from, to]) => `cut ${linkName({ from, to })}`);
-  if (frame.partition.length > 0) faults.push(`partition ${frame.partition.join(" | ")}`);
+  const rest = nodes.map(({ id }) => id).filter((id) => !frame.partition.flat().includes(id));
+  const sides = [...frame.partition, rest].filter((side) => side.length > 0);
+  if (sides.length > 1) faults.push(`partition ${sides.join(" | ")}`);
   if (frame.held.length > 0) faults.push(`${frame.held.length} delayed`);
   element("faults-now").textContent = faults.join(" · ");
 }

@@ -8,7 +8,22 @@ import { button, dialog, element, fill } from "./elements.js";
 /** @import { Pending } from "./traffic.js" */
 
 const RETRY_BUTTONS = 3;
+const LIE_BUTTONS = 3;
 const OPENED_MESSAGES = 20;
+
+const NODE_MOVES = ["requests", "crashes", "elections", "snapshots", "members"];
+
+/** @param {Player} player */
+export const hasNodeMoves = (player) =>
+  player.canMove && NODE_MOVES.some((part) => player.shows(part));
+
+/**
+ * Returns the controls if the lesson has revealed their part of the page.
+ * @param {Player} player
+ * @param {string} part
+ * @param {HTMLElement[]} controls
+ */
+const ifShown = (player, part, controls) => (player.shows(part) ? controls : []);
 
 /**
  * @param {Player} player
@@ -63,14 +78,32 @@ function offer(player, title, groups, subject) {
  */
 export function messageMoves(player, message) {
   const which = scriptName(message);
-  const mayLie = message.has_write && player.run.challengeAt < 0;
-  return [
-    ...(mayLie ? [move(player, "Lie", `lie ${which} x=9`)] : []),
+  const lie = mayLie(player, message) ? [move(player, "Lie", `lie ${which} x=9`)] : [];
+  return [...lie, ...ifShown(player, "network", [
     move(player, "Deliver", `deliver ${which}`),
     move(player, "Drop", `drop ${which}`),
     move(player, "Duplicate", `duplicate ${which}`),
-  ];
+  ])];
 }
+
+/** @type {(player: Player, message: Pending) => boolean} */
+const mayLie = (player, message) =>
+  message.has_write && player.run.challengeAt < 0 && player.shows("lies");
+
+/**
+ * Returns the lies that use the write of one of the latest clients, which has signed it.
+ * @param {Player} player
+ * @param {Pending} message
+ */
+function replacements(player, message) {
+  const writes = new Set(player.step.clients.flatMap(({ write }) => write ?? []));
+  if (!mayLie(player, message) || writes.size < 2) return [];
+  return [...writes].slice(-LIE_BUTTONS).map((write) =>
+    move(player, `Replace with ${write}`, `lie ${scriptName(message)} ${quoted(write)}`));
+}
+
+/** @param {string} text */
+const quoted = (text) => `"${text.replace(/["\\]/g, "\\$&")}"`;
 
 /** @param {Pending} message */
 const scriptName = ({ from, to, nth }) => `${from} ${to} nth=${nth}`;
@@ -84,8 +117,12 @@ export function openMessages(player, messages) {
   const [{ from, to, number }] = messages;
   const content = messages.slice(0, OPENED_MESSAGES).flatMap((message) => {
     const moves = message.isHeld
-      ? [move(player, "End the delays", "release")]
-      : [...messageMoves(player, message), move(player, "Delay", `hold ${scriptName(message)}`)];
+      ? ifShown(player, "network", [move(player, "End the delays", "release")])
+      : [
+        ...messageMoves(player, message),
+        ...ifShown(player, "network", [move(player, "Delay", `hold ${scriptName(message)}`)]),
+        ...replacements(player, message),
+      ];
     return [
       make("h3", {}, message.isHeld ? `${message.label}, delayed` : message.label),
       make("p", {}, message.text),
@@ -103,27 +140,31 @@ export function openMessages(player, messages) {
  */
 export function openNodeMoves(player, id) {
   const node = player.step.nodes.find((it) => it.id === id);
-  if (!node || !player.canMove) return;
+  if (!node || !hasNodeMoves(player)) return;
   /** @type {(label: string, command: string) => HTMLElement} */
   const simple = (label, command) => move(player, label, `${command} ${id}`);
   const subject = `ring-node-${id}`;
-  if (node.role === "down") {
-    return offer(player, `Node ${id}`, { Process: [simple("Restart", "restart")] }, subject);
-  }
+  const restart = ifShown(player, "crashes", [simple("Restart", "restart")]);
+  if (node.role === "down") return offer(player, `Node ${id}`, { Process: restart }, subject);
   const isRaft = player.step.cluster.core === "Raft";
+  const changesMembers = node.role === "leader" && player.shows("members");
   offer(player, `Node ${id}`, {
-    Timer: [
+    Timer: ifShown(player, "elections", [
       simple(node.role === "leader" ? "Send heartbeats" : "Time out", "timeout"),
       simple(isRaft ? "Become a candidate now" : "Give up this view", "campaign"),
-    ],
-    Client: [...writeControls(player, id), simple("Read", "read"), ...retries(player, id)],
+    ]),
+    Client: ifShown(player, "requests", [
+      ...writeControls(player, id),
+      simple("Read", "read"),
+      ...retries(player, id),
+    ]),
     Process: [
-      simple("Crash", "crash"),
-      simple("Restart", "restart"),
-      ...(isRaft ? [simple("Take a snapshot", "snapshot")] : []),
+      ...ifShown(player, "crashes", [simple("Crash", "crash")]),
+      ...restart,
+      ...(isRaft ? ifShown(player, "snapshots", [simple("Take a snapshot", "snapshot")]) : []),
       ...(node.is_writing ? [simple("Finish disk writes", "persist")] : []),
     ],
-    [`Now: ${node.members}`]: node.role === "leader" ? memberControls(player, id) : [],
+    [`Now: ${node.members}`]: changesMembers ? memberControls(player, id) : [],
   }, subject);
 }
 
@@ -137,8 +178,7 @@ function writeControls(player, id) {
   while (contents.includes(`x=${value}`)) value += 1;
   /** @type {HTMLInputElement} */
   const text = make("input", { value: `x=${value}`, size: 8, "aria-label": "write" });
-  const quoted = () => `"${text.value.replace(/["\\]/g, "\\$&")}"`;
-  const write = move(player, "Write", () => `propose ${id} ${quoted()}`);
+  const write = move(player, "Write", () => `propose ${id} ${quoted(text.value)}`);
   text.addEventListener("keydown", (event) => {
     if (event.key !== "Enter") return;
     event.preventDefault();

@@ -35,6 +35,8 @@ export class Player {
     /** @type {number | undefined} */
     this.timer = undefined;
     this.isMoving = false;
+    /** True from the end of a lesson with an exercise until the student closes that. */
+    this.isInExercise = false;
   }
 
   get step() {
@@ -43,6 +45,23 @@ export class Player {
 
   get canMove() {
     return !exported && !this.comparing;
+  }
+
+  /** The hidden parts of the page. An exercise keeps those of the lesson's end at every step. */
+  get hidden() {
+    const { hidden } = (this.comparing?.ruleOff ?? this.run).steps[this.at] ?? this.step;
+    const atEnd = this.lesson.steps[this.lesson.last].hidden;
+    return this.isInExercise ? hidden.filter((part) => atEnd.includes(part)) : hidden;
+  }
+
+  /** @param {string} part of the page */
+  shows(part) {
+    return !this.hidden.includes(part);
+  }
+
+  endExercise() {
+    this.isInExercise = false;
+    this.draw(this);
   }
 
   /**
@@ -58,6 +77,10 @@ export class Player {
   /** @param {number} at */
   show(at) {
     this.at = Math.max(0, Math.min(at, this.run.last));
+    const isAtEnd = this.run === this.lesson && this.at === this.run.last;
+    // An export offers no moves, so its exercise need not stay.
+    const stays = this.isInExercise && !exported;
+    this.isInExercise = Boolean(this.lesson.data.exercise) && (isAtEnd || stays);
     this.draw(this);
   }
 

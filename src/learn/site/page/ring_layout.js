@@ -44,8 +44,9 @@ const TAG_REACH = 7;
 const MOST_CAPTIONS = 6;
 const CAPTION = { above: 58, below: 47, halfWidth: 36, halfHeight: 14 };
 
-// A ring that is much wider than high has long links and no shape.
+// A ring that is much wider than high, or higher than wide, has long links and no shape.
 const MOST_ASPECT = 1.6;
+const LEAST_ASPECT = 0.9;
 
 const MOST_SINGLE_MESSAGES = 12;
 
@@ -113,8 +114,9 @@ function placeNodes(step, { width, height }) {
   const hasCaptions = ids.length <= MOST_CAPTIONS;
   const margin = hasCaptions ? MARGIN : BARE_MARGIN;
   const middle = { x: width / 2, y: height / 2 + 4 };
-  const radiusY = Math.max(1, height / 2 - margin.y);
-  const radiusX = Math.max(1, Math.min(width / 2 - margin.x, radiusY * MOST_ASPECT));
+  const room = { x: width / 2 - margin.x, y: height / 2 - margin.y };
+  const radiusY = Math.max(1, Math.min(room.y, room.x / LEAST_ASPECT));
+  const radiusX = Math.max(1, Math.min(room.x, radiusY * MOST_ASPECT));
   const places = ringPlaces(ids.length, middle, { x: radiusX, y: radiusY }, false);
   const captions = (hasCaptions ? places : []).map(({ x, y }, index) => {
     const isAbove = y < middle.y - CAPTION.halfHeight;

@@ -3,15 +3,19 @@
 
 import { draw } from "./dom.js";
 import { messageIcon } from "./message_icon.js";
+import { shownRole } from "./panels.js";
 import { NODE_RADIUS, TARGET, between, degrees, distance, translation } from "./ring_layout.js";
 import { CROWN, badgeShape } from "./ring_shapes.js";
 import { sideOf } from "./traffic.js";
 
+/** @import { Player } from "./player.js" */
 /** @import { Layout, Stack } from "./ring_layout.js" */
 /** @import { Point } from "./ring_shapes.js" */
 /** @import { ClientView, NodeView, Step } from "./run.js" */
 
 const TIMER_RADIUS = NODE_RADIUS - 4;
+
+const LINE_HEIGHT = 13;
 
 // Messages that are closer together than this shrink, and lose their counts.
 const FULL_SIZE_SPACING = 32;
@@ -81,14 +85,30 @@ export function timerShare({ frame, longestTimers }, timer) {
 }
 
 /**
- * @param {Step} step
+ * Returns the two lines of text at a node. Until the logs appear, the second shows its values.
+ * @param {Player} player
+ * @param {NodeView} node
+ */
+function captionOf(player, { role, term, values }) {
+  const title = player.shows("roles") || role === "down" ? role : "";
+  if (player.shows("terms")) return [title, `${player.step.cluster.term_name} ${term}`];
+  const state = player.shows("logs") ? "" : values.join(", ");
+  return title ? [title, state] : [state, ""];
+}
+
+/**
+ * @param {Player} player
  * @param {NodeView} node
  * @param {Layout} layout
  */
-export function ringNode(step, node, { nodes, captions }) {
-  const { id, role, timer } = node;
-  const term = `${step.cluster.term_name} ${node.term}`;
+export function ringNode(player, node, { nodes, captions }) {
+  const { step } = player;
+  const { id } = node;
+  const role = shownRole(player, node);
+  const timer = player.shows("timers") ? node.timer : null;
+  const [title, detail] = captionOf(player, node);
   const side = sideOf(step, id);
+  const words = [`node ${id}`, title, detail, side && `on side ${side} of the partition`];
   const arc = draw("circle", { class: "arc", r: TIMER_RADIUS, pathLength: 1 });
   arc.style.strokeDashoffset = `${1 - timerShare(step, timer)}`;
   const attributes = {
@@ -96,7 +116,7 @@ export function ringNode(step, node, { nodes, captions }) {
     class: "node",
     "data-role": role,
     "data-timer": timer?.[0] ?? "none",
-    "aria-label": `node ${id}, ${role}, ${term}${side && `, on side ${side} of the partition`}`,
+    "aria-label": words.filter(Boolean).join(", "),
   };
   const group = placed(nodes[id], attributes,
     draw("circle", { class: "halo", r: NODE_RADIUS }),
@@ -106,10 +126,12 @@ export function ringNode(step, node, { nodes, captions }) {
     draw("path", { class: "crown", d: CROWN, transform: "translate(0 -30)" }),
     draw("text", { class: "id", y: 7 }, `${id}`));
   if (id in captions) {
-    const y = captions[id].y - nodes[id].y;
+    const middle = captions[id].y - nodes[id].y;
+    // A single line above a node moves closer to it.
+    const y = middle < 0 && !detail ? middle + LINE_HEIGHT / 2 : middle;
     group.append(
-      draw("text", { class: "caption role", y: y - 2 }, role),
-      draw("text", { class: "caption small", y: y + 11 }, term));
+      draw("text", { class: "caption role", y: y - 2 }, title),
+      draw("text", { class: "caption small", y: y - 2 + LINE_HEIGHT }, detail));
   }
   return group;
 }
@@ -124,12 +146,14 @@ export function clientTag({ name, state, answer }) {
 }
 
 /**
+ * @param {Player} player
  * @param {Stack} stack
  * @param {Layout} layout
  */
-export function ringMessage({ messages, place }, { nodes, spacing }) {
+export function ringMessage(player, { messages, place }, { nodes, spacing }) {
   const [{ number, from, to, label, isHeld }] = messages;
-  const what = messages.length > 1 ? `${messages.length} messages` : label;
+  const kind = player.shows("messages") ? label : "message";
+  const what = messages.length > 1 ? `${messages.length} messages` : kind;
   const name = `${what} from node ${from} to node ${to}${isHeld ? ", delayed" : ""}`;
   const icon = messageIcon(messages[0], degrees(place, nodes[to]));
   icon.style.scale = `${Math.min(1, spacing / FULL_SIZE_SPACING)}`;

@@ -3,7 +3,7 @@
 
 import { draw } from "./dom.js";
 import { element, reporting, sizeOf } from "./elements.js";
-import { openMessages, openNodeMoves } from "./moves.js";
+import { hasNodeMoves, openMessages, openNodeMoves } from "./moves.js";
 import { NODE_RADIUS, between, distance, groupBy, hasLink, layOut, messagePlaces, translation }
   from "./ring_layout.js";
 import { Motion } from "./ring_motion.js";
@@ -17,7 +17,10 @@ import { clientOf, lostMessages } from "./traffic.js";
 
 const REDUCED_MOTION = "(prefers-reduced-motion: reduce)";
 
-/** @type {{step: Step, at: number, viewBox: string} | undefined} */
+// A ring with much more room than this is enlarged, as it is while it has the page to itself.
+const NATURAL_SIZE = 400;
+
+/** @type {{step: Step, at: number, viewBox: string, hidden: string} | undefined} */
 let shown;
 
 /** @param {Player} player */
@@ -25,12 +28,15 @@ export function drawRing(player) {
   const { step, at } = player;
   // On a narrow screen, the height of the ring depends on the number of nodes.
   element("ring-box").style.setProperty("--nodes", `${step.nodes.length}`);
-  const size = sizeOf("ring-box");
+  const room = sizeOf("ring-box");
+  const zoom = Math.max(1, Math.min(room.width, room.height) / NATURAL_SIZE);
+  const size = { width: room.width / zoom, height: room.height / zoom };
+  const hidden = player.hidden.join();
   const viewBox = `0 0 ${size.width} ${size.height}`;
   // A pause or a hint draws the same step again, which must not interrupt its motion.
-  if (shown?.step === step && shown.viewBox === viewBox) return;
+  if (shown?.step === step && shown.viewBox === viewBox && shown.hidden === hidden) return;
   const isAnimated = isAdvance(player) && !matchMedia(REDUCED_MOTION).matches;
-  shown = { step, at, viewBox };
+  shown = { step, at, viewBox, hidden };
 
   const layout = layOut(step, size);
   const origins = step.previous ? messagePlaces(layOut(step.previous, size)) : new Map();
@@ -68,10 +74,10 @@ function isAdvance({ run, at, step }) {
 function nodes(player, layout, motion) {
   const { step } = player;
   return step.nodes.map((node) => {
-    const made = ringNode(step, node, layout);
-    if (player.canMove) makeButton(made, () => openNodeMoves(player, node.id));
+    const made = ringNode(player, node, layout);
+    if (hasNodeMoves(player)) makeButton(made, () => openNodeMoves(player, node.id));
     else made.setAttribute("role", "img");
-    motion?.runTimer(node, made);
+    if (player.shows("timers")) motion?.runTimer(node, made);
     const client = clientOf(step, node.id);
     if (client) {
       const tag = clientTag(client);
@@ -90,8 +96,9 @@ function nodes(player, layout, motion) {
 function messages(player, layout, motion) {
   const trails = layout.stacks.map((stack) => trail(stack, layout));
   const envelopes = layout.stacks.map((stack, index) => {
-    const made = ringMessage(stack, layout);
-    makeButton(made, () => openMessages(player, stack.messages));
+    const made = ringMessage(player, stack, layout);
+    if (player.shows("messages")) makeButton(made, () => openMessages(player, stack.messages));
+    else made.setAttribute("role", "img");
     motion?.send(stack, made, trails[index]);
     return made;
   });

@@ -3,9 +3,9 @@
 
 /**
  * @typedef {{id: number, role: string, term: number, vote: number | null,
- *   timer: [string, number] | null, discarded: number, log: [number, string][], commit: number,
- *   values: string[], durable: number, is_writing: boolean, members: string,
- *   progress: Record<number, [number, number]>}} NodeView
+ *   timer: [string, number] | null, discarded: number, log: [number, string][],
+ *   without_write: number[], commit: number, values: string[], durable: number,
+ *   is_writing: boolean, members: string, progress: Record<number, [number, number]>}} NodeView
  * @typedef {{name: string, node: number, write: string | null, state: string,
  *   answer: string}} ClientView
  * @typedef {{number: number, from: number, to: number, label: string, text: string,
@@ -14,12 +14,13 @@
  *   rule_off: string | null}} ClusterView
  * @typedef {{property: string, text: string}} Violation
  * @typedef {{text: string, chapter: string | null}} Sentence
- * @typedef {{command: string, note: string[], cluster: ClusterView | null, goal: string | null,
- *   millis: number, sentences: Sentence[], nodes: NodeView[], clients: ClientView[],
- *   sent: MessageView[], delivered: number[], in_flight: number[], held: number[],
- *   partition: number[][], cuts: [number, number][], violations: Violation[]}} Frame
+ * @typedef {{command: string, note: string[], hidden: string[] | null, cluster: ClusterView | null,
+ *   goal: string | null, millis: number, sentences: Sentence[], nodes: NodeView[],
+ *   clients: ClientView[], sent: MessageView[], delivered: number[], in_flight: number[],
+ *   held: number[], partition: number[][], cuts: [number, number][],
+ *   violations: Violation[]}} Frame
  * @typedef {{frames: Frame[], helps_at: number}} Comparison
- * @typedef {{title: string, frames: Frame[], conclusion: string[],
+ * @typedef {{title: string, frames: Frame[], conclusion: string[], exercise?: string | null,
  *   comparison: Comparison | null}} RunData
  */
 
@@ -34,6 +35,7 @@
  * @property {(MessageView & {sentAt: number})[]} messages of the whole cluster, by number
  * @property {Violation[]} violations so far
  * @property {string[]} note the latest one
+ * @property {string[]} hidden parts of the page
  * @property {Record<string, number>} longestTimers so far, in milliseconds, by their names
  */
 
@@ -51,6 +53,15 @@ function longestTimers(before, { nodes, millis }) {
   return longest;
 }
 
+/**
+ * @param {Frame["hidden"]} hidden
+ * @returns {string} the lines of a script that hide exactly these parts
+ */
+function visibility(hidden) {
+  if (!hidden) return "";
+  return hidden.length > 0 ? `reveal all\nhide ${hidden.join(" ")}\n` : "reveal all\n";
+}
+
 export class Run {
   /** @param {RunData} data */
   constructor(data) {
@@ -61,7 +72,7 @@ export class Run {
     /** @type {Step[]} */
     this.steps = [];
     for (const [at, frame] of data.frames.entries()) {
-      /** @type {Omit<Step, "frame" | "previous">} */
+      /** @type {Omit<Step, "frame" | "previous" | "hidden">} */
       const before = frame.cluster
         ? { ...NEW_CLUSTER, cluster: frame.cluster, start: at, messages: [] }
         : this.steps[at - 1];
@@ -76,6 +87,7 @@ export class Run {
         clients: [...clients.values()],
         violations: [...before.violations, ...frame.violations],
         note: frame.note.length > 0 ? frame.note : before.note,
+        hidden: frame.hidden ?? this.steps[at - 1]?.hidden ?? [],
         longestTimers: longestTimers(before.longestTimers, frame),
       });
     }
@@ -104,8 +116,10 @@ export class Run {
   script() {
     /** @param {string[]} note */
     const comment = (note) => (note.length > 0 ? `\n# ${note.join("\n#\n# ")}\n` : "");
-    const lines = this.data.frames.map(({ note, violations, command }) =>
-      `${comment(note)}${violations.length > 0 ? "expect-break " : ""}${command}\n`);
+    const lines = this.data.frames.map(({ note, hidden, violations, command }) => {
+      const expectation = violations.length > 0 ? "expect-break " : "";
+      return `${comment(note)}${visibility(hidden)}${expectation}${command}\n`;
+    });
     return `# Title: ${this.data.title}\n${lines.join("")}${comment(this.data.conclusion)}`;
   }
 }

@@ -12,6 +12,7 @@ import { Run } from "./run.js";
  * @property {string | null} run its script, if the student has taken over
  * @property {number | null} leftAt
  * @property {number} at
+ * @property {boolean} isInExercise
  */
 
 // In a playable file, the fragment can hold a script. Otherwise it holds only the token.
@@ -30,7 +31,7 @@ function storage() {
  * @param {Player} player
  * @param {boolean} isFromEditor
  */
-export function save({ lesson, run, comparing, leftAt, at }, isFromEditor) {
+export function save({ lesson, run, comparing, leftAt, at, isInExercise }, isFromEditor) {
   const hasMoved = leftAt < Infinity;
   /** @type {Saved} */
   const saved = {
@@ -38,6 +39,7 @@ export function save({ lesson, run, comparing, leftAt, at }, isFromEditor) {
     run: hasMoved ? (comparing?.ruleOff ?? run).script() : null,
     leftAt: hasMoved ? leftAt : null,
     at,
+    isInExercise,
   };
   if (!exported) storage()?.setItem(KEY, JSON.stringify(saved));
 }
@@ -58,7 +60,7 @@ export const savedLesson = (saved) => (saved?.lesson ? runScript(saved.lesson) :
  * @param {Player} player
  * @param {Saved} saved
  */
-export async function restore(player, { run, leftAt, at }) {
+export async function restore(player, { run, leftAt, at, isInExercise }) {
   if (run !== null && leftAt !== null) {
     const { frames, comparison } = await runScript(run);
     const shared = frames.slice(0, leftAt + 1);
@@ -69,5 +71,6 @@ export async function restore(player, { run, leftAt, at }) {
     player.run = new Run({ title: data.title, frames: all, conclusion: [], comparison });
     player.leftAt = leftAt;
   }
+  player.isInExercise = isInExercise;
   player.seek(at);
 }

@@ -7,25 +7,31 @@ import { make } from "./dom.js";
 import { button, dialog, element, fill } from "./elements.js";
 
 /** @import { Player } from "./player.js" */
-/** @import { Sentence, Step } from "./run.js" */
+/** @import { RunData, Sentence, Step } from "./run.js" */
+
+/** @param {RunData} data */
+export const question = ({ frames }) => frames[0].note.find((it) => it.endsWith("?")) ?? "";
 
 /** @param {Player} player */
 export function drawStory(player) {
   const { frame, cluster, messages } = player.step;
   element("rule-off").hidden = !cluster.rule_off;
   element("rule-off").textContent = `This rule is off: ${cluster.rule_off}.`;
-  element("step-title").textContent = `Step ${player.at}: what happens, and why`;
-  const arrived = frame.delivered.length === 1 ? messages[frame.delivered[0]] : null;
+  const showsReasons = player.shows("reasons");
+  const subject = showsReasons ? "what happens, and why" : "what happens";
+  element("step-title").textContent = `Step ${player.at}: ${subject}`;
+  const showsMessage = frame.delivered.length === 1 && player.shows("messages");
+  const arrived = showsMessage ? messages[frame.delivered[0]] : null;
   element("arrived").textContent = arrived && `${arrived.from} → ${arrived.to}: ${arrived.text}`;
   fill("note", note(player).map((text) => make("p", {}, text)));
   fill("verdict", verdict(player).map((text) => make("p", {}, text)));
   fill("offers", offers(player));
   const broken = frame.violations.map(({ property, text }) =>
     make("li", { class: "broken" }, make("b", {}, `${property} is broken:`), ` ${text}.`));
-  fill("why", [...broken, ...frame.sentences.map(sentence)]);
-  const listed = properties(player.step);
-  element("safety-panel").hidden = listed.length === 0;
-  fill("properties", listed);
+  const sentences = frame.sentences.filter(({ chapter }) => showsReasons || !chapter);
+  fill("why", [...broken, ...sentences.map(sentence)]);
+  element("reasons").hidden = !arrived && broken.length + sentences.length === 0;
+  fill("properties", properties(player.step));
 }
 
 /** @param {Player} player */
@@ -51,9 +57,14 @@ function note(player) {
     return [...step.note, ...hints(player).slice(0, player.hints).map((it) => `Hint: ${it}`)];
   }
   if (at > leftAt && run.challengeAt < 0) {
-    return ["You have taken over. Click a node or a message, or press Play to let the nodes run."];
+    const targets = player.shows("messages") ? "a node or a message" : "a node";
+    return [`You have taken over. Click ${targets}, or press Play to let the nodes run.`];
   }
-  return at === run.last && run.data.conclusion.length > 0 ? step.frame.note : step.note;
+  const isConcluded = at === run.last && run.data.conclusion.length > 0;
+  const paragraphs = isConcluded ? step.frame.note : step.note;
+  // The heading shows the question already.
+  const others = paragraphs.filter((text) => text !== question(run.data));
+  return others.length > 0 ? others : paragraphs;
 }
 
 /**
@@ -67,7 +78,7 @@ function verdict({ run, at, comparing }) {
     return [outcome, ...run.data.conclusion];
   }
   if (run.isSolvedAt(at)) return [`Solved: ${run.data.frames[run.challengeAt].goal} is broken.`];
-  return at === run.last ? run.data.conclusion : [];
+  return at === run.last ? run.data.conclusion.filter((it) => it !== run.data.exercise) : [];
 }
 
 /**

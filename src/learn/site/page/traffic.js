@@ -34,7 +34,7 @@ export function lostMessages({ frame, messages, previous }) {
   const all = [...earlier, ...frame.sent.map(({ number }) => number)];
   const gone = all.filter((number) => !kept.has(number)).map((number) => messages[number]);
   // A lie replaces a message with a new one, so nothing is lost.
-  return frame.command.startsWith("lie ") ? [] : gone;
+  return /^(quietly )?lie /.test(frame.command) ? [] : gone;
 }
 
 /** @param {{from: number, to: number}} message */

@@ -1,11 +1,14 @@
 //! Every lesson is a test. `UPDATE_GOLDENFILES=1 make test CRATE=learn` rewrites the transcripts:
 //! check then that each note still describes its steps.
 
+mod exercises;
+mod student;
+
 use std::collections::BTreeSet;
 use std::{env, fs};
 
 use kvraft_course::run_script;
-use kvraft_stepper::{Frame, Interpreter, Run};
+use kvraft_stepper::{Frame, Interpreter, Part, Run};
 use kvraft_types::Random;
 
 use crate::{Source, catalog, export, page, transcript};
@@ -53,7 +56,7 @@ fn every_step_of_every_script_is_explained_and_can_be_repeated() {
             let named: Vec<_> = frame.sentences.iter().filter_map(|it| it.chapter).collect();
             assert!(frame.delivered.is_empty() || !named.is_empty(), "{name}: {frame:?}");
             chapters.extend(named);
-            assert_eq!(Frame { note: Vec::new(), ..frame }, again, "{name}");
+            assert_eq!(Frame { note: Vec::new(), hidden: None, ..frame }, again, "{name}");
         }
     }
     for chapter in chapters {
@@ -98,7 +101,7 @@ fn no_moves_from_any_step_break_a_property_while_all_rules_are_on() {
             if let Some(cluster) = &frame.cluster {
                 (is_correct, nodes) = (cluster.rule_off.is_none(), frame.nodes.len() as u64);
             }
-            is_correct &= !frame.command.starts_with("lie");
+            is_correct &= !frame.command.contains("lie ");
             // Only a given start can be a state that Raft does not reach.
             let attempts = if frame.command.contains("logs=") { 200 } else { 1 };
             for _ in (0..attempts).filter(|_| is_correct) {
@@ -134,11 +137,37 @@ fn each_lesson_introduces_the_properties_that_it_is_the_first_to_show() {
     }
 }
 
+/// Words that a newcomer does not know, each with the part of the page that uses it.
+const NEW_WORDS: [(&str, Part); 9] = [
+    ("leader", Part::Roles),
+    ("timer", Part::Timers),
+    ("vote", Part::Votes),
+    ("log", Part::Logs),
+    ("commit", Part::Commits),
+    ("term", Part::Terms),
+    ("index", Part::Indexes),
+    ("no-op", Part::NoOps),
+    ("match", Part::Progress),
+];
+
+#[test]
+fn the_first_lesson_uses_no_word_before_the_note_that_reveals_it() {
+    let (_, run) = runs(&["lesson"]).remove(0);
+    assert_eq!(run.frames[0].hidden, Some(Part::all().collect()));
+    for (word, part) in NEW_WORDS {
+        let reveals = |it: &Frame| it.hidden.as_ref().is_some_and(|hidden| !hidden.contains(&part));
+        let step = run.frames.iter().position(reveals).expect(word);
+        assert!(run.frames[step].note.concat().contains(word), "{word}");
+        let before = transcript(&Run { frames: run.frames[..step].to_vec(), ..Run::default() });
+        assert!(!before.contains(word), "{word}: {before}");
+    }
+}
+
 #[test]
 fn a_long_run_can_be_exported() {
     let script =
         "cluster 5\ncampaign 1\ndeliver\n".to_owned() + &"propose 1 x\nrun 50\n".repeat(56);
     let run = run_script("long", script.as_bytes()).unwrap();
     assert!(run.frames.len() > 1000, "{}", run.frames.len());
-    assert!(export(&run).unwrap().len() < 300_000);
+    assert!(export(&run).unwrap().len() < 330_000);
 }
