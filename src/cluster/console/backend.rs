@@ -4,7 +4,7 @@ use futures::future::LocalBoxFuture;
 use tokio::sync::watch;
 
 use super::node_client::ClientPort;
-use super::traffic::Traffic;
+use super::traffic_state::Traffic;
 use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::ClusterConfig;

@@ -40,6 +40,7 @@ mod response;
 pub mod site;
 mod stream;
 mod traffic;
+mod traffic_state;
 
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -58,7 +59,7 @@ pub use auth::{Token, TokenError};
 pub use backend::{Backend, Reply};
 pub use node_client::ClientPort;
 pub use redirect::Redirect;
-pub use traffic::Traffic;
+pub use traffic_state::Traffic;
 
 const LOG_TARGET: &str = "kvraft::supervisor::console";
 

@@ -24,8 +24,8 @@ fn each_row_of_a_table_takes_one_line_and_a_pipe_gets_every_column() {
     let home = Home::new();
     let screen = screen_after(&home, "cluster up -n 5");
     let table = lines_from(&screen, "NODE");
-    for node in 1..=5 {
-        assert!(table[node].starts_with(&format!("{node}     running")), "{screen}");
+    for (node, row) in (1..).zip(&table[1..=5]) {
+        assert!(row.starts_with(&format!("{node}     running")), "{screen}");
     }
     assert!(table[0].contains("COMMIT") && !table[0].contains("ENDPOINT"), "{screen}");
     assert!(home.ok(&["cluster", "status"]).contains("RESTARTS  ENDPOINT\n"));

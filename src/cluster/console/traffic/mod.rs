@@ -25,7 +25,7 @@ use futures::stream::FuturesUnordered;
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 use serde::Deserialize;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
 use super::Backend;
@@ -46,37 +46,6 @@ const MAX_PAGES: usize = 4;
 
 /// Interval at which the clients' states are compared with those that the page has.
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
-
-/// Time for which the end of the supervisor waits for the removal. Without a quorum it is in vain.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The traffic of all pages.
-#[derive(Default)]
-pub struct Traffic {
-    activity: watch::Sender<Activity>,
-    /// Nodes that may still hold a write, and could thus create a key after its removal.
-    unanswered: RefCell<BTreeSet<NodeId>>,
-    removal: RefCell<Option<AbortHandle>>,
-}
-
-#[derive(Default)]
-struct Activity {
-    pages: usize,
-    /// True from the end of a page's traffic until its keys are gone.
-    has_leftovers: bool,
-    is_closed: bool,
-}
-
-impl Traffic {
-    /// Ends the traffic of all pages for good, and removes its keys.
-    pub async fn close(&self) {
-        self.activity.send_modify(|it| it.is_closed = true);
-        let mut activity = self.activity.subscribe();
-        let is_clean = activity.wait_for(|it| it.pages == 0 && !it.has_leftovers);
-        // The keys that remain are removed with those of the next traffic.
-        let _ = tokio::time::timeout(CLOSE_TIMEOUT, is_clean).await;
-    }
-}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
