@@ -9,7 +9,7 @@ use super::{Driver, Engine};
 use kvraft_config::etcd::{EtcdSettings, PROCESS_NAME, data_directory, settings_file};
 use kvraft_config::{NodeDirectory, ignore_not_found, replace_file};
 use kvraft_control::ClusterStatus;
-use kvraft_process::{self as process, Identity};
+use kvraft_process::{Identity, ProcessList};
 
 /// Returns the engine of the cluster in a directory.
 pub fn of(cluster_directory: &Path) -> &'static dyn Engine {
@@ -25,11 +25,11 @@ pub fn of_status(status: &ClusterStatus) -> &'static dyn Engine {
 }
 
 /// Returns all processes of a node with either engine, because its cluster's settings may be gone.
-pub fn node_processes(node: &NodeDirectory) -> io::Result<Vec<Identity>> {
-    let mut found = process::running("kvnode", &node.node_toml())?;
+pub fn node_processes(processes: &ProcessList, node: &NodeDirectory) -> io::Result<Vec<Identity>> {
+    let mut found = processes.running("kvnode", &node.node_toml())?;
     let data = data_directory(node.path());
     if data.exists() {
-        found.extend(process::running(PROCESS_NAME, &data)?);
+        found.extend(processes.running(PROCESS_NAME, &data)?);
     }
     Ok(found)
 }

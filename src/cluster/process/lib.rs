@@ -38,7 +38,7 @@ pub mod spawn;
 pub use notifier::Notifier;
 
 use std::cell::RefCell;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
@@ -222,29 +222,44 @@ fn open(pid: u32) -> io::Result<OwnedFd> {
 /// before it wrote the state file. Supervisors and nodes always have a unique path among their
 /// arguments. The program's name is checked too, because an editor may have the same file open.
 pub fn running(program: &str, argument: &Path) -> io::Result<Vec<Identity>> {
-    let user = nix::unistd::geteuid().as_raw();
-    let mut found = Vec::new();
-    for entry in fs::read_dir("/proc")? {
-        // Processes may exit while they are listed. Skip those that cannot be read.
-        let Ok(entry) = entry else { continue };
-        let pid = entry.file_name().to_str().and_then(|name| name.parse::<u32>().ok());
-        let Some(pid) = pid.filter(|pid| *pid != std::process::id()) else { continue };
-        if entry.metadata().is_ok_and(|metadata| metadata.uid() == user)
-            && runs(&entry.path(), program, argument)
-        {
-            found.extend(Identity::of(pid)?);
-        }
-    }
-    Ok(found)
+    ProcessList::read()?.running(program, argument)
 }
 
-/// True if the process with the `/proc` directory `process` runs `program` with the file
-/// `argument`.
-fn runs(process: &Path, program: &str, argument: &Path) -> bool {
-    let Ok(line) = fs::read(process.join("cmdline")) else { return false };
-    let parts = || line.split(|byte| *byte == 0).map(|part| Path::new(OsStr::from_bytes(part)));
-    parts().any(|part| part.file_name() == Some(OsStr::new(program)))
-        && has_file_argument(process, parts(), argument)
+/// Command lines of this user's other processes. One list serves several searches, because reading
+/// it opens a file for every process of the machine.
+pub struct ProcessList(Vec<(u32, Vec<OsString>)>);
+
+impl ProcessList {
+    pub fn read() -> io::Result<ProcessList> {
+        let user = nix::unistd::geteuid().as_raw();
+        let mut processes = Vec::new();
+        // Processes may exit while they are listed. Those that cannot be read are skipped.
+        for entry in fs::read_dir("/proc")?.flatten() {
+            let pid = entry.file_name().to_str().and_then(|name| name.parse::<u32>().ok());
+            let Some(pid) = pid.filter(|pid| *pid != std::process::id()) else { continue };
+            if !entry.metadata().is_ok_and(|metadata| metadata.uid() == user) {
+                continue;
+            }
+            let Ok(line) = fs::read(entry.path().join("cmdline")) else { continue };
+            let arguments = line.split(|byte| *byte == 0).map(OsStr::from_bytes);
+            processes.push((pid, arguments.map(OsStr::to_owned).collect()));
+        }
+        Ok(ProcessList(processes))
+    }
+
+    /// Searches this list as [`running`] does.
+    pub fn running(&self, program: &str, argument: &Path) -> io::Result<Vec<Identity>> {
+        let mut found = Vec::new();
+        for (pid, arguments) in &self.0 {
+            let parts = || arguments.iter().map(Path::new);
+            if parts().any(|part| part.file_name() == Some(OsStr::new(program)))
+                && has_file_argument(Path::new(&format!("/proc/{pid}")), parts(), argument)
+            {
+                found.extend(Identity::of(*pid)?);
+            }
+        }
+        Ok(found)
+    }
 }
 
 /// True if one of the arguments `parts` of `process` refers to the file `argument`.

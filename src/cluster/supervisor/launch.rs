@@ -25,7 +25,7 @@ use kvraft_control::{ControlError, SupervisorClient};
 use kvraft_process::spawn::{
     ProgramNotFound, detached, last_lines_from, open_stderr_file, program,
 };
-use kvraft_process::{self as process, Process};
+use kvraft_process::{self as process, Process, ProcessList};
 
 mod create;
 mod disk_reserve;
@@ -193,8 +193,9 @@ fn find_supervisor(directory: &ClusterDirectory) -> Result<Option<process::Ident
 /// True if nodes of the cluster run.
 fn has_nodes(directory: &ClusterDirectory) -> Result<bool, LaunchError> {
     let Some(state) = StateFile::read(directory)? else { return Ok(false) };
+    let processes = ProcessList::read().map_err(failed("look for nodes"))?;
     for id in state.nodes.keys() {
-        let found = node_processes(&directory.node(*id));
+        let found = node_processes(&processes, &directory.node(*id));
         if !found.map_err(failed("look for nodes"))?.is_empty() {
             return Ok(true);
         }

@@ -42,7 +42,7 @@ use kvraft_process::program::Program;
 use kvraft_process::spawn::{
     detached, last_lines, last_lines_from, last_lines_of, open_stderr_file,
 };
-use kvraft_process::{self as process, Exit, Process, port_holder};
+use kvraft_process::{self as process, Exit, Process, ProcessList, port_holder};
 use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::start";
@@ -305,7 +305,7 @@ fn kill(id: NodeId, stray: &process::Identity) {
 pub fn clean_up(nodes: &Nodes) {
     for id in nodes.ids().iter().filter(|id| nodes.process(**id).is_none()) {
         let node_directory = nodes.cluster.directory.node(*id);
-        match node_processes(&node_directory) {
+        match ProcessList::read().and_then(|all| node_processes(&all, &node_directory)) {
             Ok(strays) => strays.iter().for_each(|stray| kill(*id, stray)),
             Err(error) => {
                 tracing::warn!(

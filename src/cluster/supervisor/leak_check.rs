@@ -23,7 +23,7 @@ use kvraft_config::{Address, ClusterDirectory, ignore_not_found};
 use kvraft_monitoring::Sidecar;
 use kvraft_monitoring::files::MonitoringPaths;
 use kvraft_process::port_holder::pid_of_holder;
-use kvraft_process::{self as process, Identity, Process, Signal};
+use kvraft_process::{self as process, Identity, Process, ProcessList, Signal};
 
 /// Timeout of a connection to a local port, which is accepted at once or not at all.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -53,11 +53,12 @@ pub fn find_leaks(directory: &ClusterDirectory) -> io::Result<LeakReport> {
     let mut found = Vec::from_iter(supervisor_of(directory)?);
     let state = StateFile::read(directory).ok().flatten();
     let ids: Vec<_> = state.iter().flat_map(|state| state.nodes.keys().copied()).collect();
+    let processes = ProcessList::read()?;
     for id in ids {
-        found.extend(node_processes(&directory.node(id))?);
+        found.extend(node_processes(&processes, &directory.node(id))?);
     }
     found.extend(relay_process::running(directory)?);
-    found.extend(sidecars(directory)?);
+    found.extend(sidecars(&processes, directory)?);
     found.extend(cluster_processes::of(directory)?.into_iter().map(|process| process.identity));
     let pids: BTreeSet<u32> = found.iter().map(|identity| identity.pid).collect();
     leaks.processes = pids.into_iter().collect();
@@ -92,11 +93,11 @@ pub fn find_leaks(directory: &ClusterDirectory) -> io::Result<LeakReport> {
     Ok(leaks)
 }
 
-fn sidecars(directory: &ClusterDirectory) -> io::Result<Vec<Identity>> {
+fn sidecars(processes: &ProcessList, directory: &ClusterDirectory) -> io::Result<Vec<Identity>> {
     let mut found = Vec::new();
     for which in Sidecar::ALL {
         for program in which.programs() {
-            found.extend(process::running(program, &MonitoringPaths::of(directory).mark(which))?);
+            found.extend(processes.running(program, &MonitoringPaths::of(directory).mark(which))?);
         }
     }
     Ok(found)
@@ -104,7 +105,7 @@ fn sidecars(directory: &ClusterDirectory) -> io::Result<Vec<Identity>> {
 
 /// Kills the cluster's Prometheus and Grafana.
 pub(crate) fn kill_sidecars(directory: &ClusterDirectory) -> io::Result<()> {
-    for identity in sidecars(directory)? {
+    for identity in sidecars(&ProcessList::read()?, directory)? {
         if let Some(process) = Process::of_identity(&identity)? {
             process.send(Signal::Kill)?;
         }

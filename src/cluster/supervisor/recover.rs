@@ -55,6 +55,7 @@ use super::offline_log::{self, LogSummary, OfflineError};
 use super::state::{Mode, Retirement, StateError, StateFile};
 use kvraft_config::{ClusterConfig, ClusterDirectory, ConfigError, LayoutError, ignore_not_found};
 use kvraft_consensus::{Configuration, FaultModel, SnapshotMetadata};
+use kvraft_process::ProcessList;
 use kvraft_storage::Identity;
 use kvraft_text::unix_millis;
 use kvraft_types::{LogIndex, NodeId, Term};
@@ -195,7 +196,7 @@ fn lock_stopped(
         return refused(format!("there is no node {unknown}: {}", state.describe_nodes()));
     }
     for (id, _) in state.live() {
-        let running = node_processes(&directory.node(id));
+        let running = ProcessList::read().and_then(|all| node_processes(&all, &directory.node(id)));
         let failed = |source| io_error("look for node", &directory.node(id).node_toml(), source);
         if let Some(process) = running.map_err(failed)?.first() {
             return Err(RecoverError::NodeRuns { node: id, pid: process.pid });

@@ -92,12 +92,15 @@ pub async fn wait_until_clean(directory: &ClusterDirectory) -> Result<LeakReport
     let began = Instant::now();
     loop {
         let left = leak_check::find_leaks(directory).map_err(failed("check for leftovers"))?;
+        if left.is_clean() {
+            return Ok(left);
+        }
         let supervisor = leak_check::supervisor_of(directory).ok().flatten();
         let is_only_supervisor = supervisor.is_some_and(|it| left.processes == [it.pid]);
         let is_ending =
             left.sockets.is_empty() && (left.locks == [directory.path()] || is_only_supervisor);
         let limit = if is_ending { PURGE_TIMEOUT } else { EXIT_TIMEOUT };
-        if left.is_clean() || began.elapsed() >= limit {
+        if began.elapsed() >= limit {
             return Ok(left);
         }
         sleep(POLL_INTERVAL).await;
