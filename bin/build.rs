@@ -1,4 +1,4 @@
-//! Sets `KVRAFT_PROFILE`, the kind of build that the programs report, and links a quick kvctl.
+//! Sets `KVRAFT_PROFILE`, the kind of build that the programs report, and links the quick build.
 
 use std::env;
 
@@ -16,5 +16,6 @@ fn main() {
         env::var("CARGO_CFG_TARGET_FEATURE").is_ok_and(|all| all.contains("crt-static"));
     if !is_release && is_glibc && !is_static {
         println!("cargo:rustc-link-arg-bin=kvctl=-no-pie");
+        println!("cargo:rustc-link-arg-tests=-no-pie");
     }
 }

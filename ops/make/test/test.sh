@@ -4,6 +4,23 @@
 # shellcheck source=ops/make/common.sh
 . "$(dirname "$0")/../common.sh"
 
+# Prints the packages whose comments have a block of Rust. rustdoc needs half a second to find out
+# that another one has none.
+packages_with_examples() {
+    local directory
+    # shellcheck disable=SC2016
+    find src -name '*.rs' -exec awk '
+        FNR == 1 { is_open = 0 }
+        /^ *\/\/[\/!] *```/ {
+            is_open = !is_open
+            if (is_open && /```(rust|no_run|should_panic|compile_fail|$)/) print FILENAME
+        }' {} + |
+        while read -r directory; do
+            until [ -f "$directory/Cargo.toml" ]; do directory=$(dirname "$directory"); done
+            sed -n '0,/^name = /s/^name = "\(.*\)"/--package=\1/p' "$directory/Cargo.toml"
+        done | sort -u
+}
+
 need_build_tools
 export RUSTC_WRAPPER=${RUSTC_WRAPPER:-$root/ops/make/test/rustc-for-tests.sh}
 read -ra filters <<<"${TESTS:-}"
@@ -19,5 +36,7 @@ fi
 
 step "build" cargo test --locked --workspace "${without_jemalloc[@]}" --tests --no-run
 step "tests" run_tests --workspace --tests -- "${filters[@]}"
-[ ${#filters[@]} != 0 ] ||
-    step "tests in the documentation" cargo test --locked --workspace "${without_jemalloc[@]}" --doc
+[ ${#filters[@]} = 0 ] || exit 0
+mapfile -t packages < <(packages_with_examples)
+step "tests in the documentation" \
+    cargo test --locked --package=kvraft "${packages[@]}" "${without_jemalloc[@]}" --doc

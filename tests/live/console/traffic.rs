@@ -83,6 +83,11 @@ fn a_write_that_arrives_after_the_removal_is_removed_too() {
 #[test]
 fn only_a_user_with_rights_has_traffic_and_the_end_of_the_cluster_removes_it() {
     let home = Home::with(1);
+    let add_bob = home.run_with(&["user", "add", "bob"], b"builder\n");
+    assert_eq!(add_bob.code, 0, "{}", add_bob.err);
+    home.ok(&["role", "add", "traffic"]);
+    home.ok(&["role", "grant-permission", "traffic", "readwrite", PREFIX, "--prefix"]);
+    home.ok(&["user", "grant-role", "bob", "traffic"]);
     home.enable_users();
     let console = Console::of(&home);
     let alice = json!({ "user": "alice", "password": "wonderland" });
@@ -92,13 +97,13 @@ fn only_a_user_with_rights_has_traffic_and_the_end_of_the_cluster_removes_it() {
         });
     }
 
-    home.ok(&["role", "grant-permission", "app", "readwrite", PREFIX, "--prefix"]);
-    let mut pages = Vec::from_iter((0..4).map(|_| console.traffic(&alice)));
+    let bob = json!({ "user": "bob", "password": "builder" });
+    let mut pages = Vec::from_iter((0..4).map(|_| console.traffic(&bob)));
     pages.iter_mut().for_each(|page| wait_for_clients(page, &["succeeding"]));
-    assert_eq!(console.post("/traffic", &json!({ "login": alice })).0, 409);
+    assert_eq!(console.post("/traffic", &json!({ "login": bob })).0, 409);
     home.ok(&["cluster", "down"]);
     home.ok(&["cluster", "up"]);
-    assert_eq!(keys_through(&home, 1), 0);
+    assert_eq!(home.ok(&["scan", PREFIX, "--user", "bob:builder"]), "");
 }
 
 #[test]
