@@ -1,20 +1,30 @@
 //! The console's interface to a supervisor.
 
+use std::net::SocketAddr;
+
 use futures::future::LocalBoxFuture;
 use tokio::sync::watch;
 
-use super::node_client::ClientPort;
 use super::traffic_state::Traffic;
 use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
-use kvraft_config::ClusterConfig;
+use kvraft_config::{ClusterConfig, PeerEndpoint};
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{
     Action, ClusterStatus, EndedFault, Event, HealResult, InjectionResult, Refused, Throughput,
 };
+use kvraft_net::tls::Credentials;
 use kvraft_types::NodeId;
 
 pub type Reply<'a, T> = LocalBoxFuture<'a, Result<T, Refused>>;
+
+/// Place at which one node serves clients.
+pub enum ClientPort {
+    /// The native API.
+    Native { place: PeerEndpoint, tls: Option<Credentials> },
+    /// etcd's API, for a node that has no other.
+    Grpc(SocketAddr),
+}
 
 pub trait Backend {
     fn config(&self) -> &ClusterConfig;

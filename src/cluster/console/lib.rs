@@ -56,8 +56,7 @@ use kvraft_observe::{ExtraRoutes, RouteBody};
 use response::{error_response, json, not_allowed};
 
 pub use auth::{Token, TokenError};
-pub use backend::{Backend, Reply};
-pub use node_client::ClientPort;
+pub use backend::{Backend, ClientPort, Reply};
 pub use redirect::Redirect;
 pub use traffic_state::Traffic;
 

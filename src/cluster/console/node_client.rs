@@ -9,17 +9,14 @@
 //!   this client always sends a login token with a certificate, which makes the node ignore the
 //!   name.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Backend;
+use super::{Backend, ClientPort};
 use kvraft_client::{Client, ClientError, EndpointState, Options};
-use kvraft_config::PeerEndpoint;
 use kvraft_control::Refused;
 use kvraft_net::login::{Login, PLACEHOLDER_TOKEN, token_or_log_in};
-use kvraft_net::tls::Credentials;
 use kvraft_store_client::StoreClient;
 use kvraft_types::NodeId;
 
@@ -28,14 +25,6 @@ const TIMEOUT_MILLIS: u64 = 3000;
 
 /// Upper bound of the time limit, which grows in slow motion.
 const MAX_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Place at which one node serves clients.
-pub enum ClientPort {
-    /// The native API.
-    Native { place: PeerEndpoint, tls: Option<Credentials> },
-    /// etcd's API, for a node that has no other.
-    Grpc(SocketAddr),
-}
 
 /// Reason why nothing was sent to a node.
 #[derive(Debug, thiserror::Error)]
