@@ -4,9 +4,7 @@ use crate::support::kvctl_home::Home;
 use crate::support::node_limit;
 use crate::support::terminal::Terminal;
 
-/// Runs a command, and returns the screen at its end.
-fn screen_after(home: &Home, arguments: &str) -> String {
-    let terminal = Terminal::run(home, arguments, "");
+fn last_screen(terminal: &Terminal) -> String {
     terminal.until("the command does not end", |it| it.contains("ended with 0"))
 }
 
@@ -22,7 +20,9 @@ fn lines_from<'s>(screen: &'s str, title: &str) -> Vec<&'s str> {
 fn each_row_of_a_table_takes_one_line_and_a_pipe_gets_every_column() {
     node_limit::reserve(5);
     let home = Home::new();
-    let screen = screen_after(&home, "cluster up -n 5");
+    // The cluster ends with this terminal.
+    let terminal = Terminal::run(&home, "cluster up -n 5", "");
+    let screen = last_screen(&terminal);
     let table = lines_from(&screen, "NODE");
     for (node, row) in (1..).zip(&table[1..=5]) {
         assert!(row.starts_with(&format!("{node}     running")), "{screen}");
@@ -30,7 +30,7 @@ fn each_row_of_a_table_takes_one_line_and_a_pipe_gets_every_column() {
     assert!(table[0].contains("COMMIT") && !table[0].contains("ENDPOINT"), "{screen}");
     assert!(home.ok(&["cluster", "status"]).contains("RESTARTS  ENDPOINT\n"));
 
-    let screen = screen_after(&home, "member list");
+    let screen = last_screen(&Terminal::run(&home, "member list", ""));
     assert!(lines_from(&screen, "ID")[5].starts_with("5 "), "{screen}");
 }
 
@@ -49,7 +49,8 @@ fn top_shows_every_link_of_seven_nodes_and_the_end_of_an_event() {
 #[ignore = "needs tmux"]
 fn the_verdict_and_the_timeline_come_first_and_stay_on_the_screen() {
     let home = Home::with(3);
-    let screen = screen_after(&home, "verify --duration 1s --clients 2 --faults none");
+    let verify = "verify --duration 1s --clients 2 --faults none --workloads register 2>/dev/null";
+    let screen = last_screen(&Terminal::run(&home, verify, ""));
     assert!(screen.starts_with("valid: "), "{screen}");
     let timeline = lines_from(&screen, "faults");
     assert_eq!(timeline[0], format!("faults  {}", "·".repeat(72)));
