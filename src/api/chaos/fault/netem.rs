@@ -10,7 +10,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::link::{Policy, check_possible};
+use crate::link::{Distribution, Policy, check_possible};
 use kvraft_text::diagnostic::Diagnostic;
 use kvraft_text::spanned::SpannedText;
 use kvraft_text::units::{parse_duration, parse_fraction, parse_rate};
@@ -89,6 +89,9 @@ impl<'t> Parser<'t> {
         let value = self.value_after(keyword)?;
         match clause {
             Clause::Delay => self.delay(value),
+            Clause::Distribution if self.policy.distribution != Distribution::default() => {
+                Err(keyword.error("the distribution is given twice: omit `--distribution`"))
+            }
             Clause::Distribution => {
                 self.policy.distribution = value.parse(str::parse)?;
                 Ok(())
@@ -192,6 +195,9 @@ impl<'t> Parser<'t> {
                 let nearest = "inject `reorder 25% --hold 10ms` as a second fault";
                 return Err(all.error(format!("messages are held for a fixed time: {nearest}")));
             }
+            if ![Duration::ZERO, DEFAULT_HOLD].contains(&policy.reorder_hold) {
+                return Err(all.error("the delay is the time of the hold: omit `--hold`"));
+            }
             // netem sends this share at once, and delays the others.
             policy.reorder = 1.0 - policy.reorder;
             policy.reorder_hold = std::mem::take(&mut policy.delay);
@@ -218,7 +224,6 @@ fn percent(share: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::link::Distribution;
 
     fn policy(line: &str) -> Result<Policy, String> {
         let text = |text| SpannedText { text, at: 0 };

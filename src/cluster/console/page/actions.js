@@ -252,7 +252,8 @@ function warnUnreachable(nodes = []) {
   notice(`${who} not answer and will be notified later`, "warning");
 }
 
-// Shows a notice in the corner. A success disappears by itself; other notices stay until dismissed.
+// Shows a notice in the corner, and returns it. A success disappears by itself; other notices stay
+// until dismissed.
 export function notice(words, kind) {
   const notices = byId("notices");
   for (const old of [...notices.children]) {
@@ -265,6 +266,7 @@ export function notice(words, kind) {
   notices.append(element);
   if (notices.childElementCount > MOST_NOTICES) notices.firstElementChild.remove();
   if (kind === "done") setTimeout(() => element.remove(), NOTICE_LASTS);
+  return element;
 }
 
 // Shows the faults that ended, their duration, and what the cluster did meanwhile.

@@ -26,6 +26,11 @@ export class Traffic {
     this.clients = {};
     /** @type {AbortController | null} */
     this.running = null;
+    /**
+     * The notice about the end of the last traffic.
+     * @type {HTMLElement | null}
+     */
+    this.warning = null;
     this.button.addEventListener("click", () => (this.running ? this.stop() : this.start()));
     // A browser may keep a page that the user has left, with its connections.
     addEventListener("pagehide", () => this.stop());
@@ -39,6 +44,7 @@ export class Traffic {
   async start() {
     const running = new AbortController();
     this.running = running;
+    this.warning?.remove();
     setAttribute(this.button, "aria-checked", true);
     const refusal = await postAndFollow("/console/traffic", { login: this.data.login }, {
       clients: (/** @type {Record<number, Client>} */ clients) => {
@@ -47,13 +53,14 @@ export class Traffic {
       },
       denied: (/** @type {{reason: string}} */ { reason }) => {
         this.stop();
-        notice(`the traffic needs a login: ${reason}`, "warning");
+        this.warning = notice(`no traffic: ${reason}`, "warning");
         this.data.askForLogin();
       },
     }, running.signal);
     if (running.signal.aborted) return;
     this.stop();
-    notice(refusal ?? "the traffic has ended with the connection to the supervisor", "warning");
+    const words = refusal ?? "the traffic has ended with the connection to the supervisor";
+    this.warning = notice(words, "warning");
   }
 
   stop() {
