@@ -53,7 +53,7 @@ fn a_step_takes_the_forms_of_netem() {
     let step = |action: &str| {
         let text = format!("name = 'a'\nnodes = 3\nlasts = '5s'\n[[step]]\ndo = '{action}'\n");
         let scenario = read(Source { name: "a.toml", text: &text });
-        scenario.map(|it| it.steps[0].action.clone()).unwrap()
+        scenario.map(|it| it.steps[0].deed.clone()).unwrap()
     };
     assert_eq!(step("delay 9ms 2ms --links 1-2"), step("delay 9ms --jitter 2ms --links 1-2"));
     assert_eq!(step("duplicate 5% rate 1mbit"), step("rate 125kB dup 5%"));
