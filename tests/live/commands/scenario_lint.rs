@@ -51,7 +51,8 @@ fn each_invalid_file_gets_the_expected_diagnostics() {
 #[test]
 fn a_step_takes_the_forms_of_netem() {
     let step = |action: &str| {
-        let text = format!("name = 'a'\nnodes = 3\nlasts = '5s'\n[[step]]\ndo = '{action}'\n");
+        let head = "name = 'a'\nteaches = 'Nothing.'\nnodes = 3\nlasts = '5s'";
+        let text = format!("{head}\n[[step]]\ndo = '{action}'\nfor = '1s'\n");
         let scenario = read(Source { name: "a.toml", text: &text });
         scenario.map(|it| it.steps[0].deed.clone()).unwrap()
     };

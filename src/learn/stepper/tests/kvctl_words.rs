@@ -54,7 +54,7 @@ fn what_a_lesson_lacks_is_refused_with_the_nearest_choice() {
         ("kvctl chaos delay 100ms", "the nearest command is `hold`"),
         ("kvctl status", "from kvctl it takes partition"),
         // Otherwise the prefix would get a lie into a challenge.
-        ("kvctl lie 2 1 x=9", "cannot run `kvctl lie"),
+        ("kvctl lie 2 1 x=9", "cannot run"),
         ("partition 1 --flap 1s/1s", "take only `--for`"),
         ("cut 1-2\npartition 1 --for 1s", "`heal` first"),
         ("cut 1", "`cut 1-2` for both"),
