@@ -107,7 +107,7 @@ fn print_table(global: &Global, survey: &Survey, report: &HealthReport) -> Resul
             ]);
         }
         row.resize(head.len(), "-".to_owned());
-        table.add_row(row.iter().map(output::escaped));
+        table.add_row(row);
     }
     table.print()?;
     let of_nodes = report.problems.iter().filter(|it| it.kind == ProblemKind::NodeNotReady);

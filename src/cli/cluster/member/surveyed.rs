@@ -35,10 +35,10 @@ pub fn list(global: &Global, survey: &Survey) -> Result<(), Failure> {
                 table.add_row([
                     listed.id.to_string(),
                     format!("{:x}", listed.id),
-                    output::escaped(&listed.name),
+                    listed.name.clone(),
                     format!("{}{leads}", role(member)),
                     state(member).to_owned(),
-                    output::escaped(listed.peer_ur_ls.join(",")),
+                    listed.peer_ur_ls.join(","),
                 ]);
             }
             table.print()

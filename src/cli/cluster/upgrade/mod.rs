@@ -198,7 +198,7 @@ fn print(
 fn print_table(result: &UpgradeOutput<'_>) -> Result<(), Failure> {
     let mut table = Table::new(&["node", "version"]);
     for NodeVersion { node, version } in &result.versions {
-        table.add_row([node.to_string(), output::escaped(version.unwrap_or("-"))]);
+        table.add_row([&node.to_string(), version.unwrap_or("-")]);
     }
     table.print()?;
     if !result.remaining.is_empty() {
