@@ -1,4 +1,4 @@
-//! What outlasts the traffic of one page. The supervisor keeps it, to end the traffic in time.
+//! State that outlasts one page's traffic. The supervisor keeps it, to end the traffic in time.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

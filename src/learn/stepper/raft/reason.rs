@@ -183,7 +183,7 @@ pub enum Mismatch {
     },
 }
 
-/// What a follower does with its entries after those of a message that it has already.
+/// Fate of a follower's later entries, when it already has all those of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rest {
     /// Only a conflict removes entries.
@@ -194,7 +194,7 @@ pub enum Rest {
     Committed(Entries),
 }
 
-/// How much a follower takes of the leader's commit index.
+/// Part of the leader's commit index that a follower adopts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extent {
     All,
@@ -292,7 +292,7 @@ pub enum Snapshot {
     LearnsInstalled { follower: NodeId, index: LogIndex },
 }
 
-/// What a follower makes of a part of a snapshot.
+/// A follower's treatment of a part of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     Stored,

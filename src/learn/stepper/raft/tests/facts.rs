@@ -1,4 +1,4 @@
-//! What the oracle knows about a node's part in a move, and the paper's definitions.
+//! The oracle's facts about a node's part in a move, and the paper's definitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -26,7 +26,7 @@ pub struct Memory {
     forgeries: BTreeMap<Digest, String>,
 }
 
-/// What one node has sent and received.
+/// Messages that one node has sent and received.
 #[derive(Default)]
 struct Knowledge {
     ever: Signers,
