@@ -97,6 +97,8 @@ services:
     network_mode: host
     environment:
       GF_PATHS_CONFIG: {MOUNT_POINT}/{SETTINGS_FILE}
+      # The image sets this variable too, and a variable overrides the file.
+      GF_PATHS_PROVISIONING: {MOUNT_POINT}/provisioning
     volumes:
       - type: bind
         source: ./{SHARED_DIRECTORY}

@@ -127,7 +127,8 @@ fn the_printed_command_describes_a_grafana_on_loopback_with_our_provisioning() {
     assert_eq!(value(&ini, "http_addr = "), "127.0.0.1");
     assert_eq!(value(&ini, "org_role = "), "Viewer");
     assert!(read(&value(&ini, "default_home_dashboard_path = ")).contains("kvraft-overview"));
-    let provisioning = value(&ini, "provisioning = ");
+    // The image has its own value of this variable, which overrides the file.
+    let provisioning = service["environment"]["GF_PATHS_PROVISIONING"].as_str().unwrap();
     let data_source = read(&format!("{provisioning}/datasources/kvraft.yaml"));
     assert_eq!(value(&data_source, "url: "), format!("http://{prometheus}"));
     let dashboards = value(&read(&format!("{provisioning}/dashboards/kvraft.yaml")), "path: ");
