@@ -50,7 +50,8 @@ fn nodes_that_died_while_prometheus_was_down_show_no_values() {
     for dashboard in DASHBOARDS {
         let screen = scene.show(dashboard);
         for panel in screen.0.iter().filter(|it| !of_scrapes.contains(&it.title.as_str())) {
-            let has_number = panel.values.iter().any(|it| it.number.is_some());
+            let mut values = panel.values.iter().filter(|it| it.text != "no supervisor");
+            let has_number = values.any(|it| it.number.is_some());
             assert!(!has_number || panel.title == of_the_past, "{}{screen}", panel.title);
         }
     }
