@@ -53,6 +53,15 @@ class Manifests(unittest.TestCase):
                 checked = run("kubernetes-validate", "--strict", *versions, file.name)
             self.assertEqual(checked.stdout.count("passed"), len(own) * len(VERSIONS), checked)
 
+    def test_scrapes_are_as_frequent_as_the_dashboards_need(self) -> None:
+        for options, interval in [
+            ((), "5s"),
+            (("--set", "serviceMonitor.interval=null"), "5s"),
+            (("--set", "serviceMonitor.interval=2s"), "2s"),
+        ]:
+            monitor = render(*EVERYTHING, *options)["ServiceMonitor", "kv"]
+            self.assertEqual(monitor["spec"]["endpoints"][0]["interval"], interval)
+
     def test_wrong_values_are_refused(self):
         for value, reason in [
             ("replicas=4", "odd number"),

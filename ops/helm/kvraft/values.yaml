@@ -56,6 +56,8 @@ tolerations: []
 # Needs the Prometheus operator.
 serviceMonitor:
   enabled: false
+  # Time between scrapes. With a longer one, the dashboards miss faults and elections.
+  interval: 5s
   labels: {}
 
 backup:

@@ -11,6 +11,8 @@ spec:
       app.kubernetes.io/component: peers
   endpoints:
     - port: metrics
+      {{- /* An upgrade with --reuse-values lacks values that the former chart did not have. */}}
+      interval: {{ .Values.serviceMonitor.interval | default "5s" | quote }}
       {{- if include "kvraft.hasTls" . }}
       scheme: https
       tlsConfig:
