@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use super::error::EngineError;
 use kvraft_config::etcd::{self, EtcdSettings};
+use kvraft_process::path_search::first_program;
 
 const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the absolute path of the `given` etcd, or of the one on `PATH`.
 pub fn find_program(given: Option<&Path>) -> Result<PathBuf, EngineError> {
     let name = given.unwrap_or(Path::new("etcd"));
-    let path = env::var_os("PATH").filter(|_| name.components().count() == 1);
-    let on_path = path.iter().flat_map(env::split_paths).map(|it| it.join(name));
-    let found = on_path.chain(given.map(PathBuf::from)).find(|it| it.is_file());
-    let found = found.and_then(|it| std::path::absolute(it).ok());
+    // If the given file is not executable, the attempt to run it says so.
+    let given_file = given.filter(|it| it.is_file()).and_then(|it| std::path::absolute(it).ok());
+    let found = first_program([name]).or(given_file);
     found.ok_or_else(|| EngineError::NotFound(name.to_owned()))
 }
 

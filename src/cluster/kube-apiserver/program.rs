@@ -1,7 +1,9 @@
 //! Search for the program `kube-apiserver`.
 
 use std::env;
-use std::path::{self, PathBuf};
+use std::path::PathBuf;
+
+use kvraft_process::path_search::first_program;
 
 const NAME: &str = "kube-apiserver";
 
@@ -14,8 +16,6 @@ pub struct ProgramNotFound;
 
 pub fn find_program() -> Result<PathBuf, ProgramNotFound> {
     let assets = env::var_os(ASSETS_VARIABLE).filter(|it| !it.is_empty()).map(PathBuf::from);
-    let path = env::var_os("PATH").unwrap_or_default();
-    let mut candidates = assets.into_iter().chain(env::split_paths(&path)).map(|it| it.join(NAME));
-    let found = candidates.find(|candidate| candidate.is_file());
-    found.and_then(|program| path::absolute(program).ok()).ok_or(ProgramNotFound)
+    let among_assets = assets.map(|directory| directory.join(NAME));
+    first_program(among_assets.into_iter().chain([NAME.into()])).ok_or(ProgramNotFound)
 }

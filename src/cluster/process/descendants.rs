@@ -3,6 +3,20 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use crate::{Identity, Process};
+
+/// Watches the living descendants of `ancestor`. They can be found only while it lives.
+pub fn watch(ancestor: &Process) -> io::Result<Vec<Process>> {
+    let mut processes = Vec::new();
+    for pid in of(ancestor.pid().cast_signed())? {
+        if let Some(identity) = Identity::of(pid.cast_unsigned())? {
+            processes.extend(Process::of_identity(&identity)?);
+        }
+    }
+    // After its exit, the pid may have belonged to another process.
+    Ok(if ancestor.identity.is_alive()? { processes } else { Vec::new() })
+}
+
 /// Returns the pids of the children of `ancestor`, of their children, and so on.
 pub(crate) fn of(ancestor: i32) -> io::Result<Vec<i32>> {
     let mut children: BTreeMap<i32, Vec<i32>> = BTreeMap::new();

@@ -22,13 +22,15 @@
 //! learns that it exited: [`Exit::Unknown`].
 
 pub mod arguments;
+pub mod cargo_run;
 pub mod command_guard;
 pub mod connections;
-mod descendants;
+pub mod descendants;
 pub mod guard;
 pub mod kernel;
 pub mod lifecycle;
 mod notifier;
+pub mod path_search;
 pub mod port_holder;
 pub mod port_reservation;
 pub mod program;

@@ -12,7 +12,9 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use crate::cargo_run::BuildDirectory;
 use crate::kernel;
+use crate::path_search::first_program;
 use kvraft_observe::log::to_text;
 
 /// Size above which a file for standard error is emptied when a program starts.
@@ -27,36 +29,45 @@ const LINE_CHARS: usize = 2_000;
 
 /// Error for a kvraft program that cannot be found.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "cannot find the program `{name}`: searched {}; install it beside the others, or set \
-     KVRAFT_BIN_DIR to its directory", looked.iter().map(|path| path.display().to_string())
-     .collect::<Vec<_>>().join(", ")
-)]
+#[error("cannot find the program `{name}`: searched {searched}; {advice}")]
 pub struct ProgramNotFound {
     name: String,
-    looked: Vec<PathBuf>,
+    searched: String,
+    advice: String,
 }
 
 /// Returns the path of `kvnode` or `kvsupd`. Searches KVRAFT_BIN_DIR if that is set. Otherwise
 /// searches the directory of the running program (and its parent, if the program is a test or an
-/// example that cargo built), then PATH.
+/// example that cargo built), then PATH. Under `cargo run`, kvctl does not search PATH, which could
+/// only have another version.
 pub fn program(name: &str) -> Result<PathBuf, ProgramNotFound> {
-    let mut looked = Vec::new();
-    match env::var_os("KVRAFT_BIN_DIR").filter(|value| !value.is_empty()) {
-        Some(directory) => looked.push(PathBuf::from(directory)),
-        None => {
-            let beside = env::current_exe().ok().and_then(|exe| exe.parent().map(Path::to_owned));
-            if let Some(beside) = beside {
-                let above = beside.parent().map(Path::to_owned);
-                let is_nested = beside.ends_with("deps") || beside.ends_with("examples");
-                looked.push(beside);
-                looked.extend(above.filter(|_| is_nested));
-            }
-            looked.extend(env::var_os("PATH").iter().flat_map(env::split_paths));
-        }
-    }
-    let found = looked.iter().map(|directory| directory.join(name)).find(|path| path.is_file());
-    found.ok_or_else(|| ProgramNotFound { name: name.to_owned(), looked })
+    let mut advice =
+        "install it beside the others, or set KVRAFT_BIN_DIR to its directory".to_owned();
+    let mut name_on_path = None;
+    let chosen = env::var_os("KVRAFT_BIN_DIR").filter(|value| !value.is_empty());
+    let directories = if let Some(directory) = chosen {
+        vec![PathBuf::from(directory)]
+    } else if let Some(build) = BuildDirectory::of_this_process() {
+        advice = format!("`cargo run` builds only kvctl, so run `{}` first", build.build_command());
+        vec![build.path().to_owned()]
+    } else {
+        name_on_path = Some(PathBuf::from(name));
+        own_directories()
+    };
+    let paths = directories.iter().map(|directory| directory.join(name));
+    first_program(paths.chain(name_on_path.clone())).ok_or_else(|| {
+        let mut searched: Vec<_> = directories.iter().map(|it| it.display().to_string()).collect();
+        searched.extend(name_on_path.map(|_| "PATH".to_owned()));
+        ProgramNotFound { name: name.to_owned(), searched: searched.join(", "), advice }
+    })
+}
+
+/// Returns the directory of the running program, and its parent for a test or an example.
+fn own_directories() -> Vec<PathBuf> {
+    let own = env::current_exe().unwrap_or_default();
+    let is_nested = own.parent().is_some_and(|it| it.ends_with("deps") || it.ends_with("examples"));
+    let levels = if is_nested { 2 } else { 1 };
+    own.ancestors().skip(1).take(levels).map(Path::to_owned).collect()
 }
 
 /// Opens the file for a program's standard error, and empties it if it has grown too large.

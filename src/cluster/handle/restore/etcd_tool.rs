@@ -13,6 +13,7 @@ use std::{env, io};
 use crate::error::RestoreError;
 use kvraft_config::Address;
 use kvraft_config::etcd::{NAME_PREFIX, data_directory, peer_url, shell_line};
+use kvraft_process::path_search::find_programs;
 use kvraft_process::spawn::last_lines_of;
 use kvraft_supervisor::backup::{BackupError, NewNode};
 
@@ -26,12 +27,10 @@ pub struct RestoreTool {
 impl RestoreTool {
     /// Finds the tool, preferably the one that came with `etcd`.
     pub fn find(etcd: &Path) -> Result<RestoreTool, RestoreError> {
-        let path = env::var_os("PATH");
-        let beside = etcd.parent().map(PathBuf::from);
-        let directories = beside.into_iter().chain(path.iter().flat_map(env::split_paths));
-        let tools = directories.flat_map(|it| [it.join("etcdutl"), it.join("etcdctl")]);
+        let names = ["etcdutl", "etcdctl"].map(PathBuf::from);
+        let beside = names.each_ref().map(|name| etcd.with_file_name(name));
         let mut unfit = None;
-        for path in tools.filter(|tool| tool.is_file()) {
+        for path in find_programs(beside.iter().chain(&names)) {
             let help = command(&path).args(["snapshot", "restore", "--help"]).output();
             let help = help.map(|it| [it.stdout, it.stderr].concat()).unwrap_or_default();
             let help = String::from_utf8_lossy(&help);
