@@ -1,6 +1,5 @@
 //! `kvctl ops`: Prometheus and Grafana beside the cluster.
 
-use std::env;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -15,6 +14,8 @@ use kvraft_control::{
     AlertWindows, FiringAlert, MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus,
 };
 use kvraft_monitoring::container::GrafanaContainer;
+use kvraft_monitoring::find_grafana;
+use kvraft_process::path_search::first_program;
 
 const GRAFANA_DOWNLOAD: &str = "https://grafana.com/grafana/download";
 
@@ -56,7 +57,7 @@ pub struct Up {
     /// Prometheus program [default: `prometheus` on the PATH]
     #[arg(long, value_name = "PROGRAM", env = "PROMETHEUS", hide_env_values = true)]
     pub prometheus: Option<PathBuf>,
-    /// Grafana program [default: `grafana-server` or `grafana` on the PATH, if installed]
+    /// Grafana program [default: `grafana-server` or `grafana` on the PATH, or its package]
     #[arg(long, value_name = "PROGRAM")]
     pub grafana: Option<PathBuf>,
     /// Do not start Grafana, even if it is installed
@@ -167,8 +168,7 @@ impl Up {
         let grafana = match &self.grafana {
             _ if self.no_grafana => None,
             Some(named) => Some(find_program(named).ok_or_else(|| program_not_found(named))?),
-            // From version 13 on, there is only `grafana server`.
-            None => ["grafana-server", "grafana"].iter().find_map(|it| find_program(Path::new(it))),
+            None => find_grafana(),
         };
         Ok(MonitoringRequest::Up { prometheus, grafana, windows: self.windows })
     }
@@ -193,11 +193,10 @@ fn program_not_found(named: &Path) -> Failure {
 /// Finds a program by its path, or by its name on the PATH.
 fn find_program(named: &Path) -> Option<PathBuf> {
     if named.components().count() > 1 {
+        // If the file is not executable, the attempt to start it says so.
         return std::path::absolute(named).ok().filter(|path| path.is_file());
     }
-    let path = env::var_os("PATH")?;
-    let candidates = env::split_paths(&path).map(|directory| directory.join(named));
-    candidates.into_iter().find(|path| path.is_file()).and_then(|path| path.canonicalize().ok())
+    first_program([named])
 }
 
 fn print(global: &Global, command: &Ops, status: &MonitoringStatus) -> Result<(), Failure> {

@@ -1,14 +1,22 @@
 //! Command lines of the sidecars.
 
+use std::env;
 use std::path::Path;
 use std::process::Command;
 
 use super::files::MonitoringPaths;
 use super::{Sidecar, SidecarRecord, grafana};
 
+/// Beginnings of the variables that would override the paths and the address in `grafana.ini`.
+const OVERRIDING_VARIABLES: [&str; 2] = ["GF_PATHS_", "GF_SERVER_HTTP_"];
+
 /// Returns the command that starts `sidecar`.
 pub fn command(sidecar: Sidecar, record: &SidecarRecord, paths: &MonitoringPaths) -> Command {
-    let mut command = Command::new(&record.program);
+    let program = match sidecar {
+        Sidecar::Prometheus => record.program.clone(),
+        Sidecar::Grafana => grafana::server(&record.program),
+    };
+    let mut command = Command::new(&program);
     match sidecar {
         Sidecar::Prometheus => {
             let config = paths.config(sidecar);
@@ -33,12 +41,17 @@ pub fn command(sidecar: Sidecar, record: &SidecarRecord, paths: &MonitoringPaths
         }
         Sidecar::Grafana => {
             // The program `grafana` has several subcommands.
-            if record.program.file_name().is_some_and(|name| name == "grafana") {
+            if program.file_name().is_some_and(|name| name == "grafana") {
                 command.arg("server");
             }
             command.arg("--config").arg(paths.config(sidecar));
             if let Some(home) = grafana::home(&record.program) {
                 command.arg("--homepath").arg(home);
+            }
+            for (name, _) in env::vars_os() {
+                if OVERRIDING_VARIABLES.iter().any(|it| name.to_string_lossy().starts_with(it)) {
+                    command.env_remove(name);
+                }
             }
         }
     }

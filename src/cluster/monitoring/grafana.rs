@@ -4,6 +4,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use super::Sidecar;
+use kvraft_process::path_search::first_program;
+
 /// Plugins that some version of Grafana up to 13.2 downloads when it starts. The dashboards need
 /// none of them. `preinstall_disabled` would cover later versions too, but also the Prometheus data
 /// source, which is such a plugin since 13.2.
@@ -137,13 +140,43 @@ pub fn address_in(ini: &str) -> Option<SocketAddr> {
     Some(SocketAddr::new(value("http_addr")?.parse().ok()?, value("http_port")?.parse().ok()?))
 }
 
+/// Returns the installed Grafana. Its packages put their commands into `/usr/sbin`, which is not on
+/// the PATH of Debian's users.
+pub fn find_grafana() -> Option<PathBuf> {
+    first_program(Sidecar::Grafana.programs()).or_else(|| server_in(Path::new(PACKAGE_HOME)))
+}
+
+/// Returns the server for which `program` stands. The commands of Grafana's packages are scripts
+/// that evaluate their arguments again, so they break a path with a space or a quote.
+pub fn server(program: &Path) -> PathBuf {
+    // A program of another name is the user's own script, or a launcher.
+    let is_command =
+        |path: &PathBuf| Sidecar::Grafana.programs().iter().any(|it| path.ends_with(it));
+    let command = program.canonicalize().ok().filter(is_command);
+    let home = command.and_then(|command| home_beside(&command));
+    home.and_then(|home| server_in(&home)).unwrap_or_else(|| program.to_owned())
+}
+
+fn server_in(home: &Path) -> Option<PathBuf> {
+    first_program([home.join("bin/grafana"), home.join("bin/grafana-server")])
+}
+
 /// Returns the directory with Grafana's defaults and web pages: beside the `bin` of an unpacked
 /// archive, or where packages and containers install it.
 pub fn home(program: &Path) -> Option<PathBuf> {
-    let above = program.parent().and_then(Path::parent);
-    let beside = above.into_iter().flat_map(|above| [above.into(), above.join("share/grafana")]);
+    let resolved = program.canonicalize().ok();
+    let beside = resolved.and_then(|it| home_beside(&it)).or_else(|| home_beside(program));
     let usual = [PACKAGE_HOME, "/usr/local/share/grafana"].map(PathBuf::from);
-    beside.chain(usual).find(|home| home.join("conf/defaults.ini").is_file())
+    beside.or_else(|| usual.into_iter().find(|it| is_home(it)))
+}
+
+fn home_beside(program: &Path) -> Option<PathBuf> {
+    let above = program.parent()?.parent()?;
+    [above.to_owned(), above.join("share/grafana")].into_iter().find(|it| is_home(it))
+}
+
+fn is_home(directory: &Path) -> bool {
+    directory.join("conf/defaults.ini").is_file()
 }
 
 /// True if `program` would download the Prometheus data source although its package has it.

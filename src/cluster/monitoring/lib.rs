@@ -5,9 +5,8 @@
 //!
 //! # Design
 //!
-//! - Both programs must be installed and in PATH. They are started like nodes: in their own
-//!   session, adopted by the next supervisor, and stopped and started with the cluster
-//!   (`sidecars`).
+//! - Both programs must be installed. They are started like nodes: in their own session, adopted by
+//!   the next supervisor, and stopped and started with the cluster (`sidecars`).
 //! - Prometheus finds its targets in a file that follows the cluster's members ([`files`]) and
 //!   reads it again after each change (`file_sd`).
 //! - A running Prometheus may still monitor nothing. So the supervisor checks which targets and
@@ -31,5 +30,6 @@ mod probe;
 mod sidecars;
 mod state;
 
+pub use grafana::find_grafana;
 pub use sidecars::{MonitoredCluster, Monitoring};
 pub use state::{MonitoringAddresses, MonitoringSettings, Sidecar, SidecarRecord};

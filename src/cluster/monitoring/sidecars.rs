@@ -31,7 +31,7 @@ use kvraft_config::ClusterDirectory;
 use kvraft_control::{MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus};
 use kvraft_process::port_holder::is_taken;
 use kvraft_process::spawn::{detached_with_stdout, last_lines_from, open_stderr_file};
-use kvraft_process::{self as process, Notifier, Process, Signal};
+use kvraft_process::{self as process, Notifier, Process, Signal, descendants};
 use kvraft_types::NodeId;
 
 const LOG_TARGET: &str = "kvraft::supervisor::ops::keep";
@@ -398,11 +398,17 @@ impl Monitoring {
         // A copy, because the settings and the addresses cannot be borrowed together.
         let mut ops = self.cluster.settings().clone().ok_or_else(disabled)?;
         let record = ops.record_mut(sidecar).ok_or_else(disabled)?;
-        if is_taken(record.at) {
+        let must_move = is_taken(record.at);
+        if must_move {
             record.at = self.cluster.addresses().choose(sidecar)?;
         }
         let paths = MonitoringPaths::of(&self.directory);
         let command = command(sidecar, record, &paths);
+        let grafana_runs = ops.grafana.as_ref().is_some_and(|it| it.process.is_some());
+        if must_move && sidecar == Sidecar::Prometheus && grafana_runs {
+            // Grafana reads the address of its data source only when it starts.
+            ops.version += 1;
+        }
         // A port may have changed since the files were written.
         self.write_files(&ops)?;
         *self.cluster.settings() = Some(ops);
@@ -446,15 +452,21 @@ impl Monitoring {
         WatchOutcome::Unwanted
     }
 
+    /// Stops the descendants too, because the program may be a script whose child is the server.
     async fn stop_sidecar(&self, process: &Process) {
+        let descendants = descendants::watch(process).unwrap_or_default();
+        let processes = || std::iter::once(process).chain(&descendants);
         for signal in [Signal::Terminate, Signal::Kill] {
-            if let Err(error) = process.send(signal) {
-                tracing::warn!(
-                    target: LOG_TARGET, %error, pid = process.pid(),
-                    "cannot send a signal"
-                );
+            for process in processes() {
+                if let Err(error) = process.send(signal) {
+                    tracing::warn!(
+                        target: LOG_TARGET, %error, pid = process.pid(),
+                        "cannot send a signal"
+                    );
+                }
             }
-            if tokio::time::timeout(GRACE, process.ended()).await.is_ok() {
+            let ended = join_all(processes().map(Process::ended));
+            if tokio::time::timeout(GRACE, ended).await.is_ok() {
                 return;
             }
         }
