@@ -15,6 +15,7 @@ pub mod member;
 pub mod node;
 pub mod options;
 mod ports;
+mod programs;
 pub mod recover;
 pub mod restart;
 pub mod run;

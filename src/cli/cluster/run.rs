@@ -118,6 +118,8 @@ impl TemporaryCluster {
         config: &ClusterConfig,
         engine: &EngineSettings,
     ) -> Result<TemporaryCluster, Failure> {
+        super::programs::check_present()?;
+        super::programs::warn_if_outdated();
         let temp_dir = TempDir::with_prefix("kvraft-run-").map_err(|error| {
             Failure::failed(format!("cannot create a temporary directory: {error}"))
                 .next("set TMPDIR to a writable directory")

@@ -29,6 +29,7 @@ mod newer_logs;
 mod old_kernel;
 mod operations;
 mod ops;
+mod programs;
 mod real_machines;
 mod repeated_requests;
 mod replay;

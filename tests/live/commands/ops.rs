@@ -163,7 +163,7 @@ fn a_missing_or_failing_program_is_reported_with_a_hint() {
 
 /// Fake Grafana that does only what the supervisor can observe: it reads its port from the
 /// configuration, and answers health checks there. (Every Debian system has Perl.)
-const FAKE_GRAFANA: &str = r#"#!/usr/bin/perl
+pub(super) const FAKE_GRAFANA: &str = r#"#!/usr/bin/perl
 use strict;
 use IO::Socket::INET;
 my ($config) = grep { /grafana.ini$/ } @ARGV;
