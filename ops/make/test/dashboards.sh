@@ -14,3 +14,7 @@ node "$place/check.js" dashboards/*.json
 need_grafana_library
 cp tests/grafana_display/{display.js,tsconfig.json} "$target/grafana_display/"
 node "$place/node_modules/typescript/bin/tsc" --project "$target/grafana_display"
+
+# `make grafana` needs Docker, but its checker can be tested without.
+is_full_tier || exit 0
+TESTS=checker bash ops/make/test/grafana.sh
