@@ -23,7 +23,7 @@ mod library {
     mod tiny_history;
 }
 
-const RELEASES: [&str; 4] = ["030d7f8", "808c060", "5bed07a", "504835f"];
+const RELEASES: [&str; 5] = ["030d7f8", "808c060", "5bed07a", "504835f", "271d8ce"];
 
 /// Reads a fixture of a release.
 fn fixture(release: &str, name: &str) -> String {

@@ -38,7 +38,7 @@ fn assert_released_data(home: &Home, release: &str, name: &str) {
     ];
     let (export, answers) = match release {
         "5bed07a" => ("cluster.jsonl", &answers[..1]),
-        "504835f" => ("cluster.jsonl", &answers[..0]),
+        "504835f" | "271d8ce" => ("cluster.jsonl", &answers[..0]),
         _ => ("expected.jsonl", &answers[..]),
     };
     assert_export(home, &["--name", name], &fixture(release, export));
@@ -48,6 +48,11 @@ fn assert_released_data(home: &Home, release: &str, name: &str) {
         for (field, expected) in expected.as_object().unwrap() {
             assert_eq!(&got[field], expected, "{arguments:?}: {field}");
         }
+    }
+    if release == "271d8ce" {
+        assert_eq!(home.ok(&["--name", name, "get", "greeting", "--rev=3103"]), "hello\n");
+        let error = home.fails(1, &["--name", name, "get", "greeting", "--rev=3102"]);
+        assert!(error.contains("compacted"), "{error}");
     }
     assert_writable(home, &["--name", name], "greeting");
 }
@@ -74,6 +79,10 @@ fn a_released_cluster_starts_with_all_its_data() {
         assert_eq!(members, if has_lost_a_member { "2\n3\n4\n" } else { "1\n2\n3\n" });
         if release == "504835f" {
             assert_eq!(home.ok(&["--name=released", "get", "greeting", "--rev=102"]), "hello\n");
+        }
+        if release == "271d8ce" {
+            let error = home.fails(1, &["--name=released", "cluster", "up", "--timeouts=adaptive"]);
+            assert!(error.contains("running with fixed timeouts"), "{error}");
         }
         // The current programs must also read the files after they have written to them.
         home.ok(&["--name", "released", "cluster", "restart"]);
