@@ -96,17 +96,16 @@ impl DataWatch {
     /// Saves what can be saved after etcd has exited. Returns a report if anything was wrong.
     pub fn finish(&mut self) -> Option<String> {
         self.hold_new_files();
-        let mut lost = self.lost_files();
+        let lost = self.lost_files();
         let cause = self.find_overwritten().or_else(|| lost.first().cloned())?;
         self.wait_until_quiet();
         let nodes = self.nodes_directory();
         if accident_of(nodes, &self.nodes).is_some() {
             return Some(format!("{} was deleted or moved while etcd ran", nodes.display()));
         }
-        lost = self.lost_files();
-        let saved = lost.iter().try_for_each(|it| self.put_back(&it.path));
-        let outcome = match saved {
+        let outcome = match self.put_all_back(&cause) {
             Ok(()) if cause.accident != Accident::Changed => {
+                let _ = fs::remove_file(note_file(&self.node_directory));
                 return Some(format!("{cause} while etcd ran, and all its data was saved"));
             }
             Ok(()) => "its data is lost".to_owned(),
@@ -239,13 +238,23 @@ impl DataWatch {
         }
     }
 
-    fn put_back(&self, path: &Path) -> io::Result<()> {
+    /// Until this has finished, a note keeps the member from starting with a part of its files.
+    fn put_all_back(&self, cause: &Disturbance) -> io::Result<()> {
+        let note =
+            format!("{cause} while etcd ran, and its data was not saved. Replace this member");
+        self.lost_files().iter().try_for_each(|it| self.put_back(&it.path, &note))
+    }
+
+    fn put_back(&self, path: &Path, note: &str) -> io::Result<()> {
         let parents = path.ancestors().skip(1);
         let own: Vec<_> = parents.filter(|it| it.starts_with(&self.node_directory)).collect();
         for directory in own.iter().rev().filter(|it| !it.exists()) {
             DirBuilder::new().mode(0o700).create(directory)?;
         }
-        self.held[path].copy_to(path)?;
+        if !self.held[path].equals(path).unwrap_or(false) {
+            fs::write(note_file(&self.node_directory), note)?;
+            self.held[path].copy_to(path)?;
+        }
         // An injected fault may fail these syncs, as it fails etcd's.
         for path in [path, self.nodes_directory()].into_iter().chain(own) {
             let _ = File::open(path).and_then(|file| file.sync_all());
@@ -292,6 +301,15 @@ mod tests {
             assert!(fs::read(root.path().join(LOG)).unwrap()[24..].starts_with(b"entry 2."));
             assert_eq!(fs::read(root.path().join(DATABASE)).unwrap(), b"data\n");
             check_start(&root.path().join("nodes/1")).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_copy_that_fails_sets_nothing_aside_and_an_equal_file_needs_none() {
+        for (source, may_start) in [("old", false), ("$LOG", true)] {
+            let (root, _) = exit_after(&format!("cp {source} new; mv new $LOG; mkdir $LOG.saving"));
+            assert!(root.path().join(LOG).exists());
+            assert_eq!(check_start(&root.path().join("nodes/1")).is_ok(), may_start);
         }
     }
 

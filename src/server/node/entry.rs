@@ -12,6 +12,7 @@ use crate::{DirectoryLock, LogFile, NodeError, core_choice, sandbox};
 use kvraft_config::{LogFormat, NodeConfig, TimeoutMode};
 use kvraft_observe::VERSION;
 use kvraft_observe::log::{self, LogContext};
+use kvraft_storage::file_disk::rescue::resume;
 use kvraft_types::NodeId;
 
 /// Time for sending the remaining traces to a collector at the end. It delays the exit of the node.
@@ -51,6 +52,7 @@ fn run_after(
     let _lock = DirectoryLock::take(&config.directory)?;
     let rescue = Rescue::prepare(&config.directory).map(Rc::new);
     rescue.iter().try_for_each(|rescue| rescue.move_back(&config.directory))?;
+    resume(&config.directory.join("log"))?;
     let (context, log_file) = start_log(&config)?;
     tracing::info!(target: LOG_TARGET,
         cluster = %config.cluster_name,

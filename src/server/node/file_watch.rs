@@ -42,7 +42,9 @@ use kvraft_observe::Registry;
 use kvraft_replica::{Replica, log_rewrite};
 use kvraft_rpc::KeptSocket;
 use kvraft_storage::FileDisk;
-use kvraft_storage::file_disk::watch::{Disturbance, accident_of, set_aside, start_check};
+use kvraft_storage::file_disk::watch::{
+    Disturbance, Findings, accident_of, set_aside, start_check,
+};
 use small_files::SmallFiles;
 
 pub(crate) use rescue::Rescue;
@@ -69,7 +71,7 @@ pub(crate) struct FileWatch<C: Consensus> {
     stderr: Option<File>,
     pub sockets: Vec<KeptSocket>,
     /// Check that the disk's thread has not answered yet.
-    pending: Option<Receiver<Vec<Disturbance>>>,
+    pending: Option<Receiver<Findings>>,
     /// Findings about snapshots that the replica was told of.
     snapshots: Vec<Disturbance>,
     quiet: QuietPeriod,
@@ -142,7 +144,7 @@ impl<C: Consensus> FileWatch<C> {
     fn check_log(&mut self) -> Option<Disturbance> {
         let found = match self.pending.as_ref().map(Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => return None,
-            Some(Ok(found)) => found,
+            Some(Ok(findings)) => report_added_files(findings),
             Some(Err(TryRecvError::Disconnected)) | None => Vec::new(),
         };
         if let Some(disturbance) = found.iter().find(|it| !it.is_of_snapshot()) {
@@ -153,8 +155,8 @@ impl<C: Consensus> FileWatch<C> {
             log_rewrite::check_snapshot(&mut replica);
         }
         self.snapshots = found;
-        let log = self.directory.join("log");
-        self.pending = log_rewrite::disk(&mut replica).map(|disk| start_check(disk, &log));
+        let directory = self.directory.join("log");
+        self.pending = log_rewrite::log(&replica).map(|log| start_check(log, &directory));
         None
     }
 
@@ -210,6 +212,19 @@ impl<C: Consensus> FileWatch<C> {
                 }
             }
         }
+    }
+}
+
+/// Logs the files that a check has set aside, and returns its other findings.
+fn report_added_files(findings: Findings) -> Vec<Disturbance> {
+    report_set_aside(&findings.set_aside);
+    findings.disturbances
+}
+
+fn report_set_aside(paths: &[PathBuf]) {
+    for path in paths {
+        let path = path.display();
+        tracing::warn!(target: LOG_TARGET, "what another program put into the log is now {path}");
     }
 }
 

@@ -5,13 +5,13 @@
 
 use super::{Replica, ReplicaPhase};
 use kvraft_consensus::Consensus;
-use kvraft_storage::{Disk, LogError, snapshot_repair};
+use kvraft_storage::{Disk, LogError, SegmentLog, snapshot_repair};
 
-/// Returns the disk of `replica`, unless a failed repair has dropped it.
-pub fn disk<C: Consensus, D: Disk>(replica: &mut Replica<C, D>) -> Option<&mut D> {
-    match &mut replica.phase {
-        ReplicaPhase::Running(running) => Some(running.log.disk_mut()),
-        ReplicaPhase::Repairing(repairing) => Some(repairing.log.disk_mut()),
+/// Returns the log of `replica`, unless a failed repair has dropped it.
+pub fn log<C: Consensus, D: Disk>(replica: &Replica<C, D>) -> Option<&SegmentLog<D>> {
+    match &replica.phase {
+        ReplicaPhase::Running(running) => Some(&running.log),
+        ReplicaPhase::Repairing(repairing) => Some(&repairing.log),
         ReplicaPhase::Failed => None,
     }
 }

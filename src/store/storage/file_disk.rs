@@ -41,7 +41,8 @@ use super::disk::{
 };
 use kvraft_config::Durability;
 use kvraft_types::Random;
-use watch::Disturbance;
+use verification::ExpectedLog;
+use watch::Findings;
 use worker::Worker;
 
 /// Maximum number of waiting operations, beyond which submitting blocks. The log has at most four
@@ -54,7 +55,8 @@ enum Request {
     /// Compares the files in `directory` with the ledger.
     Check {
         directory: PathBuf,
-        answer: Sender<Vec<Disturbance>>,
+        expected: ExpectedLog,
+        answer: Sender<Findings>,
     },
 }
 
@@ -129,9 +131,9 @@ impl FileDisk {
                     }
                     let completion = match request {
                         Request::Perform(id, operation) => worker.perform(id, operation),
-                        Request::Check { directory, answer } => {
+                        Request::Check { directory, expected, answer } => {
                             // The caller may have stopped waiting.
-                            let _ = answer.send(worker.ledger.check(&directory, &worker.handle));
+                            let _ = answer.send(worker.check(&directory, expected));
                             continue;
                         }
                     };
@@ -282,7 +284,9 @@ mod fault_injector;
 mod ledger;
 mod read_only;
 mod reclaimer;
+pub mod rescue;
 mod samples;
+mod verification;
 pub mod watch;
 mod worker;
 

@@ -45,6 +45,7 @@ mod records;
 mod recovery;
 mod repair;
 mod replay;
+mod required_end;
 pub mod rewrite;
 mod segment_discovery;
 mod segment_reader;

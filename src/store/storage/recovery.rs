@@ -22,6 +22,7 @@ use super::format::{
 use super::metadata::LogMetadata;
 use super::records::encode_opening_records;
 use super::replay::RecordSource;
+use super::required_end::LogEnd;
 use super::segment_discovery::{FoundSegment, SegmentDiscovery, read_headers};
 use super::segment_reader::{Group, GroupError, Record, SegmentReader};
 use super::segments::{ActiveSegment, SegmentFile};
@@ -113,10 +114,13 @@ pub fn open<D: Disk>(
     };
     damage.finish(&metadata)?;
     metadata.forget_covered_damage();
+    let required = LogEnd::required_by(&files);
+    check_end(&metadata, last, end.offset, &required)?;
     // The log deletes the marked snapshot, and segments before its end, only after the mark of a
     // newer snapshot. So if one of them is missing and a newer snapshot exists, its mark was lost,
-    // in a last group that would otherwise look torn.
-    let lost_mark = newest_beyond(&files, &metadata.snapshot).map(|snapshot| LogError::Corrupt {
+    // in a last group that would otherwise look torn. A required end rules that out.
+    let newer = newest_beyond(&files, &metadata.snapshot).filter(|_| required.is_empty());
+    let lost_mark = newer.map(|snapshot| LogError::Corrupt {
         file: last.file.clone(),
         offset: end.offset,
         index: metadata.last_index.next(),
@@ -142,6 +146,7 @@ pub fn open<D: Disk>(
         torn_tail = truncate_torn_tail_and_sync(disk, last, &end, &metadata)?;
         // Only after the data that replaces these files is durable under its name.
         delete_durably(disk, discovery.orphans.into_iter().chain(obsolete).collect())?;
+        delete_durably(disk, required.into_iter().map(LogEnd::marker_name).collect())?;
         capacity = grow(disk, last, options.segment_bytes)?;
     }
     let current = ActiveSegment {
@@ -149,12 +154,34 @@ pub fn open<D: Disk>(
         name: last.file.clone(),
         version: last.header.version,
         offset: end.offset,
+        durable_to: end.offset,
         capacity,
         zeroed_to: end.offset,
     };
     let segments = segment_files(&segments, capacity);
     let (snapshots, is_damaged) = (discovery.snapshots, damage.found);
     Ok(RecoveredLog { metadata, segments, snapshots, current, torn_tail, is_damaged })
+}
+
+/// Checks that the log, whose groups end at `offset` of `last`, is no older copy.
+fn check_end(
+    metadata: &LogMetadata,
+    last: &FoundSegment,
+    offset: u64,
+    required: &[LogEnd],
+) -> Result<(), LogError> {
+    let found = LogEnd { sequence: last.header.sequence, offset };
+    let Some(missed) = required.iter().find(|end| **end > found) else { return Ok(()) };
+    Err(LogError::Corrupt {
+        file: last.file.clone(),
+        offset,
+        index: metadata.last_index.next(),
+        what: format!(
+            "the log was longer before another program changed its files (put them back or \
+             replace the node, or delete {} to accept the loss)",
+            missed.marker_name()
+        ),
+    })
 }
 
 /// Checks that there is no gap between the snapshot and the log.

@@ -25,6 +25,7 @@ use bytes::Bytes;
 use super::disk::{Disk, Operation};
 use super::entry_reader::{ReadRequest, read_blocking};
 use super::error::LogError;
+use super::format::HEALED_FILE;
 use super::log::SegmentLog;
 use super::recent_entries::memory_of;
 use super::snapshot_format::{SnapshotEncoder, TAKING_FILE, snapshot_name};
@@ -57,6 +58,19 @@ pub fn rewrite(
     target: &mut impl Disk,
 ) -> Result<u64, LogError> {
     assert!(!log.is_damaged, "cannot rewrite a log before it is repaired");
+    write_log(log, base, target).inspect_err(|_| {
+        // The disk may be full, and a start that refuses the log would not free this space.
+        for file in [TAKING_FILE, HEALED_FILE] {
+            let _ = target.execute(Operation::Delete { file: file.to_owned() });
+        }
+    })
+}
+
+fn write_log(
+    log: &mut SegmentLog<impl Disk>,
+    base: Option<Base<'_>>,
+    target: &mut impl Disk,
+) -> Result<u64, LogError> {
     let (hard_state, mut mark) = log.writer.appended_state();
     let identity = log.writer.contents.identity;
     if let Some(base) = base.filter(|base| base.mark.index >= mark.index.max(LogIndex(1))) {

@@ -18,6 +18,8 @@ pub struct ActiveSegment {
     pub version: u32,
     /// Offset of the next group.
     pub offset: u64,
+    /// Offset up to which the groups are synced.
+    pub durable_to: u64,
     /// Length of the file in bytes.
     pub capacity: u64,
     /// Offset up to which zeros have been written.

@@ -385,6 +385,7 @@ impl LogWriter {
             name: name.clone(),
             version: VERSION,
             offset: opening.len() as u64,
+            durable_to: opening.len() as u64,
             capacity: size,
             zeroed_to: 0,
         };
@@ -410,6 +411,7 @@ impl LogWriter {
     fn finished(&mut self, io: &mut LogIo<impl Disk>, purpose: Purpose) {
         match purpose {
             Purpose::Group { seq, persists, bytes, mark } => {
+                self.contents.current.durable_to = self.contents.current.offset;
                 self.contents.tail.forget_durable(seq);
                 self.counts.groups += 1;
                 self.counts.group_bytes += bytes;
@@ -420,7 +422,7 @@ impl LogWriter {
                 }
                 self.idle_at = Some(io.now + self.options.idle_mark_after);
             }
-            Purpose::IdleMark => {}
+            Purpose::IdleMark => self.contents.current.durable_to = self.contents.current.offset,
             Purpose::ChangeSegment(segment) => {
                 if let Some(old) = self.contents.segments.get_mut(&self.contents.current.sequence) {
                     old.end = self.contents.current.offset;

@@ -13,6 +13,8 @@ const FRAME_HEADER: u64 = 8;
 /// Number of bytes behind the last frame that must be zeros.
 const ZEROS_CHECKED: u64 = 64 << 10;
 
+const CHUNK_BYTES: usize = 1 << 20;
+
 /// Offsets of the page size and of the transaction's number in each of bbolt's two first pages.
 const PAGE_SIZE_AT: u64 = 24;
 const TRANSACTION_AT: u64 = 64;
@@ -70,15 +72,34 @@ impl HeldFile {
         modified(self.file.metadata()) > modified(fs::metadata(path))
     }
 
-    /// Copies the file to `path`, and sets aside what is there.
+    /// True if the file at `path` has the same bytes.
+    pub fn equals(&self, path: &Path) -> io::Result<bool> {
+        let other = File::open(path)?;
+        let length = self.file.metadata()?.len();
+        let mut ours = vec![0; CHUNK_BYTES];
+        let mut theirs = vec![0; CHUNK_BYTES];
+        for offset in (0..length).step_by(CHUNK_BYTES) {
+            let count = CHUNK_BYTES.min((length - offset) as usize);
+            self.file.read_exact_at(&mut ours[..count], offset)?;
+            other.read_exact_at(&mut theirs[..count], offset)?;
+            if ours != theirs {
+                return Ok(false);
+            }
+        }
+        Ok(other.metadata()?.len() == length)
+    }
+
+    /// Copies the file to `path`. What is there is set aside once the copy is complete.
     pub fn copy_to(&self, path: &Path) -> io::Result<()> {
-        set_aside(path)?;
         let temporary = path.with_added_extension("saving");
         let mut options = File::options();
         let mut copy =
             options.write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
         (&self.file).rewind()?;
-        io::copy(&mut &self.file, &mut copy)?;
+        io::copy(&mut &self.file, &mut copy).inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+        // An injected fault may fail this sync, as it fails etcd's.
+        let _ = copy.sync_all();
+        set_aside(path)?;
         fs::rename(temporary, path)
     }
 

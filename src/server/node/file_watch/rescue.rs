@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 
 use super::{STDERR_FILE, create_directory};
 use kvraft_config::{rescue_directory, rescued_files};
+use kvraft_storage::file_disk::rescue::{install, mark_end, move_markers};
 use kvraft_storage::file_disk::watch::{accident_of, set_aside};
-use kvraft_storage::{DiskError, DiskErrorKind};
+use kvraft_storage::{DiskError, DiskErrorKind, FileDisk, SegmentLog};
 
 /// Rescue directory of a running node.
 pub(crate) struct Rescue {
@@ -34,9 +35,14 @@ impl Rescue {
 
     /// Creates the directory that takes the place of the node's. Returns `None` if the rescue
     /// directory is not in its place either.
-    pub(super) fn begin(&self) -> Option<io::Result<PathBuf>> {
+    pub(super) fn begin(&self, log: Option<&SegmentLog<FileDisk>>) -> Option<io::Result<PathBuf>> {
         let files = rescued_files(&self.path);
-        let create = || create_directory(&files).and_then(|()| self.handle.sync_all());
+        let create = || {
+            // The marker comes first, because even a directory needs a block of the disk.
+            log.map_or(Ok(()), |log| mark_end(log, &self.path))?;
+            create_directory(&files)?;
+            self.handle.sync_all()
+        };
         accident_of(&self.path, &self.handle).is_none().then(|| create().map(|()| files.clone()))
     }
 
@@ -44,11 +50,14 @@ impl Rescue {
     /// the rest for the next start.
     pub fn move_back(&self, directory: &Path) -> Result<(), DiskError> {
         let files = rescued_files(&self.path);
-        if !files.exists() {
-            return Ok(());
-        }
-        let moved = move_files(&files, directory).and_then(|()| self.handle.sync_all());
-        moved.map_err(|error| DiskError {
+        let move_all = || {
+            if files.exists() {
+                move_files(&files, directory)?;
+                self.handle.sync_all()?;
+            }
+            move_markers(&self.path, &directory.join("log"))
+        };
+        move_all().map_err(|error| DiskError {
             kind: DiskErrorKind::Other,
             action: format!("move the saved files in {} to", files.display()),
             file: directory.display().to_string(),
@@ -64,7 +73,9 @@ fn move_files(from: &Path, to: &Path) -> io::Result<()> {
         let is_current =
             ["lock", "node.toml", STDERR_FILE].iter().any(|name| entry.file_name() == *name);
         let is_equal = || fs::read(&target).is_ok_and(|it| fs::read(entry.path()).ok() == Some(it));
-        if is_current && target.exists() || is_equal() {
+        if entry.file_name() == "log" {
+            install(&entry.path(), &target)?;
+        } else if is_current && target.exists() || is_equal() {
             fs::remove_file(entry.path())?;
         } else {
             set_aside(&target)?;

@@ -16,10 +16,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::{FileWatch, LOG_TARGET, fingerprint};
+use super::{FileWatch, LOG_TARGET, fingerprint, report_added_files, report_set_aside};
 use kvraft_consensus::Consensus;
 use kvraft_replica::log_rewrite;
-use kvraft_storage::file_disk::watch::{Disturbance, check_at_stop, open_for_rewrite, set_aside};
+use kvraft_storage::file_disk::rescue::Replacement;
+use kvraft_storage::file_disk::watch::{Disturbance, check_at_stop};
 use kvraft_storage::{DiskError, DiskErrorKind};
 
 /// Time without a change after which another program counts as finished.
@@ -82,13 +83,17 @@ impl<C: Consensus> FileWatch<C> {
             let saved = self.save_into(&self.directory.clone(), memory);
             return self.conclude(&first, saved);
         };
-        if let Some(rescue) = self.rescue.as_ref().and_then(|rescue| rescue.begin()) {
+        let rescue = self.rescue.as_ref();
+        if let Some(rescue) =
+            rescue.and_then(|it| it.begin(log_rewrite::log(&self.replica.borrow())))
+        {
             let saved = rescue.map_err(SaveError::from).and_then(|it| self.save_into(&it, memory));
             return self.conclude(&lost, saved);
         }
         let advice = match self.present_path() {
             None => {
-                "its data is gone; if that was an accident, replace the node or restore a backup"
+                "its data is gone, and a copy on another file system may lack its last writes; if \
+                 that was an accident, replace the node or restore a backup"
                     .to_owned()
             }
             Some(path) => match self.save_into(&path, memory) {
@@ -123,9 +128,10 @@ impl<C: Consensus> FileWatch<C> {
         }
     }
 
-    fn check_log_at(&self, log: &Path) -> Vec<Disturbance> {
-        let mut replica = self.replica.borrow_mut();
-        log_rewrite::disk(&mut replica).map(|disk| check_at_stop(disk, log)).unwrap_or_default()
+    fn check_log_at(&self, directory: &Path) -> Vec<Disturbance> {
+        let replica = self.replica.borrow();
+        let findings = log_rewrite::log(&replica).map(|log| check_at_stop(log, directory));
+        report_added_files(findings.unwrap_or_default())
     }
 
     /// Returns the path to which the node's directory was moved, or `None` if it is deleted.
@@ -136,29 +142,36 @@ impl<C: Consensus> FileWatch<C> {
 
     /// Makes `directory` complete. Returns the number of entries that peers must supply.
     fn save_into(&mut self, directory: &Path, memory: MemoryState) -> Result<u64, SaveError> {
-        let log = directory.join("log");
-        let found = self.check_log_at(&log);
-        // First, so that no start takes an older copy for the log if the rest fails.
-        let mut moved = Vec::new();
-        for disturbance in &found {
-            moved.push(set_aside(&disturbance.path)?);
-        }
-        let mut target = open_for_rewrite(&log)?;
+        let path = directory.join("log");
+        let found = self.check_log_at(&path);
+        let replacement = log_rewrite::log(&self.replica.borrow())
+            .filter(|_| !found.is_empty())
+            .map(|log| Replacement::begin(log, &path, &found));
         self.restore_small_files(directory);
+        let Some(replacement) = replacement else { return Ok(0) };
         // In another directory, a missing log is expected.
-        for (disturbance, aside) in found.iter().zip(moved).filter(|_| directory == self.directory)
-        {
-            let aside = aside.map(|it| format!("; it is now {}", it.display())).unwrap_or_default();
-            tracing::warn!(target: LOG_TARGET, "{disturbance}{aside}");
+        for disturbance in found.iter().filter(|_| directory == self.directory) {
+            tracing::warn!(target: LOG_TARGET, "{disturbance}");
         }
-        match memory {
-            _ if found.is_empty() => Ok(0),
-            MemoryState::Suspect => Err(SaveError::NoState),
-            MemoryState::Sound => {
-                let written = log_rewrite::rewrite(&mut self.replica.borrow_mut(), &mut target);
-                Ok(written.ok_or(SaveError::NoState)??)
-            }
+        let written = self.write_log(&replacement, memory);
+        if written.is_ok() {
+            report_set_aside(&replacement.finish()?);
+        } else if let Err(error) = replacement.abandon() {
+            tracing::error!(target: LOG_TARGET,
+                "cannot mark the log as incomplete: {error}; do not start this node with it"
+            );
         }
+        written
+    }
+
+    fn write_log(&self, replacement: &Replacement, memory: MemoryState) -> Result<u64, SaveError> {
+        if memory == MemoryState::Suspect {
+            return Err(SaveError::NoState);
+        }
+        let mut target = replacement.open()?;
+        self.small_files.complete_log(replacement.target())?;
+        let written = log_rewrite::rewrite(&mut self.replica.borrow_mut(), &mut target);
+        Ok(written.ok_or(SaveError::NoState)??)
     }
 
     fn conclude(&self, cause: &Disturbance, saved: Result<u64, SaveError>) -> Ending {
@@ -171,7 +184,8 @@ impl<C: Consensus> FileWatch<C> {
             }
             Err(error) => {
                 let outcome = format!(
-                    "it cannot save its data: {error}; if it does not start again, replace it"
+                    "it cannot save its data: {error}; it has deleted nothing, and if it does not \
+                     start again, put its files back or replace it"
                 );
                 Ending::Failed(self.error(cause, &outcome))
             }

@@ -63,24 +63,47 @@ impl SmallFiles {
         let mut results = Vec::new();
         for file in &mut self.0 {
             let path = directory.join(&file.name);
-            let aside = match read(&path) {
+            let is_taken = match read(&path) {
                 Ok(Some(found)) if found == file.contents => continue,
-                Ok(Some(found)) if found.is_empty() => Ok(None),
+                Ok(Some(found)) if found.is_empty() => false,
                 Ok(Some(found)) if file.writer == Writer::Operator => {
                     file.contents = found;
                     continue;
                 }
                 Ok(None) if file.writer == Writer::Operator => continue,
-                Ok(_) => set_aside(&path),
-                Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+                Ok(_) => true,
+                Err(error) if error.kind() == ErrorKind::NotFound => false,
                 // The cause may pass, such as a lack of descriptors.
                 Err(_) => continue,
             };
-            let written = aside.and_then(|it| replace_file(&path, &file.contents).map(|()| it));
+            let written = if is_taken {
+                replace_foreign(&path, &file.contents)
+            } else {
+                replace_file(&path, &file.contents).map(|()| None)
+            };
             results.push((path, written));
         }
         results
     }
+
+    /// Writes the files that belong to a log into `log`, the directory of a new one.
+    pub fn complete_log(&self, log: &Path) -> io::Result<()> {
+        for file in &self.0 {
+            if let Ok(name) = file.name.strip_prefix("log") {
+                replace_file(&log.join(name), &file.contents)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Sets the file at `path` aside once its replacement is on disk, and returns its new path.
+fn replace_foreign(path: &Path, contents: &[u8]) -> io::Result<Option<PathBuf>> {
+    let replacement = path.with_added_extension("replacement");
+    replace_file(&replacement, contents)?;
+    let aside = set_aside(path)?;
+    fs::rename(replacement, path)?;
+    fs::File::open(path.parent().unwrap_or(path))?.sync_all().map(|()| aside)
 }
 
 /// Returns `None` for anything but a small regular file.

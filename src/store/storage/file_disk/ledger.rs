@@ -10,12 +10,15 @@ use super::super::disk::{FileName, Operation};
 use super::super::format::parse_segment_name;
 use super::super::snapshot_format::parse_snapshot_name;
 use super::samples::Samples;
-use super::watch::{Accident, Disturbance, FileId, accident_of};
+use super::verification::ExpectedLog;
+use super::watch::{Accident, Disturbance, FileId};
 
 /// Files of the log, as its own operations have left them.
 #[derive(Default)]
 pub(super) struct Ledger {
     files: BTreeMap<FileName, KnownFile>,
+    /// `None` before the first check.
+    pub expected: Option<ExpectedLog>,
 }
 
 struct KnownFile {
@@ -23,10 +26,28 @@ struct KnownFile {
     /// Number of bytes that the file has at least.
     length: u64,
     /// `None` if the log has written to the file since the last check.
-    modified: Option<SystemTime>,
+    checked: Option<Stamp>,
     samples: Samples,
-    /// True once another program was found to have written to the file.
-    is_changed: bool,
+    /// Result of the last check.
+    accident: Option<Accident>,
+}
+
+/// Attributes of which at least one changes with the contents at a path.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Stamp {
+    id: FileId,
+    length: u64,
+    modified: Option<SystemTime>,
+}
+
+impl Stamp {
+    fn of(metadata: &Metadata) -> Stamp {
+        Stamp {
+            id: FileId::of(metadata),
+            length: metadata.len(),
+            modified: metadata.modified().ok(),
+        }
+    }
 }
 
 impl Ledger {
@@ -44,9 +65,9 @@ impl Ledger {
         let file = KnownFile {
             id: FileId::of(metadata),
             length: metadata.len(),
-            modified: metadata.modified().ok(),
+            checked: Some(Stamp::of(metadata)),
             samples: Samples::default(),
-            is_changed: false,
+            accident: None,
         };
         self.files.insert(name.to_owned(), file);
     }
@@ -60,7 +81,7 @@ impl Ledger {
         let Some(file) = operation.file().and_then(|name| self.files.get_mut(name)) else { return };
         match operation {
             Operation::Write { offset, bytes, sync, .. } => {
-                file.modified = None;
+                file.checked = None;
                 file.samples.forget_from(*offset);
                 // Without a sync, the bytes may be held back.
                 if *sync && has_succeeded {
@@ -69,10 +90,10 @@ impl Ledger {
                 }
             }
             Operation::Allocate { size, .. } if has_succeeded => {
-                file.modified = None;
+                file.checked = None;
                 file.length = file.length.max(*size);
             }
-            Operation::Allocate { .. } | Operation::Sync { .. } => file.modified = None,
+            Operation::Allocate { .. } | Operation::Sync { .. } => file.checked = None,
             Operation::Rename { from, to } if has_succeeded => {
                 let moved = self.files.remove(from);
                 self.files.extend(moved.map(|file| (to.clone(), file)));
@@ -87,22 +108,28 @@ impl Ledger {
         fs::symlink_metadata(directory.join(name)).is_ok_and(|it| FileId::of(&it) != file.id)
     }
 
-    /// True if another program has put the file `name` there, or has written to it.
+    /// True if the log has continued with a copy of the file `name`, which `handle` has open.
+    pub fn is_outdated(&self, name: &str, handle: &File) -> bool {
+        let Some(file) = self.files.get(name) else { return false };
+        handle.metadata().is_ok_and(|it| FileId::of(&it) != file.id)
+    }
+
+    /// True if the file `name` has contents that another program has put there.
     pub fn is_foreign(&mut self, directory: &Path, name: &str) -> bool {
-        let accident = self.files.get_mut(name).and_then(|it| it.check(&directory.join(name)));
+        let Some(file) = self.files.get_mut(name) else { return false };
+        let accident = file.check(directory, name, self.expected.as_ref());
         accident.is_some_and(|accident| accident != Accident::Removed)
     }
 
-    /// Compares `directory`, which should be the one that `handle` has open, with the ledger. A
-    /// file that cannot be examined counts as intact, because the cause may pass.
-    pub fn check(&mut self, directory: &Path, handle: &File) -> Vec<Disturbance> {
-        if let Some(accident) = accident_of(directory, handle) {
-            return vec![Disturbance { path: directory.to_owned(), accident }];
-        }
+    /// Compares the files in `directory` with the ledger. An exact copy takes the place of its
+    /// original. A file that cannot be examined counts as intact, because the cause may pass.
+    pub fn check(&mut self, directory: &Path) -> Vec<Disturbance> {
         let mut found = Vec::new();
         for (name, file) in &mut self.files {
-            let path = directory.join(name);
-            found.extend(file.check(&path).map(|accident| Disturbance { path, accident }));
+            let accident = file.check(directory, name, self.expected.as_ref());
+            found.extend(
+                accident.map(|accident| Disturbance { path: directory.join(name), accident }),
+            );
         }
         for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             let Ok(name) = entry.file_name().into_string() else { continue };
@@ -116,25 +143,45 @@ impl Ledger {
 }
 
 impl KnownFile {
-    fn check(&mut self, path: &Path) -> Option<Accident> {
-        let metadata = match fs::symlink_metadata(path) {
-            Ok(metadata) => metadata,
+    fn check(
+        &mut self,
+        directory: &Path,
+        name: &str,
+        expected: Option<&ExpectedLog>,
+    ) -> Option<Accident> {
+        let path = directory.join(name);
+        let stamp = match fs::symlink_metadata(&path) {
+            Ok(metadata) if metadata.is_file() => Stamp::of(&metadata),
+            Ok(_) => return Some(Accident::Replaced),
             Err(error) => {
                 return (error.kind() == ErrorKind::NotFound).then_some(Accident::Removed);
             }
         };
-        if FileId::of(&metadata) != self.id {
-            return Some(Accident::Replaced);
+        if self.checked == Some(stamp) {
+            return self.accident;
         }
-        let modified = metadata.modified().ok();
-        self.is_changed |= metadata.len() < self.length;
-        if self.modified.is_some() {
-            self.is_changed |= modified != self.modified;
-        } else if let Ok(is_intact) = File::open(path).and_then(|it| self.samples.verify(&it)) {
-            self.is_changed |= !is_intact;
-            self.modified = modified;
+        let is_replaced = stamp.id != self.id;
+        let sampled = File::open(&path).and_then(|file| Ok((self.samples.verify(&file)?, file)));
+        let Ok((has_samples, file)) = sampled else {
+            return if is_replaced { Some(Accident::Replaced) } else { self.accident };
+        };
+        let is_suspect = is_replaced || self.accident.is_some();
+        let has_own_bytes = || match expected.filter(|_| is_read_by_recovery(name)) {
+            // No write of the log explains the change. The other program may not have synced it.
+            Some(log) if is_suspect || self.checked.is_some() => {
+                log.is_intact(directory, name, stamp.length)
+                    && file.sync_all().and_then(|()| File::open(directory)?.sync_all()).is_ok()
+            }
+            _ => !is_suspect,
+        };
+        if stamp.length >= self.length && has_samples && has_own_bytes() {
+            self.id = stamp.id;
+            self.accident = None;
+        } else {
+            self.accident = Some(if is_replaced { Accident::Replaced } else { Accident::Changed });
         }
-        self.is_changed.then_some(Accident::Changed)
+        self.checked = Some(stamp);
+        self.accident
     }
 }
 

@@ -10,8 +10,9 @@
 //!
 //! The disk's thread notes in memory what its operations do to each file. On request, and between
 //! two operations, it compares the directory with these notes: inodes, lengths, modification times,
-//! and samples of the latest writes. So a write costs no additional system call. After a finding,
-//! the owner [sets aside](set_aside) what is not the log's, and [rewrites](crate::rewrite) the log.
+//! and samples of the latest writes. So a write costs no additional system call. A new inode or
+//! time is no damage, because sync tools cause both. The thread then reads the whole file, and
+//! reports it only if bytes are missing or changed. The owner then [rescues](super::rescue) the log.
 //!
 //! These are functions and not methods, because the methods of [`FileDisk`] are public API.
 
@@ -22,10 +23,11 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, channel};
 use std::{fmt, iter};
 
-use super::super::disk::DiskError;
+use super::super::format::parse_segment_name;
+use super::super::log::SegmentLog;
 use super::super::snapshot_format::parse_snapshot_name;
-use super::{FileDisk, Request, open_directory};
-use kvraft_config::Durability;
+use super::verification::ExpectedLog;
+use super::{FileDisk, Request};
 
 /// Change that another program has made at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +69,14 @@ impl fmt::Display for Disturbance {
     }
 }
 
+/// Result of a check.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Findings {
+    pub disturbances: Vec<Disturbance>,
+    /// New paths of files that were added to an intact log, and that a start would have refused.
+    pub set_aside: Vec<PathBuf>,
+}
+
 /// Identity of a file, whatever its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileId {
@@ -97,8 +107,11 @@ pub fn set_aside(path: &Path) -> io::Result<Option<PathBuf>> {
     if path.symlink_metadata().is_err() {
         return Ok(None);
     }
+    // A start would take `NAME.seg.set-aside-N` for the remains of a rescue by version 0.1.2.
+    let is_segment = parse_segment_name(&path.to_string_lossy()).is_some();
+    let stem = if is_segment { &path.with_extension("unused") } else { path };
     let numbers = iter::successors(Some(1_u32), |number| number.checked_add(1));
-    let mut names = numbers.map(|number| path.with_added_extension(format!("set-aside-{number}")));
+    let mut names = numbers.map(|number| stem.with_added_extension(format!("set-aside-{number}")));
     let free =
         names.find(|name| name.symlink_metadata().is_err()).ok_or(ErrorKind::AlreadyExists)?;
     fs::rename(path, &free)?;
@@ -107,25 +120,20 @@ pub fn set_aside(path: &Path) -> io::Result<Option<PathBuf>> {
 
 /// Starts a check of the log's files, which should be in `directory`. The findings arrive after the
 /// operations that are queued.
-pub fn start_check(disk: &FileDisk, directory: &Path) -> Receiver<Vec<Disturbance>> {
+pub fn start_check(log: &SegmentLog<FileDisk>, directory: &Path) -> Receiver<Findings> {
     let (answer, findings) = channel();
-    if let Some(requests) = &disk.requests {
+    if let Some(requests) = &log.io.disk.requests {
+        let expected = ExpectedLog::of(log);
         // If the thread has ended, the receiver reports that.
-        let _ = requests.send(Request::Check { directory: directory.to_owned(), answer });
+        let _ = requests.send(Request::Check { directory: directory.to_owned(), expected, answer });
     }
     findings
 }
 
 /// Checks the files of a log that has stopped writing, and blocks. Ends injected delays for good.
-pub fn check_at_stop(disk: &FileDisk, directory: &Path) -> Vec<Disturbance> {
-    disk.injector.stop();
-    start_check(disk, directory).recv().unwrap_or_default()
-}
-
-/// Opens `directory` as the target of a rewrite, and creates it if it is missing. Takes no lock,
-/// because the disk that is rewritten may hold it.
-pub fn open_for_rewrite(directory: &Path) -> Result<FileDisk, DiskError> {
-    FileDisk::start(directory, open_directory(directory)?, Durability::Fsync, Box::new(|| {}))
+pub fn check_at_stop(log: &SegmentLog<FileDisk>, directory: &Path) -> Findings {
+    log.io.disk.injector.stop();
+    start_check(log, directory).recv().unwrap_or_default()
 }
 
 #[cfg(test)]

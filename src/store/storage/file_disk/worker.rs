@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -16,8 +16,9 @@ use super::super::disk::{
 use super::super::snapshot_format::parse_snapshot_name;
 use super::ledger::Ledger;
 use super::reclaimer::Reclaimer;
-use super::watch::set_aside;
-use super::{DiskFaultInjector, describe, list_files};
+use super::verification::ExpectedLog;
+use super::watch::{Accident, Disturbance, Findings, accident_of, set_aside};
+use super::{DiskFaultInjector, describe, list_files, open_directory};
 use kvraft_config::Durability;
 use kvraft_types::Random;
 
@@ -156,6 +157,39 @@ impl Worker {
             }
         }
         Ok(Outcome::Done)
+    }
+
+    /// Compares the files in `directory`, which should be the log's, with the ledger.
+    pub(super) fn check(&mut self, directory: &Path, expected: ExpectedLog) -> Findings {
+        self.ledger.expected = Some(expected);
+        let disturbances = match accident_of(directory, &self.handle) {
+            Some(accident) if !self.adopt_copy(directory) => {
+                vec![Disturbance { path: directory.to_owned(), accident }]
+            }
+            _ => self.ledger.check(directory),
+        };
+        self.open.retain(|(name, file)| !self.ledger.is_outdated(name, file));
+        let mut findings = Findings { disturbances, set_aside: Vec::new() };
+        // Beside a missing file, an added one may be the same under another name.
+        if findings.disturbances.iter().all(|it| it.accident == Accident::Added) {
+            findings.disturbances.retain(|added| {
+                set_aside(&added.path).map(|path| findings.set_aside.extend(path)).is_err()
+            });
+        }
+        findings
+    }
+
+    /// Continues in `directory` if that is an exact copy of the log's. Returns true if it is.
+    fn adopt_copy(&mut self, directory: &Path) -> bool {
+        if !directory.is_dir() || !self.ledger.check(directory).is_empty() {
+            return false;
+        }
+        let Ok(handle) = open_directory(directory) else { return false };
+        let is_locked = fs2::FileExt::try_lock_exclusive(&handle).is_ok();
+        if is_locked {
+            self.handle = handle;
+        }
+        is_locked
     }
 
     /// Fails if another file has taken the place of `name`, because the log must not write to it.

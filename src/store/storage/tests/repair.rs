@@ -296,6 +296,22 @@ fn repair_survives_a_power_cut_at_every_step() {
     assert!(outcomes.0 > 10 && outcomes.1 > 10, "{outcomes:?}");
 }
 
+#[test]
+fn repair_survives_a_full_disk_at_every_step() {
+    let (disk, expected, hard_state) = varied_log();
+    assert!(disk.overwrite(&segment_names(&disk)[1].0, 1024, &[0xaa; 256]));
+    let steps = (0..).find(|step| {
+        let disk = disk.fork();
+        let (mut log, _, _) = open_damaged(&disk).unwrap();
+        repair_all(&mut log, &expected);
+        disk.refuse_space_once_after(*step);
+        let is_done = log.heal().is_ok();
+        assert!(is_done || heals(&disk, &expected, &hard_state) > Some(0), "step {step}");
+        is_done
+    });
+    assert!(steps > Some(3), "{steps:?}");
+}
+
 /// 1. A process dies while it opens a segment. The name of the new file was never synced.
 /// 2. The last group of the previous segment becomes corrupt. A start finds the damage.
 /// 3. The power fails before the damage is repaired. The next start must find it, too.

@@ -1,6 +1,7 @@
 //! Logs that are written again from memory.
 
 use super::*;
+use crate::required_end::LogEnd;
 use crate::rewrite::{Base, keep_entries_after, rewrite};
 use kvraft_consensus::SnapshotMetadata;
 
@@ -101,4 +102,43 @@ fn a_state_before_the_marked_snapshot_is_not_used() {
     assert_eq!(rewrite(&mut log, Some(base), &mut disk.handle()), Ok(0));
     let (_, recovered) = opened(&disk);
     assert_eq!((recovered.snapshot, recovered.last_index), (mark(50, 2), LogIndex(51)));
+}
+
+/// Rewrites a log of 40 commands onto a copy of its first `kept` ones, after `fail` has armed that
+/// disk. Returns true if the rewrite has finished.
+fn rewrite_and_crash(kept: u64, crash: Crash, fail: impl Fn(&MemoryDisk)) -> bool {
+    let (mut log, before) = opened(&filled(40));
+    let mut target = filled(kept);
+    let marker = LogEnd::of(&log).marker_name();
+    target.execute(Operation::Create { file: marker.clone(), size: 0 }).unwrap();
+    target.execute(Operation::SyncDirectory).unwrap();
+    fail(&target);
+    let parts = &mut [Bytes::from("state")].into_iter();
+    let is_done = rewrite(&mut log, Some(Base { mark: mark(10, 1), parts }), &mut target).is_ok();
+    target.crash(crash);
+    match open(&target) {
+        Ok((_, after)) => {
+            assert_eq!(
+                (after.last_index, after.hard_state),
+                (before.last_index, before.hard_state)
+            );
+            assert!(!target.files().contains_key(&marker));
+        }
+        Err(error) => {
+            assert!(kept < 40 && !is_done && error.to_string().contains(&marker), "{error}")
+        }
+    }
+    is_done
+}
+
+#[test]
+fn a_rewrite_that_fails_at_any_step_keeps_an_intact_log_and_refuses_an_older_one() {
+    for fail in [MemoryDisk::power_off_after, MemoryDisk::refuse_space_once_after] {
+        for crash in [Crash::LoseUnsynced, Crash::LoseNothing, Crash::KeepSome(1)] {
+            for kept in [40, 39, 5] {
+                let steps = (0..).find(|step| rewrite_and_crash(kept, crash, |it| fail(it, *step)));
+                assert!(steps > Some(3), "{steps:?}");
+            }
+        }
+    }
 }

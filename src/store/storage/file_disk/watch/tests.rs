@@ -6,9 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::*;
+use crate::file_disk::rescue::{Replacement, resume};
 use crate::rewrite::{Base, keep_entries_after, rewrite};
 use crate::tests::{Hard, IDENTITY, command, durable, entries, members};
-use crate::{Disk, LogEvent, LogOptions, Operation, SegmentLog};
+use crate::{Disk, LogError, LogEvent, LogOptions, Operation, SegmentLog};
+use kvraft_config::Durability;
 use kvraft_consensus::{Persist, SnapshotMetadata, ToBytes};
 use kvraft_types::{Instant, LogIndex, Term, WriteId};
 
@@ -20,6 +22,12 @@ struct RunningLog {
 
 fn options() -> LogOptions {
     LogOptions { segment_bytes: 32 << 10, zero_ahead_bytes: 4 << 10, ..LogOptions::default() }
+}
+
+/// Opens a disk without its lock, which the shell of another test may have inherited for a moment.
+fn unlocked(directory: &Path) -> FileDisk {
+    let handle = File::open(directory).unwrap();
+    FileDisk::start(directory, handle, Durability::None, Box::new(|| {})).unwrap()
 }
 
 impl RunningLog {
@@ -71,7 +79,7 @@ impl RunningLog {
 
     fn check(&mut self) -> Vec<Disturbance> {
         let directory = self.directory();
-        start_check(self.log.disk_mut(), &directory).recv().unwrap()
+        start_check(&self.log, &directory).recv().unwrap().disturbances
     }
 
     fn accidents(&mut self) -> Vec<Accident> {
@@ -82,30 +90,55 @@ impl RunningLog {
 
     /// Does what a node does after a finding, and checks that a start finds everything.
     fn assert_saved(mut self, script: &str) {
-        for disturbance in self.check() {
-            let aside = set_aside(&disturbance.path).unwrap();
-            assert_eq!(aside.is_none(), disturbance.accident == Accident::Removed, "{script}");
-        }
+        let found = self.check();
         let last = self.log.status().last_index;
         let directory = self.directory();
-        let mut target = open_for_rewrite(&directory).unwrap();
+        let replacement = Replacement::begin(&self.log, &directory, &found);
+        let mut target = replacement.open().unwrap();
         let mark =
             SnapshotMetadata { index: LogIndex(5), term: Term(1), configuration: members(3) };
         let parts = &mut [Bytes::from("state")].into_iter();
         let base = Base { mark: mark.clone(), parts };
         assert_eq!(rewrite(&mut self.log, Some(base), &mut target), Ok(0), "{script}");
+        let foreign = found.iter().filter(|it| it.accident != Accident::Removed).count();
+        assert_eq!(replacement.finish().unwrap().len(), foreign, "{script}");
         drop(self.log);
-        let (mut log, found) = SegmentLog::open(target, IDENTITY, options()).expect(script);
+        resume(&directory).unwrap();
+        let disk = unlocked(&directory);
+        let (mut log, found) = SegmentLog::open(disk, IDENTITY, options()).expect(script);
         assert_eq!(log.load_snapshot(mark.index, &mut |_| Ok(())), Ok(mark), "{script}");
         assert_eq!(found.last_index, last, "{script}");
         assert_eq!(Hard::from_bytes(&found.hard_state), Some(Hard(last.0)), "{script}");
-        assert_eq!(start_check(log.disk_mut(), &directory).recv(), Ok(Vec::new()), "{script}");
+        assert_eq!(start_check(&log, &directory).recv(), Ok(Findings::default()), "{script}");
+    }
+
+    /// Takes a snapshot of everything, and marks it. Does not compact the log.
+    fn take_snapshot(&mut self) -> LogIndex {
+        let index = self.log.status().last_index;
+        let mark = SnapshotMetadata { index, term: Term(1), configuration: members(3) };
+        self.log.snapshot_begin(mark.clone());
+        self.log.snapshot_write(&Bytes::from("state"));
+        assert_eq!(self.check(), []);
+        self.log.snapshot_finish();
+        self.wait_for(|events| events.contains(&LogEvent::SnapshotSaved { index }));
+        self.log.append(&Persist { snapshot: Some(mark), ..entries(index.0, Vec::new()) });
+        self.append(1, 10);
+        index
+    }
+
+    /// Returns true if a start finds every entry, and false if it accepts a shorter log.
+    fn start_again(self) -> Result<bool, LogError> {
+        let last = self.log.status().last_index;
+        let directory = self.directory();
+        drop(self.log);
+        resume(&directory)?;
+        Ok(SegmentLog::open(unlocked(&directory), IDENTITY, options())?.1.last_index == last)
     }
 }
 
 #[test]
 fn every_accident_is_noticed_and_loses_nothing() {
-    use Accident::{Added, Changed, Removed, Replaced};
+    use Accident::{Changed, Removed, Replaced};
     for (script, accident) in [
         ("rm log/$LAST", Removed),
         ("rm log/$FIRST", Removed),
@@ -114,7 +147,7 @@ fn every_accident_is_noticed_and_loses_nothing() {
         ("mv log/$LAST away", Removed),
         ("mv log away", Removed),
         ("mv old/$LAST log", Replaced),
-        ("mv old/$FIRST log", Replaced),
+        ("cp old/$LAST new; mv new log/$FIRST", Replaced),
         ("rm -r log; mv old log", Replaced),
         ("rm -r log; ln -s nowhere log", Replaced),
         ("rm -r log; echo > log", Replaced),
@@ -124,8 +157,6 @@ fn every_accident_is_noticed_and_loses_nothing() {
         (": > log/$LAST", Changed),
         (": > log/$FIRST", Changed),
         ("truncate -s -8 log/$LAST", Changed),
-        ("cp old/$LAST log/copy.seg", Added),
-        ("echo > log/00000000000000000099-00000000000000000001.snap", Added),
     ] {
         // A check before the accident, or a write after it, changes the evidence that is left.
         let orders = [(true, 1), (false, 0), (true, 0), (false, 1)];
@@ -141,6 +172,63 @@ fn every_accident_is_noticed_and_loses_nothing() {
                 running.assert_saved(script);
             }
         }
+    }
+}
+
+#[test]
+fn new_times_exact_copies_and_added_files_are_no_damage() {
+    for script in [
+        "touch -d @1 log log/*",
+        "cp -a log new; cp new/* log",
+        "cp -a log new; mv new/*.seg new/*.snap log",
+        "mkdir new; ln log/* new; rm -r log; mv new log",
+        "cp old/$LAST 'log/conflicted copy.seg'",
+        "echo > log/00000000000000000099-00000000000000000001.snap",
+    ] {
+        let mut running = RunningLog::new(Durability::None);
+        running.take_snapshot();
+        assert_eq!(running.check(), []);
+        running.shell(script);
+        assert_eq!(running.check(), [], "{script}");
+        running.append(10, 4000);
+        assert_eq!(running.check(), [], "{script}");
+        assert_eq!(running.start_again(), Ok(true), "{script}");
+    }
+}
+
+#[test]
+fn one_changed_byte_is_damage() {
+    for (file, offset) in [("$FIRST", 20), ("$FIRST", 9000), ("$LAST", 2000), ("*.snap", 40)] {
+        let mut running = RunningLog::new(Durability::None);
+        running.take_snapshot();
+        assert_eq!(running.check(), []);
+        let write = format!("dd of=$(echo log/{file}) bs=1 seek={offset} conv=notrunc status=none");
+        running.shell(&format!("printf x | {write}; touch -d @1 log/*"));
+        assert_eq!(running.accidents(), [Accident::Changed], "{file}, {offset}");
+    }
+}
+
+#[test]
+fn a_start_undoes_an_unfinished_rescue_of_version_0_1_2() {
+    const ASIDE: &str = "aside() { touch $@; for file; do mv $file $file.set-aside-1; done; }";
+    for (script, is_intact) in [
+        ("aside log/*.seg; echo > log/snapshot.tmp", true),
+        ("aside log/*.seg log/*.snap", true),
+        ("aside log/*.snap", true),
+        ("aside log/$FIRST", true),
+        ("aside log/$LAST", true),
+        ("aside log; mkdir log; echo > log/healed.tmp", true),
+        // The snapshot proves that these are older copies.
+        ("cp old/$LAST log; aside log/$LAST; mv log/*.snap log/snapshot.tmp", false),
+        ("mv old log.set-aside-1; rm log/*.seg; mv log/*.snap log/snapshot.tmp", false),
+        // A rescue had succeeded, and its log was deleted later.
+        ("aside log/*.seg; touch -d tomorrow log/*.snap", false),
+        ("aside log; mkdir log", false),
+    ] {
+        let mut running = RunningLog::new(Durability::None);
+        running.take_snapshot();
+        running.shell(&format!("{ASIDE}; {script}"));
+        assert_eq!(running.start_again().ok(), is_intact.then_some(true), "{script}");
     }
 }
 
@@ -165,15 +253,7 @@ fn the_work_of_the_log_and_of_a_backup_is_no_accident() {
         for _ in 0..3 {
             running.append(5, 3000);
             running.shell("ln -f log/$LAST link; chmod 640 log/$LAST; echo > log/notes.txt");
-            let index = running.log.status().last_index;
-            let mark = SnapshotMetadata { index, term: Term(1), configuration: members(3) };
-            running.log.snapshot_begin(mark.clone());
-            running.log.snapshot_write(&Bytes::from("state"));
-            assert_eq!(running.check(), []);
-            running.log.snapshot_finish();
-            running.wait_for(|events| events.contains(&LogEvent::SnapshotSaved { index }));
-            running.log.append(&Persist { snapshot: Some(mark), ..entries(index.0, Vec::new()) });
-            running.append(1, 10);
+            let index = running.take_snapshot();
             running.log.compact(index);
             running.log.retain_snapshots(&Default::default());
             assert_eq!(running.check(), []);
@@ -185,7 +265,7 @@ fn the_work_of_the_log_and_of_a_backup_is_no_accident() {
 fn the_disk_neither_deletes_nor_overwrites_a_file_that_has_replaced_its_own() {
     let root = tempfile::tempdir().unwrap();
     let path = |name: &str| root.path().join(name);
-    let mut disk = open_for_rewrite(root.path()).unwrap();
+    let mut disk = unlocked(root.path());
     for name in ["a", "b", "c", "d"] {
         disk.execute(Operation::Create { file: name.to_owned(), size: 0 }).unwrap();
     }
