@@ -98,6 +98,9 @@ pub async fn run(global: &Global, command: Node) -> CommandResult {
         let acted = requests::act(&supervisor, Some(unknown), action, targets.yes).await;
         acted.map_err(|error| action_failure(global, error))?;
     }
+    if matches!(action, Action::Start | Action::Restart) {
+        cluster::restart::warn_about_edits(global);
+    }
     let mut nodes = Vec::new();
     let mut selected = resolve(&supervisor, &selectors).await?;
     if action == Action::Restart && selected.len() > 1 {

@@ -11,8 +11,10 @@ use crate::common::member_by_member::{self, Procedure};
 use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
+use kvraft_config::{ClusterConfig, applied};
 use kvraft_control::{Action, SupervisorClient};
 use kvraft_handle::HandleError;
+use kvraft_net::tls::cluster_mode;
 use kvraft_supervisor::rolling_restart::{self, Rank, RestartOptions};
 use kvraft_types::NodeId;
 
@@ -62,6 +64,31 @@ pub async fn run(global: &Global, command: Restart) -> CommandResult {
     Ok(0)
 }
 
+/// Names the edits of `cluster.toml` that a start of a node does not apply.
+pub(super) fn warn_about_edits(global: &Global) {
+    let Ok(directory) = global.cluster().directory() else { return };
+    if global.remote.replaces_local_cluster() {
+        return;
+    }
+    let config = match ClusterConfig::read(&directory.cluster_toml()) {
+        Ok(config) => config,
+        Err(error) => return output::warn(format!("the nodes keep their settings: {error}")),
+    };
+    let mut edits = applied::edits(&directory, &config);
+    // A node that skipped a mode could not talk to the running ones.
+    if cluster_mode(&directory).towards(config.tls.mode) != config.tls.mode {
+        edits.push("tls.mode".to_owned());
+    }
+    if !edits.is_empty() {
+        output::warn(format!(
+            "cluster.toml has edits that are not applied: {}; to apply them, run `{}` and `{}`",
+            edits.join(", "),
+            global.command("cluster down"),
+            global.command("cluster up")
+        ));
+    }
+}
+
 /// Prints that a node has restarted.
 type Report<'a> = &'a dyn Fn(NodeId) -> Result<(), Failure>;
 
@@ -72,6 +99,7 @@ pub(super) async fn restart_all(
     report: Report<'_>,
 ) -> Result<Vec<NodeId>, Failure> {
     let supervisor = &global.cluster().supervisor().await?;
+    warn_about_edits(global);
     let nodes = rolling_restart::order(&supervisor.status().await?);
     let scope = Scope::Cluster;
     Restarts { global, supervisor, options, scope, report, done: Vec::new() }.run(nodes).await

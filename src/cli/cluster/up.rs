@@ -12,7 +12,7 @@ use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion,
-    TimeoutMode, TlsMode, Transport, timeout_mode,
+    TimeoutMode, TlsMode, Transport, in_use, timeout_mode,
 };
 use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_control::health::ClusterReport;
@@ -144,12 +144,17 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     } else {
         let settings = command.engine.resolve(&mut config).await?;
         check_config(settings.engine(), &launch::with_requested(&config, &wanted))?;
+        super::programs::check_present()?;
         save_engine(&directory, &settings)?;
     }
+    super::programs::warn_if_outdated();
     let (config, new) = launch::create(&home, &config, &wanted)?;
     warn_about_size(config.nodes as usize, config.fault_model());
     if config.durability == Durability::None {
         output::warn("durability is none: a power cut loses acknowledged writes");
+    }
+    if in_use::was_copied(directory.path()) {
+        output::warn(in_use::COPY_WARNING);
     }
     let running = launch::connect_or_adopt(&directory, &StartOptions::default()).await.is_ok();
     if running && command.foreground {
@@ -159,7 +164,9 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     if let Some(mode) = command.timeouts {
         choose_timeouts(global, &directory, mode, running)?;
     }
-    if !running {
+    if running {
+        super::restart::warn_about_edits(global);
+    } else {
         launch::check_ports(&directory, &config)?;
     }
     let until_exit_of = command.foreground.then(std::process::id);

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use super::{ClusterHandle, HandleError};
-use kvraft_config::NodeConfig;
+use kvraft_config::{ClusterConfig, ClusterDirectory, NodeConfig};
 use kvraft_control::{ClusterStatus, NodeStatus};
+use kvraft_supervisor::state::StateFile;
 use kvraft_types::NodeId;
 
 pub fn configurations(cluster: &ClusterHandle) -> Result<Vec<NodeConfig>, HandleError> {
@@ -12,13 +13,23 @@ pub fn configurations(cluster: &ClusterHandle) -> Result<Vec<NodeConfig>, Handle
     directory.check_owner()?;
     let mut found = Vec::new();
     for path in node_files(&directory.nodes()) {
-        found.push(NodeConfig::read(&path)?);
+        found
+            .push(NodeConfig::read(&path).or_else(|error| derive(&directory, &path).ok_or(error))?);
     }
     if found.is_empty() {
         return Err(HandleError::NotRunning(cluster.selection.clone()));
     }
     found.sort_by_key(|config| config.node);
     Ok(found)
+}
+
+/// Returns what the supervisor has written into the `node.toml` at `path`, and writes there again
+/// at the node's next start. So a typo in that file keeps no command from the cluster.
+fn derive(directory: &ClusterDirectory, path: &Path) -> Option<NodeConfig> {
+    let config = ClusterConfig::read(&directory.cluster_toml()).ok()?;
+    let state = StateFile::read(directory).ok()??;
+    let (node, _) = state.live().find(|(id, _)| directory.node(*id).node_toml() == path)?;
+    state.node_config(&config, directory, node)
 }
 
 /// Returns the path of every existing `node.toml`.

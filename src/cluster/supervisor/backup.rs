@@ -309,8 +309,10 @@ fn create(
     config: &ClusterConfig,
     make: WriteFiles<'_>,
 ) -> Result<(), BackupError> {
-    let staging = format!(".{}.restoring-{}", config.name, std::process::id());
-    let staging = ClusterDirectory::at(home.path().join(staging))?;
+    let prefix = format!(".{}.restoring-", config.name);
+    remove_abandoned(home, &prefix);
+    let staging = home.path().join(format!("{prefix}{}", std::process::id()));
+    let staging = ClusterDirectory::at(staging)?;
     let made = make(&staging).and_then(|()| {
         fs::rename(staging.path(), directory.path()).map_err(|error| match error.kind() {
             io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::AlreadyExists => {
@@ -324,6 +326,17 @@ fn create(
         let _ = fs::remove_dir_all(staging.path());
     }
     made
+}
+
+/// Frees the space of restores that were killed. Their directories are named `prefix` and a pid.
+fn remove_abandoned(home: &Home, prefix: &str) {
+    for entry in fs::read_dir(home.path()).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let pid = name.to_str().and_then(|name| name.strip_prefix(prefix)?.parse().ok());
+        if pid.is_some_and(|pid| matches!(kvraft_process::Identity::of(pid), Ok(None))) {
+            let _ = fs::remove_dir_all(entry.path());
+        }
+    }
 }
 
 /// True if a cluster can be restored into an existing directory: it is empty or contains only the

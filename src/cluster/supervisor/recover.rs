@@ -364,10 +364,10 @@ fn back_up(directory: &ClusterDirectory, data: &Path) -> Result<PathBuf, Recover
     let backup = directory.path().join(format!("recovery-{}", unix_millis()));
     let inside = data.strip_prefix(directory.path()).expect("a node's data is in its cluster");
     let copy = backup.join(inside);
-    copy_directory(data, &copy)?;
-    for file in [directory.supervisor_json(), directory.cluster_toml()] {
-        copy_into(&file, &backup)?;
-    }
+    let files = [directory.supervisor_json(), directory.cluster_toml()];
+    copy_directory(data, &copy)
+        .and_then(|()| files.iter().try_for_each(|file| copy_into(file, &backup)))
+        .inspect_err(|_| drop(fs::remove_dir_all(&backup)))?;
     // Sync the directories too, up to the cluster's directory, which contains the backup.
     copy.ancestors().take_while(|it| it.starts_with(directory.path())).try_for_each(sync)?;
     Ok(backup)

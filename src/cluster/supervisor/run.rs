@@ -45,7 +45,9 @@ use super::status_poll::Poller;
 use super::throughput::sample_throughput;
 use super::{byzantine, certificate_set, engine};
 use super::{health_events, launch};
-use kvraft_config::{ClusterConfig, ClusterDirectory, ConfigError, TlsMode, create_file};
+use kvraft_config::{
+    ClusterConfig, ClusterDirectory, ConfigError, TlsMode, applied, create_file, in_use,
+};
 use kvraft_console::{Console, Token};
 use kvraft_observe::origin_policy::OriginPolicy;
 use kvraft_observe::{HttpAccess, HttpServer, MetricsToken, Registry, TlsMetrics};
@@ -218,6 +220,9 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
         let gone = io::Error::other("it was deleted or moved, so the cluster is down");
         return Err(failed(format!("use {}", directory.path().display()))(gone));
     }
+    if ended == SupervisorExit::Down {
+        in_use::clear(directory.path());
+    }
     Ok(ended)
 }
 
@@ -278,6 +283,9 @@ fn prepare(
             startup_events.push(ClusterEvent::SupervisorReplaced { running_nodes: found.len() });
         }
     }
+    if in_use::was_copied(directory.path()) {
+        startup_events.push(ClusterEvent::CopiedInUse);
+    }
     let chosen = launch::chosen_addresses(directory, state);
     // The user may choose a port that another cluster has claimed for a stopped node.
     let is_lost = |at| !ports.claim(at) && (!chosen.contains(&at) || is_taken(at));
@@ -324,6 +332,10 @@ fn prepare(
         state.write_node_config(config, directory, id)?;
     }
     byzantine::provide_keys(directory, config, state).map_err(failed("provide the nodes' keys"))?;
+    in_use::set(directory.path());
+    if let Err(error) = applied::record(directory, config) {
+        tracing::warn!(target: LOG_TARGET, "cannot record the applied settings: {error}");
+    }
     startup_events.push(ClusterEvent::SupervisorStarted { pid: std::process::id() });
     Ok(startup_events)
 }

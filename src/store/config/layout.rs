@@ -4,6 +4,8 @@
 //! $KVRAFT_HOME, else $XDG_STATE_HOME/kvraft, else ~/.local/state/kvraft
 //! └── <name>/                    locked by the supervisor
 //!     ├── cluster.toml           settings of the cluster
+//!     ├── applied.json           those settings as the supervisor has read them
+//!     ├── in-use                 present until the cluster is taken down
 //!     ├── members.toml           initial members
 //!     ├── public-keys.toml       with `bft`: the nodes' public keys
 //!     ├── evidence/              with `bft`: proof against each node that has lied

@@ -4,11 +4,13 @@
 
 mod access;
 mod address;
+pub mod applied;
 pub mod clients;
 mod cluster;
 mod endpoint;
 pub mod etcd;
 mod file;
+pub mod in_use;
 pub mod json_file;
 mod layout;
 mod log_format;

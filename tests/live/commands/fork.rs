@@ -45,6 +45,16 @@ fn the_copy_receives_the_messages_that_were_in_flight() {
 }
 
 #[test]
+fn a_fork_has_no_faults_of_named_clients() {
+    let home = Home::with(1);
+    home.ok(&["env", "--client", "app"]);
+    home.ok(&["chaos", "client", "cut", "app"]);
+    home.ok(&["cluster", "fork", "twin"]);
+    let is_cut = |name| home.ok(&["--name", name, "chaos", "status"]).contains("cut app");
+    assert!(is_cut("default") && !is_cut("twin"));
+}
+
+#[test]
 fn a_cluster_that_uses_tcp_is_refused() {
     let home = Home::new();
     home.ok(&["cluster", "up", "-n", "1", "--transport", "tcp"]);

@@ -81,6 +81,8 @@ pub(crate) enum ClusterEvent<'a> {
         address: SocketAddr,
     },
     MachineRestarted,
+    /// The directory is a copy of a cluster that was not down.
+    CopiedInUse,
     SupervisorStarted {
         pid: u32,
     },
@@ -164,7 +166,7 @@ impl ClusterEvent<'_> {
             Self::CertificatesRestored(_) => EventKind::FileRestored,
             Self::PortChanged(_) => EventKind::PortChanged,
             Self::ClientPortTaken { .. } => EventKind::PortChanged,
-            Self::MachineRestarted => EventKind::StaleState,
+            Self::MachineRestarted | Self::CopiedInUse => EventKind::StaleState,
             Self::SupervisorStarted { .. } => EventKind::SupervisorStarted,
             Self::SupervisorReplaced { .. } => EventKind::SupervisorReplaced,
             Self::SupervisorStopped { .. } => EventKind::SupervisorStopped,

@@ -11,10 +11,11 @@ use std::time::SystemTime;
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
-use kvraft_config::ignore_not_found;
+use kvraft_config::{ignore_not_found, in_use};
 
 /// Files and directories that belong only to the original, by their depth below the cluster.
-const OWN_FILES: [(usize, &str); 6] = [
+const OWN_FILES: [(usize, &str); 7] = [
+    (0, in_use::FILE),
     (0, "reserve"),
     (0, "console.token"),
     (0, "ops"),

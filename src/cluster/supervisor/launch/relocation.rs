@@ -119,6 +119,7 @@ fn detach_from_original(state: &mut StateFile) -> std::io::Result<()> {
     state.mode = Mode::Down;
     state.supervisor = None;
     state.chaos = Default::default();
+    state.clients = Default::default();
     state.ops = None;
     state.ops_addresses = Default::default();
     let mut ports = PortAllocator::default();

@@ -13,7 +13,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::comparison::{self, Comparison};
 use super::{
-    RecoverError, RecoveryPlan, RecoveryResult, copy_into, derive_plan, io_error, refused,
+    RecoverError, RecoveryPlan, RecoveryResult, copy_directory, derive_plan, io_error, refused,
 };
 use crate::core_choice::hard_state_format;
 use crate::offline_log;
@@ -27,6 +27,7 @@ use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::replacement::{
     Refusal, check_command, check_log_is_newest, check_quorum_is_lost,
 };
+use kvraft_storage::file_disk::rescue::staging_directory;
 use kvraft_storage::{Identity, LogOptions};
 use kvraft_text::unix_millis;
 use kvraft_types::{LogIndex, NodeId, Term};
@@ -177,10 +178,7 @@ impl HostRecovery {
         fs::create_dir(&backup).map_err(|error| io_error("create", &backup, error))?;
         let index = self.mark.index;
         if self.has_fixed_cluster() {
-            let failed = |error| io_error("read", &log, error);
-            for entry in fs::read_dir(&log).map_err(failed)? {
-                copy_into(&entry.map_err(failed)?.path(), &backup)?;
-            }
+            copy_directory(&log, &backup).inspect_err(|_| drop(fs::remove_dir_all(&backup)))?;
             sync_with_parent(&backup)?;
             let HostRecovery { identity, mark, bump, .. } = self;
             offline_log::recover_in_place(&log, identity, hard_state_format(), mark, bump)?;
@@ -217,7 +215,8 @@ fn exchange(new: &Path, log: &Path) -> io::Result<()> {
     if renameat_with(CWD, new, CWD, log, RenameFlags::EXCHANGE).is_ok() {
         return Ok(());
     }
-    let between = new.with_extension("new");
+    // After a crash between these steps, the next start finishes them.
+    let between = staging_directory(log);
     fs::rename(new, &between)?;
     fs::rename(log, new)?;
     fs::rename(between, log)

@@ -25,11 +25,13 @@ use tokio::task::LocalSet;
 
 use super::entry::install_log;
 use super::run::{Launch, RunEnd};
-use super::{core_choice, sandbox};
+use super::{NodeError, core_choice, sandbox};
 use host::Host;
+use kvraft_config::in_use;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::review::Verdict;
 use kvraft_observe::VERSION;
+use kvraft_storage::file_disk::rescue;
 use kvraft_types::NodeId;
 use lobby::Lobby;
 use member::Member;
@@ -105,6 +107,7 @@ async fn run_once(
     let enrolled = async {
         let mut lobby = Lobby::new(host.clone());
         let lock = lobby.take_directory().await?;
+        rescue::resume(&host.data.log()).map_err(NodeError::from)?;
         let (membership, is_new) = match (host.resume()?, host.removal.take()) {
             (Some(membership), Some(removal)) => {
                 lobby.stay_out(&membership, removal).await?;
@@ -128,7 +131,13 @@ async fn run_once(
     let record = host.data.generation()?;
     let member = Rc::new(Member::new(host.clone(), membership.describe(&record), is_new, stopping));
     let launch = Launch { host: Some(member.hosting()), ..launch };
-    if let RunEnd::NeedsRestart(why) = core_choice::run_node(config, launch).await? {
+    if in_use::was_copied(host.data.path()) {
+        tracing::warn!(target: LOG_TARGET, "{}", in_use::COPY_WARNING);
+    }
+    in_use::set(host.data.path());
+    let end = core_choice::run_node(config, launch).await?;
+    in_use::clear(host.data.path());
+    if let RunEnd::NeedsRestart(why) = end {
         tracing::error!(target: LOG_TARGET, "starting again: {why}");
         return Ok(true);
     }
