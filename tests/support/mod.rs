@@ -1,6 +1,7 @@
 //! Helpers that the suites in `tests/live` share.
 
 pub mod etcd_client;
+pub mod failing_disk;
 pub mod failure_logs;
 pub mod first_leader;
 pub mod kvctl_home;

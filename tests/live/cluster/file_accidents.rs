@@ -8,7 +8,7 @@ use crate::support::kvctl_home::Home;
 use crate::support::standalone_node::{CLIENT_PORT, PEER_PORT, StandaloneNode, new_host};
 use crate::support::wait::wait_until;
 
-fn shell(home: &Home, script: &str) {
+pub(super) fn shell(home: &Home, script: &str) {
     let status = Command::new("sh").args(["-ec", script]).current_dir(home.path()).status();
     assert!(status.unwrap().success(), "{script}");
 }
@@ -53,6 +53,37 @@ fn nodes_save_a_deleted_log_while_they_run_and_a_replaced_directory_at_their_sto
 }
 
 #[test]
+fn a_sync_tool_disturbs_no_log() {
+    let home = Home::with(1);
+    home.ok(&["snapshot", "now"]);
+    put_before_accident(&home, "a", "touch . * log/*; cp log/*.seg log/conflict.seg");
+    wait_until("the node has not checked its files", || {
+        home.ok(&["cluster", "logs"]).contains("is now")
+    });
+    wait_for_restarts(&home, 0);
+    // The node may have written since its last check, so this one comes after a check.
+    shell(&home, "touch default/nodes/1/log/*");
+    assert_kept_after_restart(&home, &["a"]);
+    shell(&home, "cd default/nodes/1/log; test *set-aside* = conflict.unused.set-aside-1");
+}
+
+#[test]
+fn a_move_to_another_file_system_is_reported_unless_the_cluster_was_down() {
+    const WARNING: &str = "after the copy began may be missing";
+    let home = Home::with(1);
+    // Such a move is a copy, and then a deletion.
+    shell(&home, "cp -a default early || test -d early/nodes/1/log");
+    home.ok(&["cluster", "down"]);
+    shell(&home, "cp -a default late; rm -r default");
+    for (name, is_reported) in [("--name=early", true), ("--name=late", false)] {
+        assert_eq!(home.run(&[name, "cluster", "up"]).err.contains(WARNING), is_reported);
+        assert_eq!(home.ok(&[name, "cluster", "events"]).contains(WARNING), is_reported);
+        assert!(!home.run(&[name, "cluster", "up"]).err.contains(WARNING));
+        home.ok(&[name, "cluster", "down"]);
+    }
+}
+
+#[test]
 fn byzantine_nodes_save_an_overwritten_log_and_their_keys() {
     let home = Home::byzantine();
     put_before_accident(&home, "a", "rm -r $NODE");
@@ -90,16 +121,21 @@ fn a_standalone_node_saves_an_emptied_directory_and_does_not_create_a_deleted_on
     let address = new_host();
     let host = format!("{address}:{PEER_PORT}");
     let endpoint = format!("{address}:{CLIENT_PORT}");
-    let _node = StandaloneNode::start(&home, &host, &["--peers", &host]);
+    let node = StandaloneNode::start(&home, &host, &["--peers", &host]);
     let run = |words: &[&str]| home.run(&[&["--endpoints", &endpoint], words].concat());
     let log = || fs::read_to_string(home.path().join(format!("{host}.stderr"))).unwrap();
     wait_until("the node does not serve", || run(&["put", "a", "kept"]).code == 0);
     shell(&home, &format!("rm -r {host}/*"));
     wait_until("the node has not saved its data", || log().contains("has saved all its data"));
     wait_until("the write is lost", || run(&["get", "a"]).out == "kept\n");
-    shell(&home, &format!("rm -r {host}"));
+    shell(&home, &format!("cp -a {host} copy; rm -r {host}"));
     wait_until("the node does not end", || log().contains("its data is gone"));
     assert!(!home.path().join(&host).exists());
+
+    drop(node);
+    shell(&home, &format!("mv copy {host}"));
+    let _node = StandaloneNode::start(&home, &host, &["--peers", &host]);
+    wait_until("the copy is not reported", || log().contains("this data was copied"));
 }
 
 #[test]

@@ -3,6 +3,8 @@
 mod accidents;
 mod byzantine;
 mod durability;
+mod edited_settings;
+mod failed_replacements;
 mod file_accidents;
 mod interrupted_test;
 mod library;
