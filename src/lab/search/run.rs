@@ -36,7 +36,7 @@ use kvraft_suite::ResultsFile;
 use kvraft_supervisor::launch::{self, StartOptions};
 use kvraft_trial::experiment::cluster::RunningCluster;
 use kvraft_trial::experiment::{
-    Experiment, ExperimentError, FaultLog, Faults, Frontend, Load, Observed,
+    Experiment, ExperimentError, FaultLog, Faults, Frontend, Load, Observed, STAGE_LIMIT,
 };
 use kvraft_trial::program_link::ProgramLink;
 use kvraft_trial::scenario_faults::ScenarioFaults;
@@ -318,6 +318,11 @@ impl Load for ApplicationLoad<'_> {
             // An error leaves the processes to the reaper, which ends with this process.
             let _ = command.stop().await;
         }
+    }
+
+    /// The user's final check has the same time limit as the command.
+    fn observation_limit(&self) -> Duration {
+        STAGE_LIMIT.saturating_add(self.application.timeout)
     }
 
     async fn observe(mut self, _: FaultLog) -> Result<Self::Observations, ExperimentError> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::check::{TrialCheck, TrialError};
 use super::connector::Connector;
 use super::experiment::cluster::RunningCluster;
-use super::experiment::{ExperimentError, FaultLog, Load};
+use super::experiment::{ExperimentError, FaultLog, Load, STAGE_LIMIT};
 use super::final_checks::{self, EQUAL_REPLICAS, FinalChecks};
 use super::foreign_etcd::ForeignEtcd;
 use super::generator::KeyPrefixes;
@@ -20,6 +20,12 @@ use super::verdict::{self, ClusterDescription, TrialRecording};
 use super::workload::Workload;
 use kvraft_config::Address;
 use kvraft_types::NodeId;
+
+/// Average time that the final checks may take for each key. Slow links may outlast the run.
+const TIME_PER_FINAL_READ: Duration = Duration::from_secs(2);
+
+/// Number of requests for which the last operation of a client, such as an append, gets time.
+const REQUESTS_PER_OPERATION: u32 = 10;
 
 /// Settings of a trial.
 pub struct TrialOptions {
@@ -188,6 +194,11 @@ impl Load for Trial {
             tokio::time::sleep(Trial::POLL_INTERVAL).await;
         }
         Ok(())
+    }
+
+    fn observation_limit(&self) -> Duration {
+        let reads = TIME_PER_FINAL_READ * self.history_handle.keys().len() as u32;
+        STAGE_LIMIT + self.options.workload.timeout() * REQUESTS_PER_OPERATION + reads
     }
 
     async fn observe(self, faults: FaultLog) -> Result<TrialRecording, ExperimentError> {

@@ -160,7 +160,9 @@ impl Faults {
     /// Ends faults when their time is over, and switches flapping faults on and off.
     pub async fn run(self: Rc<Self>) {
         loop {
+            // In the other order, a fault that ends in between would stay in force for ever.
             let now = unix_millis();
+            self.apply();
             let next = self.table.borrow().next_change(now);
             let delay = next.map(|next| Duration::from_millis(next - now).min(MAX_SLEEP));
             let delay = async {
@@ -170,7 +172,7 @@ impl Faults {
                 }
             };
             tokio::select! {
-                () = delay => self.apply(),
+                () = delay => {}
                 () = self.changed.notified() => {}
             }
         }
@@ -193,5 +195,33 @@ impl Faults {
         // Messages that a fault held back may be due, and the clock or the links may have new
         // deadlines. So the event loop must run and reset its timer.
         self.notifier.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    /// A fault may end after it was applied, and before the loop asks for the next change.
+    #[test]
+    fn links_are_healed_although_no_further_change_is_due() {
+        let is_faulty = Rc::new(Cell::new(true));
+        let link = is_faulty.clone();
+        let faults = Faults {
+            table: RefCell::default(),
+            version: Cell::default(),
+            changed: Notify::new(),
+            set_policies: Box::new(move |_, policies| link.set(!policies.is_empty())),
+            clock: Clock::start(),
+            jumps: RefCell::default(),
+            disk: DiskFaultInjector::default(),
+            lies: RefCell::default(),
+            set_lies: OnceCell::new(),
+            notifier: Arc::default(),
+        };
+        Rc::new(faults).run().now_or_never();
+        assert!(!is_faulty.get());
     }
 }

@@ -15,7 +15,7 @@ use crate::testing::experiment::{Terminal, Wording};
 use crate::{Global, output};
 use kvraft_handle::upgrade::Rollout;
 use kvraft_trial::experiment::cluster::RunningCluster;
-use kvraft_trial::experiment::{Experiment, ExperimentError, FaultLog, Faults};
+use kvraft_trial::experiment::{Experiment, ExperimentError, FaultLog, Faults, STAGE_LIMIT};
 use kvraft_trial::scenario_runner::TimedMessage;
 use kvraft_trial::{HistoryHandle, InjectedFault, Trial, TrialOptions, drill};
 
@@ -104,6 +104,10 @@ impl Faults for Restarts<'_, '_> {
 
     fn is_over(&self) -> bool {
         self.rollout.is_over() && self.last.elapsed() >= DWELL_TIME
+    }
+
+    fn stage_limit(&self) -> Duration {
+        STAGE_LIMIT + self.rollout.longest_step()
     }
 
     fn summary(&self) -> Option<String> {

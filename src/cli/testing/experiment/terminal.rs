@@ -101,10 +101,20 @@ impl<'a> Terminal<'a> {
                 Failure::new(Exit::Interrupted, text)
             }
             ExperimentError::Unchecked => self.unchecked(),
+            ExperimentError::Overrun { .. } => self.overrun(&error),
             ExperimentError::Trial(error) => error.into(),
             ExperimentError::Launch(error) => error.into(),
             error => self.failure.take().unwrap_or_else(|| Failure::failed(error.to_string())),
         })
+    }
+
+    fn overrun(&self, error: &ExperimentError) -> Failure {
+        let mut failure = Failure::new(Exit::Undecided, error.to_string());
+        if self.wording.has_faults {
+            failure = failure.suggest("look for faults", self.global.command("chaos status"));
+        }
+        let Some(files) = self.files else { return failure };
+        failure.suggest("check the recorded history", Command::kvctl("check").path(&files.history))
     }
 
     /// Creates the failure for a user who leaves before the verdict.

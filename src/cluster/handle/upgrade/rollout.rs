@@ -58,6 +58,12 @@ impl<'a> Rollout<'a> {
         Rollout { cluster, pending, limit, timeout, done: Vec::new(), failure: None }
     }
 
+    /// Returns the time for which one step may wait: before its restart, for the node, and for the
+    /// cluster.
+    pub fn longest_step(&self) -> Duration {
+        3 * self.timeout
+    }
+
     pub fn is_over(&self) -> bool {
         self.pending.is_empty() || self.done.len() >= self.limit || self.failure.is_some()
     }

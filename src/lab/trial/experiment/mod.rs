@@ -19,19 +19,23 @@
 //! - *The user interrupts.* The faults are healed first, and a fault that is being injected is not
 //!   abandoned. A further interrupt ends the observation or the check.
 //! - *A fault kills the supervisor.* The [`watchdog`] starts another one.
+//! - *A part waits for ever*, although each of its requests has a timeout. So every [`Stage`] has a
+//!   limit too. After it, the faults are healed, and the error names the stage.
 //!
 //! [`Trial`]: crate::Trial
 
 pub mod cluster;
 pub mod judgement;
 mod parts;
+#[cfg(test)]
+mod tests;
 pub mod watchdog;
-
-use std::future::pending;
 
 use tokio::sync::watch;
 
-pub use parts::{End, Event, ExperimentError, FaultLog, Faults, Frontend, Load};
+pub use parts::{
+    End, Event, ExperimentError, FaultLog, Faults, Frontend, Load, STAGE_LIMIT, Stage,
+};
 use watchdog::SupervisorWatchdog;
 
 /// Workload and faults that have been started on a cluster.
@@ -59,13 +63,17 @@ impl<L: Load, F: Faults> Experiment<'_, L, F> {
     ) -> Result<Observed<L, F>, ExperimentError> {
         let end = self.wait_for_end(frontend, &mut interrupt).await;
         let Experiment { mut load, mut faults, .. } = self;
-        load.stop().await;
+        let stopped = Stage::Stop.within(STAGE_LIMIT, load.stop()).await;
         let shown = frontend.show(Event::Ending);
-        faults.heal().await;
+        heal(&mut faults).await?;
         let end = end?;
+        stopped?;
         shown?;
         faults.check_end(end)?;
-        let observe = async { load.observe(faults.log().await).await };
+        let observe = async {
+            let log = Stage::FaultLog.within(faults.stage_limit(), faults.log()).await?;
+            Stage::Observation.within(load.observation_limit(), load.observe(log)).await?
+        };
         let observations = tokio::select! {
             observations = observe => observations?,
             () = interrupt() => return Err(ExperimentError::Unchecked),
@@ -100,6 +108,16 @@ impl<L: Load, F: Faults> Experiment<'_, L, F> {
     }
 }
 
+async fn heal(faults: &mut impl Faults) -> Result<(), ExperimentError> {
+    let limit = faults.stage_limit();
+    if Stage::Healing.within(limit, faults.heal()).await.is_ok() {
+        return Ok(());
+    }
+    // The first attempt has waited for requests in flight, which the second one abandons.
+    Stage::Healing.within(limit, faults.heal()).await?;
+    Err(ExperimentError::Overrun { stage: Stage::Fault, limit })
+}
+
 /// Lets the faults act until they are over, the cluster is gone or the user interrupts.
 async fn poll_faults<L: Load>(
     faults: &mut impl Faults,
@@ -109,17 +127,20 @@ async fn poll_faults<L: Load>(
 ) -> Result<End, ExperimentError> {
     let mut tick = tokio::time::interval(L::POLL_INTERVAL);
     while !*is_over.borrow() {
-        if faults.is_over() && L::ENDS_WITH_FAULTS {
+        // The answer depends on the time, so a second question could get another one.
+        let are_faults_over = faults.is_over();
+        if are_faults_over && L::ENDS_WITH_FAULTS {
             break;
         }
-        let next_poll =
-            async { if faults.is_over() { pending().await } else { tick.tick().await } };
         tokio::select! {
             biased;
             () = interrupt() => return Ok(End::Interrupted),
-            _ = next_poll => {}
+            _ = tick.tick() => {}
         }
-        for message in faults.poll().await? {
+        if are_faults_over {
+            continue;
+        }
+        for message in Stage::Fault.within(faults.stage_limit(), faults.poll()).await?? {
             frontend.show(Event::Message(&message))?;
         }
         frontend.show(Event::Running { faults: faults.summary() })?;

@@ -8,6 +8,43 @@ use crate::nemesis::InjectedFault;
 use crate::scenario_runner::TimedMessage;
 use kvraft_control::ControlError;
 use kvraft_supervisor::launch::LaunchError;
+use kvraft_text::units::short_duration;
+
+/// Usual time limit of a [`Stage`]: more than two of the supervisor's slowest requests.
+pub const STAGE_LIMIT: Duration = Duration::from_secs(180);
+
+/// Place at which an experiment waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    Fault,
+    Supervisor,
+    Stop,
+    Healing,
+    FaultLog,
+    Observation,
+}
+
+impl Stage {
+    pub(super) async fn within<T>(
+        self,
+        limit: Duration,
+        work: impl Future<Output = T>,
+    ) -> Result<T, ExperimentError> {
+        let done = tokio::time::timeout(limit, work).await;
+        done.map_err(|_| ExperimentError::Overrun { stage: self, limit })
+    }
+
+    fn awaited(self) -> &'static str {
+        match self {
+            Stage::Fault => "a fault to begin or end",
+            Stage::Supervisor => "the supervisor",
+            Stage::Stop => "its workload to stop",
+            Stage::Healing => "its faults to heal",
+            Stage::FaultLog => "the list of faults",
+            Stage::Observation => "its final checks",
+        }
+    }
+}
 
 /// Workload: whatever uses the cluster while the faults act, and observes it.
 #[allow(async_fn_in_trait, reason = "experiments run on one thread")]
@@ -25,6 +62,9 @@ pub trait Load {
     /// Ends what must not continue after the faults are healed.
     async fn stop(&mut self) {}
 
+    /// Returns the time limit of [`Load::observe`].
+    fn observation_limit(&self) -> Duration;
+
     /// Ends the workload, after the faults.
     async fn observe(self, faults: FaultLog) -> Result<Self::Observations, ExperimentError>;
 }
@@ -36,6 +76,11 @@ pub trait Faults {
     async fn poll(&mut self) -> Result<Vec<TimedMessage>, ExperimentError>;
 
     fn is_over(&self) -> bool;
+
+    /// Returns the time limit of one call of any other method.
+    fn stage_limit(&self) -> Duration {
+        STAGE_LIMIT
+    }
 
     /// Describes the faults so far, for a line of progress.
     fn summary(&self) -> Option<String> {
@@ -106,6 +151,8 @@ pub enum ExperimentError {
     Cancelled { is_healed: bool },
     #[error("interrupted; nothing was checked")]
     Unchecked,
+    #[error("the run has no verdict: it waited {} for {}", short_duration(*limit), stage.awaited())]
+    Overrun { stage: Stage, limit: Duration },
     #[error("the progress cannot be shown")]
     Output,
     #[error("the check itself failed: {0}")]

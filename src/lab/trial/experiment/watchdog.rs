@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::parts::{Event, ExperimentError, Frontend};
+use super::parts::{Event, ExperimentError, Frontend, STAGE_LIMIT, Stage};
 use kvraft_config::ClusterDirectory;
 use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
 
@@ -36,7 +36,8 @@ impl SupervisorWatchdog<'_> {
                 _ = is_over.wait_for(|is_over| *is_over) => return Ok(()),
                 () = sleep(POLL_INTERVAL) => {}
             }
-            match launch::connect_or_resume(self.directory, &self.start_options).await {
+            let connect = launch::connect_or_resume(self.directory, &self.start_options);
+            match Stage::Supervisor.within(STAGE_LIMIT, connect).await? {
                 Ok((_, false)) => {}
                 Ok((_, true)) => frontend.show(Event::SupervisorReplaced)?,
                 Err(LaunchError::NotRunning { .. } | LaunchError::NoSuchCluster { .. }) => {

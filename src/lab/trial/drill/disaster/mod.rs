@@ -21,7 +21,7 @@ use self::members::Members;
 use super::{MARGIN, Notice, Score, ScoredDrill, draw_start, early_end};
 use crate::check::TrialError;
 use crate::experiment::cluster::{RunningCluster, cluster_config};
-use crate::experiment::{End, ExperimentError, FaultLog, Faults};
+use crate::experiment::{End, ExperimentError, FaultLog, Faults, STAGE_LIMIT};
 use crate::healing::check_healing;
 use crate::history_handle::HistoryHandle;
 use crate::nemesis::InjectedFault;
@@ -269,6 +269,11 @@ impl Faults for DisasterDrill {
     fn is_over(&self) -> bool {
         let is_late = |(_, begun): &(Damage, Instant)| begun.elapsed() >= self.options.timeout;
         self.is_repaired || self.damage.as_ref().is_some_and(is_late)
+    }
+
+    /// Filling a store, or cleaning up, can take as long as the operator's repair.
+    fn stage_limit(&self) -> Duration {
+        STAGE_LIMIT + self.options.timeout
     }
 
     async fn heal(&mut self) {
