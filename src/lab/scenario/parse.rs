@@ -108,6 +108,7 @@ fn parse_scenario<'t>(
         workloads,
         test,
         starts_first,
+        warnings: reader.warnings,
     }
 }
 

@@ -24,6 +24,8 @@ pub struct SelectorParser {
     pub mentions: Mentions,
     /// Named clients, with their positions.
     pub clients: Vec<(String, std::ops::Range<usize>)>,
+    /// Words that are accepted, but may not mean what their author thinks.
+    pub warnings: Vec<Diagnostic>,
 }
 
 impl SelectorParser {

@@ -38,6 +38,7 @@ pub struct FaultArgs {
     pub mentions: Vec<(SpannedSelector, String)>,
     /// True if an argument selects `follower`, for which `spec` has a placeholder.
     pub selects_follower: bool,
+    pub warnings: Vec<String>,
     matches: ArgMatches,
 }
 
@@ -156,7 +157,15 @@ fn parse_below(
     });
     let options = FaultOptions::from_arg_matches(matches)?;
     let mentions = mentions.collect();
-    Ok(FaultArgs { spec, options, mentions, selects_follower, matches: ArgMatches::default() })
+    let warnings = values.selectors.warnings.iter().map(|it| it.what.clone()).collect();
+    Ok(FaultArgs {
+        spec,
+        options,
+        mentions,
+        selects_follower,
+        warnings,
+        matches: ArgMatches::default(),
+    })
 }
 
 impl FromArgMatches for FaultArgs {

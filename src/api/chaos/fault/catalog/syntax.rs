@@ -128,12 +128,13 @@ impl Values<'_> {
 
     /// Adds the argument `name` and the words of `NETEM` to the policy of the options.
     pub(super) fn netem(
-        &self,
+        &mut self,
         command: Clause,
         name: &str,
         options: Policy,
     ) -> Result<Policy, Diagnostic> {
-        netem::parse(command, self.texts[name], self.texts.get("NETEM").copied(), options)
+        let more = self.texts.get("NETEM").copied();
+        netem::parse(command, self.texts[name], more, options, &mut self.selectors.warnings)
     }
 
     pub fn on_links(&mut self, policy: Policy) -> Result<FaultSpec, Diagnostic> {
