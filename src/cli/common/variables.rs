@@ -70,9 +70,7 @@ pub(crate) fn variables_for(endpoints: &[String], tls: Option<&TlsFiles>) -> Vec
         return Vec::new();
     }
     let value = endpoints.join(",");
-    // Older versions of etcdctl use another API by default.
-    let version = Variable { name: "ETCDCTL_API", value: "3".to_owned() };
-    let mut variables = vec![Variable { name: "ETCDCTL_ENDPOINTS", value }, version];
+    let mut variables = vec![Variable { name: "ETCDCTL_ENDPOINTS", value }];
     variables.extend(file_variables(tls, ["ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"]));
     variables
 }

@@ -25,8 +25,9 @@ use kvraft_schema::pb::etcdserverpb::alarm_request::AlarmAction;
 use kvraft_schema::pb::etcdserverpb::downgrade_request::DowngradeAction;
 use kvraft_types::{NodeId, Revision};
 
-/// Version of etcd whose API this server implements. Clients parse it.
-pub const ETCD_VERSION: &str = "3.5.33";
+/// Version of etcd that this server reports. With `RejectOldCluster`, Go's client refuses a server
+/// that is more than one minor version older than itself.
+pub const ETCD_VERSION: &str = "3.6.14";
 
 /// Timeout for taking a snapshot. A large state takes long, but the server's time limit for calls
 /// still applies.
@@ -88,16 +89,18 @@ impl Maintenance {
             let name = alarm_type(kind).as_str_name();
             format!("memberID:{member} alarm:{name} ")
         }));
+        // etcdctl divides by the size since 3.6, because the file of an etcd is never empty.
+        let size = signed(status.size).max(1);
         Ok(pb::StatusResponse {
             header: Some(header(&*self.backend, status.revision)),
             version: ETCD_VERSION.to_owned(),
-            db_size: signed(status.size),
+            db_size: size,
             leader: core.leader.map_or(0, |leader| leader.0),
             raft_index: core.commit_index.0,
             raft_term: core.term.0,
             raft_applied_index: status.machine_applied.0,
             errors,
-            db_size_in_use: signed(status.size),
+            db_size_in_use: size,
             is_learner: self.backend.is_learner(),
             storage_version: CLUSTER_VERSION.to_owned(),
             db_size_quota: self.backend.quota().bytes().map_or(-1, signed),

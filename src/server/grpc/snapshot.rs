@@ -15,7 +15,7 @@
 //! checksum ([`unwrap`]).
 //!
 //! # Caveats
-//! `etcdctl snapshot status` and `restore` cannot read the file, because it is not an etcd
+//! `etcdutl snapshot status` and `restore` cannot read the file, because it is not an etcd
 //! database. `kvctl snapshot convert` creates one from it
 //! (`kvraft-etcd-snapshot`).
 
@@ -47,7 +47,7 @@ pub(crate) const TRAILER_BYTES: u64 = 16;
 const CHECKSUM_BYTES: u64 = 32;
 
 /// Version of the cluster and of its data: the program's version with a zero as its last number.
-pub const CLUSTER_VERSION: &str = "3.5.0";
+pub const CLUSTER_VERSION: &str = "3.6.0";
 
 /// Sends the newest snapshot. Reads the file on another thread, because a slow disk must not block
 /// the node.

@@ -3,6 +3,7 @@
 use crate::support::etcd_client::{
     Client, assert_error, cluster, connect, get, prefix, put, runtime, text,
 };
+use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
 use bytes::Bytes;
 use http::uri::PathAndQuery;
@@ -315,9 +316,9 @@ fn a_member_reports_its_status() {
     });
     let status = status();
     assert_eq!(status.header.unwrap().member_id, 3);
-    assert!(status.version.starts_with("3.5.") && status.raft_index > 0 && !status.is_learner);
+    assert!(status.version.starts_with("3.6.") && status.raft_index > 0 && !status.is_learner);
     // Fields added in etcd 3.6.
-    assert_eq!((&status.storage_version[..], status.db_size_quota), ("3.5.0", 2 << 30));
+    assert_eq!((&status.storage_version[..], status.db_size_quota), ("3.6.0", 2 << 30));
     assert_eq!(status.downgrade_info, Some(pb::DowngradeInfo::default()));
     runtime().block_on(async {
         let client = Client::connect(&addresses[2]).await;
@@ -327,7 +328,17 @@ fn a_member_reports_its_status() {
         assert_eq!(members[2].client_ur_ls, [format!("http://{}", addresses[2])]);
     });
     let output = home.ok(&["env"]);
-    let expected =
-        format!("export ETCDCTL_ENDPOINTS={}\nexport ETCDCTL_API=3\n", addresses.join(","));
+    let expected = format!("export ETCDCTL_ENDPOINTS={}\n", addresses.join(","));
     assert_eq!(output, expected);
+}
+
+#[test]
+fn an_empty_store_has_a_size_by_which_etcdctl_can_divide() {
+    let home = Home::with(1);
+    let endpoint = home.ok(&["env", "-o", "name"]);
+    let status: pb::StatusResponse = runtime().block_on(async {
+        let client = Client::connect(endpoint.trim()).await;
+        client.call("/etcdserverpb.Maintenance/Status", pb::StatusRequest {}).await.unwrap()
+    });
+    assert_eq!((status.db_size, status.db_size_in_use), (1, 1));
 }

@@ -52,7 +52,7 @@ fn every_node_serves_json_beside_grpc_and_on_its_http_port() {
         let range = ports[0].post("/v3/kv/range", r#"{"key":"aw=="}"#);
         assert_eq!(value(&range)["kvs"][0]["value"], base64(&number.to_string()));
         assert_eq!(value(&range)["header"]["revision"], header["revision"]);
-        assert_eq!(web.get("/version").text, r#"{"etcdserver":"3.5.33","etcdcluster":"3.5.0"}"#);
+        assert_eq!(web.get("/version").text, r#"{"etcdserver":"3.6.14","etcdcluster":"3.6.0"}"#);
         let figures = web.get("/metrics");
         assert!(
             figures.status == 200 && figures.text.contains("\nkvraft_ready 1\n"),

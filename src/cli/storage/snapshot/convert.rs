@@ -18,7 +18,7 @@ use kvraft_types::Revision;
 
 /// Write a saved snapshot in etcd's format
 ///
-/// `etcdctl snapshot status` and `restore` read the new file (`etcdutl` from etcd 3.6 on). An etcd
+/// `etcdutl snapshot status` and `restore` read the new file (`etcdctl` in etcd 3.4). An etcd
 /// that starts from it has all keys and leases and continues at the same revision; earlier
 /// revisions count as compacted. The input may also come from `etcdctl snapshot save`.
 ///
@@ -28,7 +28,7 @@ use kvraft_types::Revision;
 Examples:
   kvctl snapshot save backup.snap
   kvctl snapshot convert backup.snap etcd.db
-  etcdctl snapshot restore etcd.db --data-dir new.etcd
+  etcdutl snapshot restore etcd.db --data-dir new.etcd
 
 JSON fields: schema_version, file, bytes, revision, keys, leases")]
 pub struct Convert {

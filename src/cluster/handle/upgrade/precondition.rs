@@ -80,7 +80,7 @@ impl fmt::Display for Precondition {
             }
             Precondition::NoOldData => f.write_str(
                 "a rehearsal lacks the v2 data and the old records of members that can stop 3.6: \
-                 in production, first run `etcdutl check v2store` on each member's data",
+                 in production, first run `etcdutl check v2store` of 3.5 on each member's data",
             ),
             Precondition::Backup { from, to } => write!(
                 f,

@@ -287,7 +287,7 @@ fn http_endpoints_and_errors_match_etcd() {
         assert_eq!(ask("POST", "/health").await, is(405, "Method Not Allowed\n"));
         assert_eq!(ask("POST", "/readyz").await, is(405, "Method Not Allowed\n"));
         assert_eq!(ask("GET", "/metrics").await, is(200, "figures\n"));
-        let version = r#"{"etcdserver":"3.5.33","etcdcluster":"3.5.0"}"#;
+        let version = r#"{"etcdserver":"3.6.14","etcdcluster":"3.6.0"}"#;
         assert_eq!(ask("GET", "/version").await, is(200, version));
     });
 }
