@@ -3,7 +3,10 @@
 //! The address cannot be an argument of the browser, because every user of the machine can read
 //! arguments. Nor can it be in a private file, because a browser that is a snap cannot read hidden
 //! directories or `/tmp`. So the browser gets the address of a port that redirects it. That port
-//! answers only connections of the same user.
+//! redirects only connections of the same user.
+//!
+//! The user's own browser can look like another user's, as when WSL 2 forwards the connections of
+//! Windows. It is told to use the printed address, and the wait ends.
 
 use std::cell::Cell;
 use std::io;
@@ -21,6 +24,9 @@ use kvraft_process::port_holder::connected_user;
 
 /// Browsers open connections in advance, and leave some of them unused.
 const MAX_CONNECTIONS: usize = 16;
+
+const REFUSAL: &str = "kvctl cannot tell that this browser is yours. Open the address that it \
+    has printed in your terminal.\n";
 
 /// Port that redirects one request.
 pub struct Redirect {
@@ -44,12 +50,16 @@ impl Redirect {
         format!("http://{}{}", self.address, self.path)
     }
 
-    /// Returns once a browser has been sent to `target`.
+    /// Returns once a browser has been sent to `target`, or was refused.
     pub async fn send_to(self, target: &str) -> io::Result<()> {
         let serve_next = async |()| {
             let (stream, from) = self.listener.accept().await?;
             let is_ours = connected_user(from, self.address) == Some(self.user);
-            io::Result::Ok(is_ours && self.serve(stream, target).await)
+            let is_answered = self.serve(stream, is_ours.then_some(target)).await;
+            if is_answered && !is_ours {
+                return Err(io::Error::other("its connection belongs to another user"));
+            }
+            Ok(is_answered)
         };
         let mut connections = stream::repeat(()).map(serve_next).buffer_unordered(MAX_CONNECTIONS);
         while let Some(is_redirected) = connections.next().await {
@@ -60,21 +70,24 @@ impl Redirect {
         Ok(())
     }
 
-    /// Answers one request, and returns true if the answer was the redirect.
-    async fn serve(&self, stream: TcpStream, target: &str) -> bool {
-        let is_redirected = Cell::new(false);
+    /// Answers one request, and returns true if it had the right path. Refuses it without a target.
+    async fn serve(&self, stream: TcpStream, target: Option<&str>) -> bool {
+        let has_path = Cell::new(false);
         let service = service_fn(|request: Request<_>| {
-            is_redirected.set(request.uri().path() == self.path);
+            has_path.set(request.uri().path() == self.path);
             let response = Response::builder().header(CACHE_CONTROL, "no-store");
-            let response = match is_redirected.get() {
-                true => response.status(StatusCode::SEE_OTHER).header(LOCATION, target),
-                false => response.status(StatusCode::NOT_FOUND),
-            };
-            std::future::ready(response.body(String::new()))
+            std::future::ready(match target {
+                _ if !has_path.get() => response.status(StatusCode::NOT_FOUND).body(String::new()),
+                Some(target) => response
+                    .status(StatusCode::SEE_OTHER)
+                    .header(LOCATION, target)
+                    .body(String::new()),
+                None => response.status(StatusCode::FORBIDDEN).body(REFUSAL.to_owned()),
+            })
         });
         let connection =
             http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
-        connection.await.is_ok() && is_redirected.get()
+        connection.await.is_ok() && has_path.get()
     }
 }
 
@@ -115,13 +128,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_user_gets_no_answer() {
+    async fn another_user_gets_advice_instead_of_the_token_and_ends_the_wait() {
         let redirect = Redirect::listen(this_user() + 1).await.unwrap();
         let address = redirect.address;
         let path = redirect.path.clone();
-        tokio::select! {
-            result = redirect.send_to(TARGET) => panic!("the redirect ended: {result:?}"),
-            response = get(address, &path) => assert_eq!(response, ""),
-        }
+        let (sent, response) = tokio::join!(redirect.send_to(TARGET), get(address, &path));
+        assert!(sent.unwrap_err().to_string().contains("another user"));
+        assert!(response.ends_with(REFUSAL) && !response.contains("secret"), "{response}");
     }
 }
