@@ -8,9 +8,9 @@ ARGS ?=
 export PREFIX NAME N ETCD FEATURES
 
 .PHONY: install up down ops test lint test-system dashboards soak operator museum fuzz watch-tests
-.PHONY: bench-links bench-engine instructions recipes
+.PHONY: bench-links bench-engine instructions recipes grafana
 .PHONY: clients bench otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
-.PHONY: controllers lessons ci stress test-full publish pictures
+.PHONY: clean-machines controllers lessons ci stress test-full publish pictures
 
 ifeq ($(shell command -v bash;),)
 $(error the scripts need bash; on Alpine, run `apk add bash`)
@@ -40,6 +40,10 @@ test-system: ## Run the tests that need etcd, Prometheus, a browser, namespaces 
 test-full: ## Run all tests, with every sweep in full
 	@SWEEPS=full bash ops/make/test/test.sh
 	@SWEEPS=full bash ops/make/test/test-system.sh
+	@bash ops/make/test/clean-machines.sh
+
+clean-machines: ## Follow the README on minimal Debians (SUITES=trixie STEPS="readme test ci")
+	@bash ops/make/test/clean-machines.sh
 
 stress: ## Repeat the live tests beside busy processes (ROUNDS=5 BUSY=2 TESTS="chaos::")
 	@bash ops/make/test/stress.sh
@@ -50,6 +54,9 @@ ci: ## Run what continuous integration runs: test, lint and test-system
 dashboards: ## Check the dashboards against Grafana's published types
 	@bash ops/make/test/dashboards.sh
 
+grafana: ## Show a partition in Grafana's image, and fail on an empty panel (needs Docker)
+	@bash ops/make/test/grafana.sh
+
 soak: ## Run long simulations, known bugs, model checking and fuzzing (SEEDS=20000 FROM=0)
 	@bash ops/make/test/soak.sh
 
@@ -59,7 +66,7 @@ operator: ## Run random kvctl commands and accidents on real clusters (MINUTES=1
 museum: ## Check that kvctl verify catches known bugs in real nodes (BUGS="…")
 	@bash ops/make/test/museum.sh
 
-upgrade: ## Upgrade a running cluster under load (RELEASE=504835f, or an older one)
+upgrade: ## Upgrade a running cluster under load (RELEASE=271d8ce, or an older one)
 	@bash ops/make/test/upgrade.sh
 
 hosts: ## Test standalone nodes on hosts that are network namespaces (TESTS="-k wiped")

@@ -17,7 +17,7 @@ jobs:
       image: rust:1.95-bookworm
       options: --privileged --init --shm-size 4g
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - run: make test-full

@@ -15,6 +15,14 @@ die() {
     printf 'error: %s\n' "$*" >&2
     exit 1
 }
+# Without this, `set -e` would end a script in silence at a command that prints no error.
+report_failure() {
+    [ "$BASH_SUBSHELL" != 0 ] ||
+        echo "error: ${BASH_SOURCE[1]:-$0} stopped at line $1, with exit code $2" >&2
+}
+set -E
+trap 'report_failure "$LINENO" "$?"' ERR
+
 have() { command -v "$1" >/dev/null 2>&1; }
 
 # step NAME COMMAND...: runs one step of a check, and prints how long it took.
@@ -54,6 +62,9 @@ apt_install() {
     } || die "could not install $*; see above"
 }
 
+# shellcheck source=ops/make/unpack.sh
+. "$root/ops/make/unpack.sh"
+
 # manifest_value KEY: a value of the workspace's package, such as its version.
 manifest_value() { sed -n "s/^$1 = \"\(.*\)\"$/\1/p" Cargo.toml; }
 
@@ -85,48 +96,16 @@ need_build_tools() {
     [ ${#missing[@]} = 0 ] || apt_install "${missing[@]}"
 }
 
-# unpack PLACE PACKAGE...: Debian's packages, unpacked there and not installed: installing some
-# would start a service on its usual ports.
-unpack() {
-    local place=$1 package
-    shift
-    have apt-get || die "please install $* (this system has no apt-get)"
-    say "fetching $*"
-    mkdir -p "$place"
-    fetch() (cd "$place" && rm -f ./*.deb && apt-get -qq download "$@" >&2)
-    fetch "$@" 2>/dev/null || {
-        apt update
-        fetch "$@"
-    } || die "could not fetch Debian's packages: $*"
-    for package in "$place"/*.deb; do dpkg-deb -x "$package" "$place"; done
-}
-
-# need_etcd: exports ETCD and ETCDCTL, the reference for tests and benchmarks.
-need_etcd() {
-    local place=$target/etcd
-    PATH="$PATH:$place/usr/bin"
-    have "${ETCD:-etcd}" && have "${ETCDCTL:-etcdctl}" || unpack "$place" etcd-server etcd-client
-    ETCD=$(command -v "${ETCD:-etcd}")
-    ETCDCTL=$(command -v "${ETCDCTL:-etcdctl}")
-    export ETCD ETCDCTL PATH
-}
-
-# need_prometheus: exports PROMETHEUS and PROMTOOL, which check metrics and rules in tests.
-need_prometheus() {
-    local place=$target/prometheus
-    PATH="$PATH:$place/usr/bin"
-    have "${PROMETHEUS:-prometheus}" && have "${PROMTOOL:-promtool}" || unpack "$place" prometheus
-    PROMETHEUS=$(command -v "${PROMETHEUS:-prometheus}")
-    PROMTOOL=$(command -v "${PROMTOOL:-promtool}")
-    export PROMETHEUS PROMTOOL PATH
-}
-
 # need_node: node and npm, for the JavaScript checks.
 need_node() {
-    local missing=()
+    local missing=() needed=18 found
     have node || missing+=(nodejs)
     have npm || missing+=(npm)
     [ ${#missing[@]} = 0 ] || apt_install "${missing[@]}"
+    found=$(node --print process.versions.node)
+    [ "${found%%.*}" -ge "$needed" ] ||
+        die "these tests need Node.js $needed or later, and this is $found
+next: put a newer \`node\` first on your PATH"
 }
 
 has_venv() { python3 -c 'import venv, ensurepip' 2>/dev/null; }
@@ -191,8 +170,8 @@ announce_build() {
 build_full() {
     need_build_tools
     bin=$target/release
-    announce_build full "8 to 16"
-    KVRAFT_COMMIT=$(commit) cargo build --release --locked --bin kvctl --bin kvnode --bin kvsupd \
+    announce_build full "8 to 22"
+    KVRAFT_COMMIT=$(commit) cargo build --release --locked --package kvraft --bins \
         ${FEATURES:+--features "$FEATURES"} "$@"
 }
 
@@ -208,8 +187,8 @@ build_benchmark() {
 
 # compile_dist_node [CARGO_OPTION...] -- [RUSTC_OPTION...]: an incremental build would inline less.
 compile_dist_node() {
-    CARGO_INCREMENTAL=0 cargo rustc --profile dist --locked --bin kvnode --no-default-features \
-        --features "node jemalloc ${FEATURES:-}" "$@"
+    CARGO_INCREMENTAL=0 cargo rustc --profile dist --locked --package kvraft --bin kvnode \
+        --no-default-features --features "node jemalloc ${FEATURES:-}" "$@"
 }
 
 # build_dist_node PROGRAMS [RUSTC_OPTION...]: puts the fastest kvnode into that directory.
@@ -227,9 +206,9 @@ build_dist_node() {
 build_quick() {
     need_build_tools
     bin=$target/debug
-    announce_build quick "4 to 8"
+    announce_build quick "4 to 11"
     # Building an example too selects the features of `make test`, which then reuses every crate.
-    cargo build --locked "${without_jemalloc[@]}" --bins --example test_cluster \
+    cargo build --locked --package kvraft "${without_jemalloc[@]}" --bins --example test_cluster \
         ${FEATURES:+--features "$FEATURES"} "$@"
 }
 
@@ -310,42 +289,6 @@ test_on_hosts() {
         unshare "${user[@]}" --net --mount --pid --fork --kill-child --mount-proc \
         bash -c 'mount -t tmpfs run /run && ip link set lo up && "$0" -m unittest -v "$@"; exit' \
         "$python" "$@")
-}
-
-# unpack_unstable PLACE PACKAGE: like unpack, from Debian unstable.
-unpack_unstable() {
-    local place=$1 package=$2 lists=$target/debian-unstable mirror
-    mirror=$(apt-get download --print-uris base-files | sed -n "s|^'\(.*\)/pool/.*|\1|p")
-    mkdir -p "$place" "$lists/lists/partial"
-    echo "deb $mirror sid main" >"$lists/sources.list"
-    # Private lists leave the system's packages as they are.
-    local apt=(apt-get -qq -o "Dir::Etc::SourceList=$lists/sources.list" -o Dir::Etc::SourceParts=-
-        -o "Dir::State::Lists=$lists/lists" -o "Dir::Cache=$lists")
-    say "fetching $package from Debian unstable"
-    (cd "$place" && rm -f ./*.deb && "${apt[@]}" update && "${apt[@]}" download "$package" &&
-        dpkg-deb -x ./*.deb .)
-}
-
-# Exports ETCD: the newest one that Debian has, unless the caller has chosen one.
-need_newest_etcd() {
-    [ -z "${ETCD:-}" ] || return 0
-    local place=$target/newest-etcd
-    export ETCD=$place/usr/bin/etcd
-    [ ! -x "$ETCD" ] || return 0
-    have apt-get || die "set ETCD to the path of an etcd program"
-    unpack_unstable "$place" etcd-server && "$ETCD" --version >/dev/null ||
-        die "could not fetch a current etcd: set ETCD to the path of one"
-}
-
-# need_compose: exports COMPOSE, the program behind `docker compose`. Tests use it only to read a
-# file, so they need no Docker. Debian 12 has only the former program in Python.
-need_compose() {
-    [ -z "${COMPOSE:-}" ] || return 0
-    local place=$target/compose
-    export COMPOSE=$place/usr/libexec/docker/cli-plugins/docker-compose
-    [ ! -x "$COMPOSE" ] || return 0
-    have apt-get && unpack_unstable "$place" docker-compose && [ -x "$COMPOSE" ] ||
-        die "could not fetch Docker Compose: set COMPOSE to the path of its program"
 }
 
 # need_grafana_library: the part of Grafana that turns data into a panel's texts and colours.

@@ -7,5 +7,5 @@
 need_build_tools
 have "${CHROMIUM:-chromium}" || apt_install chromium
 # One cluster at a time keeps the charts smooth.
-THREADS=1 run_tests --test live -- --ignored "console::pictures::${TESTS:-}"
+THREADS=1 run_tests --package kvraft --test live -- --ignored "console::pictures::${TESTS:-}"
 echo "the pictures are in dashboards/console"

@@ -32,7 +32,10 @@ build_core() (
     options+=(--profile wasm)
     cargo build "${options[@]}"
     # `make lint` does not see the code that only this target has.
-    [ "${TESTS:-}" = none ] || cargo clippy "${options[@]}" -- -D warnings
+    if [ "${TESTS:-}" != none ]; then
+        need_component clippy clippy
+        cargo clippy "${options[@]}" -- -D warnings
+    fi
     PYTHONUTF8=1 python3 ops/make/package/notices.py kvraft-wasm "$wasm" >"$place/notices.txt"
 )
 
@@ -59,6 +62,8 @@ have "${FIREFOX:-firefox-esr}" || apt_install firefox-esr
 CHROMIUM=$(command -v "${CHROMIUM:-chromium}")
 FIREFOX=$(command -v "${FIREFOX:-firefox-esr}")
 npm_install "$place/node" tests/lessons
+# Firefox refuses root if HOME belongs to another user, as it does in GitHub's containers.
+[ -O "$HOME" ] || export HOME=$place
 export CHROMIUM FIREFOX NODE_PATH=$place/node/node_modules
 [ "${TESTS:-}" != timing ] || exec node tests/lessons/timing.cjs
 node --test-reporter spec ${TESTS:+--test-name-pattern "$TESTS"} tests/lessons/playable_file.cjs

@@ -36,7 +36,7 @@ build_static() {
     # bin/build.rs links the quick kvctl at a fixed address, which rustc must know for a static one.
     [ "$profile" != dev ] || options+=(-Crelocation-model=static)
     # Only the last step differs, so the crates of an ordinary build are used again.
-    cargo rustc --locked --profile "$profile" --bin "$1" -- "${options[@]}"
+    cargo rustc --locked --package kvraft --profile "$profile" --bin "$1" -- "${options[@]}"
     install -D "$target/${profile/dev/debug}/$1" "$stage/$name/bin/$1"
 }
 build_static kvctl

@@ -23,5 +23,6 @@ export OPERATOR_PROGRAMS
 read -ra kinds <<<"${TESTS:-unix tcp byzantine etcd}"
 say "seeds from $OPERATOR_SEED on"
 # cargo-nextest would end a test that runs this long.
-cargo test --locked "${without_jemalloc[@]}" --test live -- --include-ignored --nocapture \
+cargo test --locked --package kvraft "${without_jemalloc[@]}" --test live -- \
+    --include-ignored --nocapture \
     --test-threads 4 --exact "${kinds[@]/#/operator::}"

@@ -4,4 +4,4 @@
 . "$(dirname "$0")/../common.sh"
 
 need_build_tools
-run_tests --features otel --test request_path --
+run_tests --package kvraft --features otel --test request_path --

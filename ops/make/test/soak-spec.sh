@@ -8,5 +8,5 @@
 need_build_tools
 
 say "the spec: every state within its bounds"
-nice -n 10 cargo test --locked --release --test deterministic -- \
+nice -n 10 cargo test --locked --package kvraft --release --test deterministic -- \
     --include-ignored --test-threads 1 --nocapture "${SPEC:-full_}"

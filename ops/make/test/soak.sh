@@ -9,7 +9,7 @@
 need_build_tools
 
 say "build"
-cargo build --locked --release --bin kvctl
+cargo build --locked --package kvraft --release --bin kvctl
 kvctl=${CARGO_TARGET_DIR:-target}/release/kvctl
 say "${SEEDS:-20000} seeds from ${FROM:-0} on"
 "$kvctl" sim --seeds "${SEEDS:-20000}" --from "${FROM:-0}" --nodes 1..7

@@ -10,7 +10,7 @@ rounds=${ROUNDS:-5}
 busy=${BUSY:-$(nproc)}
 [[ $rounds =~ ^[1-9][0-9]*$ && $busy =~ ^[0-9]+$ ]] ||
     die "ROUNDS must be a number from 1, and BUSY one from 0"
-step "build" cargo test --locked "${without_jemalloc[@]}" --test live --no-run
+step "build" cargo test --locked --package kvraft "${without_jemalloc[@]}" --test live --no-run
 
 for _ in $(seq "$busy"); do
     # The loop ends with this script, even if that is killed.
@@ -19,5 +19,6 @@ done
 for round in $(seq "$rounds"); do
     # tests/support/first_leader.rs explains this variable.
     export FIRST_LEADER=$round
-    step "round $round of $rounds, FIRST_LEADER=$round" run_tests --test live -- "${filters[@]}"
+    step "round $round of $rounds, FIRST_LEADER=$round" \
+        run_tests --package kvraft --test live -- "${filters[@]}"
 done

@@ -6,7 +6,7 @@
 
 # Installs what is missing, or lists all of it if that is impossible.
 provide_tools() {
-    PATH="$PATH:/usr/sbin:/sbin:$target/etcd/usr/bin:$target/prometheus/usr/bin"
+    PATH="$PATH:/usr/sbin:/sbin"
     local packages=() others=() tool
     for tool in "${CHROMIUM:-chromium}:chromium" curl ip:iproute2 jq nft:nftables node:nodejs \
         npm openssl tmux xz:xz-utils; do
@@ -16,7 +16,7 @@ provide_tools() {
     has_faketime || packages+=(libfaketime)
     for tool in "${ETCD:-etcd}" "${ETCDCTL:-etcdctl}" "${PROMETHEUS:-prometheus}" \
         "${PROMTOOL:-promtool}"; do
-        have "$tool" || others+=("$tool")
+        have "$tool" || have apt-get || others+=("$tool")
     done
 
     local missing=()
@@ -31,11 +31,10 @@ provide_tools() {
     # This download takes as long as the others together.
     need_grafana_library &
     local library=$!
-    # The data of a release is that of etcd 3.5, which is newer than Debian's stable one.
-    [ -n "${NEWEST_ETCD:-}" ] || NEWEST_ETCD=$(unset ETCD && need_newest_etcd && echo "$ETCD")
-    export NEWEST_ETCD
+    # The data of a release is that of etcd 3.5, which Debian 12 lacks.
+    need_from trixie NEWEST_ETCD etcd-server usr/bin/etcd
     need_etcd
-    need_prometheus
+    need_promtool
     need_compose
     wait "$library"
 }
@@ -44,7 +43,7 @@ need_build_tools
 step "tools" provide_tools
 read -ra filters <<<"${TESTS:-}"
 # The two skipped modules are tools that measure the console and take its pictures.
-step "etcd, Prometheus, browser and terminal" run_tests --test live -- --ignored \
+step "etcd, Prometheus, browser and terminal" run_tests --package kvraft --test live -- --ignored \
     --skip console::performance:: --skip console::pictures:: "${filters[@]}"
 [ ${#filters[@]} = 0 ] || exit 0
 step "several hosts" bash ops/make/test/hosts.sh

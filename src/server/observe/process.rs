@@ -87,15 +87,12 @@ mod tests {
 
     #[test]
     fn open_files_and_used_memory_are_counted() {
-        let before = ProcessStats::of_self().unwrap();
-        let files: Vec<_> =
-            (0..64).map(|_| fs::File::open("/proc/self/stat").expect("it was just read")).collect();
-        let memory = vec![1u8; 64 << 20];
-        let after = ProcessStats::of_self().unwrap();
-        // Other tests in this process may open and close a few files meanwhile, but not dozens.
-        assert!(after.open_fds >= before.open_fds + 16, "{before:?} {after:?}");
-        assert!(after.resident_bytes >= before.resident_bytes + (32 << 20), "{after:?}");
-        assert!(after.virtual_bytes > after.resident_bytes && after.threads >= 1);
+        let files: Vec<_> = (0..64).map(|_| fs::File::open("/proc/self/stat").unwrap()).collect();
+        let memory = std::hint::black_box(vec![1u8; 64 << 20]);
+        // Other tests in this process free files and memory meanwhile, so a difference says nothing.
+        let stats = ProcessStats::of_self().unwrap();
+        assert!(stats.open_fds >= 64 && stats.resident_bytes >= 64 << 20, "{stats:?}");
+        assert!(stats.virtual_bytes > stats.resident_bytes && stats.threads >= 1);
         drop((files, memory));
     }
 

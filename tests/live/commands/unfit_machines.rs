@@ -1,11 +1,11 @@
-//! `make up` and `make test` on machines that cannot build kvraft.
+//! The build and its scripts on machines that differ from ours.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::kvctl_home::decode_output;
+use crate::support::kvctl_home::{CommandOutput, decode_output};
 
 struct Machine {
     system: &'static str,
@@ -62,4 +62,68 @@ fn an_old_rust_is_sent_to_rustup() {
 #[test]
 fn a_checkout_without_links_is_cloned_again() {
     assert_stops_with(Machine { has_symbolic_links: false, ..FIT }, "core.symlinks=true");
+}
+
+/// Stand-ins for the tools of a system that is not Debian, and has no package lists yet. Each
+/// package holds one program of its own name.
+const PACKAGE_TOOLS: &str = r#"
+    apt-cache() { :; }
+    apt-get() {
+        case $* in
+        *indextargets*) ;;
+        *Dir::State::Lists=*update) ;;
+        *Dir::State::Lists=*download*) touch "${*: -1}.deb" ;;
+        *) return 100 ;;
+        esac
+    }
+    dpkg-deb() {
+        install -D /bin/true "usr/bin/$(basename "$2" .deb)"
+        mkdir usr/sbin
+        echo 'DEF_MIRROR="file:///debian"' >usr/sbin/debootstrap
+    }
+    # Only these programs are installed.
+    mkdir "$target/bin"
+    ln -s $(type -P basename cat grep install mkdir mv rm sed touch) "$target/bin"
+    PATH=$target/bin
+"#;
+
+fn run_with_stand_ins(script: &str) -> CommandOutput {
+    let target = tempfile::tempdir().unwrap();
+    let mut bash = Command::new("bash");
+    bash.args(["-c", &format!(". ops/make/common.sh\n{PACKAGE_TOOLS}\n{script}")]).env_clear();
+    bash.env("PATH", std::env::var_os("PATH").unwrap()).env("CARGO_TARGET_DIR", target.path());
+    decode_output(bash.current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap())
+}
+
+#[test]
+fn promtool_may_be_a_package_of_its_own() {
+    let ended = run_with_stand_ins("need_promtool; $PROMETHEUS; echo $PROMTOOL");
+    assert!(ended.out.ends_with("/promtool/usr/bin/promtool\n"), "{}", ended.err);
+}
+
+#[test]
+fn another_system_gets_debians_packages_from_a_mirror_of_debian() {
+    let ended = run_with_stand_ins("need_from trixie A a usr/bin/a; cat $target/apt/trixie.list");
+    assert!(ended.out.ends_with(" file:///debian trixie main\n"), "{}", ended.err);
+    let failed = run_with_stand_ins("need_from trixie NEWEST_ETCD a usr/bin/etcd");
+    assert!(failed.err.contains("next: set NEWEST_ETCD to"), "{}", failed.err);
+}
+
+#[test]
+fn no_script_ends_without_a_message() {
+    let ended = run_with_stand_ins("find_it() { path=$(command -v missing); }; find_it");
+    assert!(ended.code == 1 && ended.err.contains("stopped at line"), "{}", ended.err);
+}
+
+#[test]
+fn a_plain_cargo_test_covers_every_crate_of_the_product() {
+    let mut cargo = Command::new(env!("CARGO"));
+    let output = cargo.args(["metadata", "--no-deps", "--format-version=1"]).output().unwrap();
+    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    let defaults = metadata["workspace_default_members"].as_array().unwrap();
+    let packages = metadata["packages"].as_array().unwrap().iter();
+    let omitted = packages.filter(|it| !defaults.contains(&it["id"]));
+    let mut omitted = Vec::from_iter(omitted.map(|it| it["name"].as_str().unwrap()));
+    omitted.sort();
+    assert_eq!(omitted, ["kvraft-bench", "kvraft-fuzz", "kvraft-protogen"]);
 }
