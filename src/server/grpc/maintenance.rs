@@ -89,18 +89,17 @@ impl Maintenance {
             let name = alarm_type(kind).as_str_name();
             format!("memberID:{member} alarm:{name} ")
         }));
-        // etcdctl divides by the size since 3.6, because the file of an etcd is never empty.
-        let size = signed(status.size).max(1);
         Ok(pb::StatusResponse {
             header: Some(header(&*self.backend, status.revision)),
             version: ETCD_VERSION.to_owned(),
-            db_size: size,
+            // etcdctl divides by this since 3.6, because the file of an etcd is never empty.
+            db_size: signed(status.size).max(1),
             leader: core.leader.map_or(0, |leader| leader.0),
             raft_index: core.commit_index.0,
             raft_term: core.term.0,
             raft_applied_index: status.machine_applied.0,
             errors,
-            db_size_in_use: size,
+            db_size_in_use: signed(status.size),
             is_learner: self.backend.is_learner(),
             storage_version: CLUSTER_VERSION.to_owned(),
             db_size_quota: self.backend.quota().bytes().map_or(-1, signed),

@@ -89,7 +89,7 @@ mod tests {
     fn open_files_and_used_memory_are_counted() {
         let files: Vec<_> = (0..64).map(|_| fs::File::open("/proc/self/stat").unwrap()).collect();
         let memory = std::hint::black_box(vec![1u8; 64 << 20]);
-        // Other tests in this process free files and memory meanwhile, so a difference says nothing.
+        // Other tests free files and memory meanwhile, so a difference says nothing.
         let stats = ProcessStats::of_self().unwrap();
         assert!(stats.open_fds >= 64 && stats.resident_bytes >= 64 << 20, "{stats:?}");
         assert!(stats.virtual_bytes > stats.resident_bytes && stats.threads >= 1);

@@ -15,9 +15,8 @@
 //! otherwise deletes the marker. The original files pass, and so does the rewritten log, whose
 //! segment has a later number.
 
-use super::disk::{Disk, FileName};
+use super::disk::FileName;
 use super::format::two_numbers;
-use super::log::SegmentLog;
 
 const SUFFIX: &str = ".required-end";
 
@@ -29,11 +28,6 @@ pub struct LogEnd {
 }
 
 impl LogEnd {
-    pub fn of(log: &SegmentLog<impl Disk>) -> LogEnd {
-        let segment = &log.writer.contents.current;
-        LogEnd { sequence: segment.sequence, offset: segment.durable_to }
-    }
-
     pub fn marker_name(self) -> FileName {
         format!("{:020}-{:020}{SUFFIX}", self.sequence, self.offset)
     }

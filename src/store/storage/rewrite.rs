@@ -28,6 +28,7 @@ use super::error::LogError;
 use super::format::HEALED_FILE;
 use super::log::SegmentLog;
 use super::recent_entries::memory_of;
+use super::required_end::LogEnd;
 use super::snapshot_format::{SnapshotEncoder, TAKING_FILE, snapshot_name};
 use super::whole_segment::{GROUP_BYTES, WholeSegment, create_afresh};
 use kvraft_consensus::{Entry, SnapshotMetadata};
@@ -44,6 +45,12 @@ pub struct Base<'a> {
 /// Beyond `max_bytes`, it drops the oldest ones.
 pub fn keep_entries_after(log: &mut SegmentLog<impl Disk>, covered: LogIndex, max_bytes: usize) {
     log.writer.contents.tail.recent.keep_after(covered, max_bytes);
+}
+
+/// Returns the position that a log must reach to replace `log`.
+pub(crate) fn durable_end(log: &SegmentLog<impl Disk>) -> LogEnd {
+    let segment = &log.writer.contents.current;
+    LogEnd { sequence: segment.sequence, offset: segment.durable_to }
 }
 
 /// Writes everything that was appended to `log` onto `target`, which may be the same directory.

@@ -340,5 +340,5 @@ fn an_empty_store_has_a_size_by_which_etcdctl_can_divide() {
         let client = Client::connect(endpoint.trim()).await;
         client.call("/etcdserverpb.Maintenance/Status", pb::StatusRequest {}).await.unwrap()
     });
-    assert_eq!((status.db_size, status.db_size_in_use), (1, 1));
+    assert_eq!((status.db_size, status.db_size_in_use), (1, 0));
 }

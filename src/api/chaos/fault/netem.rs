@@ -6,7 +6,7 @@
 //!
 //! A form has the effect that tc-netem(8) describes, or it is refused with the nearest option. No
 //! word is ignored, because a fault that differs from the request would mislead its user. The
-//! exceptions are shares and rates without a unit: they keep their released meaning, with a warning.
+//! exceptions are numbers without a unit: they keep their released meaning, with a warning.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -185,7 +185,9 @@ impl<'t> Parser<'t, '_> {
 
     fn rate(&mut self, value: SpannedText<'t>) -> Result<(), Diagnostic> {
         self.policy.rate = Some(value.parse(parse_rate)? as u64);
-        if let Ok(number) = value.text.parse::<f64>() {
+        if let Ok(number) = value.text.parse::<f64>()
+            && number > 0.0
+        {
             self.warnings.push(value.error(format!(
                 "`{number}` means bytes a second here, but bits to netem: write `{number}B` or \
                  `{number}bit`"

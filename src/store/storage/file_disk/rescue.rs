@@ -27,6 +27,7 @@ use crate::disk::DiskError;
 use crate::format::parse_segment_name;
 use crate::log::SegmentLog;
 use crate::required_end::LogEnd;
+use crate::rewrite::durable_end;
 use kvraft_config::Durability;
 
 /// Replacement of a log that has begun.
@@ -127,7 +128,7 @@ pub fn install(staged: &Path, directory: &Path) -> io::Result<Option<PathBuf>> {
 
 /// Creates the marker of the end of `log` in `directory`.
 pub fn mark_end(log: &SegmentLog<FileDisk>, directory: &Path) -> io::Result<()> {
-    mark(directory, LogEnd::of(log))
+    mark(directory, durable_end(log))
 }
 
 /// Moves the markers in `from` to the log in `directory`, if there is one.

@@ -12,7 +12,7 @@
 //! two operations, it compares the directory with these notes: inodes, lengths, modification times,
 //! and samples of the latest writes. So a write costs no additional system call. A new inode or
 //! time is no damage, because sync tools cause both. The thread then reads the whole file, and
-//! reports it only if bytes are missing or changed. The owner then [rescues](super::rescue) the log.
+//! reports it only if bytes are missing or changed. A [rescue](super::rescue) follows.
 //!
 //! These are functions and not methods, because the methods of [`FileDisk`] are public API.
 

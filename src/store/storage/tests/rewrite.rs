@@ -1,8 +1,7 @@
 //! Logs that are written again from memory.
 
 use super::*;
-use crate::required_end::LogEnd;
-use crate::rewrite::{Base, keep_entries_after, rewrite};
+use crate::rewrite::{Base, durable_end, keep_entries_after, rewrite};
 use kvraft_consensus::SnapshotMetadata;
 
 const NOW: Instant = Instant::from_millis(1000);
@@ -109,7 +108,7 @@ fn a_state_before_the_marked_snapshot_is_not_used() {
 fn rewrite_and_crash(kept: u64, crash: Crash, fail: impl Fn(&MemoryDisk)) -> bool {
     let (mut log, before) = opened(&filled(40));
     let mut target = filled(kept);
-    let marker = LogEnd::of(&log).marker_name();
+    let marker = durable_end(&log).marker_name();
     target.execute(Operation::Create { file: marker.clone(), size: 0 }).unwrap();
     target.execute(Operation::SyncDirectory).unwrap();
     fail(&target);
