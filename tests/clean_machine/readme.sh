@@ -22,7 +22,7 @@ fetch_page() {
         fetch --output /dev/null "$origin$asset" || fail "$1 lacks $asset"
     done < <(grep -oP '(src|href)="\K/[^"]*\.(js|css)\b' "$page")
     echo "fetched $1"
-    pages=$((pages + 1))
+    if grep -qi '<html' "$page"; then pages=$((pages + 1)); fi
 }
 
 mapfile -t lines <README.md
@@ -41,6 +41,6 @@ for number in "${!lines[@]}"; do
     # Grafana's address answers only after a further command, which needs Docker.
     while read -r address; do
         fetch_page "$address"
-    done < <(sed '/docker /,$d' "$output" | grep -oP 'http://127\.0\.0\.1:[^\s,]*')
+    done < <(sed '/^Grafana was not started/,$d' "$output" | grep -oP 'http://127\.0\.0\.1:[^\s,]*')
 done
 [ "$pages" -ge 2 ] || fail "the commands must print the addresses of the console and of Prometheus"

@@ -7,6 +7,7 @@ need_namespaces
 have curl || apt_install curl
 have tmux || apt_install tmux
 have openssl || apt_install openssl
+have systemctl || apt_install systemd
 has_faketime || apt_install libfaketime
 build_quick
 
