@@ -456,7 +456,8 @@ mod tests {
     fn a_process_name_may_be_invalid_utf8() {
         let temporary = tempfile::tempdir().unwrap();
         let program = temporary.path().join(OsStr::from_bytes(b"\xff\xfe) S"));
-        fs::copy("/bin/sleep", &program).unwrap();
+        // A copy could not run while another test's child has inherited its open file.
+        std::os::unix::fs::symlink("/bin/sleep", &program).unwrap();
         let mut child = Command::new(&program).arg("1000").spawn().unwrap();
         assert!(Identity::of(child.id()).unwrap().unwrap().is_alive().unwrap());
         child.kill().unwrap();

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use fs2::FileExt;
 
 use crate::state::StateError;
-use kvraft_config::{ClusterDirectory, ConfigError, LayoutError};
+use kvraft_config::{ClusterDirectory, ConfigError, LayoutError, LockedFile};
 use kvraft_console::TokenError;
 use kvraft_observe::{HttpError, MetricError};
 use kvraft_process::spawn::ProgramNotFound;
@@ -45,13 +45,13 @@ pub(super) fn failed(what: impl Into<String>) -> impl FnOnce(io::Error) -> Super
     move |source| SupervisorError::Io { what, source }
 }
 
-/// Locks the cluster's directory. The lock is held as long as the file is open.
-pub(super) fn lock(directory: &ClusterDirectory) -> Result<File, SupervisorError> {
+/// Locks the cluster's directory.
+pub(super) fn lock(directory: &ClusterDirectory) -> Result<LockedFile, SupervisorError> {
     let path = directory.path();
     let file = File::open(path).map_err(failed(format!("open {}", path.display())))?;
     // Called by path: the standard library has a method of the same name with different errors.
     match FileExt::try_lock_exclusive(&file) {
-        Ok(()) => Ok(file),
+        Ok(()) => Ok(LockedFile(file)),
         Err(error) if error.kind() == fs2::lock_contended_error().kind() => {
             Err(SupervisorError::AlreadyRunning { directory: path.to_owned() })
         }

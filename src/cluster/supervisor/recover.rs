@@ -53,7 +53,9 @@ use super::engine::node_processes;
 use super::events::{ClusterEvent, EventLog};
 use super::offline_log::{self, LogSummary, OfflineError};
 use super::state::{Mode, Retirement, StateError, StateFile};
-use kvraft_config::{ClusterConfig, ClusterDirectory, ConfigError, LayoutError, ignore_not_found};
+use kvraft_config::{
+    ClusterConfig, ClusterDirectory, ConfigError, LayoutError, LockedFile, ignore_not_found,
+};
 use kvraft_consensus::{Configuration, FaultModel, SnapshotMetadata};
 use kvraft_process::ProcessList;
 use kvraft_storage::Identity;
@@ -142,7 +144,7 @@ pub struct Recovery {
     state: StateFile,
     configuration: Configuration,
     bump: u64,
-    _lock: File,
+    _lock: LockedFile,
 }
 
 /// Inspects the survivors in `from` and plans the recovery without changing anything. With `keep`,
@@ -186,7 +188,7 @@ fn lock_stopped(
     directory: &ClusterDirectory,
     config: &ClusterConfig,
     from: &BTreeSet<NodeId>,
-) -> Result<(File, StateFile), RecoverError> {
+) -> Result<(LockedFile, StateFile), RecoverError> {
     let lock = lock(directory).map_err(|error| match error {
         SupervisorError::AlreadyRunning { .. } => RecoverError::Running,
         other => RecoverError::Daemon(other),

@@ -9,6 +9,8 @@ use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use kvraft_config::LockedFile;
+
 /// Reason why a node directory cannot be locked.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
@@ -24,8 +26,8 @@ pub enum LockError {
 /// Exclusive right to use a node directory, until dropped.
 #[derive(Debug)]
 pub struct DirectoryLock {
-    _file: File,
-    _directory: File,
+    _file: LockedFile,
+    _directory: LockedFile,
 }
 
 impl DirectoryLock {
@@ -59,7 +61,7 @@ impl DirectoryLock {
             .set_len(0)
             .and_then(|()| file.rewind())
             .and_then(|()| write!(file, "{}", std::process::id()));
-        Ok(DirectoryLock { _file: file, _directory: handle })
+        Ok(DirectoryLock { _file: LockedFile(file), _directory: LockedFile(handle) })
     }
 }
 

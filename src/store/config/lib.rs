@@ -13,6 +13,7 @@ mod file;
 pub mod in_use;
 pub mod json_file;
 mod layout;
+mod locked_file;
 mod log_format;
 mod members;
 mod node;
@@ -34,6 +35,7 @@ pub use cluster::{ClusterConfig, MAX_NODES, Override, Supervision, Timings, new_
 pub use endpoint::{CLIENT_PORT, Endpoint, HostPort, PEER_PORT};
 pub use file::{ConfigError, create_file, ignore_not_found, parse_toml, read_toml, replace_file};
 pub use layout::{ClusterDirectory, ClusterName, Home, LayoutError, NodeDirectory};
+pub use locked_file::LockedFile;
 pub use log_format::LogFormat;
 pub use members::{Member, Members};
 pub use node::NodeConfig;

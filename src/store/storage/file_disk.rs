@@ -39,7 +39,7 @@ use super::disk::{
     Completion, Disk, DiskError, DiskErrorKind, FileName, Operation, OperationId, Outcome,
     WriteTimings,
 };
-use kvraft_config::Durability;
+use kvraft_config::{Durability, LockedFile};
 use kvraft_types::Random;
 use verification::ExpectedLog;
 use watch::Findings;
@@ -111,7 +111,7 @@ impl FileDisk {
         let injector = DiskFaultInjector::default();
         let worker = Worker {
             directory: directory.to_owned(),
-            handle,
+            handle: LockedFile(handle),
             durability,
             injector: injector.clone(),
             random: Random::from_seed(u64::from(std::process::id())),

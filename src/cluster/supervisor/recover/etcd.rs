@@ -21,7 +21,7 @@ use crate::state::StateFile;
 use kvraft_config::etcd::{
     data_directory, database_file, force_new_cluster_file, has_log, log_directory, voters_file,
 };
-use kvraft_config::{ClusterConfig, ClusterDirectory, NodeDirectory, replace_file};
+use kvraft_config::{ClusterConfig, ClusterDirectory, LockedFile, NodeDirectory, replace_file};
 use kvraft_consensus::FaultModel;
 use kvraft_etcd_snapshot::applied_index;
 use kvraft_etcd_snapshot::wal::{LogEnd, read_end};
@@ -33,7 +33,7 @@ pub struct ForcedRecovery {
     pub plan: RecoveryPlan,
     directory: ClusterDirectory,
     state: StateFile,
-    _lock: File,
+    _lock: LockedFile,
 }
 
 /// Reason why a member cannot continue the cluster.

@@ -333,3 +333,13 @@ fn an_injected_delay_lasts_until_it_is_cleared() {
     disk.submit(Operation::Sync { file: file("f") });
     drop(disk);
 }
+
+#[test]
+fn the_lock_ends_with_the_disk_although_a_child_has_its_handle() {
+    let root = tempfile::tempdir().unwrap();
+    let inherited = File::open(root.path()).unwrap();
+    inherited.lock().unwrap();
+    let handle = inherited.try_clone().unwrap();
+    drop(FileDisk::start(root.path(), handle, Durability::None, Box::new(|| {})).unwrap());
+    disk(root.path(), Durability::None);
+}

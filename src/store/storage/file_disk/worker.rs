@@ -19,7 +19,7 @@ use super::reclaimer::Reclaimer;
 use super::verification::ExpectedLog;
 use super::watch::{Accident, Disturbance, Findings, accident_of, set_aside};
 use super::{DiskFaultInjector, describe, list_files, open_directory};
-use kvraft_config::Durability;
+use kvraft_config::{Durability, LockedFile};
 use kvraft_types::Random;
 
 /// Maximum number of files that are kept open.
@@ -47,7 +47,7 @@ impl From<rustix::io::Errno> for IoFailure {
 pub(super) struct Worker {
     pub(super) directory: PathBuf,
     /// Handle of the directory, which is locked.
-    pub(super) handle: File,
+    pub(super) handle: LockedFile,
     pub(super) durability: Durability,
     pub(super) injector: DiskFaultInjector,
     /// Source of randomness for injected faults.
@@ -130,7 +130,7 @@ impl Worker {
             Operation::Sync { file } => times.sync = self.sync(file)?,
             Operation::SyncDirectory => {
                 if self.durability != Durability::None {
-                    self.handle.sync_all().map_err(IoFailure::Sync)?;
+                    self.handle.0.sync_all().map_err(IoFailure::Sync)?;
                 }
             }
             Operation::Rename { from, to } => {
@@ -162,7 +162,7 @@ impl Worker {
     /// Compares the files in `directory`, which should be the log's, with the ledger.
     pub(super) fn check(&mut self, directory: &Path, expected: ExpectedLog) -> Findings {
         self.ledger.expected = Some(expected);
-        let disturbances = match accident_of(directory, &self.handle) {
+        let disturbances = match accident_of(directory, &self.handle.0) {
             Some(accident) if !self.adopt_copy(directory) => {
                 vec![Disturbance { path: directory.to_owned(), accident }]
             }
@@ -187,7 +187,7 @@ impl Worker {
         let Ok(handle) = open_directory(directory) else { return false };
         let is_locked = fs2::FileExt::try_lock_exclusive(&handle).is_ok();
         if is_locked {
-            self.handle = handle;
+            self.handle = LockedFile(handle);
         }
         is_locked
     }

@@ -24,10 +24,8 @@ fn options() -> LogOptions {
     LogOptions { segment_bytes: 32 << 10, zero_ahead_bytes: 4 << 10, ..LogOptions::default() }
 }
 
-/// Opens a disk without its lock, which the shell of another test may have inherited for a moment.
-fn unlocked(directory: &Path) -> FileDisk {
-    let handle = File::open(directory).unwrap();
-    FileDisk::start(directory, handle, Durability::None, Box::new(|| {})).unwrap()
+fn open_disk(directory: &Path) -> FileDisk {
+    FileDisk::open(directory, Durability::None, Box::new(|| {})).unwrap()
 }
 
 impl RunningLog {
@@ -104,7 +102,7 @@ impl RunningLog {
         assert_eq!(replacement.finish().unwrap().len(), foreign, "{script}");
         drop(self.log);
         resume(&directory).unwrap();
-        let disk = unlocked(&directory);
+        let disk = open_disk(&directory);
         let (mut log, found) = SegmentLog::open(disk, IDENTITY, options()).expect(script);
         assert_eq!(log.load_snapshot(mark.index, &mut |_| Ok(())), Ok(mark), "{script}");
         assert_eq!(found.last_index, last, "{script}");
@@ -132,7 +130,7 @@ impl RunningLog {
         let directory = self.directory();
         drop(self.log);
         resume(&directory)?;
-        Ok(SegmentLog::open(unlocked(&directory), IDENTITY, options())?.1.last_index == last)
+        Ok(SegmentLog::open(open_disk(&directory), IDENTITY, options())?.1.last_index == last)
     }
 }
 
@@ -265,7 +263,7 @@ fn the_work_of_the_log_and_of_a_backup_is_no_accident() {
 fn the_disk_neither_deletes_nor_overwrites_a_file_that_has_replaced_its_own() {
     let root = tempfile::tempdir().unwrap();
     let path = |name: &str| root.path().join(name);
-    let mut disk = unlocked(root.path());
+    let mut disk = open_disk(root.path());
     for name in ["a", "b", "c", "d"] {
         disk.execute(Operation::Create { file: name.to_owned(), size: 0 }).unwrap();
     }
