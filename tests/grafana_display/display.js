@@ -17,7 +17,9 @@ Object.assign(globalThis, { window, document: window.document });
 globalThis.navigator ??= window.navigator;
 // One of its dependencies advertises on standard output, which is for the answers.
 console.info = () => {};
-const grafana = require("@grafana/data");
+// The library requires ES modules, which Node 18 cannot, so package.json bundles it.
+/** @type {typeof import("@grafana/data")} */
+const grafana = module.require("grafana-data-bundle");
 
 /**
  * @typedef {import("@grafana/data").DataFrame} DataFrame

@@ -31,8 +31,8 @@ provide_tools() {
     # This download takes as long as the others together.
     need_grafana_library &
     local library=$!
-    # The data of a release is that of etcd 3.5, which Debian 12 lacks.
-    need_from trixie NEWEST_ETCD etcd-server usr/bin/etcd
+    # Some tests need etcd 3.5.30, and Debian 13 has 3.5.16.
+    need_from sid NEWEST_ETCD etcd-server usr/bin/etcd
     need_etcd
     need_promtool
     need_compose
