@@ -61,7 +61,7 @@ fn a_sync_tool_disturbs_no_log() {
         home.ok(&["cluster", "logs"]).contains("is now")
     });
     wait_for_restarts(&home, 0);
-    // The node may have written since its last check, so this one comes after a check.
+    // The node's own write may have hidden the first `touch`.
     shell(&home, "touch default/nodes/1/log/*");
     assert_kept_after_restart(&home, &["a"]);
     shell(&home, "cd default/nodes/1/log; test *set-aside* = conflict.unused.set-aside-1");
