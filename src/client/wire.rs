@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use kvraft_codec::CodecError;
 use kvraft_net::login::{Login, password};
 use kvraft_net::trace;
-use kvraft_protocol::codec::CodecError;
 use kvraft_protocol::{Request, Response};
 use kvraft_rpc::client_messages::{
     BATCH_PROTOCOL, Hello, MAX_TIMEOUT, read_response, write_request,

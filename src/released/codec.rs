@@ -1,3 +1,3 @@
-pub use kvraft_protocol::codec::{
+pub use kvraft_codec::{
     CodecError, decode_configuration, decode_payload, encode_configuration, encode_payload,
 };

@@ -18,9 +18,9 @@ pub mod client_messages {
 pub mod peer_messages {
     use crate::consensus::raft::{Message, Raft};
     use crate::types::{ClusterId, NodeId};
+    use kvraft_codec::CodecError;
     use kvraft_peer as generic;
     pub use kvraft_peer::{MAX_ENTRIES, MAX_MESSAGES, MAX_NUMBER, WireFormat};
-    use kvraft_protocol::codec::CodecError;
     use kvraft_replica::PeerMessage;
     use kvraft_schema::peer_capnp::batch;
     pub type Batch = generic::Batch<Raft>;

@@ -1,7 +1,7 @@
 //! Conversion of clients' membership changes from and to Rust types.
 
+use kvraft_codec::CodecError;
 use kvraft_config::PeerUrls;
-use kvraft_protocol::codec::CodecError;
 use kvraft_protocol::{MemberRefusal, MemberRequest, MemberResult};
 use kvraft_schema::client_capnp as schema;
 use kvraft_types::NodeId;

@@ -5,11 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-use hmac::digest::Key;
-use hmac::{Hmac, KeyInit, Mac};
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, HOST, HeaderName, ORIGIN};
-use sha2::Sha256;
+use ring::hmac;
 
 use kvraft_config::{create_file, replace_file};
 use kvraft_observe::origin_policy::host_name;
@@ -77,10 +75,8 @@ impl Token {
     /// Proves knowledge of the token without revealing it. The proof covers the server's `port`,
     /// so that a program on the supervisor's former port cannot relay it.
     pub(super) fn proof(&self, port: u16, challenge: &str) -> String {
-        let mut key = Key::<Hmac<Sha256>>::default();
-        key[..self.0.len()].copy_from_slice(self.0.as_bytes());
-        let mac = Hmac::<Sha256>::new(&key).chain_update(format!("{port} {challenge}"));
-        hex::encode(mac.finalize().into_bytes())
+        let key = hmac::Key::new(hmac::HMAC_SHA256, self.0.as_bytes());
+        hex::encode(hmac::sign(&key, format!("{port} {challenge}").as_bytes()))
     }
 
     pub fn as_str(&self) -> &str {

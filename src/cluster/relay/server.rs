@@ -8,7 +8,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::time::timeout;
 
@@ -33,8 +33,9 @@ struct Relay {
 /// Runs until `socket`, which is in the cluster's directory, is removed. Needs a `LocalSet`.
 pub async fn run(socket: &Path) -> io::Result<()> {
     // Each connection takes three descriptors.
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    if let Ok((_, maximum)) = getrlimit(Resource::RLIMIT_NOFILE) {
+        let _ = setrlimit(Resource::RLIMIT_NOFILE, maximum, maximum);
+    }
     let directory = ClusterDirectory::at(socket.parent().unwrap_or(socket));
     let shared = Rc::new(Shared::new(&directory.map_err(io::Error::other)?));
     let mut relay = Relay { shared, clients: BTreeMap::new(), ports: BTreeMap::new() };

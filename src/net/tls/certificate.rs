@@ -7,7 +7,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Name};
 
 use super::PeerName;
 use kvraft_config::HostPort;
-use kvraft_kv::auth::validate_name;
+use kvraft_config::user_name;
 
 /// Maximum number of characters that are shown of a name.
 const MAX_NAME_CHARS: usize = 100;
@@ -107,7 +107,7 @@ pub(super) fn user_name(der: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(der).ok()?;
     let mut names = certificate.subject().iter_common_name();
     let name = names.next().filter(|_| names.next().is_none())?.as_str().ok()?;
-    (!name.is_empty() && validate_name(name).is_ok()).then(|| name.to_owned())
+    (!name.is_empty() && user_name::is_valid(name)).then(|| name.to_owned())
 }
 
 /// Anyone can present a certificate, so its names must not forge or flood the lines of a log.

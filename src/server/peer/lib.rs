@@ -11,8 +11,8 @@ mod simplex_messages;
 #[cfg(test)]
 mod tests;
 
+use kvraft_codec::{CodecError, encode_payload};
 use kvraft_consensus::{Consensus, Entry, Payload};
-use kvraft_protocol::codec::{CodecError, encode_payload};
 use kvraft_replica::{PeerMessage, RepairVerdict};
 use kvraft_rpc::client_messages::{self, ReceivedRequest};
 use kvraft_rpc::member_messages::node;

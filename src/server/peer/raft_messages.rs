@@ -8,9 +8,9 @@
 use bytes::Bytes;
 
 use crate::{MAX_ENTRIES, WireFormat, entry_size, index, number, term, write_entry};
+use kvraft_codec::{CodecError, decode_payload};
 use kvraft_consensus::Entry;
 use kvraft_consensus::raft::{AppendResult, Message, Raft, ReadContext, SnapshotResult};
-use kvraft_protocol::codec::{CodecError, decode_payload};
 use kvraft_schema::{log_capnp, peer_capnp as schema};
 
 impl WireFormat for Raft {

@@ -4,8 +4,8 @@
 use bytes::Bytes;
 
 use crate::{index, number, term, write_entry};
+use kvraft_codec::{CodecError, decode_payload};
 use kvraft_consensus::{Entry, SnapshotChunk};
-use kvraft_protocol::codec::{CodecError, decode_payload};
 use kvraft_replica::{PeerMessage, RepairVerdict};
 use kvraft_schema::peer_capnp as schema;
 use kvraft_types::{LogIndex, Term};

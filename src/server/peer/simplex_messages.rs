@@ -3,8 +3,8 @@
 //! They keep the core's own encoding, because the log stores blocks and certificates in it too.
 
 use crate::WireFormat;
+use kvraft_codec::CodecError;
 use kvraft_consensus::Consensus;
-use kvraft_protocol::codec::CodecError;
 use kvraft_schema::peer_capnp::message;
 use kvraft_simplex::{Message, Simplex};
 

@@ -7,9 +7,9 @@ use capnp::message::{Builder, Reader, ReaderOptions, SegmentArray};
 use capnp::{Word, serialize};
 
 use crate as peer_messages;
+use kvraft_codec::CodecError;
 use kvraft_consensus::raft::{AppendResult, Message, Raft, ReadContext, SnapshotResult};
 use kvraft_consensus::{Configuration, Entry, Payload, SnapshotChunk};
-use kvraft_protocol::codec::CodecError;
 use kvraft_protocol::{
     Consistency, LeaseRequest, MemberRefusal, MemberRequest, MemberResult, RefusalReason, Request,
     Response,

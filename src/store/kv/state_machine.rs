@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::auth::AuthStore;
+use super::auth::store::AuthStore;
 use super::cluster_info::ClusterInfo;
 use super::limits::{
     MAX_ANSWER_PAYLOAD_BYTES, SESSION_LIMITS, SMALL_QUERY_VISITS, STORED_ITEM_BYTES,

@@ -1,7 +1,6 @@
 //! The requests that a replica serves, and its responses. Clients and servers share these types.
 
 mod admin;
-pub mod codec;
 pub mod etcd;
 mod key_value;
 mod member;

@@ -30,7 +30,6 @@ mod background;
 mod contents;
 mod damage;
 pub mod disk;
-mod disk_fault;
 mod entry_reader;
 mod error;
 pub mod file_disk;
@@ -70,10 +69,10 @@ pub use disk::{
     Completion, Disk, DiskError, DiskErrorKind, FileName, Operation, OperationId, Outcome,
     WriteTimings,
 };
-pub use disk_fault::{DiskFaultPolicy, InvalidDiskFault};
 pub use error::LogError;
 pub use file_disk::{DiskFaultInjector, FileDisk, ReadOnlyDisk};
 pub use format::{Identity, record_len};
+pub use kvraft_config::{DiskFaultPolicy, InvalidDiskFault};
 pub use log::SegmentLog;
 pub use memory_disk::{Crash, MemoryDisk};
 pub use repair::{cut_after, next_known_term, possible_terms};

@@ -8,8 +8,8 @@ use crate::format::{
 };
 use crate::metadata::{LogMetadata, RecordPosition};
 use crate::segments::ActiveSegment;
+use kvraft_codec as codec;
 use kvraft_consensus::{Configuration, Entry, Payload, Persist, SnapshotMetadata, ToBytes};
-use kvraft_protocol::codec;
 use kvraft_types::{LogIndex, Term, WriteId};
 
 /// One `Persist` that waits for its group.

@@ -30,9 +30,9 @@ use super::snapshot_discovery::{SnapshotDiscovery, newest_beyond};
 use super::snapshot_file::SnapshotFile;
 use super::startup::{delete_durably, delete_temporary, grow, list, sync_recovered};
 use super::torn_tail::{SegmentEnd, truncate_torn_tail_and_sync};
+use kvraft_codec as codec;
 use kvraft_consensus::{Configuration, SnapshotMetadata};
 use kvraft_known_bugs::Bug;
-use kvraft_protocol::codec;
 use kvraft_types::{LogIndex, Term};
 
 /// Recovered log.

@@ -6,8 +6,8 @@ use super::error::LogError;
 use super::format::{EntryKind, RecordKind};
 use super::metadata::{LogMetadata, RecordPosition};
 use super::segment_reader::Record;
+use kvraft_codec as codec;
 use kvraft_consensus::{Configuration, SnapshotMetadata};
-use kvraft_protocol::codec;
 
 /// Segment from which a record was read.
 #[derive(Clone, Copy)]

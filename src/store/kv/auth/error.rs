@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Maximum bytes of the name of a user or role.
-pub const MAX_NAME_BYTES: usize = 256;
+use kvraft_config::user_name::MAX_NAME_BYTES;
 
 /// Reason why a request certainly had no effect. The texts are etcd's where it has one, because
 /// clients match on them. Nodes exchange the positions of the variants, so the list only grows.

@@ -32,12 +32,12 @@ mod error;
 mod operation;
 mod permission;
 mod rights;
-mod store;
+pub(crate) mod store;
 mod tokens;
 
 pub use envelope::{Caller, EntryResult, Envelope, Receipt};
 pub use error::AuthError;
-pub use error::MAX_NAME_BYTES;
+pub use kvraft_config::user_name::MAX_NAME_BYTES;
 pub use operation::{AuthOperation, PasswordHash, validate_name};
 pub use permission::{Permission, PermissionKind, Role};
 pub use rights::Requirement;

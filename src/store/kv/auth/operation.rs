@@ -5,8 +5,8 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::error::MAX_NAME_BYTES;
 use super::{AuthError, Permission, Token, TokenHash};
+use kvraft_config::user_name;
 
 /// Change of the [`AuthStore`](super::AuthStore). The log holds the positions of the variants and
 /// fields, so the list only grows.
@@ -98,14 +98,5 @@ impl AuthOperation {
 
 /// Refuses names that could forge or flood the lines of a log or a terminal.
 pub fn validate_name(name: &str) -> Result<(), AuthError> {
-    // Explicit ranges, because replicas must agree whatever version of Unicode they were built
-    // with: control characters, line separators, and overrides of the writing direction.
-    let is_forbidden = |c| {
-        matches!(c, '\0'..='\x1f' | '\x7f'..='\u{9f}' | '\u{2028}'..='\u{202e}')
-            || matches!(c, '\u{2066}'..='\u{2069}')
-    };
-    match name.len() > MAX_NAME_BYTES || name.chars().any(is_forbidden) {
-        true => Err(AuthError::InvalidName),
-        false => Ok(()),
-    }
+    if user_name::is_valid(name) { Ok(()) } else { Err(AuthError::InvalidName) }
 }

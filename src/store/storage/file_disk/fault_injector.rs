@@ -9,7 +9,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::super::disk::Operation;
-use super::super::disk_fault::DiskFaultPolicy;
+use kvraft_config::DiskFaultPolicy;
 use kvraft_types::Random;
 
 /// Control for the faults of a disk. All clones control the same disk.

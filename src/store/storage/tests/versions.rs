@@ -23,12 +23,12 @@ fn version_1() -> MemoryDisk {
     };
     let mut buffer = bytes::BytesMut::from(&header.encode()[..]);
     let salt = Salt::new(IDENTITY, 1);
-    let nobody = kvraft_protocol::codec::encode_configuration(&Configuration::default());
+    let nobody = kvraft_codec::encode_configuration(&Configuration::default());
     let mut group = GroupEncoder::begin(&mut buffer, salt, 0, None);
     group.record(RecordKind::HardState, Term(0), LogIndex(0), &[]);
     group.record(RecordKind::SnapshotMark, Term(0), LogIndex(0), &nobody);
     group.record(RecordKind::Configuration, Term(0), LogIndex(0), &nobody);
-    let initial = kvraft_protocol::codec::encode_configuration(&members(3));
+    let initial = kvraft_codec::encode_configuration(&members(3));
     let kind = RecordKind::Entry(EntryKind::Configuration);
     group.record(kind, Term(1), LogIndex(1), &initial);
     group.finish();
