@@ -7,8 +7,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use kvraft_chaos::released::FaultSpec;
-use kvraft_chaos::{Flap, NodeSelector};
+use kvraft_chaos::Flap;
+use kvraft_chaos::follower::SelectsNodes;
+use kvraft_chaos::released::{FaultSpec, NodeSelector, released_list, working_list};
 use kvraft_scenario::action as current_action;
 use kvraft_scenario::command_line::{Mentions, SelectorParser};
 use kvraft_scenario::model::{self as current, ExpectationScope, Expected, Workload};
@@ -64,9 +65,9 @@ pub struct Step {
 #[derive(Clone, Debug, PartialEq)]
 pub enum StepAction {
     /// The step only marks a moment from which something is expected, or its text is a fault of
-    /// named clients, a newer fault, a compaction or a defragmentation.
+    /// named clients, a newer fault, a compaction, a defragmentation or a request for `follower`.
     Nothing,
-    /// Injects a fault.
+    /// Injects a fault. One that selects `follower` is `Hidden`, and the step's text describes it.
     Fault(FaultSpec),
     /// Ends all faults.
     Heal,
@@ -196,52 +197,80 @@ pub fn to_current(scenario: &Scenario) -> current::Scenario {
     }
 }
 
+/// Differs from `Nothing`, because the text of a partition cannot tell the role `follower` from a
+/// client of that name.
+const FAULT_OF_FOLLOWER: StepAction = StepAction::Fault(FaultSpec::Hidden);
+
 /// An action without a released variant becomes `Nothing`. The step's text still describes it.
 pub fn action_to_released(action: current_action::StepAction) -> StepAction {
+    released_variant(action).unwrap_or(StepAction::Nothing)
+}
+
+fn released_variant(action: current_action::StepAction) -> Option<StepAction> {
     use current_action::{AdminStep as Admin, StepAction as Action};
     let request = match action {
-        Action::Fault(fault) => {
-            return fault.try_into().map_or(StepAction::Nothing, StepAction::Fault);
+        Action::Fault(fault) if fault.selects_follower() => return Some(FAULT_OF_FOLLOWER),
+        Action::ClientFault(fault) if fault.selects_follower() => return Some(FAULT_OF_FOLLOWER),
+        Action::Fault(fault) => return fault.try_into().ok().map(StepAction::Fault),
+        Action::Heal => return Some(StepAction::Heal),
+        Action::Admin(Admin::Kill { nodes }) => {
+            AdminStep::Kill { nodes: released_list(nodes).ok()? }
         }
-        Action::Heal => return StepAction::Heal,
-        Action::Admin(Admin::Kill { nodes }) => AdminStep::Kill { nodes },
-        Action::Admin(Admin::Restart { nodes }) => AdminStep::Restart { nodes },
-        Action::Admin(Admin::Stop { nodes }) => AdminStep::Stop { nodes },
-        Action::Admin(Admin::Start { nodes }) => AdminStep::Start { nodes },
-        Action::Admin(Admin::Transfer { to }) => AdminStep::Transfer { to },
+        Action::Admin(Admin::Restart { nodes }) => {
+            AdminStep::Restart { nodes: released_list(nodes).ok()? }
+        }
+        Action::Admin(Admin::Stop { nodes }) => {
+            AdminStep::Stop { nodes: released_list(nodes).ok()? }
+        }
+        Action::Admin(Admin::Start { nodes }) => {
+            AdminStep::Start { nodes: released_list(nodes).ok()? }
+        }
+        Action::Admin(Admin::Transfer { to }) => {
+            AdminStep::Transfer { to: to.map(TryInto::try_into).transpose().ok()? }
+        }
         Action::Admin(Admin::Add { learner }) => AdminStep::Add { learner },
-        Action::Admin(Admin::Promote { node }) => AdminStep::Promote { node },
-        Action::Admin(Admin::Remove { node }) => AdminStep::Remove { node },
+        Action::Admin(Admin::Promote { node }) => {
+            AdminStep::Promote { node: node.try_into().ok()? }
+        }
+        Action::Admin(Admin::Remove { node }) => AdminStep::Remove { node: node.try_into().ok()? },
         Action::Admin(Admin::Snapshot) => AdminStep::Snapshot,
-        _ => return StepAction::Nothing,
+        _ => return None,
     };
-    StepAction::Order(request)
+    Some(StepAction::Order(request))
 }
 
 fn action_to_current(action: StepAction, text: &str) -> current_action::StepAction {
     use current_action::{AdminStep as Admin, StepAction as Action};
+    if let Some(action) = action_in_text(&action, text) {
+        return action;
+    }
     let request = match action {
-        StepAction::Nothing => return action_in_text(text).unwrap_or(Action::Nothing),
+        StepAction::Nothing => return Action::Nothing,
         StepAction::Fault(fault) => return Action::Fault(fault.into()),
         StepAction::Heal => return Action::Heal,
         StepAction::Order(request) => request,
     };
     Action::Admin(match request {
-        AdminStep::Kill { nodes } => Admin::Kill { nodes },
-        AdminStep::Restart { nodes } => Admin::Restart { nodes },
-        AdminStep::Stop { nodes } => Admin::Stop { nodes },
-        AdminStep::Start { nodes } => Admin::Start { nodes },
-        AdminStep::Transfer { to } => Admin::Transfer { to },
+        AdminStep::Kill { nodes } => Admin::Kill { nodes: working_list(nodes) },
+        AdminStep::Restart { nodes } => Admin::Restart { nodes: working_list(nodes) },
+        AdminStep::Stop { nodes } => Admin::Stop { nodes: working_list(nodes) },
+        AdminStep::Start { nodes } => Admin::Start { nodes: working_list(nodes) },
+        AdminStep::Transfer { to } => Admin::Transfer { to: to.map(Into::into) },
         AdminStep::Add { learner } => Admin::Add { learner },
-        AdminStep::Promote { node } => Admin::Promote { node },
-        AdminStep::Remove { node } => Admin::Remove { node },
+        AdminStep::Promote { node } => Admin::Promote { node: node.into() },
+        AdminStep::Remove { node } => Admin::Remove { node: node.into() },
         AdminStep::Snapshot => Admin::Snapshot,
     })
 }
 
 /// Returns the action in a step's text, if it has no released variant.
-fn action_in_text(text: &str) -> Option<current_action::StepAction> {
-    let text = SpannedText { text, at: 0 };
-    let action = current_action::parse(text, &mut SelectorParser::default()).ok()?;
-    (action_to_released(action.clone()) == StepAction::Nothing).then_some(action)
+fn action_in_text(released: &StepAction, text: &str) -> Option<current_action::StepAction> {
+    let follower_is_client = match released {
+        StepAction::Nothing => true,
+        StepAction::Fault(FaultSpec::Hidden) => false,
+        _ => return None,
+    };
+    let mut parser = SelectorParser { follower_is_client, ..SelectorParser::default() };
+    let action = current_action::parse(SpannedText { text, at: 0 }, &mut parser).ok()?;
+    (action_to_released(action.clone()) == *released).then_some(action)
 }

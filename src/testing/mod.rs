@@ -46,12 +46,14 @@ use kvraft_supervisor::{leak_check, poll_interval};
 
 pub use async_cluster::AsyncCluster;
 pub use clients::NamedClient;
+pub use kvraft_chaos::FaultId;
 pub use kvraft_chaos::client::{
     ClientFault, ClientFaultKind, ClientFaultSpec, Direction, TransientError,
 };
 pub use kvraft_chaos::link::Policy;
-pub use kvraft_chaos::released::{Fault, FaultSpec, Injection, NodeFault};
-pub use kvraft_chaos::{FaultId, LinkSelector, Links, NodeSelector};
+pub use kvraft_chaos::released::{
+    Fault, FaultSpec, Injection, LinkSelector, Links, NodeFault, NodeSelector,
+};
 pub use kvraft_config::{
     Address, ClusterConfig, ClusterDirectory, ClusterName, Durability, Transport,
 };

@@ -184,3 +184,27 @@ for = "1s"
     let says = "waits.toml:7: this step never began: it waits for 1000000 more writes";
     assert!(how.starts_with(says), "{how}");
 }
+
+#[test]
+fn a_step_can_select_one_follower() {
+    for fault in ["isolate", "partition"] {
+        let steps = format!("[[step]]\ndo = \"{fault} follower\"\nfor = \"2s\"\n");
+        let scenario = Some(Arc::new(small(fault, &steps)));
+        let plan = SimulationOptions { scenario, ..SimulationOptions::default() };
+        let report = sim::run_schedule(sim::draw(0, &plan), true);
+        assert!(report.broken.is_none(), "{:?}", report.broken);
+        let story = report.story.join("\n");
+        let (before, after) = story.split_once(&format!("— {fault} ")).expect("the fault begins");
+        let (election, _) = before.rsplit_once(" leads term").unwrap();
+        let follower = if election.ends_with('1') { "2" } else { "1" };
+        assert_eq!(after.split_whitespace().next(), Some(follower), "{fault}");
+    }
+}
+
+#[test]
+fn a_listed_client_keeps_the_name_follower() {
+    let steps = "clients = [\"follower\"]\n[[step]]\ndo = \"partition 1,follower\"\nfor = \"2s\"\n";
+    let scenario = kvraft_sim::released_scenario::to_current(&small("client", steps));
+    let action = &scenario.steps[0].action;
+    assert!(matches!(action, kvraft_scenario::action::StepAction::ClientFault(_)), "{action:?}");
+}

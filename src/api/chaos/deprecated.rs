@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::released::{Fault, Injection};
-use super::{ClusterView, DirectedLink, FaultId, FaultTable, NodeSelector, SkewedClock};
+use super::released::{Fault, Injection, NodeSelector};
+use super::{ClusterView, DirectedLink, FaultId, FaultTable, SkewedClock};
+use kvraft_config::DiskFaultPolicy;
 use kvraft_consensus::FaultModel;
-use kvraft_storage::DiskFaultPolicy;
 use kvraft_types::{Instant, NodeId};
 
 #[doc(hidden)]

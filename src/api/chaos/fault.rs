@@ -201,6 +201,7 @@ impl ClusterView {
                 return Err(InvalidFault::NoSuchNode { node, known: self.all.clone() });
             }
             NodeSelector::Leader => BTreeSet::from([leader()?]),
+            NodeSelector::Follower => return Err(InvalidFault::FollowerNotChosen),
             NodeSelector::Followers => self.without(&[leader()?].into()),
             NodeSelector::Majority => majority()?,
             NodeSelector::Minority => self.without(&majority()?),
@@ -210,16 +211,6 @@ impl ClusterView {
 
     fn without(&self, some: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         self.all.difference(some).copied().collect()
-    }
-
-    /// Returns the nodes selected by any of `whos`, in the current state of the cluster. The
-    /// `majority` is a quorum of `model`.
-    pub fn select(
-        &self,
-        whos: &[NodeSelector],
-        model: FaultModel,
-    ) -> Result<BTreeSet<NodeId>, String> {
-        self.resolve_any(whos, model).map_err(|error| error.to_string())
     }
 
     fn resolve_any(
@@ -268,6 +259,15 @@ impl ClusterView {
             model.is_quorum(reached, self.voters.len())
         })
     }
+}
+
+/// Returns the nodes that any of `selectors` selects. The `majority` is a quorum of `model`.
+pub fn select_nodes(
+    view: &ClusterView,
+    selectors: &[NodeSelector],
+    model: FaultModel,
+) -> Result<BTreeSet<NodeId>, String> {
+    view.resolve_any(selectors, model).map_err(|error| error.to_string())
 }
 
 impl FaultSpec {

@@ -19,8 +19,8 @@ use super::fault::Fault;
 use super::link::Policy;
 use super::released::NodeFault;
 use super::{ClockFault, Effects, FaultId, Flap};
+use kvraft_config::DiskFaultPolicy;
 use kvraft_consensus::Lie;
-use kvraft_storage::DiskFaultPolicy;
 use kvraft_types::NodeId;
 
 /// Faults that one node must enforce. They are stored in `faults.json` in the node's directory.

@@ -15,6 +15,14 @@ pub enum InvalidFault {
     NoLeader(NodeSelector),
     #[error("there is no node {node}; there are {}", list(known))]
     NoSuchNode { node: NodeId, known: BTreeSet<NodeId> },
+    #[error("only kvctl and scenarios take `follower`; name a node by its ID")]
+    FollowerNotChosen,
+    #[error("this cluster has no follower")]
+    NoFollower,
+    #[error("`follower` is node {0}, which is listed twice")]
+    FollowerListedTwice(NodeId),
+    #[error("`follower` is node {0}, which has no link to itself")]
+    FollowerLinkedToItself(NodeId),
     #[error("no nodes are selected")]
     EmptySelection,
     #[error("node {0} would be in two groups")]

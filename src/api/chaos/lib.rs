@@ -41,6 +41,7 @@ mod clock_fault;
 mod deprecated;
 mod fault;
 mod fault_table;
+pub mod follower;
 mod invalid_fault;
 pub mod link;
 mod node_selector;
@@ -55,7 +56,7 @@ pub use fault::members::{for_members, without_node};
 pub use fault::selector_parser::{Mentions, SelectorParser};
 pub use fault::{
     ClusterProgress, ClusterView, Fault, FaultId, FaultSpec, Flap, Healed, Injection, LinkSelector,
-    Links,
+    Links, select_nodes,
 };
 pub use fault::{catalog, client};
 pub use fault_table::{FaultTable, FaultTableEntry, link_faults};

@@ -13,6 +13,8 @@ use kvraft_types::NodeId;
 pub enum NodeSelector {
     Node(NodeId),
     Leader,
+    /// One node other than the leader. The sender of a request [chooses](crate::follower) it.
+    Follower,
     /// All nodes except the leader.
     Followers,
     /// Smallest majority of the voters: the leader, and then the lowest ids.
@@ -24,6 +26,7 @@ pub enum NodeSelector {
 
 const ROLES: &[(&str, NodeSelector)] = &[
     ("leader", NodeSelector::Leader),
+    ("follower", NodeSelector::Follower),
     ("followers", NodeSelector::Followers),
     ("majority", NodeSelector::Majority),
     ("minority", NodeSelector::Minority),

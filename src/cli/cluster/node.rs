@@ -67,8 +67,7 @@ pub struct Targets {
 pub struct Nodes(pub Vec<chaos::NodeSelector>);
 
 fn parse_nodes(text: &str) -> Result<Nodes, String> {
-    let text = follower::replace_in_groups(text, follower::PLACEHOLDER);
-    let nodes = chaos::nodes(&text).map_err(|error| follower::without_placeholder(&error.why))?;
+    let nodes = chaos::nodes(text).map_err(|error| error.why)?;
     Ok(Nodes(nodes.into_iter().map(|named| named.who).collect()))
 }
 
@@ -149,8 +148,7 @@ async fn resolve_follower(
         Action::Resume => State::Paused,
         _ => State::Running,
     };
-    let placeholder = chaos::NodeSelector::Node(follower::PLACEHOLDER);
-    for selector in selectors.iter_mut().filter(|it| **it == placeholder) {
+    for selector in selectors.iter_mut().filter(|it| **it == chaos::NodeSelector::Follower) {
         *selector = chaos::NodeSelector::Node(follower::pick(supervisor, preferred).await?);
     }
     Ok(())
@@ -187,7 +185,10 @@ async fn resolve(
             Leader => nodes.push(None),
             Node(id) => nodes.push(Some(*id)),
             role => nodes.extend(
-                view.select(&[*role], model).map_err(Failure::failed)?.into_iter().map(Some),
+                chaos::select_nodes(&view, &[*role], model)
+                    .map_err(Failure::failed)?
+                    .into_iter()
+                    .map(Some),
             ),
         }
     }

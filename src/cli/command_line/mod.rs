@@ -132,7 +132,7 @@ pub fn mistake(error: &clap::Error, meant: &str) -> Failure {
 }
 
 /// Returns clap's message without the usage and the tips.
-pub fn first_paragraph(error: &clap::Error) -> String {
+fn first_paragraph(error: &clap::Error) -> String {
     let text = error.to_string();
     let paragraph = text.split("\n\n").next().unwrap_or_default();
     paragraph.trim_start_matches("error: ").trim_end().to_owned()

@@ -31,6 +31,7 @@ pub mod action;
 pub mod command_line;
 pub mod evaluate;
 pub mod expectation;
+mod follower;
 pub mod lint;
 pub mod model;
 mod parse;

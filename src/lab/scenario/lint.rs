@@ -96,7 +96,11 @@ fn check_fault(scenario: &Scenario, step: &Step, errors: &mut Vec<Diagnostic>) {
             leader: Some(*leader),
             ..ClusterView::default()
         };
-        match step.action.clone() {
+        let action = match step.action.with_follower(&view, |_| true, |_| false) {
+            Ok(action) => action,
+            Err(why) => return Some(why.to_string()),
+        };
+        match action {
             StepAction::Fault(wish) => {
                 let by = String::new();
                 let injection = Injection { wish, flap, duration_millis, by, blind: false };

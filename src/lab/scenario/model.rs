@@ -4,10 +4,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::action::{AdminStep, StepAction};
-use super::command_line::Mentions;
+use super::command_line::{CommandLine, Mentions};
 use super::diagnostic::Diagnostic;
 use super::expectation::Expectation;
 use super::program::CallCondition;
+use super::spanned::SpannedText;
 use super::trigger::Trigger;
 use super::workload_kind::WorkloadKind;
 use kvraft_chaos::Flap;
@@ -84,6 +85,13 @@ pub struct Step {
 }
 
 impl Step {
+    /// Returns the command under which reports list the step. The action cannot tell: `loss 1%
+    /// delay 5ms` and `delay 5ms loss 1%` have the same one.
+    pub fn command(&self) -> &str {
+        let mut line = CommandLine::new(SpannedText { text: &self.text, at: 0 });
+        line.next_word().map_or("", |word| word.text)
+    }
+
     /// Returns true if only `kvctl chaos test` can run the step.
     pub fn needs_program(&self) -> bool {
         self.calls.is_some() || matches!(self.action, StepAction::ServiceFault(_))

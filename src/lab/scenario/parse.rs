@@ -14,6 +14,7 @@ use super::table_reader::{TableReader, TomlString, WithSpan};
 use super::trigger::{self, Condition, Trigger};
 use super::workload_kind::WorkloadKind;
 use super::{expectation, lint};
+use kvraft_chaos::NodeSelector;
 
 /// Maximum timeout of a client. With a longer one, the client would observe too little.
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);
@@ -74,13 +75,13 @@ fn parse_scenario<'t>(
     });
     let texts = fields.texts("expect");
     let expect = expected(source, texts, &mut nested);
-    let steps = fields
-        .tables("step")
-        .into_iter()
-        .map(|(table, at)| step(source, (table, at), &mut reader, &mut nested));
-    let steps = steps.collect();
+    let tables = fields.tables("step");
     // Without this list, a misspelt role in a partition would pass for a client.
     let listed = fields.texts("clients");
+    reader.follower_is_client =
+        listed.iter().any(|name| name.text.parse() == Ok(NodeSelector::Follower));
+    let steps = tables.into_iter().map(|table| step(source, table, &mut reader, &mut nested));
+    let steps = steps.collect();
     for (name, at) in reader.clients.iter().filter(|it| listed.iter().all(|own| own.text != it.0)) {
         let error = Diagnostic::new(at.clone(), format!("`{name}` is not a node or a client"));
         fields.report(error.help(format!("list a client at the top: clients = [\"{name}\"]")));

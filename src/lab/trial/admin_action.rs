@@ -6,10 +6,10 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::maintenance::{Maintenance, MaintenanceTask};
-use kvraft_chaos::NodeSelector;
+use kvraft_chaos::{NodeSelector, select_nodes};
 use kvraft_config::Address;
-use kvraft_control::{Action, ClusterStatus, ControlError, SupervisorClient};
-use kvraft_scenario::action::AdminStep;
+use kvraft_control::{Action, ClusterStatus, ControlError, State, SupervisorClient};
+use kvraft_scenario::action::{AdminStep, StepAction};
 use kvraft_types::NodeId;
 
 /// Delay before a request is repeated.
@@ -119,7 +119,7 @@ pub(crate) enum AdminTask {
 pub(crate) fn resolve(request: &AdminStep, status: &ClusterStatus) -> Result<AdminTask, String> {
     let view = status.view();
     let select = |selectors: &[NodeSelector]| -> Result<Vec<NodeId>, String> {
-        Ok(view.select(selectors, status.fault_model())?.into_iter().collect())
+        Ok(select_nodes(&view, selectors, status.fault_model())?.into_iter().collect())
     };
     let act = |nodes, action| select(nodes).map(|nodes| ResolvedAdminAction::Act { nodes, action });
     let one = |who: NodeSelector| -> Result<NodeId, String> {
@@ -143,4 +143,14 @@ pub(crate) fn resolve(request: &AdminStep, status: &ClusterStatus) -> Result<Adm
         AdminStep::Compact => return maintain(&[NodeSelector::Leader], Maintenance::Compact),
         AdminStep::Defragment { nodes } => return maintain(nodes, Maintenance::Defragment),
     }))
+}
+
+/// Chooses the `follower` of a step's action, with the current status.
+pub(crate) fn with_follower(
+    action: &StepAction,
+    status: &ClusterStatus,
+) -> Result<StepAction, ControlError> {
+    let is_in = |state| move |node| status.node(node).is_some_and(|it| it.state == state);
+    let chosen = action.with_follower(&status.view(), is_in(State::Running), is_in(State::Stopped));
+    chosen.map_err(|why| ControlError::Refused(why.to_string().into()))
 }

@@ -179,10 +179,8 @@ pub fn links(text: &str) -> Result<Vec<(LinkSelector, [SpannedSelector; 2])>, Pa
             (at, _) => return parser.fail(at, "`:` (one way) or `-` (both ways) is missing here"),
         };
         let to = parser.selector()?;
-        if let (NodeSelector::Node(a), NodeSelector::Node(b)) = (from.who, to.who)
-            && a == b
-        {
-            return parser.fail(to.at, format!("node {a} has no link to itself"));
+        if from.who == to.who && matches!(to.who, NodeSelector::Node(_) | NodeSelector::Follower) {
+            return parser.fail(to.at, format!("node {} has no link to itself", to.who));
         }
         links.push((LinkSelector { from: from.who, to: to.who, both }, [from, to]));
         match parser.next() {
@@ -244,8 +242,8 @@ mod tests {
         assert_eq!(
             mistake("1>2").lines().next(),
             Some(
-                "`1>2` is not a node: write its number, or leader, followers, majority, minority, \
-                 all"
+                "`1>2` is not a node: write its number, or leader, follower, followers, majority, \
+                 minority, all"
             )
         );
     }

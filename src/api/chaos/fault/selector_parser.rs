@@ -26,6 +26,8 @@ pub struct SelectorParser {
     pub clients: Vec<(String, std::ops::Range<usize>)>,
     /// Words that are accepted, but may not mean what their author thinks.
     pub warnings: Vec<Diagnostic>,
+    /// True if a client has the name `follower`. In a partition, the word then means that client.
+    pub follower_is_client: bool,
 }
 
 impl SelectorParser {

@@ -1,6 +1,6 @@
 //! Conversions between the released shapes and the working types.
 
-use super::{Fault, FaultSpec, Injection, NewerFault, NodeFault};
+use super::{Fault, FaultSpec, Injection, NewerFault, NodeFault, released_list, working_list};
 use crate::catalog::{Corruption, CrashLoop, Liar, Memory, SlowCpu};
 
 impl From<NodeFault> for crate::NodeFault {
@@ -46,14 +46,20 @@ impl TryFrom<crate::NodeFault> for NodeFault {
 impl From<FaultSpec> for crate::FaultSpec {
     fn from(from: FaultSpec) -> Self {
         match from {
-            FaultSpec::Partition { groups } => Self::Partition { groups },
-            FaultSpec::Isolate { nodes } => Self::Isolate { nodes },
-            FaultSpec::OneWay { from, to } => Self::OneWay { from, to },
+            FaultSpec::Partition { groups } => {
+                Self::Partition { groups: groups.into_iter().map(working_list).collect() }
+            }
+            FaultSpec::Isolate { nodes } => Self::Isolate { nodes: working_list(nodes) },
+            FaultSpec::OneWay { from, to } => {
+                Self::OneWay { from: working_list(from), to: working_list(to) }
+            }
             FaultSpec::Rings => Self::Rings,
-            FaultSpec::Bridge { node } => Self::Bridge { node },
-            FaultSpec::Link { links, policy } => Self::Link { links, policy },
+            FaultSpec::Bridge { node } => Self::Bridge { node: node.into() },
+            FaultSpec::Link { links, policy } => Self::Link { links: links.into(), policy },
             FaultSpec::Hidden => Self::Hidden,
-            FaultSpec::Node { nodes, fault } => Self::Node { nodes, fault: fault.into() },
+            FaultSpec::Node { nodes, fault } => {
+                Self::Node { nodes: working_list(nodes), fault: fault.into() }
+            }
         }
     }
 }
@@ -63,15 +69,21 @@ impl TryFrom<crate::FaultSpec> for FaultSpec {
 
     fn try_from(from: crate::FaultSpec) -> Result<Self, NewerFault> {
         Ok(match from {
-            crate::FaultSpec::Partition { groups } => Self::Partition { groups },
-            crate::FaultSpec::Isolate { nodes } => Self::Isolate { nodes },
-            crate::FaultSpec::OneWay { from, to } => Self::OneWay { from, to },
+            crate::FaultSpec::Partition { groups } => Self::Partition {
+                groups: groups.into_iter().map(released_list).collect::<Result<_, _>>()?,
+            },
+            crate::FaultSpec::Isolate { nodes } => Self::Isolate { nodes: released_list(nodes)? },
+            crate::FaultSpec::OneWay { from, to } => {
+                Self::OneWay { from: released_list(from)?, to: released_list(to)? }
+            }
             crate::FaultSpec::Rings => Self::Rings,
-            crate::FaultSpec::Bridge { node } => Self::Bridge { node },
-            crate::FaultSpec::Link { links, policy } => Self::Link { links, policy },
+            crate::FaultSpec::Bridge { node } => Self::Bridge { node: node.try_into()? },
+            crate::FaultSpec::Link { links, policy } => {
+                Self::Link { links: links.try_into()?, policy }
+            }
             crate::FaultSpec::Hidden => Self::Hidden,
             crate::FaultSpec::Node { nodes, fault } => {
-                Self::Node { nodes, fault: fault.try_into()? }
+                Self::Node { nodes: released_list(nodes)?, fault: fault.try_into()? }
             }
         })
     }

@@ -3,11 +3,23 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::{Fault, FaultSpec, Injection, NodeFault};
+use super::{Fault, FaultSpec, Injection, NodeFault, NodeSelector, working_list};
 use crate::catalog::Liar;
 use crate::{ClusterProgress, ClusterView, FaultId, FaultKind, FaultTable, Healed};
 use kvraft_consensus::{FaultModel, Lie};
 use kvraft_types::NodeId;
+
+impl ClusterView {
+    /// Returns the nodes selected by any of `whos`, in the current state of the cluster. The
+    /// `majority` is a quorum of `model`.
+    pub fn select(
+        &self,
+        whos: &[NodeSelector],
+        model: FaultModel,
+    ) -> Result<BTreeSet<NodeId>, String> {
+        crate::select_nodes(self, &working_list(whos.to_vec()), model)
+    }
+}
 
 impl NodeFault {
     fn working(&self) -> crate::NodeFault {

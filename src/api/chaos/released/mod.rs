@@ -7,21 +7,23 @@
 
 mod conversions;
 mod methods;
+pub(crate) mod node_selector;
+mod selectors;
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 use crate::link::Policy;
-use crate::{ClockFault, ClusterProgress, DirectedLink, FaultId, Flap, Links, NodeSelector};
+use crate::{ClockFault, ClusterProgress, DirectedLink, FaultId, Flap};
+use kvraft_config::DiskFaultPolicy;
 use kvraft_consensus::Lie;
-use kvraft_storage::DiskFaultPolicy;
 use kvraft_types::NodeId;
 
-/// Error for a fault that has no released shape.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the fault `{0}` is newer than this interface")]
-pub struct NewerFault(pub &'static str);
+pub use node_selector::{NewerFault, NodeSelector};
+pub use selectors::{
+    LinkSelector, Links, SpannedSelector, groups, links, nodes, released_list, working_list,
+};
 
 /// Kinds of link faults. One fault may have several of them.
 pub const LINK_KINDS: [&str; 12] = [

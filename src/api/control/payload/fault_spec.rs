@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::wire::{Decoded, Wire, finite, optional, read_list, required, write_list};
+use kvraft_chaos::ClockFault;
 use kvraft_chaos::link::{Distribution, Policy};
-use kvraft_chaos::released::{FaultSpec, NodeFault};
-use kvraft_chaos::{ClockFault, LinkSelector, Links, NodeSelector};
+use kvraft_chaos::released::{FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
+use kvraft_config::DiskFaultPolicy;
 use kvraft_schema::control_capnp as schema;
-use kvraft_storage::DiskFaultPolicy;
 use kvraft_types::NodeId;
 
 /// Exclusive limit of the durations that a policy's JSON can hold.

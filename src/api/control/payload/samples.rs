@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use crate::*;
 use kvraft_chaos::link::{Distribution, Policy};
-use kvraft_chaos::released::{Fault, FaultSpec, Injection, NodeFault};
+use kvraft_chaos::released::{
+    Fault, FaultSpec, Injection, LinkSelector, Links, NodeFault, NodeSelector,
+};
 use kvraft_chaos::*;
-use kvraft_storage::DiskFaultPolicy;
+use kvraft_config::DiskFaultPolicy;
 use kvraft_types::{LogIndex, NodeId, Term};
 
 const FLAP: Flap = Flap { on_millis: 20, off_millis: 30 };

@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::storage::snapshot::Snapshot;
 use crate::{Command, Global};
 use kvraft_advice::{Advice, Command as ShellCommand, Kvctl};
-use kvraft_chaos::NodeSelector;
+use kvraft_chaos::{NodeSelector, select_nodes};
 use kvraft_control::{Action, State};
 
 /// Options that keep revisions and fencing tokens growing when data is replaced.
@@ -191,13 +191,10 @@ async fn selected_hosts<'a>(
     let mut selected = Vec::new();
     for selector in targets.targets.iter().flat_map(|nodes| &nodes.0) {
         let nodes = match selector {
-            NodeSelector::Node(follower::PLACEHOLDER) => {
-                [follower::pick(&supervisor, preferred).await?].into()
-            }
+            NodeSelector::Follower => [follower::pick(&supervisor, preferred).await?].into(),
             NodeSelector::Node(node) => [*node].into(),
-            role => {
-                status.view().select(&[*role], status.fault_model()).map_err(Failure::failed)?
-            }
+            role => select_nodes(&status.view(), &[*role], status.fault_model())
+                .map_err(Failure::failed)?,
         };
         for node in nodes {
             selected.push(hosts.of_node(node, &manual())?);

@@ -14,7 +14,7 @@ use crate::output::{self, Format};
 use crate::testing::experiment::impact::ClientImpact;
 use crate::testing::experiment::output_files::{self, OutputFileArgs, OutputFiles};
 use crate::testing::experiment::{Terminal, Wording};
-use kvraft_chaos::NodeSelector;
+use kvraft_chaos::released::NodeSelector;
 use kvraft_config::ClusterDirectory;
 use kvraft_supervisor::engine::{Engine, Feature, Unsupported};
 use kvraft_supervisor::launch::StartOptions;

@@ -6,12 +6,10 @@ use std::time::Duration;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
 
-use crate::common::follower;
 use crate::common::units::parse_positive_duration;
 use kvraft_chaos::catalog::{self, Argument, Body, Build, FaultCommand, ParsedFault, Values};
-use kvraft_chaos::{Flap, NodeSelector, ParseError, SpannedSelector};
+use kvraft_chaos::{Flap, NodeSelector, ParseError, SelectorParser, SpannedSelector};
 use kvraft_text::spanned::SpannedText;
-use kvraft_types::NodeId;
 
 /// Duration and origin of a fault.
 #[derive(Clone, Debug, clap::Args)]
@@ -36,17 +34,14 @@ pub struct FaultArgs {
     pub options: FaultOptions,
     /// Nodes that must be members, each with the argument that names it.
     pub mentions: Vec<(SpannedSelector, String)>,
-    /// True if an argument selects `follower`, for which `spec` has a placeholder.
-    pub selects_follower: bool,
     pub warnings: Vec<String>,
     matches: ArgMatches,
 }
 
 impl FaultArgs {
-    /// Parses the arguments again, with `follower` as this node. Without a node, `follower` is the
-    /// name of a client.
-    pub fn with_follower(&self, node: Option<NodeId>) -> Result<FaultArgs, clap::Error> {
-        parse(&self.matches, node)
+    /// Parses the arguments again, for a cluster with a client whose name is `follower`.
+    pub fn with_follower_as_client(&self) -> Result<FaultArgs, clap::Error> {
+        parse(&self.matches, true)
     }
 }
 
@@ -94,27 +89,16 @@ fn arg(fault: &str, argument: Argument) -> Arg {
     }
 }
 
-fn parse(matches: &ArgMatches, follower: Option<NodeId>) -> Result<FaultArgs, clap::Error> {
-    let parsed = parse_below("kvctl chaos", &mut catalog::commands(), matches, follower)?;
+fn parse(matches: &ArgMatches, follower_is_client: bool) -> Result<FaultArgs, clap::Error> {
+    let parsed = parse_below("kvctl chaos", &mut catalog::commands(), matches, follower_is_client)?;
     Ok(FaultArgs { matches: matches.clone(), ..parsed })
-}
-
-/// Returns the value of an argument, with `follower` as this node if the argument selects nodes.
-fn with_follower(argument: Argument, text: &str, node: Option<NodeId>) -> String {
-    match (argument.value_name(), node) {
-        (Some("LINKS"), Some(node)) => follower::replace_in_links(text, node),
-        (Some("GROUPS" | "NODES" | "NODE" | "FROM" | "TO"), Some(node)) => {
-            follower::replace_in_groups(text, node)
-        }
-        _ => text.to_owned(),
-    }
 }
 
 fn parse_below(
     path: &str,
     faults: &mut dyn Iterator<Item = &FaultCommand>,
     matches: &ArgMatches,
-    follower: Option<NodeId>,
+    follower_is_client: bool,
 ) -> Result<FaultArgs, clap::Error> {
     let mut found = faults.filter_map(|it| Some((it, matches.subcommand_matches(it.name)?)));
     let (fault, matches) = found.next().ok_or(clap::Error::new(ErrorKind::MissingSubcommand))?;
@@ -122,18 +106,17 @@ fn parse_below(
     let build: Build<'_> = match fault.body {
         Body::Fault(build) => &move |values| build(values).map(ParsedFault::Nodes),
         Body::Clients(ref build) => build,
-        Body::Group(faults) => return parse_below(&path, &mut faults.iter(), matches, follower),
+        Body::Group(faults) => {
+            return parse_below(&path, &mut faults.iter(), matches, follower_is_client);
+        }
     };
     // Positions count as if the values were on one line.
     let mut values = Vec::new();
     let mut end = 0;
-    let mut selects_follower = false;
     for argument in fault.arguments {
         let name = argument.name();
         let Some(words) = matches.get_many::<String>(name) else { continue };
-        let typed = words.cloned().collect::<Vec<_>>().join(" ");
-        let text = with_follower(*argument, &typed, follower);
-        selects_follower |= text != typed;
+        let text = words.cloned().collect::<Vec<_>>().join(" ");
         let at = end;
         end += text.len() + 1;
         values.push((name, text, at));
@@ -143,11 +126,12 @@ fn parse_below(
         (*name, text.clone(), text[..position - at].chars().count())
     };
     let texts = values.iter().map(|(name, text, at)| (*name, SpannedText { text, at: *at }));
-    let mut values = Values { texts: texts.collect(), selectors: &mut Default::default() };
+    let mut selectors = SelectorParser { follower_is_client, ..SelectorParser::default() };
+    let mut values = Values { texts: texts.collect(), selectors: &mut selectors };
     let spec = build(&mut values).map_err(|error| {
         let (name, text, at) = locate(error.at.start);
         let why = format!("invalid value for '{name}': {}", error.what);
-        let error = follower::without_placeholder(&ParseError { text, at, why }.to_string());
+        let error = ParseError { text, at, why };
         command(fault).bin_name(path).error(ErrorKind::ValueValidation, error)
     })?;
     let mentions = values.selectors.mentions.iter().filter_map(|(id, span)| {
@@ -158,19 +142,12 @@ fn parse_below(
     let options = FaultOptions::from_arg_matches(matches)?;
     let mentions = mentions.collect();
     let warnings = values.selectors.warnings.iter().map(|it| it.what.clone()).collect();
-    Ok(FaultArgs {
-        spec,
-        options,
-        mentions,
-        selects_follower,
-        warnings,
-        matches: ArgMatches::default(),
-    })
+    Ok(FaultArgs { spec, options, mentions, warnings, matches: ArgMatches::default() })
 }
 
 impl FromArgMatches for FaultArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        parse(matches, Some(follower::PLACEHOLDER))
+        parse(matches, false)
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

@@ -6,14 +6,15 @@ use std::time::Duration;
 use rustix::fs::FileType;
 
 use super::fault_args::{FaultArgs, FaultOptions};
+use crate::Global;
 use crate::common::etcd_connection::{self, EtcdConnectOptions};
 use crate::common::follower;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Progress, WAITING_FOR_LEADER};
-use crate::{Global, command_line};
 use kvraft_chaos::catalog::ParsedFault;
 use kvraft_chaos::client::{ClientFaultKind, ClientInjection};
-use kvraft_chaos::{FaultId, FaultSpec, Injection};
+use kvraft_chaos::follower::SelectsNodes;
+use kvraft_chaos::{FaultId, FaultSpec, Injection, NodeSelector};
 use kvraft_control::named_clients::{self, check_known};
 use kvraft_control::{ControlError, InjectionResult, State, SupervisorClient, requests};
 use kvraft_supervisor::launch::with_leader;
@@ -59,23 +60,20 @@ async fn with_progress<T, F: Future<Output = Result<T, ControlError>>>(
 
 async fn resolve_follower(
     supervisor: &SupervisorClient,
-    command: FaultArgs,
+    mut command: FaultArgs,
 ) -> Result<FaultArgs, Failure> {
-    if !command.selects_follower {
-        return Ok(command);
-    }
-    // A client may have had this name before it became a selector.
-    let clients = named_clients::status(supervisor).await;
-    if clients.is_ok_and(|known| known.clients.contains_key(follower::WORD))
-        && let Ok(command) = command.with_follower(None)
+    if command.spec.selects_follower()
+        && let Ok(known) = named_clients::status(supervisor).await
+        && known.clients.contains_key(&NodeSelector::Follower.to_string())
+        && let Ok(with_client) = command.with_follower_as_client()
     {
-        return Ok(command);
+        command = with_client;
     }
-    let node = follower::pick(supervisor, State::Running).await?;
-    command.with_follower(Some(node)).map_err(|error| {
-        Failure::usage(command_line::first_paragraph(&error))
-            .with_context(format!("`follower` is node {node}"))
-    })
+    if command.spec.selects_follower() {
+        let node = follower::pick(supervisor, State::Running).await?;
+        command.spec.replace_follower(node).map_err(|why| Failure::usage(why.to_string()))?;
+    }
+    Ok(command)
 }
 
 async fn inject_into_clients(

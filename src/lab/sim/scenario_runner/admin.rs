@@ -8,7 +8,7 @@ use crate::properties::{PropertyResult, PropertyViolation};
 use crate::scenario_state::{PendingStep, SimScenarioRunner};
 use crate::schedule::{OperatorRequest, Target};
 use crate::simulation::{ScheduledEvent, Simulation};
-use kvraft_chaos::{Effects, NodeSelector};
+use kvraft_chaos::{Effects, NodeSelector, select_nodes};
 use kvraft_scenario::action::{AdminStep, StepAction};
 use kvraft_types::NodeId;
 
@@ -31,11 +31,11 @@ impl<C: SimulatedCore> Simulation<C> {
     ) -> Result<Option<String>, PropertyViolation> {
         let view = self.view();
         let indexes = |whos: &[NodeSelector]| -> Result<Vec<usize>, String> {
-            let nodes = view.select(whos, C::FAULT_MODEL)?;
+            let nodes = select_nodes(&view, whos, C::FAULT_MODEL)?;
             Ok(nodes.into_iter().map(|id| (id.0 - 1) as usize).collect())
         };
         let one = |who: NodeSelector| -> Result<NodeId, String> {
-            let nodes = view.select(&[who], C::FAULT_MODEL)?;
+            let nodes = select_nodes(&view, &[who], C::FAULT_MODEL)?;
             nodes.into_iter().next().ok_or_else(|| format!("no node matches `{who}`"))
         };
         let (leader, due) = (view.leader, self.now);

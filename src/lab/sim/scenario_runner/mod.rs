@@ -150,7 +150,14 @@ impl<C: SimulatedCore> Simulation<C> {
         index: usize,
         step: &Step,
     ) -> Result<Option<String>, PropertyViolation> {
-        match &step.action {
+        let node = |id: NodeId| &self.nodes[(id.0 - 1) as usize];
+        let is_running = |id| node(id).replica.is_some() && node(id).paused == 0;
+        let is_stopped = |id| node(id).held_down > 0;
+        let action = match step.action.with_follower(&self.view(), is_running, is_stopped) {
+            Ok(action) => action,
+            Err(why) => return Ok(Some(why.to_string())),
+        };
+        match &action {
             // `unsupported_steps` reports these.
             StepAction::ClientFault(_)
             | StepAction::ServiceFault(_)

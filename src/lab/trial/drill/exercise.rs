@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use kvraft_chaos::link::Policy;
-use kvraft_chaos::released::{FaultSpec, NodeFault};
-use kvraft_chaos::{LinkSelector, Links, NodeSelector};
-use kvraft_storage::DiskFaultPolicy;
+use kvraft_chaos::released::{FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
+use kvraft_config::DiskFaultPolicy;
 
 /// Remedy for a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

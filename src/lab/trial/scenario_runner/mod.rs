@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::admin_action::{AdminTask, ResolvedAdminAction, execute, resolve};
+use super::admin_action::{AdminTask, ResolvedAdminAction, execute, resolve, with_follower};
 use super::check::TrialCheck;
 use super::history_handle::HistoryHandle;
 use super::maintenance;
@@ -243,7 +243,7 @@ impl LiveScenarioRunner {
         status: &ClusterStatus,
         messages: &mut Vec<TimedMessage>,
     ) -> Result<(), ControlError> {
-        match &step.action {
+        match &with_follower(&step.action, status)? {
             StepAction::Nothing => {}
             StepAction::ClientFault(injection) => {
                 self.inject_into_clients(index, step, injection.clone(), messages).await?;
@@ -374,7 +374,7 @@ impl LiveScenarioRunner {
         let left = until_millis.map_or(0, |until| until.saturating_sub(self.unix_millis()));
         let ends = self.elapsed() + Duration::from_millis(left);
         self.injected_faults.push(InjectedFault {
-            kind: step.text.split(' ').next().unwrap_or_default().to_owned(),
+            kind: step.command().to_owned(),
             kinds: step.action.fault_kinds(),
             what: what.clone(),
             id,

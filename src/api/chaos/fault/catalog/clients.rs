@@ -4,11 +4,11 @@ use std::sync::LazyLock;
 
 use super::syntax::Body::{Clients, Group};
 use super::syntax::{Argument, FaultCommand, ParsedFault, Values};
-use crate::FaultSpec;
 use crate::client::{
     self, CallSelector, ClientFaultKind, ClientFaultSpec, ClientInjection, Description, Filter,
     Parameter, check_client_name, validate,
 };
+use crate::{FaultSpec, NodeSelector};
 use kvraft_text::diagnostic::Diagnostic;
 use kvraft_text::spanned::SpannedText;
 use kvraft_text::units::{parse_count, parse_duration, parse_rate};
@@ -117,7 +117,7 @@ fn fault(description: &Description, values: &mut Values<'_>) -> Result<ParsedFau
     values.selectors.clients.push((spec.client.clone(), client.span()));
     for (name, word) in values.texts.clone() {
         match name {
-            "--nodes" => spec.nodes = values.nodes(name)?,
+            "--nodes" => spec.set_nodes(&values.nodes(name)?),
             "--direction" => spec.direction = word.parse(str::parse)?,
             "--method" => {
                 spec.method = Some(word.parse(str::parse::<CallSelector>)?.name().to_owned())
@@ -142,7 +142,12 @@ pub fn partition(values: &mut Values<'_>) -> Result<ParsedFault, Diagnostic> {
     let all = values.texts["GROUPS"];
     let text = all.text.strip_suffix("the rest").unwrap_or(all.text);
     let words = || text.split([',', '|', '/', ' ']).filter(|word| !word.is_empty());
-    if words().all(|word| check_client_name(word).is_err()) {
+    let follower_is_client = values.selectors.follower_is_client;
+    let client_name = |word: &str| match word.parse() {
+        Ok(NodeSelector::Follower) if !follower_is_client => None,
+        _ => check_client_name(word).ok(),
+    };
+    if words().all(|word| client_name(word).is_none()) {
         return Ok(ParsedFault::Nodes(FaultSpec::Partition { groups: values.groups("GROUPS")? }));
     }
     let mut groups = Vec::<Vec<_>>::new();
@@ -158,20 +163,20 @@ pub fn partition(values: &mut Values<'_>) -> Result<ParsedFault, Diagnostic> {
         }
         end = start + word.text.len();
         let group = groups.len() - 1;
-        match check_client_name(word.text) {
-            Ok(name) if clients.iter().any(|(other, _)| *other == name) => {
+        match client_name(word.text) {
+            Some(name) if clients.iter().any(|(other, _)| *other == name) => {
                 return Err(word.error(format!("{name} is listed twice")));
             }
-            Ok(name) => {
+            Some(name) => {
                 values.selectors.clients.push((name.clone(), word.span()));
                 clients.push((name, group));
             }
-            Err(_) => groups[group].push(values.selectors.selector(word)?),
+            None => groups[group].push(values.selectors.selector(word)?),
         }
     }
     let cut = |(name, group): (String, usize)| {
         let mut spec = ClientFaultSpec::new(name, ClientFaultKind::Cut);
-        spec.except = groups[group].clone();
+        spec.set_except(&groups[group]);
         spec
     };
     let clients = clients.into_iter().map(cut).collect();

@@ -8,7 +8,7 @@ use super::{
     NodeFault, RandomFault, Symptom,
 };
 use crate::{FaultSpec, InvalidFault, NodeSelector};
-use kvraft_storage::DiskFaultPolicy;
+use kvraft_config::DiskFaultPolicy;
 use kvraft_text::units::{parse_duration, parse_fraction};
 use kvraft_types::{NodeId, Random};
 

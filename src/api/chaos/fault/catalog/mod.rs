@@ -35,8 +35,8 @@ use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
 
 use crate::{ClockFault, FaultSpec, InvalidFault};
+use kvraft_config::DiskFaultPolicy;
 use kvraft_consensus::Lie;
-use kvraft_storage::DiskFaultPolicy;
 
 pub use corrupt::Corruption;
 pub use crash_loop::CrashLoop;

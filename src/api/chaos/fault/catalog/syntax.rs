@@ -7,7 +7,7 @@ use crate::client::ClientInjection;
 use crate::fault::netem::{self, Clause};
 use crate::link::Policy;
 use crate::{FaultSpec, Links, NodeFault, NodeSelector, SelectorParser};
-use kvraft_storage::DiskFaultPolicy;
+use kvraft_config::DiskFaultPolicy;
 use kvraft_text::diagnostic::Diagnostic;
 use kvraft_text::spanned::SpannedText;
 use kvraft_text::units::parse_positive_duration;

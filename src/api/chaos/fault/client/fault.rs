@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::spec::{ClientFaultSpec, validate};
 use crate::fault::check_options;
+use crate::released::node_selector::NodeSelector;
 use crate::{
-    ClusterProgress, ClusterView, Fault, FaultId, FaultSpec, Flap, Injection, NodeSelector,
+    ClusterProgress, ClusterView, Fault, FaultId, FaultSpec, Flap, Injection, select_nodes,
 };
 use kvraft_consensus::FaultModel;
 use kvraft_types::NodeId;
@@ -18,7 +19,7 @@ use kvraft_types::NodeId;
 pub struct ClientInjection {
     pub clients: Vec<ClientFaultSpec>,
     /// Groups of nodes, if the clients are part of a partition.
-    pub partition: Vec<Vec<NodeSelector>>,
+    pub partition: Vec<Vec<crate::NodeSelector>>,
     pub flap: Option<Flap>,
     pub duration_millis: Option<u64>,
     pub by: String,
@@ -94,7 +95,7 @@ pub fn start(
     }
     let splits_nodes = match &groups[..] {
         [] => false,
-        [group] => select(group)? != view.all,
+        [group] => select_nodes(view, group, model)? != view.all,
         _ => true,
     };
     let wish = FaultSpec::Partition { groups };

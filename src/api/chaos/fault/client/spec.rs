@@ -10,8 +10,10 @@ use super::description::{Filter, Target};
 use super::kind::{ClientFaultKind, TransientError};
 use super::method::{CallSelector, Method, PROPOSALS};
 use super::verb::Verb;
-use crate::NodeSelector;
+use crate::InvalidFault;
 use crate::link::MAX_DELAY;
+use crate::released::node_selector::NodeSelector;
+use kvraft_types::NodeId;
 
 const MAX_NAME_BYTES: usize = 40;
 const MAX_KEY_BYTES: usize = 1024;
@@ -58,6 +60,16 @@ pub struct ClientFaultSpec {
     pub skip: u64,
     /// Number of times that the fault fires before it ends. `None` for no limit.
     pub count: Option<u64>,
+    /// Place of a `follower` that is yet to be chosen. The released lists cannot hold one.
+    #[serde(skip)]
+    pub(crate) follower: Option<FollowerPlace>,
+}
+
+/// Position in one of the lists of a [`ClientFaultSpec`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FollowerPlace {
+    Nodes(usize),
+    Except(usize),
 }
 
 impl ClientFaultSpec {
@@ -75,8 +87,40 @@ impl ClientFaultSpec {
             only_deletions: false,
             skip: 0,
             count: describe(kind).target.default_count(),
+            follower: None,
         }
     }
+
+    pub(crate) fn set_nodes(&mut self, nodes: &[crate::NodeSelector]) {
+        self.nodes = without_follower(nodes);
+        self.follower = position_of_follower(nodes).map(FollowerPlace::Nodes);
+    }
+
+    pub(crate) fn set_except(&mut self, nodes: &[crate::NodeSelector]) {
+        self.except = without_follower(nodes);
+        self.follower = position_of_follower(nodes).map(FollowerPlace::Except);
+    }
+
+    pub(crate) fn replace_follower(&mut self, node: NodeId) -> Result<(), InvalidFault> {
+        let chosen = NodeSelector::Node(node);
+        match self.follower.take() {
+            Some(FollowerPlace::Nodes(_)) if self.nodes.contains(&chosen) => {
+                return Err(InvalidFault::FollowerListedTwice(node));
+            }
+            Some(FollowerPlace::Nodes(at)) => self.nodes.insert(at, chosen),
+            Some(FollowerPlace::Except(at)) => self.except.insert(at, chosen),
+            None => {}
+        }
+        Ok(())
+    }
+}
+
+fn without_follower(nodes: &[crate::NodeSelector]) -> Vec<NodeSelector> {
+    nodes.iter().filter_map(|it| NodeSelector::try_from(*it).ok()).collect()
+}
+
+fn position_of_follower(nodes: &[crate::NodeSelector]) -> Option<usize> {
+    nodes.iter().position(|it| *it == crate::NodeSelector::Follower)
 }
 
 /// Returns the calls that a fault selects, or `None` if it acts on no single calls.
@@ -134,7 +178,8 @@ impl fmt::Display for ClientFaultSpec {
     }
 }
 
-/// Accepts a name that cannot be mistaken for a node, a role or a link in a partition.
+/// Accepts a name that cannot be mistaken for a node, a role or a link in a partition. The
+/// exception is `follower`, which releases accept as a name.
 pub fn check_client_name(name: &str) -> Result<String, String> {
     let is_valid = name.len() <= MAX_NAME_BYTES
         && name.starts_with(|c: char| c.is_ascii_alphabetic())

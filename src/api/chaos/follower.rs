@@ -1,0 +1,111 @@
+//! The selector `follower`, which the sender of a request replaces with the ID of one follower.
+//!
+//! The other roles name a fixed set of nodes, and the supervisor resolves them. This one is a
+//! choice, and depends on the command: `kill` needs a follower that runs, `start` one that does
+//! not. A supervisor gets only the ID, so that of any release understands the request.
+
+use crate::catalog::ParsedFault;
+use crate::client::ClientInjection;
+use crate::{ClusterView, FaultSpec, InvalidFault, LinkSelector, Links, NodeSelector};
+use kvraft_types::NodeId;
+
+/// Returns a follower: if possible a preferred one, and then a voter. The lowest ID decides the
+/// rest.
+pub fn choose(
+    view: &ClusterView,
+    is_preferred: impl Fn(NodeId) -> bool,
+) -> Result<NodeId, InvalidFault> {
+    let followers = view.all.iter().copied().filter(|node| Some(*node) != view.leader);
+    let best = followers.min_by_key(|node| (!is_preferred(*node), !view.voters.contains(node)));
+    best.ok_or(InvalidFault::NoFollower)
+}
+
+/// Request, or a part of one, that may contain [`NodeSelector::Follower`].
+pub trait SelectsNodes {
+    fn selects_follower(&self) -> bool;
+
+    /// Fails where the parser would refuse the ID of `node` in the place of the word.
+    fn replace_follower(&mut self, node: NodeId) -> Result<(), InvalidFault>;
+}
+
+/// Replaces `follower` among selectors that must all differ.
+pub fn replace<'s>(
+    selectors: impl IntoIterator<Item = &'s mut NodeSelector>,
+    node: NodeId,
+) -> Result<(), InvalidFault> {
+    let mut is_listed = false;
+    let mut is_replaced = false;
+    for selector in selectors {
+        is_listed |= *selector == NodeSelector::Node(node);
+        if *selector == NodeSelector::Follower {
+            *selector = NodeSelector::Node(node);
+            is_replaced = true;
+        }
+    }
+    if is_listed && is_replaced { Err(InvalidFault::FollowerListedTwice(node)) } else { Ok(()) }
+}
+
+fn is_among<'s>(selectors: impl IntoIterator<Item = &'s NodeSelector>) -> bool {
+    selectors.into_iter().any(|it| *it == NodeSelector::Follower)
+}
+
+impl SelectsNodes for FaultSpec {
+    fn selects_follower(&self) -> bool {
+        match self {
+            Self::Partition { groups } => is_among(groups.iter().flatten()),
+            Self::Isolate { nodes } | Self::Node { nodes, .. } => is_among(nodes),
+            Self::OneWay { from, to } => is_among(from) || is_among(to),
+            Self::Bridge { node } => is_among([node]),
+            Self::Link { links: Links::These(links), .. } => {
+                links.iter().any(|link| is_among([&link.from, &link.to]))
+            }
+            Self::Link { links: Links::All, .. } | Self::Rings | Self::Hidden => false,
+        }
+    }
+
+    fn replace_follower(&mut self, node: NodeId) -> Result<(), InvalidFault> {
+        match self {
+            Self::Partition { groups } => replace(groups.iter_mut().flatten(), node),
+            Self::Isolate { nodes } | Self::Node { nodes, .. } => replace(nodes, node),
+            Self::OneWay { from, to } => replace(from, node).and(replace(to, node)),
+            Self::Bridge { node: bridge } => replace([bridge], node),
+            Self::Link { links: Links::These(links), .. } => {
+                for LinkSelector { from, to, .. } in links {
+                    replace([from, to], node)
+                        .or(Err(InvalidFault::FollowerLinkedToItself(node)))?;
+                }
+                Ok(())
+            }
+            Self::Link { links: Links::All, .. } | Self::Rings | Self::Hidden => Ok(()),
+        }
+    }
+}
+
+impl SelectsNodes for ClientInjection {
+    fn selects_follower(&self) -> bool {
+        is_among(self.partition.iter().flatten())
+            || self.clients.iter().any(|spec| spec.follower.is_some())
+    }
+
+    fn replace_follower(&mut self, node: NodeId) -> Result<(), InvalidFault> {
+        // In a partition with clients, it is the supervisor that refuses a node in two groups.
+        self.partition.iter_mut().flatten().try_for_each(|selector| replace([selector], node))?;
+        self.clients.iter_mut().try_for_each(|spec| spec.replace_follower(node))
+    }
+}
+
+impl SelectsNodes for ParsedFault {
+    fn selects_follower(&self) -> bool {
+        match self {
+            Self::Nodes(spec) => spec.selects_follower(),
+            Self::Clients(injection) => injection.selects_follower(),
+        }
+    }
+
+    fn replace_follower(&mut self, node: NodeId) -> Result<(), InvalidFault> {
+        match self {
+            Self::Nodes(spec) => spec.replace_follower(node),
+            Self::Clients(injection) => injection.replace_follower(node),
+        }
+    }
+}
