@@ -14,10 +14,10 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{Backend, ClientPort};
-use kvraft_client::{Client, ClientError, EndpointState, Options};
+use kvraft_client::{ClientError, EndpointState, Options};
 use kvraft_control::Refused;
 use kvraft_net::login::{Login, PLACEHOLDER_TOKEN, token_or_log_in};
-use kvraft_store_client::StoreClient;
+use kvraft_store_client::{Access, StoreClient};
 use kvraft_types::NodeId;
 
 /// Time limit for a request. A node without a quorum uses all of it before it refuses.
@@ -57,18 +57,19 @@ pub async fn connect(
                 login => login,
             };
             let options = Options { timeout, ..Options::default() };
-            let client = Client::connect_to_cluster(Some(config.id), &[place], options, tls).await;
+            let access = Access { cluster: Some(config.id), tls, login, nodes_may_lie: false };
+            let client = access.connect(&[place], options).await;
             let client = client.map_err(|error| unreachable(connect_problem(&error)))?;
             if client.place_of(node).await.is_none() {
                 return Err(ConnectError::OtherNode(node));
             }
-            client.set_login(login);
             Ok(client.into())
         }
         ClientPort::Grpc(address) => {
             let options = kvraft_etcd_client::Options { timeout, ..Default::default() };
-            let client = kvraft_etcd_client::Client::new([address.to_string()], options);
-            Ok(client.map_err(unreachable)?.with_login(login).into())
+            let access = Access { login, ..Access::default() };
+            let client = access.etcd_client([address.to_string()], options);
+            Ok(client.map_err(unreachable)?.into())
         }
     }
 }

@@ -12,8 +12,8 @@ use kvraft_config::{ClusterDirectory, Endpoint, PeerEndpoint};
 use kvraft_control::SupervisorClient;
 use kvraft_evidence::keys::public_keys_file;
 use kvraft_net::tls::Credentials;
-use kvraft_store_client::StoreClient;
 use kvraft_store_client::probe::{self, Connected};
+use kvraft_store_client::{Access, StoreClient};
 use kvraft_types::NodeId;
 
 /// Time limit for connecting to a cluster whose supervisor is gone, and which is probably down.
@@ -31,14 +31,14 @@ pub struct Route<'a> {
     directory: Option<ClusterDirectory>,
     /// The only node to contact, if one was named.
     node: Option<NodeId>,
-    tls: Option<Credentials>,
+    access: Access,
     /// The client, if it speaks the native protocol.
     native: Option<Client>,
 }
 
 impl<'a> Route<'a> {
     fn new(cluster: &'a ClusterHandle, directory: Option<ClusterDirectory>) -> Route<'a> {
-        Route { cluster, directory, node: None, tls: None, native: None }
+        Route { cluster, directory, node: None, access: Access::default(), native: None }
     }
 
     pub fn selection(&self) -> &Arc<Selection> {
@@ -47,7 +47,7 @@ impl<'a> Route<'a> {
 
     /// Returns the credentials for further connections.
     pub fn tls(&self) -> Option<&Credentials> {
-        self.tls.as_ref()
+        self.access.tls.as_ref()
     }
 
     /// Returns a client with connections of its own.
@@ -55,15 +55,8 @@ impl<'a> Route<'a> {
         let Some(first) = &self.native else {
             return Ok(etcd_api::client(self.cluster, options.timeout)?.0.into());
         };
-        let login = self.cluster.login()?;
-        let id = first.expected_cluster();
-        match Client::connect_to_cluster(id, &first.places(), options.clone(), self.tls.clone())
-            .await
-        {
-            Ok(client) => {
-                client.set_login(login);
-                Ok(client.into())
-            }
+        match self.access.connect(&first.places(), options.clone()).await {
+            Ok(client) => Ok(client.into()),
             Err(error) => Err(self.diagnose(error).await),
         }
     }
@@ -117,33 +110,29 @@ pub async fn to_store(
     }
     let endpoints = &cluster.selection.endpoints;
     let mut places: Vec<_> = endpoints.iter().map(Endpoint::place).collect();
-    let mut id = None;
     let mut route = Route { node, ..Route::new(cluster, None) };
     if endpoints.is_empty() {
         let configs = cluster.configurations()?;
-        id = configs.first().map(|config| config.cluster);
+        route.access.cluster = configs.first().map(|config| config.cluster);
         let all: Vec<_> = configs.into_iter().map(|config| (config.node, config.client)).collect();
         places.extend(select_addresses(&all, node)?.into_iter().map(PeerEndpoint::Address));
         let directory = route.directory.insert(cluster.directory()?);
+        route.access.nodes_may_lie = public_keys_file(directory.path()).exists();
         if !supervision::is_listening(directory).await {
             options.connect_timeout = options.connect_timeout.min(DOWN_CONNECT_TIMEOUT);
         }
     }
-    route.tls = cluster.credentials(route.directory.as_ref())?;
-    let login = cluster.login()?;
+    route.access.tls = cluster.credentials(route.directory.as_ref())?;
+    route.access.login = cluster.login()?;
     crate::check_schemes(&cluster.selection.endpoints, route.tls())?;
     let limit = options.connect_timeout;
-    let native = Client::connect_to_cluster(id, &places, options, route.tls.clone());
+    let native = route.access.connect(&places, options);
     let connected = probe::connect(endpoints, route.tls(), limit, native).await;
     let client = match connected {
         Ok(Connected::Kvraft(mut client)) => {
-            if route.directory.as_ref().is_some_and(|it| public_keys_file(it.path()).exists()) {
-                client.expect_liars();
-            }
             if let Some(node) = node.filter(|_| route.directory.is_none()) {
-                client = restrict_to_node(&client, node, timeout, route.tls.clone()).await?;
+                client = restrict_to_node(&client, node, timeout, &route.access).await?;
             }
-            client.set_login(login);
             route.native = Some(client.clone());
             client.into()
         }
@@ -152,7 +141,7 @@ pub async fn to_store(
                 let survey = EtcdCluster::new(cluster, &client)?.survey().await?;
                 client = etcd_cluster::contact(&survey, node)?.client.clone();
             }
-            with_timeout(&client, timeout).with_login(login).into()
+            with_timeout(&client, timeout).with_login(route.access.login.clone()).into()
         }
         Err(error) => return Err(route.diagnose(error).await),
     };
@@ -164,7 +153,7 @@ async fn restrict_to_node(
     client: &Client,
     node: NodeId,
     timeout: Duration,
-    tls: Option<Credentials>,
+    access: &Access,
 ) -> Result<Client, HandleError> {
     let Some(place) = client.place_of(node).await else {
         let silent = client.endpoints().into_iter().filter_map(|status| match status.state {
@@ -174,5 +163,5 @@ async fn restrict_to_node(
         return Err(HandleError::NotAnEndpoint { node, silent: silent.collect() });
     };
     let options = Options { timeout, ..Options::default() };
-    Ok(Client::connect_to(&[place], options, tls).await?)
+    Ok(access.connect(&[place], options).await?)
 }

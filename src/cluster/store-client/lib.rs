@@ -1,6 +1,7 @@
 //! One client for the data of kvraft and of etcd. It returns the native client's results for both,
 //! so a command prints the same for both. [`probe`] finds out which of them serves some endpoints.
 
+mod access;
 mod etcd;
 pub mod messages;
 pub mod probe;
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+pub use access::Access;
 use etcd::EtcdStore;
 use kvraft_client::load_generator::Target;
 use kvraft_client::{CasResponse, Client, ClientError, DeleteResponse, Range, RangeResponse};

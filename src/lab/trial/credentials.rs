@@ -13,6 +13,7 @@ use kvraft_etcd_client::{Client, Kind, Options};
 use kvraft_net::login::Login;
 use kvraft_net::tls::{Credentials, cluster_credentials};
 use kvraft_protocol::KeyValueClient;
+use kvraft_store_client::Access;
 use kvraft_supervisor::remote::ClientAccess;
 use kvraft_types::ClusterId;
 
@@ -116,11 +117,16 @@ impl ClientCredentials {
             let host = text.as_ref().parse().ok().and_then(|address| self.host_at(address));
             host.map_or_else(|| text.as_ref().to_owned(), String::from)
         });
-        let client = Client::with_tls(endpoints, options, self.tls.as_ref())?;
-        if let Some(cluster) = self.cluster {
-            client.expect_cluster(cluster);
+        self.access().etcd_client(endpoints, options)
+    }
+
+    fn access(&self) -> Access {
+        Access {
+            cluster: self.cluster,
+            tls: self.tls.clone(),
+            login: self.login.clone(),
+            nodes_may_lie: !self.witnesses.is_empty(),
         }
-        Ok(client.with_login(self.login.clone()))
     }
 }
 
@@ -138,15 +144,8 @@ pub(super) async fn connect(
         connect_timeout,
         max_in_flight: 1,
     };
-    let ClientCredentials { cluster, tls, login, witnesses, .. } = credentials;
+    let witnesses = &credentials.witnesses;
     let addresses = if witnesses.is_empty() { std::slice::from_ref(address) } else { witnesses };
     let places: Vec<_> = addresses.iter().map(|it| credentials.place_of(it)).collect();
-    let client = kvraft_client::Client::connect_to_cluster(*cluster, &places, options, tls.clone())
-        .await
-        .ok()?;
-    client.set_login(login.clone());
-    if !witnesses.is_empty() {
-        client.expect_liars();
-    }
-    Some(client)
+    credentials.access().connect(&places, options).await.ok()
 }
