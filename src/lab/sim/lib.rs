@@ -112,6 +112,19 @@ pub struct Report {
     pub story: Vec<String>,
 }
 
+/// Report with the time of each line of its trace, for which the released [`Report`] has no field.
+pub struct TimedReport {
+    pub report: Report,
+    pub line_times: Vec<Instant>,
+}
+
+impl TimedReport {
+    fn new(report: Report, trace: trace::Trace) -> TimedReport {
+        let line_times = trace.times().to_vec();
+        TimedReport { report: Report { story: trace.into_lines(), ..report }, line_times }
+    }
+}
+
 /// Draws the schedule of `seed`.
 pub fn draw(seed: u64, options: &SimulationOptions) -> Schedule {
     // The operator's procedures replace a minority of the hosts, which takes three.
@@ -128,7 +141,7 @@ pub fn run(seed: u64, plan: &SimulationOptions) -> Report {
 }
 
 /// Runs `schedule` with the core `C`.
-fn simulate<C: SimulatedCore>(schedule: Schedule, tracing: bool) -> Report {
+fn simulate<C: SimulatedCore>(schedule: Schedule, tracing: bool) -> TimedReport {
     let (seed, nodes) = (schedule.seed, schedule.nodes);
     let mut report = Report {
         seed,
@@ -151,7 +164,7 @@ fn simulate<C: SimulatedCore>(schedule: Schedule, tracing: bool) -> Report {
         Ok(simulation) => simulation,
         Err(broken) => {
             report.broken = Some((broken, Instant::default()));
-            return report;
+            return TimedReport { report, line_times: Vec::new() };
         }
     };
     let result = catch_unwind(AssertUnwindSafe(|| {
@@ -180,8 +193,7 @@ fn simulate<C: SimulatedCore>(schedule: Schedule, tracing: bool) -> Report {
     report.digest = simulation.digest;
     report.findings =
         simulation.stage.take().map(SimScenarioRunner::into_findings).unwrap_or_default();
-    report.story = simulation.story.into_lines();
-    report
+    TimedReport::new(report, simulation.story)
 }
 
 fn begin<C: SimulatedCore>(

@@ -20,8 +20,9 @@
 
 use std::time::Duration;
 
+use super::core_choice::run_timed;
 use super::schedule::{OperatorRequest, Schedule, SimFault, Target};
-use super::{Algorithm, Report, Simulate};
+use super::{Algorithm, Report, Simulate, TimedReport};
 use kvraft_types::{Instant, NodeId};
 
 /// Maximum number of runs spent on one failure.
@@ -48,6 +49,15 @@ pub fn shrink_with(
     schedule: Schedule,
     progress: &mut dyn FnMut(usize),
 ) -> Option<(Schedule, Report)> {
+    shrink_timed(algorithm, schedule, progress).map(|(schedule, timed)| (schedule, timed.report))
+}
+
+/// Same as [`shrink_with`], with the times of the trace.
+pub fn shrink_timed(
+    algorithm: Algorithm,
+    schedule: Schedule,
+    progress: &mut dyn FnMut(usize),
+) -> Option<(Schedule, TimedReport)> {
     let report = algorithm.run_schedule(schedule.clone(), false);
     let signature = failure_signature(&schedule, &report)?;
     let mut shrinking =
@@ -60,7 +70,7 @@ pub fn shrink_with(
         shrinking.drop_nodes();
         shrinking.simplify();
         if shrinking.best == before || shrinking.runs >= MAX_RUNS {
-            let traced = algorithm.run_schedule(shrinking.best.clone(), true);
+            let traced = run_timed(algorithm, shrinking.best.clone(), true);
             return Some((shrinking.best, traced));
         }
     }

@@ -9,6 +9,8 @@ use kvraft_types::Instant;
 pub struct Trace {
     enabled: bool,
     lines: Vec<String>,
+    /// Time of each line's event.
+    times: Vec<Instant>,
 }
 
 /// Maximum number of lines, more than anyone would read.
@@ -17,7 +19,7 @@ const MAX_LINES: usize = 200_000;
 impl Trace {
     /// Creates a trace, which records lines only if `enabled` is true.
     pub fn new(enabled: bool) -> Trace {
-        Trace { enabled, lines: Vec::new() }
+        Trace { enabled, ..Trace::default() }
     }
 
     /// Adds an event with its time, if the trace is wanted.
@@ -25,6 +27,7 @@ impl Trace {
         if self.enabled && self.lines.len() < MAX_LINES {
             let mut line = String::new();
             let _ = write!(line, "{:>10.3} ms  {}", now.0.as_secs_f64() * 1e3, describe());
+            self.times.push(now);
             self.lines.push(line);
         }
     }
@@ -32,6 +35,7 @@ impl Trace {
     /// Adds a line that belongs to the latest event.
     pub fn add(&mut self, line: String) {
         if self.enabled && self.lines.len() < MAX_LINES {
+            self.times.push(self.times.last().copied().unwrap_or_default());
             self.lines.push(line);
         }
     }
@@ -44,6 +48,10 @@ impl Trace {
     /// Returns true if the trace is wanted.
     pub fn is_wanted(&self) -> bool {
         self.enabled
+    }
+
+    pub(crate) fn times(&self) -> &[Instant] {
+        &self.times
     }
 
     /// Returns all lines.

@@ -14,12 +14,13 @@ use super::kv::{Kv, unexpected_response};
 use super::snapshot::{self, CLUSTER_VERSION};
 use super::status::{self, denied};
 use kvraft_access::Action;
+use kvraft_evidence::keys::split_key;
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::{
     Alarm, AlarmKind, AlarmUpdate, CancelCheck, Operation, OperationResult, StateMachine,
 };
 use kvraft_protocol::etcd::{signed, unsigned};
-use kvraft_protocol::{AdminRequest, AdminResult, unsupported};
+use kvraft_protocol::{AdminRequest, AdminResult};
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_schema::pb::etcdserverpb::alarm_request::AlarmAction;
 use kvraft_schema::pb::etcdserverpb::downgrade_request::DowngradeAction;
@@ -164,8 +165,8 @@ impl Maintenance {
     async fn take_snapshot(&self) -> Result<(), Status> {
         match self.backend.order(AdminRequest::TakeSnapshot, SNAPSHOT_TIMEOUT).await {
             AdminResult::Done(_) => Ok(()),
-            // No retry can help.
-            AdminResult::Refused { message, .. } if message.starts_with(&unsupported("")) => {
+            // Such a cluster takes no snapshots on request, so no retry can help.
+            AdminResult::Refused { message, .. } if self.is_byzantine() => {
                 Err(Status::failed_precondition(format!("etcdserver: {message}")))
             }
             AdminResult::Refused { message, .. } => {
@@ -173,6 +174,12 @@ impl Maintenance {
             }
             AdminResult::Unknown(_) => Err(status::timed_out()),
         }
+    }
+
+    /// Only the members of a Byzantine cluster have public keys.
+    fn is_byzantine(&self) -> bool {
+        let addresses = self.backend.status().consensus.configuration.addresses;
+        addresses.values().any(|address| split_key(address).0.is_some())
     }
 
     async fn hash(

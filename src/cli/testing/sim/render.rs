@@ -14,7 +14,8 @@ use crate::output::{self, Format, Table};
 use kvraft_advice::Command;
 use kvraft_scenario::Finding;
 use kvraft_sim::schedule::FaultTrigger;
-use kvraft_sim::{Algorithm, Report, Schedule, SimulationOptions, coverage, format};
+use kvraft_sim::{Algorithm, Report, Schedule, SimulationOptions, TimedReport, coverage, format};
+use kvraft_types::Instant;
 
 #[derive(Serialize)]
 struct SummaryJson<'a> {
@@ -303,24 +304,21 @@ const MIN_SKIPPED_LINES: usize = 100;
 
 /// Returns how many lines to skip because they come more than 100 ms before the first fault. Short
 /// traces are printed in full.
-fn quiet_lines(schedule: &Schedule, trace: &[String]) -> usize {
+fn quiet_lines(schedule: &Schedule, line_times: &[Instant]) -> usize {
     let begins = schedule.faults.iter().map(|fault| match fault.when {
         FaultTrigger::At(at) => at,
         FaultTrigger::AfterElection { .. } => Duration::ZERO,
     });
     let first = begins.min().unwrap_or_default().saturating_sub(Duration::from_millis(100));
-    let is_before = |entry: &&String| {
-        let at = entry.trim_start().split(' ').next().and_then(|at| at.parse::<f64>().ok());
-        at.is_none_or(|at| at < first.as_secs_f64() * 1e3)
-    };
-    let quiet = trace.iter().take_while(is_before).count();
+    let quiet = line_times.iter().take_while(|at| at.0 < first).count();
     if quiet < MIN_SKIPPED_LINES { 0 } else { quiet }
 }
 
 /// Prints a reduced failure: the circumstances, the trace and the broken rule.
-pub fn print_shrunk(schedule: &Schedule, report: &Report, whole: bool) -> Result<(), Failure> {
+pub fn print_shrunk(schedule: &Schedule, timed: &TimedReport, whole: bool) -> Result<(), Failure> {
+    let TimedReport { report, line_times } = timed;
     print_schedule(schedule)?;
-    let skipped = if whole { 0 } else { quiet_lines(schedule, &report.story) };
+    let skipped = if whole { 0 } else { quiet_lines(schedule, line_times) };
     if skipped > 0 {
         line(&format!("  … {skipped} lines before anything goes wrong: --trace shows them"))?;
     }

@@ -69,7 +69,7 @@ pub(crate) fn simulate<C: SimulatedCore>(
     schedule: &Schedule,
     tracing: bool,
     report: Report,
-) -> Report {
+) -> crate::TimedReport {
     let has_slow_link = schedule.seed % 4 == 3;
     let nodes = if has_slow_link { 3 } else { schedule.nodes | 1 };
     let mut world = World::<C>::new(schedule, nodes, tracing);
@@ -81,14 +81,14 @@ pub(crate) fn simulate<C: SimulatedCore>(
     if let Some(broken) = &broken {
         world.note(format!("✗ {}: {}", broken.rule.name, broken.how));
     }
-    Report {
+    let report = Report {
         nodes,
         broken: broken.map(|broken| (broken, world.now)),
         steps: world.steps,
         lived: world.now.0,
         acknowledged: world.acknowledged,
         digest: world.random.bits() ^ world.steps,
-        story: world.story.into_lines(),
         ..report
-    }
+    };
+    crate::TimedReport::new(report, world.story)
 }
