@@ -5,7 +5,6 @@ pub mod down;
 pub mod engine_options;
 pub mod events;
 pub mod fork;
-pub mod health;
 pub mod host_data;
 pub mod kubernetes;
 pub mod leader;
@@ -15,7 +14,6 @@ pub mod member;
 pub mod node;
 pub mod options;
 mod ports;
-mod programs;
 pub mod recover;
 pub mod restart;
 pub mod run;
@@ -30,7 +28,6 @@ pub mod wait;
 
 use super::Global;
 
-pub use run::TemporaryCluster;
 pub use status::endpoint as short_address;
 pub use up::warn_about_size;
 

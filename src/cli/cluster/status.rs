@@ -123,7 +123,7 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
         "cluster {}: {running} of {} nodes {}, {leader}, {}, transport {}{}{}{}{}",
         remote.map_or_else(|| status.name.clone(), |_| status.cluster.0.to_string()),
         status.nodes.len(),
-        super::health::word_for_running(health),
+        crate::common::health::word_for_running(health),
         health,
         status.transport.as_str(),
         if tls == TlsMode::Off { String::new() } else { format!(", TLS {tls}") },
@@ -172,7 +172,7 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
         output::paragraph(ports::line(status))?;
         disk::warn_if_full(status);
     }
-    super::health::warn(global, health);
+    crate::common::health::warn(global, health);
     let faults = match status.faults {
         0 => None,
         1 => Some("an injected fault is".to_owned()),

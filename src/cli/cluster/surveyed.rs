@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::health;
 use crate::Global;
+use crate::common::health;
 use crate::common::units::short_size;
 use crate::failure::Failure;
 use crate::output::{self, Format, Table};

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use super::engine_options::EngineOptions;
 use super::settings::new_config;
-use super::{down, health, status};
+use super::{down, status};
 use crate::Global;
 use crate::common::interrupt::Interrupt;
 use crate::common::units::{parse_positive_duration, short_duration};
+use crate::common::{health, programs};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use kvraft_config::{
@@ -144,10 +145,10 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     } else {
         let settings = command.engine.resolve(&mut config).await?;
         check_config(settings.engine(), &launch::with_requested(&config, &wanted))?;
-        super::programs::check_present()?;
+        programs::check_present()?;
         save_engine(&directory, &settings)?;
     }
-    super::programs::warn_if_outdated();
+    programs::warn_if_outdated();
     let (config, new) = launch::create(&home, &config, &wanted)?;
     warn_about_size(config.nodes as usize, config.fault_model());
     if config.durability == Durability::None {

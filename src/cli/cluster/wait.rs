@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use super::{health, status, surveyed};
+use super::{status, surveyed};
 use crate::Global;
+use crate::common::health;
 use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use tokio::sync::{Notify, OnceCell, Semaphore};
 
+use crate::api_server::{ApiServerAccess, ClientView};
 use crate::errors::Engine;
 use crate::faults::{Claim, Faults};
 use crate::known_tokens::Tokens;
-use crate::kubernetes::{ApiServerAccess, ClientView};
 use crate::leases::Leases;
 use crate::recorder::Recorder;
 use crate::tls::RelayTls;

@@ -23,6 +23,7 @@
 //!
 //! The relay is a process of its own, so connections and faults outlive the supervisor.
 
+mod api_server;
 mod body;
 mod call_summary;
 mod client;

@@ -1,6 +1,7 @@
 //! Final checks after the last fault: the cluster must recover, and all data must be there.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -75,6 +76,7 @@ pub async fn run_final_checks(
     load: LoadGenerator,
     history_handle: &HistoryHandle,
     monitor: &LeaderMonitor,
+    evidence_beside: Option<&Path>,
 ) -> FinalChecks {
     let began = history_handle.began_unix_millis();
     let (recovery, cut_off) =
@@ -108,7 +110,10 @@ pub async fn run_final_checks(
     checks.expectations.push(TrialCheck::new(EQUAL_REPLICAS, compared));
     checks.expectations.push(match may_lie {
         false => monitor.one_leader_a_term(),
-        true => TrialCheck::new("evidence", super::convictions::check(supervisor).await),
+        true => TrialCheck::new(
+            "evidence",
+            super::convictions::check(supervisor, evidence_beside).await,
+        ),
     });
     checks
 }

@@ -50,7 +50,7 @@ pub mod check;
 pub mod client;
 mod completion;
 pub mod connector;
-mod convictions;
+pub mod convictions;
 pub mod credentials;
 mod deprecated;
 pub mod disruptions;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use super::check::{TrialCheck, TrialError};
@@ -39,13 +40,23 @@ pub struct TrialOptions {
     pub joins: u64,
     /// Whether the workload `kubernetes` may compact.
     pub compaction: Compaction,
+    /// Report beside which the caller copies the evidence against liars. Checks name the copies.
+    pub evidence_beside: Option<PathBuf>,
 }
 
 impl TrialOptions {
     /// Returns the settings for faults that neither add nodes nor compact.
     pub fn new(seed: u64, workload: Workload, history: Option<Box<dyn Write>>) -> TrialOptions {
         let compaction = Compaction::Never;
-        TrialOptions { seed, workload, history, prefix: "verify/", joins: 0, compaction }
+        TrialOptions {
+            seed,
+            workload,
+            history,
+            prefix: "verify/",
+            joins: 0,
+            compaction,
+            evidence_beside: None,
+        }
     }
 
     fn start_history(&mut self, nodes: &[NodeEndpoints]) -> HistoryHandle {
@@ -143,8 +154,16 @@ impl Trial {
             self;
         let FinalChecks { worked, expectations: final_checks, seen } = match &target {
             Target::Supervisor(supervisor) => {
-                final_checks::run_final_checks(supervisor, &nodes, load, &history_handle, &monitor)
-                    .await
+                let evidence_beside = options.evidence_beside.as_deref();
+                final_checks::run_final_checks(
+                    supervisor,
+                    &nodes,
+                    load,
+                    &history_handle,
+                    &monitor,
+                    evidence_beside,
+                )
+                .await
             }
             Target::Foreign(etcd) => {
                 // The operator may have stopped a member, so its silence is no violation.

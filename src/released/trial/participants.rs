@@ -229,7 +229,8 @@ pub async fn run_final_checks(
     history_handle: &HistoryHandle,
     monitor: &LeaderMonitor,
 ) -> FinalChecks {
-    final_checks::run_final_checks(supervisor, known, load.0, &history_handle.0, &monitor.0).await
+    final_checks::run_final_checks(supervisor, known, load.0, &history_handle.0, &monitor.0, None)
+        .await
 }
 
 // The released types implement `Drop`. The values inside them do the work.

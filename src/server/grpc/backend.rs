@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::LocalBoxFuture;
 use futures::{FutureExt, TryFutureExt};
 
-use super::watch::Hub;
+use super::watch::hub::Hub;
 use kvraft_access::LocalReplica;
 use kvraft_config::quota::Quota;
 use kvraft_kv::{Answer, Query, StateMachine};

@@ -61,7 +61,10 @@ fn modules_on_cycles(files: &[(String, String)]) -> Vec<String> {
     };
     let mut edges = BTreeSet::new();
     for (from, named) in &paths {
-        let targets = named.iter().filter_map(definition).filter(|to| !from.starts_with(to));
+        // A path depends on the module that re-exports an item, and on the one that defines it.
+        let exporters = named.iter().filter_map(|path| Some(file_of(path)?.0));
+        let definitions = named.iter().filter_map(definition);
+        let targets = exporters.chain(definitions).filter(|to| !from.starts_with(to));
         edges.extend(targets.map(|to| (from, to)));
     }
     loop {
@@ -89,4 +92,12 @@ fn a_cycle_is_found_however_it_is_written() {
         let files = files.map(|(name, text)| (format!("src/store/kv/{name}.rs"), text.to_owned()));
         assert_eq!(modules_on_cycles(&files), ["kv/a", "kv/b"], "{text}");
     }
+}
+
+#[test]
+fn a_cycle_through_a_re_export_is_found() {
+    let files =
+        [("a", "use crate::b::C;"), ("b/mod", "use crate::a::A; pub use c::C;"), ("b/c", "")];
+    let files = files.map(|(name, text)| (format!("src/store/kv/{name}.rs"), text.to_owned()));
+    assert_eq!(modules_on_cycles(&files), ["kv/a", "kv/b"]);
 }

@@ -3,10 +3,11 @@
 use serde::Serialize;
 
 use super::{ClusterRecoverOutput, Recover};
+use crate::Global;
+use crate::common::health;
 use crate::failure::CommandResult;
 use crate::failure::maintenance::finish_recovery;
 use crate::output::{self, Format, format_ids};
-use crate::{Global, cluster};
 use kvraft_handle::recovery::Refill;
 use kvraft_supervisor::recover::{RecoveryPlan, RecoveryResult};
 use kvraft_types::NodeId;
@@ -39,7 +40,7 @@ pub(super) async fn run(
             output::hint(finish_recovery(refill.nodes, &global.kvctl()).to_string());
         } else {
             let refilled = refill.run(command.timeout).await?;
-            cluster::health::warn(global, &refilled.health);
+            health::warn(global, &refilled.health);
             added = refilled.added;
             commands = refilled.commands;
         }

@@ -263,6 +263,6 @@ async fn start(global: &Global, timeout: Duration) -> Result<(), Failure> {
             global.command("cluster logs"),
         )
     })?;
-    crate::cluster::health::warn(global, &report.health);
+    crate::common::health::warn(global, &report.health);
     Ok(())
 }

@@ -9,8 +9,8 @@ mod terminal;
 
 use std::time::Duration;
 
-use crate::cluster::TemporaryCluster;
 use crate::common::interrupt::Interrupt;
+use crate::common::temporary_cluster::TemporaryCluster;
 use crate::failure::{Exit, Failure};
 use kvraft_config::ClusterConfig;
 use kvraft_control::ClusterStatus;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::Global;
-use crate::cluster::health;
+use crate::common::health;
 use crate::failure::{Exit, Failure};
 use crate::output::Progress;
 use kvraft_control::SupervisorClient;

@@ -16,6 +16,8 @@ use std::time::Duration;
 use futures::future::OptionFuture;
 
 use self::faults::{Remote, Target};
+use crate::Global;
+use crate::common::health;
 use crate::common::interrupt::Interrupt;
 use crate::common::units;
 use crate::failure::{CommandResult, Failure};
@@ -24,7 +26,6 @@ use crate::testing::check::{CheckResult, render as checked};
 use crate::testing::experiment::accept::AcceptArgs;
 use crate::testing::experiment::output_files::{self, OutputFileArgs, OutputFiles};
 use crate::testing::experiment::{Terminal, Wording, exit_code, start};
-use crate::{Global, cluster};
 use kvraft_chaos::FaultKind;
 use kvraft_checker::judge;
 use kvraft_config::ClusterDirectory;
@@ -321,7 +322,7 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
         let (cluster, trial) = match started.await {
             Ok(started) => started,
             Err(error) => {
-                return Err(cluster::health::explain(global, &supervisor, error.into()).await);
+                return Err(health::explain(global, &supervisor, error.into()).await);
             }
         };
         let wording = Wording {

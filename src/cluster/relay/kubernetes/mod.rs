@@ -12,16 +12,13 @@
 //! apply as they are. The relay makes up only answers that the server gives too (`answers.rs`),
 //! and passes on whatever it cannot read. It records no header, no query and no body.
 
-mod access;
 mod answers;
 mod encoding;
 mod exchange;
-mod history;
 mod record;
 mod request;
 mod tokens;
 mod upgrade;
-mod view;
 mod watch;
 
 use std::rc::Rc;
@@ -32,8 +29,6 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::client::Connection;
-pub use access::ApiServerAccess;
-pub use view::ClientView;
 
 /// Returns an error if the request's stream or connection has broken.
 pub async fn answer(

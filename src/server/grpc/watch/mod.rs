@@ -55,7 +55,7 @@
 //! before that revision. Later releases of etcd 3.5 do not answer at all.
 
 mod feed;
-mod hub;
+pub(crate) mod hub;
 mod index;
 mod interval_tree;
 mod message;

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::lint::load;
-use crate::cluster::TemporaryCluster;
 use crate::cluster::engine_options::EngineOptions;
 use crate::common::interrupt::Interrupt;
+use crate::common::temporary_cluster::TemporaryCluster;
 use crate::failure::{CommandResult, Failure};
 use crate::testing::experiment::accept::AcceptArgs;
 use crate::testing::experiment::output_files::{self, OutputFileArgs, OutputFiles};
@@ -30,13 +30,14 @@ use kvraft_scenario::Scenario;
 use kvraft_scenario::lint::{check_cluster, check_leaderless};
 use kvraft_supervisor::engine::Feature;
 use kvraft_supervisor::launch::StartOptions;
+use kvraft_trial::convictions::evidence_copy;
 use kvraft_trial::engine_fit::check_engine;
 use kvraft_trial::experiment::Experiment;
 use kvraft_trial::experiment::cluster::RunningCluster;
 use kvraft_trial::experiment::watchdog::SupervisorWatchdog;
 use kvraft_trial::program_link::check_without_program;
 use kvraft_trial::scenario_faults::{self, ScenarioFaults, ScenarioResult};
-use kvraft_trial::{Trial, TrialCheck, TrialOptions, TrialVerdict, maintenance};
+use kvraft_trial::{Trial, TrialOptions, TrialVerdict, maintenance};
 use kvraft_types::NodeId;
 
 /// Run a scenario on a live cluster: its steps, its clients and its expectations
@@ -183,22 +184,14 @@ async fn run_on_new_cluster(
 }
 
 /// Copies the evidence against liars beside the report, because a temporary cluster is deleted.
-fn keep_evidence(
-    status: &ClusterStatus,
-    files: &OutputFiles,
-    checks: &mut [TrialCheck],
-) -> Result<(), Failure> {
+fn keep_evidence(status: &ClusterStatus, files: &OutputFiles) -> Result<(), Failure> {
     for node in status.nodes.iter().map(|it| it.node) {
         let from = evidence_file(&status.directory, node);
         if from.exists() {
-            let to = files.report.with_extension(format!("node-{node}.json"));
+            let to = evidence_copy(&files.report, node);
             std::fs::copy(&from, &to).map_err(|error| {
                 Failure::failed(format!("cannot write {}: {error}", to.display()))
             })?;
-            for check in &mut *checks {
-                check.detail =
-                    check.detail.replace(&*from.to_string_lossy(), &to.to_string_lossy());
-            }
         }
     }
     Ok(())
@@ -253,6 +246,7 @@ async fn run_scenario(
         prefix: "scenario/",
         joins: scenario.joins(),
         compaction: maintenance::compaction(&scenario),
+        evidence_beside: command.up.then(|| output_files.report.clone()),
     };
     // Nothing may be compacted before this check.
     maintenance::check_allowed(&scenario, &cluster.status, command.yes)?;
@@ -272,9 +266,9 @@ async fn run_scenario(
         Terminal::new(global, wording, Some(&output_files)).accepting(command.accept.bugs());
     let experiment = Experiment { load: trial, faults, watchdog: Some(watchdog) };
     let observed = terminal.run(experiment, interrupt).await?;
-    let mut record = observed.observations;
+    let record = observed.observations;
     if command.up {
-        keep_evidence(&cluster.status, &output_files, &mut record.checks)?;
+        keep_evidence(&cluster.status, &output_files)?;
     }
     let judgement = terminal.judge(record, CHECK_TIMEOUT, interrupt).await?;
     drop(terminal);

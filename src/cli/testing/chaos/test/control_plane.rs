@@ -13,9 +13,9 @@ use tokio::sync::Notify;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::sleep;
 
-use crate::cluster::TemporaryCluster;
 use crate::cluster::kubernetes::Launcher;
 use crate::common::interrupt::Interrupt;
+use crate::common::temporary_cluster::TemporaryCluster;
 use crate::failure::{Exit, Failure};
 use crate::testing::experiment::READY_TIMEOUT;
 use kvraft_config::ClusterConfig;

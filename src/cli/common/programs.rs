@@ -11,7 +11,7 @@ const PROGRAMS: [&str; 2] = ["kvsupd", "kvnode"];
 
 /// Fails if a program is missing. A cluster that was created without them would stay behind, and
 /// refuse other settings.
-pub(super) fn check_present() -> Result<(), LaunchError> {
+pub fn check_present() -> Result<(), LaunchError> {
     for name in PROGRAMS {
         program(name)?;
     }
@@ -19,7 +19,7 @@ pub(super) fn check_present() -> Result<(), LaunchError> {
 }
 
 /// Warns if `cargo run` has built kvctl from newer sources than the other programs.
-pub(super) fn warn_if_outdated() {
+pub fn warn_if_outdated() {
     // An experiment may start hundreds of clusters.
     static CHECK: Once = Once::new();
     CHECK.call_once(|| {
