@@ -6,6 +6,7 @@ mod layering;
 mod manual;
 mod paper;
 mod raft;
+mod released_crates;
 mod released_store;
 mod replica;
 mod scenario_sim;
