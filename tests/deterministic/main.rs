@@ -11,5 +11,4 @@ mod released_store;
 mod replica;
 mod scenario_sim;
 mod sim;
-mod slow_list;
 mod spec;

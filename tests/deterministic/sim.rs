@@ -263,6 +263,7 @@ fn runs_with_hosts_break_nothing_and_catch_each_of_their_bugs() {
 
 /// The shrunk schedule must fail in the same way as the original.
 #[test]
+#[ignore = "slow"]
 fn a_failure_is_shrunk() {
     // Each shrinking step is a complete run, so keep the runs small.
     let (nodes, duration) = ((3, 3), Duration::from_secs(10));

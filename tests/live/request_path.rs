@@ -202,7 +202,7 @@ fn a_request_is_traced_from_its_client_to_the_disks_and_back() {
     };
     run(&["cluster", "up", "-n", "3"], "");
     let leader = home.leader();
-    let status = home.json(&["cluster", "status"]);
+    let status = home.json("cluster status");
     let node = |id: u64| &status["nodes"][id as usize - 1];
     let other = if leader == 1 { 2 } else { 1 };
 
@@ -278,6 +278,6 @@ fn an_unresponsive_collector_does_not_block_exit() {
         let ended = support::kvctl_home::decode_output(command.output().unwrap());
         assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
     }
-    let stopped = home.ok(&["cluster", "down"]);
+    let stopped = home.ok("cluster down");
     assert!(stopped.contains("node 1 stopped\n"), "{stopped}");
 }

@@ -27,7 +27,7 @@ pub fn print_on_failure(directory: &Path) {
     DIRECTORIES.with_borrow_mut(|directories| directories.push(directory.to_owned()));
 }
 
-fn print_logs(directory: &Path) {
+pub fn print_logs(directory: &Path) {
     let mut entries: Vec<_> = fs::read_dir(directory).into_iter().flatten().flatten().collect();
     entries.sort_by_key(fs::DirEntry::file_name);
     for entry in entries {

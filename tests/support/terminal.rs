@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::support::kvctl_home::Home;
+use crate::support::home::Home;
 use crate::support::test_directory::TestDirectory;
 use crate::support::wait::wait_for;
 

@@ -70,3 +70,9 @@ pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
 pub async fn eventually<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
     wait_for_async(async || attempt().await.ok_or(what)).await
 }
+
+/// Runs a future on a single thread with local tasks, as kvctl and the nodes do.
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    tokio::task::LocalSet::new().block_on(&runtime, future)
+}

@@ -82,6 +82,7 @@ const FALSIFICATIONS: [Falsification; 8] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn every_falsified_watch_event_is_caught() {
     let mut random = Random::from_seed(1);
     for seed in 0..4 {

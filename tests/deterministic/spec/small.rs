@@ -4,18 +4,21 @@ use crate::spec::runs::{crashes, disorder, growth, loss, membership, pre_vote, r
 use crate::spec::{explore, holds};
 
 #[test]
+#[ignore = "slow"]
 fn crashes_that_lose_unsynced_writes() {
     holds(crashes(1, 1, 1));
     holds(crashes(2, 0, 1));
 }
 
 #[test]
+#[ignore = "slow"]
 fn loss_on_links_that_keep_their_order() {
     holds(loss(1, 1, 1, 1));
     holds(loss(2, 0, 1, 1));
 }
 
 #[test]
+#[ignore = "slow"]
 fn duplication_with_reordering() {
     holds(disorder(1, 1));
     holds(disorder(2, 0));

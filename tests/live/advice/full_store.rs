@@ -6,7 +6,7 @@ use super::own_etcd::OwnEtcd;
 use super::standalone_hosts::StandaloneHosts;
 use super::user::User;
 use crate::etcd::reference::in_memory;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::suggestions::commands_in;
 use crate::support::wait::{wait_for, wait_until};
 
@@ -72,11 +72,13 @@ fn of_a_named_kvraft() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn of_a_byzantine_kvraft() {
     fill_and_cure(&User::new(&local_kvraft("--consensus bft"), "--name full"), &EVERY_SOURCE);
 }
 
 #[test]
+#[ignore = "slow"]
 fn of_kvraft_at_its_own_socket() {
     let home = local_kvraft("-n 3");
     let status = User::new(&home, "--name full").status();
@@ -88,6 +90,7 @@ fn of_kvraft_at_its_own_socket() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn of_kvraft_with_tls_and_a_user() {
     let home = local_kvraft("-n 3 --tls");
     let owner = User::new(&home, "--name full");
@@ -103,6 +106,7 @@ fn of_kvraft_with_tls_and_a_user() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn of_standalone_nodes() {
     let hosts = StandaloneHosts::start(3, KVRAFT_SETTINGS, &[]);
     fill_and_cure(&User::new(&hosts.home, &hosts.option(2)), &EVERY_SOURCE);

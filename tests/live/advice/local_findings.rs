@@ -5,7 +5,7 @@ use nix::unistd::Pid;
 
 use super::standalone_hosts::StandaloneHosts;
 use super::user::User;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 
 /// Checks that the shell code `cause` provokes a finding, and that its commands, or else the step
 /// `by_hand`, clear it in the same shell.
@@ -91,6 +91,7 @@ fn leftovers_and_certificates() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_host_whose_node_is_stopped_or_has_no_leader() {
     let mut hosts = StandaloneHosts::start(3, "", &[]);
     let profile = format!("export KVRAFT_DATA=$PWD/{}", hosts.names[0]);

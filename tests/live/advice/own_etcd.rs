@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use kvraft_process::port_reservation::choose_port;
 
 use crate::etcd::reference::in_memory;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::node_limit;
 use crate::support::wait::wait_until;
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::node_limit;
 use crate::support::standalone_node::{CLIENT_PORT, PEER_PORT, StandaloneNode, new_host};
 use crate::support::wait::wait_until;

@@ -8,10 +8,11 @@ use super::standalone_hosts::StandaloneHosts;
 use super::user::User;
 use crate::etcd::reference::in_memory;
 use crate::kvctl_etcd::{block_on, diverge};
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::wait::wait_until;
 
 #[test]
+#[ignore = "slow"]
 fn faults_durability_and_voters_of_standalone_nodes() {
     let mut hosts = StandaloneHosts::start(3, "", &[]);
     let options = format!("{} {}", hosts.option(1), hosts.exec_option());

@@ -5,9 +5,9 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
 use crate::support::suggestions::commands_in;
 use crate::support::wait::{wait_for, wait_until};
+use crate::support::{CommandOutput, Home, decode_output};
 
 pub struct User<'a> {
     home: &'a Home,

@@ -26,7 +26,7 @@ fn wrong_passwords_and_an_unwritable_audit_log_fire_alerts() {
         let _stop = StopOnDrop(&is_over);
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
-                assert_eq!(home.run(&["get", "k", "--user", "root:wrong"]).code, 1);
+                assert_eq!(home.run("get k --user root:wrong").code, 1);
             }
         });
         it.wait_for_alerts(&["AccessRefused", "AuditRecordsLost"]);

@@ -7,14 +7,14 @@ use kvraft::client::{Client, Options};
 use tokio::task::{LocalSet, spawn_blocking, spawn_local};
 
 use crate::alerts::monitored_cluster::MonitoredCluster;
-use crate::support::kvctl_home::{Home, decode_output};
+use crate::support::{Home, decode_output};
 
 #[test]
 #[ignore = "needs Prometheus"]
 fn pending_requests_fire_an_alert() {
     // A single node cannot lose its leadership, which would end the requests.
     let it = MonitoredCluster::of(1);
-    let status = it.home.json(&["cluster", "status"]);
+    let status = it.home.json("cluster status");
     let endpoints = [status["nodes"][0]["client"].as_str().unwrap().parse().unwrap()];
     let timeout = Duration::from_secs(60);
     let options =
@@ -48,7 +48,7 @@ fn pending_requests_fire_an_alert() {
 #[ignore = "needs Prometheus"]
 fn running_out_of_file_descriptors_fires_an_alert() {
     let home = Home::new();
-    let up = home.command(&["cluster", "up", "-n", "1"]);
+    let up = home.command("cluster up -n 1");
     let mut limited = std::process::Command::new("sh");
     limited.args(["-c", "ulimit -n 64; exec \"$@\"", "sh"]).arg(up.get_program());
     limited.args(up.get_args()).env("KVRAFT_HOME", home.path());

@@ -39,11 +39,11 @@ fn a_deleted_snapshot_fires_an_alert() {
 fn a_violation_in_a_trial_fires_an_alert() {
     let it = MonitoredCluster::of(3);
     // The follower lags, so its reads are stale.
-    it.home.ok(&["chaos", "delay", "60ms", "--links", "leader:follower"]);
+    it.home.ok("chaos delay 60ms --links leader:follower");
     let line = "verify --reads stale --workloads register --faults none --duration 3s";
     let trial = it.home.run(&Vec::from_iter(line.split(' ')));
     assert_eq!(trial.code, 4, "{}{}", trial.out, trial.err);
-    it.home.ok(&["chaos", "heal"]);
+    it.home.ok("chaos heal");
     it.wait_for_alerts(&["TrialViolation"]);
     it.wait_until_clear();
 }
@@ -51,7 +51,10 @@ fn a_violation_in_a_trial_fires_an_alert() {
 #[test]
 #[ignore = "needs Prometheus"]
 fn a_convicted_liar_fires_an_alert() {
-    let it = MonitoredCluster::cluster(crate::support::kvctl_home::Home::byzantine(), 4);
+    let it = MonitoredCluster::cluster(
+        crate::support::kvctl_home::TestCluster::start(Kind::Byzantine, 4),
+        4,
+    );
     it.home.convict(3);
     it.wait_for_alerts(&["LiarConvicted"]);
 }

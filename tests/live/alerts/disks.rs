@@ -1,7 +1,7 @@
 //! Alerts about slow or full disks, and about the quota.
 
 use crate::alerts::monitored_cluster::MonitoredCluster;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::wait::wait_until;
 
 /// etcd's alert `etcdDatabaseQuotaLowSpace`, without its ten-minute delay and with a threshold of
@@ -29,7 +29,7 @@ fn a_full_disk_fires_alerts() {
     it.ok(&format!("chaos disk full {victim}"));
     for _ in 0..4 {
         // The snapshot is expected to fail on the node whose disk is full.
-        it.home.run(&["snapshot", "now"]);
+        it.home.run("snapshot now");
     }
     it.wait_for_alerts(&["DiskFull", "SnapshotFailing"]);
     it.ok("chaos heal");
@@ -42,7 +42,7 @@ fn a_nearly_exhausted_quota_fires_an_alert() {
     let home = Home::new();
     home.up_with(1, &["quota = \"1MiB\""]);
     let it = MonitoredCluster::cluster(home, 1);
-    let put = it.home.run_with(&["put", "large", "-"], &vec![b'x'; 900 << 10]);
+    let put = it.home.run_with("put large -", &vec![b'x'; 900 << 10]);
     assert_eq!(put.code, 0, "{}", put.err);
     it.wait_for_alerts(&["QuotaNearlyUsed"]);
     let is_low = || !it.prometheus.query(ETCD_QUOTA_LOW).as_array().unwrap().is_empty();

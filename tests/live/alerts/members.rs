@@ -15,7 +15,7 @@ fn a_crash_loop_fires_alerts_until_the_node_is_started_manually() {
     let it = MonitoredCluster::of(3);
     let victim = it.follower();
     let state = || {
-        let status = it.home.json(&["cluster", "status"]);
+        let status = it.home.json("cluster status");
         status["nodes"][victim as usize - 1].clone()
     };
     wait_until("it is not given up", || {
@@ -34,7 +34,7 @@ fn a_crash_loop_fires_alerts_until_the_node_is_started_manually() {
 #[ignore = "needs Prometheus"]
 fn a_dead_supervisor_fires_an_alert() {
     let it = MonitoredCluster::of(1);
-    let status = it.home.json(&["cluster", "status"]);
+    let status = it.home.json("cluster status");
     let supervisor = status["supervisor_pid"].as_i64().unwrap() as i32;
     kill(Pid::from_raw(supervisor), Signal::SIGKILL).unwrap();
     it.wait_for_alerts(&["SupervisorDown"]);

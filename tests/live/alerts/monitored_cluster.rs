@@ -2,9 +2,9 @@
 
 use std::process::{Child, Stdio};
 
-use crate::support::kvctl_home::Home;
-use crate::support::prometheus_api::Prometheus;
+use crate::support::prometheus::Prometheus;
 use crate::support::wait::{wait_for, wait_until};
+use crate::support::{Home, TestCluster};
 
 pub struct MonitoredCluster {
     pub home: Home,
@@ -23,7 +23,7 @@ impl Drop for Load {
 
 impl MonitoredCluster {
     pub fn cluster(home: Home, nodes: usize) -> MonitoredCluster {
-        home.ok(&["ops", "up", "--no-grafana", "--windows", "short"]);
+        home.ok("ops up --no-grafana --windows short");
         let prometheus = Prometheus::of_cluster(&home);
         wait_until("Prometheus does not scrape every target", || {
             prometheus.healthy().len() > nodes
@@ -32,7 +32,7 @@ impl MonitoredCluster {
     }
 
     pub fn of(nodes: u32) -> MonitoredCluster {
-        MonitoredCluster::cluster(Home::with(nodes), nodes as usize)
+        MonitoredCluster::cluster(TestCluster::local(nodes), nodes as usize)
     }
 
     pub fn ok(&self, line: &str) -> String {

@@ -1,7 +1,7 @@
 //! Alerts about leaders and quorums.
 
 use crate::alerts::monitored_cluster::MonitoredCluster;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::wait::wait_until;
 
 #[test]
@@ -24,14 +24,14 @@ fn losing_members_one_by_one_fires_quorum_alerts() {
 fn repeated_elections_fire_an_alert() {
     // The alert counts the elections within a short window.
     let home = Home::with_default_timings();
-    home.ok(&["cluster", "up", "-n", "3"]);
+    home.ok("cluster up -n 3");
     let it = MonitoredCluster::cluster(home, 3);
     // Pause each leader until another one is elected.
     for _ in 0..8 {
         let leader = it.leader();
         it.ok(&format!("chaos pause {leader}"));
         wait_until("no other node leads", || {
-            let status = it.home.json(&["cluster", "status"]);
+            let status = it.home.json("cluster status");
             status["leader"].as_u64().is_some_and(|id| id != leader)
         });
         it.ok("chaos heal");

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::alerts::monitored_cluster::MonitoredCluster;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::wait::wait_until;
 
 /// Election timeouts with which node 1 is slow to step down, and node 2 campaigns before node 3.
@@ -35,11 +35,11 @@ fn copy(from: &Path, to: &Path) {
 #[ignore = "needs Prometheus"]
 fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
     let home = Home::new();
-    home.ok(&["cluster", "up", "-n", "3"]);
-    home.ok(&["cluster", "down"]);
+    home.ok("cluster up -n 3");
+    home.ok("cluster down");
     let file = home.path().join("default/cluster.toml");
     fs::write(&file, fs::read_to_string(&file).unwrap() + TIMEOUTS).unwrap();
-    home.ok(&["cluster", "up"]);
+    home.ok("cluster up");
     let it = MonitoredCluster::cluster(home, 3);
     it.ok("put a before");
     let log = |node: u64| it.home.path().join(format!("default/nodes/{node}/log"));
@@ -58,7 +58,7 @@ fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
     it.ok("node start 2 3");
     it.wait_for_alerts(&["TwoLeaders"]);
     let has_event = |kind: &str| {
-        let events = it.home.json(&["cluster", "events", "-n", "1000"]);
+        let events = it.home.json("cluster events -n 1000");
         let mut events = events["events"].as_array().unwrap().iter();
         let about = |event: &serde_json::Value| {
             event["detail"].as_str().is_some_and(|detail| detail.starts_with("KvraftTwoLeaders"))
@@ -67,12 +67,12 @@ fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
     };
     wait_until("the alert is missing from the events", || has_event("alert-fires"));
 
-    let status = it.home.json(&["cluster", "status"]);
+    let status = it.home.json("cluster status");
     let other = status["nodes"][1]["client"].as_str().unwrap();
     it.ok(&format!("put a kept --timeout 20s --endpoints {other}"));
     it.ok("chaos heal");
     let roles = || {
-        let status = it.home.json(&["cluster", "status"]);
+        let status = it.home.json("cluster status");
         let role = |node: usize| status["nodes"][node]["report"]["role"].clone();
         [role(0), role(1)]
     };
@@ -90,7 +90,7 @@ fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
     it.ok("cluster recover --from 2 --yes --force");
     it.ok("cluster up");
     wait_until("Prometheus does not come back", || {
-        it.home.json(&["ops", "status"])["side_cars"][0]["state"] == "running"
+        it.home.json("ops status")["side_cars"][0]["state"] == "running"
     });
     it.wait_until_clear();
     assert_eq!(it.ok("get a"), "kept\n");

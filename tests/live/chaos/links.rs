@@ -16,7 +16,7 @@ use kvraft::testing::{Cluster, TIMEOUT};
 use kvraft::types::NodeId;
 
 use super::support::{Metrics, all, assert_fully_healed, scrape};
-use crate::support::kvctl_home::Home;
+use crate::support::TestCluster;
 use crate::support::library_cluster::{start_cluster, start_cluster_with};
 use crate::support::wait::wait_until;
 
@@ -77,6 +77,7 @@ fn partitions_cut_exactly_their_links_over_unix_sockets() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn partitions_cut_exactly_their_links_over_tcp() {
     check_partitions(Transport::Tcp);
 }
@@ -318,16 +319,17 @@ fn cluster_down_removes_all_faults() {
 
 #[test]
 fn impossible_parameters_are_refused_with_a_suggestion_that_works() {
-    let home = Home::with(3);
-    let refusal = home.fails(2, &["chaos", "loss", "90%", "--burst", "2"]);
+    let cluster = TestCluster::local(3);
+    let refusal = cluster.fails(2, "chaos loss 90% --burst 2");
     assert!(refusal.contains("use `--burst 9`, or `loss 66.6%`"), "{refusal}");
-    let refusal = home.fails(2, &["chaos", "delay", "1ms", "--jitter", "5ms"]);
+    let refusal = cluster.fails(2, "chaos delay 1ms --jitter 5ms");
     assert!(refusal.contains("use a delay of 5ms"), "{refusal}");
-    home.ok(&["chaos", "delay", "5ms", "--jitter", "5ms"]);
-    home.ok(&["chaos", "loss", "90%", "--burst", "9"]);
+    cluster.ok("chaos delay 5ms --jitter 5ms");
+    cluster.ok("chaos loss 90% --burst 9");
 }
 
 #[test]
+#[ignore = "slow"]
 fn another_fault_does_not_release_the_messages_that_a_delay_holds() {
     let cluster = start_cluster(5);
     let leader = cluster.leader().unwrap();

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::support::scrape;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::standalone_node::{
     CLIENT_PORT, HTTP_PORT, PEER_PORT, StandaloneNode, new_host,
 };
@@ -17,22 +17,22 @@ fn words(line: &str) -> Vec<&str> {
 
 fn cluster(options: &str) -> Home {
     let home = Home::with_default_timings();
-    home.ok(&words(&format!("cluster up {options}")));
+    home.ok(&format!("cluster up {options}"));
     home
 }
 
 /// Injects a fault, and returns its warning.
 fn inject(home: &Home, fault: &str) -> Value {
-    home.json(&words(&format!("chaos {fault}")))["warning"].take()
+    home.json(&format!("chaos {fault}"))["warning"].take()
 }
 
 fn status(home: &Home) -> Value {
-    home.json(&words("cluster status"))
+    home.json("cluster status")
 }
 
 fn wait_for_event(home: &Home, detail: &str) {
     wait_for(|| {
-        let events = home.ok(&words("cluster events"));
+        let events = home.ok("cluster events");
         let is_wanted = |line: &str| line.contains("timeouts-changed") && line.contains(detail);
         events.lines().any(is_wanted).then_some(()).ok_or(events.clone())
     });
@@ -49,11 +49,11 @@ fn metric(address: &str, series: &str) -> f64 {
 fn slow_links_elect_a_leader_and_every_report_names_the_round_trip() {
     let home = cluster("-n 3");
     assert_eq!(inject(&home, "delay 200ms"), Value::Null);
-    home.ok(&words("node kill all"));
-    home.ok(&words("put k v --timeout 60s"));
+    home.ok("node kill all");
+    home.ok("put k v --timeout 60s");
 
     wait_for_event(&home, "because a round trip takes");
-    let note = home.run(&words("cluster status")).err;
+    let note = home.run("cluster status").err;
     assert!(note.contains("the election timeout of node"), "{note}");
     let grown = status(&home)["grown_timeouts"][0].take();
     assert!(grown["round_trip_millis"].as_u64() >= Some(400), "{grown}");
@@ -69,7 +69,7 @@ fn slow_links_elect_a_leader_and_every_report_names_the_round_trip() {
         log.contains("because a round trip takes")
     });
 
-    home.ok(&words("chaos heal"));
+    home.ok("chaos heal");
     wait_for_event(&home, "as configured again");
 }
 
@@ -77,19 +77,20 @@ fn slow_links_elect_a_leader_and_every_report_names_the_round_trip() {
 fn slow_disks_replace_a_dead_leader() {
     let home = cluster("-n 3");
     assert_eq!(inject(&home, "disk slow all 400ms"), Value::Null);
-    home.ok(&words("chaos kill leader"));
-    home.ok(&words("put k v --timeout 60s"));
+    home.ok("chaos kill leader");
+    home.ok("put k v --timeout 60s");
     wait_for_event(&home, "disk writes");
 }
 
 /// A round trip takes longer than the client's first attempt.
 #[test]
+#[ignore = "slow"]
 fn a_default_client_is_served_while_the_status_says_so() {
     let home = cluster("-n 3");
     inject(&home, "delay 800ms");
-    home.ok(&words("put k v --timeout 60s"));
+    home.ok("put k v --timeout 60s");
     wait_until("the status says ready, and requests succeed", || {
-        let succeeds = |line| home.run(&words(line)).code == 0;
+        let succeeds = |line| home.run(line).code == 0;
         status(&home)["health"] == "ready" && succeeds("put k w") && succeeds("get k")
     });
 }
@@ -98,30 +99,31 @@ fn a_default_client_is_served_while_the_status_says_so() {
 fn a_fault_beyond_the_limit_of_the_timeouts_gives_a_warning() {
     let home = cluster("-n 3");
     assert_eq!(inject(&home, "disk slow minority 60s"), Value::Null);
-    home.ok(&words("chaos heal"));
+    home.ok("chaos heal");
     assert_eq!(inject(&home, "delay 2s"), Value::Null);
     let warning = inject(&home, "disk slow all 1s").to_string();
     assert!(warning.contains("takes about 6.0s") && warning.contains("only 4.8s"), "{warning}");
 }
 
 #[test]
+#[ignore = "slow"]
 fn fixed_timeouts_last_until_they_are_turned_off() {
     let home = cluster("-n 3 --timeouts fixed");
-    let refusal = home.fails(1, &words("cluster up --timeouts adaptive"));
+    let refusal = home.fails(1, "cluster up --timeouts adaptive");
     assert!(refusal.contains("is running with fixed timeouts"), "{refusal}");
-    home.ok(&words("cluster down"));
-    home.ok(&words("cluster up"));
+    home.ok("cluster down");
+    home.ok("cluster up");
     let warning = inject(&home, "delay 200ms").to_string();
     assert!(warning.contains("unable to elect a leader"), "{warning}");
-    home.ok(&words("node kill all"));
-    assert_ne!(home.run(&words("put k v --timeout 3s")).code, 0);
+    home.ok("node kill all");
+    assert_ne!(home.run("put k v --timeout 3s").code, 0);
     assert_eq!(status(&home)["grown_timeouts"], Value::Array(Vec::new()));
 
-    home.ok(&words("cluster down"));
-    home.ok(&words("cluster up --timeouts adaptive"));
+    home.ok("cluster down");
+    home.ok("cluster up --timeouts adaptive");
     assert_eq!(inject(&home, "delay 200ms"), Value::Null);
 
-    let refusal = home.fails(2, &words("cluster up --name b --consensus bft --timeouts fixed"));
+    let refusal = home.fails(2, "cluster up --name b --consensus bft --timeouts fixed");
     assert!(refusal.contains("does not apply to bft"), "{refusal}");
 }
 

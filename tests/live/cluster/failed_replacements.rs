@@ -6,9 +6,9 @@ use std::process::{Command, Stdio};
 
 use super::file_accidents::shell;
 use crate::support::failing_disk::{DiskFailure, at_every_step};
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
 use crate::support::standalone_node::{CLIENT_PORT, PEER_PORT, StandaloneNode, new_host};
 use crate::support::wait::wait_until;
+use crate::support::{CommandOutput, Home, TestCluster, decode_output};
 
 /// Replaces the stopped cluster with its copy.
 const RESET: &str = "rm -r default; cp -a .saved default";
@@ -21,19 +21,19 @@ const STEPS_BEFORE_MARKER: usize = 6;
 /// Returns a stopped cluster with the key `a`, its copy `.saved` and its backup `.backup`. `.old`
 /// is the directory of node 1 from before that write.
 fn saved_cluster(nodes: u32) -> Home {
-    let home = Home::with(nodes);
-    shell(&home, "cp -a default/nodes/1 .old");
-    home.ok(&["put", "a", "kept", "--node", "1"]);
-    home.ok(&["snapshot", "save", home.path().join(".backup").to_str().unwrap()]);
-    home.ok(&["cluster", "down"]);
-    shell(&home, "cp -a default .saved");
-    home
+    let cluster = TestCluster::local(nodes);
+    shell(&cluster, "cp -a default/nodes/1 .old");
+    cluster.ok("put a kept --node 1");
+    cluster.ok(&["snapshot", "save", cluster.path().join(".backup").to_str().unwrap()]);
+    cluster.ok("cluster down");
+    shell(&cluster, "cp -a default .saved");
+    cluster
 }
 
 fn assert_starts_with_its_key(home: &Home) {
-    home.ok(&["cluster", "up"]);
-    assert_eq!(home.ok(&["get", "a"]), "kept\n");
-    home.ok(&["cluster", "down"]);
+    home.ok("cluster up");
+    assert_eq!(home.ok("get a"), "kept\n");
+    home.ok("cluster down");
 }
 
 /// Stops a node right after `accident`, and returns its output.
@@ -42,7 +42,7 @@ fn stop_after(home: &Home, accident: &str, failure: Option<&DiskFailure>) -> Com
     let mut command = kvnode(home);
     failure.inspect(|it| it.inject(&mut command));
     let node = command.spawn().unwrap();
-    wait_until("the node does not serve", || home.run(&["get", "a"]).code == 0);
+    wait_until("the node does not serve", || home.run("get a").code == 0);
     let pid = node.id();
     shell(home, &format!("kill -STOP {pid}"));
     failure.inspect(|it| it.arm());
@@ -70,16 +70,16 @@ fn fail_rescue(accident: &str) {
             assert!(failure.step <= STEPS_BEFORE_MARKER, "{}", stopped.err);
             return stopped.err;
         }
-        let started = home.run(&["cluster", "up"]);
+        let started = home.run("cluster up");
         if started.code == 0 {
-            assert_eq!(home.ok(&["get", "a"]), "kept\n");
+            assert_eq!(home.ok("get a"), "kept\n");
         } else {
             let reasons = ["the node refuses the log", "incomplete.seg is not part of this log"];
             assert!(reasons.iter().any(|it| started.err.contains(it)), "{}", started.err);
             assert_ne!(stopped.code, 0);
             shell(&home, "! find default -path '*/log*set-aside*' | grep .");
         }
-        home.ok(&["cluster", "down"]);
+        home.ok("cluster down");
         stopped.err
     });
 }

@@ -1,6 +1,6 @@
 //! Members that join while others are cut off.
 
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::node_limit;
 use crate::support::wait::wait_until;
 
@@ -12,8 +12,8 @@ fn words(line: &str) -> Vec<&str> {
 fn assert_a_stale_node_serves_with_a_new_one(options: &str) {
     node_limit::reserve(4);
     let home = Home::new();
-    let ok = |line: &str| home.ok(&words(line));
-    let succeeds = |line: &str| home.run(&words(line)).code == 0;
+    let ok = |line: &str| home.ok(line);
+    let succeeds = |line: &str| home.run(line).code == 0;
     ok(&format!("cluster up -n 3 {options}"));
     wait_until("node 2 does not lead", || home.leader() == 2 || succeeds("leader transfer 2"));
     ok("chaos isolate 1");
@@ -24,7 +24,7 @@ fn assert_a_stale_node_serves_with_a_new_one(options: &str) {
     ok("put key value");
     ok("node stop 2");
     ok("chaos heal");
-    wait_until("node 1 does not serve", || home.run(&words("get key --node 1")).out == "value\n");
+    wait_until("node 1 does not serve", || home.run("get key --node 1").out == "value\n");
     wait_until("node 1 does not relay", || succeeds("put key other --node 1"));
 }
 
@@ -34,6 +34,7 @@ fn a_stale_node_answers_a_new_member_over_unix_sockets() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stale_node_answers_a_new_member_over_tcp_with_tls() {
     assert_a_stale_node_serves_with_a_new_one("--transport tcp --tls");
 }

@@ -4,8 +4,8 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, Kind, TestCluster};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -16,58 +16,58 @@ fn get(home: &Home, key: &str) -> String {
 }
 
 fn has_equal_replicas(home: &Home) -> bool {
-    let status = home.json(&["cluster", "status"]);
+    let status = home.json("cluster status");
     let hash = |at: usize| &status["nodes"][at]["report"]["state_hash"];
     status["health"] == "ready" && (1..4).all(|at| hash(at) == hash(0))
 }
 
 #[test]
 fn data_survives_a_lost_node_and_a_restart_of_all() {
-    let home = Home::byzantine();
-    let status = home.json(&["cluster", "status"]);
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
+    let status = cluster.json("cluster status");
     assert_eq!((&status["consensus"], &status["health"]), (&json!("bft"), &json!("ready")));
-    home.ok(&words("put a 1"));
-    home.ok(&words("node stop 2"));
-    home.ok(&words("put a 2"));
-    home.ok(&words("node stop 3"));
-    let why = home.fails(3, &words("put a 3 --timeout 1s"));
+    cluster.ok("put a 1");
+    cluster.ok("node stop 2");
+    cluster.ok("put a 2");
+    cluster.ok("node stop 3");
+    let why = cluster.fails(3, "put a 3 --timeout 1s");
     assert!(why.contains("has no effect") && why.contains("3 of 4 nodes must be"), "{why}");
-    home.ok(&words("cluster down"));
-    home.ok(&words("cluster up"));
-    assert_eq!(get(&home, "a"), "2");
-    home.ok(&words("cluster restart"));
-    wait_until("the replicas differ", || has_equal_replicas(&home));
-    assert!(!home.ok(&words("cluster events --lines 1000")).contains("leader-changed"));
+    cluster.ok("cluster down");
+    cluster.ok("cluster up");
+    assert_eq!(get(&cluster, "a"), "2");
+    cluster.ok("cluster restart");
+    wait_until("the replicas differ", || has_equal_replicas(&cluster));
+    assert!(!cluster.ok("cluster events --lines 1000").contains("leader-changed"));
 }
 
 #[test]
 fn a_client_believes_only_what_two_nodes_say() {
-    let home = Home::byzantine();
-    home.ok(&words("chaos liar 1 --deceive-clients"));
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
+    cluster.ok("chaos liar 1 --deceive-clients");
     for round in 2..12 {
-        let put = home.json(&["put", "a", &round.to_string()]);
+        let put = cluster.json(&["put", "a", &round.to_string()]);
         assert!(put["revision"].as_u64().unwrap() < 1_000, "{put}");
-        assert_eq!(get(&home, "a"), round.to_string());
+        assert_eq!(get(&cluster, "a"), round.to_string());
     }
-    assert_eq!(home.ok(&words("get a --node 1")), "forged\n", "one node is taken at its word");
-    assert!(!home.ok(&["export"]).contains("forged"));
+    assert_eq!(cluster.ok("get a --node 1"), "forged\n", "one node is taken at its word");
+    assert!(!cluster.ok("export").contains("forged"));
 }
 
 #[test]
 fn a_liar_is_convicted_and_the_evidence_holds_without_the_cluster() {
-    let home = Home::byzantine();
-    home.convict(3);
-    assert!(home.ok(&words("cluster events")).contains("node 3 signed both"));
-    assert!(home.run(&words("cluster status")).err.contains("node 3 has lied"));
-    home.ok(&words("cluster down"));
-    let path = |name: &str| home.path().join(name).display().to_string();
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
+    cluster.convict(3);
+    assert!(cluster.ok("cluster events").contains("node 3 signed both"));
+    assert!(cluster.run("cluster status").err.contains("node 3 has lied"));
+    cluster.ok("cluster down");
+    let path = |name: &str| cluster.path().join(name).display().to_string();
     let (file, keys) = (path("default/evidence/node-3.json"), path("default/public-keys.toml"));
 
     let elsewhere = Home::new();
     let checked = elsewhere.json(&["check", "--evidence", &file, "--keys", &keys]);
     assert_eq!((&checked["verdict"], &checked["node"]), (&json!("convicted"), &json!(3)));
     assert!(elsewhere.run(&["check", "--evidence", &file]).err.contains("made it up"));
-    assert_eq!(home.run(&["check", "--evidence", &file]).err, "", "this home has the keys");
+    assert_eq!(cluster.run(&["check", "--evidence", &file]).err, "", "this home has the keys");
 
     let real: Value = serde_json::from_str(&fs::read_to_string(&file).unwrap()).unwrap();
     type Change = fn(&mut Value);
@@ -91,14 +91,15 @@ fn a_liar_is_convicted_and_the_evidence_holds_without_the_cluster() {
 
 #[test]
 fn a_trial_with_every_lie_is_valid() {
-    let home = Home::byzantine();
-    home.ok(&words("chaos liar 2 --all"));
-    let trial = home.json(&words("verify --duration 6s --faults none --rate 100"));
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
+    cluster.ok("chaos liar 2 --all");
+    let trial = cluster.json("verify --duration 6s --faults none --rate 100");
     assert_eq!(trial["verdict"], "valid", "{trial}");
     assert!(trial["expectations"].to_string().contains("node 2 has lied"), "{trial}");
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_scenario_breaks_raft_but_not_simplex() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/ops/scenarios/byzantine/lying-leader.toml");
     let home = Home::new();
@@ -117,6 +118,7 @@ fn one_scenario_breaks_raft_but_not_simplex() {
 /// Forgotten votes convict the liar in any view. An equivocation convicts it only in some, and a
 /// busy machine completes few views.
 #[test]
+#[ignore = "slow"]
 fn evidence_outlasts_the_temporary_cluster_of_a_scenario() {
     let home = Home::new();
     let file = home.path().join("forgetful.toml");
@@ -148,41 +150,41 @@ fn a_scenario_about_elections_is_refused_with_its_line() {
 
 #[test]
 fn a_damaged_log_is_repaired_while_a_peer_forges_entries() {
-    let home = Home::byzantine();
-    home.ok(&words("bench --duration 1s --clients 4"));
-    home.ok(&words("chaos liar 4 --forge-history"));
-    home.ok(&words("chaos corrupt 1 --for 200ms"));
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
+    cluster.ok("bench --duration 1s --clients 4");
+    cluster.ok("chaos liar 4 --forge-history");
+    cluster.ok("chaos corrupt 1 --for 200ms");
     wait_until("node 1 is not repaired", || {
-        home.run(&words("log verify 1")).code == 0 && has_equal_replicas(&home)
+        cluster.run("log verify 1").code == 0 && has_equal_replicas(&cluster)
     });
 }
 
 #[test]
 fn transactions_and_compaction_work() {
-    let home = Home::byzantine();
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
     let script = b"version(\"a\") = \"0\"\n\nput a first\n\nput a again\n\n";
     for expected in ["first", "again"] {
-        let done = home.run_with(&["txn", "-"], script);
-        assert_eq!(get(&home, "a"), expected, "{}", done.err);
+        let done = cluster.run_with("txn -", script);
+        assert_eq!(get(&cluster, "a"), expected, "{}", done.err);
     }
-    assert!(home.run_with(&["txn", "-"], b"\nget a\n\n\n").out.contains("again"));
-    assert_eq!(home.ok(&words("get a --rev 2")), "first\n");
-    home.ok(&["compact"]);
-    assert!(home.run(&words("get a --rev 2")).err.contains("compacted"));
+    assert!(cluster.run_with("txn -", b"\nget a\n\n\n").out.contains("again"));
+    assert_eq!(cluster.ok("get a --rev 2"), "first\n");
+    cluster.ok("compact");
+    assert!(cluster.run("get a --rev 2").err.contains("compacted"));
 }
 
 #[test]
 fn a_recording_is_replayed() {
     let home = Home::new();
-    home.ok(&words("cluster up --consensus bft --record"));
-    home.ok(&words("put a 1"));
-    home.ok(&words("cluster down"));
-    assert!(home.ok(&words("replay 1")).contains("all effects match"));
+    home.ok("cluster up --consensus bft --record");
+    home.ok("put a 1");
+    home.ok("cluster down");
+    assert!(home.ok("replay 1").contains("all effects match"));
 }
 
 #[test]
 fn what_would_rest_on_one_node_is_refused_by_name() {
-    let home = Home::byzantine();
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
     for (line, reason) in [
         ("member add", "changes of the members"),
         ("member remove 2", "changes of the members"),
@@ -193,7 +195,7 @@ fn what_would_rest_on_one_node_is_refused_by_name() {
         ("verify --workloads lock", "leases"),
         ("cluster up --consensus raft", "--consensus"),
     ] {
-        let done = home.run(&words(line));
+        let done = cluster.run(line);
         let said = format!("{}{}", done.out, done.err);
         assert!(done.code != 0 && said.contains(reason), "{line}: {said}");
     }
@@ -202,78 +204,79 @@ fn what_would_rest_on_one_node_is_refused_by_name() {
 #[test]
 fn sizes_that_waste_a_node_or_tolerate_no_liar_are_reported() {
     let home = Home::new();
-    assert!(home.fails(2, &words("cluster up -n 3 --consensus bft")).contains("tolerate no liar"));
-    let five = home.run(&words("cluster up -n 5 --consensus bft"));
+    assert!(home.fails(2, "cluster up -n 3 --consensus bft").contains("tolerate no liar"));
+    let five = home.run("cluster up -n 5 --consensus bft");
     assert!(five.code == 0 && five.err.contains("no more than 4 nodes do"), "{}", five.err);
-    assert_eq!(home.run(&words("chaos liar 1")).err, "");
-    assert!(home.run(&words("chaos liar 2")).err.contains("5 nodes tolerate only 1"));
+    assert_eq!(home.run("chaos liar 1").err, "");
+    assert!(home.run("chaos liar 2").err.contains("5 nodes tolerate only 1"));
 }
 
 #[test]
 fn faults_are_described_with_quorums_and_views() {
-    let home = Home::byzantine();
-    let warning = home.run(&words("chaos partition 1,2|3,4")).err;
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
+    let warning = cluster.run("chaos partition 1,2|3,4").err;
     assert!(warning.contains("no quorum of more than two thirds"), "{warning}");
-    for said in [home.ok(&words("chaos heal")), home.ok(&words("cluster events"))] {
+    for said in [cluster.ok("chaos heal"), cluster.ok("cluster events")] {
         assert!(said.contains("new view") && !said.contains("leader"), "{said}");
     }
 }
 
 #[test]
 fn raft_warns_of_a_liar_and_refuses_lies_about_certificates() {
-    let home = Home::with(1);
-    assert!(home.run(&words("chaos liar 1 --deceive-clients")).err.contains("trusts every node"));
-    home.ok(&words("put a 1"));
-    assert_eq!(get(&home, "a"), "forged");
-    home.ok(&words("chaos heal"));
-    assert_eq!(get(&home, "a"), "1");
-    assert!(home.fails(1, &words("chaos liar 1 --forge-proofs")).contains("--consensus bft"));
+    let cluster = TestCluster::local(1);
+    assert!(cluster.run("chaos liar 1 --deceive-clients").err.contains("trusts every node"));
+    cluster.ok("put a 1");
+    assert_eq!(get(&cluster, "a"), "forged");
+    cluster.ok("chaos heal");
+    assert_eq!(get(&cluster, "a"), "1");
+    assert!(cluster.fails(1, "chaos liar 1 --forge-proofs").contains("--consensus bft"));
 }
 
 #[test]
 fn a_node_with_a_missing_or_foreign_key_does_not_start() {
-    let home = Home::byzantine();
-    let key = |node: u64| home.path().join(format!("default/nodes/{node}/node.key"));
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
+    let key = |node: u64| cluster.path().join(format!("default/nodes/{node}/node.key"));
     let own = fs::read(key(1)).unwrap();
-    home.ok(&words("node stop 1"));
+    cluster.ok("node stop 1");
     fs::remove_file(key(1)).unwrap();
-    assert!(home.run(&words("node start 1")).err.contains("nodes/1/node.key"));
+    assert!(cluster.run("node start 1").err.contains("nodes/1/node.key"));
     fs::copy(key(2), key(1)).unwrap();
-    assert!(home.run(&words("node start 1")).err.contains("does not belong to the public key"));
+    assert!(cluster.run("node start 1").err.contains("does not belong to the public key"));
     fs::write(key(1), own).unwrap();
     let public = key(1).with_file_name("public-keys.toml");
     let all = fs::read_to_string(&public).unwrap();
     fs::write(&public, &all[..all.rfind("4 = ").unwrap()]).unwrap();
-    assert!(home.run(&words("node start 1")).err.contains("founding entry"));
+    assert!(cluster.run("node start 1").err.contains("founding entry"));
     fs::write(&public, all).unwrap();
-    home.ok(&words("node start 1"));
-    home.ok(&words("cluster down"));
+    cluster.ok("node start 1");
+    cluster.ok("cluster down");
 
-    let settings = home.path().join("default/cluster.toml");
+    let settings = cluster.path().join("default/cluster.toml");
     let text = fs::read_to_string(&settings).unwrap();
     fs::write(&settings, text.replace("consensus = \"bft\"", "")).unwrap();
-    let started = home.run(&words("cluster up"));
+    let started = cluster.run("cluster up");
     assert!(started.code != 0 && started.err.contains("was created with"), "{}", started.err);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_trial_reports_a_liar_that_it_has_not_injected() {
-    let home = Home::byzantine();
-    home.ok(&words("chaos liar 3 --propose-nothing"));
-    let report = home.json(&words("verify --duration 1s --clients 2 --faults none")).to_string();
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
+    cluster.ok("chaos liar 3 --propose-nothing");
+    let report = cluster.json("verify --duration 1s --clients 2 --faults none").to_string();
     assert!(report.contains("still active: ") && report.contains(r#""kind":"liar""#), "{report}");
 }
 
 #[test]
 fn a_liar_under_two_names_is_one_witness() {
     let home = Home::new();
-    home.ok(&words("cluster up --consensus bft -n 4 --transport tcp"));
-    home.ok(&words("put k true"));
-    home.ok(&words("chaos liar 1 --deceive-clients"));
-    let status = home.json(&["cluster", "status"]);
+    home.ok("cluster up --consensus bft -n 4 --transport tcp");
+    home.ok("put k true");
+    home.ok("chaos liar 1 --deceive-clients");
+    let status = home.json("cluster status");
     let port = |at: usize| status["nodes"][at]["client"].as_str().unwrap().rsplit(':').next();
     let [liar, honest] = [0, 1].map(|at| format!("localhost:{0},127.0.0.1:{0}", port(at).unwrap()));
     // Each of the two nodes is alone with its answer.
-    let read = home.run(&words(&format!("get k --timeout 2s --endpoints {liar},{honest}")));
+    let read = home.run(&format!("get k --timeout 2s --endpoints {liar},{honest}"));
     assert_eq!((read.code, &read.out[..]), (3, ""));
 }

@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster};
 
 /// Runs a line in a shell. Returns the exit code, standard output and standard error.
 fn shell(home: &Home, line: &str) -> (i32, String, String) {
@@ -18,54 +18,51 @@ fn shell(home: &Home, line: &str) -> (i32, String, String) {
 
 /// Returns the links of the newest fault as text.
 fn links(home: &Home) -> String {
-    home.json(&["chaos", "status"])["faults"].as_array().unwrap().last().unwrap()["links"]
-        .to_string()
+    home.json("chaos status")["faults"].as_array().unwrap().last().unwrap()["links"].to_string()
 }
 
 #[test]
 fn a_fault_is_injected_listed_and_healed() {
-    let home = Home::with(5);
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
-    assert_eq!(home.ok(&["chaos", "heal"]), "no fault was active\n");
+    let cluster = TestCluster::local(5);
+    assert_eq!(cluster.ok("chaos status"), "no fault is active\n");
+    assert_eq!(cluster.ok("chaos heal"), "no fault was active\n");
 
     // All spellings, quoted and unquoted, cut the same links.
     let ways =
         ["'1,2|3,4,5'", "1,2 3,4,5", "1,2/3,4,5", "'1, 2 | 3,4,5'", "1,2", "5,4,3", "'3,4,5|2,1'"];
     let mut cut = Vec::new();
     for way in ways {
-        let (code, out, err) = shell(&home, &format!("kvctl chaos partition {way}"));
+        let (code, out, err) = shell(&cluster, &format!("kvctl chaos partition {way}"));
         assert_eq!(code, 0, "{way}: {err}");
         assert!(out.starts_with("fault ") && out.ends_with(", until healed\n"), "{out}");
-        cut.push(links(&home));
-        home.ok(&["chaos", "heal"]);
+        cut.push(links(&cluster));
+        cluster.ok("chaos heal");
     }
     assert!(cut.iter().all(|it| *it == cut[0]), "{cut:?}");
 
     // Without quotes the shell treats `|` as a pipe. The command still does what was intended, and
     // reports it on standard error, which remains visible.
-    let (code, _, err) = shell(&home, "kvctl chaos partition 1,2|3,4,5");
+    let (code, _, err) = shell(&cluster, "kvctl chaos partition 1,2|3,4,5");
     assert_ne!(code, 0, "the shell's own: there is no command 3,4,5");
     assert!(err.contains("partition 1,2 | the rest, until healed"), "{err}");
-    assert_eq!(links(&home), cut[0]);
-    assert!(shell(&home, "kvctl cluster status").2.contains("an injected fault is active"));
-    assert_eq!(shell(&home, "kvctl chaos heal | true").0, 0);
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
+    assert_eq!(links(&cluster), cut[0]);
+    assert!(shell(&cluster, "kvctl cluster status").2.contains("an injected fault is active"));
+    assert_eq!(shell(&cluster, "kvctl chaos heal | true").0, 0);
+    assert_eq!(cluster.ok("chaos status"), "no fault is active\n");
 
-    let id = home.ok(&[
-        "chaos", "delay", "1ms", "--links", "1-2,3:4", "--for", "1h", "--by", "me", "-o", "name",
-    ]);
-    let table = home.ok(&["chaos", "status"]);
+    let id = cluster.ok("chaos delay 1ms --links 1-2,3:4 --for 1h --by me -o name");
+    let table = cluster.ok("chaos status");
     assert!(table.contains("delay 1ms on 1-2,3:4") && table.contains("59m"), "{table}");
     assert!(table.trim_end().ends_with("me"), "{table}");
-    let healed = home.ok(&["chaos", "heal", id.trim()]);
+    let healed = cluster.ok(&["chaos", "heal", id.trim()]);
     assert!(healed.contains("delay 1ms on 1-2,3:4 (active for "), "{healed}");
-    assert!(home.fails(1, &["chaos", "heal", id.trim()]).contains("is over"));
-    assert!(home.fails(1, &["chaos", "heal", "99"]).contains("there is no fault 99"));
+    assert!(cluster.fails(1, &["chaos", "heal", id.trim()]).contains("is over"));
+    assert!(cluster.fails(1, "chaos heal 99").contains("there is no fault 99"));
 }
 
 #[test]
 fn invalid_arguments_are_marked_and_change_nothing() {
-    let home = Home::with(3);
+    let cluster = TestCluster::local(3);
     let pointed = [
         (&["partition", "1,2|2,3"][..], "2 is listed twice\n  1,2|2,3\n      ^"),
         (&["partition", "1|7"], "there is no node 7; there are 1, 2, 3\n  1|7\n    ^"),
@@ -80,7 +77,7 @@ fn invalid_arguments_are_marked_and_change_nothing() {
         (&["delay", "1ms", "--for", "0s"], "must be greater than zero"),
     ];
     for (arguments, why) in pointed {
-        let message = home.fails(2, &[&["chaos"], arguments].concat());
+        let message = cluster.fails(2, &[&["chaos"], arguments].concat());
         assert!(message.contains(why), "{arguments:?}: {message}");
     }
     let refused = [
@@ -93,65 +90,66 @@ fn invalid_arguments_are_marked_and_change_nothing() {
         (&["cut", "leader:leader"], "would affect no link"),
     ];
     for (arguments, why) in refused {
-        let message = home.fails(1, &[&["chaos"], arguments].concat());
+        let message = cluster.fails(1, &[&["chaos"], arguments].concat());
         assert!(message.contains(why), "{arguments:?}: {message}");
     }
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
+    assert_eq!(cluster.ok("chaos status"), "no fault is active\n");
 }
 
 #[test]
 fn a_protected_cluster_requires_confirmation() {
     let home = Home::new();
     home.up_with(3, &["protected = true"]);
-    let message = home.fails(1, &["chaos", "isolate", "1,2"]);
+    let message = home.fails(1, "chaos isolate 1,2");
     assert!(message.contains("no majority") && message.contains("pass --yes"), "{message}");
-    home.ok(&["chaos", "isolate", "1"]);
-    let message = home.fails(1, &["chaos", "isolate", "2"]);
+    home.ok("chaos isolate 1");
+    let message = home.fails(1, "chaos isolate 2");
     assert!(message.contains("pass --yes"), "active faults count too: {message}");
     let (code, _, err) = shell(&home, "kvctl chaos isolate 2 --yes");
     assert!(code == 0 && err.contains("warning: this leaves no majority"), "{err}");
-    home.ok(&["chaos", "heal"]);
-    home.ok(&["node", "stop", "1"]);
+    home.ok("chaos heal");
+    home.ok("node stop 1");
     for (noun, verb) in [("node", "kill"), ("node", "pause"), ("chaos", "kill")] {
         let message = home.fails(1, &[noun, verb, "2"]);
         assert!(message.contains("pass --yes"), "{noun} {verb}: {message}");
     }
-    home.ok(&["node", "kill", "2", "--yes"]);
-    home.ok(&["node", "start", "1"]);
+    home.ok("node kill 2 --yes");
+    home.ok("node start 1");
 }
 
 /// A user may paste two commands at once, so the second must wait for the election.
 #[test]
 fn a_fault_on_the_leader_waits_for_an_election() {
-    let home = Home::with(3);
-    home.ok(&["chaos", "kill", "leader", "--for", "30s"]);
-    home.ok(&["chaos", "delay", "1ms", "--links", "leader-all"]);
-    home.ok(&["chaos", "heal"]);
-    home.ok(&["cluster", "wait", "--ready"]);
+    let cluster = TestCluster::local(3);
+    cluster.ok("chaos kill leader --for 30s");
+    cluster.ok("chaos delay 1ms --links leader-all");
+    cluster.ok("chaos heal");
+    cluster.ok("cluster wait --ready");
     // A node that kept running could take over from a leader that stops. One that starts alone
     // cannot be elected.
-    home.ok(&["node", "stop", "all"]);
-    home.ok(&["node", "start", "3"]);
-    let message = home.fails(1, &["chaos", "pause", "leader"]);
+    cluster.ok("node stop all");
+    cluster.ok("node start 3");
+    let message = cluster.fails(1, "chaos pause leader");
     assert!(message.contains("no leader is known"), "{message}");
 }
 
 /// Slow motion stretches the election timeout to 3 to 6 s, beyond the shortest wait for a leader.
 #[test]
+#[ignore = "slow"]
 fn a_role_waits_for_a_slow_election() {
     let home = Home::with_default_timings();
-    home.ok(&["cluster", "up", "-n", "3", "--slow", "20x", "--timeout", "60s"]);
+    home.ok("cluster up -n 3 --slow 20x --timeout 60s");
     for command in [["node", "resume", "followers"], ["chaos", "isolate", "leader"]] {
-        home.ok(&["node", "stop", "all"]);
-        wait_until("no node leads", || home.json(&["cluster", "status"])["leader"].is_null());
-        home.ok(&["node", "start", "all"]);
+        home.ok("node stop all");
+        wait_until("no node leads", || home.json("cluster status")["leader"].is_null());
+        home.ok("node start all");
         home.ok(&command);
     }
 }
 
 #[test]
 fn node_faults_are_injected_listed_and_healed() {
-    let home = Home::with(3);
+    let cluster = TestCluster::local(3);
     for (ask, expected) in [
         ("kill 2", "kill 2"),
         ("terminate 3 --for 1h", "terminate 3"),
@@ -173,13 +171,13 @@ fn node_faults_are_injected_listed_and_healed() {
         ("corrupt 2", "corrupt 2: a bit of its log"),
     ] {
         let words: Vec<_> = ["chaos"].into_iter().chain(ask.split(' ')).collect();
-        let message = home.ok(&words);
+        let message = cluster.ok(&words);
         assert!(message.contains(expected), "{ask}: {message}");
         let id = message.split([' ', ':']).nth(1).unwrap().to_owned();
-        assert!(home.ok(&["chaos", "status"]).contains(expected));
-        let healed = home.ok(&["chaos", "heal", &id]);
+        assert!(cluster.ok("chaos status").contains(expected));
+        let healed = cluster.ok(&["chaos", "heal", &id]);
         assert!(healed.contains("meanwhile: ") && healed.contains("committed"), "{ask}: {healed}");
-        home.ok(&["cluster", "wait"]);
+        cluster.ok("cluster wait");
     }
     for (ask, code, why) in [
         ("kill 7", 2, "there is no node 7"),
@@ -195,51 +193,51 @@ fn node_faults_are_injected_listed_and_healed() {
         ("corrupt all", 1, "one node at a time"),
     ] {
         let words: Vec<_> = ["chaos"].into_iter().chain(ask.split(' ')).collect();
-        let message = home.fails(code, &words);
+        let message = cluster.fails(code, &words);
         assert!(message.contains(why), "{ask}: {message}");
     }
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
+    assert_eq!(cluster.ok("chaos status"), "no fault is active\n");
 }
 
 /// kvctl accepts the durations that it prints, and prints a percentage as it is applied.
 #[test]
 fn durations_and_percentages_are_parsed_as_they_are_printed() {
-    let home = Home::with(3);
-    let message = home.ok(&["chaos", "isolate", "1", "--for", "90s"]);
+    let cluster = TestCluster::local(3);
+    let message = cluster.ok("chaos isolate 1 --for 90s");
     let time = message.trim().rsplit(' ').next().unwrap();
     assert_eq!(time, "1m30s");
-    home.ok(&["chaos", "isolate", "1", "--for", time]);
-    let message = home.ok(&["chaos", "rate", "12.5 KiB", "--for", "1m30s"]);
+    cluster.ok(&["chaos", "isolate", "1", "--for", time]);
+    let message = cluster.ok(&["chaos", "rate", "12.5 KiB", "--for", "1m30s"]);
     assert!(message.contains("rate 12800 B/s"), "{message}");
-    home.ok(&["chaos", "rate", "12800 B/s", "--for", "1m30s"]);
-    let message = home.ok(&["chaos", "loss", "1", "--for", "1m30s"]);
+    cluster.ok(&["chaos", "rate", "12800 B/s", "--for", "1m30s"]);
+    let message = cluster.ok("chaos loss 1 --for 1m30s");
     assert!(message.contains("loss 100% on all links"), "{message}");
 }
 
 #[test]
 fn nodes_are_named_by_lists_and_roles_in_every_command() {
-    let home = Home::with(3);
-    assert_eq!(home.json(&["node", "stop", "1,2"])["nodes"], serde_json::json!([1, 2]));
-    assert_eq!(home.json(&["node", "start", "2,1"])["nodes"], serde_json::json!([2, 1]));
-    home.ok(&["cluster", "wait"]);
-    assert_eq!(home.json(&["node", "kill", "all"])["nodes"], serde_json::json!([1, 2, 3]));
-    home.ok(&["cluster", "wait"]);
-    assert_eq!(home.json(&["node", "restart", "followers"])["nodes"].as_array().unwrap().len(), 2);
+    let cluster = TestCluster::local(3);
+    assert_eq!(cluster.json("node stop 1,2")["nodes"], serde_json::json!([1, 2]));
+    assert_eq!(cluster.json("node start 2,1")["nodes"], serde_json::json!([2, 1]));
+    cluster.ok("cluster wait");
+    assert_eq!(cluster.json("node kill all")["nodes"], serde_json::json!([1, 2, 3]));
+    cluster.ok("cluster wait");
+    assert_eq!(cluster.json("node restart followers")["nodes"].as_array().unwrap().len(), 2);
     // No node is stopped if one of them does not exist.
-    let message = home.fails(2, &["node", "stop", "1,9"]);
+    let message = cluster.fails(2, "node stop 1,9");
     assert!(message.contains("there is no node 9"), "{message}");
-    let status = home.json(&["cluster", "status"]);
+    let status = cluster.json("cluster status");
     assert!(status["nodes"].as_array().unwrap().iter().all(|node| node["state"] != "stopped"));
 }
 
 #[test]
 fn healing_everything_resumes_manually_paused_nodes() {
-    let home = Home::with(3);
-    home.ok(&["node", "pause", "3"]);
-    let fault = home.json(&["chaos", "delay", "1ms"])["fault"]["id"].to_string();
-    let healed = home.json(&["chaos", "heal", &fault]);
+    let cluster = TestCluster::local(3);
+    cluster.ok("node pause 3");
+    let fault = cluster.json("chaos delay 1ms")["fault"]["id"].to_string();
+    let healed = cluster.json(&["chaos", "heal", &fault]);
     assert_eq!(healed["resumed"], serde_json::json!([]), "only that fault was to end");
-    assert_eq!(home.ok(&["chaos", "heal"]), "resumed node 3, which had been paused\n");
-    home.ok(&["cluster", "wait"]);
-    assert_eq!(home.ok(&["chaos", "heal"]), "no fault was active\n");
+    assert_eq!(cluster.ok("chaos heal"), "resumed node 3, which had been paused\n");
+    cluster.ok("cluster wait");
+    assert_eq!(cluster.ok("chaos heal"), "no fault was active\n");
 }

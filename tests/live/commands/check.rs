@@ -1,6 +1,6 @@
 //! `kvctl check`: exit codes, standard output and error, and reports.
 
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use kvraft::verify::generate::{GeneratorOptions, generate};
 use serde_json::Value;
 
@@ -36,7 +36,7 @@ fn valid() -> String {
 #[test]
 fn a_valid_history_exits_with_0() {
     let home = Home::new();
-    let checked = home.run_with(&["check", "-"], valid().as_bytes());
+    let checked = home.run_with("check -", valid().as_bytes());
     assert_eq!(checked.code, 0, "{}{}", checked.out, checked.err);
     assert!(checked.out.starts_with("OPERATION  OK"), "{}", checked.out);
     assert!(checked.out.contains("\nvalid: 1000 operations on 3 keys in "), "{}", checked.out);
@@ -48,10 +48,10 @@ fn a_history_without_operations_proves_nothing() {
     let home = Home::new();
     let nemesis = "{:process :nemesis, :type :info, :f :start, :value nil}\n";
     for history in ["", "\n", nemesis] {
-        let checked = home.run_with(&["check", "-"], history.as_bytes());
+        let checked = home.run_with("check -", history.as_bytes());
         assert_eq!(checked.code, 5, "{}{}", checked.out, checked.err);
         assert!(checked.err.contains("has no operations"), "{}", checked.err);
-        let checked = home.run_with(&["check", "-", "-o", "json"], history.as_bytes());
+        let checked = home.run_with("check - -o json", history.as_bytes());
         let json: Value = serde_json::from_str(&checked.out).unwrap();
         assert_eq!((checked.code, &json["verdict"]), (5, &"unknown".into()));
     }
@@ -65,10 +65,10 @@ fn a_history_is_read_in_any_common_text_encoding() {
     let marked = format!("\u{feff}{}", text.trim_end());
     let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for file in [text.as_bytes(), marked.as_bytes(), &utf16] {
-        let checked = home.run_with(&["check", "-"], file);
+        let checked = home.run_with("check -", file);
         assert_eq!(checked.code, 4, "{}{}", checked.out, checked.err);
     }
-    let gzip = home.run_with(&["check", "-"], b"\x1f\x8b\x08\0\0\0\0\0\0\x03");
+    let gzip = home.run_with("check -", b"\x1f\x8b\x08\0\0\0\0\0\0\x03");
     assert_eq!(gzip.code, 2);
     assert!(gzip.err.contains("it is compressed (gzip): unpack it first"), "{}", gzip.err);
 }
@@ -117,7 +117,7 @@ fn transactions_leases_locks_and_watches_are_checked() {
         ..GeneratorOptions::default()
     };
     let lines: String = generate(&plan).iter().map(|event| event.to_line()).collect();
-    let checked = home.run_with(&["check", "-"], lines.as_bytes());
+    let checked = home.run_with("check -", lines.as_bytes());
     assert_eq!(checked.code, 0, "{}{}", checked.out, checked.err);
     for f in ["txn", "lease", "lock", "watch"] {
         assert!(checked.out.contains(&format!("\n{f} ")), "{}", checked.out);
@@ -138,16 +138,16 @@ fn transactions_leases_locks_and_watches_are_checked() {
 #[test]
 fn an_undecided_history_exits_with_5() {
     let home = Home::new();
-    let checked = home.run_with(&["check", "-", "--max-steps", "5"], valid().as_bytes());
+    let checked = home.run_with("check - --max-steps 5", valid().as_bytes());
     assert_eq!(checked.code, 5, "{}{}", checked.out, checked.err);
     assert!(checked.out.contains("\nunknown: 1000 operations"), "{}", checked.out);
     assert!(checked.err.contains("3 keys have too many possible orders"), "{}", checked.err);
-    let json = home.run_with(&["check", "-", "-o", "json", "--max-steps", "5"], valid().as_bytes());
+    let json = home.run_with("check - -o json --max-steps 5", valid().as_bytes());
     let json: Value = serde_json::from_str(&json.out).unwrap();
     assert_eq!((&json["verdict"], &json["keys_unknown"]), (&"unknown".into(), &3.into()));
     assert_eq!(json["unknown"][0]["why"], "steps");
 
-    let late = home.run_with(&["check", "-", "--timeout", "1us"], valid().as_bytes());
+    let late = home.run_with("check - --timeout 1us", valid().as_bytes());
     assert_eq!(late.code, 5, "{}{}", late.out, late.err);
     assert!(late.err.contains("3 keys were not checked in time"), "{}", late.err);
 }
@@ -164,8 +164,7 @@ fn one_violated_key_outweighs_undecided_keys() {
         event.to_line()
     });
     let both = stale + &others.collect::<String>();
-    let checked =
-        home.run_with(&["check", "-", "-o", "json", "--max-steps", "20"], both.as_bytes());
+    let checked = home.run_with("check - -o json --max-steps 20", both.as_bytes());
     let json: Value = serde_json::from_str(&checked.out).unwrap();
     assert_eq!(checked.code, 4, "{json}");
     assert_eq!((&json["verdict"], &json["keys_unknown"]), (&"violation".into(), &1.into()));
@@ -174,13 +173,13 @@ fn one_violated_key_outweighs_undecided_keys() {
 #[test]
 fn invalid_input_exits_with_2_and_names_the_line() {
     let home = Home::new();
-    let bad = home.run_with(&["check", "-"], format!("{}oops\n", stale()).as_bytes());
+    let bad = home.run_with("check -", format!("{}oops\n", stale()).as_bytes());
     assert_eq!(bad.code, 2);
     assert_eq!(bad.err, "error: standard input, line 9: invalid JSON: expected value (column 1)\n");
     let mut long = stale().into_bytes();
     long.extend(vec![b'x'; 3 << 20]);
-    let long = home.run_with(&["check", "-"], &long);
+    let long = home.run_with("check -", &long);
     assert_eq!(long.code, 2);
     assert!(long.err.contains("line 9: the line is longer than 1048576 bytes"), "{}", long.err);
-    assert!(home.fails(2, &["check", "/nowhere/history"]).contains("cannot read /nowhere/history"));
+    assert!(home.fails(2, "check /nowhere/history").contains("cannot read /nowhere/history"));
 }

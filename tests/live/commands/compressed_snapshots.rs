@@ -8,7 +8,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::Value;
 
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
+use crate::support::{CommandOutput, Home, TestCluster, decode_output};
 
 const ETCD_SNAPSHOT: &[u8] = include_bytes!("../../data/etcd-3.5.30.db");
 const KVRAFT_SNAPSHOT: &[u8] = include_bytes!("../../released/808c060/saved.snap");
@@ -106,14 +106,14 @@ with zipfile.ZipFile(sys.stdout.buffer, 'w', zipfile.ZIP_DEFLATED) as archive:
 
 #[test]
 fn a_compressed_backup_is_decrypted_converted_and_restored() {
-    let home = Home::with(1);
-    ok(&home, "kvctl put greeting hello; echo secret >passphrase");
-    ok(&home, "kvctl snapshot save backup.snap --passphrase-file passphrase; gzip backup.snap");
-    let ended = shell(&home, "kvctl snapshot inspect backup.snap.gz");
+    let cluster = TestCluster::local(1);
+    ok(&cluster, "kvctl put greeting hello; echo secret >passphrase");
+    ok(&cluster, "kvctl snapshot save backup.snap --passphrase-file passphrase; gzip backup.snap");
+    let ended = shell(&cluster, "kvctl snapshot inspect backup.snap.gz");
     assert!(ended.code == 2 && ended.err.contains("is encrypted"), "{}", ended.err);
-    ok(&home, "kvctl snapshot convert backup.snap.gz new.db --passphrase-file passphrase");
-    ok(&home, "gzip new.db; kvctl snapshot restore new.db.gz --name new -n 1");
-    assert_eq!(ok(&home, "kvctl get greeting --name new").trim(), "hello");
+    ok(&cluster, "kvctl snapshot convert backup.snap.gz new.db --passphrase-file passphrase");
+    ok(&cluster, "gzip new.db; kvctl snapshot restore new.db.gz --name new -n 1");
+    assert_eq!(ok(&cluster, "kvctl get greeting --name new").trim(), "hello");
 }
 
 #[test]

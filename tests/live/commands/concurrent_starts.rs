@@ -1,7 +1,7 @@
 //! Clusters that start at the same time get different ports.
 
-use crate::support::kvctl_home::{Home, decode_output, in_namespace};
 use crate::support::node_limit;
+use crate::support::{Home, decode_output};
 
 /// Starts `$2` clusters at once, three times: twice new ones, and then the stopped ones again. With
 /// so few ports, the system would soon give one to two clusters.

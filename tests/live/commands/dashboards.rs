@@ -6,9 +6,9 @@ use std::fs;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use crate::support::kvctl_home::Home;
-use crate::support::prometheus_api::Prometheus;
+use crate::support::prometheus::Prometheus;
 use crate::support::wait::{wait_for, wait_until};
+use crate::support::{Home, Kind, TestCluster};
 use serde_json::Value;
 
 /// Returns the shipped dashboards by file name.
@@ -123,36 +123,26 @@ impl Drop for KillOnDrop {
 fn monitored_cluster() -> (Home, Prometheus) {
     let home = Home::new();
     // Some panels have data only with TLS.
-    home.ok(&["cluster", "up", "-n", "3", "--tls"]);
-    home.ok(&["ops", "up", "--no-grafana", "--windows", "short"]);
+    home.ok("cluster up -n 3 --tls");
+    home.ok("ops up --no-grafana --windows short");
     let prometheus = Prometheus::of_cluster(&home);
     wait_until("Prometheus does not scrape every target", || prometheus.healthy().len() == 4);
     (home, prometheus)
 }
 
 fn generate_activity(home: &Home) {
-    home.ok(&["bench", "--op", "mixed", "--clients", "4", "--duration", "2s", "--warm-up", "0s"]);
-    home.ok(&[
-        "bench",
-        "--op",
-        "stale-get",
-        "--clients",
-        "4",
-        "--duration",
-        "1s",
-        "--warm-up",
-        "0s",
-    ]);
-    home.ok(&["lease", "grant", "60s"]);
-    home.ok(&["snapshot", "now"]);
-    home.ok(&["chaos", "delay", "5ms", "--links", "1-2"]);
-    home.ok(&["chaos", "pause", "leader"]);
-    home.ok(&["put", "k", "v"]);
-    home.ok(&["chaos", "heal"]);
-    home.ok(&["node", "kill", "leader"]);
-    home.ok(&["cluster", "wait"]);
-    home.ok(&["chaos", "loss", "20%", "--links", "1-3"]);
-    home.ok(&["bench", "--op", "put", "--clients", "4", "--duration", "2s", "--warm-up", "0s"]);
+    home.ok("bench --op mixed --clients 4 --duration 2s --warm-up 0s");
+    home.ok("bench --op stale-get --clients 4 --duration 1s --warm-up 0s");
+    home.ok("lease grant 60s");
+    home.ok("snapshot now");
+    home.ok("chaos delay 5ms --links 1-2");
+    home.ok("chaos pause leader");
+    home.ok("put k v");
+    home.ok("chaos heal");
+    home.ok("node kill leader");
+    home.ok("cluster wait");
+    home.ok("chaos loss 20% --links 1-3");
+    home.ok("bench --op put --clients 4 --duration 2s --warm-up 0s");
 }
 
 /// Returns the location and text of every expression of every panel.
@@ -187,8 +177,8 @@ fn every_expression_of_every_panel_finds_its_data() {
     assert!(empty.len() > 100, "{}", empty.len());
     empty.retain(|(_, expression)| !has_data(&prometheus, expression));
     // The remaining panels need a hidden fault or a node that is down.
-    home.ok(&["chaos", "heal"]);
-    let mut drill = home.command(&["chaos", "drill", "--within", "1s", "--patience", "1m"]);
+    home.ok("chaos heal");
+    let mut drill = home.command("chaos drill --within 1s --patience 1m");
     drill.args(["--exercise", "dead-follower", "--seed", "1"]);
     let drill = drill.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let _drill = KillOnDrop(drill);
@@ -202,19 +192,19 @@ fn every_expression_of_every_panel_finds_its_data() {
 #[test]
 #[ignore = "needs Prometheus and etcd"]
 fn the_dashboards_of_an_etcd_have_no_empty_panel() {
-    let home = Home::etcd(2);
-    home.ok(&["ops", "up", "--no-grafana"]);
-    let prometheus = Prometheus::of_cluster(&home);
-    let mut empty = expressions(dashboards_in(&home.path().join("default/ops/dashboards")));
+    let cluster = TestCluster::start(Kind::Etcd, 2);
+    cluster.ok("ops up --no-grafana");
+    let prometheus = Prometheus::of_cluster(&cluster);
+    let mut empty = expressions(dashboards_in(&cluster.path().join("default/ops/dashboards")));
     assert!(empty.len() > 80, "{}", empty.len());
     // These need a drill or a node that is down. The supervisor reports both for either engine.
     let exceptions = ["kind=\"hidden\"", "< count(up"];
     empty.retain(|(_, expression)| !exceptions.iter().any(|it| expression.contains(it)));
     wait_for(|| {
         // Rates need a request and a new fault between two scrapes.
-        home.run(&["chaos", "heal"]);
-        home.run(&["chaos", "delay", "1ms", "--links", "1-2"]);
-        home.run(&["put", "k", "v"]);
+        cluster.run("chaos heal");
+        cluster.run("chaos delay 1ms --links 1-2");
+        cluster.run("put k v");
         remove_those_with_data(&prometheus, &mut empty)
     });
 }
@@ -232,7 +222,7 @@ fn remove_those_with_data(
 #[ignore = "needs Prometheus"]
 fn every_variable_has_values_and_every_annotation_is_valid() {
     let (home, prometheus) = monitored_cluster();
-    home.ok(&["put", "k", "v"]);
+    home.ok("put k v");
     for (file, dashboard) in dashboards() {
         let variables = dashboard["templating"]["list"].as_array().unwrap();
         for variable in variables.iter().filter(|it| it["type"] == "query") {

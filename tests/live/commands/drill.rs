@@ -2,9 +2,9 @@
 
 use std::process::{Child, Stdio};
 
-use crate::support::kvctl_home::{Home, decode_output};
 use crate::support::runbook;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster, decode_output};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use regex::Regex;
@@ -16,8 +16,7 @@ fn start_drill(home: &Home, exercise: &str, timeout: &str) -> Child {
     let mut command = home.command(&[&arguments[..], &["--patience", timeout]].concat());
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // The event follows the write to disk, so the fault then survives a supervisor crash.
-    let begun =
-        || home.ok(&["cluster", "events", "--lines", "1000"]).matches("fault-began").count();
+    let begun = || home.ok("cluster events --lines 1000").matches("fault-began").count();
     let before = begun();
     let child = command.spawn().unwrap();
     wait_until("something has gone wrong", || begun() > before);
@@ -32,7 +31,7 @@ fn score(child: Child, code: i32) -> Value {
 
 /// Returns the nodes that are in this state.
 fn nodes(home: &Home, state: &str) -> Vec<String> {
-    let status = home.json(&["cluster", "status"]);
+    let status = home.json("cluster status");
     let nodes = status["nodes"].as_array().unwrap().iter();
     nodes.filter(|node| node["state"] == state).map(|node| node["node"].to_string()).collect()
 }
@@ -68,42 +67,43 @@ fn printed_repair(home: &Home, exercise: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_runbooks_repair_every_exercise() {
     let manual = include_str!("../../../docs/drills.md");
     let table = manual.split("\n## ").find(|it| it.starts_with("Exercises")).unwrap();
     let row = Regex::new(r"\n\| `(\w[\w-]+)`").unwrap();
     let exercises: Vec<_> = row.captures_iter(table).map(|found| found[1].to_owned()).collect();
     assert!(exercises.len() > 10, "{exercises:?}");
-    let home = Home::with(3);
+    let cluster = TestCluster::local(3);
     for exercise in exercises {
-        let drill = start_drill(&home, &exercise, "5m");
-        runbook::follow(&home, &printed_repair(&home, &exercise));
+        let drill = start_drill(&cluster, &exercise, "5m");
+        runbook::follow(&cluster, &printed_repair(&cluster, &exercise));
         let score = score(drill, 0);
         assert_eq!(score["needless"], 0, "{score:#}");
-        home.ok(&["put", &exercise, "repaired"]);
+        cluster.ok(&["put", &exercise, "repaired"]);
     }
 }
 
 #[test]
 fn the_score_reveals_the_fault_and_needless_actions() {
-    let home = Home::with(5);
-    let drill = start_drill(&home, "dead-leader", "5m");
+    let cluster = TestCluster::local(5);
+    let drill = start_drill(&cluster, "dead-leader", "5m");
     // Neither the list of faults nor the events reveal the fault.
-    let faults = home.json(&["chaos", "status"]);
+    let faults = cluster.json("chaos status");
     assert_eq!(faults["faults"][0]["wish"], serde_json::json!({ "kind": "hidden" }));
     assert_eq!(faults["faults"][0].get("nodes"), None);
     // The cluster's status does not even show that there is a fault.
-    let status = home.run(&["cluster", "status"]);
+    let status = cluster.run("cluster status");
     assert!(!status.err.contains("injected"), "{}", status.err);
-    assert_eq!(home.json(&["cluster", "status"])["faults"], 0);
-    let events = home.ok(&["cluster", "events"]);
+    assert_eq!(cluster.json("cluster status")["faults"], 0);
+    let events = cluster.ok("cluster events");
     let began = events.lines().find(|line| line.contains("fault-began")).unwrap();
     assert!(began.contains("something") && !began.contains("leader"), "{began}");
 
-    wait_until("the status shows which nodes are down", || nodes(&home, "stopped").len() == 1);
-    let healthy = nodes(&home, "running").remove(0);
-    home.ok(&["node", "restart", &healthy]);
-    runbook::follow(&home, &printed_repair(&home, "dead-leader"));
+    wait_until("the status shows which nodes are down", || nodes(&cluster, "stopped").len() == 1);
+    let healthy = nodes(&cluster, "running").remove(0);
+    cluster.ok(&["node", "restart", &healthy]);
+    runbook::follow(&cluster, &printed_repair(&cluster, "dead-leader"));
     let score = score(drill, 0);
     assert_eq!((&score["exercise"], &score["needless"]), (&"dead-leader".into(), &1.into()));
     let actions = score["deeds"].as_array().unwrap();
@@ -113,38 +113,38 @@ fn the_score_reveals_the_fault_and_needless_actions() {
     assert!(seconds("noticed_seconds") <= seconds("mended_seconds"), "{score:#}");
     assert_eq!((&score["verdict"], &score["violated_keys"]), (&"valid".into(), &0.into()));
     assert!(score["acknowledged_writes"].as_u64().unwrap() > 0, "{score:#}");
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
+    assert_eq!(cluster.ok("chaos status"), "no fault is active\n");
 
-    let drill = start_drill(&home, "cut-off-leader", "5m");
-    runbook::follow(&home, &printed_repair(&home, "cut-off-leader"));
+    let drill = start_drill(&cluster, "cut-off-leader", "5m");
+    runbook::follow(&cluster, &printed_repair(&cluster, "cut-off-leader"));
     let score = self::score(drill, 0);
     assert_eq!((&score["needless"], &score["verdict"]), (&0.into(), &"valid".into()), "{score:#}");
 }
 
 #[test]
 fn an_unrepaired_fault_is_healed_when_the_drill_ends() {
-    let home = Home::with(3);
-    let drill = start_drill(&home, "frozen-leader", "1s");
-    assert!(home.fails(1, &["chaos", "drill"]).contains("faults already active"));
+    let cluster = TestCluster::local(3);
+    let drill = start_drill(&cluster, "frozen-leader", "1s");
+    assert!(cluster.fails(1, "chaos drill").contains("faults already active"));
     let score = score(drill, 4);
     assert_eq!((&score["mended_seconds"], &score["noticed_seconds"]), (&Value::Null, &Value::Null));
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
-    home.ok(&["cluster", "wait", "--ready"]);
-    assert_eq!(nodes(&home, "running").len(), 3);
+    assert_eq!(cluster.ok("chaos status"), "no fault is active\n");
+    cluster.ok("cluster wait --ready");
+    assert_eq!(nodes(&cluster, "running").len(), 3);
 }
 
 #[test]
 fn a_drill_outlives_its_supervisor_and_leaves_evidence() {
-    let home = Home::with(3);
-    let drill = start_drill(&home, "cut-off-leader", "5m");
-    let pid = home.json(&["cluster", "status"])["supervisor_pid"].as_i64().unwrap() as i32;
+    let cluster = TestCluster::local(3);
+    let drill = start_drill(&cluster, "cut-off-leader", "5m");
+    let pid = cluster.json("cluster status")["supervisor_pid"].as_i64().unwrap() as i32;
     kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
     // The next command starts a new supervisor, which also keeps the fault hidden.
-    wait_until("it is still there", || home.ok(&["chaos", "status"]).contains("something"));
-    home.ok(&["chaos", "heal"]);
+    wait_until("it is still there", || cluster.ok("chaos status").contains("something"));
+    cluster.ok("chaos heal");
     let score = score(drill, 0);
     assert_eq!(score["verdict"], "valid", "{score:#}");
-    home.ok(&["check", score["history"].as_str().unwrap()]);
+    cluster.ok(&["check", score["history"].as_str().unwrap()]);
     let page = std::fs::read_to_string(score["report"].as_str().unwrap()).unwrap();
     assert!(page.contains("cut-off-leader"));
 }

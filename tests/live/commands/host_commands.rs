@@ -13,9 +13,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
 use crate::support::standalone_node::{CLIENT_PORT, PEER_PORT, StandaloneNode, new_host};
 use crate::support::wait::wait_until;
+use crate::support::{CommandOutput, Home, decode_output};
 
 /// Passes its arguments through a shell, as ssh does.
 const SSH: &str = r#"while [ "${1#-}" != "$1" ]; do [ "$1" = -o ] && shift; shift; done
@@ -293,7 +293,7 @@ fn each_refusal_names_the_command_that_works() {
 #[test]
 fn a_local_cluster_wins_over_endpoints_in_the_environment() {
     let hosts = Hosts::stopped(1);
-    hosts.home.ok(&["cluster", "up", "-n", "1"]);
+    hosts.home.ok("cluster up -n 1");
     for line in ["log verify 1", "cluster logs", "cluster down"] {
         assert_says(&hosts.run(line), 0, "ignores KVRAFT_ENDPOINTS");
     }

@@ -1,7 +1,7 @@
 //! Text from keys, values and programs cannot steer a terminal or break a report.
 
-use crate::support::kvctl_home::{Home, decode_output};
 use crate::support::terminal::Terminal;
+use crate::support::{Home, TestCluster, decode_output};
 
 /// Overrides the direction of the text after it.
 const OVERRIDE: char = '\u{202e}';
@@ -24,10 +24,10 @@ fn any_output_of_a_program_gives_a_well_formed_report() {
 #[test]
 #[ignore = "needs tmux"]
 fn a_terminal_gets_escapes_and_a_pipe_the_value() {
-    let (home, value) = (Home::with(1), format!("a{OVERRIDE}b\x1b[2Jc"));
+    let (home, value) = (TestCluster::local(1), format!("a{OVERRIDE}b\x1b[2Jc"));
     home.ok(&["put", "key", &value]);
-    assert_eq!(home.ok(&["get", "key", "--raw"]), value);
-    assert!(!home.ok(&["scan"]).contains(OVERRIDE));
+    assert_eq!(home.ok("get key --raw"), value);
+    assert!(!home.ok("scan").contains(OVERRIDE));
     for command in ["get key", "get key -o json", "export"] {
         let terminal = Terminal::run(&home, command, "");
         let screen = terminal.until("the command does not end", |it| it.contains("ended with 0"));

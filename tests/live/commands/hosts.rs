@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::support::kvctl_home::{CommandOutput, Home};
 use crate::support::standalone_node::{
     CLIENT_PORT, HTTP_PORT, PEER_PORT, StandaloneNode, new_host,
 };
 use crate::support::wait::wait_until;
+use crate::support::{CommandOutput, Home};
 
 /// Three hosts, numbered from 0.
 struct Hosts {

@@ -4,8 +4,8 @@ use std::fs;
 
 use kvraft_process::Identity;
 
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster};
 
 /// Starts a grandchild that ignores SIGTERM, and writes both pids.
 const SCRIPT: &str =
@@ -44,5 +44,5 @@ fn with_its_temporary_cluster() {
 
 #[test]
 fn with_its_lock() {
-    assert_command_ends(&Home::with(1), &["lock", "job"]);
+    assert_command_ends(&TestCluster::local(1), &["lock", "job"]);
 }

@@ -7,8 +7,8 @@ use std::process::Command;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
 use crate::support::terminal::Terminal;
+use crate::support::{CommandOutput, Home, decode_output};
 
 /// Runs a line of the shell with 2 GiB of address space, so that a program which reads without a
 /// limit fails before the machine does.

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 
 fn script(home: &Home, content: impl AsRef<[u8]>) -> String {
     let path = home.path().join("mine.txt");
@@ -13,13 +13,13 @@ fn script(home: &Home, content: impl AsRef<[u8]>) -> String {
 #[test]
 fn lessons_are_listed_and_printed() {
     let home = Home::new();
-    assert_eq!(home.json(&["learn", "--list"])["lessons"][0]["name"], "first-steps");
-    assert!(home.ok(&["learn", "--list", "-o", "name"]).contains("museum_figure_8\n"));
-    let text = home.ok(&["learn", "election-restriction", "--text"]);
+    assert_eq!(home.json("learn --list")["lessons"][0]["name"], "first-steps");
+    assert!(home.ok("learn --list -o name").contains("museum_figure_8\n"));
+    let text = home.ok("learn election-restriction --text");
     assert!(text.contains("the candidate's last term, 2, is older than its own, 3"), "{text}");
-    let first = &home.json(&["learn", "figure-8", "--text"])["steps"][0];
+    let first = &home.json("learn figure-8 --text")["steps"][0];
     assert!(first["command"].as_str().unwrap().starts_with("cluster 5"), "{first}");
-    assert!(home.fails(2, &["learn", "figure8"]).contains("figure-8"));
+    assert!(home.fails(2, "learn figure8").contains("figure-8"));
 }
 
 #[test]

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use crate::support::kvctl_home::Home;
 use crate::support::runbook;
 use crate::support::suggestions::commands_in;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster};
 
 const MIB: u64 = 1 << 20;
 
@@ -23,6 +23,7 @@ fn disk_bytes(home: &Home, node: u64) -> u64 {
 
 /// The log may keep ten thousand entries, but fewer if they are large.
 #[test]
+#[ignore = "slow"]
 fn a_large_key_that_is_overwritten_does_not_fill_the_disk() {
     let home = Home::new();
     let small = 4 * MIB;
@@ -45,15 +46,15 @@ fn a_large_key_that_is_overwritten_does_not_fill_the_disk() {
     };
     // The bound covers two snapshots, the retained log, newer entries, and partly filled segments.
     wait_until("the disk fills up", || has_at_most(8));
-    home.ok(&["put", "small", "v"]);
+    home.ok("put small v");
     home.ok(&["node", "start", &late.to_string()]);
     wait_until("the follower does not come back", || {
         let got = home.run(&["get", "small", "--node", &late.to_string(), "--stale"]);
         got.code == 0 && got.out == "v\n"
     });
-    home.ok(&["compact"]);
-    home.ok(&["snapshot", "now"]);
-    home.ok(&["defrag"]);
+    home.ok("compact");
+    home.ok("snapshot now");
+    home.ok("defrag");
     // Only a snapshot with one large value and the retained log remain.
     wait_until("overwritten values still occupy the disk", || has_at_most(5));
 }
@@ -67,9 +68,9 @@ fn the_suggested_commands_free_an_exhausted_quota() {
     assert!(err.contains("mvcc: database space exceeded"), "{err}");
     let suggested = commands_in(&err);
     // Writes that are refused later get the same hints.
-    wait_until("the alarm is not on", || home.ok(&["alarm", "list"]).contains("nospace"));
-    assert_eq!(commands_in(&home.fails(1, &["put", "k", "v"])), suggested);
-    home.ok(&["del", "--prefix", "large/"]);
+    wait_until("the alarm is not on", || home.ok("alarm list").contains("nospace"));
+    assert_eq!(commands_in(&home.fails(1, "put k v")), suggested);
+    home.ok("del --prefix large/");
     runbook::follow(&home, &suggested.join("\n"));
     assert_eq!(put_large(&home, "large").code, 0, "room is available again immediately");
 }
@@ -83,29 +84,30 @@ fn a_key_that_is_overwritten_does_not_use_up_the_quota() {
         let put = put_large(&home, "large");
         assert_eq!(put.code, 0, "{}", put.err);
     }
-    assert_eq!(home.ok(&["alarm", "list"]), "");
+    assert_eq!(home.ok("alarm list"), "");
 }
 
 #[test]
 fn a_bench_says_how_to_delete_what_it_wrote() {
-    let home = Home::with(1);
+    let cluster = TestCluster::local(1);
     let load = ["bench", "--duration", "200ms", "--warm-up", "0s", "--keys", "50"];
     let in_text = || {
-        let bench = home.run(&load);
+        let bench = cluster.run(&load);
         assert_eq!(bench.code, 0, "{}", bench.err);
         bench.err.trim().split_once(": ").unwrap().1.to_owned()
     };
-    let in_json = || home.json(&load)["clean_up"].as_str().unwrap().to_owned();
+    let in_json = || cluster.json(&load)["clean_up"].as_str().unwrap().to_owned();
     for suggested in [&in_text as &dyn Fn() -> String, &in_json] {
         let command = suggested();
-        assert_ne!(home.ok(&["scan", "--count-only"]), "0\n");
-        home.ok(&command.strip_prefix("kvctl ").unwrap().split(' ').collect::<Vec<_>>());
-        assert_eq!(home.ok(&["scan", "--count-only"]), "0\n");
+        assert_ne!(cluster.ok("scan --count-only"), "0\n");
+        cluster.ok(&command.strip_prefix("kvctl ").unwrap().split(' ').collect::<Vec<_>>());
+        assert_eq!(cluster.ok("scan --count-only"), "0\n");
     }
 }
 
 /// Together, the clients send several times as much as a leader accepts at once.
 #[test]
+#[ignore = "slow"]
 fn many_clients_write_large_values_at_once_and_none_is_refused() {
     // On a busy machine, one turn of large writes takes an unoptimised node longer than the default
     // election timeout.

@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
 use std::sync::mpsc;
 
-use crate::support::kvctl_home::Home;
 use crate::support::wait::{TIMEOUT, wait_until};
+use crate::support::{Home, TestCluster};
 use serde_json::Value;
 
 /// Returns log lines as JSON.
@@ -22,11 +22,11 @@ fn line_matches(line: &Value, node: impl Into<Value>, message: &str) -> bool {
 #[test]
 fn every_line_has_its_node_term_and_index() {
     let home = Home::new();
-    home.ok(&["cluster", "up", "-n", "3", "--log-format", "json"]);
+    home.ok("cluster up -n 3 --log-format json");
     let first = home.leader();
-    home.ok(&["put", "k", "v"]);
+    home.ok("put k v");
     home.ok(&["node", "stop", &first.to_string(), "--yes"]);
-    home.ok(&["cluster", "wait"]);
+    home.ok("cluster wait");
     let second = home.leader();
     home.ok(&["node", "start", &first.to_string()]);
     let followed = |home: &Home| {
@@ -63,8 +63,8 @@ fn every_line_has_its_node_term_and_index() {
     assert!(shown.lines().all(|line| line.starts_with(&format!("{second} │ 20"))), "{shown}");
     let severe = lines(&home, &["--level", "warn"]);
     assert!(severe.iter().all(|line| line["level"] == "WARN" || line["level"] == "ERROR"));
-    assert!(home.fails(2, &["cluster", "logs", "--level", "loud"]).contains("not one of error"));
-    assert!(home.fails(2, &["cluster", "logs", "--node", "7"]).contains("no node 7"));
+    assert!(home.fails(2, "cluster logs --level loud").contains("not one of error"));
+    assert!(home.fails(2, "cluster logs --node 7").contains("no node 7"));
 }
 
 /// Running `cluster logs -f`, which is killed when dropped.
@@ -75,7 +75,7 @@ struct LogFollower {
 
 impl LogFollower {
     fn start(home: &Home) -> LogFollower {
-        let mut command = home.command(&["cluster", "logs", "-f", "-n", "1000"]);
+        let mut command = home.command("cluster logs -f -n 1000");
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
         let (sender, lines) = mpsc::channel();
         let out = BufReader::new(child.stdout.take().unwrap());
@@ -108,16 +108,16 @@ impl Drop for LogFollower {
 
 #[test]
 fn followed_logs_stay_ordered_across_restarts_and_new_members() {
-    let home = Home::with(3);
-    let first = home.leader();
-    let following = LogFollower::start(&home);
+    let cluster = TestCluster::local(3);
+    let first = cluster.leader();
+    let following = LogFollower::start(&cluster);
     let mut seen = following.until(|line| line.contains("became leader"));
-    home.ok(&["node", "kill", &first.to_string()]);
+    cluster.ok(&["node", "kill", &first.to_string()]);
     // The killed node restarts at once, so it may be elected again.
     seen.extend(
         following.until(|line| !line.starts_with('s') && line.contains(" INFO became leader ")),
     );
-    home.ok(&["member", "add"]);
+    cluster.ok("member add");
     seen.extend(following.until(|line| line.starts_with("4 │") && line.contains("is starting")));
     seen.extend(following.until(|line| line.starts_with("4 │") && line.contains("became a voter")));
     let times: Vec<&str> = seen.iter().map(|line| line.split(' ').nth(2).unwrap()).collect();
@@ -134,32 +134,32 @@ fn followed_logs_stay_ordered_across_restarts_and_new_members() {
 #[test]
 fn truncation_of_conflicting_entries_is_logged() {
     let home = Home::with_default_timings();
-    home.ok(&["cluster", "up", "-n", "3", "--slow", "10x"]);
+    home.ok("cluster up -n 3 --slow 10x");
     let old = home.leader();
-    let status = home.json(&["cluster", "status"]);
+    let status = home.json("cluster status");
     let address = status["nodes"][old as usize - 1]["client"].as_str().unwrap().to_owned();
-    home.ok(&["chaos", "isolate", "leader"]);
+    home.ok("chaos isolate leader");
     let put = home.run(&["put", "k", "lost", "--endpoints", &address, "--timeout", "1s"]);
     assert_ne!(put.code, 0, "{}", put.out);
     wait_until("no other node leads", || home.leader() != old);
-    home.ok(&["put", "k", "kept", "--timeout", "20s"]);
-    home.ok(&["chaos", "heal"]);
+    home.ok("put k kept --timeout 20s");
+    home.ok("chaos heal");
     wait_until("the message does not name the cause", || {
         let all = lines(&home, &["--node", &old.to_string(), "--level", "warn"]);
         all.iter().any(|line| line_matches(line, old, "removed uncommitted entries"))
     });
-    assert_eq!(home.ok(&["get", "k", "--timeout", "20s"]), "kept\n");
+    assert_eq!(home.ok("get k --timeout 20s"), "kept\n");
 }
 
 #[test]
 fn slow_motion_delays_elections_and_messages() {
     let home = Home::with_default_timings();
-    let stderr_text = home.fails(2, &["cluster", "up", "--slow", "1000x"]);
+    let stderr_text = home.fails(2, "cluster up --slow 1000x");
     assert!(stderr_text.contains("from 1 to 50"), "{stderr_text}");
-    home.ok(&["cluster", "up", "-n", "3", "--slow", "5x"]);
-    let status = home.json(&["cluster", "status"]);
+    home.ok("cluster up -n 3 --slow 5x");
+    let status = home.json("cluster status");
     assert_eq!(status["slow"], 5);
-    assert!(home.ok(&["cluster", "status"]).contains("in slow motion (5x)"));
+    assert!(home.ok("cluster status").contains("in slow motion (5x)"));
     let file = home.path().join("default/nodes/2/node.toml");
     let file = std::fs::read_to_string(file).unwrap();
     for line in [
@@ -172,9 +172,9 @@ fn slow_motion_delays_elections_and_messages() {
     }
     // Each message must take at least 50 ms. Use the nodes' own measurements: timing the round trip
     // here would make the test depend on timing.
-    home.ok(&["put", "k", "v"]);
+    home.ok("put k v");
     let took = |home: &Home| {
-        let status = home.json(&["cluster", "status"]);
+        let status = home.json("cluster status");
         let leader = status["leader"].as_u64().unwrap() as usize;
         let links = status["nodes"][leader - 1]["report"]["links"].as_array().unwrap().clone();
         let of = |name: &str| links.iter().map(|it| it[name].as_u64().unwrap()).sum::<u64>();
@@ -184,12 +184,12 @@ fn slow_motion_delays_elections_and_messages() {
     let (deliveries, micros) = took(&home);
     assert!(micros / deliveries >= 50_000, "{micros} µs for {deliveries} deliveries");
     // Slow motion is not a fault, so it is not listed and healing does not affect it.
-    assert_eq!(home.json(&["chaos", "status"])["faults"].as_array().unwrap().len(), 0);
-    home.ok(&["chaos", "partition", "1|2,3"]);
-    home.ok(&["chaos", "heal"]);
-    home.ok(&["cluster", "wait", "--ready"]);
-    home.ok(&["put", "k", "w"]);
-    let stderr_text = home.fails(2, &["cluster", "up", "--slow", "7x"]);
+    assert_eq!(home.json("chaos status")["faults"].as_array().unwrap().len(), 0);
+    home.ok("chaos partition 1|2,3");
+    home.ok("chaos heal");
+    home.ok("cluster wait --ready");
+    home.ok("put k w");
+    let stderr_text = home.fails(2, "cluster up --slow 7x");
     assert!(
         stderr_text.contains("--slow 5x, but you asked for 7x: set `slow = 7`"),
         "{stderr_text}"

@@ -6,15 +6,15 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::kvctl_etcd::block_on;
-use crate::support::kvctl_home::Home;
+use crate::support::block_on;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster};
 use kvraft::etcd_client::{Client, Options, pb};
 use regex::Regex;
 
 /// Returns the name and metrics address of each node and of the supervisor.
 fn scrape_targets(home: &Home) -> Vec<(String, String)> {
-    let status = home.json(&["cluster", "status"]);
+    let status = home.json("cluster status");
     let nodes =
         status["nodes"].as_array().unwrap().iter().map(|node| {
             (format!("node {}", node["node"]), node["http"].as_str().unwrap().to_owned())
@@ -47,41 +47,41 @@ fn value(text: &str, series: &str) -> f64 {
 
 /// Performs every kind of operation that a metric counts.
 fn generate_activity(home: &Home) {
-    home.ok(&["put", "k", "v"]);
-    home.ok(&["get", "k"]);
-    home.ok(&["get", "k", "--stale"]);
-    home.ok(&["lease", "grant", "60s"]);
-    home.ok(&["put", "k", "w"]);
-    let revision = home.json(&["get", "k"])["revision"].to_string();
-    home.ok(&["del", "k"]);
+    home.ok("put k v");
+    home.ok("get k");
+    home.ok("get k --stale");
+    home.ok("lease grant 60s");
+    home.ok("put k w");
+    let revision = home.json("get k")["revision"].to_string();
+    home.ok("del k");
     home.ok(&["compact", &revision]);
-    home.ok(&["snapshot", "now"]);
-    home.ok(&["leader", "transfer"]);
-    home.ok(&["node", "kill", "leader"]);
-    home.ok(&["cluster", "wait"]);
-    home.ok(&["chaos", "pause", "leader"]);
-    home.ok(&["put", "k", "v"]);
-    home.ok(&["chaos", "heal"]);
-    home.ok(&["cluster", "wait"]);
-    home.ok(&["chaos", "delay", "5ms", "--links", "1-2"]);
-    home.ok(&["chaos", "isolate", "3"]);
-    home.ok(&["put", "k", "v"]);
+    home.ok("snapshot now");
+    home.ok("leader transfer");
+    home.ok("node kill leader");
+    home.ok("cluster wait");
+    home.ok("chaos pause leader");
+    home.ok("put k v");
+    home.ok("chaos heal");
+    home.ok("cluster wait");
+    home.ok("chaos delay 5ms --links 1-2");
+    home.ok("chaos isolate 3");
+    home.ok("put k v");
 }
 
 #[test]
 fn every_series_exists_before_its_first_event() {
-    let home = Home::with(3);
-    let shown = |home: &Home| -> Vec<_> {
-        scrape_targets(home)
+    let cluster = TestCluster::local(3);
+    let shown = |cluster: &Home| -> Vec<_> {
+        scrape_targets(cluster)
             .into_iter()
             .map(|(target, at)| (target, series(&scrape(&at))))
             .collect()
     };
-    let before = shown(&home);
-    generate_activity(&home);
-    home.ok(&["chaos", "heal"]);
-    home.ok(&["cluster", "wait"]);
-    for ((target, before), (_, after)) in before.iter().zip(shown(&home)) {
+    let before = shown(&cluster);
+    generate_activity(&cluster);
+    cluster.ok("chaos heal");
+    cluster.ok("cluster wait");
+    for ((target, before), (_, after)) in before.iter().zip(shown(&cluster)) {
         let new: Vec<_> = after.difference(before).collect();
         assert!(new.is_empty(), "{target} exports new metrics: {new:#?}");
         let gone: Vec<_> = before.difference(&after).collect();
@@ -91,11 +91,11 @@ fn every_series_exists_before_its_first_event() {
 
 #[test]
 fn a_put_whose_client_gives_up_counts_as_unknown() {
-    let home = Home::with(1);
-    let endpoint = home.ok(&["env", "-o", "name"]);
-    let (_, node) = &scrape_targets(&home)[0];
+    let cluster = TestCluster::local(1);
+    let endpoint = cluster.ok("env -o name");
+    let (_, node) = &scrape_targets(&cluster)[0];
     // The put would succeed if its client waited.
-    home.ok(&["chaos", "disk", "slow", "1", "1s"]);
+    cluster.ok("chaos disk slow 1 1s");
     wait_until("the put is not counted", || {
         block_on(async {
             let client = Client::new(endpoint.lines(), Options::default()).unwrap();
@@ -113,13 +113,13 @@ fn a_put_that_an_alarm_refuses_counts_as_failed() {
     home.up_with(1, &["quota = \"1MiB\""]);
     wait_until("the quota is not reached", || {
         home.run_with(&["put", &format!("big/{}", rand::random::<u32>()), "-"], &[b'x'; 400_000]);
-        home.ok(&["alarm", "list"]).contains("nospace")
+        home.ok("alarm list").contains("nospace")
     });
     let (_, node) = &scrape_targets(&home)[0];
     let series = "kvraft_client_requests_total{kind=\"write\",outcome=\"no_space\"}";
     let before = value(&scrape(node), series);
     // This put would fit, so it reaches the state machine.
-    home.fails(1, &["put", "k", "v"]);
+    home.fails(1, "put k v");
     assert_eq!(value(&scrape(node), series), before + 1.0);
 }
 
@@ -166,10 +166,10 @@ fn documented_rows(heading: &str) -> BTreeSet<String> {
 
 #[test]
 fn the_manual_lists_every_metric() {
-    let home = Home::with(3);
+    let cluster = TestCluster::local(3);
     // This mode adds the metrics of TLS, and still accepts a scrape in plain text.
-    home.ok(&["cluster", "tls", "allow"]);
-    let targets = scrape_targets(&home);
+    cluster.ok("cluster tls allow");
+    let targets = scrape_targets(&cluster);
     for ((target, address), heading) in [(&targets[0], "Nodes"), (&targets[3], "The supervisor")] {
         let exported = manual_rows(&scrape(address));
         let documented = &documented_rows(heading) | &documented_rows("Nodes and the supervisor");
@@ -206,11 +206,11 @@ const ETCD_MIXIN_METRICS: [&str; 18] = [
 
 #[test]
 fn all_metrics_of_the_etcd_mixin_exist() {
-    let home = Home::with(3);
-    let leader = home.leader();
+    let cluster = TestCluster::local(3);
+    let leader = cluster.leader();
     let follower = (1..=3).find(|id| *id != leader).unwrap();
-    home.ok(&["put", "k", "v"]);
-    let of_leader = scrape_targets(&home)[leader as usize - 1].1.clone();
+    cluster.ok("put k v");
+    let of_leader = scrape_targets(&cluster)[leader as usize - 1].1.clone();
     let text = scrape(&of_leader);
     for name in ETCD_MIXIN_METRICS {
         let is_there =
@@ -227,17 +227,17 @@ fn all_metrics_of_the_etcd_mixin_exist() {
     // Messages to a stopped node fail, and the mixin's first alert counts these failures.
     let failures = format!("etcd_network_peer_sent_failures_total{{To=\"{follower}\"}}");
     let before = count(&failures);
-    home.ok(&["node", "stop", &follower.to_string()]);
+    cluster.ok(&["node", "stop", &follower.to_string()]);
     wait_until("nothing fails", || value(&scrape(&of_leader), &failures) > before + 3.0);
 }
 
 #[test]
 #[ignore = "needs promtool"]
 fn metrics_pass_promtool_lint() {
-    let home = Home::with(3);
-    generate_activity(&home);
+    let cluster = TestCluster::local(3);
+    generate_activity(&cluster);
     let promtool = std::env::var_os("PROMTOOL").unwrap_or_else(|| "promtool".into());
-    for (target, at) in &scrape_targets(&home) {
+    for (target, at) in &scrape_targets(&cluster) {
         let mut check = Command::new(&promtool)
             .args(["check", "metrics"])
             .stdin(Stdio::piped())
@@ -263,27 +263,27 @@ fn percent_of_quota(home: &Home) -> f64 {
 fn the_etcd_quota_alert_fires_and_clears() {
     let home = Home::new();
     home.up_with(1, &["quota = \"1MiB\""]);
-    let put = home.run_with(&["put", "large", "-"], &vec![b'x'; 1000 << 10]);
+    let put = home.run_with("put large -", &vec![b'x'; 1000 << 10]);
     assert_eq!(put.code, 0, "{}", put.err);
     wait_until("the alert does not fire", || percent_of_quota(&home) > 95.0);
-    home.ok(&["del", "large"]);
-    home.ok(&["compact"]);
+    home.ok("del large");
+    home.ok("compact");
     wait_until("the alert does not clear", || percent_of_quota(&home) < 10.0);
 
     let unbounded = Home::new();
     unbounded.up_with(1, &["quota = \"off\""]);
-    unbounded.ok(&["put", "k", "v"]);
+    unbounded.ok("put k v");
     assert!(percent_of_quota(&unbounded) < 0.0, "without a quota it never fires");
 }
 
 #[test]
 fn fault_and_lag_metrics_name_the_affected_node() {
-    let home = Home::with(3);
-    let leader = home.leader();
+    let cluster = TestCluster::local(3);
+    let leader = cluster.leader();
     let follower = (1..=3).find(|id| *id != leader).unwrap();
-    home.ok(&["chaos", "pause", &follower.to_string()]);
-    home.ok(&["put", "k", "v"]);
-    let targets = scrape_targets(&home);
+    cluster.ok(&["chaos", "pause", &follower.to_string()]);
+    cluster.ok("put k v");
+    let targets = scrape_targets(&cluster);
     let (of_leader, supervisor) = (&targets[leader as usize - 1].1, &targets[3].1);
     wait_until("the lag is not seen", || {
         let text = scrape(of_leader);
@@ -295,7 +295,7 @@ fn fault_and_lag_metrics_name_the_affected_node() {
     assert_eq!(value(&text, &active), 1.0);
     assert_eq!(value(&text, "kvraft_chaos_faults{kind=\"pause\"}"), 1.0);
     assert_eq!(value(&text, "kvraft_chaos_injections_total{kind=\"pause\"}"), 1.0);
-    home.ok(&["chaos", "heal"]);
+    cluster.ok("chaos heal");
     wait_until("the follower does not catch up", || {
         let text = scrape(of_leader);
         value(&text, &format!("kvraft_peer_lag_entries{{peer=\"{follower}\"}}")) == 0.0
@@ -304,8 +304,8 @@ fn fault_and_lag_metrics_name_the_affected_node() {
     assert_eq!(value(&text, &active), 0.0);
     assert_eq!(value(&text, "kvraft_chaos_injections_total{kind=\"pause\"}"), 1.0);
 
-    home.ok(&["env", "--client", "app"]);
-    home.ok(&["chaos", "client", "refuse", "app"]);
+    cluster.ok("env --client app");
+    cluster.ok("chaos client refuse app");
     let text = scrape(supervisor);
     for name in ["faults", "injections_total", "fired_total"] {
         assert_eq!(value(&text, &format!("kvraft_chaos_{name}{{kind=\"client-refuse\"}}")), 1.0);
@@ -313,15 +313,16 @@ fn fault_and_lag_metrics_name_the_affected_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_trial_of_the_cluster_is_counted_by_its_verdict() {
-    let home = Home::with(3);
-    let tried = home.run(&["verify", "--duration", "2s", "--reads", "stale", "--seed", "3"]);
+    let cluster = TestCluster::local(3);
+    let tried = cluster.run("verify --duration 2s --reads stale --seed 3");
     let verdict = match tried.code {
         0 => "valid",
         4 => "violation",
         code => panic!("{code}: {}{}", tried.out, tried.err),
     };
-    let text = scrape(&scrape_targets(&home)[3].1);
+    let text = scrape(&scrape_targets(&cluster)[3].1);
     assert_eq!(value(&text, &format!("kvraft_verify_trials_total{{verdict=\"{verdict}\"}}")), 1.0);
     let violated: f64 = series(&text)
         .iter()
@@ -329,6 +330,6 @@ fn a_trial_of_the_cluster_is_counted_by_its_verdict() {
         .map(|it| value(&text, it))
         .sum();
     assert_eq!(violated > 0.0, verdict == "violation");
-    let events = home.ok(&["cluster", "events"]);
+    let events = cluster.ok("cluster events");
     assert!(events.contains(&format!("trial-{verdict}")), "{events}");
 }

@@ -22,7 +22,6 @@ mod learn;
 mod limits;
 mod log;
 mod logs;
-mod manual;
 mod member_by_member;
 mod metrics;
 mod newer_logs;

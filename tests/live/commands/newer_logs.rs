@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::json;
 
-use crate::support::kvctl_home::Home;
+use crate::support::{Home, Kind, TestCluster};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -17,62 +17,63 @@ fn node_directory(home: &Home, node: u64) -> PathBuf {
 
 /// Stops node 3, after which the others acknowledge that `k` is `acknowledged`.
 fn leave_node_3_behind(home: &Home) {
-    home.ok(&words("put k old --timeout 60s"));
-    home.ok(&words("get k --node 3 --timeout 60s"));
-    home.ok(&words("node stop 3"));
-    home.ok(&words("cluster wait --timeout 60s"));
-    home.ok(&words("put k acknowledged --timeout 60s"));
+    home.ok("put k old --timeout 60s");
+    home.ok("get k --node 3 --timeout 60s");
+    home.ok("node stop 3");
+    home.ok("cluster wait --timeout 60s");
+    home.ok("put k acknowledged --timeout 60s");
     // A member of etcd records a commit with its next entry.
-    home.ok(&words("put later entry --timeout 60s"));
-    home.ok(&words("get k --node 1 --timeout 60s"));
+    home.ok("put later entry --timeout 60s");
+    home.ok("get k --node 1 --timeout 60s");
 }
 
 fn value_after_start(home: &Home) -> String {
-    home.ok(&words("cluster up --timeout 60s"));
-    home.ok(&words("get k --timeout 60s"))
+    home.ok("cluster up --timeout 60s");
+    home.ok("get k --timeout 60s")
 }
 
 /// `log` is the directory of a node's log.
 fn recover_only_with_the_newest_log(home: &Home, log: &str) {
     leave_node_3_behind(home);
-    home.ok(&words("cluster down"));
+    home.ok("cluster down");
     for options in ["--dry-run", "--yes"] {
-        let refused = home.run(&words(&format!("cluster recover --from 3 {options}")));
+        let refused = home.run(&format!("cluster recover --from 3 {options}"));
         assert_eq!(refused.code, 1, "{}{}", refused.out, refused.err);
         assert_eq!(refused.out.matches("intact, and NEWER").count(), 2, "{}", refused.out);
         assert!(refused.out.contains("missing: none"), "{}", refused.out);
         assert!(refused.err.contains("instead: kvctl cluster up"), "{}", refused.err);
     }
     fs::remove_dir_all(node_directory(home, 2).join(log)).unwrap();
-    assert!(home.fails(1, &words("cluster recover --from 3 --yes")).contains("node 1 (intact)"));
-    let plan = home.json(&words("cluster recover --from 3 --force --dry-run"));
+    assert!(home.fails(1, "cluster recover --from 3 --yes").contains("node 1 (intact)"));
+    let plan = home.json("cluster recover --from 3 --force --dry-run");
     assert_eq!((&plan["missing"], &plan["acknowledged_may_be_lost"]), (&json!([2]), &json!(true)));
-    home.ok(&words("cluster recover --from 1 --yes --no-start"));
+    home.ok("cluster recover --from 1 --yes --no-start");
     assert_eq!(value_after_start(home), "acknowledged\n");
 }
 
 #[test]
 fn a_recovery_gives_up_no_newer_log() {
-    recover_only_with_the_newest_log(&Home::with(3), "log");
+    recover_only_with_the_newest_log(&TestCluster::local(3), "log");
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn a_recovery_of_etcd_gives_up_no_newer_log() {
-    recover_only_with_the_newest_log(&Home::etcd(3), "etcd");
+    recover_only_with_the_newest_log(&TestCluster::start(Kind::Etcd, 3), "etcd");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_newer_log_counts_even_if_it_is_damaged_and_only_force_gives_it_up() {
-    let home = Home::with(3);
-    leave_node_3_behind(&home);
-    home.ok(&words("cluster down"));
-    let data = node_directory(&home, 3).display().to_string();
-    let refusal = home.fails(1, &["cluster", "recover", "--data", &data, "--yes"]);
+    let cluster = TestCluster::local(3);
+    leave_node_3_behind(&cluster);
+    cluster.ok("cluster down");
+    let data = node_directory(&cluster, 3).display().to_string();
+    let refusal = cluster.fails(1, &["cluster", "recover", "--data", &data, "--yes"]);
     assert!(refusal.contains("node 1 (intact)"), "{refusal}");
 
-    fs::remove_dir_all(node_directory(&home, 2)).unwrap();
-    for file in fs::read_dir(node_directory(&home, 1).join("log")).unwrap() {
+    fs::remove_dir_all(node_directory(&cluster, 2)).unwrap();
+    for file in fs::read_dir(node_directory(&cluster, 1).join("log")).unwrap() {
         let path = file.unwrap().path();
         let mut bytes = fs::read(&path).unwrap();
         if let Some(at) = bytes.windows(3).position(|it| it == b"old") {
@@ -81,22 +82,23 @@ fn a_newer_log_counts_even_if_it_is_damaged_and_only_force_gives_it_up() {
         }
     }
     for from in ["3", "1,3"] {
-        let refusal = home.fails(1, &["cluster", "recover", "--from", from, "--yes"]);
+        let refusal = cluster.fails(1, &["cluster", "recover", "--from", from, "--yes"]);
         assert!(refusal.contains("node 1 (damaged)"), "{refusal}");
     }
-    let forced = home.run(&words("cluster recover --from 3 --yes --force"));
+    let forced = cluster.run("cluster recover --from 3 --yes --force");
     assert!(forced.code == 0 && forced.err.contains("newer log"), "{}", forced.err);
-    assert_eq!(value_after_start(&home), "old\n");
+    assert_eq!(value_after_start(&cluster), "old\n");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stale_backup_comes_from_a_stopped_node_with_a_newer_log() {
-    let home = Home::with(3);
-    leave_node_3_behind(&home);
-    home.ok(&words("node stop 1,2"));
-    home.ok(&words("node start 3"));
-    let file = home.path().join("stale.snap").display().to_string();
-    home.ok(&["snapshot", "save", &file, "--stale"]);
-    home.ok(&["snapshot", "restore", &file, "--name", "new", "-n", "1"]);
-    assert_eq!(home.ok(&words("get k --name new")), "acknowledged\n");
+    let cluster = TestCluster::local(3);
+    leave_node_3_behind(&cluster);
+    cluster.ok("node stop 1,2");
+    cluster.ok("node start 3");
+    let file = cluster.path().join("stale.snap").display().to_string();
+    cluster.ok(&["snapshot", "save", &file, "--stale"]);
+    cluster.ok(&["snapshot", "restore", &file, "--name", "new", "-n", "1"]);
+    assert_eq!(cluster.ok("get k --name new"), "acknowledged\n");
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use nix::errno::Errno;
 use nix::libc::{self, BPF_ABS, BPF_JGE, BPF_JMP, BPF_LD, BPF_RET, BPF_W};
 
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
+use crate::support::{CommandOutput, Home, decode_output};
 
 /// Runs `command` as on Linux 5.0: all later system calls have higher numbers, and fail with
 /// `error`.
@@ -42,7 +42,7 @@ fn commands_that_need_a_supervisor_name_the_minimum_and_start_nothing() {
     for arguments in [&["cluster", "up"][..], &["cluster", "run", "--", "true"], &["doctor"]] {
         assert_names_the_minimum(&run_without_new_calls(home.command(arguments), Errno::ENOSYS));
     }
-    let checks = home.json(&["doctor"])["checks"].take();
+    let checks = home.json("doctor")["checks"].take();
     assert_eq!(checks.as_array().unwrap().last().unwrap()["finding"], "none", "{checks}");
     assert!(!home.path().join("default/supervisor.json").exists());
 }

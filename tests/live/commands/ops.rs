@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use crate::support::kvctl_home::Home;
-use crate::support::prometheus_api::Prometheus;
+use crate::support::prometheus::Prometheus;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
 fn sidecar(home: &Home) -> Value {
-    let status = home.json(&["ops", "status"]);
+    let status = home.json("ops status");
     assert_eq!(status["side_cars"].as_array().unwrap().len(), 1, "{status}");
     status["side_cars"][0].clone()
 }
@@ -39,9 +39,9 @@ fn is_back(home: &Home, old: i64) -> bool {
 #[test]
 #[ignore = "needs Prometheus"]
 fn prometheus_scrapes_all_targets_across_membership_changes() {
-    let home = Home::with(1);
-    home.ok(&["ops", "up", "--no-grafana"]);
-    let prometheus = Prometheus::of_cluster(&home);
+    let cluster = TestCluster::local(1);
+    cluster.ok("ops up --no-grafana");
+    let prometheus = Prometheus::of_cluster(&cluster);
     let asks = |targets: &[&str]| {
         let targets: BTreeSet<String> = targets.iter().map(|it| it.to_string()).collect();
         wait_until(&format!("Prometheus does not ask {targets:?}"), || {
@@ -49,9 +49,9 @@ fn prometheus_scrapes_all_targets_across_membership_changes() {
         });
     };
     asks(&["1", "supervisor"]);
-    home.ok(&["member", "add"]);
+    cluster.ok("member add");
     asks(&["1", "2", "supervisor"]);
-    home.ok(&["member", "remove", "2"]);
+    cluster.ok("member remove 2");
     asks(&["1", "supervisor"]);
 }
 
@@ -62,7 +62,7 @@ fn prometheus_scrapes_all_targets_across_membership_changes() {
 fn a_directory_of_any_name_is_monitored() {
     let directory = tempfile::Builder::new().prefix("it's [a] *\"b\" #1;").tempdir().unwrap();
     let home = Home::within(directory);
-    home.ok(&["cluster", "up", "-n", "1"]);
+    home.ok("cluster up -n 1");
     let program = home.path().join("grafana-server");
     fs::write(&program, FAKE_GRAFANA).unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
@@ -71,28 +71,28 @@ fn a_directory_of_any_name_is_monitored() {
     let rules = prometheus.get("/api/v1/rules");
     assert!(rules["groups"].as_array().unwrap().len() > 5, "{rules}");
     wait_until("the node and the supervisor are up", || prometheus.healthy().len() == 2);
-    let status = home.json(&["ops", "status"]);
+    let status = home.json("ops status");
     assert_eq!(status["problems"], Value::Array(Vec::new()), "{status}");
     let process = status["side_cars"][0]["pid"].clone();
-    home.ok(&["cluster", "down"]);
+    home.ok("cluster down");
     assert!(!is_alive(process.as_i64().unwrap()));
 }
 
 #[test]
 #[ignore = "needs Prometheus"]
 fn an_alert_that_fires_is_shown() {
-    let home = Home::with(3);
-    home.ok(&["ops", "up", "--no-grafana", "--windows", "short"]);
-    assert!(home.ok(&["ops", "status"]).contains("no alerts are firing"));
-    home.ok(&["chaos", "kill", "2", "--for", "60s"]);
-    let shown = || home.json(&["ops", "status"])["alerts"].clone();
+    let cluster = TestCluster::local(3);
+    cluster.ok("ops up --no-grafana --windows short");
+    assert!(cluster.ok("ops status").contains("no alerts are firing"));
+    cluster.ok("chaos kill 2 --for 60s");
+    let shown = || cluster.json("ops status")["alerts"].clone();
     let is_down = |alert: &Value| alert["name"] == "KvraftMemberDown" && alert["node"] == 2;
     wait_until("no alert fires", || shown().as_array().unwrap().iter().any(is_down));
     let alerts = shown();
     let alert = alerts.as_array().unwrap().iter().find(|it| is_down(it)).unwrap().clone();
     assert!(alert["since_millis"].as_u64().is_some_and(|at| at > 1_700_000_000_000), "{alert}");
     assert_eq!(alert["runbook"], "ops/runbooks/member-down.md");
-    let table = home.ok(&["ops", "status"]);
+    let table = cluster.ok("ops status");
     let line = table.lines().find(|line| line.starts_with("KvraftMemberDown")).unwrap();
     assert!(line.contains(alert["summary"].as_str().unwrap()), "{line}");
     assert!(line.contains("kvctl help runbook member-down "), "{line}");
@@ -101,63 +101,63 @@ fn an_alert_that_fires_is_shown() {
 #[test]
 #[ignore = "needs Prometheus"]
 fn sidecars_start_and_stop_with_the_cluster() {
-    let home = Home::with(1);
-    assert!(home.run(&["ops", "status"]).err.contains("kvctl ops up"));
-    home.ok(&["ops", "up", "--no-grafana"]);
+    let cluster = TestCluster::local(1);
+    assert!(cluster.run("ops status").err.contains("kvctl ops up"));
+    cluster.ok("ops up --no-grafana");
     // Prometheus is restarted after a crash. It keeps its port, unless another test has taken it.
     let restart = |count| {
-        let before = sidecar(&home);
+        let before = sidecar(&cluster);
         kill_process(pid(&before));
-        wait_until("it does not come back", || is_back(&home, pid(&before)));
-        let after = sidecar(&home);
+        wait_until("it does not come back", || is_back(&cluster, pid(&before)));
+        let after = sidecar(&cluster);
         assert_eq!(after["restarts"], count);
         (after["address"] == before["address"]).then_some(after)
     };
     let second = (1..=3).find_map(restart).expect("it never keeps its port");
     // A new supervisor adopts it.
-    kill_process(home.json(&["cluster", "status"])["supervisor_pid"].as_i64().unwrap());
-    wait_until("it is not adopted", || sidecar(&home)["state"] == "running");
-    assert_eq!(pid(&sidecar(&home)), pid(&second));
+    kill_process(cluster.json("cluster status")["supervisor_pid"].as_i64().unwrap());
+    wait_until("it is not adopted", || sidecar(&cluster)["state"] == "running");
+    assert_eq!(pid(&sidecar(&cluster)), pid(&second));
     // It stops and starts with the cluster.
-    home.ok(&["cluster", "down"]);
+    cluster.ok("cluster down");
     assert!(!is_alive(pid(&second)));
-    home.ok(&["cluster", "up"]);
-    wait_until("it does not come with the cluster", || is_back(&home, pid(&second)));
+    cluster.ok("cluster up");
+    wait_until("it does not come with the cluster", || is_back(&cluster, pid(&second)));
     // It keeps its data.
-    let prometheus = Prometheus::of_cluster(&home);
+    let prometheus = Prometheus::of_cluster(&cluster);
     assert!(prometheus.query("count_over_time(kvraft_term[1h])").is_array());
-    let third = sidecar(&home);
-    home.ok(&["ops", "down"]);
+    let third = sidecar(&cluster);
+    cluster.ok("ops down");
     assert!(!is_alive(pid(&third)));
-    assert_eq!(home.json(&["ops", "status"])["side_cars"], Value::Array(Vec::new()));
+    assert_eq!(cluster.json("ops status")["side_cars"], Value::Array(Vec::new()));
 }
 
 #[test]
 #[ignore = "needs Prometheus"]
 fn a_missing_or_failing_program_is_reported_with_a_hint() {
-    let home = Home::with(1);
-    let mut command = home.command(&["ops", "up"]);
+    let cluster = TestCluster::local(1);
+    let mut command = cluster.command("ops up");
     command.env_remove("PROMETHEUS").env("PATH", "/nowhere");
     let ended = crate::support::kvctl_home::decode_output(command.output().unwrap());
     assert_eq!(ended.code, 2);
     assert!(ended.err.contains("make ops") && ended.err.contains("--prometheus"), "{}", ended.err);
-    let stderr = home.fails(2, &["ops", "up", "--prometheus", "/nowhere/prometheus"]);
+    let stderr = cluster.fails(2, "ops up --prometheus /nowhere/prometheus");
     assert!(stderr.contains("/nowhere/prometheus"), "{stderr}");
     // If a program exits at once, the error includes its last output.
-    let program = home.path().join("grafana-server");
+    let program = cluster.path().join("grafana-server");
     fs::write(&program, "#!/bin/sh\necho this is no Grafana, $2 >&2\nexit 3\n").unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
-    let ended = home.run(&["ops", "up", "--grafana", program.to_str().unwrap()]);
+    let ended = cluster.run(&["ops", "up", "--grafana", program.to_str().unwrap()]);
     assert_eq!(ended.code, 1, "{}{}", ended.out, ended.err);
     assert!(ended.out.contains("prometheus  running"), "{}", ended.out);
     assert!(ended.out.contains("grafana     backing-off"), "{}", ended.out);
     assert!(ended.err.contains("exit code 3: this is no Grafana"), "{}", ended.err);
     // Check the configuration that was written for it.
-    let grafana_dir = home.path().join("default/ops/grafana");
+    let grafana_dir = cluster.path().join("default/ops/grafana");
     assert!(ended.err.contains(grafana_dir.join("grafana.ini").to_str().unwrap()), "{}", ended.err);
     let source =
         fs::read_to_string(grafana_dir.join("provisioning/datasources/kvraft.yaml")).unwrap();
-    let address = Prometheus::of_cluster(&home).address;
+    let address = Prometheus::of_cluster(&cluster).address;
     assert!(source.contains(&format!("url: http://{address}")), "{source}");
 }
 
@@ -185,17 +185,17 @@ while (my $guest = $door->accept) {
 #[ignore = "needs Prometheus"]
 fn visitors_cannot_edit_dashboards_and_other_sites_cannot_query_prometheus() {
     use std::io::Write;
-    let home = Home::with(1);
-    let program = home.path().join("grafana-server");
+    let cluster = TestCluster::local(1);
+    let program = cluster.path().join("grafana-server");
     fs::write(&program, FAKE_GRAFANA).unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
-    home.ok(&["ops", "up", "--grafana", program.to_str().unwrap()]);
-    let ini = fs::read_to_string(home.path().join("default/ops/grafana/grafana.ini")).unwrap();
+    cluster.ok(&["ops", "up", "--grafana", program.to_str().unwrap()]);
+    let ini = fs::read_to_string(cluster.path().join("default/ops/grafana/grafana.ini")).unwrap();
     for setting in ["org_role = Viewer", "[auth.basic]\nenabled = false", "enforce_domain = true"] {
         assert!(ini.contains(setting), "{ini}");
     }
 
-    let status = home.json(&["ops", "status"]);
+    let status = cluster.json("ops status");
     let address = status["side_cars"][0]["address"].as_str().unwrap().trim_start_matches("http://");
     let mut stream = std::net::TcpStream::connect(address).unwrap();
     stream.write_all(b"GET /api/v1/targets HTTP/1.0\r\nOrigin: http://x.example\r\n\r\n").unwrap();
@@ -207,15 +207,15 @@ fn visitors_cannot_edit_dashboards_and_other_sites_cannot_query_prometheus() {
 #[test]
 #[ignore = "needs Prometheus"]
 fn what_grafana_writes_to_standard_output_explains_its_failure() {
-    let home = Home::with(1);
-    let program = home.path().join("grafana-server");
+    let cluster = TestCluster::local(1);
+    let program = cluster.path().join("grafana-server");
     fs::write(&program, "#!/bin/sh\necho 'Error: the database is locked'\nexit 1\n").unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     // The start empties a log of this size.
-    let log = home.path().join("default/ops/grafana.log");
+    let log = cluster.path().join("default/ops/grafana.log");
     fs::create_dir_all(log.parent().unwrap()).unwrap();
     fs::write(&log, "earlier output\n".repeat(30_000)).unwrap();
-    let ended = home.run(&["ops", "up", "--grafana", program.to_str().unwrap()]);
+    let ended = cluster.run(&["ops", "up", "--grafana", program.to_str().unwrap()]);
     assert_eq!(ended.code, 1, "{}{}", ended.out, ended.err);
     assert!(ended.err.contains("exit code 1: Error: the database is locked"), "{}", ended.err);
     assert!(fs::read_to_string(log).unwrap().contains("the database is locked"));
@@ -224,12 +224,12 @@ fn what_grafana_writes_to_standard_output_explains_its_failure() {
 #[test]
 #[ignore = "needs Prometheus"]
 fn grafana_opens_at_the_overview_and_keeps_only_the_plugin_for_prometheus() {
-    let home = Home::with(1);
-    let program = home.path().join("grafana-server");
+    let cluster = TestCluster::local(1);
+    let program = cluster.path().join("grafana-server");
     fs::write(&program, FAKE_GRAFANA).unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
-    home.ok(&["ops", "up", "--grafana", program.to_str().unwrap()]);
-    let ini = fs::read_to_string(home.path().join("default/ops/grafana/grafana.ini")).unwrap();
+    cluster.ok(&["ops", "up", "--grafana", program.to_str().unwrap()]);
+    let ini = fs::read_to_string(cluster.path().join("default/ops/grafana/grafana.ini")).unwrap();
     let setting = |section: &str, key: &str| {
         let lines = ini.lines().skip_while(|line| *line != section).skip(1);
         let mut lines = lines.take_while(|line| !line.starts_with('['));
@@ -252,8 +252,8 @@ fn grafana_opens_at_the_overview_and_keeps_only_the_plugin_for_prometheus() {
 #[test]
 #[ignore = "needs Prometheus"]
 fn grafana_is_found_and_started_under_either_name() {
-    let home = Home::with(1);
-    let grafana_dir = home.path().join("grafana-13");
+    let cluster = TestCluster::local(1);
+    let grafana_dir = cluster.path().join("grafana-13");
     for directory in ["bin", "conf"] {
         fs::create_dir_all(grafana_dir.join(directory)).unwrap();
     }
@@ -264,7 +264,7 @@ fn grafana_is_found_and_started_under_either_name() {
         .unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     let path = std::env::var("PATH").unwrap();
-    let mut command = home.command(&["ops", "up"]);
+    let mut command = cluster.command("ops up");
     command.env("PATH", format!("{}:{path}", grafana_dir.join("bin").display()));
     let ended = crate::support::kvctl_home::decode_output(command.output().unwrap());
     assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
@@ -274,12 +274,12 @@ fn grafana_is_found_and_started_under_either_name() {
 #[test]
 #[ignore = "needs Prometheus"]
 fn grafana_is_restarted_adopted_and_stopped_with_the_cluster() {
-    let home = Home::with(1);
-    let program = home.path().join("grafana-server");
+    let cluster = TestCluster::local(1);
+    let program = cluster.path().join("grafana-server");
     fs::write(&program, FAKE_GRAFANA).unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
-    home.ok(&["ops", "up", "--grafana", program.to_str().unwrap()]);
-    let grafana = || home.json(&["ops", "status"])["side_cars"][1].clone();
+    cluster.ok(&["ops", "up", "--grafana", program.to_str().unwrap()]);
+    let grafana = || cluster.json("ops status")["side_cars"][1].clone();
     let first = grafana();
     assert_eq!((&first["name"], &first["state"]), (&"grafana".into(), &"running".into()));
     kill_process(pid(&first));
@@ -287,9 +287,9 @@ fn grafana_is_restarted_adopted_and_stopped_with_the_cluster() {
     wait_until("it does not come back", is_back);
     let second = grafana();
     assert_eq!((&second["restarts"], &second["address"]), (&1.into(), &first["address"]));
-    kill_process(home.json(&["cluster", "status"])["supervisor_pid"].as_i64().unwrap());
+    kill_process(cluster.json("cluster status")["supervisor_pid"].as_i64().unwrap());
     wait_until("it is not adopted", || grafana()["state"] == "running");
     assert_eq!(pid(&grafana()), pid(&second));
-    home.ok(&["cluster", "down"]);
+    cluster.ok("cluster down");
     assert!(!is_alive(pid(&second)));
 }

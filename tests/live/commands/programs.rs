@@ -12,8 +12,8 @@ use nix::unistd::Pid;
 use serde_json::Value;
 
 use super::ops::FAKE_GRAFANA;
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output, in_namespace};
 use crate::support::wait::{wait_for, wait_until};
+use crate::support::{CommandOutput, Home, TestCluster, decode_output};
 use kvraft_process::path_search::first_program;
 
 fn write_file(path: &Path, text: &str) {
@@ -42,8 +42,8 @@ fn assert_ok(ended: &CommandOutput) {
 /// Each program fails with its name, which shows that kvctl has started the right file.
 #[test]
 fn a_search_passes_over_plain_files_and_keeps_the_name_of_a_link() {
-    let home = Home::with(1);
-    let launcher = home.path().join(".links/launcher");
+    let cluster = TestCluster::local(1);
+    let launcher = cluster.path().join(".links/launcher");
     write_program(&launcher, "#!/bin/sh\necho \"started as ${0##*/}\" >&2\nexit 3\n");
     for (name, line) in [
         ("etcd", "cluster up --name other --engine etcd"),
@@ -51,10 +51,10 @@ fn a_search_passes_over_plain_files_and_keeps_the_name_of_a_link() {
         ("prometheus", "ops up --prometheus prometheus --no-grafana"),
         ("grafana-server", "ops up --prometheus prometheus"),
     ] {
-        write_file(&home.path().join(".plain").join(name), "notes");
-        fs::create_dir_all(home.path().join(".directories").join(name)).unwrap();
+        write_file(&cluster.path().join(".plain").join(name), "notes");
+        fs::create_dir_all(cluster.path().join(".directories").join(name)).unwrap();
         symlink(&launcher, launcher.with_file_name(name)).unwrap();
-        let ended = run_with_path(&home, ".plain:.directories:.links", line);
+        let ended = run_with_path(&cluster, ".plain:.directories:.links", line);
         assert!(ended.err.contains(&format!("started as {name}")), "{line}: {}", ended.err);
     }
 }
@@ -76,7 +76,7 @@ die "a variable overrides the file" if $ENV{GF_PATHS_PROVISIONING};"#;
 #[ignore = "needs Prometheus"]
 fn a_packaged_grafana_starts_with_any_path_and_environment() {
     let home = Home::within(tempfile::Builder::new().prefix("it's my home").tempdir().unwrap());
-    let mut up = home.command(&["cluster", "up", "-n", "1"]);
+    let mut up = home.command("cluster up -n 1");
     assert_ok(&decode_output(up.env("GF_PATHS_PROVISIONING", "/nowhere").output().unwrap()));
     install_grafana(&home);
     symlink(".usr/sbin/grafana-server", home.path().join("link")).unwrap();
@@ -104,25 +104,25 @@ fn a_packaged_grafana_is_found_outside_the_path() {
 #[test]
 #[ignore = "needs Prometheus"]
 fn a_server_is_restarted_and_stopped_with_the_script_that_started_it() {
-    let home = Home::with(1);
-    let grafana = home.path().join("server");
+    let cluster = TestCluster::local(1);
+    let grafana = cluster.path().join("server");
     write_program(&grafana, FAKE_GRAFANA);
     let prometheus = std::env::var("PROMETHEUS").unwrap_or("prometheus".into());
     for (name, server) in [("one", first_program([prometheus]).unwrap()), ("two", grafana)] {
         let script = format!("#!/bin/sh\n'{}' \"$@\" &\necho $! >$0.pid\nwait\n", server.display());
-        write_program(&home.path().join(name), &script);
+        write_program(&cluster.path().join(name), &script);
     }
     let server_of = |name: &str| {
-        let file = home.path().join(name).with_extension("pid");
+        let file = cluster.path().join(name).with_extension("pid");
         let pid = wait_for(|| fs::read_to_string(&file).unwrap_or_default().trim().parse());
         fs::remove_file(file).unwrap();
         kvraft_process::Identity::of(pid).unwrap().unwrap()
     };
     let up = "ops up --prometheus ./one --grafana ./two";
-    assert_ok(&run_with_path(&home, ".", up));
+    assert_ok(&run_with_path(&cluster, ".", up));
     for line in [up, "ops down"] {
         let servers = ["one", "two"].map(server_of);
-        assert_ok(&run_with_path(&home, ".", line));
+        assert_ok(&run_with_path(&cluster, ".", line));
         assert!(servers.iter().all(|server| !server.is_alive().unwrap()), "{line}");
     }
 }
@@ -130,20 +130,20 @@ fn a_server_is_restarted_and_stopped_with_the_script_that_started_it() {
 #[test]
 #[ignore = "needs Prometheus"]
 fn grafana_is_restarted_when_prometheus_loses_its_port() {
-    let home = Home::with(1);
-    let program = install_grafana(&home).join("bin/grafana");
-    let status = home.json(&["ops", "up", "--grafana", program.to_str().unwrap()]);
+    let cluster = TestCluster::local(1);
+    let program = install_grafana(&cluster).join("bin/grafana");
+    let status = cluster.json(&["ops", "up", "--grafana", program.to_str().unwrap()]);
     let before = &status["side_cars"];
     let send = |pid: &Value, signal: Signal| {
         kill(Pid::from_raw(pid.as_i64().unwrap().try_into().unwrap()), signal).unwrap();
     };
-    let supervisor = &home.json(&["cluster", "status"])["supervisor_pid"];
+    let supervisor = &cluster.json("cluster status")["supervisor_pid"];
     send(supervisor, Signal::SIGSTOP);
     send(&before[0]["pid"], Signal::SIGKILL);
     let _other = wait_for(|| TcpListener::bind(before[0]["address"].as_str().unwrap()));
     send(supervisor, Signal::SIGCONT);
     wait_until("Grafana keeps the old address of Prometheus", || {
-        let now = &home.json(&["ops", "status"])["side_cars"];
+        let now = &cluster.json("ops status")["side_cars"];
         (0..2).all(|it| now[it]["state"] == "running" && now[it]["pid"] != before[it]["pid"])
     });
 }

@@ -1,6 +1,6 @@
 //! A request for a state that already holds succeeds, so that a script can repeat it.
 
-use crate::support::kvctl_home::Home;
+use crate::support::{Home, Kind, TestCluster};
 
 /// `through` selects the way to the cluster, whose leader and term must not change.
 fn repeat_requests(home: &Home, through: &[&str]) {
@@ -18,18 +18,18 @@ fn repeat_requests(home: &Home, through: &[&str]) {
 
 fn repeat_requests_everywhere(home: &Home) {
     repeat_requests(home, &[]);
-    assert!(home.ok(&["member", "add", "--id", "1"]).contains("is already a voter"));
-    let status = home.json(&["cluster", "status"]);
+    assert!(home.ok("member add --id 1").contains("is already a voter"));
+    let status = home.json("cluster status");
     repeat_requests(home, &["--endpoints", status["nodes"][0]["grpc"].as_str().unwrap()]);
 }
 
 #[test]
 fn a_request_for_the_current_state_succeeds() {
-    repeat_requests_everywhere(&Home::with(1));
+    repeat_requests_everywhere(&TestCluster::local(1));
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn a_request_for_the_current_state_of_an_etcd_succeeds() {
-    repeat_requests_everywhere(&Home::etcd(1));
+    repeat_requests_everywhere(&TestCluster::start(Kind::Etcd, 1));
 }

@@ -14,7 +14,7 @@ use kvraft::testing::Cluster;
 use kvraft::types::NodeId;
 use serde_json::Value;
 
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::library_cluster::start_cluster_with;
 
 fn recording_directory(cluster: &Cluster, node: NodeId) -> PathBuf {
@@ -167,16 +167,16 @@ fn falsify(path: &Path, told: &[u8]) {
 #[test]
 fn replay_prints_a_recording_and_detects_a_falsified_one() {
     let home = Home::new();
-    home.ok(&["cluster", "up", "-n", "3", "--record"]);
-    home.ok(&["put", "greeting", "hello"]);
+    home.ok("cluster up -n 3 --record");
+    home.ok("put greeting hello");
     // Replay while the cluster is running.
     for node in ["1", "2", "3"] {
         let ended = home.run(&["replay", node]);
         assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
         assert!(ended.out.contains("all effects match"), "{}", ended.out);
     }
-    let leader = home.json(&["cluster", "status"])["leader"].as_u64().unwrap();
-    home.ok(&["cluster", "down"]);
+    let leader = home.json("cluster status")["leader"].as_u64().unwrap();
+    home.ok("cluster down");
     let follower = if leader == 1 { "2" } else { "1" };
     let told = home.ok(&["replay", &leader.to_string(), "--at", "-30s", "--around", "30s"]);
     for words in ["leads term", "greeting := hello", "commits up to", "all effects match"] {
@@ -196,20 +196,20 @@ fn replay_prints_a_recording_and_detects_a_falsified_one() {
     let (_, replayed, _) = replay_file(&path);
     let differs = matches!(replayed.ending, Ending::Diverged(Divergence::Effects { .. }));
     assert!(differs, "{replayed:?}");
-    home.ok(&["cluster", "down", "--purge"]);
+    home.ok("cluster down --purge");
     assert!(!directory.exists());
 }
 
 #[test]
 fn a_node_that_is_killed_is_recorded_up_to_what_its_clients_saw() {
     let home = Home::new();
-    home.ok(&["cluster", "up", "-n", "1", "--record"]);
+    home.ok("cluster up -n 1 --record");
     for value in ["first", "second", "third"] {
         home.ok(&["put", "greeting", value]);
-        home.ok(&["node", "kill", "1"]);
-        home.ok(&["cluster", "wait"]);
+        home.ok("node kill 1");
+        home.ok("cluster wait");
     }
-    let json = home.json(&["replay", "1", "--trace"]);
+    let json = home.json("replay 1 --trace");
     let told = json["story"].to_string();
     for value in ["first", "second", "third"] {
         assert!(told.contains(&format!("greeting := {value}")), "{value} is missing: {json}");
@@ -217,7 +217,7 @@ fn a_node_that_is_killed_is_recorded_up_to_what_its_clients_saw() {
     let gaps = json["gaps"].as_array().unwrap();
     assert!(gaps.len() == 3 && gaps.iter().all(|gap| gap["why"] == "the node was killed"));
     // Nothing is recorded between two incarnations, or before the first.
-    let told = home.ok(&["replay", "1"]);
+    let told = home.ok("replay 1");
     let gap = told.lines().find_map(|line| line.strip_prefix("nothing is recorded from ")).unwrap();
     let (_, next_start) = gap.split_once(" to ").unwrap();
     let within = next_start.strip_suffix(": the node was killed").unwrap();
@@ -231,14 +231,14 @@ fn a_node_that_is_killed_is_recorded_up_to_what_its_clients_saw() {
 #[test]
 fn replay_explains_missing_and_unsupported_recordings() {
     let home = Home::new();
-    home.ok(&["cluster", "up", "-n", "1"]);
-    home.ok(&["cluster", "down"]);
-    let stderr = home.fails(1, &["replay", "1"]);
+    home.ok("cluster up -n 1");
+    home.ok("cluster down");
+    let stderr = home.fails(1, "replay 1");
     assert!(stderr.contains("has no recording") && stderr.contains("--record"), "{stderr}");
-    let stderr = home.fails(2, &["replay", "9"]);
+    let stderr = home.fails(2, "replay 9");
     assert!(stderr.contains("there is no node 9"), "{stderr}");
     // The flag does not change an existing cluster.
-    let stderr = home.fails(2, &["cluster", "up", "--record"]);
+    let stderr = home.fails(2, "cluster up --record");
     assert!(stderr.contains("`record = true`"), "{stderr}");
     let directory = home.path().join("of-another");
     std::fs::create_dir(&directory).unwrap();

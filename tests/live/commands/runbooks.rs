@@ -11,9 +11,9 @@ use std::sync::LazyLock;
 use clap::error::ErrorKind;
 use regex::Regex;
 
-use crate::support::kvctl_home::{Home, decode_output};
 use crate::support::runbook::DIRECTORY;
 use crate::support::standalone_node::{CLIENT_PORT, PEER_PORT, StandaloneNode, new_host};
+use crate::support::{Home, decode_output};
 
 const MARK: &str = "**Standalone.**";
 

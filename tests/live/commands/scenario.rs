@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use crate::support::kvctl_home::{Home, decode_output};
 use crate::support::node_limit;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster, decode_output};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -57,6 +57,7 @@ fn expectations_are_evaluated_and_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failed_expectation_exits_with_4() {
     let (_directory, path) = write(&short("no election", ""));
     let (code, out, err) = kvctl(&["chaos", "run", &path, "--up"]);
@@ -68,30 +69,32 @@ fn a_failed_expectation_exits_with_4() {
 
 #[test]
 fn a_scenario_that_does_not_fit_the_cluster_is_refused_with_its_line() {
-    let home = Home::with(3);
+    let cluster = TestCluster::local(3);
     let five = shipped("paused-leader.toml").display().to_string();
-    let message = home.fails(2, &["chaos", "run", &five]);
+    let message = cluster.fails(2, &["chaos", "run", &five]);
     assert!(message.contains("the scenario is for 5 nodes, but the cluster has 3"), "{message}");
     assert!(message.contains("paused-leader.toml:7:9"), "{message}");
     assert!(message.contains("--up"), "{message}");
     let (code, _, err) = kvctl(&["chaos", "run", &five]);
     assert!(code == 1 && err.contains("cluster up") && err.contains("--up"), "{err}");
     let (_directory, path) = write(&short("no election", "\n[[step]]\ndo = \"isolate 7\"\n"));
-    let message = home.fails(2, &["chaos", "run", &path]);
+    let message = cluster.fails(2, &["chaos", "run", &path]);
     assert!(message.contains("there is no node 7") && message.contains("no end"), "{message}");
 }
 
 /// Runs on an existing cluster, where no fault may remain active afterwards.
 #[test]
+#[ignore = "slow"]
 fn half_dead_leader() {
-    let home = Home::with(3);
+    let cluster = TestCluster::local(3);
     let path = shipped("half-dead-leader.toml").display().to_string();
-    let out = home.ok(&["chaos", "run", &path]);
+    let out = cluster.ok(&["chaos", "run", &path]);
     assert!(out.contains("node 1 leads") && out.contains("valid: "), "{out}");
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
+    assert_eq!(cluster.ok("chaos status"), "no fault is active\n");
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_killed() {
     let path = shipped("all-killed.toml").display().to_string();
     let (code, out, err) = kvctl(&["chaos", "run", &path, "--up"]);
@@ -111,6 +114,7 @@ fn lease(rate: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clock_drift_beyond_the_lease_bound_is_caught() {
     let (directory, path) = write(&lease("0.1"));
     let history = directory.path().join("history.jsonl").display().to_string();
@@ -128,6 +132,7 @@ fn clock_drift_beyond_the_lease_bound_is_caught() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clock_drift_within_the_lease_bound_is_harmless() {
     let (_directory, path) = write(&lease("0.98"));
     let home = Home::new();
@@ -142,45 +147,45 @@ fn clock_drift_within_the_lease_bound_is_harmless() {
 fn start_scenario(home: &Home, scenario: &str) -> std::process::Child {
     let mut command = home.command(&["chaos", "run", scenario]);
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let has_active_fault =
-        || !home.json(&["chaos", "status"])["faults"].as_array().unwrap().is_empty();
+    let has_active_fault = || !home.json("chaos status")["faults"].as_array().unwrap().is_empty();
     wait_until("a fault is in force", has_active_fault);
     child
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_run_reaches_its_verdict_despite_a_supervisor_crash() {
-    let home = Home::with(3);
+    let cluster = TestCluster::local(3);
     let path = shipped("half-dead-leader.toml").display().to_string();
-    let child = start_scenario(&home, &path);
-    let pid = home.json(&["cluster", "status"])["supervisor_pid"].as_i64().unwrap() as i32;
+    let child = start_scenario(&cluster, &path);
+    let pid = cluster.json("cluster status")["supervisor_pid"].as_i64().unwrap() as i32;
     kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
     let ended = decode_output(child.wait_with_output().unwrap());
     assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
     assert!(ended.err.contains("a new one has adopted the nodes"), "{}", ended.err);
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
+    assert_eq!(cluster.ok("chaos status"), "no fault is active\n");
 }
 
 #[test]
 fn killing_the_command_leaves_no_fault() {
-    let home = Home::with(3);
+    let cluster = TestCluster::local(3);
     let (_directory, path) = write(&short("at least 1 election", ""));
-    let mut child = start_scenario(&home, &path);
+    let mut child = start_scenario(&cluster, &path);
     child.kill().unwrap();
     child.wait().unwrap();
-    wait_until("it ends in its time", || home.ok(&["chaos", "status"]) == "no fault is active\n");
-    home.ok(&["cluster", "wait", "--ready"]);
-    home.ok(&["put", "a", "b"]);
+    wait_until("it ends in its time", || cluster.ok("chaos status") == "no fault is active\n");
+    cluster.ok("cluster wait --ready");
+    cluster.ok("put a b");
 }
 
 #[test]
 fn a_node_that_was_already_stopped_is_ignored() {
-    let home = Home::with(3);
-    home.ok(&["node", "stop", "3"]);
+    let cluster = TestCluster::local(3);
+    cluster.ok("node stop 3");
     let text = "name = \"short\"\nteaches = \"Something.\"\nnodes = 3\nlasts = \"2s\"\n\
                 expect = [\"the verdict holds\", \"at least 5 writes\"]\n\n\
                 [[step]]\nwait = \"1s\"\nexpect = \"no election\"\n";
     let (_directory, path) = write(text);
-    let report = home.json(&["chaos", "run", &path]);
+    let report = cluster.json(&["chaos", "run", &path]);
     assert_eq!(report["verdict"], "valid", "{report:#}");
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use kvraft::scenario::{Source, read};
 
-use crate::support::kvctl_home::Home;
+use crate::support::TestCluster;
 
 fn files(folder: &str) -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
@@ -85,12 +85,12 @@ fn shipped_scenarios_are_valid_and_documented() {
 
 #[test]
 fn a_number_that_netem_reads_otherwise_gets_a_warning_in_a_file_and_in_a_command() {
-    let home = Home::with(2);
-    let file = home.path().join("bare.toml");
+    let cluster = TestCluster::local(2);
+    let file = cluster.path().join("bare.toml");
     let scenario = "name='n'\nteaches='x'\nlasts='2s'\n[[step]]\ndo='loss 0.1'\nfor='1s'";
     std::fs::write(&file, scenario).unwrap();
     for command in [["chaos", "lint", file.to_str().unwrap()], ["chaos", "loss", "0.1"]] {
-        let ended = home.run(&command);
+        let ended = cluster.run(&command);
         let is_warned = ended.err.contains("`0.1` means 10% here, but 0.1% to netem");
         assert!(ended.code == 0 && is_warned, "{}", ended.err);
     }

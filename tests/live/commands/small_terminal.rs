@@ -1,8 +1,8 @@
 //! The commands of a demonstration in a terminal of 80 columns and 24 rows.
 
-use crate::support::kvctl_home::Home;
 use crate::support::node_limit;
 use crate::support::terminal::Terminal;
+use crate::support::{Home, TestCluster};
 
 fn last_screen(terminal: &Terminal) -> String {
     terminal.until("the command does not end", |it| it.contains("ended with 0"))
@@ -28,7 +28,7 @@ fn each_row_of_a_table_takes_one_line_and_a_pipe_gets_every_column() {
         assert!(row.starts_with(&format!("{node}     running")), "{screen}");
     }
     assert!(table[0].contains("COMMIT") && !table[0].contains("ENDPOINT"), "{screen}");
-    assert!(home.ok(&["cluster", "status"]).contains("RESTARTS  ENDPOINT\n"));
+    assert!(home.ok("cluster status").contains("RESTARTS  ENDPOINT\n"));
 
     let screen = last_screen(&Terminal::run(&home, "member list", ""));
     assert!(lines_from(&screen, "ID")[5].starts_with("5 "), "{screen}");
@@ -37,9 +37,9 @@ fn each_row_of_a_table_takes_one_line_and_a_pipe_gets_every_column() {
 #[test]
 #[ignore = "needs tmux"]
 fn top_shows_every_link_of_seven_nodes_and_the_end_of_an_event() {
-    let home = Home::with(7);
-    home.ok(&["chaos", "partition", "1,2,3|4,5,6,7", "--by", "the last word"]);
-    let terminal = Terminal::run(&home, "top", "");
+    let cluster = TestCluster::local(7);
+    cluster.ok(&["chaos", "partition", "1,2,3|4,5,6,7", "--by", "the last word"]);
+    let terminal = Terminal::run(&cluster, "top", "");
     terminal.until("the event is cut", |it| it.contains("word") && it.contains("write 0/s"));
     terminal.press("Tab");
     terminal.until("a link is missing", |it| it.contains("→ 7") && it.matches("CUT").count() == 24);
@@ -48,12 +48,12 @@ fn top_shows_every_link_of_seven_nodes_and_the_end_of_an_event() {
 #[test]
 #[ignore = "needs tmux"]
 fn the_verdict_and_the_timeline_come_first_and_stay_on_the_screen() {
-    let home = Home::with(3);
+    let cluster = TestCluster::local(3);
     let verify = "verify --duration 1s --clients 2 --faults none --workloads register 2>/dev/null";
-    let screen = last_screen(&Terminal::run(&home, verify, ""));
+    let screen = last_screen(&Terminal::run(&cluster, verify, ""));
     assert!(screen.starts_with("valid: "), "{screen}");
     let timeline = lines_from(&screen, "faults");
     assert_eq!(timeline[0], format!("faults  {}", "·".repeat(72)));
-    assert!(timeline[1].ends_with(&home.leader().to_string()), "{screen}");
+    assert!(timeline[1].ends_with(&cluster.leader().to_string()), "{screen}");
     assert!(timeline[2].contains('█') && screen.contains("report: "), "{screen}");
 }

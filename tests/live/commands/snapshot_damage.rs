@@ -3,15 +3,15 @@
 use std::fs;
 use std::path::PathBuf;
 
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster};
 
 /// Starts a cluster of two, in which a snapshot soon replaces the beginning of node 2's log. The
 /// first segment of node 1 was created before the settings changed.
 fn with_short_log() -> Home {
     let home = Home::new();
     home.up_with(1, &["keep_entries = 0", "segment_bytes = 4194304"]);
-    home.ok(&["member", "add"]);
+    home.ok("member add");
     home
 }
 
@@ -35,10 +35,10 @@ fn flip_bit(home: &Home, node: &str) {
 fn compact(home: &Home, node: &str) {
     let line = format!("{{\"key\":\"large\",\"value\":\"{}\"}}\n", "v".repeat(500_000));
     for _ in 0..10 {
-        assert_eq!(home.run_with(&["import", "-"], line.as_bytes()).code, 0);
+        assert_eq!(home.run_with("import -", line.as_bytes()).code, 0);
     }
     wait_until("the log is not compacted", || {
-        home.ok(&["put", "small", "v"]);
+        home.ok("put small v");
         home.ok(&["snapshot", "now", "--node", node]);
         home.json(&["log", "inspect", node])["first_index"].as_u64() > Some(1)
     });
@@ -57,48 +57,48 @@ fn assert_replaced(home: &Home, node: &str, how: &str) {
 #[test]
 fn a_follower_catches_up_although_the_leaders_snapshot_was_damaged() {
     let home = with_short_log();
-    home.ok(&["member", "remove", "1"]);
-    home.ok(&["member", "add", "--learner"]);
-    home.ok(&["node", "stop", "3"]);
+    home.ok("member remove 1");
+    home.ok("member add --learner");
+    home.ok("node stop 3");
     compact(&home, "2");
     flip_bit(&home, "2");
-    home.ok(&["node", "start", "3"]);
-    home.ok(&["cluster", "wait", "--ready"]);
+    home.ok("node start 3");
+    home.ok("cluster wait --ready");
     wait_until("node 3 lacks the data", || {
-        home.run(&["get", "large", "--stale", "--node", "3"]).out.len() >= 500_000
+        home.run("get large --stale --node 3").out.len() >= 500_000
     });
     assert_replaced(&home, "2", "with a new one");
 }
 
 #[test]
 fn a_sole_node_replaces_its_snapshot_while_it_runs_and_at_its_start() {
-    let home = Home::with(1);
-    home.ok(&["put", "k", "v"]);
-    home.ok(&["snapshot", "now"]);
-    fs::remove_file(snapshot_of(&home, "1")).unwrap();
-    assert_replaced(&home, "1", "with a new one");
+    let cluster = TestCluster::local(1);
+    cluster.ok("put k v");
+    cluster.ok("snapshot now");
+    fs::remove_file(snapshot_of(&cluster, "1")).unwrap();
+    assert_replaced(&cluster, "1", "with a new one");
 
-    flip_bit(&home, "1");
-    let backup = home.path().join("backup.snap");
-    home.ok(&["snapshot", "save", backup.to_str().unwrap()]);
-    assert_eq!(home.json(&["snapshot", "inspect", backup.to_str().unwrap()])["keys"], 1);
+    flip_bit(&cluster, "1");
+    let backup = cluster.path().join("backup.snap");
+    cluster.ok(&["snapshot", "save", backup.to_str().unwrap()]);
+    assert_eq!(cluster.json(&["snapshot", "inspect", backup.to_str().unwrap()])["keys"], 1);
 
-    home.ok(&["cluster", "down"]);
-    flip_bit(&home, "1");
-    let verified = home.run(&["log", "verify", "1"]);
+    cluster.ok("cluster down");
+    flip_bit(&cluster, "1");
+    let verified = cluster.run("log verify 1");
     assert!(verified.code == 4 && verified.out.contains("a snapshot cannot be read"));
-    home.ok(&["cluster", "up"]);
-    assert_replaced(&home, "1", "by replaying the log");
-    assert_eq!(home.ok(&["get", "k"]).trim(), "v");
+    cluster.ok("cluster up");
+    assert_replaced(&cluster, "1", "by replaying the log");
+    assert_eq!(cluster.ok("get k").trim(), "v");
 }
 
 #[test]
 fn a_stopped_node_gets_its_state_from_a_peer_without_a_snapshot() {
     let home = with_short_log();
     compact(&home, "2");
-    home.ok(&["cluster", "down"]);
+    home.ok("cluster down");
     fs::write(snapshot_of(&home, "2"), "").unwrap();
-    home.ok(&["cluster", "up"]);
+    home.ok("cluster up");
     assert_replaced(&home, "2", "with data from other members");
-    assert!(home.ok(&["get", "large", "--node", "2"]).len() >= 500_000);
+    assert!(home.ok("get large --node 2").len() >= 500_000);
 }

@@ -1,6 +1,6 @@
 //! Commands for the survivors of a local cluster.
 
-use crate::support::kvctl_home::Home;
+use crate::support::{Home, TestCluster};
 
 /// Saves node 1 of a cluster without a quorum, and checks the backup by restoring it.
 fn check_backup(home: &Home, name: &str, engine: &[&str]) {
@@ -12,30 +12,30 @@ fn check_backup(home: &Home, name: &str, engine: &[&str]) {
 
 fn lose_quorum(home: &Home) {
     let file = home.path().join("confirmed.snap").display().to_string();
-    home.ok(&["put", "k", "v"]);
+    home.ok("put k v");
     assert_eq!(home.json(&["snapshot", "save", &file, "--node", "1"])["possibly_behind"], false);
-    home.ok(&["node", "stop", "2,3"]);
+    home.ok("node stop 2,3");
     let save = ["snapshot", "save", &file, "--force", "--node", "1", "--timeout", "1s"];
     assert!(home.fails(3, &save).contains("add --stale"));
 }
 
 #[test]
 fn a_survivor_gives_a_backup_only_on_request() {
-    let home = Home::with(3);
-    lose_quorum(&home);
-    check_backup(&home, "running", &[]);
-    home.fails(2, &["snapshot", "save", "old.snap", "--stale", "--keep", "1"]);
+    let cluster = TestCluster::local(3);
+    lose_quorum(&cluster);
+    check_backup(&cluster, "running", &[]);
+    cluster.fails(2, "snapshot save old.snap --stale --keep 1");
 }
 
 /// The node has no snapshot, and applies nothing without a leader.
 #[test]
 fn the_backup_of_a_restarted_survivor_contains_its_log() {
-    let home = Home::with(3);
-    home.ok(&["put", "k", "v"]);
-    home.ok(&["get", "k", "--node", "1"]);
-    home.ok(&["node", "stop", "1,2,3"]);
-    home.ok(&["node", "start", "1"]);
-    check_backup(&home, "restarted", &[]);
+    let cluster = TestCluster::local(3);
+    cluster.ok("put k v");
+    cluster.ok("get k --node 1");
+    cluster.ok("node stop 1,2,3");
+    cluster.ok("node start 1");
+    check_backup(&cluster, "restarted", &[]);
 }
 
 #[test]
@@ -50,9 +50,9 @@ fn a_survivor_of_etcd_gives_a_backup() {
 
 #[test]
 fn the_directory_of_one_node_is_not_recovered_beside_its_running_cluster() {
-    let home = Home::with(3);
-    home.ok(&["node", "stop", "1"]);
-    let data = home.path().join("default/nodes/1").display().to_string();
-    let refusal = home.fails(1, &["cluster", "recover", "--data", &data, "--yes"]);
+    let cluster = TestCluster::local(3);
+    cluster.ok("node stop 1");
+    let data = cluster.path().join("default/nodes/1").display().to_string();
+    let refusal = cluster.fails(1, &["cluster", "recover", "--data", &data, "--yes"]);
     assert!(refusal.contains("the quorum is not lost"), "{refusal}");
 }

@@ -1,7 +1,7 @@
 //! `kvctl top` in a terminal of 80 columns and 24 lines, driven by its keys.
 
-use crate::support::kvctl_home::Home;
 use crate::support::terminal::Terminal;
+use crate::support::{Home, Kind, TestCluster};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -14,9 +14,9 @@ fn line(screen: &str, node: u64) -> &str {
 #[test]
 #[ignore = "needs tmux"]
 fn the_leader_is_paused_by_a_key_and_another_one_leads() {
-    let home = Home::with(3);
-    let leader = home.leader();
-    let terminal = Terminal::run(&home, "top", "");
+    let cluster = TestCluster::local(3);
+    let leader = cluster.leader();
+    let terminal = Terminal::run(&cluster, "top", "");
     let leads = format!("node {leader} leads");
     let screen = terminal.until("no node leads", |it| it.contains(&leads) && it.contains("ready"));
     assert!(line(&screen, leader).contains("leader"), "{screen}");
@@ -58,17 +58,17 @@ fn the_leader_is_paused_by_a_key_and_another_one_leads() {
 #[test]
 #[ignore = "needs tmux and etcd"]
 fn the_header_names_the_engine_etcd() {
-    let home = Home::etcd(1);
-    let terminal = Terminal::run(&home, "top", "");
+    let cluster = TestCluster::start(Kind::Etcd, 1);
+    let terminal = Terminal::run(&cluster, "top", "");
     terminal.until("the engine is not named", |it| it.starts_with("default (etcd) node 1 leads"));
 }
 
 #[test]
 #[ignore = "needs tmux"]
 fn the_last_two_minutes_are_shown_from_the_start() {
-    let home = Home::with(1);
-    home.ok(&["bench", "--duration", "2s", "--clients", "4"]);
-    let terminal = Terminal::run(&home, "top", "");
+    let cluster = TestCluster::local(1);
+    cluster.ok("bench --duration 2s --clients 4");
+    let terminal = Terminal::run(&cluster, "top", "");
     let has_history = |line: &str| line.contains("2 min") && line.contains('█');
     let screen = terminal.until("the past is empty", |it| it.lines().any(has_history));
     assert!(screen.lines().all(|line| line.chars().count() <= 80), "{screen}");
@@ -78,11 +78,11 @@ fn the_last_two_minutes_are_shown_from_the_start() {
 #[test]
 #[ignore = "needs tmux"]
 fn ascii_mode_without_colours_shows_the_same_information() {
-    let home = Home::with(1);
-    let terminal = Terminal::run(&home, "top --ascii", "NO_COLOR=1 TERM=vt100");
+    let cluster = TestCluster::local(1);
+    let terminal = Terminal::run(&cluster, "top --ascii", "NO_COLOR=1 TERM=vt100");
     let screen = terminal.until("no node leads", |it| it.contains("node 1 leads"));
     assert!(screen.is_ascii(), "{screen}");
-    home.ok(&["cluster", "down"]);
+    cluster.ok("cluster down");
     terminal.until("the screen still shows a healthy cluster", |it| {
         it.contains("UNKNOWN: no supervisor")
     });
@@ -93,10 +93,10 @@ fn ascii_mode_without_colours_shows_the_same_information() {
 #[test]
 #[ignore = "needs tmux"]
 fn an_unresponsive_supervisor_is_reported_and_keys_still_work() {
-    let home = Home::with(1);
-    let pid = home.json(&["cluster", "status"])["supervisor_pid"].as_i64().unwrap();
+    let cluster = TestCluster::local(1);
+    let pid = cluster.json("cluster status")["supervisor_pid"].as_i64().unwrap();
     let signal = |signal| kill(Pid::from_raw(pid as i32), signal).unwrap();
-    let terminal = Terminal::run(&home, "top", "");
+    let terminal = Terminal::run(&cluster, "top", "");
     terminal.until("no node leads", |it| it.contains("node 1 leads") && it.contains("ready"));
     signal(Signal::SIGSTOP);
     terminal.press("?");
@@ -133,8 +133,8 @@ fn only_refusals_by_the_quorum_guard_can_be_overridden() {
 
 #[test]
 fn top_requires_a_terminal() {
-    let home = Home::with(1);
-    let stderr = home.fails(2, &["top"]);
+    let cluster = TestCluster::local(1);
+    let stderr = cluster.fails(2, "top");
     assert!(
         stderr.contains("needs a terminal") && stderr.contains("kvctl cluster status"),
         "{stderr}"

@@ -5,7 +5,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::kvctl_home::{CommandOutput, decode_output};
+use crate::support::{CommandOutput, decode_output};
 
 struct Machine {
     system: &'static str,

@@ -13,7 +13,7 @@ use kvraft_checker::judge::Property;
 use prost::Message;
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::standalone_node::{CLIENT_PORT, PEER_PORT, StandaloneNode, new_host};
 
 /// Changes the gRPC message in `frame`, if the frame is exactly one message.

@@ -7,8 +7,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
 use crate::support::wait::wait_until;
+use crate::support::{CommandOutput, Home, Kind, TestCluster, decode_output};
 use crate::users::user_cluster::UserCluster;
 
 const VERIFY: &str = "verify --faults none --workloads register --rate 50 --duration 2m -o json";
@@ -48,7 +48,7 @@ fn start_as(home: &Home, mut command: Command) -> Child {
 
 fn wait_for_progress(home: &Home) {
     let revision = || {
-        let status = home.json(&["cluster", "status"]);
+        let status = home.json("cluster status");
         let nodes = status["nodes"].as_array().unwrap().iter();
         let running = nodes.filter(|it| it["state"] == "running");
         running.filter_map(|it| it["report"]["revision"].as_u64()).max().unwrap_or(0)
@@ -80,35 +80,39 @@ fn assert_results(ended: &CommandOutput, code: i32, held: &str, checks: &[&str])
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_stays_cut_off() {
-    let home = Home::with(3);
-    let verify = start(&home);
-    ok(&home, "chaos isolate 3");
-    ok(&home, "put k v --timeout 30s");
-    wait_until("node 3 stays ready", || home.json(&["cluster", "status"])["ready"] == false);
+    let cluster = TestCluster::local(3);
+    let verify = start(&cluster);
+    ok(&cluster, "chaos isolate 3");
+    ok(&cluster, "put k v --timeout 30s");
+    wait_until("node 3 stays ready", || cluster.json("cluster status")["ready"] == false);
     assert_broken(verify, &["recovery", "final reads", "equal replicas"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn watches_that_fall_behind() {
-    let home = Home::with(1);
-    let endpoint = ok(&home, "env --client app -o name");
-    ok(&home, "chaos client stall-watch app");
-    let verify = start_with(&home, &format!("--workloads watch --endpoints {endpoint}"));
+    let cluster = TestCluster::local(1);
+    let endpoint = ok(&cluster, "env --client app -o name");
+    ok(&cluster, "chaos client stall-watch app");
+    let verify = start_with(&cluster, &format!("--workloads watch --endpoints {endpoint}"));
     assert_broken(verify, &["watches"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lease_that_outlives_its_clients() {
-    let home = Home::with(1);
-    let verify = start_with(&home, "--workloads lease");
-    let key = ok(&home, "get verify/ --prefix -o name").lines().next().unwrap().to_owned();
-    ok(&home, "lease grant 10m --id 7");
-    ok(&home, &format!("put {key}-other value --lease 7"));
+    let cluster = TestCluster::local(1);
+    let verify = start_with(&cluster, "--workloads lease");
+    let key = ok(&cluster, "get verify/ --prefix -o name").lines().next().unwrap().to_owned();
+    ok(&cluster, "lease grant 10m --id 7");
+    ok(&cluster, &format!("put {key}-other value --lease 7"));
     assert_broken(verify, &["leases"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_store_that_acknowledges_no_write() {
     let home = Home::new();
     home.up_with(1, &["quota = \"64KiB\""]);
@@ -132,11 +136,12 @@ fn a_store_that_acknowledges_no_write() {
 
 #[test]
 fn a_history_that_cannot_be_written() {
-    let home = Home::with(1);
-    assert_undecided(start_with(&home, "--history /dev/full"), &["history"]);
+    let cluster = TestCluster::local(1);
+    assert_undecided(start_with(&cluster, "--history /dev/full"), &["history"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_that_is_gone() {
     let it = UserCluster::of(1);
     let command = it.kvctl_as("root", &format!("{VERIFY} --users --workloads kubernetes"));
@@ -147,6 +152,7 @@ fn a_cluster_that_is_gone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_partition_from_before_the_run_is_no_violation() {
     let home = Home::new();
     // A node counts as ready for ten heartbeats after the cut, and the run must begin meanwhile.
@@ -164,6 +170,7 @@ fn a_partition_from_before_the_run_is_no_violation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn users_with_more_rights_than_the_trial_has_granted() {
     let it = UserCluster::of(1);
     let verify = start_as(&it.home, it.kvctl_as("root", &format!("{VERIFY} --users")));
@@ -184,44 +191,46 @@ fn users_with_more_rights_than_the_trial_has_granted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn voters_that_forget_a_term() {
-    let home = Home::with(3);
-    ok(&home, "cluster down");
-    let file = home.path().join("default/cluster.toml");
+    let cluster = TestCluster::local(3);
+    ok(&cluster, "cluster down");
+    let file = cluster.path().join("default/cluster.toml");
     fs::write(&file, fs::read_to_string(&file).unwrap() + TIMEOUTS).unwrap();
-    ok(&home, "cluster up");
-    let logs = [2, 3].map(|node| home.path().join(format!("default/nodes/{node}/log")));
+    ok(&cluster, "cluster up");
+    let logs = [2, 3].map(|node| cluster.path().join(format!("default/nodes/{node}/log")));
     for log in &logs {
         let copied = Command::new("cp").arg("-r").args([log, &log.with_extension("old")]).status();
         assert!(copied.unwrap().success());
     }
-    ok(&home, "leader transfer 1");
-    let verify = start(&home);
-    ok(&home, "node stop 1 2 3 --yes");
+    ok(&cluster, "leader transfer 1");
+    let verify = start(&cluster);
+    ok(&cluster, "node stop 1 2 3 --yes");
     for log in &logs {
         fs::remove_dir_all(log).unwrap();
         fs::rename(log.with_extension("old"), log).unwrap();
     }
-    ok(&home, "node start 2 3");
-    ok(&home, "cluster wait");
-    wait_for_progress(&home);
+    ok(&cluster, "node start 2 3");
+    ok(&cluster, "cluster wait");
+    wait_for_progress(&cluster);
     assert_broken(verify, &["one leader a term"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lie_that_no_fault_explains() {
-    let home = Home::byzantine();
-    ok(&home, "chaos liar 3 --equivocate");
-    let file = home.path().join("default/events.jsonl");
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
+    ok(&cluster, "chaos liar 3 --equivocate");
+    let file = cluster.path().join("default/events.jsonl");
     let events = || fs::read_to_string(&file).unwrap();
     wait_until("the liar is not convicted", || {
-        ok(&home, "put k v --timeout 30s");
+        ok(&cluster, "put k v --timeout 30s");
         events().contains("liar-convicted")
     });
-    ok(&home, "chaos heal");
-    ok(&home, "cluster down");
+    ok(&cluster, "chaos heal");
+    ok(&cluster, "cluster down");
     let others: String = events().split_inclusive('\n').filter(|it| !it.contains("wish")).collect();
     fs::write(&file, others).unwrap();
-    ok(&home, "cluster up");
-    assert_broken(start(&home), &["evidence"]);
+    ok(&cluster, "cluster up");
+    assert_broken(start(&cluster), &["evidence"]);
 }

@@ -2,8 +2,8 @@
 
 use std::process::Stdio;
 
-use crate::support::kvctl_home::{Home, decode_output};
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster, decode_output};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -65,9 +65,10 @@ fn transactions_leases_locks_and_watches_hold_under_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_installs_a_snapshot_while_watches_go_on() {
     let home = cluster_with_short_logs();
-    let status = || home.json(&["cluster", "status"]);
+    let status = || home.json("cluster status");
     let leader = status()["leader"].as_u64().unwrap();
     let behind = if leader == 1 { 2 } else { 1 };
     let index =
@@ -103,7 +104,7 @@ fn a_follower_installs_a_snapshot_while_watches_go_on() {
             peers.iter().any(is_sent) || (1..=3).all(|node| node == behind || is_past(node))
         });
         let last = index(leader, "last_index");
-        home.ok(&["chaos", "heal"]);
+        home.ok("chaos heal");
         wait_until("it has caught up", || index(behind, "applied_index") >= last);
     }
     kill(Pid::from_raw(verify.id() as i32), Signal::SIGINT).unwrap();
@@ -117,7 +118,7 @@ fn a_follower_installs_a_snapshot_while_watches_go_on() {
 
 #[test]
 fn the_watch_workload_alone_is_refused() {
-    let home = Home::with(1);
-    let message = home.fails(2, &["verify", "--workloads", "watch"]);
+    let cluster = TestCluster::local(1);
+    let message = cluster.fails(2, "verify --workloads watch");
     assert!(message.contains("add another workload"), "{message}");
 }

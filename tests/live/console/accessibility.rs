@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use crate::console::browser::Browser;
-use crate::support::kvctl_home::Home;
+use crate::support::{Home, TestCluster};
 
 fn open(home: &Home, size: (u32, u32)) -> Browser {
-    let url = home.json(&["console"])["url"].as_str().unwrap().to_owned();
+    let url = home.json("console")["url"].as_str().unwrap().to_owned();
     let mut page = Browser::open(&url, size);
     page.until("document.querySelectorAll('[data-role=leader]').length === 1");
     page
@@ -43,11 +43,11 @@ fn focused(page: &mut Browser) -> (String, bool) {
 #[test]
 #[ignore = "needs Chromium"]
 fn a_screen_reader_gets_roles_states_and_the_leader() {
-    let home = Home::with(3);
-    let mut page = open(&home, (1400, 900));
+    let cluster = TestCluster::local(3);
+    let mut page = open(&cluster, (1400, 900));
     page.command("Accessibility.enable", json!({}));
-    let old = home.leader();
-    let term = home.json(&["cluster", "status"])["term"].clone();
+    let old = cluster.leader();
+    let term = cluster.json("cluster status")["term"].clone();
     let buttons = accessible_names(&mut page, "button");
     let one = |start: &str| buttons.iter().filter(|name| name.starts_with(start)).count();
     let leads = format!("node {old}, leader, term {term}, running, committed ");
@@ -70,14 +70,14 @@ fn a_screen_reader_gets_roles_states_and_the_leader() {
         assert!(accessible_names(&mut page, role).iter().any(|it| it == name), "{role} {name}");
     }
 
-    home.ok(&["chaos", "cut", "1-2"]);
+    cluster.ok("chaos cut 1-2");
     page.until("document.querySelector('#link-1-2').dataset.fault === 'cut'");
     let buttons = accessible_names(&mut page, "button");
     assert!(buttons.contains(&"link between node 1 and 2: cut".to_owned()), "{buttons:?}");
     assert!(buttons.iter().any(|name| name.starts_with("heal fault ")), "{buttons:?}");
-    home.ok(&["chaos", "heal"]);
+    cluster.ok("chaos heal");
 
-    home.ok(&["chaos", "pause", &old.to_string()]);
+    cluster.ok(&["chaos", "pause", &old.to_string()]);
     page.until(&format!(
         "/^node [^{old}] leads in term/.test(document.querySelector('#live').textContent)"
     ));
@@ -101,9 +101,9 @@ fn a_screen_reader_gets_roles_states_and_the_leader() {
 #[test]
 #[ignore = "needs Chromium"]
 fn the_keyboard_reaches_everything_with_visible_focus() {
-    let home = Home::with(3);
-    let mut page = open(&home, (1400, 900));
-    home.ok(&["chaos", "cut", "1-2"]);
+    let cluster = TestCluster::local(3);
+    let mut page = open(&cluster, (1400, 900));
+    cluster.ok("chaos cut 1-2");
     page.until("!document.querySelector('#heal-all').disabled");
     let mut reached = Vec::new();
     for _ in 0..40 {
@@ -201,12 +201,12 @@ const TOO_SMALL: &str = "(() => { \
 #[test]
 #[ignore = "needs Chromium"]
 fn on_a_phone_nothing_is_too_small_to_read_or_to_touch() {
-    let home = Home::with(5);
-    let mut page = open(&home, (390, 844));
+    let cluster = TestCluster::local(5);
+    let mut page = open(&cluster, (390, 844));
     let narrow = json!({ "width": 390, "height": 844, "deviceScaleFactor": 1, "mobile": true });
     page.command("Emulation.setDeviceMetricsOverride", narrow);
-    home.ok(&["chaos", "pause", "1"]);
-    home.ok(&["chaos", "delay", "20ms", "--links", "2-3"]);
+    cluster.ok("chaos pause 1");
+    cluster.ok("chaos delay 20ms --links 2-3");
     page.until("document.querySelectorAll('#faults [data-fault-id]').length === 2");
     page.until("document.querySelector('#node-1').dataset.unknown === 'true'");
     assert_eq!(page.evaluate(TOO_SMALL), json!([]));
@@ -235,8 +235,8 @@ fn on_a_phone_nothing_is_too_small_to_read_or_to_touch() {
 #[test]
 #[ignore = "needs Chromium"]
 fn reduced_motion_disables_all_animations() {
-    let home = Home::with(3);
-    let mut page = open(&home, (1400, 900));
+    let cluster = TestCluster::local(3);
+    let mut page = open(&cluster, (1400, 900));
     page.until("document.getAnimations().length > 0");
     let still = json!({ "features": [{ "name": "prefers-reduced-motion", "value": "reduce" }] });
     page.command("Emulation.setEmulatedMedia", still);

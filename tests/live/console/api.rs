@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::console::http::{Console, Stream};
-use crate::support::kvctl_home::Home;
+use crate::support::{Home, TestCluster};
 
 fn leader(stream: &Stream) -> Option<u64> {
     stream.state["cluster"]["leader"].as_u64()
@@ -15,13 +15,13 @@ fn has_event(stream: &Stream, kind: &str, node: u64) -> bool {
 
 #[test]
 fn a_leader_is_paused_and_healed_from_the_page() {
-    let home = Home::with(3);
-    let console = Console::of(&home);
+    let cluster = TestCluster::local(3);
+    let console = Console::of(&cluster);
     let mut page = console.stream();
     page.until("no node leads", |it| leader(it).is_some());
     let old = leader(&page).unwrap();
     page.until("the beginning is missing", |it| has_event(it, "leader-changed", old));
-    home.ok(&["put", "k", "v"]);
+    cluster.ok("put k v");
     page.until("nothing was written", |it| {
         it.node(old)["report"]["served"]["writes"].as_u64() == Some(1)
     });
@@ -51,9 +51,9 @@ fn a_leader_is_paused_and_healed_from_the_page() {
 
 #[test]
 fn a_page_can_begin_with_the_last_two_minutes() {
-    let home = Home::with(3);
-    let console = Console::of(&home);
-    home.ok(&["bench", "--duration", "2s", "--clients", "4"]);
+    let cluster = TestCluster::local(3);
+    let console = Console::of(&cluster);
+    cluster.ok("bench --duration 2s --clients 4");
     let (status, samples) = console.get("/throughput");
     assert_eq!(status, 200, "{samples}");
     let samples = samples.as_array().unwrap();
@@ -65,8 +65,8 @@ fn a_page_can_begin_with_the_last_two_minutes() {
 
 #[test]
 fn node_actions_work_and_impossible_ones_are_refused() {
-    let home = Home::with(3);
-    let console = Console::of(&home);
+    let cluster = TestCluster::local(3);
+    let console = Console::of(&cluster);
     let mut page = console.stream();
     page.until("no node leads", |it| leader(it).is_some());
     let (status, _) = console.post("/act", &json!({ "node": 2, "action": "stop" }));
@@ -108,8 +108,8 @@ fn overriding_the_quorum_guard_returns_a_warning() {
 
 #[test]
 fn history_can_be_read_back_to_its_beginning() {
-    let home = Home::with(1);
-    let console = Console::of(&home);
+    let cluster = TestCluster::local(1);
+    let console = Console::of(&cluster);
     let mut page = console.stream();
     page.until("nothing has happened", |it| it.history.len() >= 4);
     let newest = page.history.last().unwrap()["sequence"].as_u64().unwrap();
@@ -123,8 +123,8 @@ fn history_can_be_read_back_to_its_beginning() {
 
 #[test]
 fn all_pages_receive_the_same_state() {
-    let home = Home::with(1);
-    let console = Console::of(&home);
+    let cluster = TestCluster::local(1);
+    let console = Console::of(&cluster);
     let (mut one, mut other) = (console.stream(), console.stream());
     let made = |page: &Stream| page.state["now"].as_u64().unwrap_or(0);
     // Read from both streams until they reach the same state. Separate states would never match.
@@ -142,8 +142,8 @@ fn all_pages_receive_the_same_state() {
 
 #[test]
 fn stalled_pages_do_not_block_the_supervisor() {
-    let home = Home::with(1);
-    let console = Console::of(&home);
+    let cluster = TestCluster::local(1);
+    let console = Console::of(&cluster);
     // As many streams as allowed, none of which is read any further.
     let deaf: Vec<_> = (0..64).map(|_| console.stream()).collect();
     let host = [("Host", console.address.as_str())];
@@ -151,7 +151,7 @@ fn stalled_pages_do_not_block_the_supervisor() {
     assert_eq!(status, 429, "{why}");
     // Metrics have a separate limit.
     assert_eq!(console.request("GET /metrics", &host, "").0, 200);
-    assert!(home.json(&["cluster", "status"])["ready"].as_bool().unwrap());
+    assert!(cluster.json("cluster status")["ready"].as_bool().unwrap());
     drop(deaf);
     let mut page = console.stream();
     page.until("there is no room again", |it| leader(it).is_some());

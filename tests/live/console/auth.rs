@@ -1,15 +1,15 @@
 //! Access to the console.
 
 use crate::console::http::Console;
-use crate::support::kvctl_home::Home;
+use crate::support::TestCluster;
 
 /// Expected status, description of the caller, and headers.
 type Case<'c> = (u16, &'c str, &'c [(&'c str, &'c str)]);
 
 #[test]
 fn the_console_requires_its_own_origin_and_token() {
-    let home = Home::with(1);
-    let console = Console::of(&home);
+    let cluster = TestCluster::local(1);
+    let console = Console::of(&cluster);
     let own = console.address.as_str();
     let port = own.rsplit_once(':').unwrap().1;
     let right = format!("Bearer {}", console.token);
@@ -46,7 +46,7 @@ fn the_console_requires_its_own_origin_and_token() {
             assert!(got == *status || (got == 400 && *who == "no name"), "{who}: {got} {body}");
         }
     }
-    let status = home.json(&["cluster", "status"]);
+    let status = cluster.json("cluster status");
     assert_eq!(status["nodes"][0]["state"], "running", "nothing was done");
 
     // The page itself holds no secret, so anyone who uses a local name of this machine may load it.
@@ -71,26 +71,26 @@ fn the_console_requires_its_own_origin_and_token() {
 #[test]
 fn the_token_is_private_and_outlives_the_supervisor() {
     use std::os::unix::fs::PermissionsExt;
-    let home = Home::with(1);
-    let before = Console::of(&home);
-    let file = home.path().join("default/console.token");
+    let cluster = TestCluster::local(1);
+    let before = Console::of(&cluster);
+    let file = cluster.path().join("default/console.token");
     assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
-    home.ok(&["cluster", "down"]);
-    home.ok(&["cluster", "up"]);
-    let after = Console::of(&home);
+    cluster.ok("cluster down");
+    cluster.ok("cluster up");
+    let after = Console::of(&cluster);
     assert_eq!((before.address, before.token), (after.address, after.token));
 }
 
 #[test]
 fn an_expired_token_is_replaced() {
     use std::time::{Duration, SystemTime};
-    let home = Home::with(1);
-    let before = Console::of(&home);
-    home.ok(&["cluster", "down"]);
-    let file = std::fs::File::open(home.path().join("default/console.token")).unwrap();
+    let cluster = TestCluster::local(1);
+    let before = Console::of(&cluster);
+    cluster.ok("cluster down");
+    let file = std::fs::File::open(cluster.path().join("default/console.token")).unwrap();
     file.set_modified(SystemTime::now() - Duration::from_hours(8 * 24)).unwrap();
-    home.ok(&["cluster", "up"]);
-    let after = Console::of(&home);
+    cluster.ok("cluster up");
+    let after = Console::of(&cluster);
     let status = |token: &str| {
         let headers = [("Host", "localhost"), ("Authorization", &format!("Bearer {token}"))];
         after.request("GET /console/throughput", &headers, "").0

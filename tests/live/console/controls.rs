@@ -3,15 +3,15 @@
 use serde_json::json;
 
 use crate::console::browser::Browser;
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, Kind, TestCluster};
 
 const NEWEST: &str = "document.querySelector('#outcomes li')";
 
 fn open(home: &Home) -> Browser {
     let mut page = Browser::open("about:blank", (1400, 900));
     page.command("Security.setIgnoreCertificateErrors", json!({ "ignore": true }));
-    page.command("Page.navigate", json!({ "url": home.json(&["console"])["url"] }));
+    page.command("Page.navigate", json!({ "url": home.json("console")["url"] }));
     page.until("document.querySelector('#data-node option')");
     page
 }
@@ -45,16 +45,16 @@ fn split(page: &mut Browser, letters: &str) {
 #[test]
 #[ignore = "needs Chromium"]
 fn the_minority_cannot_write() {
-    let home = Home::with(5);
-    let mut page = open(&home);
+    let cluster = TestCluster::local(5);
+    let mut page = open(&cluster);
     request_until(&mut page, 1, "#data-write", "written at revision");
     // A follower may pass the leader's answer on before it has applied the write itself.
     wait_until("node 1 lacks the value", || {
-        home.run(&["get", "greeting", "--stale", "--node", "1"]).out == "hello\n"
+        cluster.run("get greeting --stale --node 1").out == "hello\n"
     });
     split(&mut page, "AABBB");
     assert!(page.text("#split-summary").contains("only the group of 3, 4, 5 is large enough"));
-    home.enforce(|| page.click("#split-yes"));
+    cluster.enforce(|| page.click("#split-yes"));
     page.until("document.querySelectorAll('.link[data-fault=cut]').length === 6");
 
     page.type_into("#data-value", "minority");
@@ -71,7 +71,7 @@ fn the_minority_cannot_write() {
 
     page.click("#heal-all");
     request_until(&mut page, 1, "#data-read", ": majority at revision");
-    assert_eq!(home.ok(&["get", "greeting"]), "majority\n");
+    assert_eq!(cluster.ok("get greeting"), "majority\n");
     assert_eq!(page.evaluate("document.querySelector('#failure').hidden"), true);
     assert_eq!(page.evaluate("document.querySelector('#engine').hidden"), true);
 }
@@ -99,20 +99,20 @@ fn the_nodes_are_split_into_any_groups_unless_the_guard_objects() {
 #[test]
 #[ignore = "needs Chromium"]
 fn typed_text_is_neither_markup_nor_a_shortcut() {
-    let home = Home::with(1);
-    home.ok(&["chaos", "disk", "slow", "1", "1ms"]);
-    let mut page = open(&home);
+    let cluster = TestCluster::local(1);
+    cluster.ok("chaos disk slow 1 1ms");
+    let mut page = open(&cluster);
     let key = "<b id=bold>";
     let value = "<img src=x> this is 1?";
     page.type_into("#data-key", key);
     page.type_into("#data-value", &format!("{value}\r"));
     page.until(&format!("{NEWEST}.dataset.outcome === 'written'"));
-    assert_eq!(home.ok(&["get", key]), format!("{value}\n"));
+    assert_eq!(cluster.ok(&["get", key]), format!("{value}\n"));
     page.type_into("#data-key", &format!("{key}\r"));
     page.until(&format!("{NEWEST}.dataset.outcome === 'read'"));
     assert!(page.text("#outcomes li").contains(&format!("{key}: {value}")));
     assert_eq!(page.evaluate("document.querySelectorAll('#bold, img, dialog[open]').length"), 0);
-    assert_ne!(home.ok(&["chaos", "status", "-o", "name"]), "", "the letter h must not heal");
+    assert_ne!(cluster.ok("chaos status -o name"), "", "the letter h must not heal");
 
     page.evaluate("document.querySelector('#data-value').value = 'x'.repeat(20000)");
     assert!(request(&mut page, 1, "#data-write").contains("at most 16 KiB"));
@@ -123,12 +123,12 @@ fn typed_text_is_neither_markup_nor_a_shortcut() {
 #[ignore = "needs Chromium"]
 fn the_certificate_of_the_supervisor_is_no_login() {
     let home = Home::new();
-    home.ok(&["cluster", "up", "-n", "1", "--tls", "--transport", "tcp"]);
+    home.ok("cluster up -n 1 --tls --transport tcp");
     let mut page = open(&home);
     request_until(&mut page, 1, "#data-write", "written at revision");
     home.enable_users();
     // kvctl is root by its certificate.
-    assert_eq!(home.ok(&["get", "greeting"]), "hello\n");
+    assert_eq!(home.ok("get greeting"), "hello\n");
     for button in ["#data-write", "#data-read", "#data-stale"] {
         let outcome = request(&mut page, 1, button);
         assert!(outcome.contains("refused") && outcome.contains("has users"), "{outcome}");
@@ -146,8 +146,8 @@ fn the_certificate_of_the_supervisor_is_no_login() {
 #[test]
 #[ignore = "needs Chromium"]
 fn a_write_whose_response_is_lost_has_an_unknown_outcome() {
-    let home = Home::with(1);
-    let mut page = open(&home);
+    let cluster = TestCluster::local(1);
+    let mut page = open(&cluster);
     page.evaluate(
         "const send = fetch; \
          window.fetch = async (path, options) => { \
@@ -156,27 +156,27 @@ fn a_write_whose_response_is_lost_has_an_unknown_outcome() {
            return response; };",
     );
     assert!(request(&mut page, 1, "#data-write").contains("outcome unknown"));
-    assert_eq!(home.ok(&["get", "greeting"]), "hello\n");
+    assert_eq!(home.ok("get greeting"), "hello\n");
 }
 
 #[test]
 #[ignore = "needs Chromium"]
 fn the_answer_of_one_byzantine_node_is_marked_as_its_word() {
-    let home = Home::byzantine();
-    let mut page = open(&home);
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
+    let mut page = open(&cluster);
     request_until(&mut page, 2, "#data-write", "if this node is honest");
 }
 
 #[test]
 #[ignore = "needs Chromium and etcd"]
 fn the_page_and_the_status_name_the_engine_etcd() {
-    let home = Home::etcd(1);
-    let mut page = open(&home);
+    let cluster = TestCluster::start(Kind::Etcd, 1);
+    let mut page = open(&cluster);
     page.until("document.querySelector('#engine').innerText.startsWith('engine etcd 3.')");
     // Without a running node, there is no version.
-    home.ok(&["node", "stop", "1"]);
+    cluster.ok("node stop 1");
     page.until("document.querySelector('#engine').innerText === 'engine etcd'");
     wait_until("the status does not name etcd", || {
-        home.ok(&["cluster", "status"]).lines().next().unwrap().ends_with(", etcd")
+        cluster.ok("cluster status").lines().next().unwrap().ends_with(", etcd")
     });
 }

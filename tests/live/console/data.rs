@@ -6,8 +6,8 @@ use std::process::{Child, Stdio};
 use serde_json::{Value, json};
 
 use crate::console::http::Console;
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, Kind, TestCluster};
 
 fn call(console: &Console, path: &str, body: &Value) -> Value {
     let (status, answer) = console.post(path, body);
@@ -27,7 +27,7 @@ fn get(console: &Console, node: u64, stale: bool) -> Value {
 fn check_both_sides(home: &Home, console: &Console) {
     wait_until("node 1 does not write", || put(console, 1, "old")["outcome"] == "written");
     wait_until("node 1 lacks the value", || get(console, 1, true)["value"]["text"] == "old");
-    home.enforce(|| drop(home.ok(&["chaos", "partition", "1|2,3"])));
+    home.enforce(|| drop(home.ok("chaos partition 1|2,3")));
     wait_until("the majority does not write", || put(console, 2, "new")["outcome"] == "written");
     wait_until("the minority does not refuse", || {
         let answer = put(console, 1, "lost");
@@ -36,20 +36,20 @@ fn check_both_sides(home: &Home, console: &Console) {
     });
     assert_eq!(get(console, 1, false)["outcome"], "refused");
     assert_eq!(get(console, 1, true)["value"]["text"], "old");
-    assert_eq!(home.ok(&["get", "k", "--node", "3"]), "new\n");
+    assert_eq!(home.ok("get k --node 3"), "new\n");
 }
 
 #[test]
 fn a_request_goes_only_to_the_chosen_node() {
-    let home = Home::with(3);
-    check_both_sides(&home, &Console::of(&home));
+    let cluster = TestCluster::local(3);
+    check_both_sides(&cluster, &Console::of(&cluster));
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn a_request_goes_only_to_the_chosen_member_of_an_etcd() {
-    let home = Home::etcd(3);
-    check_both_sides(&home, &Console::of(&home));
+    let cluster = TestCluster::start(Kind::Etcd, 3);
+    check_both_sides(&cluster, &Console::of(&cluster));
 }
 
 /// `kvctl console --endpoints`, which runs until it is dropped.
@@ -66,36 +66,36 @@ impl Drop for RemoteConsole {
 
 #[test]
 fn a_request_goes_only_to_the_chosen_one_of_the_endpoints() {
-    let home = Home::with(3);
-    let status = home.json(&["cluster", "status"]);
+    let cluster = TestCluster::local(3);
+    let status = cluster.json("cluster status");
     let ports = status["nodes"].as_array().unwrap().iter().map(|it| it["grpc"].as_str().unwrap());
     let endpoints = ports.collect::<Vec<_>>().join(",");
-    let mut command = home.command(&["console", "-o", "name", "--endpoints", &endpoints]);
+    let mut command = cluster.command(&["console", "-o", "name", "--endpoints", &endpoints]);
     let mut remote = RemoteConsole(command.stdout(Stdio::piped()).spawn().unwrap());
     let mut url = String::new();
     BufReader::new(remote.0.stdout.take().unwrap()).read_line(&mut url).unwrap();
-    check_both_sides(&home, &Console::at(url.trim()));
+    check_both_sides(&cluster, &Console::at(url.trim()));
 }
 
 #[test]
 fn a_write_in_a_log_without_a_majority_has_an_unknown_outcome() {
-    let home = Home::with_steady_leader(3);
-    let console = Console::of(&home);
+    let cluster = TestCluster::builder(Kind::Local, 3).steady_leader().start();
+    let console = Console::of(&cluster);
     // Acknowledgements still arrive, so the leader stays, but no follower stores the entry in time.
-    let leader = home.leader();
-    home.enforce(|| drop(home.ok(&["chaos", "disk", "slow", "followers", "20s"])));
+    let leader = cluster.leader();
+    cluster.enforce(|| drop(cluster.ok("chaos disk slow followers 20s")));
     let answer = put(&console, leader, "late");
     assert_eq!(answer["outcome"], "unknown", "{answer}");
     // The nodes would otherwise wait for their disks when they stop.
-    home.ok(&["chaos", "heal"]);
+    cluster.ok("chaos heal");
 }
 
 #[test]
 fn a_node_that_cannot_get_the_request_refuses_it() {
-    let home = Home::with(3);
-    let console = Console::of(&home);
-    home.ok(&["node", "stop", "1"]);
-    home.ok(&["node", "pause", "2"]);
+    let cluster = TestCluster::local(3);
+    let console = Console::of(&cluster);
+    cluster.ok("node stop 1");
+    cluster.ok("node pause 2");
     let reasons = [(1, "node 1 is not running"), (2, "cannot reach node 2"), (9, "no node 9")];
     for (node, reason) in reasons {
         let answer = put(&console, node, "v");
@@ -106,14 +106,14 @@ fn a_node_that_cannot_get_the_request_refuses_it() {
 
 #[test]
 fn requests_and_shown_values_have_limits() {
-    let home = Home::with(1);
-    let console = Console::of(&home);
+    let cluster = TestCluster::local(1);
+    let console = Console::of(&cluster);
     assert_eq!(get(&console, 1, false)["value"], Value::Null);
     let large = json!({ "node": 1, "key": "k", "value": "x".repeat(16 << 10) });
     assert_eq!(console.post("/put", &large).0, 400);
     let no_key = call(&console, "/put", &json!({ "node": 1, "key": "", "value": "v" }));
     assert_eq!(no_key["outcome"], "refused", "{no_key}");
-    assert_eq!(home.run_with(&["put", "k", "-"], &vec![0xff; 1 << 20]).code, 0);
+    assert_eq!(cluster.run_with("put k -", &vec![0xff; 1 << 20]).code, 0);
     let shown = json!({ "text": "ff".repeat(1024), "is_hex": true, "is_cut": true,
                         "bytes": 1 << 20 });
     assert_eq!(get(&console, 1, false)["value"], shown);
@@ -121,10 +121,10 @@ fn requests_and_shown_values_have_limits() {
 
 #[test]
 fn a_user_has_only_its_rights_and_keeps_its_login_in_the_minority() {
-    let home = Home::with(3);
-    home.ok(&["put", "k", "secret"]);
-    home.enable_users();
-    let console = Console::of(&home);
+    let cluster = TestCluster::local(3);
+    cluster.ok("put k secret");
+    cluster.enable_users();
+    let console = Console::of(&cluster);
     for answer in [put(&console, 1, "v"), get(&console, 1, false), get(&console, 1, true)] {
         assert_eq!(answer["needs_login"], true, "{answer}");
     }
@@ -141,17 +141,17 @@ fn a_user_has_only_its_rights_and_keeps_its_login_in_the_minority() {
     let stale = json!({ "node": 1, "key": "app/k", "stale": true, "login": login });
     // A follower may pass the leader's answer on before it has applied the write itself.
     wait_until("node 1 lacks the value", || call(&console, "/get", &stale)["value"]["text"] == "v");
-    home.ok(&["chaos", "isolate", "1"]);
+    cluster.ok("chaos isolate 1");
     assert_eq!(call(&console, "/get", &stale)["value"]["text"], "v");
 }
 
 #[test]
 fn a_byzantine_node_serves_requests_only_with_a_quorum() {
-    let home = Home::byzantine();
-    let console = Console::of(&home);
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
+    let console = Console::of(&cluster);
     wait_until("node 1 does not write", || put(&console, 1, "old")["outcome"] == "written");
     wait_until("node 2 does not read", || get(&console, 2, false)["value"]["text"] == "old");
-    home.ok(&["chaos", "isolate", "1"]);
+    cluster.ok("chaos isolate 1");
     // A liar could keep the signed write, so no refusal is final.
     assert_eq!(put(&console, 1, "new")["outcome"], "unknown");
 }

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::wait::TIMEOUT;
 
 pub struct Console {
@@ -19,7 +19,7 @@ pub type HttpResponse = (u16, String);
 
 impl Console {
     pub fn of(home: &Home) -> Console {
-        Console::at(home.json(&["console"])["url"].as_str().unwrap())
+        Console::at(home.json("console")["url"].as_str().unwrap())
     }
 
     pub fn at(url: &str) -> Console {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::console::browser::Browser;
 use crate::console::http::Console;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::wait::wait_until;
 
 /// A running `kvctl learn`.

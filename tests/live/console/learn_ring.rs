@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::console::browser::Browser;
 use crate::console::learn::{Lessons, press, reduce_motion, seek, text, wait_for};
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 
 /// Later than the end of every animation.
 const END_MILLIS: u32 = 10_000;

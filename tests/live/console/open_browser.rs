@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use crate::console::http::Console;
-use crate::support::kvctl_home::Home;
+use crate::support::TestCluster;
 use crate::support::terminal::Terminal;
 use crate::support::test_directory::TestDirectory;
 use crate::support::wait::wait_until;
@@ -23,12 +23,12 @@ fn opener(directory: &Path, then: &str) -> String {
 #[test]
 #[ignore = "needs tmux and curl"]
 fn the_page_is_opened_without_the_token_in_process_arguments() {
-    let home = Home::with(1);
-    let console = Console::of(&home);
+    let cluster = TestCluster::local(1);
+    let console = Console::of(&cluster);
     let directory = TestDirectory::new();
     // The command does not wait for a browser that keeps running.
     let browser = r#"curl -si --noproxy '*' "$1" >"$0.response"; touch "$0.done"; sleep 600"#;
-    let terminal = Terminal::run(&home, "console", &opener(directory.path(), browser));
+    let terminal = Terminal::run(&cluster, "console", &opener(directory.path(), browser));
     let screen = terminal.until("the process does not exit", |it| it.contains("ended with 0"));
     assert!(screen.contains(&console.address) && !screen.contains("cannot"), "{screen}");
     let read = |name| fs::read_to_string(directory.path().join(name)).unwrap();
@@ -43,9 +43,9 @@ fn the_page_is_opened_without_the_token_in_process_arguments() {
 #[test]
 #[ignore = "needs tmux"]
 fn a_failure_to_open_the_browser_is_reported_with_a_hint() {
-    let home = Home::with(1);
+    let cluster = TestCluster::local(1);
     let directory = TestDirectory::new();
-    let terminal = Terminal::run(&home, "console", &opener(directory.path(), "exit 4"));
+    let terminal = Terminal::run(&cluster, "console", &opener(directory.path(), "exit 4"));
     let screen = terminal.until("the process does not exit", |it| it.contains("ended with 0"));
     let words = "xdg-open: exit status: 4): open the address yourself";
     assert!(screen.replace('\n', " ").contains(words), "{screen}");

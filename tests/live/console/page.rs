@@ -6,20 +6,20 @@ use std::time::Instant;
 
 use crate::console::browser::Browser;
 use crate::console::http::Console;
-use crate::support::kvctl_home::Home;
+use crate::support::{Home, Kind, TestCluster};
 
 fn url(home: &Home) -> String {
-    home.json(&["console"])["url"].as_str().unwrap().to_owned()
+    home.json("console")["url"].as_str().unwrap().to_owned()
 }
 
 #[test]
 #[ignore = "needs Chromium"]
 fn the_leader_is_paused_by_a_click_and_another_one_leads() {
-    let home = Home::with(5);
-    let mut page = Browser::open(&url(&home), (1400, 900));
+    let cluster = TestCluster::local(5);
+    let mut page = Browser::open(&url(&cluster), (1400, 900));
     page.until("document.querySelectorAll('[id^=node-]').length === 5");
     page.until("document.querySelectorAll('[data-role=leader]').length === 1");
-    let shows = home.leader();
+    let shows = cluster.leader();
     page.until(&format!("document.querySelector('#leader').textContent.includes('{shows}')"));
     // The token is not left where others could see it.
     assert_eq!(page.evaluate("location.hash"), "");
@@ -51,11 +51,11 @@ fn the_leader_is_paused_by_a_click_and_another_one_leads() {
 #[test]
 #[ignore = "needs Chromium"]
 fn an_isolated_former_leader_keeps_its_commit_index() {
-    let home = Home::with(3);
-    home.ok(&["put", "k", "v"]);
-    let former = home.leader();
-    home.ok(&["chaos", "isolate", &former.to_string()]);
-    let mut page = Browser::open(&url(&home), (1400, 900));
+    let cluster = TestCluster::local(3);
+    cluster.ok("put k v");
+    let former = cluster.leader();
+    cluster.ok(&["chaos", "isolate", &former.to_string()]);
+    let mut page = Browser::open(&url(&cluster), (1400, 900));
     page.until(&format!(
         "document.querySelector('[data-role=leader]:not(#node-{former})') && \
          /^commit [1-9]/.test(document.querySelector('#node-{former} .figure').textContent) && \
@@ -67,9 +67,9 @@ fn an_isolated_former_leader_keeps_its_commit_index() {
 #[ignore = "needs Chromium"]
 fn the_page_shows_the_cluster_and_acts_on_it_with_tls_and_users() {
     let home = Home::new();
-    home.ok(&["cluster", "up", "-n", "3", "--tls"]);
-    home.ok(&["user", "add", "root", "--no-password"]);
-    home.ok(&["auth", "enable"]);
+    home.ok("cluster up -n 3 --tls");
+    home.ok("user add root --no-password");
+    home.ok("auth enable");
     let mut page = Browser::open("about:blank", (1400, 900));
     page.command("Security.setIgnoreCertificateErrors", serde_json::json!({ "ignore": true }));
     page.command("Page.navigate", serde_json::json!({ "url": url(&home) }));
@@ -83,9 +83,9 @@ fn the_page_shows_the_cluster_and_acts_on_it_with_tls_and_users() {
 #[test]
 #[ignore = "needs Chromium"]
 fn the_charts_of_a_new_page_include_earlier_samples() {
-    let home = Home::with(3);
-    home.ok(&["bench", "--duration", "3s", "--clients", "4"]);
-    let mut page = Browser::open(&url(&home), (1400, 900));
+    let cluster = TestCluster::local(3);
+    cluster.ok("bench --duration 3s --clients 4");
+    let mut page = Browser::open(&url(&cluster), (1400, 900));
     // The line has several points, although this page has only seen an idle cluster.
     let line = "document.querySelector('#chart-writes path').getAttribute('d')";
     page.until(&format!("({line} ?? '').split('L').length > 4"));
@@ -94,22 +94,22 @@ fn the_charts_of_a_new_page_include_earlier_samples() {
 #[test]
 #[ignore = "needs Chromium"]
 fn a_fault_is_drawn_and_summarised_when_it_ends() {
-    let home = Home::with(3);
-    let mut page = Browser::open(&url(&home), (1400, 900));
+    let cluster = TestCluster::local(3);
+    let mut page = Browser::open(&url(&cluster), (1400, 900));
     page.until("document.querySelectorAll('[data-role=leader]').length === 1");
-    home.ok(&["chaos", "cut", "1-2"]);
+    cluster.ok("chaos cut 1-2");
     page.until("document.querySelector('#link-1-2').dataset.fault === 'cut'");
     page.until("document.querySelector('#faults [data-fault-id]')");
-    home.ok(&["chaos", "delay", "30ms", "--links", "2-3"]);
+    cluster.ok("chaos delay 30ms --links 2-3");
     page.until("document.querySelector('#link-2-3').dataset.fault === 'delay'");
     page.until("document.querySelector('#timeline').textContent.includes('delay 30ms on 2-3')");
     page.click("#heal-all");
     page.until("document.querySelector('#receipt').textContent.includes('committed')");
     page.until("document.querySelector('#link-1-2').dataset.fault === 'none'");
-    assert_eq!(home.json(&["chaos", "status"])["faults"], serde_json::json!([]));
+    assert_eq!(cluster.json("chaos status")["faults"], serde_json::json!([]));
 
     // A fault that ends by itself also gets a receipt.
-    home.ok(&["chaos", "cut", "1-3", "--for", "300ms"]);
+    cluster.ok("chaos cut 1-3 --for 300ms");
     page.until("document.querySelector('#receipt').textContent.includes('it expired')");
     page.until("document.querySelector('#receipt').textContent.includes('cut on 1-3')");
     page.until("document.querySelector('#receipt').textContent.includes('committed')");
@@ -118,24 +118,24 @@ fn a_fault_is_drawn_and_summarised_when_it_ends() {
 #[test]
 #[ignore = "needs Chromium"]
 fn a_clients_fault_is_shown_and_healed() {
-    let home = Home::with(1);
-    home.ok(&["env", "--client", "app"]);
-    home.ok(&["chaos", "client", "refuse", "app"]);
-    let mut page = Browser::open(&url(&home), (1400, 900));
+    let cluster = TestCluster::local(1);
+    cluster.ok("env --client app");
+    cluster.ok("chaos client refuse app");
+    let mut page = Browser::open(&url(&cluster), (1400, 900));
     page.until("document.querySelector('#faults')?.textContent.includes('app (fired once)')");
     page.click("#faults button");
     page.until("document.querySelector('#receipt').textContent.includes('client refuse app')");
-    assert_eq!(home.ok(&["chaos", "status", "-o", "name"]), "");
+    assert_eq!(cluster.ok("chaos status -o name"), "");
 }
 
 #[test]
 #[ignore = "needs Chromium"]
 fn a_flapping_fault_is_drawn_in_its_current_state() {
-    let home = Home::with(3);
-    let mut page = Browser::open(&url(&home), (1400, 900));
+    let cluster = TestCluster::local(3);
+    let mut page = Browser::open(&url(&cluster), (1400, 900));
     page.until("document.querySelectorAll('[data-role=leader]').length === 1");
     assert_eq!(page.evaluate("document.querySelector('#flaps').hidden"), true);
-    home.ok(&["chaos", "cut", "1-2", "--flap", "700ms/700ms"]);
+    cluster.ok("chaos cut 1-2 --flap 700ms/700ms");
     let link = "document.querySelector('#link-1-2').dataset";
     let chip = "document.querySelector('#faults [data-fault-id]').textContent";
     for _ in 0..2 {
@@ -144,10 +144,10 @@ fn a_flapping_fault_is_drawn_in_its_current_state() {
         page.until(&format!("{link}.fault === 'none' && {chip}.includes('off now')"));
     }
     assert_eq!(page.evaluate("document.querySelector('#flaps').hidden"), false);
-    home.ok(&["chaos", "heal"]);
+    cluster.ok("chaos heal");
     page.until(&format!("{link}.flaps === 'false'"));
     // Too fast to follow, so the page shows it without blinking.
-    home.ok(&["chaos", "cut", "1-2", "--flap", "50ms/50ms"]);
+    cluster.ok("chaos cut 1-2 --flap 50ms/50ms");
     page.until(&format!("{link}.flaps === 'true' && {link}.fault === 'cut'"));
 }
 
@@ -162,13 +162,13 @@ fn only_refusals_by_the_quorum_guard_can_be_overridden() {
     // change that.
     page.click("#node-1");
     page.until("document.querySelector('[data-act=pause]')");
-    home.ok(&["node", "stop", "1", "--yes"]);
+    home.ok("node stop 1 --yes");
     page.click("[data-act=pause]");
     page.until("document.querySelector('.notice.failed')");
     assert_eq!(page.evaluate("document.querySelector('#refused').open"), false);
     // Otherwise a sample from before the stop could satisfy the next condition.
     page.until("document.querySelector('#node-1').dataset.state === 'stopped'");
-    home.ok(&["node", "start", "1"]);
+    home.ok("node start 1");
     page.until("document.querySelector('#node-1[data-role=leader][data-state=running]')");
 
     page.click("#node-1");
@@ -186,8 +186,8 @@ fn only_refusals_by_the_quorum_guard_can_be_overridden() {
 #[test]
 #[ignore = "needs Chromium"]
 fn without_its_token_or_its_supervisor_nothing_looks_healthy() {
-    let home = Home::with(1);
-    let url = url(&home);
+    let cluster = TestCluster::local(1);
+    let url = url(&cluster);
     let (bare, _) = url.split_once('#').unwrap();
     let mut page = Browser::open(bare, (400, 800));
     page.until("document.body?.innerText.includes('kvctl console')");
@@ -198,24 +198,24 @@ fn without_its_token_or_its_supervisor_nothing_looks_healthy() {
     page.until("document.querySelectorAll('[data-role=leader]').length === 1");
     // Nothing is wider than a phone's screen.
     assert_eq!(page.evaluate("document.documentElement.scrollWidth <= innerWidth"), true);
-    home.ok(&["cluster", "down"]);
+    cluster.ok("cluster down");
     page.until("document.querySelector('#node-1').dataset.unknown === 'true'");
-    home.ok(&["cluster", "up"]);
+    cluster.ok("cluster up");
     page.until("document.querySelector('#node-1').dataset.unknown === 'false'");
 }
 
 #[test]
 #[ignore = "needs Chromium"]
 fn a_program_that_takes_the_supervisors_port_does_not_get_the_token() {
-    let home = Home::with(1);
-    let console = Console::of(&home);
-    let mut page = Browser::open(&url(&home), (400, 800));
+    let cluster = TestCluster::local(1);
+    let console = Console::of(&cluster);
+    let mut page = Browser::open(&url(&cluster), (400, 800));
     page.until("document.querySelectorAll('[data-role=leader]').length === 1");
-    home.ok(&["cluster", "down"]);
+    cluster.ok("cluster down");
     let impostor = TcpListener::bind(&console.address).unwrap();
     // The supervisor returns on another port, so the impostor can relay its valid answers.
-    home.ok(&["cluster", "up"]);
-    let moved = Console::of(&home);
+    cluster.ok("cluster up");
+    let moved = Console::of(&cluster);
     let (seen, requests) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         for mut stream in impostor.incoming().flatten() {
@@ -237,14 +237,14 @@ fn a_program_that_takes_the_supervisors_port_does_not_get_the_token() {
 #[test]
 #[ignore = "needs Chromium"]
 fn a_click_makes_a_node_lie_and_the_page_shows_its_conviction() {
-    let home = Home::byzantine();
-    let mut page = Browser::open(&url(&home), (1400, 900));
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
+    let mut page = Browser::open(&url(&cluster), (1400, 900));
     page.until("document.querySelectorAll('[data-role=voter]').length === 4");
     assert_eq!(page.evaluate("document.querySelector('#term-label').textContent"), "view");
     page.click("#node-3");
     page.click("[data-fault=equivocate]");
     page.until("document.querySelector('#node-3').textContent.includes('lying')");
-    home.convict(3);
+    cluster.convict(3);
     page.until("document.querySelector('#node-3').textContent.includes('convicted')");
     page.until("document.querySelector('#teach').textContent.includes('Node 3 has signed two')");
 }
@@ -252,9 +252,9 @@ fn a_click_makes_a_node_lie_and_the_page_shows_its_conviction() {
 #[test]
 #[ignore = "needs Chromium"]
 fn the_report_begins_with_the_verdict_and_the_timeline_and_has_one_count_of_keys() {
-    let home = Home::with(1);
+    let cluster = TestCluster::local(1);
     let trial = ["verify", "--duration", "1s", "--faults", "none", "--workloads", "lease,watch"];
-    let run = home.json(&trial);
+    let run = cluster.json(&trial);
     let url = format!("file://{}", run["report"].as_str().unwrap());
     let mut page = Browser::open(&url, (1366, 768));
     page.until("document.querySelectorAll('.card')[1].querySelector('#plot')");
@@ -266,8 +266,8 @@ fn the_report_begins_with_the_verdict_and_the_timeline_and_has_one_count_of_keys
 #[test]
 #[ignore = "needs Chromium"]
 fn the_report_of_a_byzantine_trial_names_no_leaderships() {
-    let home = Home::byzantine();
-    let run = home.json(&["verify", "--duration", "1s", "--clients", "2", "--faults", "none"]);
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
+    let run = cluster.json("verify --duration 1s --clients 2 --faults none");
     let mut page =
         Browser::open(&format!("file://{}", run["report"].as_str().unwrap()), (1400, 900));
     page.until("document.body.innerText.includes('faults injected')");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::console::browser::Browser;
-use crate::support::kvctl_home::Home;
+use crate::support::TestCluster;
 
 /// Number of times the page is opened.
 const PAGE_LOADS: usize = 7;
@@ -27,8 +27,8 @@ fn performance_counters(page: &mut Browser) -> impl Fn(&str) -> f64 + use<> {
 #[test]
 #[ignore = "it measures, which wants a quiet machine"]
 fn measure_page_performance() {
-    let home = Home::with(5);
-    let url = home.json(&["console"])["url"].as_str().unwrap().to_owned();
+    let cluster = TestCluster::local(5);
+    let url = cluster.json("console")["url"].as_str().unwrap().to_owned();
     let paint = "performance.getEntriesByName('first-contentful-paint')[0]?.startTime ?? null";
     let shown = "document.querySelectorAll('[data-role=leader]').length === 1";
     let mut paints = Vec::new();
@@ -41,7 +41,7 @@ fn measure_page_performance() {
     paints.sort_by(f64::total_cmp);
     println!("first paint, milliseconds: {paints:.0?}");
 
-    let mut load = home.command(&["bench", "--op", "mixed", "--clients", "4", "--duration", "90s"]);
+    let mut load = cluster.command("bench --op mixed --clients 4 --duration 90s");
     let mut load = load.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let mut page = Browser::open(&url, (1400, 900));
     page.until(shown);

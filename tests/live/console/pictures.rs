@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::console::browser::Browser;
 use crate::console::learn::{Lessons, resize, seek};
 use crate::console::slow_motion::slow_page;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 
 const OUTPUT_DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards/console");
 
@@ -30,16 +30,16 @@ fn screenshot(page: &mut Browser, name: &str, theme: &str) {
 #[ignore = "it writes files, for people to look at"]
 fn partition() {
     let home = Home::with_default_timings();
-    home.ok(&["cluster", "up", "-n", "5"]);
+    home.ok("cluster up -n 5");
     // The partition should cost an election.
-    home.ok(&["leader", "transfer", "1"]);
-    let url = home.json(&["console"])["url"].as_str().unwrap().to_owned();
+    home.ok("leader transfer 1");
+    let url = home.json("console")["url"].as_str().unwrap().to_owned();
     let mut page = Browser::open(&url, (1366, 768));
     resize(&mut page, (1366, 768));
     page.click("#traffic:enabled");
     // These times are the lengths of the charts' lines before and after the partition.
     std::thread::sleep(Duration::from_secs(60));
-    home.ok(&["chaos", "partition", "1,2|3,4,5", "--by", "you"]);
+    home.ok("chaos partition 1,2|3,4,5 --by you");
     std::thread::sleep(Duration::from_secs(40));
     page.until("document.querySelectorAll('[data-clients=failing]').length === 2");
     screenshot(&mut page, "wide-dark", "dark");
@@ -54,11 +54,11 @@ fn partition() {
 #[ignore = "it writes files, for people to look at"]
 fn slow_motion() {
     let (home, mut page) = slow_page(5);
-    home.ok(&["node", "kill", "leader"]);
+    home.ok("node kill leader");
     page.until("document.querySelector('#steps [data-step=leads]')");
     // Wait until the new leader has stored its own first entry.
     std::thread::sleep(Duration::from_secs(8));
-    let mut put = home.command(&["put", "greeting", "hello"]);
+    let mut put = home.command("put greeting hello");
     let mut put = put.stdout(Stdio::null()).spawn().unwrap();
     page.until("document.querySelector('#steps li').dataset.step === 'stores'");
     screenshot(&mut page, "slow-dark", "dark");

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::console::browser::Browser;
-use crate::support::kvctl_home::Home;
+use crate::support::{Home, TestCluster};
 
 const HAS_FAILED: &str = "document.body.innerText.includes('The script of this page has failed')";
 const SHOWS_LEADER: &str = "document.querySelector('[data-role=leader]')";
@@ -13,15 +13,15 @@ fn open(home: &Home, blocked: &[&str]) -> Browser {
     let mut page = Browser::open("about:blank", (1400, 900));
     page.command("Network.enable", json!({}));
     page.command("Network.setBlockedURLs", json!({ "urls": blocked }));
-    page.command("Page.navigate", json!({ "url": home.json(&["console"])["url"] }));
+    page.command("Page.navigate", json!({ "url": home.json("console")["url"] }));
     page
 }
 
 #[test]
 #[ignore = "needs Chromium"]
 fn a_module_that_cannot_be_loaded_is_reported_until_a_reload() {
-    let home = Home::with(1);
-    let mut page = open(&home, &["*/ring.js"]);
+    let cluster = TestCluster::local(1);
+    let mut page = open(&cluster, &["*/ring.js"]);
     page.until(HAS_FAILED);
     page.command("Network.setBlockedURLs", json!({ "urls": [] }));
     page.click("#reload");
@@ -32,18 +32,18 @@ fn a_module_that_cannot_be_loaded_is_reported_until_a_reload() {
 #[test]
 #[ignore = "needs Chromium"]
 fn a_page_without_any_script_says_so() {
-    let home = Home::with(1);
-    let mut page = open(&home, &["*.js"]);
+    let cluster = TestCluster::local(1);
+    let mut page = open(&cluster, &["*.js"]);
     page.until("document.body.innerText.includes('The script of this page has not started')");
 }
 
 #[test]
 #[ignore = "needs Chromium"]
 fn an_error_in_a_running_page_is_reported_and_not_blamed_on_the_supervisor() {
-    let home = Home::with(1);
+    let cluster = TestCluster::local(1);
     // One error while drawing, and one while taking an update from the stream.
     for broken in ["String.prototype.replaceAll", "window.requestAnimationFrame"] {
-        let mut page = open(&home, &[]);
+        let mut page = open(&cluster, &[]);
         page.until(SHOWS_LEADER);
         page.evaluate(&format!("{broken} = () => {{ throw new Error('<b>broken</b>'); }}"));
         page.until(HAS_FAILED);

@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 
 use crate::console::browser::Browser;
-use crate::support::kvctl_home::Home;
+use crate::support::{Home, TestCluster};
 
 /// Starts a cluster in slow motion, and opens its page once there is a leader.
 pub fn slow_page(nodes: u32) -> (Home, Browser) {
     let home = Home::with_default_timings();
     home.ok(&["cluster", "up", "-n", &nodes.to_string(), "--slow", "20x"]);
-    let url = home.json(&["console"])["url"].as_str().unwrap().to_owned();
+    let url = home.json("console")["url"].as_str().unwrap().to_owned();
     let mut page = Browser::open(&url, (1400, 900));
     page.until("document.querySelectorAll('[data-role=leader]').length === 1");
     (home, page)
@@ -44,7 +44,7 @@ fn an_election_and_a_write_are_explained_step_by_step() {
         "document.getAnimations().some(({ effect }) => effect.target.matches('.message') && \
          effect.getTiming().duration > 150 && effect.getTiming().duration < 600)",
     );
-    home.ok(&["put", "k", "v"]);
+    home.ok("put k v");
     wait_for_steps(
         &mut page,
         &["appends", "stores", "stores", "answers", "commits", "applies", "learns"],
@@ -76,8 +76,8 @@ fn an_election_and_a_write_are_explained_step_by_step() {
 #[test]
 #[ignore = "needs Chromium"]
 fn real_time_has_one_caption_and_no_list_of_steps() {
-    let home = Home::with(1);
-    let url = home.json(&["console"])["url"].as_str().unwrap().to_owned();
+    let home = TestCluster::local(1);
+    let url = home.json("console")["url"].as_str().unwrap().to_owned();
     let mut page = Browser::open(&url, (1400, 900));
     page.until("document.querySelectorAll('[data-role=leader]').length === 1");
     page.until("document.querySelector('#teach .chapter').title.includes('::raft::')");

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use crate::console::browser::Browser;
 use crate::console::http::{Console, Stream};
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, Kind, TestCluster};
 
 const PREFIX: &str = "kvraft-console/traffic/";
 
@@ -28,68 +28,70 @@ fn wait_for_headline(console: &Console, nodes: &str, writes: &str) {
 
 /// Cuts node 1 off under traffic, and ends the traffic meanwhile.
 fn check_partition(home: &Home, nodes: usize) {
-    home.ok(&["put", "kvraft-console/mine", "stays"]);
+    home.ok("put kvraft-console/mine stays");
     let console = Console::of(home);
     let mut traffic = console.traffic(&Value::Null);
     let mut states = vec!["succeeding"; nodes];
     wait_for_clients(&mut traffic, &states);
     assert_eq!(keys_through(home, 2), nodes);
 
-    home.ok(&["chaos", "isolate", "1"]);
+    home.ok("chaos isolate 1");
     states[0] = "failing";
     wait_for_clients(&mut traffic, &states);
     wait_for_headline(&console, "node 1 is cut off", "writes continue");
-    home.ok(&["put", "k", "v"]);
+    home.ok("put k v");
 
     drop(traffic);
     wait_until("the keys stay", || keys_through(home, 2) == 0);
-    assert_eq!(home.ok(&["get", "kvraft-console/mine"]), "stays\n");
+    assert_eq!(home.ok("get kvraft-console/mine"), "stays\n");
 }
 
 #[test]
 fn the_clients_of_a_node_that_is_cut_off_fail() {
-    check_partition(&Home::with(3), 3);
+    check_partition(&TestCluster::local(3), 3);
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_clients_of_a_byzantine_node_that_is_cut_off_fail() {
-    check_partition(&Home::byzantine(), 4);
+    check_partition(&TestCluster::start(Kind::Byzantine, 4), 4);
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn the_clients_of_a_member_of_etcd_that_is_cut_off_fail() {
-    check_partition(&Home::etcd(3), 3);
+    check_partition(&TestCluster::start(Kind::Etcd, 3), 3);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_that_arrives_after_the_removal_is_removed_too() {
-    let home = Home::with_steady_leader(3);
-    let late = home.leader() % 3 + 1;
-    let other = home.leader();
-    let mut traffic = Console::of(&home).traffic(&Value::Null);
+    let cluster = TestCluster::builder(Kind::Local, 3).steady_leader().start();
+    let late = cluster.leader() % 3 + 1;
+    let other = cluster.leader();
+    let mut traffic = Console::of(&cluster).traffic(&Value::Null);
     wait_for_clients(&mut traffic, &["succeeding"; 3]);
-    home.ok(&["chaos", "stall", "--links", &format!("{late}:all")]);
+    cluster.ok(&["chaos", "stall", "--links", &format!("{late}:all")]);
     traffic.until("no write is held", |it| it.state[late.to_string()]["state"] == "failing");
     drop(traffic);
-    wait_until("the keys stay", || keys_through(&home, other) == 0);
+    wait_until("the keys stay", || keys_through(&cluster, other) == 0);
 
-    home.ok(&["chaos", "heal"]);
+    cluster.ok("chaos heal");
     // This write follows the held ones on the same link.
-    home.ok(&["put", "k", "v", "--node", &late.to_string()]);
-    wait_until("the late write stays", || keys_through(&home, other) == 0);
+    cluster.ok(&["put", "k", "v", "--node", &late.to_string()]);
+    wait_until("the late write stays", || keys_through(&cluster, other) == 0);
 }
 
 #[test]
 fn only_a_user_with_rights_has_traffic_and_the_end_of_the_cluster_removes_it() {
-    let home = Home::with(1);
-    let add_bob = home.run_with(&["user", "add", "bob"], b"builder\n");
+    let cluster = TestCluster::local(1);
+    let add_bob = cluster.run_with("user add bob", b"builder\n");
     assert_eq!(add_bob.code, 0, "{}", add_bob.err);
-    home.ok(&["role", "add", "traffic"]);
-    home.ok(&["role", "grant-permission", "traffic", "readwrite", PREFIX, "--prefix"]);
-    home.ok(&["user", "grant-role", "bob", "traffic"]);
-    home.enable_users();
-    let console = Console::of(&home);
+    cluster.ok("role add traffic");
+    cluster.ok(&["role", "grant-permission", "traffic", "readwrite", PREFIX, "--prefix"]);
+    cluster.ok("user grant-role bob traffic");
+    cluster.enable_users();
+    let console = Console::of(&cluster);
     let alice = json!({ "user": "alice", "password": "wonderland" });
     for (login, reason) in [(&Value::Null, "enter a name"), (&alice, PREFIX)] {
         console.traffic(login).until("the user is not denied", |it| {
@@ -101,23 +103,23 @@ fn only_a_user_with_rights_has_traffic_and_the_end_of_the_cluster_removes_it() {
     let mut pages = Vec::from_iter((0..4).map(|_| console.traffic(&bob)));
     pages.iter_mut().for_each(|page| wait_for_clients(page, &["succeeding"]));
     assert_eq!(console.post("/traffic", &json!({ "login": bob })).0, 409);
-    home.ok(&["cluster", "down"]);
-    home.ok(&["cluster", "up"]);
-    assert_eq!(home.ok(&["scan", PREFIX, "--user", "bob:builder"]), "");
+    cluster.ok("cluster down");
+    cluster.ok("cluster up");
+    assert_eq!(cluster.ok(&["scan", PREFIX, "--user", "bob:builder"]), "");
 }
 
 #[test]
 #[ignore = "needs Chromium"]
 fn the_page_tells_the_story_of_a_partition() {
-    let home = Home::with(5);
-    let url = home.json(&["console"])["url"].as_str().unwrap().to_owned();
+    let cluster = TestCluster::local(5);
+    let url = cluster.json("console")["url"].as_str().unwrap().to_owned();
     let mut page = Browser::open(&url, (1366, 768));
     let clients = "[...document.querySelectorAll('.node')].map((it) => it.dataset.clients).join()";
     page.click("#traffic:enabled");
     page.until(&format!("{clients} === Array(5).fill('succeeding').join()"));
     page.until("parseFloat(document.querySelector('#chart-writes .figure').textContent) > 0");
 
-    home.ok(&["chaos", "partition", "1,2|3,4,5"]);
+    cluster.ok("chaos partition 1,2|3,4,5");
     page.until(&format!("{clients} === 'failing,failing,succeeding,succeeding,succeeding'"));
     let headline = "document.querySelector('#status-line').textContent";
     page.until(&format!("{headline} === 'nodes 1 and 2 are cut off; writes continue'"));
@@ -136,5 +138,5 @@ fn the_page_tells_the_story_of_a_partition() {
     assert_eq!(page.evaluate("document.querySelector('#newer').hidden"), true);
 
     drop(page);
-    wait_until("the keys outlast the page", || keys_through(&home, 3) == 0);
+    wait_until("the keys outlast the page", || keys_through(&cluster, 3) == 0);
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use kvraft::etcd_client::{Client, Options, pb};
 use tokio::time::MissedTickBehavior;
 
-use crate::kvctl_etcd::block_on;
+use crate::support::block_on;
 
 /// Time between two puts of one client. A closed loop would starve the other tests.
 const PACE: Duration = Duration::from_millis(100);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::session::in_own_session;
-use crate::support::prometheus_api::Prometheus;
+use crate::support::prometheus::Prometheus;
 
 pub const DASHBOARDS: [&str; 5] = ["overview", "raft", "storage", "clients", "chaos"];
 

@@ -16,8 +16,8 @@ use nix::unistd::Pid;
 use serde_json::json;
 
 use super::session::in_own_session;
-use crate::support::kvctl_home::Home;
-use crate::support::prometheus_api::Prometheus;
+use crate::support::Home;
+use crate::support::prometheus::Prometheus;
 use crate::support::standalone_node::{
     CLIENT_PORT, HTTP_PORT, PEER_PORT, StandaloneNode, new_host,
 };

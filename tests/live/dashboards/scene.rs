@@ -11,10 +11,10 @@ use serde_json::Value;
 use super::clients::{Clients, Experience};
 use super::grafana::{Colour, DASHBOARDS, DEFAULT_RANGE, Grafana, Screen};
 use super::hosts::Hosts;
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
 use crate::support::node_limit;
-use crate::support::prometheus_api::Prometheus;
+use crate::support::prometheus::Prometheus;
 use crate::support::wait::{wait_for, wait_until};
+use crate::support::{CommandOutput, Home, decode_output};
 
 /// Looks in a row that must be right, so that a state that the cluster only passes through does not
 /// count. They are about a second apart.
@@ -144,8 +144,8 @@ impl Scene {
         let (endpoints, prometheus) = if let Some(hosts) = &mut hosts {
             (hosts.endpoints(), hosts.start_prometheus(&home))
         } else {
-            home.ok(&["ops", "up", "--no-grafana", "--windows", "short"]);
-            let endpoints = home.ok(&["env", "-o", "name"]).lines().map(String::from).collect();
+            home.ok("ops up --no-grafana --windows short");
+            let endpoints = home.ok("env -o name").lines().map(String::from).collect();
             (endpoints, Prometheus::of_cluster(&home))
         };
         let clients = Some(Clients::start(&endpoints));

@@ -8,12 +8,12 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::support::kvctl_home::{Home, decode_output, in_namespace};
+use crate::support::{Home, TestCluster, decode_output};
 
 #[test]
 fn the_help_and_the_words_of_a_newcomer_lead_to_the_dashboards() {
     let home = Home::new();
-    let help = home.ok(&["--help"]);
+    let help = home.ok("--help");
     assert!(help.lines().any(|it| it.contains("kvctl ops up") && it.contains("Grafana")), "{help}");
     for word in ["dashboards", "grafana"] {
         let error = home.fails(2, &[word]);
@@ -48,11 +48,11 @@ fn the_addresses_outlast_restarts_of_the_monitoring_and_of_the_cluster() {
 #[test]
 #[ignore = "needs Prometheus"]
 fn a_port_that_another_program_has_taken_is_replaced() {
-    let home = Home::with(1);
-    let before = addresses(&home.json(&["ops", "up", "--no-grafana"]));
-    home.ok(&["ops", "down"]);
+    let cluster = TestCluster::local(1);
+    let before = addresses(&cluster.json("ops up --no-grafana"));
+    cluster.ok("ops down");
     let _others = before.each_ref().map(|address| TcpListener::bind(address).unwrap());
-    let status = home.json(&["ops", "up", "--no-grafana"]);
+    let status = cluster.json("ops up --no-grafana");
     let after = addresses(&status);
     assert!(after.iter().all(|address| !before.contains(address)), "{before:?} {after:?}");
     let compose_file = Path::new(status["grafana_container"]["compose_file"].as_str().unwrap());
@@ -90,15 +90,15 @@ fn assert_every_user_can_read(path: &Path) {
 fn the_printed_command_describes_a_grafana_on_loopback_with_our_provisioning() {
     let directory = tempfile::Builder::new().prefix("it's $HOME: \"a\" #1;").tempdir().unwrap();
     let home = Home::within(directory);
-    home.ok(&["cluster", "up", "-n", "1", "--name", "demo"]);
-    let mut up = home.command(&["ops", "up", "--no-grafana", "--windows", "short"]);
+    home.ok("cluster up -n 1 --name demo");
+    let mut up = home.command("ops up --no-grafana --windows short");
     let ended = decode_output(up.args(["--name", "demo"]).output().unwrap());
     assert_eq!(ended.code, 0, "{}", ended.err);
     let commands: Vec<_> = ended.err.lines().filter_map(|line| line.strip_prefix("  ")).collect();
     let [with_docker, after_installing] = commands[..] else { panic!("{}", ended.err) };
     assert!(after_installing.starts_with("kvctl --name demo ops up "), "{after_installing}");
     assert!(after_installing.ends_with(" --windows short"), "{after_installing}");
-    let status = home.json(&["ops", "status", "--name", "demo"]);
+    let status = home.json("ops status --name demo");
     assert_eq!(status["grafana_container"]["command"], with_docker);
     let [prometheus, grafana] = addresses(&status);
     assert!(ended.err.contains(&format!("http://{grafana}")), "{}", ended.err);

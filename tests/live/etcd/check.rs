@@ -2,16 +2,16 @@
 //! tests. Its timings therefore mean nothing here.
 
 use crate::etcd::reference::etcdctl;
+use crate::support::decode_output;
 use crate::support::etcd_client;
-use crate::support::kvctl_home::decode_output;
 
 #[test]
 #[ignore = "needs etcdctl"]
 fn the_performance_check_writes_without_errors_and_deletes_its_keys() {
-    let (home, addresses) = etcd_client::cluster(1);
+    let (cluster, addresses) = etcd_client::cluster(1);
     let output = etcdctl(&addresses[0]).args(["check", "perf", "--load=s"]).output().unwrap();
     let report = decode_output(output).out;
     assert!(report.contains(": Throughput ") && !report.contains("too many errors"), "{report}");
-    assert_eq!(home.ok(&["export"]), "");
-    assert!(home.json(&["put", "key", "value"])["revision"].as_u64().unwrap() > 100);
+    assert_eq!(cluster.ok("export"), "");
+    assert!(cluster.json("put key value")["revision"].as_u64().unwrap() > 100);
 }

@@ -116,7 +116,7 @@ impl ClusterPair {
     /// Returns the id of a follower on each side.
     pub fn followers(&self) -> [String; 2] {
         self.each(|side| {
-            let output = side.run(&["endpoint", "status"], "");
+            let output = side.run("endpoint status", "");
             let text = String::from_utf8_lossy(&output.stdout).into_owned();
             let mut follows = text.lines().map(|line| line.split(", ").collect::<Vec<_>>());
             follows.find(|parts| parts[4] == "false").unwrap()[1].to_owned()

@@ -2,14 +2,14 @@
 
 use crate::etcd::cluster_pair::{ClusterPair, NormalizedOutput};
 use crate::etcd::reference::{ReferenceEtcd, in_memory};
+use crate::support::Home;
 use crate::support::etcd_client::addresses;
-use crate::support::kvctl_home::Home;
 
 /// Starts five kvraft nodes, and an etcd with this number of members.
 pub fn both(members: usize) -> (ReferenceEtcd, Home, ClusterPair) {
     let etcd = ReferenceEtcd::start(members, &[]);
     let home = Home::within(in_memory("kvraft-"));
-    home.ok(&["cluster", "up", "-n", "5"]);
+    home.ok("cluster up -n 5");
     let both = ClusterPair::new(&etcd.addresses, &addresses(&home));
     (etcd, home, both)
 }
@@ -312,6 +312,6 @@ fn maintenance() {
     let saved = both.first().with_names_of(&both).same(&["snapshot", "save", "<file>"]);
     assert_eq!(saved.out, ["Snapshot saved at <file>"]);
     home.ok(&["--name", "again", "snapshot", "restore", &path("ours"), "-n", "3"]);
-    home.ok(&["--name", "again", "cluster", "up"]);
-    assert_eq!(home.ok(&["--name", "again", "get", "k7"]).trim(), "v");
+    home.ok("--name again cluster up");
+    assert_eq!(home.ok("--name again get k7").trim(), "v");
 }

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use kvraft::types::Random;
 
 use crate::etcd::reference::{ReferenceEtcd, etcdctl, in_memory};
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 
 /// Real etcd with its own client, and a kvraft node with kvctl.
 struct Pair {
@@ -18,7 +18,7 @@ impl Pair {
     fn start() -> Pair {
         let etcd = ReferenceEtcd::start(1, &[]);
         let home = Home::within(in_memory("kvraft-"));
-        home.ok(&["cluster", "up", "-n", "1"]);
+        home.ok("cluster up -n 1");
         Pair { etcd, home }
     }
 
@@ -40,13 +40,13 @@ impl Pair {
         self.etcdctl(&["txn"], keys).unwrap();
         // This fails if there are no keys.
         self.home.run(&["del", "", "--from-key"]);
-        assert_eq!(self.home.run_with(&["txn"], keys.as_bytes()).code, 0);
+        assert_eq!(self.home.run_with("txn", keys.as_bytes()).code, 0);
     }
 
     /// Runs a script on both. Returns whether etcdctl accepts it, and whether kvctl does.
     fn run(&self, script: &str) -> (bool, bool) {
         let is_taken = self.etcdctl(&["txn"], script).is_some();
-        let ours = self.home.run_with(&["txn"], script.as_bytes());
+        let ours = self.home.run_with("txn", script.as_bytes());
         assert!(!is_taken || ours.code == 0, "etcdctl takes {script:?}: {}", ours.err);
         (is_taken, ours.code == 0)
     }
@@ -55,7 +55,7 @@ impl Pair {
     fn stored(&self) -> (String, String) {
         // etcdctl writes `\x61`.
         let theirs = self.etcdctl(&["get", "", "--from-key", "--hex"], "").unwrap();
-        let ours = self.home.json(&["scan"]);
+        let ours = self.home.json("scan");
         let items = ours["items"].as_array().unwrap().iter();
         let ours = items.map(|item| hex_line(item, "key") + &hex_line(item, "value")).collect();
         (ours, theirs.replace("\\x", ""))
@@ -132,9 +132,9 @@ fn scripts_store_what_etcdctl_stores() {
     }
     // Both take a lease's id as hexadecimal.
     pair.etcdctl(&["lease", "grant", "600"], "").unwrap();
-    let lease = pair.home.ok(&["lease", "grant", "600s", "--id", "7b", "-o", "name"]);
-    pair.home.run_with(&["txn"], b"\nput leased v --lease=7b\n\n\n");
-    assert_eq!(pair.home.json(&["get", "leased"])["lease"], lease.trim());
+    let lease = pair.home.ok("lease grant 600s --id 7b -o name");
+    pair.home.run_with("txn", b"\nput leased v --lease=7b\n\n\n");
+    assert_eq!(pair.home.json("get leased")["lease"], lease.trim());
 }
 
 /// Values consist of random pieces, many of which have a meaning in a shell or in Go.

@@ -1,9 +1,9 @@
 //! etcd's API on a running cluster. Every node serves it, with etcd's own error messages.
 
+use crate::support::TestCluster;
 use crate::support::etcd_client::{
     Client, assert_error, cluster, connect, get, prefix, put, runtime, text,
 };
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
 use bytes::Bytes;
 use http::uri::PathAndQuery;
@@ -312,7 +312,7 @@ fn a_member_reports_its_status() {
     };
     // The leader may change at any time.
     wait_until("the member and the supervisor name the same leader", || {
-        home.json(&["cluster", "status"])["leader"].as_u64() == Some(status().leader)
+        home.json("cluster status")["leader"].as_u64() == Some(status().leader)
     });
     let status = status();
     assert_eq!(status.header.unwrap().member_id, 3);
@@ -327,15 +327,15 @@ fn a_member_reports_its_status() {
         assert_eq!(ids, [1, 2, 3]);
         assert_eq!(members[2].client_ur_ls, [format!("http://{}", addresses[2])]);
     });
-    let output = home.ok(&["env"]);
+    let output = home.ok("env");
     let expected = format!("export ETCDCTL_ENDPOINTS={}\n", addresses.join(","));
     assert_eq!(output, expected);
 }
 
 #[test]
 fn an_empty_store_has_a_size_by_which_etcdctl_can_divide() {
-    let home = Home::with(1);
-    let endpoint = home.ok(&["env", "-o", "name"]);
+    let cluster = TestCluster::local(1);
+    let endpoint = cluster.ok("env -o name");
     let status: pb::StatusResponse = runtime().block_on(async {
         let client = Client::connect(endpoint.trim()).await;
         client.call("/etcdserverpb.Maintenance/Status", pb::StatusRequest {}).await.unwrap()

@@ -197,7 +197,7 @@ fn a_renewed_lease_survives_failover_and_later_expires_with_its_keys() {
         clients[1].attach("k/a", kept).await.unwrap();
         clients[1].attach("alone", left_alone).await.unwrap();
         keep_alive_anywhere(&addresses, kept).await;
-        home.ok(&["node", "kill", "leader"]);
+        home.ok("node kill leader");
         // A new leader renews every lease, so this takes longer than the time to live.
         let (last, client) = eventually("the one that is left alone ends", async || {
             let (asked, client) = keep_alive_anywhere(&addresses, kept).await;
@@ -343,7 +343,7 @@ fn a_node_stops_while_a_client_waits_for_a_lock() {
         let waiter = tokio::spawn(async move { waiter.lock("m", 0).await });
         eventually("it waits", async || (clients[0].keys("m/").await.0.len() == 2).then_some(()))
             .await;
-        home.ok(&["node", "stop", "1"]);
+        home.ok("node stop 1");
         let response = tokio::time::timeout(TIMEOUT, waiter).await.unwrap().unwrap();
         assert!(response.is_err(), "{response:?}");
         let log = home.path().join("default/nodes/1/node.log");

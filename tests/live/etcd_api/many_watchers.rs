@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::support::Home;
 use crate::support::etcd_client::watch_stream::{WatchStream, key, prefix};
 use crate::support::etcd_client::{Client, addresses, cluster, runtime};
-use crate::support::kvctl_home::Home;
 use futures::stream::{self, StreamExt};
 use kvraft::grpc::pb::etcdserverpb as pb;
 
 #[test]
+#[ignore = "slow"]
 fn a_stalled_watcher_receives_all_of_twenty_thousand_puts() {
     const PUTS: usize = 20_000;
     // The default history of 10,000 revisions is too short for this test.

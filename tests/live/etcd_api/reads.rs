@@ -86,16 +86,16 @@ fn without_a_majority_only_serializable_reads_succeed() {
         client.set("k", "v").await;
         // After a linearizable read, this node has applied all acknowledged writes.
         assert_eq!(value(&client.read(false).await.unwrap()), b"v");
-        home.ok(&["node", "pause", "2"]);
-        home.ok(&["node", "pause", "3"]);
+        home.ok("node pause 2");
+        home.ok("node pause 3");
         assert_eq!(value(&client.read(true).await.unwrap()), b"v");
         let read = client.read_in_txn(true).await.unwrap();
         assert_eq!(found(&read)[0].0, b"v");
         client.read(false).await.unwrap_err();
         client.read_in_txn(false).await.unwrap_err();
-        home.ok(&["node", "resume", "2"]);
-        home.ok(&["node", "resume", "3"]);
-        home.ok(&["cluster", "wait", "--ready"]);
+        home.ok("node resume 2");
+        home.ok("node resume 3");
+        home.ok("cluster wait --ready");
         assert_eq!(value(&client.read(false).await.unwrap()), b"v");
         assert_eq!(found(&client.read_in_txn(false).await.unwrap())[1].0, b"v");
     });

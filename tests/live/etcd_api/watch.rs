@@ -1,8 +1,8 @@
 //! Watches through etcd's API, on a running cluster.
 
+use crate::support::Home;
 use crate::support::etcd_client::watch_stream::{key, prefix};
 use crate::support::etcd_client::{Client, addresses, cluster, put, runtime};
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
 use kvraft::grpc::pb::etcdserverpb as pb;
 use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
@@ -173,8 +173,8 @@ fn without_a_leader_only_watches_that_require_one_fail() {
         demanding.create_and_wait(key("k")).await;
         (patient, demanding)
     });
-    home.ok(&["node", "stop", "2"]);
-    home.ok(&["node", "stop", "3"]);
+    home.ok("node stop 2");
+    home.ok("node stop 3");
     runtime.block_on(async {
         let ended = demanding.next().await.unwrap_err();
         assert_eq!((ended.code(), ended.message()), (Code::Unavailable, "etcdserver: no leader"));
@@ -184,9 +184,9 @@ fn without_a_leader_only_watches_that_require_one_fail() {
         // A watch that does not require a leader can still be created.
         client.watch(false).await.unwrap().create_and_wait(key("k")).await;
     });
-    home.ok(&["node", "start", "2"]);
-    home.ok(&["node", "start", "3"]);
-    wait_until("a leader is elected again", || home.run(&["put", "other", "v"]).code == 0);
+    home.ok("node start 2");
+    home.ok("node start 3");
+    wait_until("a leader is elected again", || home.run("put other v").code == 0);
     runtime.block_on(async {
         let revision = Client::connect(&addresses[0]).await.set("k", "v").await;
         assert_eq!(patient.revisions(1).await, [revision]);
@@ -208,7 +208,7 @@ fn a_watch_resumes_after_its_node_restarts() {
         assert_eq!(watching.revisions(10).await, revisions);
         (watching, revisions)
     });
-    home.ok(&["node", "stop", "3"]);
+    home.ok("node stop 3");
     runtime.block_on(async {
         assert!(watching.next().await.is_err(), "its node is gone");
         let client = Client::connect(&addresses[0]).await;
@@ -216,7 +216,7 @@ fn a_watch_resumes_after_its_node_restarts() {
             revisions.push(client.set(&format!("k/{number}"), "w").await);
         }
     });
-    home.ok(&["node", "start", "3"]);
+    home.ok("node start 3");
     runtime.block_on(async {
         // The node serves as soon as it listens, and sends events as it catches up.
         let mut watching = loop {

@@ -4,21 +4,20 @@
 
 mod against_etcd;
 pub mod cases;
-pub mod client;
 mod origins;
 mod websocket;
 
 use std::net::TcpStream;
 
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster};
 use client::{HttpClient, HttpResponse, base64};
 use serde_json::{Value, json};
 
 /// Starts a cluster, and waits until its version supports transactions.
 fn cluster(nodes: u32) -> (Home, Vec<HttpClient>) {
-    let home = Home::with(nodes);
-    let ports = home.ok(&["env", "-o", "name"]);
+    let home = TestCluster::local(nodes);
+    let ports = home.ok("env -o name");
     let ports: Vec<HttpClient> = ports.lines().map(HttpClient::at).collect();
     assert_eq!(ports.len(), nodes as usize);
     wait_until("transactions are known", || {
@@ -34,7 +33,7 @@ fn value(answer: &HttpResponse) -> Value {
 #[test]
 fn every_node_serves_json_beside_grpc_and_on_its_http_port() {
     let (home, ports) = cluster(3);
-    let status = home.json(&["cluster", "status"]);
+    let status = home.json("cluster status");
     let http: Vec<HttpClient> = status["nodes"]
         .as_array()
         .unwrap()

@@ -2,15 +2,15 @@
 
 use http::Method;
 
-use crate::etcd_gateway::client::HttpClient;
-use crate::support::kvctl_home::Home;
+use crate::support::http::HttpClient;
+use crate::support::{Home, TestCluster};
 
 const PUT: &str = r#"{"key":"aw==","value":"dg=="}"#;
 
 /// Returns clients of the etcd port, the node's HTTP port and the supervisor's port.
 fn ports(home: &Home, headers: &[(&'static str, &'static str)]) -> [HttpClient; 3] {
-    let (etcd, status) = (home.ok(&["env", "-o", "name"]), home.json(&["cluster", "status"]));
-    let console = home.json(&["console"]);
+    let (etcd, status) = (home.ok("env -o name"), home.json("cluster status"));
+    let console = home.json("console");
     let (supervisor, _) = console["url"].as_str().unwrap().split_once("/console").unwrap();
     [etcd.trim(), status["nodes"][0]["http"].as_str().unwrap(), supervisor]
         .map(|address| HttpClient { headers: headers.to_vec(), ..HttpClient::at(address) })
@@ -18,7 +18,7 @@ fn ports(home: &Home, headers: &[(&'static str, &'static str)]) -> [HttpClient; 
 
 #[test]
 fn other_sites_get_nothing_from_any_port() {
-    let home = Home::with(1);
+    let cluster = TestCluster::local(1);
     let origin = ("origin", "http://x.example");
     let websocket = [
         origin,
@@ -33,7 +33,7 @@ fn other_sites_get_nothing_from_any_port() {
         (&[("origin", "null")], "allowed_origins"),
         (&websocket, "allowed_origins"),
     ] {
-        for port in ports(&home, headers) {
+        for port in ports(&cluster, headers) {
             let pages = ["/metrics", "/health", "/version", "/v3/watch", "/console"];
             let mut responses = Vec::from(pages.map(|path| port.get(path)));
             responses.push(port.post("/v3/kv/put", PUT));
@@ -45,7 +45,7 @@ fn other_sites_get_nothing_from_any_port() {
             }
         }
     }
-    assert_eq!(home.ok(&["export"]), "");
+    assert_eq!(cluster.ok("export"), "");
 }
 
 #[test]

@@ -8,8 +8,8 @@ use kvraft::grpc::pb::etcdserverpb::alarm_request::AlarmAction;
 use tonic::{Status, Streaming};
 
 use crate::support::etcd_client::{self, addresses, get, put, runtime};
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster};
 
 /// Connection to one node, with the runtime that drives it.
 pub struct Client {
@@ -104,7 +104,7 @@ impl Client {
 
 /// Starts a cluster, and connects a client to each node.
 pub fn cluster(nodes: u32) -> (Home, Vec<Client>) {
-    let home = Home::with(nodes);
+    let home = TestCluster::local(nodes);
     let clients = clients(&home);
     (home, clients)
 }

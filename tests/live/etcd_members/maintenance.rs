@@ -10,8 +10,8 @@ use kvraft::grpc::pb::grpc::reflection::v1::server_reflection_response::MessageR
 use tonic::Code;
 
 use crate::etcd_members::client::{Client, clients, cluster, leader_index};
+use crate::support::Home;
 use crate::support::etcd_client::{assert_error, put};
-use crate::support::kvctl_home::Home;
 use crate::support::wait::{wait_for, wait_until};
 
 #[test]
@@ -91,13 +91,13 @@ fn the_printed_remedy_empties_a_store_full_of_small_keys() {
     assert!((30..100).contains(&batches), "{batches}");
     wait_until("the alarm is on", || !client.status().errors.is_empty());
 
-    home.ok(&["del", "k", "--prefix"]);
+    home.ok("del k --prefix");
     let start_revision = client.status().header.unwrap().revision;
-    home.ok(&["compact"]);
-    home.ok(&["defrag"]);
+    home.ok("compact");
+    home.ok("defrag");
     wait_until("nothing counts", || client.status().db_size_in_use == 0);
-    home.ok(&["alarm", "disarm"]);
-    home.ok(&["cluster", "restart"]);
+    home.ok("alarm disarm");
+    home.ok("cluster restart");
 
     let client = clients(&home).remove(0);
     let key = Bytes::from("k7");
@@ -196,7 +196,7 @@ fn a_snapshot_has_the_framing_of_etcd_and_kvctl_restores_it() {
     std::fs::write(&file, &saved).unwrap();
     let file = file.to_str().unwrap();
     home.ok(&["--name", "copy", "snapshot", "restore", file, "-n", "1"]);
-    assert_eq!(home.ok(&["--name", "copy", "get", "large"]).trim(), large);
+    assert_eq!(home.ok("--name copy get large").trim(), large);
     let mut damaged = saved;
     damaged[whole.len() - 100] ^= 1;
     std::fs::write(file, damaged).unwrap();

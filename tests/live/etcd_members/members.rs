@@ -8,8 +8,8 @@ use tonic::Code;
 
 use crate::etcd_members::client::{Client, cluster, leader_index};
 use crate::support::etcd_client::{addresses, assert_error};
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster};
 
 #[test]
 fn every_member_knows_where_the_others_serve() {
@@ -30,8 +30,8 @@ fn every_member_knows_where_the_others_serve() {
 /// Members publish their names after they start. An early request waits for them.
 #[test]
 fn a_new_cluster_knows_its_members_from_the_first_answer() {
-    let home = Home::with(3);
-    for address in home.ok(&["env", "-o", "name"]).lines() {
+    let cluster = TestCluster::local(3);
+    for address in cluster.ok("env -o name").lines() {
         let names: Vec<String> =
             Client::connect(address).members(false).into_iter().map(|it| it.name).collect();
         assert_eq!(names, ["node-1", "node-2", "node-3"]);
@@ -158,7 +158,7 @@ fn an_added_member_is_started_manually_and_becomes_a_voter() {
     assert!(kvnode(&["init", "--join"], &config).status().unwrap().success());
     let node = Process(kvnode(&["run"], &config).spawn().unwrap());
     let votes = || {
-        let list = home.json(&["member", "list"]);
+        let list = home.json("member list");
         let members = list["members"].as_array().unwrap();
         members.iter().any(|member| member["node"] == 4 && member["role"] == "voter")
     };
@@ -197,7 +197,7 @@ fn a_learner_is_restricted_as_in_etcd_until_it_is_promoted() {
     std::fs::write(&backup, whole).unwrap();
     let backup = backup.to_str().unwrap();
     home.ok(&["--name", "copy", "snapshot", "restore", backup, "-n", "1"]);
-    assert_eq!(home.ok(&["--name", "copy", "get", "k"]).trim(), "of the voters");
+    assert_eq!(home.ok("--name copy get k").trim(), "of the voters");
     wait_until("it is promoted", || clients[1].promote(4).is_ok());
     wait_until("the node is a full member", || own.get("k", false).is_ok());
     assert!(!own.status().is_learner);
@@ -215,7 +215,7 @@ fn a_dead_member_is_replaced_as_with_etcd() {
     let url = "http://127.0.0.1:1";
     wait_until("a member is added while another is down", || other.add(url, false).is_ok());
     // The supervisor can add a member too.
-    assert_eq!(home.ok(&["member", "add", "-o", "name"]).trim(), "7");
+    assert_eq!(home.ok("member add -o name").trim(), "7");
     other.remove(dead as u64 + 1).unwrap();
     other.remove(6).unwrap();
 
@@ -249,11 +249,11 @@ fn the_supervisor_follows_membership_changes_by_clients() {
     other.remove(4).unwrap();
     wait_until("it is removed", || other.remove(id).is_ok());
     wait_until("it is retired", || {
-        let status = home.json(&["cluster", "status"]);
+        let status = home.json("cluster status");
         let retired = status["retired"].as_array().unwrap();
         retired.iter().any(|it| it["node"] == id)
     });
-    assert_eq!(home.ok(&["member", "add", "-o", "name"]).trim(), "5");
+    assert_eq!(home.ok("member add -o name").trim(), "5");
     assert_eq!(other.members(true).len(), 3);
     wait_until("it is known by name", || other.members(true)[2].name == "node-5");
 }

@@ -28,7 +28,7 @@ fn a_member_is_reached_at_one_of_the_urls_that_etcdctl_gave() {
     assert!(kvnode(&["init", "--join"], &config).status().unwrap().success());
     let _node = Process(kvnode(&["run"], &config).spawn().unwrap());
     wait_until("it votes", || {
-        let list = home.json(&["member", "list"]);
+        let list = home.json("member list");
         let members = list["members"].as_array().unwrap();
         members.iter().any(|member| member["node"] == 4 && member["role"] == "voter")
     });

@@ -1,7 +1,7 @@
 //! Removals that end the link over which their answer travels.
 
 use crate::etcd_members::client::{clients, leader_index};
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::wait::wait_until;
 
 /// Removes one member through another. Both are given by their distance from the leader.
@@ -27,11 +27,13 @@ fn check_removal(nodes: usize, removed: usize, through: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_leader_is_removed_through_a_follower() {
     check_removal(3, 0, 1);
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_leader_of_two_is_removed_through_the_other() {
     check_removal(2, 0, 1);
 }

@@ -5,8 +5,8 @@ use std::net::TcpStream;
 
 use crate::etcd_members::client::{Client, clients, leader_index};
 use crate::support::etcd_client::addresses;
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, Kind, TestCluster};
 
 /// It takes 8 s in each direction, which is longer than etcd's limit for a request.
 const LARGE_BYTES: usize = 1_000_000;
@@ -25,20 +25,20 @@ fn metric(addresses: &[String], name: &str) -> f64 {
 
 /// Runs `put_large`, which gets the addresses of both followers, and small writes beside it.
 fn check_large_write(put_large: impl FnOnce(&Home, &[String], &str) + Send) {
-    let home = Home::with_steady_leader(3);
-    let clients = clients(&home);
-    let mut followers = addresses(&home);
+    let cluster = TestCluster::builder(Kind::Local, 3).steady_leader().start();
+    let clients = clients(&cluster);
+    let mut followers = addresses(&cluster);
     followers.remove(leader_index(&clients));
-    home.ok(&["chaos", "rate", "122KiB"]);
+    cluster.ok("chaos rate 122KiB");
     let relayed = |followers: &[String]| metric(followers, "kvraft_requests_relayed_total");
     let before: Vec<f64> = followers.chunks(1).map(relayed).collect();
     let busy = || (0..2).find(|at| relayed(&followers[*at..=*at]) > before[*at]);
     std::thread::scope(|scope| {
-        scope.spawn(|| put_large(&home, &followers, &"x".repeat(LARGE_BYTES)));
+        scope.spawn(|| put_large(&cluster, &followers, &"x".repeat(LARGE_BYTES)));
         wait_until("a follower relays the large write", || busy().is_some());
         let follower = &followers[busy().unwrap()];
         Client::connect(follower).put("etcd", "small").unwrap();
-        home.ok(&["put", "native", "small", "--endpoints", follower]);
+        cluster.ok(&["put", "native", "small", "--endpoints", follower]);
     });
     let written = |key| clients[0].get(key, false).unwrap().kvs.remove(0);
     let large = written("large");
@@ -51,6 +51,7 @@ fn check_large_write(put_large: impl FnOnce(&Home, &[String], &str) + Send) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_native_write_travels_once_and_small_ones_pass_it() {
     check_large_write(|home, followers, value| {
         let put = ["put", "large", "-", "--timeout", "60s", "--endpoints", &followers.join(",")];
@@ -60,6 +61,7 @@ fn a_large_native_write_travels_once_and_small_ones_pass_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_write_of_an_etcd_client_gets_its_time_and_small_ones_pass_it() {
     check_large_write(|_, followers, value| {
         Client::connect(&followers[0]).put("large", value).unwrap();

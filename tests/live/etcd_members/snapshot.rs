@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::etcd_members::client::{Client, cluster};
 use crate::etcd_members::etcdctl::{etcdctl_at, program_from_env};
 use crate::etcd_members::members::{Process, free_port};
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::wait::wait_until;
 
 /// Starts an etcd of one member with the data of a snapshot.
@@ -42,14 +42,14 @@ fn restored(home: &Home, snapshot: &str) -> (Process, String) {
 #[ignore = "needs etcdctl"]
 fn etcd_starts_from_a_converted_snapshot() {
     let (home, clients) = cluster(1);
-    let lease = home.ok(&["lease", "grant", "1h", "-o", "name"]);
+    let lease = home.ok("lease grant 1h -o name");
     home.ok(&["put", "leased", "x", "--lease", lease.trim()]);
     // More than one page of keys, and a value that is longer than a page.
     for key in 0..300 {
         clients[0].put(&format!("key-{key:03}"), &"v".repeat(key)).unwrap();
     }
     clients[0].put("long", &"v".repeat(100_000)).unwrap();
-    home.ok(&["del", "key-007"]);
+    home.ok("del key-007");
     let file = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
     let (saved, converted) = (file("backup.snap"), file("etcd.db"));
     home.ok(&["snapshot", "save", &saved]);

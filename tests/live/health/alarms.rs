@@ -5,11 +5,11 @@ use serde_json::Value;
 
 use super::{assert_health, endpoints_option, etcd_cluster, has_problem, ok, status, words};
 use crate::console::http::Console;
-use crate::etcd_gateway::client::HttpClient;
 use crate::kvctl_etcd::{block_on, diverge};
-use crate::support::kvctl_home::Home;
+use crate::support::http::HttpClient;
 use crate::support::terminal::Terminal;
 use crate::support::wait::wait_until;
+use crate::support::{Home, Kind, TestCluster};
 
 fn page(address: &Value, path: &str) -> (u16, String) {
     let response = HttpClient::at(address.as_str().unwrap()).get(path);
@@ -43,11 +43,11 @@ fn assert_alarm_is_shown(home: &Home, alarm: &str) {
         wait_until("no alarm is named", || has_problem(&status(home, &options), &kind));
         assert_health(home, &options, "not-ready", alarm);
         assert!(ok(home, &format!("cluster status {options}")).contains(&headline));
-        let waited = home.fails(3, &words(&format!("cluster wait --timeout 3s {options}")));
+        let waited = home.fails(3, &format!("cluster wait --timeout 3s {options}"));
         assert!(waited.contains(&name) && waited.contains("disarm"), "{waited}");
         ok(home, &format!("cluster wait --leader {options}"));
     }
-    assert!(home.fails(5, &words("verify --duration 1s")).contains(&name));
+    assert!(home.fails(5, "verify --duration 1s").contains(&name));
     Console::of(home).stream().until("the console names no alarm", |it| {
         it.state["health"] == headline && it.state["problems"].to_string().contains(&name)
     });
@@ -110,16 +110,16 @@ fn of_etcd() {
 #[test]
 #[ignore = "needs tmux"]
 fn top_names_an_alarm() {
-    let home = Home::with(1);
-    raise_corrupt(&home);
-    Terminal::run(&home, "top", "").until("no alarm is named", |screen| {
+    let cluster = TestCluster::local(1);
+    raise_corrupt(&cluster);
+    Terminal::run(&cluster, "top", "").until("no alarm is named", |screen| {
         screen.contains("NOT READY") && screen.contains("the alarm CORRUPT is raised")
     });
 }
 
 /// Checks that the status names exactly the nodes whose value of `key` no majority shares.
 fn assert_differing_states_are_named(home: &Home, key: &str) {
-    let value = |node: u64| home.run(&words(&format!("get {key} --stale --node {node}"))).out;
+    let value = |node: u64| home.run(&format!("get {key} --stale --node {node}")).out;
     let is_alone = |node: &u64| (1..=3).filter(|other| value(*other) == value(*node)).count() == 1;
     for options in [endpoints_option(home), String::new()] {
         // Until the third member has reported its state, both of the others are suspects.
@@ -140,10 +140,10 @@ fn assert_differing_states_are_named(home: &Home, key: &str) {
 
 #[test]
 fn a_lying_leader_makes_the_states_differ() {
-    let home = Home::with_steady_leader(3);
-    home.enforce(|| drop(ok(&home, "chaos liar leader --equivocate")));
-    ok(&home, "put key value");
-    assert_differing_states_are_named(&home, "key");
+    let cluster = TestCluster::builder(Kind::Local, 3).steady_leader().start();
+    cluster.enforce(|| drop(ok(&cluster, "chaos liar leader --equivocate")));
+    ok(&cluster, "put key value");
+    assert_differing_states_are_named(&cluster, "key");
 }
 
 #[test]

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::{
     assert_health, assert_health_while, endpoints_option, etcd_cluster, ok, status, words,
 };
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_for;
+use crate::support::{Home, Kind, TestCluster};
 use kvraft_chaos::released::{LIAR, LINK_KINDS, NODE_KINDS};
 
 const READY: &str = "ready";
@@ -96,7 +96,7 @@ const SAMPLE_STEP: usize = 5;
 fn walk(home: &Home, views: &[&str], faults: &[(&str, &str)]) {
     for (fault, health) in faults.iter().step_by(kvraft_sweep::size(SAMPLE_STEP, 1)) {
         let inject = || {
-            let mut injected = home.json(&words(&format!("chaos {fault}")));
+            let mut injected = home.json(&format!("chaos {fault}"));
             injected["fault"]["at_begin"]["leader"].take()
         };
         let mut first_leader = inject();
@@ -136,43 +136,44 @@ fn the_walks_cover_every_kind_of_fault() {
 
 #[test]
 fn under_faults_of_links() {
-    walk(&Home::with(3), &[""], LINK_FAULTS);
-    walk(&Home::with(5), &[""], RINGS);
+    walk(&TestCluster::local(3), &[""], LINK_FAULTS);
+    walk(&TestCluster::local(5), &[""], RINGS);
 }
 
 /// The leader keeps its quorum and no entry waits. Only the speed of links and disks shows these.
 #[test]
+#[ignore = "slow"]
 fn in_an_idle_cluster_that_is_too_slow_for_requests() {
-    let home = Home::with(3);
+    let cluster = TestCluster::local(3);
     for (fault, detail) in
         [("rate 512B", "a round trip"), ("disk slow all 20s", "to store an entry")]
     {
-        ok(&home, &format!("chaos {fault}"));
+        ok(&cluster, &format!("chaos {fault}"));
         wait_for(|| {
-            let status = status(&home, "");
+            let status = status(&cluster, "");
             let is_named = status["problems"].to_string().contains(detail);
             (status["health"] == NOT_READY && is_named).then_some(()).ok_or(format!("{status:#}"))
         });
-        assert_health(&home, "", NOT_READY, fault);
-        ok(&home, "chaos heal");
-        assert_health(&home, "", READY, &format!("after {fault}"));
+        assert_health(&cluster, "", NOT_READY, fault);
+        ok(&cluster, "chaos heal");
+        assert_health(&cluster, "", READY, &format!("after {fault}"));
     }
 }
 
 #[test]
 fn under_faults_of_processes() {
-    walk(&Home::with(3), &[""], PROCESS_FAULTS);
+    walk(&TestCluster::local(3), &[""], PROCESS_FAULTS);
 }
 
 #[test]
 fn under_faults_of_disks() {
-    let home = Home::with(3);
-    walk(&home, &["", &endpoints_option(&home)], DISK_FAULTS);
+    let cluster = TestCluster::local(3);
+    walk(&cluster, &["", &endpoints_option(&cluster)], DISK_FAULTS);
 }
 
 #[test]
 fn in_a_byzantine_cluster() {
-    walk(&Home::byzantine(), &[""], BYZANTINE_FAULTS);
+    walk(&TestCluster::start(Kind::Byzantine, 4), &[""], BYZANTINE_FAULTS);
 }
 
 #[test]

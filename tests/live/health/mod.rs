@@ -6,7 +6,7 @@ mod leader_change;
 
 use serde_json::Value;
 
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::wait::wait_for;
 
 fn words(line: &str) -> Vec<&str> {
@@ -14,11 +14,11 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 fn ok(home: &Home, line: &str) -> String {
-    home.ok(&words(line))
+    home.ok(line)
 }
 
 fn status(home: &Home, options: &str) -> Value {
-    home.json(&words(&format!("cluster status {options}")))
+    home.json(&format!("cluster status {options}"))
 }
 
 fn has_problem(status: &Value, kind: &str) -> bool {
@@ -39,7 +39,7 @@ fn endpoints_option(home: &Home) -> String {
 
 /// True if a client can write a key and read it.
 fn serves(home: &Home) -> bool {
-    let succeeds = |line| home.run(&words(line)).code == 0;
+    let succeeds = |line| home.run(line).code == 0;
     succeeds("put probe value --timeout 2s") && succeeds("get probe --timeout 2s")
 }
 

@@ -7,8 +7,8 @@ use kvraft::types::LeaseId;
 use tonic::Code;
 
 use crate::etcd::reference::ReferenceEtcd;
-use crate::kvctl_etcd::block_on;
 use crate::kvctl_etcd::proxy::Proxy;
+use crate::support::block_on;
 
 fn client(endpoints: &[&str], timeout: u64) -> Client {
     let options = Options {

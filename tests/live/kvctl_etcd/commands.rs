@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use crate::kvctl_etcd::process::BackgroundCommand;
 use crate::kvctl_etcd::proxy::Proxy;
 use crate::kvctl_etcd::server::{TestServer, at_each};
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster};
 
 at_each! {
     a_watch_prints_one_line_per_event_until_ctrl_c,
@@ -46,11 +46,11 @@ fn a_watch_prints_one_line_per_event_until_ctrl_c(server: &TestServer) {
     server.etcdctl(&["compact", "4"]);
     // The node that answers this has applied the compaction, too.
     server.count("k/");
-    let compacted = server.fails(1, &["watch", "k/1", "--rev", "2"]);
+    let compacted = server.fails(1, "watch k/1 --rev 2");
     assert!(compacted.contains("revision 2 is compacted"), "{compacted}");
     assert!(compacted.contains("next: or watch the remaining history: retry with --rev 4"));
-    server.fails(2, &["watch", "k/1", "--rev", "0"]);
-    server.fails(2, &["watch", "b", "a"]);
+    server.fails(2, "watch k/1 --rev 0");
+    server.fails(2, "watch b a");
 }
 
 fn a_watch_fails_over_with_a_warning(server: &TestServer) {
@@ -72,7 +72,7 @@ fn a_watch_fails_over_with_a_warning(server: &TestServer) {
 }
 
 fn leases_are_granted_renewed_and_revoked(server: &TestServer) {
-    let granted = server.json(&["lease", "grant", "60"]);
+    let granted = server.json("lease grant 60");
     let id = granted["id"].as_str().unwrap().to_owned();
     assert_eq!(granted["ttl_seconds"], 60);
     server.etcdctl(&["put", "n/1", "up", &format!("--lease={id}")]);
@@ -83,7 +83,7 @@ fn leases_are_granted_renewed_and_revoked(server: &TestServer) {
     assert!(text.starts_with(&format!("lease {id}: ")), "{text}");
     assert!(text.ends_with(" s of 60 s left\nn/1\n"), "{text}");
     assert_eq!(server.leases(), format!("{id}\n"));
-    assert_eq!(server.json(&["lease", "list"])["leases"], json!([id]));
+    assert_eq!(server.json("lease list")["leases"], json!([id]));
     let renewed = server.json(&["lease", "keep-alive", &id, "--once"]);
     assert_eq!((&renewed["id"], &renewed["ttl_seconds"]), (&id.as_str().into(), &60.into()));
     let kept = server.start(&["lease", "keep-alive", &id]);
@@ -98,16 +98,16 @@ fn leases_are_granted_renewed_and_revoked(server: &TestServer) {
     }
     let err = server.fails(1, &["lease", "revoke", &id]);
     assert!(err.contains("etcdserver: requested lease not found"), "{err}");
-    server.fails(2, &["lease", "grant", "0"]);
+    server.fails(2, "lease grant 0");
     server.fails(2, &["lease", "ttl", "no lease"]);
 
-    let short = server.ok(&["lease", "grant", "9s", "--id", "1a", "-o", "name"]);
+    let short = server.ok("lease grant 9s --id 1a -o name");
     assert_eq!(short, "000000000000001a\n");
-    let err = server.fails(1, &["lease", "grant", "9s", "--id", "1a"]);
+    let err = server.fails(1, "lease grant 9s --id 1a");
     assert!(err.contains("etcdserver: lease already exists"), "{err}");
     let kept = server.start(&["lease", "keep-alive", "1a"]);
     kept.line();
-    assert_eq!(server.json(&["lease", "revoke", "1a"])["id"], "000000000000001a");
+    assert_eq!(server.json("lease revoke 1a")["id"], "000000000000001a");
     let ended = kept.wait_for_exit();
     assert_eq!(ended.code, Some(1));
     assert!(ended.err.contains("lease 000000000000001a was lost: its lease has expired"));
@@ -144,10 +144,10 @@ fn the_next_waiter_gets_the_lock_with_a_higher_token(server: &TestServer) {
     wait_until("it waits no more", || server.count("m/") == 1);
     assert_eq!(held.interrupt().code, Some(0));
     assert_eq!(server.count("m/"), 0);
-    let err = server.fails(2, &["lock", "m", "--", "/no/such/program"]);
+    let err = server.fails(2, "lock m -- /no/such/program");
     assert!(err.contains("cannot run `/no/such/program`"), "{err}");
     assert_eq!(server.count("m/"), 0, "nor is it held after that");
-    server.fails(2, &["lock", "m", "--ttl", "0", "--", "true"]);
+    server.fails(2, "lock m --ttl 0 -- true");
 }
 
 fn a_command_is_terminated_when_its_lock_is_lost(server: &TestServer) {
@@ -198,23 +198,23 @@ fn listeners_see_each_elected_leader(server: &TestServer) {
     assert_eq!(ended.code, Some(1));
     assert!(ended.err.contains("lost the leadership of `e`"), "{}", ended.err);
     assert_eq!(listening.interrupt().code, Some(0));
-    server.fails(2, &["elect", "e"]);
+    server.fails(2, "elect e");
 }
 
 fn defrag_and_alarm_commands_work(server: &TestServer) {
-    let done = server.ok(&["defrag"]);
+    let done = server.ok("defrag");
     assert_eq!(done.lines().count(), server.addresses.len());
     for address in &server.addresses {
         assert!(done.contains(&format!("{address} done in ")), "{done}");
     }
-    let done = server.json(&["defrag"]);
+    let done = server.json("defrag");
     assert_eq!(done["endpoints"].as_array().unwrap().len(), server.addresses.len());
     assert_eq!(done["endpoints"][0]["error"], Value::Null);
     let some = format!("{},127.0.0.1:1", server.address());
     let err = server.home.run(&["defrag", "--endpoints", &some, "--timeout", "1s"]);
     assert_eq!((err.code, err.out.lines().count()), (1, 1), "{}", err.err);
     assert!(err.err.contains("error: 1 of 2 nodes were not defragmented"), "{}", err.err);
-    assert_eq!(server.json(&["alarm", "list"])["alarms"], Value::Array(Vec::new()));
+    assert_eq!(server.json("alarm list")["alarms"], Value::Array(Vec::new()));
     // etcd raises this alarm on request.
     let raised = crate::kvctl_etcd::block_on(async {
         let client = Client::new([server.address()], Options::default()).unwrap();
@@ -223,29 +223,29 @@ fn defrag_and_alarm_commands_work(server: &TestServer) {
         client.alarm(pb::AlarmRequest { action, member_id, alarm }).await
     });
     raised.unwrap();
-    assert!(server.ok(&["alarm", "list"]).ends_with(": nospace\n"));
-    assert_eq!(server.json(&["alarm", "list"])["alarms"][0]["alarm"], "nospace");
-    assert!(server.ok(&["alarm", "disarm"]).ends_with(": nospace cleared\n"));
-    assert_eq!(server.ok(&["alarm", "list"]), "");
+    assert!(server.ok("alarm list").ends_with(": nospace\n"));
+    assert_eq!(server.json("alarm list")["alarms"][0]["alarm"], "nospace");
+    assert!(server.ok("alarm disarm").ends_with(": nospace cleared\n"));
+    assert_eq!(server.ok("alarm list"), "");
 }
 
 #[test]
 fn errors_name_unreachable_and_invalid_endpoints() {
     let home = Home::new();
-    let err = home.fails(1, &["watch", "k"]);
+    let err = home.fails(1, "watch k");
     assert!(err.contains("there is no cluster `default`"), "{err}");
     let nobody = ["lease", "list", "--endpoints", "127.0.0.1:1", "--timeout", "200ms"];
     let err = home.fails(3, &nobody);
     assert!(err.contains("127.0.0.1:1: cannot connect"), "{err}");
-    let err = home.fails(2, &["lock", "m", "--endpoints", "unix:/x"]);
+    let err = home.fails(2, "lock m --endpoints unix:/x");
     assert!(err.contains("unix:/x does not serve etcd's API"), "{err}");
 }
 
 /// kvctl finds its own cluster without being given an endpoint.
 #[test]
 fn the_local_cluster_is_found_and_reported_when_down() {
-    let home = Home::with(3);
-    let served = home.ok(&["env", "-o", "name"]);
+    let cluster = TestCluster::local(3);
+    let served = cluster.ok("env -o name");
     crate::kvctl_etcd::block_on(async {
         let client = Client::new(served.lines(), Options::default()).unwrap();
         let mut revisions = Vec::new();
@@ -258,7 +258,7 @@ fn the_local_cluster_is_found_and_reported_when_down() {
         let refused = client.put(crate::kvctl_etcd::client::put("", "v")).await.unwrap_err();
         assert_eq!(refused.text, "etcdserver: key is not provided");
     });
-    home.ok(&["cluster", "down"]);
-    let err = home.fails(1, &["lease", "list", "--timeout", "1s"]);
+    cluster.ok("cluster down");
+    let err = cluster.fails(1, "lease list --timeout 1s");
     assert!(err.contains("is not running") && err.contains("kvctl cluster up"), "{err}");
 }

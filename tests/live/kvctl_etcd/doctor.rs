@@ -11,7 +11,7 @@ use super::real_etcd::words;
 use super::{block_on, diverge};
 use crate::advice::own_etcd::{Process, free_addresses, member_options, program};
 use crate::etcd::reference::in_memory;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::wait::wait_until;
 
 /// Output of one run of the doctor.
@@ -23,7 +23,7 @@ struct Diagnosis {
 
 impl Diagnosis {
     fn of(home: &Home, options: &str) -> Diagnosis {
-        let ended = home.run(&words(&format!("doctor -o json {options}")));
+        let ended = home.run(&format!("doctor -o json {options}"));
         let output: Value = serde_json::from_str(&ended.out).expect(&ended.err);
         let checks = output["checks"].as_array().unwrap().clone();
         assert!(checks.iter().all(|it| (it["verdict"] == "ok") == it["advice"].is_null()));
@@ -79,7 +79,7 @@ impl Cluster {
             "cluster up -n 3 --engine etcd --binary {etcd} \
              --etcd-flag=--quota-backend-bytes=4194304"
         )));
-        let status = home.json(&words("cluster wait"));
+        let status = home.json("cluster wait");
         let nodes = status["nodes"].as_array().unwrap().iter();
         let endpoints = nodes.map(|it| it["grpc"].as_str().unwrap().to_owned()).collect();
         Cluster { home, endpoints }
@@ -96,7 +96,7 @@ impl Cluster {
 
     /// Repeats a command until it succeeds: an election may leave the outcome of a write unknown.
     fn insist(&self, line: &str) {
-        wait_until(line, || self.home.run(&words(line)).code == 0);
+        wait_until(line, || self.home.run(line).code == 0);
     }
 
     fn client(&self) -> Client {
@@ -138,19 +138,19 @@ fn a_healthy_etcd_has_no_finding_and_each_trouble_has_one() {
     assert!(healthy.has("hashes", "ok", "3 voters") && healthy.has("quota", "ok", "of 4.0 MiB"));
     assert!(healthy.has("known-bugs", "warn", "lacks the security fixes"), "{healthy:?}");
 
-    home.ok(&words("chaos disk slow 2 200ms --for 10m"));
+    home.ok("chaos disk slow 2 200ms --for 10m");
     (0..4).for_each(|_| cluster.insist("put key value --node 2"));
     cluster.until("syncs", "warn", "node2: ");
-    home.ok(&words("chaos heal"));
+    home.ok("chaos heal");
 
-    home.ok(&words("chaos isolate 3 --for 10m"));
+    home.ok("chaos isolate 3 --for 10m");
     cluster.insist("put key value --node 1");
     let lagging = Diagnosis::when(home, &cluster.option(), |it| {
         it.has("lag", "warn", "node3 has applied") && it.has("cluster", "warn", "not caught up")
     });
     assert_eq!(lagging.code, 0);
-    home.ok(&words("chaos heal"));
-    home.ok(&words("cluster wait"));
+    home.ok("chaos heal");
+    home.ok("cluster wait");
 
     // At first only the revisions differ, and after a further write the hashes do.
     diverge(&cluster.endpoints[0], "diverged");
@@ -166,8 +166,8 @@ fn a_healthy_etcd_has_no_finding_and_each_trouble_has_one() {
     };
     let raise = || block_on(async { cluster.client().alarm(alarm).await.is_ok() });
     wait_until("the alarm is not raised", raise);
-    home.ok(&words("node stop 2 --yes"));
-    home.ok(&words("node stop 3 --yes"));
+    home.ok("node stop 2 --yes");
+    home.ok("node stop 3 --yes");
     Diagnosis::when(home, &cluster.option(), |it| {
         it.has("cluster", "fail", "no leader") && it.has("alarms", "fail", "CORRUPT")
     });
@@ -223,7 +223,7 @@ fn status_backups_and_the_doctor_work_through_a_grpc_proxy() {
     assert_eq!(home.json(&["snapshot", "inspect", &file])["keys"], 1);
 
     // The proxy might choose a member that lacks an acknowledged write.
-    home.ok(&words("chaos isolate 3 --for 10m"));
+    home.ok("chaos isolate 3 --for 10m");
     cluster.insist("put key other --node 1");
     wait_until("a backup may lack a write", || {
         let refused = run(&format!("{save} --timeout 2s"));
@@ -241,7 +241,7 @@ fn mixed_versions_old_bugs_and_an_even_number_of_voters_are_found() {
     let options = member_options("new", &new, &new_peer, &everyone);
     let _new = Process::start(&home, "NEWEST_ETCD", &options);
     let option = format!("--endpoints {old}");
-    home.ok(&words(&format!("cluster wait --timeout 60s {option}")));
+    home.ok(&format!("cluster wait --timeout 60s {option}"));
 
     let expected = ["voters", "versions"];
     let diagnosis = Diagnosis::when(&home, &option, |it| it.findings() == expected);
@@ -255,7 +255,7 @@ fn mixed_versions_old_bugs_and_an_even_number_of_voters_are_found() {
 fn without_rights_the_other_checks_still_run_and_find_an_expiring_certificate() {
     let home = Home::within(in_memory("doctor-"));
     let pki = home.path().join("pki").display().to_string();
-    home.ok(&words(&format!("certs hosts 127.0.0.1 --dir {pki} --valid 5d")));
+    home.ok(&format!("certs hosts 127.0.0.1 --dir {pki} --valid 5d"));
     let tls = format!("{pki}/tls/127.0.0.1");
     let [client, peer] = free_addresses();
     let peer = format!("http://{peer}");
@@ -273,7 +273,7 @@ fn without_rights_the_other_checks_still_run_and_find_an_expiring_certificate() 
         "user grant-role root root",
         "auth enable",
     ] {
-        let ended = home.run_with(&words(&format!("{line} {option}")), b"secret\n");
+        let ended = home.run_with(&format!("{line} {option}"), b"secret\n");
         assert_eq!(ended.code, 0, "{line}: {}", ended.err);
     }
 

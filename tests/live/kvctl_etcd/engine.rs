@@ -8,8 +8,8 @@ use nix::unistd::Pid;
 use serde_json::Value;
 
 use super::real_etcd::words;
-use crate::etcd_gateway::client::HttpClient;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
+use crate::support::http::HttpClient;
 use crate::support::wait::wait_until;
 
 pub fn engine() -> String {
@@ -27,49 +27,49 @@ fn up(nodes: u32) -> Home {
 }
 
 fn status(home: &Home) -> Value {
-    home.json(&words("cluster status"))
+    home.json("cluster status")
 }
 
 fn eventually(home: &Home, line: &str) {
-    wait_until(line, || home.run(&words(line)).code == 0);
+    wait_until(line, || home.run(line).code == 0);
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn a_partition_outlives_the_supervisor_and_a_restart() {
     let home = up(3);
-    home.ok(&words("chaos partition 1|2,3"));
+    home.ok("chaos partition 1|2,3");
     let before = status(&home);
     kill(Pid::from_raw(before["supervisor_pid"].as_i64().unwrap() as i32), Signal::SIGKILL)
         .unwrap();
     eventually(&home, "get a --prefix --node 2 --timeout 1s");
-    home.fails(3, &words("get a --node 1 --timeout 500ms"));
+    home.fails(3, "get a --node 1 --timeout 500ms");
     assert_eq!(status(&home)["nodes"][0]["pid"], before["nodes"][0]["pid"]);
-    home.ok(&words("node restart 1"));
+    home.ok("node restart 1");
     eventually(&home, "put a 1");
-    home.fails(3, &words("get a --node 1 --timeout 500ms"));
-    home.ok(&words("chaos heal"));
+    home.fails(3, "get a --node 1 --timeout 500ms");
+    home.ok("chaos heal");
     eventually(&home, "get a --node 1");
-    assert!(home.ok(&words("cluster down")).contains("processes 0, sockets 0, ports 0"));
-    assert!(home.fails(1, &words("put a 2")).contains("not running"));
+    assert!(home.ok("cluster down").contains("processes 0, sockets 0, ports 0"));
+    assert!(home.fails(1, "put a 2").contains("not running"));
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn members_join_lead_and_leave_over_links_that_can_be_slow() {
     let home = up(1);
-    home.ok(&words("put a 1"));
-    home.ok(&words("member add"));
-    home.ok(&words("chaos delay 50ms"));
+    home.ok("put a 1");
+    home.ok("member add");
+    home.ok("chaos delay 50ms");
     let is_delayed =
         |link: &Value| link["delivery_micros"].as_u64() > Some(500_000) && link["faulted"] != 0;
     wait_until("no delay", || is_delayed(&status(&home)["nodes"][0]["report"]["links"][0]));
-    home.ok(&words("chaos rate 50kB"));
+    home.ok("chaos rate 50kB");
     home.fails(3, &["put", "large", &"x".repeat(100_000), "--timeout", "1s"]);
-    home.ok(&words("chaos heal"));
-    home.ok(&words("member remove 1"));
-    assert_eq!((home.leader(), home.ok(&words("get a")).trim()), (2, "1"));
-    assert!(!home.ok(&words("cluster events")).contains("node-exited"));
+    home.ok("chaos heal");
+    home.ok("member remove 1");
+    assert_eq!((home.leader(), home.ok("get a").trim()), (2, "1"));
+    assert!(!home.ok("cluster events").contains("node-exited"));
 }
 
 #[test]
@@ -81,15 +81,15 @@ fn syncs_stall_and_fail_and_the_rest_is_refused_by_name() {
     for line in ["\nkvraft_role{role=\"leader\"} 1\n", "\nkvraft_log_fsync_", "\netcd_server_id{"] {
         assert!(metrics.text.contains(line), "{line}");
     }
-    home.ok(&words("chaos disk slow 1 60s"));
+    home.ok("chaos disk slow 1 60s");
     // A single member may acknowledge one write before its sync (etcd-io/etcd#14370).
-    wait_until("no write waits", || home.run(&words("put a 1 --timeout 500ms")).code == 3);
-    home.ok(&words("chaos heal"));
-    home.ok(&words("put a 2"));
-    home.ok(&words("chaos disk sync-error 1"));
-    home.run(&words("put b 1 --timeout 500ms"));
-    wait_until("no reason", || home.ok(&words("cluster events")).contains("input/output error"));
-    assert!(home.ok(&words("cluster logs --level error")).contains("input/output error"));
+    wait_until("no write waits", || home.run("put a 1 --timeout 500ms").code == 3);
+    home.ok("chaos heal");
+    home.ok("put a 2");
+    home.ok("chaos disk sync-error 1");
+    home.run("put b 1 --timeout 500ms");
+    wait_until("no reason", || home.ok("cluster events").contains("input/output error"));
+    assert!(home.ok("cluster logs --level error").contains("input/output error"));
     eventually(&home, "get a");
     for (code, line, name) in [
         (1, "chaos disk full 1", "`disk-full`"),

@@ -2,8 +2,8 @@
 
 use super::engine::engine;
 use super::real_etcd::words;
-use crate::etcd_gateway::client::HttpClient;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
+use crate::support::http::HttpClient;
 use crate::support::wait::wait_until;
 
 fn offered(home: &Home, options: &str) -> Vec<String> {
@@ -20,10 +20,10 @@ fn serves(endpoint: &str) -> bool {
 
 fn a_learner_is_offered_only_after_its_promotion(engine: &str) {
     let home = Home::new();
-    home.ok(&words(&format!("cluster up -n 1 {engine}")));
+    home.ok(&format!("cluster up -n 1 {engine}"));
     let own_port = offered(&home, "--client app");
-    home.ok(&words("member add --learner"));
-    let status = home.json(&words("cluster status"));
+    home.ok("member add --learner");
+    let status = home.json("cluster status");
     let [voter, learner] = [0, 1].map(|at| status["nodes"][at]["grpc"].as_str().unwrap());
     let both = format!("--endpoints {learner},{voter}");
 
@@ -36,7 +36,7 @@ fn a_learner_is_offered_only_after_its_promotion(engine: &str) {
         home.run(&["env", "--endpoints", learner]).err.contains("is a learner")
     });
 
-    home.ok(&words("member promote 2"));
+    home.ok("member promote 2");
     assert_eq!(offered(&home, ""), [voter, learner]);
     assert_eq!(offered(&home, "--client app").len(), 2);
     wait_until("the new voter does not serve", || serves(learner));

@@ -10,8 +10,8 @@ use super::client::put;
 use super::real_etcd::words;
 use super::server::TestServer;
 use crate::etcd::reference::ReferenceEtcd;
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster};
 
 const VERIFY: &str = "verify --duration 2s --workloads kubernetes --faults compact";
 
@@ -67,9 +67,9 @@ fn keys_that_cannot_be_deleted_are_reported() {
 #[ignore = "needs etcd"]
 fn a_failed_transaction_takes_effect_on_etcd_is_repaired_and_can_be_accepted() {
     let (home, etcd) = (Home::new(), std::env::var("ETCD").unwrap_or("etcd".into()));
-    home.ok(&words(&format!("cluster up -n 3 --engine etcd --binary {etcd}")));
+    home.ok(&format!("cluster up -n 3 --engine etcd --binary {etcd}"));
     let history = home.path().join("history.jsonl").display().to_string();
-    let verified = home.run(&words(&format!("{VERIFY} --history {history}")));
+    let verified = home.run(&format!("{VERIFY} --history {history}"));
     assert!(verified.out.contains("equal replicas: BROKEN"), "{}", verified.out);
     let note = "known bug failed-transaction (etcd-io/etcd#18667, fixed in 3.7.0)";
     assert!(verified.out.contains(&format!("{note}, not accepted")), "{}", verified.out);
@@ -80,7 +80,7 @@ fn a_failed_transaction_takes_effect_on_etcd_is_repaired_and_can_be_accepted() {
 
     // This run also shows that the first one has left the replicas equal.
     let junit = home.path().join("junit.xml").display().to_string();
-    let result = home.json(&words(&format!("{VERIFY} --accept all --junit {junit}")));
+    let result = home.json(&format!("{VERIFY} --accept all --junit {junit}"));
     assert_eq!(result["verdict"], "valid", "{result:#}");
     let violations = result["check"]["violations"].as_array().unwrap();
     assert!(violations.iter().any(|it| it["known_bug"]["issue"] == 18667), "{result:#}");
@@ -123,8 +123,8 @@ fn the_manual_has_the_date_the_series_and_the_security_fixes() {
 
 #[test]
 fn a_failed_transaction_has_no_effect_on_kvraft() {
-    let home = Home::with(3);
-    let result = home.json(&words(VERIFY));
+    let cluster = TestCluster::local(3);
+    let result = cluster.json(&words(VERIFY));
     assert_eq!(result["verdict"], "valid", "{result:#}");
     let history = std::fs::read_to_string(result["history"]["path"].as_str().unwrap()).unwrap();
     assert!(history.contains("read the compacted revision"));

@@ -2,13 +2,13 @@
 
 use serde_json::Value;
 
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster};
 
 /// Starts a cluster, and waits until its version supports transactions.
 fn cluster() -> Home {
-    let home = Home::with(3);
-    wait_until("transactions are known", || home.run(&["put", "a", "1", "--prev-kv"]).code == 0);
+    let home = TestCluster::local(3);
+    wait_until("transactions are known", || home.run("put a 1 --prev-kv").code == 0);
     home
 }
 
@@ -24,7 +24,7 @@ fn ranges_support_sort_orders_and_old_revisions() {
     put(&home, "u/2", "x");
     let then = put(&home, "u/3", "y");
     put(&home, "u/1", "zz");
-    home.ok(&["del", "u/2"]);
+    home.ok("del u/2");
     let get = |more: &[&str]| home.ok(&[&["get"][..], more].concat());
     assert_eq!(get(&["u/", "--prefix"]), "u/1\tzz\nu/3\ty\n");
     assert_eq!(get(&["u/", "--prefix", "--rev", &then]), "u/1\tz\nu/2\tx\nu/3\ty\n");
@@ -35,16 +35,16 @@ fn ranges_support_sort_orders_and_old_revisions() {
     let newest = ["", "--prefix", "--sort-by", "modify", "--order", "descend", "--limit", "1"];
     assert_eq!(get(&newest), "u/1\tzz\n");
     assert_eq!(get(&["u", "--from-key", "--count-only"]), "2\n");
-    let limited = home.json(&["get", "u/", "--prefix", "--limit", "1"]);
+    let limited = home.json("get u/ --prefix --limit 1");
     assert_eq!((&limited["count"], &limited["more"]), (&2.into(), &true.into()));
     assert_eq!(limited["items"][0]["value"], "zz");
-    let none = home.fails(1, &["get", "u/2"]);
+    let none = home.fails(1, "get u/2");
     assert!(none.contains("there is no key `u/2`"), "{none}");
     let none = home.fails(1, &["get", "u/9", "--rev", &then]);
     assert!(none.contains(&format!("no key `u/9` at revision {then}")), "{none}");
-    let future = home.fails(1, &["get", "u/1", "--rev", "99999"]);
+    let future = home.fails(1, "get u/1 --rev 99999");
     assert!(future.contains("future revision"), "{future}");
-    home.fails(2, &["get", "b", "a"]);
+    home.fails(2, "get b a");
 
     let output = home.ok(&["compact", &then]);
     assert_eq!(output, format!("ok, compacted history before revision {then}\n"));
@@ -54,7 +54,7 @@ fn ranges_support_sort_orders_and_old_revisions() {
     assert!(gone.contains("compacted"), "{gone}");
     let again = home.fails(1, &["compact", &then]);
     assert!(again.contains("compacted"), "{again}");
-    let future = home.fails(1, &["compact", "99999"]);
+    let future = home.fails(1, "compact 99999");
     assert!(future.contains("future revision"), "{future}");
     home.fails(2, &["compact", "the rest"]);
     let now = put(&home, "u/1", "zzz");
@@ -69,12 +69,12 @@ fn a_compaction_without_a_revision_goes_up_to_the_newest() {
     let now = put(&home, "k", "new");
     // The second time nothing is left to compact, which still counts as success.
     for _ in 0..2 {
-        let output = home.ok(&["compact"]);
+        let output = home.ok("compact");
         assert_eq!(output, format!("ok, compacted history before revision {now}\n"));
     }
     let now = put(&home, "k", "newer");
     for _ in 0..2 {
-        let output = home.json(&["compact"]);
+        let output = home.json("compact");
         assert_eq!(
             (&output["compacted"].to_string(), &output["revision"].to_string()),
             (&now, &now)
@@ -108,40 +108,40 @@ fn a_paginated_range_is_consistent_in_any_order() {
         assert_eq!(keys, expected[..33], "{more:?}");
         assert_eq!((&listed["count"], &listed["more"]), (&35.into(), &true.into()));
     }
-    assert_eq!(home.json(&["del", "b/", "--prefix"])["deleted"], 35);
-    home.fails(1, &["del", "b/", "--prefix"]);
+    assert_eq!(home.json("del b/ --prefix")["deleted"], 35);
+    home.fails(1, "del b/ --prefix");
 }
 
 #[test]
 fn puts_return_previous_values_and_deletes_take_ranges() {
     let home = cluster();
-    let put = home.json(&["put", "k", "1", "--prev-kv"]);
+    let put = home.json("put k 1 --prev-kv");
     assert_eq!((&put["existed"], &put["prev"]), (&false.into(), &Value::Null));
-    let put = home.json(&["put", "k", "2", "--prev-kv"]);
+    let put = home.json("put k 2 --prev-kv");
     assert_eq!((&put["existed"], &put["prev"]["value"]), (&true.into(), &"1".into()));
-    assert!(home.ok(&["put", "k", "3", "--prev-kv"]).ends_with("\nbefore: 2\n"));
-    home.ok(&["put", "k", "--ignore-value"]);
-    assert_eq!(home.json(&["get", "k"])["value"], "3");
-    home.ok(&["put", "k", "4", "--ignore-lease"]);
+    assert!(home.ok("put k 3 --prev-kv").ends_with("\nbefore: 2\n"));
+    home.ok("put k --ignore-value");
+    assert_eq!(home.json("get k")["value"], "3");
+    home.ok("put k 4 --ignore-lease");
     for wrong in [&["put", "none", "--ignore-value"][..], &["put", "none", "v", "--ignore-lease"]] {
         let err = home.fails(1, wrong);
         assert!(err.contains("key `none`") && err.contains("key not found"), "{err}");
     }
-    let err = home.fails(1, &["put", "k", "v", "--lease", "7b"]);
+    let err = home.fails(1, "put k v --lease 7b");
     assert!(err.contains("lease not found"), "{err}");
     for key in ["r/1", "r/2", "r/3"] {
         home.ok(&["put", key, "v"]);
     }
-    assert!(home.ok(&["del", "r/1", "--range", "r/3"]).starts_with("deleted 2 keys at revision"));
-    assert_eq!(home.ok(&["scan", "r/", "-o", "name"]), "r/3\n");
-    home.fails(2, &["del", "a", "b", "--prefix"]);
+    assert!(home.ok("del r/1 --range r/3").starts_with("deleted 2 keys at revision"));
+    assert_eq!(home.ok("scan r/ -o name"), "r/3\n");
+    home.fails(2, "del a b --prefix");
 }
 
 #[test]
 fn transactions_from_a_file_branch_and_print_their_results() {
     let home = cluster();
-    home.ok(&["put", "alice", "100"]);
-    home.ok(&["put", "bob", "0"]);
+    home.ok("put alice 100");
+    home.ok("put bob 0");
     let file = home.path().join("transfer.txt");
     let text = "\
 compare:
@@ -168,17 +168,17 @@ failure:
     assert!(output.ends_with(":\nget alice: 1 key\n  alice\t70\n"), "{output}");
     assert_eq!(home.ok(&["txn", file, "-o", "name"]), "failure\n");
     // etcdctl's format: parts separated by empty lines, from standard input.
-    let piped = home.run_with(&["txn"], b"version(new) = 0\n\nput new 1\n\nget new\n");
+    let piped = home.run_with("txn", b"version(new) = 0\n\nput new 1\n\nget new\n");
     assert!(piped.code == 0 && piped.out.starts_with("the comparisons hold"), "{}", piped.err);
-    let piped = home.run_with(&["txn", "-"], b"success:\n  put a\n");
+    let piped = home.run_with("txn -", b"success:\n  put a\n");
     assert_eq!(piped.code, 2, "{}", piped.out);
     assert!(piped.err.contains("standard input: line 2: "), "{}", piped.err);
-    let twice = home.run_with(&["txn"], b"success:\nput a 1\nput a 2\n");
+    let twice = home.run_with("txn", b"success:\nput a 1\nput a 2\n");
     assert!(twice.code == 2 && twice.err.contains("duplicate key"), "{}", twice.err);
     let wrong = home.path().join("wrong.txt");
     std::fs::write(&wrong, "compare:\n  value(alice) = 1\nsuccess:\n  pot alice 2\n").unwrap();
     let wrong = wrong.to_str().unwrap();
     let err = home.fails(2, &["txn", wrong]);
     assert!(err.contains(&format!("`{wrong}`: line 4: ")), "{err}");
-    home.fails(2, &["txn", "/nowhere/at/all"]);
+    home.fails(2, "txn /nowhere/at/all");
 }

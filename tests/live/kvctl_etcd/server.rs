@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::etcd::reference::{ReferenceEtcd, etcdctl};
 use crate::kvctl_etcd::process::BackgroundCommand;
 use crate::support::etcd_client;
-use crate::support::kvctl_home::{CommandOutput, Home};
+use crate::support::{CommandOutput, Home};
 
 /// Server of etcd's API, and a kvctl that connects to it.
 pub struct TestServer {
@@ -108,6 +108,6 @@ impl TestServer {
     /// read first brings that up to date.
     pub fn leases(&self) -> String {
         self.count("x");
-        self.ok(&["lease", "list"])
+        self.ok("lease list")
     }
 }

@@ -8,8 +8,8 @@ use super::engine::engine;
 use super::process::BackgroundCommand;
 use super::real_etcd::words;
 use super::server::TestServer;
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster};
 
 const OLD: &[u8] = include_bytes!("../../data/etcd-3.4.23.db");
 const NEW: &[u8] = include_bytes!("../../data/etcd-3.5.30.db");
@@ -21,7 +21,7 @@ fn without_checksum(snapshot: &[u8]) -> &[u8] {
 
 /// Restores from standard input, and returns the messages.
 fn restore(home: &Home, snapshot: &[u8], options: &str, code: i32) -> String {
-    let output = home.run_with(&words(&format!("snapshot restore - {options}")), snapshot);
+    let output = home.run_with(&format!("snapshot restore - {options}"), snapshot);
     assert_eq!(output.code, code, "{}", output.err);
     output.err
 }
@@ -35,17 +35,17 @@ fn first_lines(watch: BackgroundCommand, count: usize) -> Vec<String> {
 fn a_snapshot_of_etcd_keeps_its_history_leases_and_users() {
     for (snapshot, is_bare) in [(without_checksum(OLD), true), (NEW, false)] {
         let home = Home::new();
-        let inspected = home.run_with(&words("snapshot inspect - -o json"), snapshot).out;
+        let inspected = home.run_with("snapshot inspect - -o json", snapshot).out;
         let facts: Value = serde_json::from_str(&inspected).unwrap();
         let counts = ["revision", "compacted_revision", "keys", "leases", "users", "roles"];
         assert_eq!(counts.map(|name| facts[name].as_u64().unwrap()), [9, 5, 5, 1, 1, 2]);
         assert_eq!(restore(&home, snapshot, "-n 1", 0).contains("no checksum"), is_bare);
         // Both etcds were in term 2.
-        assert!(home.json(&words("cluster status"))["term"].as_u64() > Some(2));
-        let as_root = |line: &str| home.ok(&words(&format!("{line} --user root:secret")));
+        assert!(home.json("cluster status")["term"].as_u64() > Some(2));
+        let as_root = |line: &str| home.ok(&format!("{line} --user root:secret"));
         assert_eq!(as_root("get a --rev 5").trim(), "2");
-        assert!(home.run(&words("get a --rev 4 --user root:secret")).err.contains("compacted"));
-        assert!(home.run(&words("get a --user root:wrong")).err.contains("password"));
+        assert!(home.run("get a --rev 4 --user root:secret").err.contains("compacted"));
+        assert!(home.run("get a --user root:wrong").err.contains("password"));
         as_root(&format!("lease revoke {}", as_root("lease list -o name").trim()));
         assert_eq!(as_root("scan --count-only").trim(), "4");
     }
@@ -95,12 +95,12 @@ fn a_restored_cluster_answers_like_its_etcd() {
     // Enough for branches, and for leaves of several pages.
     let record =
         |n: usize| format!("{}\n", json!({ "key": format!("k/{n}"), "value": "v".repeat(n * 99) }));
-    assert_eq!(etcd.run_with(&words("import -"), &String::from_iter((0..70).map(record))).code, 0);
-    let lease = etcd.ok(&words("lease grant 9000s -o name"));
+    assert_eq!(etcd.run_with("import -", &String::from_iter((0..70).map(record))).code, 0);
+    let lease = etcd.ok("lease grant 9000s -o name");
     etcd.ok(&["put", "k/1", "leased", "--lease", lease.trim()]);
-    assert_eq!(etcd.run_with(&["txn"], "\nput k/z 1\ndel k/2\nput k/3 1\n\n").code, 0);
+    assert_eq!(etcd.run_with("txn", "\nput k/z 1\ndel k/2\nput k/3 1\n\n").code, 0);
     etcd.ok(&["lease", "revoke", lease.trim()]);
-    etcd.ok(&words("compact 71"));
+    etcd.ok("compact 71");
     let [file, secret] = ["backup", "secret"].map(|name| etcd.home.path().join(name));
     fs::write(&secret, "secret").unwrap();
     let encrypted = format!("--passphrase-file {}", secret.display());
@@ -130,18 +130,18 @@ fn a_restored_etcd_has_the_history_and_the_users() {
         assert!(restore(&home, NEW, &format!("{options} {more}"), code).contains(reason), "{more}");
     }
     restore(&home, without_checksum(NEW), &options, 0);
-    assert_eq!(home.ok(&words("get a --rev 5 --user root:secret")).trim(), "2");
-    home.fails(1, &words("get a"));
+    assert_eq!(home.ok("get a --rev 5 --user root:secret").trim(), "2");
+    home.fails(1, "get a");
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn a_member_that_joins_a_restored_etcd_receives_the_keys() {
-    let (old, home) = (Home::with(1), Home::new());
-    old.ok(&words("put a 1"));
-    let backup = old.command(&words("snapshot save -")).output().unwrap().stdout;
+    let (old, home) = (TestCluster::local(1), Home::new());
+    old.ok("put a 1");
+    let backup = old.command("snapshot save -").output().unwrap().stdout;
     restore(&home, &backup, &format!("-n 1 {} --bump-revision 100 --mark-compacted", engine()), 0);
-    home.ok(&words("member add --learner"));
-    let read = || home.run(&words("get a --node 2 --stale --rev 102")).out;
+    home.ok("member add --learner");
+    let read = || home.run("get a --node 2 --stale --rev 102").out;
     wait_until("the new member lacks the key", || read().trim() == "1");
 }

@@ -9,9 +9,9 @@ use kvraft::etcd_client::{
 use kvraft::types::Revision;
 
 use crate::etcd::reference::ReferenceEtcd;
-use crate::kvctl_etcd::block_on;
 use crate::kvctl_etcd::client::put;
 use crate::kvctl_etcd::proxy::Proxy;
+use crate::support::block_on;
 
 fn client(endpoints: &[&str]) -> Client {
     Client::new(endpoints, Options::default()).unwrap()

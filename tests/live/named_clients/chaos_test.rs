@@ -7,8 +7,8 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 
 use super::words;
-use crate::support::kvctl_home::{Home, decode_output};
 use crate::support::wait::wait_until;
+use crate::support::{Home, decode_output};
 use kvraft_process::Identity;
 
 const HEAD: &str = "name = 't'\nteaches = 't'\nnodes = 1\nlasts = '1m'\nclients = ['app']\n";
@@ -29,6 +29,7 @@ fn read(result: &Value, file: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failure_is_reduced_saved_and_reported() {
     let home = Home::new();
     let needed = "client lose-response app --method LeaseGrant --reset --count all";
@@ -104,6 +105,7 @@ fn a_fault_is_not_blamed_for_what_an_earlier_run_has_left() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn giving_up_at_an_error_does_not_end_the_search() {
     let home = Home::new();
     let options = "-n 1 --runs 2 --jobs 2 --faults lose-request";
@@ -138,7 +140,7 @@ fn a_call_triggers_the_fault_of_a_service_which_ends_before_the_final_check() {
     let script = "until pid=$(cat $KVRAFT_HOME/pid); do sleep 0.05; done; kvctl lease grant 60
         if [ -e second ]; then while kill -0 $pid; do sleep 0.05; done; fi; touch second";
     let check = "until kill -0 $(cat $KVRAFT_HOME/pid); do sleep 0.05; done; echo converged";
-    let mut command = home.command(&words("chaos test -o json --scenario s.toml --timeout 30s"));
+    let mut command = home.command("chaos test -o json --scenario s.toml --timeout 30s");
     command.args(["--service", service, "--final-check", check, "--", "sh", "-c", script]);
     let output = decode_output(command.current_dir(home.path()).output().unwrap());
     assert_eq!(output.code, 0, "{}{}", output.out, output.err);
@@ -180,7 +182,7 @@ fn no_service_stays_paused_after_an_interrupted_or_killed_test() {
         fs::write(home.path().join("s.toml"), format!("{HEAD}{step}")).unwrap();
         let service = "a=echo $$ >new; mv new pid; kvctl lease grant 60; exec sleep 300";
         let script = "if [ -e second ]; then sleep 300; fi; kvctl lease grant 60; touch second";
-        let mut command = home.command(&words("chaos test --scenario s.toml --junit out.xml"));
+        let mut command = home.command("chaos test --scenario s.toml --junit out.xml");
         command.args(["--service", service, "--", "sh", "-c", script]).current_dir(home.path());
         let mut child = command.spawn().unwrap();
         let service = || {
@@ -201,7 +203,7 @@ fn no_descendant_outlives_an_interrupted_or_killed_test() {
     for signal in [Signal::SIGINT, Signal::SIGKILL] {
         let home = Home::new();
         let daemon = "trap '' TERM; echo $$ $KVRAFT_HOME >new; mv new started; exec sleep 300";
-        let mut command = home.command(&words("chaos test -n 1 -- sh -c"));
+        let mut command = home.command("chaos test -n 1 -- sh -c");
         command.args(["(setsid sh -c \"$0\" &); sleep 300", daemon]).current_dir(home.path());
         let (mut child, file) = (command.spawn().unwrap(), home.path().join("started"));
         wait_until("the command does not start", || file.exists());

@@ -38,7 +38,7 @@ fn a_client_is_on_one_side_of_a_partition() {
 
         let text = it.ok("chaos partition 1,app|2,3");
         assert_eq!(text, "fault 1: partition 1 | 2,3; client cut app --nodes 2,3, until healed");
-        assert_eq!(it.home.json(&["cluster", "status"])["faults"], 1);
+        assert_eq!(it.home.json("cluster status")["faults"], 1);
         app.members(false).await.unwrap();
         it.unanswered(Client::connect(&it.endpoints[1]).await.members(false)).await;
         assert_eq!(it.as_app("put k native --timeout 500ms").code, 3);

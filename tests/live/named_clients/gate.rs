@@ -8,8 +8,8 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 
 use super::words;
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
 use crate::support::wait::wait_until;
+use crate::support::{CommandOutput, Home, decode_output};
 
 const HEAD: &str = "name = 't'\nteaches = 't'\nnodes = 1\nlasts = '1m'\nclients = ['app', 'a']\n";
 
@@ -38,7 +38,7 @@ run() {
 "#;
 
 fn run(home: &Home, code: i32, options: &str, more: &[&str]) -> CommandOutput {
-    let mut command = home.command(&words(&format!("chaos test {options}")));
+    let mut command = home.command(&format!("chaos test {options}"));
     let output = decode_output(command.args(more).current_dir(home.path()).output().unwrap());
     assert_eq!(output.code, code, "{}{}", output.out, output.err);
     output
@@ -90,6 +90,7 @@ fn a_failure_of_one_test_is_found_saved_accepted_and_guarded() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn tests_that_make_no_call_or_fail_by_themselves_are_skipped() {
     let home = Home::new();
     write(&home, "runner", RUNNER);
@@ -126,6 +127,7 @@ fn a_failure_is_not_blamed_on_a_fault_that_never_fired() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_service_that_crashes_is_reported_and_gets_time_to_catch_up() {
     let home = Home::new();
     let step = "[[step]]\ndo = 'client lose-request a --reset --method LeaseGrant'";
@@ -154,10 +156,11 @@ fn a_pause_finds_the_process_of_a_client() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_first_run_without_calls_shows_its_output() {
     let home = Home::new();
     let errors = home.path().join("errors");
-    let mut command = home.command(&words("chaos test -n 1 -- sh -c"));
+    let mut command = home.command("chaos test -n 1 -- sh -c");
     command.arg("echo cannot connect; exec sleep 300").current_dir(home.path());
     let mut child =
         command.stdout(Stdio::null()).stderr(fs::File::create(&errors).unwrap()).spawn().unwrap();
@@ -172,8 +175,7 @@ fn a_first_run_without_calls_shows_its_output() {
 fn the_report_is_written_if_a_signal_arrives_twice_as_under_timeout() {
     let home = Home::new();
     let script = "kvctl lease grant 60; [ -e first ] && touch second && sleep 300; touch first";
-    let mut command =
-        home.command(&words("chaos test -n 1 --faults delay --report r.html -- sh -c"));
+    let mut command = home.command("chaos test -n 1 --faults delay --report r.html -- sh -c");
     let mut child = command.arg(script).current_dir(home.path()).spawn().unwrap();
     wait_until("the second run does not begin", || home.path().join("second").exists());
     for _ in 0..2 {

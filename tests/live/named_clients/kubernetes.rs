@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
 
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
+use crate::support::{CommandOutput, Home, decode_output};
 
 /// Runs kvctl where the only programs are in the home directory.
 fn run(home: &Home, arguments: &str) -> CommandOutput {

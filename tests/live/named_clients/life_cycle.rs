@@ -8,8 +8,8 @@ use nix::unistd::Pid;
 
 use super::{Fixture, words};
 use crate::support::etcd_client::{Client, put};
-use crate::support::kvctl_home::Home;
 use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster};
 use kvraft_process::Identity;
 
 fn relays(home: &Home) -> Vec<Identity> {
@@ -23,12 +23,12 @@ fn end(pid: u32) {
 
 #[test]
 fn faults_and_ports_outlive_the_supervisor_and_the_relay() {
-    let home = Home::with(1);
-    home.ok(&words("chaos status"));
-    assert_eq!(relays(&home), []);
-    Fixture::of(home).run(async |it, app| {
+    let cluster = TestCluster::local(1);
+    cluster.ok("chaos status");
+    assert_eq!(relays(&cluster), []);
+    Fixture::of(cluster).run(async |it, app| {
         it.ok("chaos client error app no-leader --count 2");
-        end(it.home.json(&words("cluster status"))["supervisor_pid"].as_u64().unwrap() as u32);
+        end(it.home.json("cluster status")["supervisor_pid"].as_u64().unwrap() as u32);
         app.put(put("k", "1")).await.unwrap_err();
         assert_eq!(it.last_fault()["fired"], 1);
 
@@ -60,7 +60,7 @@ fn faults_and_ports_outlive_the_supervisor_and_the_relay() {
 #[test]
 fn a_client_keeps_the_user_of_its_certificate() {
     let home = Home::new();
-    home.ok(&words("cluster up -n 1 --tls"));
+    home.ok("cluster up -n 1 --tls");
     let it = Fixture::of(home);
     for line in [
         "user add root --no-password",
@@ -81,7 +81,7 @@ fn a_client_keeps_the_user_of_its_certificate() {
         assert_eq!(it.as_app(line).code, 0, "{line}");
         assert!(as_alice(line, &alice).err.contains("permission denied"), "{line}");
     }
-    assert_ne!(it.home.json(&words("chaos status"))["clients"]["app"]["calls"], 0);
+    assert_ne!(it.home.json("chaos status")["clients"]["app"]["calls"], 0);
 
     let moved = it.home.path().join("alice");
     std::fs::rename(alice, &moved).unwrap();
@@ -97,14 +97,14 @@ fn cluster_run_takes_settings_and_keeps_only_a_failed_run() {
         let script = format!("cat $KVRAFT_HOME/*/cluster.toml; exit {code}");
         let line = "cluster run -n 1 --keep-failed --set timings.heartbeat_millis=21 \
                     --set log_format=json -- sh -c";
-        let output = home.command(&words(line)).arg(script).env("TMPDIR", home.path()).output();
+        let output = home.command(line).arg(script).env("TMPDIR", home.path()).output();
         let text = String::from_utf8(output.unwrap().stdout).unwrap();
         assert!(text.contains("heartbeat_millis = 21") && text.contains("log_format = \"json\""));
         let entries = std::fs::read_dir(home.path()).unwrap().flatten();
         entries.filter(|it| it.path().join("default/nodes/1").exists()).count()
     };
     assert_eq!([run("0"), run("1")], [0, 1]);
-    assert!(home.fails(2, &words("cluster run --set nodes.a=1 -- true")).contains("not a table"));
+    assert!(home.fails(2, "cluster run --set nodes.a=1 -- true").contains("not a table"));
 }
 
 #[test]

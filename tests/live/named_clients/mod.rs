@@ -15,8 +15,8 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::support::etcd_client::{self, Client};
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
 use crate::support::wait::wait_until;
+use crate::support::{CommandOutput, Home, decode_output};
 
 /// Time after which a call that must not be answered is given up.
 const SILENCE: Duration = Duration::from_millis(200);
@@ -37,7 +37,7 @@ impl Fixture {
     }
 
     fn of(home: Home) -> Fixture {
-        let lines = home.ok(&words("env --client app -o name"));
+        let lines = home.ok("env --client app -o name");
         Fixture { home, endpoints: lines.lines().map(str::to_owned).collect() }
     }
 
@@ -48,7 +48,7 @@ impl Fixture {
     }
 
     fn ok(&self, line: &str) -> String {
-        self.home.ok(&words(line)).trim_end().to_owned()
+        self.home.ok(line).trim_end().to_owned()
     }
 
     #[track_caller]
@@ -59,15 +59,15 @@ impl Fixture {
 
     /// Runs kvctl in the environment of `app`.
     fn as_app(&self, line: &str) -> CommandOutput {
-        let mut command = self.home.command(&words(line));
-        for it in self.home.json(&words("env --client app"))["variables"].as_array().unwrap() {
+        let mut command = self.home.command(line);
+        for it in self.home.json("env --client app")["variables"].as_array().unwrap() {
             command.env(it["name"].as_str().unwrap(), it["value"].as_str().unwrap());
         }
         decode_output(command.output().unwrap())
     }
 
     fn last_fault(&self) -> Value {
-        let status = self.home.json(&words("chaos status"));
+        let status = self.home.json("chaos status");
         status["client_faults"].as_array().unwrap().last().unwrap().clone()
     }
 

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::Value;
 
 use super::words;
-use crate::support::kvctl_home::{Home, decode_output};
+use crate::support::{Home, decode_output};
 
 const HEAD: &str = "name = 't'\nteaches = 't'\nnodes = 1\nlasts = '1m'\nclients = ['app']\n";
 

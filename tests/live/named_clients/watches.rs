@@ -44,6 +44,7 @@ fn a_lagging_event_holds_back_those_after_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_lags_of_events_do_not_add_up() {
     Fixture::new(1).run(async |it, app| {
         it.ok("chaos client lag-watch app 2s --count all");

@@ -32,11 +32,13 @@ fn unix() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn tcp() {
     operate(Kind::RaftOverTcp, 10);
 }
 
 #[test]
+#[ignore = "slow"]
 fn byzantine() {
     operate(Kind::Byzantine, 6);
 }

@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use super::step::{FUNCTIONS, Node, Nodes};
-use crate::support::kvctl_home::{CommandOutput, decode_output};
 use crate::support::test_directory::TestDirectory;
+use crate::support::{CommandOutput, decode_output};
 
 /// Time after which a command counts as hanging. The longest limit of kvctl itself is a minute.
 const COMMAND_TIMEOUT: &str = "90s";

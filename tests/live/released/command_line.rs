@@ -6,7 +6,7 @@ use kvraft_cli::command_line;
 use serde::Deserialize;
 
 use crate::released::{RELEASES, fixture};
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 
 /// Commands that also work without their noun. kvctl adds the noun before clap sees the line.
 const SHORT_FORMS: [(&str, &str); 5] = [

@@ -16,7 +16,7 @@ use kvraft::trial::{
 use kvraft::verify::{DEFAULT_MAX_STEPS, Limits};
 use tokio::task::{LocalSet, yield_now};
 
-use crate::support::kvctl_home::Home;
+use crate::support::{Home, TestCluster};
 
 fn scenario(steps: &str) -> Scenario {
     let head = "name = 'a'\nteaches = 'b'\nnodes = 3\nlasts = '1m'\nclients = ['app']";
@@ -55,7 +55,7 @@ fn newer_commands_and_workloads_are_refused_by_name() {
 
 #[tokio::test]
 async fn a_trial_runs_beside_a_scenario_and_is_judged() {
-    let home = Home::with(3);
+    let home = TestCluster::local(3);
     let run = async {
         let options = TrialOptions {
             seed: 1,
@@ -88,7 +88,7 @@ async fn a_trial_runs_beside_a_scenario_and_is_judged() {
 
 #[tokio::test]
 async fn a_drill_returns_once_its_fault_has_begun_and_is_scored() {
-    let home = Home::with(3);
+    let home = TestCluster::local(3);
     let options = DrillOptions {
         exercise: exercise("lost-majority").unwrap(),
         seed: 1,
@@ -101,7 +101,7 @@ async fn a_drill_returns_once_its_fault_has_begun_and_is_scored() {
     let run = async {
         let mut drill = Drill::begin(options).await.unwrap();
         drill.notice();
-        home.ok(&["chaos", "heal"]);
+        home.ok("chaos heal");
         assert!(drill.watch().await);
         let (score, _, fault) = drill.end(true).await;
         assert!(score.noticed_seconds.unwrap() <= score.mended_seconds.unwrap(), "{score:?}");

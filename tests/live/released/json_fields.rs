@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::released::{RELEASES, fixture, fixture_path};
-use crate::support::kvctl_home::Home;
+use crate::support::TestCluster;
 use crate::support::wait::wait_until;
 
 /// Commands in an order in which all succeed, on a new cluster of three nodes.
@@ -57,20 +57,20 @@ const COMMANDS: &[&str] = &[
 
 #[test]
 fn every_released_field_is_still_printed() {
-    let home = Home::with(3);
+    let cluster = TestCluster::local(3);
     let mut found = BTreeMap::new();
     for line in COMMANDS {
         // A paused node is not ready until the next command resumes it.
         if !line.starts_with("node resume") && !line.starts_with("chaos") {
-            let ready = || home.json(&["cluster", "status"])["ready"] == true;
+            let ready = || cluster.json("cluster status")["ready"] == true;
             wait_until("the cluster is not ready", ready);
         }
-        let line = line.replace("HOME", home.path().to_str().unwrap());
+        let line = line.replace("HOME", cluster.path().to_str().unwrap());
         let arguments: Vec<_> = line.split_whitespace().chain(["-o", "json"]).collect();
-        let json: Value = serde_json::from_str(&home.ok(&arguments)).unwrap();
+        let json: Value = serde_json::from_str(&cluster.ok(&arguments)).unwrap();
         let mut fields = BTreeSet::new();
         collect(&json, "", &mut fields);
-        found.insert(line.replace(home.path().to_str().unwrap(), "HOME"), fields);
+        found.insert(line.replace(cluster.path().to_str().unwrap(), "HOME"), fields);
     }
     if let Ok(release) = std::env::var("RECORD_RELEASE") {
         let text = serde_json::to_string_pretty(&found).unwrap();

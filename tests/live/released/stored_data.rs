@@ -5,8 +5,8 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use crate::released::{RELEASES, fixture, fixture_path};
-use crate::support::kvctl_home::{Home, decode_output, in_namespace};
 use crate::support::wait::wait_until;
+use crate::support::{Home, decode_output};
 
 /// Removes the responding node from a fixture's response.
 fn answer(mut json: Value) -> Value {
@@ -72,21 +72,21 @@ fn unpack(release: &str, archive: &str) -> Home {
 fn a_released_cluster_starts_with_all_its_data() {
     for release in RELEASES {
         let home = unpack(release, "cluster.tar.xz");
-        home.ok(&["--name", "released", "cluster", "up"]);
+        home.ok("--name released cluster up");
         assert_released_data(&home, release, "released");
-        let members = home.ok(&["--name", "released", "member", "list", "-o", "name"]);
+        let members = home.ok("--name released member list -o name");
         let has_lost_a_member = ["030d7f8", "808c060"].contains(&release);
         assert_eq!(members, if has_lost_a_member { "2\n3\n4\n" } else { "1\n2\n3\n" });
         if release == "504835f" {
-            assert_eq!(home.ok(&["--name=released", "get", "greeting", "--rev=102"]), "hello\n");
+            assert_eq!(home.ok("--name=released get greeting --rev=102"), "hello\n");
         }
         if release == "271d8ce" {
-            let error = home.fails(1, &["--name=released", "cluster", "up", "--timeouts=adaptive"]);
+            let error = home.fails(1, "--name=released cluster up --timeouts=adaptive");
             assert!(error.contains("running with fixed timeouts"), "{error}");
         }
         // The current programs must also read the files after they have written to them.
-        home.ok(&["--name", "released", "cluster", "restart"]);
-        assert!(home.ok(&["--name", "released", "get", "greeting"]).starts_with("written by"));
+        home.ok("--name released cluster restart");
+        assert!(home.ok("--name released get greeting").starts_with("written by"));
     }
 }
 
@@ -121,7 +121,7 @@ fn assert_rights_of_root_and_alice(home: &Home, expected: &str) {
 #[ignore = "needs xz"]
 fn released_users_keep_their_passwords_and_rights() {
     let home = unpack("808c060", "users.tar.xz");
-    home.ok(&["--name=users", "cluster", "up"]);
+    home.ok("--name=users cluster up");
     assert_rights_of_root_and_alice(&home, "users.jsonl");
     home.ok(&["--name=users", BOB, "get", "greeting"]);
     assert_refused(&home, &[BOB, "put", "greeting", "changed"], "permission denied");
@@ -144,7 +144,7 @@ fn a_released_encrypted_backup_is_restored_with_its_users() {
 #[ignore = "needs xz"]
 fn a_released_byzantine_cluster_starts_with_all_its_data() {
     let home = unpack("808c060", "byzantine.tar.xz");
-    home.ok(&["--name=byzantine", "cluster", "up"]);
+    home.ok("--name=byzantine cluster up");
     assert_export(&home, &["--name=byzantine"], &fixture("808c060", "byzantine.jsonl"));
     assert_writable(&home, &["--name=byzantine"], "greeting");
 }
@@ -153,9 +153,9 @@ fn a_released_byzantine_cluster_starts_with_all_its_data() {
 #[ignore = "needs xz"]
 fn a_released_named_client_keeps_its_ports() {
     let home = unpack("5bed07a", "cluster.tar.xz");
-    home.ok(&["--name=released", "cluster", "up"]);
-    let endpoints = home.ok(&["--name=released", "env", "--client=worker-a", "-o", "name"]);
-    let events = home.ok(&["--name=released", "cluster", "events"]);
+    home.ok("--name=released cluster up");
+    let endpoints = home.ok("--name=released env --client=worker-a -o name");
+    let events = home.ok("--name=released cluster events");
     for released in fixture("5bed07a", "worker-a.txt").lines() {
         // The system may have given the port to another test.
         let is_taken = events.contains(&format!("{released} is taken"));

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::released::fixture_path;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 
 #[test]
 fn a_released_scenario_lesson_and_history_are_accepted() {
@@ -17,7 +17,7 @@ fn a_released_scenario_lesson_and_history_are_accepted() {
     for release in ["5bed07a", "271d8ce"] {
         let compressed = fixture_path(release, "history.jsonl.gz");
         let history = Command::new("gzip").args(["-dc", &compressed]).output().unwrap().stdout;
-        let checked = home.run_with(&["check", "-"], &history);
+        let checked = home.run_with("check -", &history);
         assert_eq!(checked.code, 0, "{}{}", checked.out, checked.err);
     }
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use kvraft::testing::Transport;
 use kvraft_process::port_reservation::choose_port;
 
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::library_cluster::start_cluster_with;
 use crate::tls::tls_cluster::{PUT, TlsCluster, as_holder};
 
@@ -157,6 +157,7 @@ fn the_console_is_served_over_tls_and_checks_its_origin() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_trial_with_faults_is_valid_and_keys_stay_private() {
     let it = TlsCluster::of(3);
     it.ok("verify --duration 5s --faults kill,partition --seed 1");

@@ -6,8 +6,8 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
 use crate::support::wait::wait_until;
+use crate::support::{CommandOutput, Home, decode_output};
 
 pub const PUT: &str = r#"{"key":"aw==","value":"dg=="}"#;
 
@@ -56,7 +56,7 @@ impl TlsCluster {
     }
 
     pub fn kvctl(&self, line: &str) -> Command {
-        let mut command = self.home.command(&words(line));
+        let mut command = self.home.command(line);
         command.current_dir(Some(self.tls()).filter(|it| it.exists()).unwrap_or("/".into()));
         command
     }
@@ -81,7 +81,7 @@ impl TlsCluster {
     }
 
     pub fn json(&self, line: &str) -> Value {
-        self.home.json(&words(line))
+        self.home.json(line)
     }
 
     /// Returns the address `peer`, `client`, `grpc` or `http` of a node, as `host:port`.

@@ -80,10 +80,10 @@ fn a_flood_of_requests_is_rotated_and_does_not_push_out_administration() {
 
 #[test]
 fn a_cluster_without_users_writes_no_audit_log() {
-    let home = crate::support::kvctl_home::Home::with(1);
-    home.ok(&["put", "k", "v"]);
-    home.ok(&["compact"]);
-    home.ok(&["cluster", "down"]);
+    let home = crate::support::kvctl_home::TestCluster::local(1);
+    home.ok("put k v");
+    home.ok("compact");
+    home.ok("cluster down");
     assert!(!home.path().join("default/nodes/1/audit").exists());
-    assert!(home.run(&["audit"]).err.contains("no records"));
+    assert!(home.run("audit").err.contains("no records"));
 }

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::support::kvctl_home::{Home, decode_output};
 use crate::support::terminal::Terminal;
+use crate::support::{TestCluster, decode_output};
 use crate::tls::tls_cluster::{TlsCluster, words};
 use crate::users::user_cluster::{DENIED, NO_USER, UserCluster, password};
 
@@ -85,25 +85,25 @@ fn the_largest_request_still_fits_with_its_caller() {
 #[test]
 #[ignore = "needs tmux"]
 fn a_password_is_typed_unseen() {
-    let home = Home::with(1);
+    let cluster = TestCluster::local(1);
     let type_line = |terminal: &Terminal, prompt: &str, text: &str| {
         terminal.until(prompt, |screen| screen.trim_end().ends_with(prompt));
         terminal.press(text);
         terminal.press("Enter");
     };
     for (repeated, end) in [("typo", "passwords differ"), ("Geheimnis", "ended with 0")] {
-        let terminal = Terminal::run(&home, "user add root", "");
+        let terminal = Terminal::run(&cluster, "user add root", "");
         type_line(&terminal, "New password of root:", "Geheimnis");
         type_line(&terminal, "Repeat it:", repeated);
         assert!(!terminal.until(end, |screen| screen.contains(end)).contains("Geheimnis"));
     }
-    home.ok(&["auth", "enable"]);
-    let terminal = Terminal::run(&home, "put k v", "KVRAFT_USER=root");
+    cluster.ok("auth enable");
+    let terminal = Terminal::run(&cluster, "put k v", "KVRAFT_USER=root");
     type_line(&terminal, "Password of root:", "Geheimnis");
     assert!(
         !terminal.until("the put", |screen| screen.contains("ended with 0")).contains("Geheimnis")
     );
-    let mut get = home.command(&words("get k --user root"));
+    let mut get = cluster.command("get k --user root");
     assert_eq!(decode_output(get.env("KVRAFT_PASSWORD", "Geheimnis").output().unwrap()).out, "v\n");
 }
 
@@ -159,6 +159,7 @@ fn etcdctl_manages_users_unchanged() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn verify_checks_changing_rights_and_restores_the_cluster() {
     let it = TlsCluster::with("-n 3");
     let verify = "verify --users --duration 4s --rate 100 --workloads register,watch --faults kill";

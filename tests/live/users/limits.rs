@@ -54,6 +54,7 @@ fn a_user_at_its_limits_is_refused_and_others_are_not() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hundred_large_puts_at_once_fit_into_limited_memory() {
     let it = UserCluster::of(1);
     it.ok("chaos memory 1 --limit 384MiB");

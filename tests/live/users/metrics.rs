@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::prometheus_api::Prometheus;
+use crate::support::prometheus::Prometheus;
 use crate::support::wait::wait_until;
 use crate::tls::tls_cluster::{TlsCluster, as_holder};
 use crate::users::user_cluster::UserCluster;

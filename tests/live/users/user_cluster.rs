@@ -7,8 +7,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::support::etcd_client::{self, Client};
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
 use crate::support::wait::wait_until;
+use crate::support::{CommandOutput, Home, decode_output};
 use crate::tls::tls_cluster::{Background, TlsCluster, words};
 
 pub const DENIED: &str = "permission denied";

@@ -1,5 +1,6 @@
 //! Low-level client of etcd's API, and helpers that start clusters for it.
 
+pub mod divergence;
 pub mod watch_stream;
 
 use std::time::Duration;
@@ -14,8 +15,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-use crate::support::kvctl_home::Home;
-use crate::support::wait::wait_until;
+use crate::support::{Home, TestCluster, wait_until};
 
 /// A connection to one node. Its clones share it.
 #[derive(Clone)]
@@ -194,18 +194,17 @@ pub fn runtime() -> tokio::runtime::Runtime {
 }
 
 /// Starts a cluster, and returns it with the addresses of its nodes.
-pub fn cluster(nodes: u32) -> (Home, Vec<String>) {
-    let home = Home::with(nodes);
-    let addresses = addresses(&home);
+pub fn cluster(nodes: u32) -> (TestCluster, Vec<String>) {
+    let cluster = TestCluster::local(nodes);
+    let addresses = addresses(&cluster);
     assert_eq!(addresses.len(), nodes as usize);
-    (home, addresses)
+    (cluster, addresses)
 }
 
 /// Waits until the cluster has the latest version and knows its members' names. Returns the
 /// addresses of its nodes.
 pub fn addresses(home: &Home) -> Vec<String> {
-    let addresses: Vec<String> =
-        home.ok(&["env", "-o", "name"]).lines().map(str::to_owned).collect();
+    let addresses: Vec<String> = home.ok("env -o name").lines().map(str::to_owned).collect();
     let runtime = runtime();
     wait_until("each knows all", || {
         runtime.block_on(async {

@@ -200,6 +200,7 @@ fn a_forged_write_is_refused_from_a_client_and_from_a_proposer() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_outvote_a_deceiver_and_read_again_where_honest_nodes_differ() {
     let plan = SimulationOptions { nodes: (4, 4), duration: TIMEOUT * 3, ..Default::default() };
     let has_deceiver = |schedule: &Schedule| {

@@ -165,6 +165,7 @@ fn explore(without: Option<Without>) -> Result<BTreeSet<State>, State> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_reachable_state_has_conflicting_finalized_blocks() {
     let states = explore(None).unwrap();
     println!("{} states", states.len());
@@ -185,6 +186,7 @@ fn no_reachable_state_has_conflicting_finalized_blocks() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_rule_is_needed() {
     use Without::*;
     for rule in

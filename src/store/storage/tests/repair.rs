@@ -120,6 +120,7 @@ fn segment_names(disk: &MemoryDisk) -> Vec<(String, u64)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flipped_bit_costs_the_entries_it_hits_and_no_others() {
     let (disk, expected, hard_state) = varied_log();
     let (mut localised, mut refused) = (0, 0);

@@ -10,8 +10,8 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::reference::{ReferenceEtcd, in_memory};
+use crate::support::Home;
 use crate::support::etcd_client::{self, Client, addresses, connect};
-use crate::support::kvctl_home::Home;
 
 /// Each line is one or more callers, a colon, and a request that each of them sends.
 const SCRIPT: &str = include_str!("script.txt");
@@ -90,7 +90,7 @@ fn every_node_decides_on_users_and_rights_as_etcd_does() {
     let theirs = runtime.block_on(async { play(&connect(&etcd.addresses).await, 0).await });
     for shift in 0..kvraft_sweep::size(1, 3) {
         let home = Home::within(in_memory("kvraft-"));
-        home.ok(&["cluster", "up", "-n", "3"]);
+        home.ok("cluster up -n 3");
         let addresses = addresses(&home);
         let ours = runtime.block_on(async { play(&connect(&addresses).await, shift).await });
         let (mut same, mut seen, mut unexpected) = (0, BTreeSet::new(), String::new());

@@ -19,8 +19,8 @@ use std::ops::RangeInclusive;
 use kvraft_sweep::size;
 
 use super::reference::{ReferenceEtcd, in_memory};
+use crate::support::Home;
 use crate::support::etcd_client::{self, Client, addresses, connect};
-use crate::support::kvctl_home::Home;
 use crate::support::wait::TIMEOUT;
 use answer::Answer;
 use generate::Generator;
@@ -67,12 +67,12 @@ async fn compare(etcd: &ReferenceEtcd, home: &Home, nodes: &[String], seed: u64,
     for number in 0..requests {
         if number == requests / 2 {
             steps.note("kvctl snapshot now");
-            home.ok(&["snapshot", "now"]);
+            home.ok("snapshot now");
         } else if number == requests * 2 / 3 {
             steps.note("kvctl node kill all");
             drop(stores);
-            home.ok(&["node", "kill", "all"]);
-            home.ok(&["cluster", "wait", "--timeout", "100s"]);
+            home.ok("node kill all");
+            home.ok("cluster wait --timeout 100s");
             stores = Stores::connect(etcd, nodes).await;
             stores.compare_keys(&mut steps).await;
         }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{newest_etcd, node_directory, nodes, three_members, words};
 use crate::kvctl_etcd::process::BackgroundCommand;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::runbook;
 use crate::support::wait::{wait_for, wait_until};
 
@@ -34,7 +34,7 @@ fn block_for(node: u64, heading: &str, index: usize) -> String {
 fn repair(home: &Home, drill: BackgroundCommand, repair: &[String]) {
     let diagnosis = runbook::blocks(PAGE, "Find the cause");
     runbook::follow(home, &[&diagnosis, repair].concat().concat());
-    home.ok(&words("put repaired yes --timeout 60s"));
+    home.ok("put repaired yes --timeout 60s");
     let ended = drill.wait_for_exit();
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert!(!ended.err.contains("warning"), "{}", ended.err);
@@ -48,7 +48,7 @@ fn start(home: &Home, exercise: &str) -> BackgroundCommand {
 }
 
 fn wait_for_alarm(home: &Home) {
-    wait_until("no alarm", || home.run(&words("alarm list")).out.contains("nospace"));
+    wait_until("no alarm", || home.run("alarm list").out.contains("nospace"));
 }
 
 /// Waits until `count` nodes have lost their data. Returns them, and a survivor.
@@ -67,15 +67,14 @@ fn a_full_quota_is_repaired_only_by_all_three_steps() {
     let home = three_members(&newest_etcd(), SMALL_QUOTA);
     let mut drill = start(&home, "full-quota");
     wait_for_alarm(&home);
-    home.ok(&words("alarm disarm --timeout 60s"));
+    home.ok("alarm disarm --timeout 60s");
     wait_for_alarm(&home);
     assert!(!drill.has_exited());
     repair(&home, drill, &[block("The quota is full", 0)]);
 
-    let unrepaired =
-        home.run(&words("chaos drill --within 1s --patience 1s --exercise full-quota"));
+    let unrepaired = home.run("chaos drill --within 1s --patience 1s --exercise full-quota");
     assert_eq!(unrepaired.code, 4, "{}{}", unrepaired.out, unrepaired.err);
-    home.ok(&words("put a 1"));
+    home.ok("put a 1");
 }
 
 #[test]
@@ -91,9 +90,8 @@ fn a_full_quota_is_raised() {
 #[ignore = "needs etcd"]
 fn lost_disks_are_given_back_or_replaced_with_etcdctl() {
     let home = three_members(&newest_etcd(), "--pre-vote");
-    assert!(home.fails(1, &words("chaos drill --exercise full-quota")).contains("--quota-backend"));
-    let unrepaired =
-        home.run(&words("chaos drill --within 1s --patience 1s --exercise lost-quorum"));
+    assert!(home.fails(1, "chaos drill --exercise full-quota").contains("--quota-backend"));
+    let unrepaired = home.run("chaos drill --within 1s --patience 1s --exercise lost-quorum");
     assert!(unrepaired.out.contains("not in time"), "{}{}", unrepaired.out, unrepaired.err);
     assert!(unrepaired.code == 4 && unrepaired.out.contains("no acknowledged writes"));
     let add_again = |node| block_for(node, "Add a member again", 0);

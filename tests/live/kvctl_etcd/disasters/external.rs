@@ -5,7 +5,7 @@ use std::process::Command;
 use kvraft_process::port_reservation::choose_port;
 
 use super::{PlainEtcd, newest_etcd, words};
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 use crate::support::terminal::Terminal;
 use crate::support::wait::wait_until;
 
@@ -35,7 +35,7 @@ impl Ports {
 fn an_etcd_with_tls_is_measured_and_gets_and_loses_a_member() {
     let home = Home::new();
     let pki = home.path().join(".pki").display().to_string();
-    home.ok(&words(&format!("certs hosts 127.0.0.1 --dir {pki}")));
+    home.ok(&format!("certs hosts 127.0.0.1 --dir {pki}"));
     let start = |name: &str, ports: &Ports, cluster: &str| {
         let files = format!("{pki}/tls/127.0.0.1");
         let tls = format!(
@@ -55,11 +55,11 @@ fn an_etcd_with_tls_is_measured_and_gets_and_loses_a_member() {
     let root = format!("{pki}/tls/root");
     let trust = format!("--endpoints {} --cacert {root}/ca.crt", first.client);
     let reach = format!("{trust} --cert {root}/tls.crt --key {root}/tls.key");
-    let run = |line: &str| home.run(&words(&format!("{line} {reach}")));
-    let json = |line: &str| home.json(&words(&format!("{line} {reach}")));
+    let run = |line: &str| home.run(&format!("{line} {reach}"));
+    let json = |line: &str| home.json(&format!("{line} {reach}"));
 
     assert_eq!(json("cluster wait --timeout 60s")["engine"], "etcd");
-    assert_ne!(home.run(&words(&format!("put a 1 --timeout 1s {trust}"))).code, 0);
+    assert_ne!(home.run(&format!("put a 1 --timeout 1s {trust}")).code, 0);
     // On a busy machine, a short measurement may end before the first answer.
     wait_until("bench measures nothing", || {
         let bench = json("bench --clients 2 --keys 10 --duration 500ms --warm-up 0s --timeout 60s");
@@ -95,7 +95,7 @@ fn a_person_is_asked_before_damage_and_a_script_on_the_same_terminal_is_not() {
     etcd.arg("--data-dir").arg(home.path().join(".etcd")).args(ports.flags("http"));
     let _etcd = PlainEtcd::start(&mut etcd, &home.path().join(".etcd.log"));
     let reach = format!("--endpoints {} --timeout 60s", ports.client);
-    let run = |line: &str| home.run(&words(&format!("{line} {reach}")));
+    let run = |line: &str| home.run(&format!("{line} {reach}"));
     for line in ["cluster wait", "put a 1", "put b 1", "put c 1", "put d 1"] {
         assert_eq!(run(line).code, 0, "{line}");
     }

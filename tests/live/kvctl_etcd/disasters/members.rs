@@ -5,11 +5,11 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::{etcdctl, newest_etcd, node_directory, nodes, three_members, words};
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
 use crate::support::wait::wait_until;
+use crate::support::{CommandOutput, Home, decode_output};
 
 fn as_root(home: &Home, line: &str) -> CommandOutput {
-    let mut command = home.command(&words(line));
+    let mut command = home.command(line);
     let output = command.env("KVRAFT_USER", "root:secret").output().unwrap();
     decode_output(output)
 }
@@ -29,7 +29,7 @@ fn lose_disk(home: &Home, node: u64) {
 }
 
 fn standings(home: &Home) -> Vec<String> {
-    let list = home.json(&words("member list"));
+    let list = home.json("member list");
     let members = list["members"].as_array().unwrap().iter();
     members.map(|it| format!("{} {}", it["node"], it["standing"]).replace('"', "")).collect()
 }
@@ -38,20 +38,20 @@ fn standings(home: &Home) -> Vec<String> {
 #[ignore = "needs etcd"]
 fn a_lost_disk_and_then_a_lost_quorum_are_repaired() {
     let home = three_members(&newest_etcd(), "--bcrypt-cost=4");
-    home.ok(&words("put a kept --timeout 60s"));
-    assert_eq!(home.run_with(&words("user add root"), b"secret\n").code, 0);
-    home.ok(&words("user grant-role root root"));
-    home.ok(&words("auth enable"));
+    home.ok("put a kept --timeout 60s");
+    assert_eq!(home.run_with("user add root", b"secret\n").code, 0);
+    home.ok("user grant-role root root");
+    home.ok("auth enable");
     let external = format!("--endpoints {}", nodes(&home)[0]["grpc"].as_str().unwrap());
 
     lose_disk(&home, 3);
-    home.ok(&words("cluster wait --timeout 60s"));
+    home.ok("cluster wait --timeout 60s");
     check(&home, "member add", 1, "`member remove 3`");
     let add = format!("member add --learner --peer-url http://127.0.0.1:1 {external}");
     let refused = as_root(&home, &add);
     assert!(refused.code != 0 && refused.err.contains("node3"), "{}", refused.err);
     check(&home, &format!("member remove node2 {external}"), 1, "first start or remove: node3");
-    assert!(home.fails(1, &words("member remove 3")).contains("--user"));
+    assert!(home.fails(1, "member remove 3").contains("--user"));
     assert_eq!(standings(&home), ["1 member", "2 member", "3 member"]);
     assert!(!node_directory(&home, 4).exists());
 
@@ -69,23 +69,23 @@ fn a_lost_disk_and_then_a_lost_quorum_are_repaired() {
         nodes(&home).iter().all(|node| knows(&node["report"]))
     });
 
-    home.ok(&words("cluster down"));
+    home.ok("cluster down");
     check(&home, "cluster recover --from 1,4 --yes", 1, "nothing is lost");
-    home.ok(&words("cluster up --timeout 60s"));
+    home.ok("cluster up --timeout 60s");
     lose_disk(&home, 1);
     lose_disk(&home, 2);
     check(&home, "member remove 1", 3, "cluster recover --from 4");
     check(&home, "cluster recover --from 4 --yes", 1, "cluster down");
-    home.ok(&words("cluster down"));
+    home.ok("cluster down");
     check(&home, "cluster recover --from 1 --yes", 1, "node 1: it has no log");
     check(&home, "cluster recover --from 4", 2, "--yes");
     let recovered = check(&home, "cluster recover --from 1,4 --yes", 0, "voters are 4, 5, 6");
     assert!(recovered.err.contains(" --force-new-cluster\n"), "{}", recovered.err);
     // A second forced start would remove the new members again.
-    home.ok(&words("node restart 4"));
+    home.ok("node restart 4");
     let command = fs::read_to_string(node_directory(&home, 4).join("etcd-command")).unwrap();
     assert!(!command.contains("--force-new-cluster"), "{command}");
-    home.ok(&words("cluster wait --timeout 60s"));
+    home.ok("cluster wait --timeout 60s");
     check(&home, "get a --node 6 --timeout 60s", 0, "kept");
 }
 
@@ -95,8 +95,8 @@ fn five_voters_take_a_member_while_one_is_down() {
     let home = Home::new();
     home.ok(&words(&format!("cluster up -n 5 --engine etcd --binary {}", newest_etcd())));
     // The cluster is so young that etcd refuses at first.
-    home.ok(&words("node stop 5"));
-    home.ok(&words("member add --learner"));
+    home.ok("node stop 5");
+    home.ok("member add --learner");
     assert_eq!(standings(&home).len(), 6);
 }
 
@@ -105,7 +105,7 @@ fn five_voters_take_a_member_while_one_is_down() {
 fn a_recovery_keeps_what_a_killed_survivor_has_applied() {
     let home = three_members(&newest_etcd(), "--pre-vote");
     let survivor = home.leader();
-    home.ok(&words("put a kept --timeout 60s"));
+    home.ok("put a kept --timeout 60s");
     // A snapshot makes the member write its database. Its log still lacks the last commit index.
     let file = home.path().join(".etcd.db");
     let endpoint = nodes(&home)[survivor as usize - 1]["grpc"].as_str().unwrap().to_owned();
@@ -113,11 +113,11 @@ fn a_recovery_keeps_what_a_killed_survivor_has_applied() {
         etcdctl(&endpoint).args(["snapshot", "save"]).arg(&file).output().unwrap().status.success()
     );
     let applied = home.json(&["snapshot", "inspect", file.to_str().unwrap()])["index"].take();
-    home.ok(&words("chaos kill all"));
-    home.ok(&words("cluster down"));
-    let plan = home.ok(&words(&format!("cluster recover --from {survivor} --dry-run")));
+    home.ok("chaos kill all");
+    home.ok("cluster down");
+    let plan = home.ok(&format!("cluster recover --from {survivor} --dry-run"));
     assert!(plan.contains(&format!("≥ {applied} ")), "entry {applied} was applied:\n{plan}");
-    home.ok(&words(&format!("cluster recover --from {survivor} --yes --no-start")));
-    home.ok(&words("cluster up --timeout 60s"));
-    assert_eq!(home.ok(&words("get a")), "kept\n");
+    home.ok(&format!("cluster recover --from {survivor} --yes --no-start"));
+    home.ok("cluster up --timeout 60s");
+    assert_eq!(home.ok("get a"), "kept\n");
 }

@@ -13,7 +13,7 @@ use std::process::{Child, Command, Stdio};
 use serde_json::Value;
 
 use super::real_etcd::words;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 
 fn newest_etcd() -> String {
     std::env::var("NEWEST_ETCD").expect("NEWEST_ETCD, which `make test-system` sets")
@@ -26,7 +26,7 @@ fn oldest_etcd() -> String {
 /// Starts three members of `etcd`, with one more flag.
 fn three_members(etcd: &str, flag: &str) -> Home {
     let home = Home::new();
-    home.ok(&words(&format!("cluster up -n 3 --engine etcd --binary {etcd} --etcd-flag={flag}")));
+    home.ok(&format!("cluster up -n 3 --engine etcd --binary {etcd} --etcd-flag={flag}"));
     home
 }
 
@@ -38,7 +38,7 @@ fn etcdctl(endpoint: &str) -> Command {
 }
 
 fn nodes(home: &Home) -> Vec<Value> {
-    home.json(&words("cluster status"))["nodes"].as_array().unwrap().clone()
+    home.json("cluster status")["nodes"].as_array().unwrap().clone()
 }
 
 fn node_directory(home: &Home, node: u64) -> PathBuf {

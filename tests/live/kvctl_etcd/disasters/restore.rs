@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use super::external::Ports;
 use super::{PlainEtcd, etcdctl, newest_etcd, oldest_etcd, words};
-use crate::support::kvctl_home::{CommandOutput, Home, decode_output};
 use crate::support::wait::wait_until;
+use crate::support::{CommandOutput, Home, decode_output};
 
 const QUOTA: &str = "--quota-backend-bytes=2000000";
 
@@ -54,8 +54,8 @@ fn restore_with_kvctl(home: &Home, file: &Path, more: &[&str]) -> (Outcome, Comm
         assert!(!home.path().join("default").exists(), "{}", restored.err);
         return (Outcome::NotRestored, restored);
     }
-    let outcome = outcome_of_a_put(home.ok(&words("env -o name")).trim());
-    home.ok(&words("cluster down --purge"));
+    let outcome = outcome_of_a_put(home.ok("env -o name").trim());
+    home.ok("cluster down --purge");
     (outcome, restored)
 }
 
@@ -66,17 +66,17 @@ fn a_restore_has_the_same_outcome_as_etcdutl() {
     let path = |name: &str| home.path().join(format!("{name}.db"));
     let save = |name: &str| home.ok(&["snapshot", "save", path(name).to_str().unwrap()]);
     home.ok(&words(&format!("cluster up -n 1 --engine etcd --binary {}", newest_etcd())));
-    home.ok(&words("put a precious"));
+    home.ok("put a precious");
     save("healthy");
     for _ in 0..3 {
-        assert_eq!(home.run_with(&words("put big -"), &[b'x'; 900_000]).code, 0);
+        assert_eq!(home.run_with("put big -", &[b'x'; 900_000]).code, 0);
     }
     // The space is free again, but the file keeps its size.
-    let revision = home.json(&words("put big small"))["revision"].to_string();
-    let mut compact = etcdctl(home.ok(&words("env -o name")).trim());
+    let revision = home.json("put big small")["revision"].to_string();
+    let mut compact = etcdctl(home.ok("env -o name").trim());
     assert!(compact.args(["compact", "--physical", &revision]).output().unwrap().status.success());
     save("oversized");
-    home.ok(&words("cluster down --purge"));
+    home.ok("cluster down --purge");
     let mut bytes = fs::read(path("healthy")).unwrap();
     fs::write(path("cut"), &bytes[..3 * 4096]).unwrap();
     let value = bytes.windows(8).position(|window| window == b"precious").unwrap();
@@ -119,7 +119,7 @@ fn an_etcdctl_that_cannot_restore_is_named() {
         fs::set_permissions(&file, fs::Permissions::from_mode(0o700)).unwrap();
     };
     let error = || {
-        let mut restore = home.command(&words("snapshot restore etcd.db --engine etcd"));
+        let mut restore = home.command("snapshot restore etcd.db --engine etcd");
         let ended = decode_output(restore.env("PATH", home.path()).output().unwrap());
         assert_eq!(ended.code, 1, "{}", ended.err);
         ended.err

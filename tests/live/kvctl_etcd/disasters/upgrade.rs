@@ -4,13 +4,13 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use super::{newest_etcd, nodes, oldest_etcd, three_members, words};
-use crate::etcd_gateway::client::HttpClient;
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
+use crate::support::http::HttpClient;
 use crate::support::wait::wait_until;
 
 /// Returns the number of members that the table of the status shows with etcd 3.5.
 fn upgraded(home: &Home) -> usize {
-    let status = home.ok(&words("cluster status"));
+    let status = home.ok("cluster status");
     let rows = status.lines().filter(|line| line.starts_with(char::is_numeric));
     rows.filter(|row| row.contains("etcd 3.5.")).count()
 }
@@ -31,12 +31,12 @@ fn logins(members: &[HttpClient]) -> u64 {
 fn members_that_refuse_each_others_tokens_do_not_disturb_verify() {
     let home = three_members(&oldest_etcd(), "--bcrypt-cost=4");
     // Members of 3.4 can refuse a password that is set during the upgrade.
-    assert_eq!(home.run_with(&words("user add root --timeout 60s"), b"secret\n").code, 0);
+    assert_eq!(home.run_with("user add root --timeout 60s", b"secret\n").code, 0);
     let upgrade = format!("cluster upgrade --binary {} --stop-after 1 --no-load", newest_etcd());
     home.ok(&words(&upgrade));
     let members: Vec<_> =
         nodes(&home).iter().map(|node| HttpClient::at(node["grpc"].as_str().unwrap())).collect();
-    home.ok(&words("auth enable --timeout 60s"));
+    home.ok("auth enable --timeout 60s");
 
     let before = logins(&members);
     // etcd 3.4 has bugs in its watches that need no fault.
@@ -54,20 +54,20 @@ fn members_that_refuse_each_others_tokens_do_not_disturb_verify() {
 fn an_upgrade_stays_half_done_until_it_is_finished_and_then_has_no_way_back() {
     let home = three_members(&oldest_etcd(), "--pre-vote");
     let upgrade = format!("cluster upgrade --binary {}", newest_etcd());
-    let half = home.json(&words(&format!("{upgrade} --stop-after 1")));
+    let half = home.json(&format!("{upgrade} --stop-after 1"));
     assert_eq!(half["load"]["verdict"], "valid", "{half:#}");
     assert_eq!(half["remaining"].as_array().unwrap().len(), 2, "{half:#}");
     let node = &half["upgraded"][0]["node"];
     let report = fs::read_to_string(half["load"]["report"].as_str().unwrap()).unwrap();
     assert!(report.contains(&format!("node {node} went from etcd 3.4.")));
-    assert!(home.ok(&words("cluster events")).contains(", after etcd 3.4."));
-    home.ok(&words("cluster down"));
-    home.ok(&words("cluster up --timeout 60s"));
+    assert!(home.ok("cluster events").contains(", after etcd 3.4."));
+    home.ok("cluster down");
+    home.ok("cluster up --timeout 60s");
     assert_eq!(upgraded(&home), 1);
-    let mixed = home.run(&words("verify --duration 1s --faults none --workloads register"));
+    let mixed = home.run("verify --duration 1s --faults none --workloads register");
     assert!(mixed.out.contains(&format!("node {node} etcd 3.5.")), "{}{}", mixed.out, mixed.err);
 
-    let rest = home.json(&words(&format!("{upgrade} --no-load")));
+    let rest = home.json(&format!("{upgrade} --no-load"));
     assert_eq!(rest["upgraded"].as_array().unwrap().len(), 2, "{rest:#}");
     assert_eq!(upgraded(&home), 3);
     let first = HttpClient::at(nodes(&home)[0]["grpc"].as_str().unwrap());
@@ -79,7 +79,7 @@ fn an_upgrade_stays_half_done_until_it_is_finished_and_then_has_no_way_back() {
     assert_eq!(upgraded(&home), 3);
 
     let flags = "--drop-etcd-flag --pre-vote --etcd-flag --snapshot-count=77 --nodes 2 --no-load";
-    let changed = home.json(&words(&format!("cluster upgrade {flags}")));
+    let changed = home.json(&format!("cluster upgrade {flags}"));
     let command = changed["upgraded"][0]["command"].as_str().unwrap();
     assert!(
         command.ends_with("--snapshot-count=77") && !command.contains("--pre-vote"),

@@ -8,14 +8,14 @@ mod stop;
 mod tokens;
 
 use super::{Fixture, words};
-use crate::support::kvctl_home::Home;
+use crate::support::Home;
 
 impl Fixture {
     /// Starts the etcd that the environment's `variable` names.
     fn etcd(variable: &str, options: &str) -> Fixture {
         let binary = std::env::var(variable).or(std::env::var("ETCD")).unwrap_or("etcd".into());
         let home = Home::new();
-        home.ok(&words(&format!("cluster up --engine etcd --binary {binary} {options}")));
+        home.ok(&format!("cluster up --engine etcd --binary {binary} {options}"));
         Fixture::of(home)
     }
 
