@@ -10,8 +10,9 @@ use super::client::{self, Consistency, Writer};
 use super::model::{Model, Phase, Process};
 use super::network::Service;
 use super::processes;
-use super::step::{DELAY_MILLIS, Fault, Kind, LinkFault, Node, Nodes, Step};
+use super::step::{DELAY_MILLIS, Fault, LinkFault, Node, Nodes, Step};
 use super::system::System;
+use crate::support::Kind;
 
 /// Time in which a put would succeed if the cluster had a quorum. It spans several heartbeats.
 const REFUSED_PUT_TIMEOUT: Duration = Duration::from_millis(120);

@@ -1,8 +1,8 @@
 //! A client of etcd's JSON API, which every cluster serves, and a thread that keeps writing.
 
 use std::collections::BTreeSet;
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io;
+use std::net::SocketAddr;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
@@ -12,30 +12,23 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
+use crate::support::http::{HttpClient, base64};
+
 /// Time limit of a request. A check repeats a request that must succeed.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(25);
 
-/// Returns the body of a successful response. HTTP/1.0 keeps the body in one piece.
-fn request(address: SocketAddr, line: &str, body: &str, timeout: Duration) -> io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, timeout)?;
-    stream.set_read_timeout(Some(timeout))?;
-    let length = body.len();
-    let text =
-        format!("{line} HTTP/1.0\r\nHost: {address}\r\nContent-Length: {length}\r\n\r\n{body}");
-    stream.write_all(text.as_bytes())?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response)?;
-    match response.split_once("\r\n\r\n") {
-        Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(body.to_owned()),
-        Some((_, body)) => Err(io::Error::other(body.trim().to_owned())),
-        None => Err(io::ErrorKind::UnexpectedEof.into()),
-    }
+/// Returns the body of a successful response.
+fn request(address: SocketAddr, path: &str, body: &str, timeout: Duration) -> io::Result<String> {
+    let client = HttpClient { timeout, ..HttpClient::at(&address.to_string()) };
+    let method = if body.is_empty() { "GET" } else { "POST" };
+    let response = client.send(method, path, body).map_err(io::Error::other)?;
+    if response.status == 200 { Ok(response.body) } else { Err(io::Error::other(response.body)) }
 }
 
 pub fn metrics(address: SocketAddr) -> io::Result<String> {
-    request(address, "GET /metrics", "", TIMEOUT)
+    request(address, "/metrics", "", TIMEOUT)
 }
 
 pub fn put(address: SocketAddr, key: &str) -> io::Result<()> {
@@ -43,8 +36,8 @@ pub fn put(address: SocketAddr, key: &str) -> io::Result<()> {
 }
 
 pub fn put_within(address: SocketAddr, key: &str, timeout: Duration) -> io::Result<()> {
-    let body = json!({ "key": BASE64_STANDARD.encode(key) });
-    request(address, "POST /v3/kv/put", &body.to_string(), timeout).map(drop)
+    let body = json!({ "key": base64(key) });
+    request(address, "/v3/kv/put", &body.to_string(), timeout).map(drop)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,11 +54,11 @@ pub fn keys(
     consistency: Consistency,
 ) -> io::Result<BTreeSet<String>> {
     let body = json!({
-        "key": BASE64_STANDARD.encode(prefix),
-        "range_end": BASE64_STANDARD.encode(format!("{prefix}~")),
+        "key": base64(prefix),
+        "range_end": base64(&format!("{prefix}~")),
         "serializable": consistency == Consistency::Local,
     });
-    let response = request(address, "POST /v3/kv/range", &body.to_string(), TIMEOUT)?;
+    let response = request(address, "/v3/kv/range", &body.to_string(), TIMEOUT)?;
     let response: Value = serde_json::from_str(&response)?;
     let key = |pair: &Value| {
         let bytes = BASE64_STANDARD.decode(pair["key"].as_str().unwrap()).unwrap();

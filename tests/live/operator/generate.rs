@@ -10,8 +10,9 @@ use rand::{RngExt, SeedableRng};
 use super::model::Model;
 use super::network::Service;
 use super::step::{
-    Action, Fault, Kind, LinkFault, Node, NodeFault, NodeFile, Nodes, Setup, Span, Step,
+    Action, Fault, LinkFault, Node, NodeFault, NodeFile, Nodes, Setup, Span, Step, Transport,
 };
+use crate::support::Kind;
 
 const NODE_FILES: &[NodeFile] = &[
     NodeFile::Directory,
@@ -63,13 +64,13 @@ const FAMILIES: &[Family] = &[
 ];
 
 /// Returns a cluster and about `count` steps whose results the model can predict.
-pub fn generate(kind: Kind, seed: u64, count: usize) -> (Setup, Vec<Step>) {
-    let mut rng = StdRng::seed_from_u64(seed << 2 | kind as u64);
+pub fn generate(kind: Kind, transport: Transport, seed: u64, count: usize) -> (Setup, Vec<Step>) {
+    let mut rng = StdRng::seed_from_u64((seed << 2) + kind as u64 + transport as u64);
     let nodes = match kind {
         Kind::Byzantine => 4,
         _ => *[3, 3, 5].choose(&mut rng).unwrap(),
     };
-    let setup = Setup { kind, nodes, is_protected: rng.random_bool(0.2) };
+    let setup = Setup { kind, transport, nodes, is_protected: rng.random_bool(0.2) };
     let size = rng.random_range(3..=7);
     let families: Vec<Family> = FAMILIES.sample(&mut rng, size).copied().collect();
     let mut model = Model::new(setup);

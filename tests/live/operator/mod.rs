@@ -21,32 +21,32 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
-use crate::support::node_limit;
-use step::Kind;
+use crate::support::{Kind, node_limit};
+use step::Transport;
 
 const STEPS: usize = 24;
 
 #[test]
 fn unix() {
-    operate(Kind::RaftOverUnix, 18);
+    operate(Kind::Local, Transport::Unix, 18);
 }
 
 #[test]
 #[ignore = "slow"]
 fn tcp() {
-    operate(Kind::RaftOverTcp, 10);
+    operate(Kind::Local, Transport::Tcp, 10);
 }
 
 #[test]
 #[ignore = "slow"]
 fn byzantine() {
-    operate(Kind::Byzantine, 6);
+    operate(Kind::Byzantine, Transport::Unix, 6);
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn etcd() {
-    operate(Kind::Etcd, 9);
+    operate(Kind::Etcd, Transport::Tcp, 9);
 }
 
 fn number(variable: &str) -> Option<u64> {
@@ -55,19 +55,19 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 /// Runs one seed, and those after it until `OPERATOR_MINUTES` have passed.
-fn operate(kind: Kind, fixed_seed: u64) {
+fn operate(kind: Kind, transport: Transport, fixed_seed: u64) {
     node_limit::reserve(6);
     let duration = Duration::from_mins(number("OPERATOR_MINUTES").unwrap_or(0));
     let shrinking = Duration::from_mins(number("OPERATOR_SHRINK_MINUTES").unwrap_or(3));
     let start = Instant::now();
     let mut failed = Vec::new();
     for seed in number("OPERATOR_SEED").unwrap_or(fixed_seed).. {
-        let (setup, steps) = generate::generate(kind, seed, STEPS);
+        let (setup, steps) = generate::generate(kind, transport, seed, STEPS);
         let findings = run::run(setup, &steps, run::CHECK_TIMEOUT);
-        eprintln!("{kind:?}, seed {seed}: {} findings", findings.len());
+        eprintln!("{kind:?} over {transport:?}, seed {seed}: {} findings", findings.len());
         for finding in findings {
             let finding = run::shrink(setup, finding, shrinking);
-            let name = format!("operator-{kind:?}-{seed}-{:?}.sh", finding.check);
+            let name = format!("operator-{kind:?}-{transport:?}-{seed}-{:?}.sh", finding.check);
             let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
             fs::write(&path, run::script(setup, &finding)).unwrap();
             let commands = Vec::from_iter(finding.steps.iter().map(|it| it.command(&setup)));

@@ -6,9 +6,8 @@
 use std::collections::BTreeMap;
 
 use super::network::{Service, service};
-use super::step::{
-    Action, Fault, Kind, LinkFault, Node, NodeFault, NodeFile, Nodes, Setup, Span, Step,
-};
+use super::step::{Action, Fault, LinkFault, Node, NodeFault, NodeFile, Nodes, Setup, Span, Step};
+use crate::support::Kind;
 
 const MIN_MEMBERS: usize = 3;
 const MAX_MEMBERS: usize = 6;

@@ -8,6 +8,7 @@ use super::client::Writer;
 use super::model::{Model, Outcome, Phase};
 use super::step::{FUNCTIONS, Setup, Step};
 use super::system::{System, TIMED_OUT, programs};
+use crate::support::programs::newest_etcd;
 use crate::support::wait::wait_at_most;
 
 /// Time in which a check must come to hold.
@@ -123,13 +124,15 @@ pub fn script(setup: Setup, finding: &Finding) -> String {
     let mut text = format!(
         "#!/bin/sh\n\
          PROGRAMS=${{PROGRAMS:-'{}'}}\n\
+         ETCD=${{ETCD:-'{}'}}\n\
          KVRAFT_HOME=$(mktemp -d)\n\
          export KVRAFT_HOME PATH=\"$KVRAFT_HOME/bin:$PATH\"\n\
          trap 'kvctl down; rm -rf \"$KVRAFT_HOME\"' EXIT\n\
          {FUNCTIONS}\
          settle() {{ sleep 2; }}\n\
          install_programs\n\n",
-        programs().display()
+        programs().display(),
+        newest_etcd()
     );
     for step in &finding.steps {
         writeln!(text, "{}; settle", step.command(&setup)).unwrap();

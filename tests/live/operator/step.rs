@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use crate::support::Kind;
+
 pub type Node = u64;
 pub type Nodes = BTreeSet<Node>;
 
@@ -33,17 +35,16 @@ crash() {
 "#;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    RaftOverUnix,
-    RaftOverTcp,
-    Byzantine,
-    Etcd,
+pub enum Transport {
+    Unix,
+    Tcp,
 }
 
 /// The cluster with which a run begins.
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
     pub kind: Kind,
+    pub transport: Transport,
     pub nodes: u64,
     pub is_protected: bool,
 }
@@ -152,10 +153,10 @@ fn list(nodes: &Nodes) -> String {
 impl Setup {
     fn up_command(&self) -> String {
         let options = match self.kind {
-            Kind::RaftOverUnix => "",
-            Kind::RaftOverTcp => " --transport tcp",
             Kind::Byzantine => " --consensus bft",
-            Kind::Etcd => " --engine etcd --binary \"${ETCD:-etcd}\"",
+            Kind::Etcd => " --engine etcd --binary \"$ETCD\"",
+            _ if self.transport == Transport::Tcp => " --transport tcp",
+            _ => "",
         };
         let protect = if self.is_protected { " && protect" } else { "" };
         format!("kvctl up -n {}{options}{protect}", self.nodes)

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::env;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use serde_json::Value;
 
 use super::step::{FUNCTIONS, Node, Nodes};
+use crate::support::programs::{KVCTL, newest_etcd};
 use crate::support::test_directory::TestDirectory;
-use crate::support::{CommandOutput, decode_output};
+use crate::support::{Caller, CommandOutput, decode_output};
 
 /// Time after which a command counts as hanging. The longest limit of kvctl itself is a minute.
 const COMMAND_TIMEOUT: &str = "90s";
@@ -32,7 +33,7 @@ pub struct System {
 
 /// Returns the directory of the programs under test.
 pub fn programs() -> PathBuf {
-    let built = || Path::new(env!("CARGO_BIN_EXE_kvctl")).parent().unwrap().to_owned();
+    let built = || Path::new(KVCTL).parent().unwrap().to_owned();
     env::var_os("OPERATOR_PROGRAMS").map_or_else(built, PathBuf::from)
 }
 
@@ -50,11 +51,15 @@ impl System {
 
     pub fn shell(&self, line: &str) -> CommandOutput {
         let path = format!("{}/bin:{}", self.home().display(), env::var("PATH").unwrap());
-        let mut command = Command::new("timeout");
+        let caller = Caller::default()
+            .with_variable("KVRAFT_HOME", self.home())
+            .with_variable("PATH", path)
+            .with_variable("PROGRAMS", programs())
+            .with_variable("ETCD", newest_etcd())
+            .with_variable("no_proxy", "*");
+        let mut command = caller.prepare(Command::new("timeout"));
         command.args([COMMAND_TIMEOUT, "sh", "-c", &format!("{FUNCTIONS}{line}")]);
-        command.env_clear().envs(env::var_os("ETCD").map(|etcd| ("ETCD", etcd)));
-        command.env("PATH", path).env("KVRAFT_HOME", self.home()).env("PROGRAMS", programs());
-        decode_output(command.stdin(Stdio::null()).output().unwrap())
+        decode_output(command.output().unwrap())
     }
 
     /// Runs kvctl, and returns its JSON output.
