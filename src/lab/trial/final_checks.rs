@@ -25,7 +25,7 @@ use kvraft_checker::history::{Call, Outcome};
 use kvraft_client::prefix_end;
 use kvraft_config::Address;
 use kvraft_control::{ClusterStatus, NodeStatus, SupervisorClient};
-use kvraft_etcd_client::{Client, Options, Reason, pb};
+use kvraft_etcd_client::{Client, Options, pb};
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::engine::Feature;
 use kvraft_types::{LogIndex, NodeId, Revision};
@@ -133,11 +133,14 @@ pub(super) async fn stop_and_read(
     let objects = load.objects.clone();
     let StoppedLoad { prefix, has_leases, lane, watchers } = load.stop().await;
     let nodes = nodes.await;
+    let voters = without_learners(&nodes, connector).await;
+    // A learner serves linearizable reads only through the native API.
+    let nodes = if connector.engine.has_native_api() { nodes } else { voters.clone() };
     let mut expectations = vec![history_handle.check_writes()];
     if has_leases {
         expectations.push(TrialCheck::new(
             "leases",
-            check_leases_expire(&prefixes, &nodes, connector, history_handle).await,
+            check_leases_expire(&prefixes, &voters, connector, history_handle).await,
         ));
     }
     let mut seen = None;
@@ -157,6 +160,17 @@ pub(super) async fn stop_and_read(
         expectations.push(objects.finish().await);
     }
     FinalChecks { worked, expectations, seen }
+}
+
+/// Keeps a node that does not answer, so that the following checks report it.
+async fn without_learners(nodes: &[NodeEndpoints], connector: &Connector) -> Vec<NodeEndpoints> {
+    let answers = nodes.chunks(1).map(|node| async move {
+        let Some(member) = etcd(node, connector) else { return false };
+        member.status().await.is_ok_and(|status| status.is_learner)
+    });
+    let answers = join_all(answers).await;
+    let voters = nodes.iter().zip(answers).filter(|(_, is_learner)| !is_learner);
+    voters.map(|(node, _)| node.clone()).collect()
 }
 
 /// Lets the clients continue until a write is acknowledged. A short run may have spent all its time
@@ -206,12 +220,7 @@ async fn check_leases_expire(
         // Each member is asked first, and then the store as a whole.
         let mut living = Vec::new();
         for member in client.each() {
-            let all = match member.leases().await {
-                Ok(all) => all,
-                // A learner refuses this request.
-                Err(error) if Reason::Learner.caused(&error) => continue,
-                Err(error) => return Err(Unmet::Unseen(error.to_string())),
-            };
+            let all = member.leases().await.map_err(|error| Unmet::Unseen(error.to_string()))?;
             living.extend(all.into_iter().filter(|lease| ours.contains(&lease.0)));
         }
         let mut keys = 0;
