@@ -73,6 +73,7 @@ pub async fn run(global: &Global, command: Now) -> CommandResult {
         .filter(|taken| !taken.done)
         .map(|taken| format!("node {}: {}", taken.node, taken.message))
         .collect();
+    let first_message = taken.first().map(|taken| taken.message.clone()).unwrap_or_default();
     match global.output {
         Format::Json => output::json(&SnapshotNowOutput { taken })?,
         Format::Name => {
@@ -85,9 +86,14 @@ pub async fn run(global: &Global, command: Now) -> CommandResult {
             }
         }
     }
-    match failed.is_empty() {
-        true => Ok(0),
-        false => Err(Failure::failed(format!("the snapshot failed on {}", failed.join("; ")))
-            .suggest("check the logs", global.command("cluster logs"))),
+    if failed.is_empty() {
+        return Ok(0);
     }
+    // All nodes of such a cluster refuse alike, and their logs say no more.
+    let status = supervisor.status().await;
+    if status.is_ok_and(|it| !it.fault_model().capabilities().independent_snapshots) {
+        return Err(Failure::failed(first_message));
+    }
+    Err(Failure::failed(format!("the snapshot failed on {}", failed.join("; ")))
+        .suggest("check the logs", global.command("cluster logs")))
 }
