@@ -11,13 +11,14 @@ export PREFIX NAME N ETCD FEATURES
 .PHONY: bench-links bench-engine instructions recipes grafana
 .PHONY: clients bench otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
 .PHONY: clean-machines controllers lessons ci stress test-full publish pictures
+.PHONY: test-share which-share
+.DEFAULT_GOAL := install
 
 ifeq ($(shell command -v bash;),)
 $(error the scripts need bash; on Alpine, run `apk add bash`)
 endif
 
-install: ## Install the full build (FEATURES=otel) under PREFIX (~/.local)
-	@bash ops/make/run/install.sh
+## Every day
 
 up: ## Start five nodes (N=5) with sample data, and show what to try next
 	@bash ops/make/run/up.sh
@@ -34,76 +35,81 @@ test: ## Run the tests that need only Rust (CRATE=replica, TESTS="raft::")
 lint: ## Check format, lints and documentation
 	@bash ops/make/lint/lint.sh
 
-test-system: ## Run the tests that need etcd, Prometheus, a browser, namespaces or other languages
-	@bash ops/make/test/test-system.sh
+install: ## Install the full build (FEATURES=otel) under PREFIX (~/.local)
+	@bash ops/make/run/install.sh
 
-test-full: ## Run all tests, with every sweep in full
-	@SWEEPS=full bash ops/make/test/test.sh
-	@SWEEPS=full bash ops/make/test/test-system.sh
-	@bash ops/make/test/clean-machines.sh
+## More tests
 
-clean-machines: ## Follow the README on minimal Debians (SUITES=trixie STEPS="readme test ci")
-	@bash ops/make/test/clean-machines.sh
-
-stress: ## Repeat the live tests beside busy processes (ROUNDS=5 BUSY=2 TESTS="chaos::")
-	@bash ops/make/test/stress.sh
-
-ci: ## Run what continuous integration runs: test, lint and test-system
+ci: ## Run what continuous integration runs: test, lint and test-share
 	@bash .ci/run
 
-dashboards: ## Check the dashboards against Grafana's published types
-	@bash ops/make/test/dashboards.sh
+test-share: ## Run the fifth of the slower tests that CI will run, or another (SHARE=3)
+	@bash ops/make/test/test-share.sh
 
-grafana: ## Show a partition in Grafana's image, and fail on an empty panel (needs Docker)
-	@bash ops/make/test/grafana.sh
+which-share: ## Print the number of the share that CI runs for this commit
+	@bash ops/make/test/test-share.sh --number
 
-soak: ## Run long simulations, known bugs, model checking and fuzzing (SEEDS=20000 FROM=0)
-	@bash ops/make/test/soak.sh
+test-system: ## Run the Rust tests that are slow or need other programs (TESTS=alerts::)
+	@bash ops/make/test/test-system.sh
 
-operator: ## Run random kvctl commands and accidents on real clusters (MINUTES=10, SEED=7)
-	@bash ops/make/test/operator.sh
-
-museum: ## Check that kvctl verify catches known bugs in real nodes (BUGS="…")
-	@bash ops/make/test/museum.sh
-
-upgrade: ## Upgrade a running cluster under load (RELEASE=271d8ce, or an older one)
-	@bash ops/make/test/upgrade.sh
-
-hosts: ## Test standalone nodes on hosts that are network namespaces (TESTS="-k wiped")
-	@bash ops/make/test/hosts.sh
-
-kubernetes: ## Run a real Kubernetes on kvraft, and the Helm chart on it (needs root)
-	@bash ops/make/test/kubernetes.sh
-
-controllers: ## Test `chaos test --kubernetes` with real controllers (TESTS="-k public")
-	@bash ops/make/test/controllers.sh
-
-lessons: ## Build the lessons as one playable HTML file, and test it (TESTS=none only builds)
-	@bash ops/make/package/lessons.sh
-
-packages: ## Build and test the packages, the wheel and the crates (TESTS=none only builds; PGO=0)
-	@bash ops/make/package/packages.sh
-
-publish: ## Release the packages on GitHub (TAG=v1.2.3)
-	@bash ops/make/package/publish.sh
-
-schemas: ## Compile schema/ again after a change
-	@bash ops/make/generate/schemas.sh
-
-fuzz: ## Fuzz every decoder and the core (SECONDS_EACH=60, TARGETS="raft_step …")
-	@bash ops/make/test/fuzz.sh
+test-full: ## Run all tests, and name those that this machine cannot run
+	@bash ops/make/test/test-full.sh
 
 watch-tests: ## Run the tests again on every change
 	@bash ops/make/test/watch-tests.sh
 
-clients: ## Run other languages' etcd clients, from their registries, against a cluster
-	@bash ops/make/test/clients.sh
+## Parts of the shares
+
+hosts: ## Test standalone nodes on hosts that are network namespaces (TESTS="-k wiped")
+	@bash ops/make/test/hosts.sh
 
 recipes: ## Run the recipes and examples for testing an application (ROUNDS=20)
 	@bash ops/make/test/recipes.sh
 
+controllers: ## Test `chaos test --kubernetes` with real controllers (TESTS="-k public")
+	@bash ops/make/test/controllers.sh
+
+upgrade: ## Upgrade a running cluster under load (RELEASE=271d8ce, or an older one)
+	@bash ops/make/test/upgrade.sh
+
+dashboards: ## Check the dashboards against Grafana's published types
+	@bash ops/make/test/dashboards.sh
+
+clients: ## Run other languages' etcd clients, from their registries, against a cluster
+	@bash ops/make/test/clients.sh
+
+## Only in test-full
+
+grafana: ## Show a partition in Grafana's image, and fail on an empty panel (needs Docker)
+	@bash ops/make/test/grafana.sh
+
+kubernetes: ## Run a real Kubernetes on kvraft, and the Helm chart on it (needs root)
+	@bash ops/make/test/kubernetes.sh
+
+clean-machines: ## Follow the README on minimal Debians (SUITES=trixie STEPS="readme test ci")
+	@bash ops/make/test/clean-machines.sh
+
+museum: ## Check that kvctl verify catches known bugs in real nodes (BUGS="…")
+	@bash ops/make/test/museum.sh
+
 otel: ## Test the export of traces to OpenTelemetry
 	@bash ops/make/test/otel.sh
+
+## Search for new bugs
+
+stress: ## Repeat the live tests beside busy processes (ROUNDS=5 BUSY=2 TESTS="chaos::")
+	@bash ops/make/test/stress.sh
+
+operator: ## Run random kvctl commands and accidents on real clusters (MINUTES=10, SEED=7)
+	@bash ops/make/test/operator.sh
+
+soak: ## Run long simulations, known bugs, model checking and fuzzing (SEEDS=20000 FROM=0)
+	@bash ops/make/test/soak.sh
+
+fuzz: ## Fuzz every decoder and the core (SECONDS_EACH=60, TARGETS="raft_step …")
+	@bash ops/make/test/fuzz.sh
+
+## Measure
 
 bench: ## Measure the README's figures (PGO=1 or PROGRAMS=DIR; ARGS=--help lists all parts)
 	@bash ops/make/bench/bench.sh against_etcd $(ARGS)
@@ -120,11 +126,26 @@ bench-engine: ## Measure what the supervisor costs a real etcd (ARGS go to kvctl
 instructions: ## Compare the instructions per put and get with the checked-in figures
 	@bash ops/make/bench/instructions.sh
 
+## Generate and release
+
+schemas: ## Compile schema/ again after a change
+	@bash ops/make/generate/schemas.sh
+
 docs: ## Build the documentation and say where it is
 	@bash ops/make/generate/docs.sh
 
 pictures: ## Take the pictures of the README and the manual again (TESTS=partition)
 	@bash ops/make/generate/pictures.sh
 
+lessons: ## Build the lessons as one playable HTML file, and test it (TESTS=none only builds)
+	@bash ops/make/package/lessons.sh
+
+packages: ## Build and test the packages, the wheel and the crates (TESTS=none only builds; PGO=0)
+	@bash ops/make/package/packages.sh
+
+publish: ## Release the packages on GitHub (TAG=v1.2.3)
+	@bash ops/make/package/publish.sh
+
 help: ## Show this list
-	@awk -F ': ## ' '/^[a-z-]+: ## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ': ## ' '/^## / { printf "%s%s:\n", groups++ ? "\n" : "", substr($$0, 4) } \
+		/^[a-z-]+: ## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)

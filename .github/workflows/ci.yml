@@ -20,4 +20,6 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+          # `make upgrade` builds an earlier commit.
+          fetch-depth: 0
       - run: make ci

@@ -11,7 +11,7 @@ permissions:
 jobs:
   full:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 360
     # The checks install Debian's packages and create network namespaces.
     container:
       image: rust:1.95-bookworm
@@ -20,4 +20,6 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+          # `make upgrade` builds an earlier commit.
+          fetch-depth: 0
       - run: make test-full

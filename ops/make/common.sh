@@ -15,6 +15,12 @@ die() {
     printf 'error: %s\n' "$*" >&2
     exit 1
 }
+# cannot_run REASON: this machine lacks something that no script can install. A target that runs
+# several others lists the reason at its end.
+cannot_run() {
+    echo "$*" >"${REASON_FILE:-/dev/null}"
+    die "$@"
+}
 # Without this, `set -e` would end a script in silence at a command that prints no error.
 report_failure() {
     [ "$BASH_SUBSHELL" != 0 ] ||
@@ -41,7 +47,7 @@ as_root() {
     elif have sudo; then
         sudo "$@"
     else
-        die "this needs root, and there is no sudo; as root, run: $*"
+        cannot_run "this needs root, and there is no sudo; as root, run: $*"
     fi
 }
 
@@ -231,19 +237,15 @@ install_programs() {
     done
 }
 
-is_full_tier() { [ "${SWEEPS:-}" = full ]; }
-
-# skipped_tests: prints the names of the slow tests, unless the caller has asked for them.
-skipped_tests() {
-    is_full_tier || [ -n "${TESTS:-}" ] || grep '^[a-z]' "$root/tests/slow.txt"
+skip_optimising_unit_tests() {
+    export RUSTC_WRAPPER=${RUSTC_WRAPPER:-$root/ops/make/test/rustc-for-tests.sh}
 }
 
 # run_tests CARGO_OPTION... -- TEST_OPTION...: most tests of real processes wait, so more run at
 # once than there are cores. cargo-nextest is optional: it overlaps the test binaries, and
 # ends a test that hangs.
 run_tests() {
-    local threads=${THREADS:-$(($(nproc) + 6))} name
-    while read -r name; do set -- "$@" --skip "$name"; done < <(skipped_tests)
+    local threads=${THREADS:-$(($(nproc) + 6))}
     if cargo nextest --version >/dev/null 2>&1; then
         cargo nextest run --test-threads "$threads" --locked --no-fail-fast \
             "${without_jemalloc[@]}" "$@"
@@ -257,7 +259,8 @@ need_kubernetes() {
     local place=$target/kubernetes/programs
     PATH="$place/bin:$PATH"
     [ ! -x "$place/bin/kubelet" ] || return 0
-    have micromamba || die "please install micromamba: Debian packages neither Kubernetes nor Helm"
+    have micromamba ||
+        cannot_run "please install micromamba: Debian packages neither Kubernetes nor Helm"
     micromamba create --quiet --yes --prefix "$place" --channel conda-forge \
         kubernetes-{server,node,client}=1.34.3 kubernetes-helm
 }
@@ -270,7 +273,7 @@ has_faketime() { compgen -G '/usr/lib/*/faketime' >/dev/null; }
 # need_namespaces: the tools with which tests create hosts.
 need_namespaces() {
     PATH="$PATH:/usr/sbin:/sbin"
-    has_namespaces || die "this user cannot create network namespaces: run this as root"
+    has_namespaces || cannot_run "this user cannot create network namespaces: run this as root"
     local missing=()
     have ip || missing+=(iproute2)
     have nft || missing+=(nftables)

@@ -1,8 +1,8 @@
 //! Tests of the programs as real processes. They share one binary, because each binary compiles
 //! and links much of the same code again.
 //!
-//! A test that needs another program, such as etcd or a browser, is marked `#[ignore = "needs …"]`.
-//! `make test-system` provides those programs and runs those tests.
+//! A test that needs another program, such as etcd or a browser, is marked `#[ignore = "needs …"]`,
+//! and a slow one `#[ignore = "slow"]`. `make test-system` and CI's shares run those.
 
 #[path = "../support/mod.rs"]
 mod support;

@@ -17,7 +17,8 @@ need_wasm_target() {
     has_wasm_target && return
     if [ ! -d "$toolchain" ]; then
         have rustup && rustup target add "$wasm" 2>/dev/null && return
-        have micromamba || die "please run \`rustup target add $wasm\`, or install micromamba"
+        have micromamba ||
+            cannot_run "please run \`rustup target add $wasm\`, or install micromamba"
         say "installing a Rust for WebAssembly"
         micromamba create --quiet --yes --prefix "$toolchain" --channel conda-forge \
             rust=1.96.0 "rust-std-$wasm=1.96.0"

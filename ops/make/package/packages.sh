@@ -11,7 +11,7 @@ have python3 || apt_install python3
 # src/net/resolver.rs uses the lookups in files and in DNS, which were modules before.
 glibc=$(getconf GNU_LIBC_VERSION)
 dpkg --compare-versions "${glibc#glibc }" ge 2.34 ||
-    die "static programs need glibc 2.34 or later, and this system has $glibc: use Debian 12"
+    cannot_run "static programs need glibc 2.34 or later, and this is $glibc: use Debian 12"
 profile=${PROFILE:-release}
 [ "$profile" != release ] || PGO=${PGO:-1}
 version=$(cargo pkgid --locked kvraft | sed 's/.*[#@]//')
@@ -90,7 +90,8 @@ cp "$target"/package/*-"$version".crate "$out/crates"
 ls "$out"
 
 [ "${TESTS:-}" != none ] || exit 0
-[ "$(id -u)" = 0 ] || die "the tests install the Debian package in a namespace, and need root"
+[ "$(id -u)" = 0 ] ||
+    cannot_run "the tests install the Debian package in a namespace, and need root"
 
 say "the recipes, with the wheel"
 WHEEL=$(echo "$out"/*.whl) bash ops/make/test/recipes.sh

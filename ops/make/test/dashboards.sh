@@ -16,5 +16,4 @@ cp tests/grafana_display/{display.js,tsconfig.json} "$target/grafana_display/"
 node "$place/node_modules/typescript/bin/tsc" --project "$target/grafana_display"
 
 # `make grafana` needs Docker, but its checker can be tested without.
-is_full_tier || exit 0
 TESTS=checker bash ops/make/test/grafana.sh

@@ -68,7 +68,7 @@ if [ "${TESTS:-}" = checker ]; then
     exit
 fi
 if ! docker info >/dev/null || ! docker compose version; then
-    die "this needs a running Docker with Compose; \`make grafana TESTS=checker\` does not"
+    cannot_run "this needs a running Docker with Compose; \`make grafana TESTS=checker\` does not"
 fi
 step "the checker" test_checker
 have curl || apt_install curl

@@ -26,5 +26,4 @@ export bin
 # shellcheck disable=SC2016,SC2086
 python3 -B tests/hosts/list_tests.py test_hosts test_bad_input test_commands test_generations \
     test_slow_links test_service test_certificates test_runbooks ${TESTS:-} |
-    grep -vxFf <(skipped_tests) |
     xargs -r -n 1 -P "${THREADS:-$(($(nproc) + 4))}" bash -c 'run_one "$0"'

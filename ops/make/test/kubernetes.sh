@@ -4,7 +4,7 @@
 # shellcheck source=ops/make/common.sh
 . "$(dirname "$0")/../common.sh"
 
-[ "$(id -u)" = 0 ] || die "the kubelet needs root"
+[ "$(id -u)" = 0 ] || cannot_run "the kubelet needs root"
 need_namespaces
 place=$target/kubernetes
 PATH="$place/python/bin:$place/debian/usr/bin:$place/debian/usr/sbin:$PATH"

@@ -28,14 +28,10 @@ for _ in $(seq "${ROUNDS:-1}"); do
     venv/bin/pytest recipes.py
     PATH=$place/venv/bin:$PATH kvctl cluster run -- timeout 120 node recipes.js
 done
-mapfile -t skipped < <(skipped_tests)
-PATH=$place/venv/bin:$PATH pytest --ignore suite "${skipped[@]/#/--deselect=}"
+PATH=$place/venv/bin:$PATH pytest --ignore suite
 venv/bin/python "$root/tests/released/5bed07a/python_api.py"
 
-# Compiling etcd's Go client takes most of a minute.
-if is_full_tier; then
-    have go || apt_install golang-go
-    [ -d /usr/share/gocode/src/go.etcd.io/etcd/clientv3 ] || apt_install golang-etcd-server-dev
-    GO111MODULE=off GOPATH=/usr/share/gocode PATH=$place/venv/bin:$PATH \
-        kvctl cluster run -- go test -count=1 recipes_test.go
-fi
+have go || apt_install golang-go
+[ -d /usr/share/gocode/src/go.etcd.io/etcd/clientv3 ] || apt_install golang-etcd-server-dev
+GO111MODULE=off GOPATH=/usr/share/gocode PATH=$place/venv/bin:$PATH \
+    kvctl cluster run -- go test -count=1 recipes_test.go

@@ -10,7 +10,8 @@ rounds=${ROUNDS:-5}
 busy=${BUSY:-$(nproc)}
 [[ $rounds =~ ^[1-9][0-9]*$ && $busy =~ ^[0-9]+$ ]] ||
     die "ROUNDS must be a number from 1, and BUSY one from 0"
-step "build" cargo test --locked --package kvraft "${without_jemalloc[@]}" --test live --no-run
+step "build" cargo test --locked --package kvraft "${without_jemalloc[@]}" \
+    --test live --test scripts --no-run
 
 for _ in $(seq "$busy"); do
     # The loop ends with this script, even if that is killed.
@@ -20,5 +21,5 @@ for round in $(seq "$rounds"); do
     # tests/support/first_leader.rs explains this variable.
     export FIRST_LEADER=$round
     step "round $round of $rounds, FIRST_LEADER=$round" \
-        run_tests --package kvraft --test live -- "${filters[@]}"
+        run_tests --package kvraft --test live --test scripts -- "${filters[@]}"
 done

@@ -1,8 +1,13 @@
 #!/usr/bin/env bash
-# make test-system: the tests that need etcd, Prometheus, a browser, namespaces or other languages.
-# TESTS="alerts::" runs only the Rust tests whose name contains one of the words.
+# make test-system: the Rust tests and scripts that `make test` omits, because they are slow or need
+# other programs. TESTS="alerts::" runs only those whose name contains one of the words.
+#
+# With the number of a share as its argument, it runs all Rust tests of that share. That includes
+# those of `make test`, because any of them may be a sweep.
 # shellcheck source=ops/make/common.sh
 . "$(dirname "$0")/../common.sh"
+# shellcheck source=ops/make/test/shares.sh
+. ops/make/test/shares.sh
 
 # Installs what is missing, or lists all of it if that is impossible.
 provide_tools() {
@@ -39,19 +44,33 @@ provide_tools() {
     wait "$library"
 }
 
+each_test_program() {
+    cargo test --locked --workspace "${without_jemalloc[@]}" --tests -- "$@" 2>/dev/null
+}
+
+# list_tests TEST_OPTION...
+list_tests() { each_test_program --list "$@" | sed -n 's/: test$//p' | sort -u; }
+
+# Prints the tests with `#[ignore = "on request: …"]`. Only a run that skips them shows the reason.
+tests_on_request() {
+    local ignored
+    mapfile -t ignored < <(list_tests --ignored)
+    each_test_program --exact "${ignored[@]}" |
+        sed -n 's/^test \([^ ]*\) .* ignored, on request.*/\1/p' | sort -u
+}
+
 need_build_tools
+skip_optimising_unit_tests
 step "tools" provide_tools
-read -ra filters <<<"${TESTS:-}"
-# The two skipped modules are tools that measure the console and take its pictures.
-step "etcd, Prometheus, browser and terminal" run_tests --package kvraft --test live -- --ignored \
-    --skip console::performance:: --skip console::pictures:: "${filters[@]}"
-[ ${#filters[@]} = 0 ] || exit 0
-step "several hosts" bash ops/make/test/hosts.sh
-step "dashboards" bash ops/make/test/dashboards.sh
-step "other languages' clients" bash ops/make/test/clients.sh
-step "recipes for applications" bash ops/make/test/recipes.sh
-# Each of the remaining steps needs a build of its own.
-is_full_tier || exit 0
-step "the lessons' playable file" bash ops/make/package/lessons.sh
-# This step is last because it leaves programs with other features behind.
-step "OpenTelemetry" bash ops/make/test/otel.sh
+step "build" cargo test --locked --workspace "${without_jemalloc[@]}" --tests --no-run
+if [ $# = 1 ]; then
+    selected=$(list_tests | in_share "$1")
+else
+    read -ra filters <<<"${TESTS:-}"
+    selected=$(list_tests --ignored "${filters[@]}")
+fi
+[ -n "$selected" ] || die "no test matches \`${TESTS:-}\`; \`make test\` has the quick ones"
+on_request=$(tests_on_request)
+mapfile -t names < <(comm -23 <(echo "$selected") <(echo "$on_request"))
+[ ${#names[@]} != 0 ] || die "these tests run only on request; their \`#[ignore]\` says how"
+step "tests" run_tests --workspace --tests -- --include-ignored --exact "${names[@]}"

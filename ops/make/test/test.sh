@@ -22,7 +22,7 @@ packages_with_examples() {
 }
 
 need_build_tools
-export RUSTC_WRAPPER=${RUSTC_WRAPPER:-$root/ops/make/test/rustc-for-tests.sh}
+skip_optimising_unit_tests
 read -ra filters <<<"${TESTS:-}"
 
 if [ -n "${CRATE:-}" ]; then

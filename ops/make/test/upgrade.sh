@@ -5,7 +5,8 @@
 # shellcheck source=ops/make/common.sh
 . "$(dirname "$0")/../common.sh"
 
-release=${RELEASE:-271d8ce}
+latest_release=271d8ce
+release=${RELEASE:-$latest_release}
 case $release in
 030d7f8*) RELEASED_VERSION=4 ;;
 808c060* | 5bed07a* | 504835f*) RELEASED_VERSION=6 ;;
@@ -27,15 +28,27 @@ finish() {
 }
 trap finish EXIT
 
+# Cargo takes one source tree's crates for another's if their versions are equal. Only the latest
+# release therefore shares this version's compiled dependencies.
+build_release() (
+    version=$(manifest_value version)
+    cd "$place/source" || exit
+    options=()
+    if [[ $release = "$latest_release"* && $(manifest_value version) != "$version" ]]; then
+        export CARGO_BUILD_BUILD_DIR=$target
+        options=(--package kvraft "${without_jemalloc[@]}" --example test_cluster)
+    fi
+    CARGO_TARGET_DIR=$target/released/$release cargo build --locked --bins "${options[@]}"
+)
+
 if [ -n "${RELEASE_PROGRAMS:-}" ]; then
     install_programs "$RELEASE_PROGRAMS" "$old"
 else
     say "building $release"
     [[ $release != 030d7f8* ]] || have capnp || apt_install capnproto
     git worktree add --quiet --detach "$place/source" "$release" ||
-        die "the commit $release is not in this clone: fetch the whole history"
-    # A directory of its own: in a common one, cargo takes one version's programs for the other's.
-    (cd "$place/source" && CARGO_TARGET_DIR=$target/released/$release cargo build --locked --bins)
+        cannot_run "the commit $release is not in this clone: fetch the whole history"
+    build_release
     install_programs "$target/released/$release/debug" "$old"
 fi
 say "building this version"

@@ -10,7 +10,7 @@ macro_rules! full {
     ($($name:ident: $bounds:expr;)*) => {
         $(
             #[test]
-            #[ignore = "takes minutes: make soak"]
+            #[ignore = "on request: make soak"]
             fn $name() {
                 holds($bounds);
             }

@@ -62,14 +62,14 @@ fn mutant_figure_8_from_its_middle() {
 
 /// The complete figure 8, from an empty log.
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "on request: make soak"]
 fn full_mutant_figure_8() {
     assert_violates(Bug::CommitOldTerm, "Leader Completeness", figure_8(4, 1, None));
 }
 
 /// The bug needs three elections in one term, a lost message and a retry.
 #[test]
-#[ignore = "takes minutes in the quick build: make soak"]
+#[ignore = "on request: make soak"]
 fn full_mutant_step_down_clears_vote() {
     assert_violates(Bug::StepDownClearsVote, "Election Safety", pre_vote(3, 0, 1, 1));
 }

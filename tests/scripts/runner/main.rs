@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::thread;
 
+use clap::{ArgAction, CommandFactory, FromArgMatches};
 use libtest_mimic::{Arguments, Trial};
 
 use script::Script;
@@ -32,7 +33,24 @@ fn main() -> ExitCode {
     let directory = Path::new(ROOT).join("tests/scripts");
     let mut trials = [self_test::trials(), manual::trials()].into_iter().flatten().collect();
     add_trials(&mut trials, &directory, "scripts");
-    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+    run_selected(trials)
+}
+
+/// Adds what Rust's own harness has and the library lacks: several filters, and a variable for the
+/// number of threads.
+fn run_selected(mut trials: Vec<Trial>) -> ExitCode {
+    let matches = Arguments::command()
+        .mut_arg("filter", |filter| filter.action(ArgAction::Append))
+        .mut_arg("test_threads", |threads| threads.env("RUST_TEST_THREADS"))
+        .get_matches();
+    let arguments = Arguments { filter: None, ..Arguments::from_arg_matches(&matches).unwrap() };
+    if let Some(filters) = matches.get_many::<String>("filter") {
+        let selects = |filter: &str, name: &str| {
+            if arguments.exact { name == filter } else { name.contains(filter) }
+        };
+        trials.retain(|trial| filters.clone().any(|filter| selects(filter, trial.name())));
+    }
+    libtest_mimic::run(&arguments, trials).exit_code()
 }
 
 fn add_trials(trials: &mut Vec<Trial>, directory: &Path, prefix: &str) {

@@ -1,8 +1,8 @@
 //! Runs the `console` blocks of the README and the tour as they are written.
 //!
 //! A page differs from a script in what a reader needs. It shows both outputs together, and an
-//! error implies a failure. It also shows real numbers instead of `[n]`. So times, sizes and ports
-//! match any others, and so do all numbers of a block that is marked `console numbers-vary`.
+//! error implies a failure. It also shows the numbers of one run, with its leaders, ports and
+//! times. So every number except 0 counts as `[n]`, and the units of times and sizes may differ.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use libtest_mimic::Trial;
-use regex::Regex;
+use regex::{Captures, Regex};
 
 use crate::script::Step;
 use crate::shell::Shell;
@@ -21,12 +21,7 @@ use crate::{ROOT, run, trial};
 static STYLE: LazyLock<Regex> = LazyLock::new(|| Regex::new("\x1b\\[[0-9;]*m").unwrap());
 static NUMBER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\d+([.,]\d+)*").unwrap());
 static MEASUREMENT: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"\d+([.,]\d+)* ?(µs|ms|s|B|KiB|MiB)\b|127\.0\.0\.1:\d+").unwrap());
-
-struct Example {
-    step: Step,
-    do_numbers_vary: bool,
-}
+    LazyLock::new(|| Regex::new(r"\d+([.,]\d+)* ?(µs|ms|s|B|KiB|MiB)\b").unwrap());
 
 /// The pages need make, Prometheus, etcd and etcdctl.
 pub fn trials() -> Vec<Trial> {
@@ -35,30 +30,32 @@ pub fn trials() -> Vec<Trial> {
     [readme, tour].map(|it| it.with_ignored_flag(true)).into()
 }
 
-fn normalize(text: &str, do_numbers_vary: bool) -> String {
-    let text = STYLE.replace_all(text, "").replace('\t', " ");
-    let text = MEASUREMENT.replace_all(&text, "0");
-    if do_numbers_vary { NUMBER.replace_all(&text, "0").into_owned() } else { text.into_owned() }
+fn normalize(text: &str) -> String {
+    MEASUREMENT.replace_all(&STYLE.replace_all(text, ""), "1").replace('\t', " ")
 }
 
-fn examples(text: &str) -> Vec<Example> {
-    let mut examples: Vec<Example> = Vec::new();
+fn as_pattern(line: &str) -> String {
+    let generalize = |number: &Captures| if &number[0] == "0" { "0" } else { "[n]" };
+    NUMBER.replace_all(&normalize(line), generalize).into_owned()
+}
+
+fn steps(text: &str) -> Vec<Step> {
+    let mut steps = Vec::new();
     let mut lines = (1..).zip(text.lines());
-    while let Some(mark) = lines.find_map(|(_, line)| line.strip_prefix("```console")) {
-        let do_numbers_vary = mark == " numbers-vary";
+    while lines.any(|(_, line)| line == "```console") {
         for (number, line) in lines.by_ref().take_while(|(_, line)| *line != "```") {
             if let Some(command) = line.strip_prefix("$ ") {
-                examples.push(Example { step: step(command, number), do_numbers_vary });
+                steps.push(step(command, number));
             } else if !line.trim().is_empty() {
-                let step = &mut examples.last_mut().unwrap().step;
-                step.out.as_mut().unwrap().push(normalize(line, do_numbers_vary));
+                let step = steps.last_mut().unwrap();
+                step.out.get_or_insert_default().push(as_pattern(line));
                 if line.contains("error:") && step.exit_code == 0 {
                     step.command.insert_str(0, "! ");
                 }
             }
         }
     }
-    examples
+    steps
 }
 
 fn step(command: &str, line: usize) -> Step {
@@ -95,16 +92,12 @@ fn shell_in_clone(home: &Home) -> Shell {
 
 fn follow(page: &str, at_least: usize) -> Result<(), String> {
     let page = Path::new(ROOT).join(page);
-    let examples = examples(&fs::read_to_string(&page).unwrap());
-    assert!(examples.len() >= at_least, "the page has {} commands", examples.len());
+    let steps = steps(&fs::read_to_string(&page).unwrap());
+    assert!(steps.len() >= at_least, "the page has {} commands", steps.len());
     // The commands have their default timings, which assume an otherwise idle machine.
     node_limit::reserve_all();
     let home = Home::with_default_timings();
     let mut shell = shell_in_clone(&home);
-    let mut mismatches = Vec::new();
-    for Example { step, do_numbers_vary } in examples {
-        let result = run::run_step(&mut shell, &step, |text| normalize(text, do_numbers_vary));
-        mismatches.extend(result.err().map(|it| *it));
-    }
-    run::report(&page, &mismatches)
+    let result = steps.iter().try_for_each(|step| run::run_step(&mut shell, step, normalize));
+    result.or_else(|mismatch| run::report(&page, &[*mismatch]))
 }

@@ -119,9 +119,9 @@ fn expect_refusal(shell: &mut Shell, step: &Step, kind: Kind) -> Result<(), Box<
         Kind::Local => &["--consensus bft", "--engine etcd", "TLS"],
         Kind::Tls => &["--consensus bft", "--engine etcd", "uses TCP"],
         Kind::Byzantine => &["Byzantine"],
-        Kind::Standalone => &["supervisor", "standalone", "--peers", "ignores KVRAFT_ENDPOINTS"],
+        Kind::Standalone => &["on this machine", "for clusters on other machines"],
         Kind::Etcd => &["engine etcd", "an etcd"],
-        Kind::ExternalEtcd => &["supervisor", "an etcd", "ignores KVRAFT_ENDPOINTS"],
+        Kind::ExternalEtcd => &["on this machine", "an etcd"],
     };
     shell.begin(&step.command);
     let actual = shell.finish();
