@@ -15,8 +15,9 @@ use kvraft::replica::Consistency;
 use kvraft::testing::{Cluster, TIMEOUT};
 use kvraft::types::NodeId;
 
-use super::support::{Metrics, all, assert_fully_healed, scrape};
+use super::support::{Metrics, all, assert_fully_healed};
 use crate::support::TestCluster;
+use crate::support::http::scrape;
 use crate::support::library_cluster::{start_cluster, start_cluster_with};
 use crate::support::wait::wait_until;
 
@@ -296,7 +297,7 @@ fn a_flapping_fault_comes_and_goes() {
         })
         .unwrap();
     let first = cluster.status().unwrap().node(NodeId(1)).unwrap().http;
-    let is_cut = || scrape(first).contains("kvraft_link_fault_active{peer=\"2\"} 1");
+    let is_cut = || scrape(&first.to_string()).contains("kvraft_link_fault_active{peer=\"2\"} 1");
     for _ in 0..2 {
         wait_until("it is cut", is_cut);
         wait_until("it is intact", || !is_cut());
@@ -318,14 +319,24 @@ fn cluster_down_removes_all_faults() {
 }
 
 #[test]
-fn impossible_parameters_are_refused_with_a_suggestion_that_works() {
+fn heal_counts_only_the_entries_that_were_committed_during_the_fault() {
     let cluster = TestCluster::local(3);
-    let refusal = cluster.fails(2, "chaos loss 90% --burst 2");
-    assert!(refusal.contains("use `--burst 9`, or `loss 66.6%`"), "{refusal}");
-    let refusal = cluster.fails(2, "chaos delay 1ms --jitter 5ms");
-    assert!(refusal.contains("use a delay of 5ms"), "{refusal}");
-    cluster.ok("chaos delay 5ms --jitter 5ms");
-    cluster.ok("chaos loss 90% --burst 9");
+    let committed = || {
+        let healed = &cluster.json("heal")["healed"][0];
+        let index = |moment: &str| healed[moment]["commit_index"].as_u64().unwrap();
+        index("at_end") - index("at_begin")
+    };
+    cluster.ok("chaos delay 1ms");
+    cluster.ok("put k v");
+    assert!(committed() >= 1, "a put just before the end counts");
+
+    let load = cluster.spawn("bench --clients 1 --duration 100s");
+    wait_until("the load has not begun", || {
+        cluster.status()["nodes"][0]["report"]["keys"].as_u64() > Some(20)
+    });
+    cluster.enforce(|| drop(cluster.ok("chaos partition 1/2/3")));
+    drop(load);
+    assert!(committed() <= 1, "only the write in flight may count");
 }
 
 #[test]

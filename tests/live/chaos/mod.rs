@@ -6,7 +6,6 @@
 mod clocks;
 mod disks;
 mod links;
-mod overlap;
 mod pause;
 mod processes;
 mod slowness;

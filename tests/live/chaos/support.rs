@@ -1,14 +1,13 @@
 //! Helpers that inspect a cluster before, during and after a fault.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
 
 use kvraft::chaos::{FaultSpec, NodeFault, NodeSelector};
 use kvraft::control::State;
-use kvraft::testing::{Cluster, TIMEOUT};
+use kvraft::testing::Cluster;
 use kvraft::types::NodeId;
 
+use crate::support::http::scrape;
 use crate::support::wait::wait_until;
 
 pub type DirectedLink = (NodeId, NodeId);
@@ -16,19 +15,10 @@ pub type DirectedLink = (NodeId, NodeId);
 /// Metrics of each node, for inspecting its links.
 pub struct Metrics(BTreeMap<NodeId, String>);
 
-pub fn scrape(address: SocketAddr) -> String {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
-    let mut text = String::new();
-    stream.read_to_string(&mut text).unwrap();
-    text
-}
-
 impl Metrics {
     pub fn of(cluster: &Cluster) -> Metrics {
         let nodes = cluster.status().unwrap().nodes;
-        Metrics(nodes.iter().map(|node| (node.node, scrape(node.http))).collect())
+        Metrics(nodes.iter().map(|node| (node.node, scrape(&node.http.to_string()))).collect())
     }
 
     /// Returns the links that have an active fault.

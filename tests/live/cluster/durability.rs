@@ -11,7 +11,7 @@ use kvraft::testing::Cluster;
 use kvraft::types::Random;
 
 use crate::support::library_cluster::start_cluster_with;
-use crate::support::wait::wait_until;
+use crate::support::{block_on, wait_until};
 
 /// Number of concurrent writers.
 const WRITERS: u64 = 32;
@@ -25,8 +25,7 @@ struct Round {
 
 /// Writes with many clients until the round is over. Returns all acknowledged writes.
 fn write(endpoints: &[Address], number: u64, round: &Round) -> BTreeMap<String, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    tokio::task::LocalSet::new().block_on(&runtime, async {
+    block_on(async {
         let client = Client::connect(endpoints, Options::default()).await.unwrap();
         let writer = async |writer: u64| {
             let mut mine = BTreeMap::new();

@@ -8,6 +8,9 @@ use kvraft::supervisor::{leak_check, process};
 use kvraft::testing::Cluster;
 use kvraft::types::NodeId;
 
+use super::supervisor::processes;
+use crate::support::background::kill_process;
+
 #[test]
 fn data_survives_a_leader_crash_and_down_removes_everything() {
     let cluster = Cluster::start(3).unwrap();
@@ -31,6 +34,7 @@ fn data_survives_a_leader_crash_and_down_removes_everything() {
 fn a_new_supervisor_adopts_nodes_without_interrupting_them() {
     let cluster = Cluster::builder(3).transport(Transport::Tcp).start().unwrap();
     let before = cluster.status().unwrap();
+    assert_eq!(before.nodes.iter().filter_map(|node| node.pid).count(), 3);
     cluster.kill_supervisor().unwrap();
     cluster.put("while", "unsupervised").unwrap();
     let after = cluster.wait_ready().unwrap();
@@ -40,7 +44,22 @@ fn a_new_supervisor_adopts_nodes_without_interrupting_them() {
         assert_eq!((before.pid, &before.client), (after.pid, &after.client));
         assert!(after.adopted);
     }
-    cluster.down().unwrap();
+
+    // An adopted node is monitored like a child, except that its exit status is unknown.
+    let killed = before.nodes[0].pid.unwrap();
+    kill_process(&killed.into());
+    let status = cluster.wait_until("node 1 is back", |status| {
+        status.nodes[0].state == State::Running && status.nodes[0].pid != Some(killed)
+    });
+    let node = &status.unwrap().nodes[0];
+    assert_eq!(node.last_exit.as_deref(), Some("unknown"));
+    assert_eq!((node.restarts, node.adopted), (1, false));
+
+    let directory = cluster.directory().clone();
+    let stopped = cluster.down().unwrap().stopped;
+    assert!(stopped.iter().all(|it| it.how == "stopped"), "{stopped:?}");
+    assert!(leak_check::find_leaks(&directory).unwrap().is_clean());
+    assert!(processes(&directory).is_empty());
 }
 
 #[test]

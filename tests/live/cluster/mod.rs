@@ -3,12 +3,10 @@
 mod accidents;
 mod byzantine;
 mod durability;
-mod edited_settings;
 mod failed_replacements;
 mod file_accidents;
 mod interrupted_test;
 mod library;
 mod lifecycle;
 mod membership;
-mod newcomers;
 mod supervisor;

@@ -1,116 +1,69 @@
 //! Recoveries, restores and removals of standalone nodes, in the orders that operators use.
 
-use std::collections::BTreeMap;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read};
 use std::net::TcpStream;
 
-use crate::support::standalone_node::{
-    CLIENT_PORT, HTTP_PORT, PEER_PORT, StandaloneNode, new_host,
-};
-use crate::support::wait::wait_until;
-use crate::support::{CommandOutput, Home};
+use crate::support::http::{HttpClient, HttpResponse};
+use crate::support::{Caller, CommandOutput, Kind, TestCluster, wait_until};
 
-/// Three hosts, numbered from 0.
-struct Hosts {
-    running: BTreeMap<usize, StandaloneNode>,
-    home: Home,
-    names: [String; 3],
+/// Starts three hosts on which `k` is `old`, and saves a backup of them.
+fn cluster_with_backup() -> TestCluster {
+    let cluster = TestCluster::start(Kind::Standalone, 3);
+    cluster.eventually_ok("put k old");
+    wait_for_value(&cluster, &[1, 2, 3], "old");
+    cluster.at(1).ok(&["snapshot", "save", &cluster.file("backup.snap")]);
+    cluster
 }
 
-impl Hosts {
-    /// Starts a cluster in which `k` is `old`, and saves a backup of it.
-    fn new() -> Hosts {
-        let mut names = [(); 3].map(|()| new_host());
-        names.sort();
-        let mut hosts = Hosts { running: BTreeMap::new(), home: Home::new(), names };
-        hosts.start(&[0, 1, 2]);
-        hosts.put(0, "old");
-        hosts.wait_for(&[0, 1, 2], "old");
-        let saved = hosts.on(0, &["snapshot", "save", &hosts.path("backup.snap")]);
-        assert_eq!(saved.code, 0, "{}", saved.err);
-        hosts
-    }
+fn start(cluster: &mut TestCluster, hosts: &[u64]) {
+    hosts.iter().for_each(|host| cluster.host(*host).start());
+}
 
-    fn peer(&self, at: usize) -> String {
-        format!("{}:{PEER_PORT}", self.names[at])
-    }
+fn stop(cluster: &mut TestCluster, hosts: &[u64]) {
+    hosts.iter().for_each(|host| cluster.host(*host).kill());
+}
 
-    fn path(&self, name: &str) -> String {
-        self.home.path().join(name).display().to_string()
-    }
+fn wipe(cluster: &mut TestCluster, hosts: &[u64]) {
+    stop(cluster, hosts);
+    hosts.iter().for_each(|host| std::fs::remove_dir_all(cluster.node_directory(*host)).unwrap());
+}
 
-    fn start(&mut self, hosts: &[usize]) {
-        self.start_listing(hosts, &[0, 1, 2]);
-    }
+/// Stops host 1, after which the others acknowledge that `k` is `new`.
+fn leave_behind(cluster: &mut TestCluster) {
+    cluster.host(1).kill();
+    cluster.at(2).eventually_ok("put k new");
+}
 
-    fn start_listing(&mut self, hosts: &[usize], listed: &[usize]) {
-        let peers = listed.iter().map(|at| self.peer(*at)).collect::<Vec<_>>().join(",");
-        for at in hosts {
-            let node = StandaloneNode::start(&self.home, &self.names[*at], &["--peers", &peers]);
-            self.running.insert(*at, node);
-        }
-    }
+fn readiness(cluster: &TestCluster, host: u64) -> Option<HttpResponse> {
+    HttpClient::at(&cluster.hosts[host as usize - 1].http).send("GET", "/ready", "").ok()
+}
 
-    fn stop(&mut self, hosts: &[usize]) {
-        self.running.retain(|at, _| !hosts.contains(at));
-    }
+fn wait_for_reason(cluster: &TestCluster, host: u64, reason: &str) {
+    wait_until(reason, || readiness(cluster, host).is_some_and(|it| it.body.contains(reason)));
+}
 
-    fn wipe(&mut self, hosts: &[usize]) {
-        self.stop(hosts);
-        for at in hosts {
-            std::fs::remove_dir_all(self.path(&self.names[*at])).unwrap();
-        }
+/// Waits until the hosts are ready voters, and `k` has `value` on each.
+fn wait_for_value(cluster: &TestCluster, hosts: &[u64], value: &str) {
+    for &host in hosts {
+        wait_until("not ready", || readiness(cluster, host).is_some_and(|it| it.status == 200));
+        wait_until(value, || cluster.at(host).run("get k").out.trim() == value);
     }
+}
 
-    fn on(&self, at: usize, arguments: &[&str]) -> CommandOutput {
-        let endpoint = format!("{}:{CLIENT_PORT}", self.names[at]);
-        self.home.run(&[arguments, &["--endpoints", &endpoint]].concat())
-    }
+/// Returns a caller for commands that work on files.
+fn offline(cluster: &TestCluster) -> Caller {
+    cluster.without_variable("KVRAFT_ENDPOINTS").in_directory(cluster.path())
+}
 
-    fn put(&self, at: usize, value: &str) {
-        wait_until("a write succeeds", || self.on(at, &["put", "k", value]).code == 0);
-    }
+fn recover(cluster: &TestCluster, host: u64, options: &str) -> CommandOutput {
+    let data = cluster.node_directory(host);
+    offline(cluster).run(&format!("cluster recover --yes --data {} {options}", data.display()))
+}
 
-    /// Returns the answer of `/ready`, or nothing.
-    fn readiness(&self, at: usize) -> String {
-        let mut answer = String::new();
-        if let Ok(mut stream) = TcpStream::connect((&*self.names[at], HTTP_PORT)) {
-            let request = format!("GET /ready HTTP/1.0\r\nHost: {}\r\n\r\n", self.names[at]);
-            let _ = stream.write_all(request.as_bytes());
-            let _ = stream.read_to_string(&mut answer);
-        }
-        answer
-    }
-
-    fn wait_for_reason(&self, at: usize, reason: &str) {
-        wait_until(reason, || self.readiness(at).contains(reason));
-    }
-
-    /// Waits until the hosts are ready voters, and `k` has `value` on each.
-    fn wait_for(&self, hosts: &[usize], value: &str) {
-        for at in hosts {
-            self.wait_for_reason(*at, " 200 ");
-            wait_until(value, || self.on(*at, &["get", "k"]).out.trim() == value);
-        }
-    }
-
-    fn recover(&self, at: usize, options: &[&str]) -> CommandOutput {
-        let data = self.path(&self.names[at]);
-        self.home.run(&[&["cluster", "recover", "--yes", "--data", &data], options].concat())
-    }
-
-    fn restore(&self, at: usize, options: &[&str]) -> CommandOutput {
-        let (file, data, host) =
-            (self.path("backup.snap"), self.path(&self.names[at]), self.peer(at));
-        let restore = ["snapshot", "restore", &file, "--data", &data, "--host", &host];
-        self.home.run(&[&restore, options].concat())
-    }
-
-    /// Stops host 0, after which the others acknowledge that `k` is `new`.
-    fn leave_behind(&mut self) {
-        self.stop(&[0]);
-        self.put(1, "new");
-    }
+fn restore(cluster: &TestCluster, host: u64, options: &str) -> CommandOutput {
+    let host = &cluster.hosts[host as usize - 1];
+    let target = format!("--data {} --host {}", host.data.display(), host.peer);
+    offline(cluster).run(&format!("snapshot restore backup.snap {target} {options}"))
 }
 
 #[track_caller]
@@ -120,153 +73,139 @@ fn assert_says(output: CommandOutput, code: i32, text: &str) {
 
 #[test]
 fn a_recovery_replaces_a_serving_majority_only_with_force() {
-    let mut hosts = Hosts::new();
-    hosts.leave_behind();
-    assert_says(hosts.recover(0, &["--dry-run"]), 1, "--force");
-    assert_says(hosts.recover(0, &[]), 1, "nothing was changed");
-    hosts.stop(&[2]);
-    assert_says(hosts.recover(0, &[]), 1, "quorum");
-    hosts.start(&[2]);
-    hosts.wait_for(&[1, 2], "new");
-    let forced = hosts.recover(0, &["--force"]);
+    let mut cluster = cluster_with_backup();
+    leave_behind(&mut cluster);
+    assert_says(recover(&cluster, 1, "--dry-run"), 1, "--force");
+    assert_says(recover(&cluster, 1, ""), 1, "nothing was changed");
+    stop(&mut cluster, &[3]);
+    assert_says(recover(&cluster, 1, ""), 1, "quorum");
+    start(&mut cluster, &[3]);
+    wait_for_value(&cluster, &[2, 3], "new");
+    let forced = recover(&cluster, 1, "--force");
     assert!(forced.out.contains("(0 of 3)"), "no node is missing: {}", forced.out);
     assert_says(forced, 0, "will set it aside");
-    hosts.start(&[0]);
-    hosts.wait_for(&[0, 1, 2], "old");
+    start(&mut cluster, &[1]);
+    wait_for_value(&cluster, &[1, 2, 3], "old");
 }
 
 #[test]
 fn a_recovery_does_not_replace_the_newer_log_of_another_survivor() {
-    let home = Home::new();
-    let names = [(); 5].map(|()| new_host());
-    let peers = names.each_ref().map(|name| format!("{name}:{PEER_PORT}")).join(",");
-    let start = |name: &String| StandaloneNode::start(&home, name, &["--peers", &peers]);
-    let mut running = Vec::from_iter(names.iter().map(start));
-    let run_on = |at: usize, arguments: &[&str]| {
-        let endpoint = format!("{}:{CLIENT_PORT}", names[at]);
-        let arguments = [arguments, &["--endpoints", &endpoint]].concat();
-        wait_until("a request fails", || home.run(&arguments).code == 0);
-    };
-    run_on(3, &["put", "k", "old"]);
-    running.truncate(3);
-    run_on(0, &["put", "k", "new"]);
-    running.truncate(1);
+    let mut cluster = TestCluster::start(Kind::Standalone, 5);
+    cluster.at(4).eventually_ok("put k old");
+    stop(&mut cluster, &[4, 5]);
+    cluster.at(1).eventually_ok("put k new");
     // Two of five hosts are no majority.
-    let data = home.path().join(&names[3]).display().to_string();
-    let recover = ["cluster", "recover", "--dry-run", "--data", &data];
-    let hint = format!("run this command on {}:{PEER_PORT}", names[0]);
-    wait_until("no refusal names the newer log", || home.run(&recover).err.contains(&hint));
-    home.ok(&[&recover[..], &["--force"]].concat());
+    stop(&mut cluster, &[2, 3]);
+    let hint = format!("run this command on {}", cluster.host(1).peer);
+    wait_until("no refusal names the newer log", || {
+        recover(&cluster, 4, "--dry-run").err.contains(&hint)
+    });
+    assert_eq!(recover(&cluster, 4, "--dry-run --force").code, 0);
 }
 
 #[test]
 fn a_recovered_host_joins_a_majority_that_has_returned() {
-    let mut hosts = Hosts::new();
-    hosts.leave_behind();
-    hosts.stop(&[1, 2]);
-    assert_says(hosts.recover(0, &[]), 0, "no answer from");
-    hosts.start(&[1, 2]);
-    hosts.wait_for(&[1, 2], "new");
+    let mut cluster = cluster_with_backup();
+    leave_behind(&mut cluster);
+    stop(&mut cluster, &[2, 3]);
+    assert_says(recover(&cluster, 1, ""), 0, "no answer from");
+    start(&mut cluster, &[2, 3]);
+    wait_for_value(&cluster, &[2, 3], "new");
     // The operator has taken the others for lost, and no longer lists them.
-    hosts.start_listing(&[0], &[0]);
-    let log = hosts.home.path().join(&hosts.names[0]).join("log");
-    wait_until("the recovered log is set aside", || !log.exists());
-    hosts.stop(&[0]);
-    hosts.start(&[0]);
-    hosts.wait_for(&[0, 1, 2], "new");
+    let host = cluster.host(1);
+    let all_peers = std::mem::replace(&mut host.peers, host.peer.clone());
+    host.start();
+    wait_until("the recovered log is set aside", || !host.data.join("log").exists());
+    host.peers = all_peers;
+    host.start();
+    wait_for_value(&cluster, &[1, 2, 3], "new");
 }
 
 #[test]
 fn a_restore_replaces_a_serving_majority_only_with_force() {
-    let mut hosts = Hosts::new();
-    hosts.put(0, "new");
+    let mut cluster = cluster_with_backup();
+    cluster.at(1).eventually_ok("put k new");
     // The restored node gets the id 1, which the others know from another host.
-    hosts.wipe(&[2]);
-    assert_says(hosts.restore(2, &[]), 1, "still has the data");
-    assert_says(hosts.restore(2, &["--force"]), 0, "will set it aside");
-    hosts.start(&[2]);
-    hosts.wait_for(&[0, 1, 2], "old");
+    wipe(&mut cluster, &[3]);
+    assert_says(restore(&cluster, 3, ""), 1, "still has the data");
+    assert_says(restore(&cluster, 3, "--force"), 0, "will set it aside");
+    start(&mut cluster, &[3]);
+    wait_for_value(&cluster, &[1, 2, 3], "old");
 }
 
 #[test]
 fn a_restored_host_keeps_waiting_for_a_cluster_that_it_has_seen() {
-    let mut hosts = Hosts::new();
-    hosts.leave_behind();
-    hosts.wipe(&[0]);
-    hosts.stop(&[1, 2]);
-    assert_says(hosts.restore(0, &[]), 0, "no answer from");
-    hosts.start(&[1, 2, 0]);
-    hosts.wait_for_reason(0, "still has the data");
-    hosts.stop(&[0, 1, 2]);
-    hosts.start(&[0]);
-    hosts.wait_for_reason(0, "before falling silent");
-    hosts.wipe(&[1, 2]);
-    hosts.start(&[1, 2]);
-    hosts.wait_for(&[0, 1, 2], "old");
+    let mut cluster = cluster_with_backup();
+    leave_behind(&mut cluster);
+    wipe(&mut cluster, &[1]);
+    stop(&mut cluster, &[2, 3]);
+    assert_says(restore(&cluster, 1, ""), 0, "no answer from");
+    start(&mut cluster, &[2, 3, 1]);
+    wait_for_reason(&cluster, 1, "still has the data");
+    stop(&mut cluster, &[1, 2, 3]);
+    start(&mut cluster, &[1]);
+    wait_for_reason(&cluster, 1, "before falling silent");
+    wipe(&mut cluster, &[2, 3]);
+    start(&mut cluster, &[2, 3]);
+    wait_for_value(&cluster, &[1, 2, 3], "old");
 }
 
 #[test]
 fn the_same_restore_again_is_refused_or_takes_effect() {
-    let mut hosts = Hosts::new();
-    hosts.wipe(&[0, 1, 2]);
-    assert_eq!(hosts.restore(0, &[]).code, 0);
-    hosts.start(&[0, 1, 2]);
-    hosts.wait_for(&[0, 1, 2], "old");
-    hosts.leave_behind();
-    hosts.wipe(&[0]);
-    assert_says(hosts.restore(0, &[]), 1, "would be discarded");
-    hosts.stop(&[1, 2]);
-    assert_eq!(hosts.restore(0, &[]).code, 0);
-    hosts.start(&[1, 2, 0]);
-    hosts.wait_for_reason(0, "began with the same backup");
-    hosts.wait_for(&[1, 2], "new");
-    hosts.wipe(&[0]);
-    assert_eq!(hosts.restore(0, &["--force"]).code, 0);
-    hosts.start(&[0]);
-    hosts.wait_for(&[0, 1, 2], "old");
+    let mut cluster = cluster_with_backup();
+    wipe(&mut cluster, &[1, 2, 3]);
+    assert_eq!(restore(&cluster, 1, "").code, 0);
+    start(&mut cluster, &[1, 2, 3]);
+    wait_for_value(&cluster, &[1, 2, 3], "old");
+    leave_behind(&mut cluster);
+    wipe(&mut cluster, &[1]);
+    assert_says(restore(&cluster, 1, ""), 1, "would be discarded");
+    stop(&mut cluster, &[2, 3]);
+    assert_eq!(restore(&cluster, 1, "").code, 0);
+    start(&mut cluster, &[2, 3, 1]);
+    wait_for_reason(&cluster, 1, "began with the same backup");
+    wait_for_value(&cluster, &[2, 3], "new");
+    wipe(&mut cluster, &[1]);
+    assert_eq!(restore(&cluster, 1, "--force").code, 0);
+    start(&mut cluster, &[1]);
+    wait_for_value(&cluster, &[1, 2, 3], "old");
 }
 
 #[test]
 fn a_removed_host_ends_its_watches_and_takes_no_connections() {
-    let mut hosts = Hosts::new();
-    let address = (hosts.names[2].clone(), CLIENT_PORT);
-    let (mut watch, body) =
-        (TcpStream::connect(&address).unwrap(), r#"{"create_request":{"key":"aw=="}}"#);
-    let head = format!("Host: {}\r\nContent-Length: {}", address.0, body.len());
-    write!(watch, "POST /v3/watch HTTP/1.1\r\n{head}\r\n\r\n{body}").unwrap();
-    let mut status = [0; 12];
-    watch.read_exact(&mut status).unwrap();
-    assert_eq!(&status, b"HTTP/1.1 200");
-    let retained =
-        hosts.on(2, &["member", "retain", &format!("{},{}", hosts.peer(0), hosts.peer(1))]);
-    assert_eq!(retained.code, 0, "{}", retained.err);
-    hosts.wait_for_reason(2, "joins again at its next start");
+    let mut cluster = cluster_with_backup();
+    let address = cluster.endpoint(3);
+    let request = r#"{"create_request":{"key":"aw=="}}"#;
+    let mut watch = HttpClient::at(&address).open("POST", "/v3/watch", request).unwrap();
+    assert_eq!(watch.status, 200);
+    cluster.at(3).ok(&format!("member retain {},{}", cluster.hosts[0].peer, cluster.hosts[1].peer));
+    wait_for_reason(&cluster, 3, "joins again at its next start");
     assert!(TcpStream::connect(&address).is_err());
-    watch.set_read_timeout(Some(kvraft::testing::TIMEOUT)).unwrap();
-    watch.read_to_end(&mut Vec::new()).expect("the watch ends");
-    hosts.put(0, "new");
-    hosts.stop(&[2]);
-    hosts.start(&[2]);
-    hosts.wait_for(&[2], "new");
+    let end = watch.body.read_to_end(&mut Vec::new());
+    assert!(!end.is_err_and(|error| error.kind() == ErrorKind::TimedOut), "the watch goes on");
+    cluster.at(1).eventually_ok("put k new");
+    stop(&mut cluster, &[3]);
+    start(&mut cluster, &[3]);
+    wait_for_value(&cluster, &[3], "new");
 }
 
 #[test]
 fn a_surviving_host_gives_a_backup_even_after_a_restart() {
-    let mut hosts = Hosts::new();
-    hosts.put(0, "new");
+    let mut cluster = cluster_with_backup();
+    cluster.at(1).eventually_ok("put k new");
     // A follower may pass the leader's answer on before it has applied the write itself.
-    wait_until("host 0 lacks the value", || hosts.on(0, &["get", "k", "--stale"]).out == "new\n");
-    hosts.stop(&[1, 2]);
-    let [live, logged, data] =
-        ["live.snap", "logged.snap", &hosts.names[0]].map(|it| hosts.path(it));
-    assert_says(hosts.on(0, &["snapshot", "save", &live, "--stale"]), 0, "possibly behind");
-    hosts.stop(&[0]);
-    hosts.start(&[0]);
-    hosts.wait_for_reason(0, "no leader");
-    assert_says(hosts.on(0, &["snapshot", "save", &logged, "--stale"]), 1, "--data");
-    assert_says(hosts.home.run(&["snapshot", "save", &logged, "--data", &data]), 0, "behind");
-    for (name, file) in [("live", &live), ("logged", &logged)] {
-        hosts.home.ok(&["snapshot", "restore", file, "--name", name, "-n", "1"]);
-        assert_eq!(hosts.home.ok(&["get", "k", "--name", name]), "new\n");
+    wait_until("host 1 lacks the value", || cluster.at(1).run("get k --stale").out == "new\n");
+    stop(&mut cluster, &[2, 3]);
+    let survivor = cluster.at(1).in_directory(cluster.path());
+    assert_says(survivor.run("snapshot save live.snap --stale"), 0, "possibly behind");
+    cluster.host(1).start();
+    wait_for_reason(&cluster, 1, "no leader");
+    assert_says(survivor.run("snapshot save logged.snap --stale"), 1, "--data");
+    let save = format!("snapshot save logged.snap --data {}", cluster.node_directory(1).display());
+    let caller = offline(&cluster);
+    assert_says(caller.run(&save), 0, "behind");
+    for name in ["live", "logged"] {
+        caller.ok(&format!("snapshot restore {name}.snap --name {name} -n 1"));
+        assert_eq!(caller.ok(&["get", "k", "--name", name]), "new\n");
     }
 }

@@ -9,10 +9,10 @@ use kvraft::kv::Query;
 use kvraft::replica::{Consistency, RefusalReason, Request, Response};
 use kvraft::rpc::client_messages::{MAX_REQUEST_BYTES, read_response, write_request};
 use kvraft::schema::client_capnp::{batch, client, progress};
-use nix::sys::signal::Signal;
 
-use crate::node::cluster::{Cluster, local, put};
+use super::support::{client_of, put, socket, start, start_unsupervised, with_deadline};
 use crate::support::wait::{TIMEOUT, eventually};
+use crate::support::{Home, TestCluster};
 
 type Results = BTreeMap<u32, Response>;
 
@@ -49,14 +49,12 @@ fn get(key: &'static str, consistency: Consistency) -> Request {
 
 #[test]
 fn a_slow_call_delays_no_other_and_a_bad_one_is_refused_alone() {
-    let mut cluster = Cluster::started(3);
-    local(async {
-        let node = cluster.client(1).await;
+    let home = Home::new();
+    let mut nodes = start_unsupervised(&home, 3);
+    with_deadline(async {
+        let node = client_of(&home, 1).await;
         node.put_with_retries("a", "1").await;
-        for id in [2, 3] {
-            cluster.signal(id, Signal::SIGKILL);
-            cluster.wait_for_exit(id);
-        }
+        nodes.retain(|id, _| *id == 1);
         let too_large = Request::Write { command: vec![0; MAX_REQUEST_BYTES + 1].into() };
         let malformed = Request::Write { command: "nonsense".into() };
         let slow = get("a", Consistency::Linearizable);
@@ -75,7 +73,7 @@ fn a_slow_call_delays_no_other_and_a_bad_one_is_refused_alone() {
         }
         assert!(matches!(results[&3], Response::Answer(_)), "{results:?}");
 
-        cluster.start(2);
+        nodes.insert(2, start(&home, 2));
         assert!(next(rest, &mut results).await.is_none());
         assert!(matches!(results[&0], Response::Answer(_)), "{results:?}");
     });
@@ -83,9 +81,9 @@ fn a_slow_call_delays_no_other_and_a_bad_one_is_refused_alone() {
 
 #[test]
 fn the_batches_of_a_client_that_takes_no_results_are_limited() {
-    let cluster = Cluster::started(1);
-    local(async {
-        let node = cluster.client(1).await;
+    let cluster = TestCluster::local(1);
+    with_deadline(async {
+        let node = client_of(&cluster, 1).await;
         node.put_with_retries("a", &"x".repeat(64 << 10)).await;
         let too_many = begin(&node.client, &vec![put("a", ""); 4097], &mut Results::new()).await;
         assert!(too_many.err().unwrap().extra.contains("the limit is 4096"));
@@ -101,7 +99,7 @@ fn the_batches_of_a_client_that_takes_no_results_are_limited() {
             }
             assert!(results.len() < 3, "a return has about 64 KiB");
         }
-        assert!(cluster.client(1).await.get("a").await.is_some(), "other clients are served");
+        assert!(client_of(&cluster, 1).await.get("a").await.is_some(), "other clients are served");
         drop(rests);
         let retry = async || node.execute(&reads[0], TIMEOUT).await.ok();
         let is_served = async || retry().await.filter(|it| matches!(it, Response::Answer(_)));
@@ -111,11 +109,10 @@ fn the_batches_of_a_client_that_takes_no_results_are_limited() {
 
 #[test]
 fn concurrent_calls_get_their_own_results() {
-    let cluster = Cluster::started(1);
-    local(async {
-        cluster.leader(&[1]).await;
+    let cluster = TestCluster::local(1);
+    with_deadline(async {
         let options = Options { timeout: TIMEOUT, ..Options::default() };
-        let client = Client::connect(&[cluster.address(1, "client")], options).await.unwrap();
+        let client = Client::connect(&[socket(&cluster, 1, "client")], options).await.unwrap();
         // The sizes lie on both sides of the limits of a batch and of a return.
         let value = |n: u8| Bytes::from(vec![n; 1 + 60 * usize::from(n)]);
         let puts = join_all((0..200).map(|n| client.put(vec![n], value(n)))).await;

@@ -4,29 +4,33 @@ use kvraft::client::{Client, Options};
 use kvraft::types::NodeId;
 use nix::sys::signal::Signal;
 
-use crate::node::cluster::{Cluster, local};
+use super::support::{
+    agreed_leader, config, converged, file, initialise, socket, start, with_deadline,
+};
+use crate::support::Home;
 use crate::support::wait::{TIMEOUT, eventually};
 
 #[test]
 fn followers_replace_a_killed_leader_at_once_and_tell_an_idle_client() {
-    let mut cluster = Cluster::initialised(3);
+    let home = Home::new();
+    initialise(&home, 3);
     for id in [2, 3] {
-        let mut config = cluster.config(id);
+        let mut config = config(&home, id);
         config.election_timeout_min_millis = 20 * TIMEOUT.as_millis() as u64;
         config.election_timeout_max_millis = 2 * config.election_timeout_min_millis;
-        let file = cluster.directory(id).join("node.toml");
+        let file = file(&home, id, "node.toml");
         std::fs::write(file, toml::to_string(&config).unwrap()).unwrap();
     }
-    (1..=3).for_each(|id| cluster.start(id));
-    local(async {
-        assert_eq!(cluster.leader(&[1, 2, 3]).await, 1);
+    let [first, _second, _third] = [1, 2, 3].map(|id| start(&home, id));
+    with_deadline(async {
+        assert_eq!(agreed_leader(&home, &[1, 2, 3]).await, 1);
         // This client has no connection to the leader, so it cannot notice its end.
-        let client = Client::connect(&[cluster.address(3, "client")], Options::default()).await;
+        let client = Client::connect(&[socket(&home, 3, "client")], Options::default()).await;
         let client = client.unwrap();
-        cluster.converged(&[1, 2, 3]).await;
-        cluster.signal(1, Signal::SIGKILL);
+        converged(&home, &[1, 2, 3]).await;
+        first.signal(Signal::SIGKILL);
         let successor = async || client.leader().filter(|leader| *leader != NodeId(1));
         let successor = eventually("announce a new leader", successor).await;
-        assert_eq!(cluster.leader(&[2, 3]).await, successor.0);
+        assert_eq!(agreed_leader(&home, &[2, 3]).await, successor.0);
     });
 }

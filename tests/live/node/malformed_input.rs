@@ -5,18 +5,18 @@ use kvraft::schema::peer_capnp;
 use kvraft::types::{ClusterId, NodeId, Random};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::node::cluster::{CLUSTER, Cluster, local};
+use super::support::{client_of, config, log, socket, with_deadline};
+use crate::support::TestCluster;
 
 #[test]
 fn random_bytes_on_every_socket() {
-    let cluster = Cluster::started(1);
-    local(async {
-        cluster.leader(&[1]).await;
-        let client = cluster.client(1).await;
+    let cluster = TestCluster::local(1);
+    with_deadline(async {
+        let client = client_of(&cluster, 1).await;
         client.put_with_retries("k", "v").await;
         let mut random = Random::from_seed(3);
-        for socket in ["peer", "client", "control"] {
-            let address = cluster.address(1, socket);
+        for name in ["peer", "client", "control"] {
+            let address = socket(&cluster, 1, name);
             for round in 0..100 {
                 let mut stream = connect(&address).await.unwrap();
                 let length = random.below(600) as usize;
@@ -33,24 +33,24 @@ fn random_bytes_on_every_socket() {
         }
         client.put_with_retries("k", "w").await;
         assert_eq!(client.get("k").await.as_deref(), Some("w"));
-        let complaints = cluster.log(1).matches("closed a connection").count();
+        let complaints = log(&cluster, 1).matches("closed a connection").count();
         assert!((1..10).contains(&complaints), "{complaints} lines in the log");
     });
 }
 
 #[test]
 fn batches_that_are_not_for_this_node_are_refused_and_say_why() {
-    let cluster = Cluster::started(1);
-    local(async {
-        cluster.leader(&[1]).await;
-        let stream = connect(&cluster.address(1, "peer")).await.unwrap();
+    let cluster = TestCluster::local(1);
+    with_deadline(async {
+        let stream = connect(&socket(&cluster, 1, "peer")).await.unwrap();
         let (client, _connection) =
             Connection::open::<peer_capnp::peer::Client>(stream, kvraft::rpc::Limits::default());
+        let own = config(&cluster, 1).cluster;
         let cases = [
             ((ClusterId(78), NodeId(2), NodeId(1)), "belongs to cluster 78"),
-            ((CLUSTER, NodeId(2), NodeId(3)), "this is node 1, not node 3"),
-            ((CLUSTER, NodeId(1), NodeId(1)), "another process claims to be node 1"),
-            ((CLUSTER, NodeId(0), NodeId(1)), "0 is not a valid node ID"),
+            ((own, NodeId(2), NodeId(3)), "this is node 1, not node 3"),
+            ((own, NodeId(1), NodeId(1)), "another process claims to be node 1"),
+            ((own, NodeId(0), NodeId(1)), "0 is not a valid node ID"),
         ];
         for (route, words) in cases {
             let mut call = client.deliver_request();
@@ -59,11 +59,7 @@ fn batches_that_are_not_for_this_node_are_refused_and_say_why() {
             assert!(error.contains(words), "{error}");
         }
         let mut call = client.deliver_request();
-        peer_messages::write_batch(
-            (CLUSTER, NodeId(2), NodeId(1)),
-            [].iter(),
-            call.get().init_batch(),
-        );
+        peer_messages::write_batch((own, NodeId(2), NodeId(1)), [].iter(), call.get().init_batch());
         call.send().promise.await.unwrap();
     });
 }

@@ -16,7 +16,7 @@ use kvraft::trial::{
 use kvraft::verify::{DEFAULT_MAX_STEPS, Limits};
 use tokio::task::{LocalSet, yield_now};
 
-use crate::support::{Home, TestCluster};
+use crate::support::TestCluster;
 
 fn scenario(steps: &str) -> Scenario {
     let head = "name = 'a'\nteaches = 'b'\nnodes = 3\nlasts = '1m'\nclients = ['app']";
@@ -24,8 +24,8 @@ fn scenario(steps: &str) -> Scenario {
     read(Source { name: "", text }).unwrap()
 }
 
-fn supervisor(home: &Home) -> Address {
-    ClusterDirectory::at(home.path().join("default")).unwrap().supervisor_address()
+fn supervisor(cluster: &TestCluster) -> Address {
+    ClusterDirectory::at(cluster.path().join("default")).unwrap().supervisor_address()
 }
 
 #[test]
@@ -55,21 +55,22 @@ fn newer_commands_and_workloads_are_refused_by_name() {
 
 #[tokio::test]
 async fn a_trial_runs_beside_a_scenario_and_is_judged() {
-    let home = TestCluster::local(3);
+    let cluster = TestCluster::local(3);
     let run = async {
         let options = TrialOptions {
             seed: 1,
             workload: Workload { rate: 50, ..Workload::default() },
             faults: Vec::new(),
-            supervisor: supervisor(&home),
+            supervisor: supervisor(&cluster),
             yes: false,
             history: None,
         };
         let trial = Trial::start(options).await.unwrap();
         let scenario = Arc::new(scenario("{ do = 'client cut app', for = '30s' }"));
         let clock = HistoryHandle::start(1, None);
-        let mut runner =
-            LiveScenarioRunner::start(&scenario, &supervisor(&home), false, &clock).await.unwrap();
+        let mut runner = LiveScenarioRunner::start(&scenario, &supervisor(&cluster), false, &clock)
+            .await
+            .unwrap();
         while runner.injected_faults().is_empty() && !runner.is_over() {
             runner.poll().await;
             yield_now().await;
@@ -88,20 +89,20 @@ async fn a_trial_runs_beside_a_scenario_and_is_judged() {
 
 #[tokio::test]
 async fn a_drill_returns_once_its_fault_has_begun_and_is_scored() {
-    let home = TestCluster::local(3);
+    let cluster = TestCluster::local(3);
     let options = DrillOptions {
         exercise: exercise("lost-majority").unwrap(),
         seed: 1,
         within: Duration::from_millis(200),
         patience: Duration::from_secs(120),
-        supervisor: supervisor(&home),
+        supervisor: supervisor(&cluster),
         yes: false,
         history: None,
     };
     let run = async {
         let mut drill = Drill::begin(options).await.unwrap();
         drill.notice();
-        home.ok("chaos heal");
+        cluster.ok("chaos heal");
         assert!(drill.watch().await);
         let (score, _, fault) = drill.end(true).await;
         assert!(score.noticed_seconds.unwrap() <= score.mended_seconds.unwrap(), "{score:?}");

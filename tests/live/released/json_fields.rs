@@ -65,12 +65,10 @@ fn every_released_field_is_still_printed() {
             let ready = || cluster.json("cluster status")["ready"] == true;
             wait_until("the cluster is not ready", ready);
         }
-        let line = line.replace("HOME", cluster.path().to_str().unwrap());
-        let arguments: Vec<_> = line.split_whitespace().chain(["-o", "json"]).collect();
-        let json: Value = serde_json::from_str(&cluster.ok(&arguments)).unwrap();
+        let json = cluster.json(&line.replace("HOME", cluster.path().to_str().unwrap()));
         let mut fields = BTreeSet::new();
         collect(&json, "", &mut fields);
-        found.insert(line.replace(cluster.path().to_str().unwrap(), "HOME"), fields);
+        found.insert(line.to_string(), fields);
     }
     if let Ok(release) = std::env::var("RECORD_RELEASE") {
         let text = serde_json::to_string_pretty(&found).unwrap();

@@ -9,7 +9,6 @@ mod json_fields;
 mod restored_items;
 mod schemas;
 mod stored_data;
-mod user_files;
 
 /// Programs written against the library of 030d7f8. Only their `main` functions became tests: what
 /// they import and call must stay as it is.
