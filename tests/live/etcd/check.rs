@@ -1,9 +1,8 @@
 //! etcdctl's performance check. It always takes a minute, so it runs against one node, beside other
 //! tests. Its timings therefore mean nothing here.
 
-use crate::etcd::reference::etcdctl;
-use crate::support::decode_output;
-use crate::support::etcd_client;
+use crate::support::programs::etcdctl;
+use crate::support::{decode_output, etcd_client};
 
 #[test]
 #[ignore = "needs etcdctl"]

@@ -1,14 +1,16 @@
 //! Runs etcdctl against both clusters. Its output must be the same, apart from sizes and names.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::process::{Child, Command, Output, Stdio};
-use std::sync::{LazyLock, Mutex, mpsc};
+use std::process::Command;
+use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
 
 use regex::Regex;
 
-use crate::etcd::reference::etcdctl;
-use crate::support::wait::{TIMEOUT, wait_for, wait_until};
+use super::run_with_input;
+use crate::support::caller::Words;
+use crate::support::programs::etcdctl;
+use crate::support::wait::wait_at_most;
+use crate::support::{Background, CommandOutput, wait_for, wait_until};
 
 /// An etcd and a kvraft cluster, with common names for their ids.
 pub struct ClusterPair {
@@ -25,7 +27,7 @@ pub struct Side {
 /// Result of a command, in terms common to both sides.
 #[derive(Debug, PartialEq)]
 pub struct NormalizedOutput {
-    pub code: Option<i32>,
+    pub code: i32,
     pub out: Vec<String>,
     pub err: Vec<String>,
 }
@@ -50,11 +52,11 @@ impl ClusterPair {
     }
 
     /// Runs a command against both. Returns their common result.
-    pub fn same(&self, arguments: &[&str]) -> NormalizedOutput {
+    pub fn same(&self, arguments: &str) -> NormalizedOutput {
         self.same_with(arguments, "")
     }
 
-    pub fn same_with(&self, arguments: &[&str], input: &str) -> NormalizedOutput {
+    pub fn same_with(&self, arguments: &str, input: &str) -> NormalizedOutput {
         let [theirs, ours] = self.each(|side| side.normalize(&side.run(arguments, input)));
         assert_eq!(ours, theirs, "kvraft (left) and etcd differ on {arguments:?}");
         ours
@@ -62,17 +64,11 @@ impl ClusterPair {
 
     /// Runs a command like [`ClusterPair::same`], and gives the common name `name` to the text that
     /// `pattern`'s group matches in each output.
-    pub fn same_and_alias(
-        &self,
-        name: &str,
-        pattern: &str,
-        arguments: &[&str],
-    ) -> NormalizedOutput {
+    pub fn same_and_alias(&self, name: &str, pattern: &str, arguments: &str) -> NormalizedOutput {
         let pattern = Regex::new(pattern).unwrap();
         let outputs = self.each(|side| side.run(arguments, ""));
         let ids = outputs.each_ref().map(|output| {
-            let text = String::from_utf8_lossy(&output.stdout).into_owned();
-            let found = pattern.captures(&text);
+            let found = pattern.captures(&output.out);
             let found = found.unwrap_or_else(|| panic!("{arguments:?}: {output:?}"));
             found[1].to_owned()
         });
@@ -84,11 +80,11 @@ impl ClusterPair {
 
     /// Runs a command like [`ClusterPair::same`], but compares the lines in sorted order, each
     /// converted by `words`.
-    pub fn same_after(&self, arguments: &[&str], words: impl Fn(&str) -> String) -> Vec<String> {
+    pub fn same_after(&self, arguments: &str, words: impl Fn(&str) -> String) -> Vec<String> {
         let outputs = self.each(|side| side.run(arguments, ""));
         let [theirs, ours] = [0, 1].map(|number: usize| {
             let normalized = self.sides[number].normalize(&outputs[number]);
-            assert_eq!(normalized.code, Some(0), "{arguments:?}: {:?}", outputs[number]);
+            assert_eq!(normalized.code, 0, "{arguments:?}: {:?}", outputs[number]);
             let printed = normalized.out.iter().chain(&normalized.err);
             let mut lines: Vec<String> = printed.map(|line| words(line)).collect();
             lines.sort();
@@ -100,13 +96,12 @@ impl ClusterPair {
 
     /// Runs a command against each side until it succeeds. Gives the common name `name` to the text
     /// that `pattern`'s group matches.
-    pub fn until_done(&self, arguments: &[&str], name: &str, pattern: &str) {
+    pub fn until_done(&self, arguments: &str, name: &str, pattern: &str) {
         let pattern = Regex::new(pattern).unwrap();
         let ids = self.each(|side| {
             wait_for(|| {
                 let output = side.run(arguments, "");
-                let text = String::from_utf8_lossy(&output.stdout);
-                let found = pattern.captures(&text).map(|found| found[1].to_owned());
+                let found = pattern.captures(&output.out).map(|found| found[1].to_owned());
                 found.ok_or_else(|| format!("{arguments:?}: {output:?}"))
             })
         });
@@ -117,8 +112,7 @@ impl ClusterPair {
     pub fn followers(&self) -> [String; 2] {
         self.each(|side| {
             let output = side.run("endpoint status", "");
-            let text = String::from_utf8_lossy(&output.stdout).into_owned();
-            let mut follows = text.lines().map(|line| line.split(", ").collect::<Vec<_>>());
+            let mut follows = output.out.lines().map(|line| line.split(", ").collect::<Vec<_>>());
             follows.find(|parts| parts[4] == "false").unwrap()[1].to_owned()
         })
     }
@@ -146,7 +140,7 @@ impl ClusterPair {
         &self,
         what: &str,
         seen: impl Fn(&NormalizedOutput) -> bool + Sync,
-        arguments: &[&str],
+        arguments: &str,
     ) {
         self.each(|side| wait_until(what, || seen(&side.normalize(&side.run(arguments, "")))));
     }
@@ -155,23 +149,24 @@ impl ClusterPair {
     /// then started, and its lines so far have been read.
     pub fn until_seen(&self, watch: &RunningPair<'_>, key: &str) {
         let mut number = 0;
-        wait_until(&format!("{} sees nothing", watch.what), || {
+        let value = wait_for(|| {
             number += 1;
-            let value = format!("seen {number}");
-            self.same(&["put", key, &value]);
-            let seen = watch.children.each_ref().map(|follower| {
-                let brief = Duration::from_millis(200);
-                let mut lines = std::iter::from_fn(|| follower.lines.recv_timeout(brief).ok());
-                lines.any(|line| line == value)
-            });
-            seen == [true, true]
+            let value = format!("seen-{number}");
+            self.same(&format!("put {key} {value}"));
+            wait_at_most(Duration::from_millis(200), || {
+                let is_seen = watch.children.iter().all(|child| child.output().contains(&value));
+                is_seen.then(|| value.clone()).ok_or("the watch sees nothing")
+            })
         });
+        for child in &watch.children {
+            while child.line() != value {}
+        }
     }
 
     /// Starts a long-running command against both.
-    pub fn follow(&self, arguments: &[&str]) -> RunningPair<'_> {
-        let children = self.sides.each_ref().map(|side| RunningCommand::start(side, arguments));
-        RunningPair { both: self, children, what: arguments.join(" ") }
+    pub fn follow(&self, arguments: &str) -> RunningPair<'_> {
+        let children = self.sides.each_ref().map(|side| Background::start(side.command(arguments)));
+        RunningPair { both: self, children, what: arguments.to_owned() }
     }
 }
 
@@ -189,10 +184,9 @@ impl Side {
     }
 
     /// Builds a command, with common names replaced by this side's ids.
-    fn command(&self, arguments: &[&str]) -> Command {
+    fn command(&self, arguments: &str) -> Command {
         let mut command = etcdctl(&self.addresses.join(","));
-        for argument in arguments {
-            let mut argument = (*argument).to_owned();
+        for mut argument in arguments.words() {
             for (id, name) in self.aliases.lock().unwrap().iter() {
                 argument = argument.replace(name, id);
             }
@@ -201,31 +195,17 @@ impl Side {
         command
     }
 
-    fn run(&self, arguments: &[&str], input: &str) -> Output {
-        let mut command = self.command(arguments);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().unwrap();
-        let mut stdin = child.stdin.take().unwrap();
-        let input = input.to_owned();
-        // A program that does not read its input does not matter.
-        let feed = std::thread::spawn(move || drop(stdin.write_all(input.as_bytes())));
-        let output = child.wait_with_output().unwrap();
-        feed.join().unwrap();
-        output
+    fn run(&self, arguments: &str, input: &str) -> CommandOutput {
+        run_with_input(self.command(arguments), input)
     }
 
-    fn normalize(&self, output: &Output) -> NormalizedOutput {
-        let lines = |bytes: &[u8]| {
-            let text = String::from_utf8_lossy(bytes);
+    fn normalize(&self, output: &CommandOutput) -> NormalizedOutput {
+        let lines = |text: &str| {
             // Lines of etcdctl's own log contain times.
             let lines = text.lines().filter(|line| !line.starts_with("{\"level\":"));
             lines.map(|line| self.normalize_line(line)).collect()
         };
-        NormalizedOutput {
-            code: output.status.code(),
-            out: lines(&output.stdout),
-            err: lines(&output.stderr),
-        }
+        NormalizedOutput { code: output.code, out: lines(&output.out), err: lines(&output.err) }
     }
 
     /// Replaces the parts of a line that always differ.
@@ -264,37 +244,8 @@ impl Side {
 /// Long-running command on both sides.
 pub struct RunningPair<'a> {
     both: &'a ClusterPair,
-    children: [RunningCommand; 2],
+    children: [Background; 2],
     what: String,
-}
-
-/// Process, and the lines that it prints.
-struct RunningCommand {
-    child: Child,
-    lines: mpsc::Receiver<String>,
-}
-
-impl RunningCommand {
-    fn start(side: &Side, arguments: &[&str]) -> RunningCommand {
-        let mut command = side.command(arguments);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().unwrap();
-        let (sender, lines) = mpsc::channel();
-        let out = BufReader::new(child.stdout.take().unwrap());
-        std::thread::spawn(move || {
-            for line in out.lines() {
-                let Ok(line) = line else { break };
-                if sender.send(line).is_err() {
-                    break;
-                }
-            }
-        });
-        RunningCommand { child, lines }
-    }
-
-    fn line(&self, what: &str) -> String {
-        self.lines.recv_timeout(TIMEOUT).unwrap_or_else(|_| panic!("{what} printed no more"))
-    }
 }
 
 impl RunningPair<'_> {
@@ -302,7 +253,7 @@ impl RunningPair<'_> {
     pub fn lines(&self, count: usize) -> Vec<String> {
         let [theirs, ours] = [0, 1].map(|number: usize| {
             let (side, child) = (&self.both.sides[number], &self.children[number]);
-            (0..count).map(|_| side.normalize_line(&child.line(&self.what))).collect::<Vec<_>>()
+            (0..count).map(|_| side.normalize_line(&child.line())).collect::<Vec<_>>()
         });
         assert_eq!(ours, theirs, "kvraft (left) and etcd differ on {}", self.what);
         ours
@@ -310,44 +261,21 @@ impl RunningPair<'_> {
 
     /// Returns the next line of each side; they may differ.
     pub fn line_of_each(&self) -> [String; 2] {
-        self.children.each_ref().map(|child| child.line(&self.what))
+        self.children.each_ref().map(|child| child.line())
     }
 
     /// Interrupts the command as Ctrl-C does. Both sides must exit with the same code.
-    pub fn interrupt(mut self) -> Option<i32> {
-        let [theirs, ours] = self.children.each_mut().map(|follower| {
-            let pid = nix::unistd::Pid::from_raw(follower.child.id() as i32);
-            nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).unwrap();
-            follower.child.wait().unwrap().code()
-        });
+    pub fn interrupt(self) -> i32 {
+        let [theirs, ours] = self.children.map(|child| child.interrupt().code);
         assert_eq!(ours, theirs, "kvraft (left) and etcd end {} differently", self.what);
         ours
     }
 
     /// Waits until the command exits. Both sides must have the same result.
-    pub fn end(mut self) -> (Option<i32>, Vec<String>) {
-        let ends = [0, 1].map(|number: usize| {
-            let follower = &mut self.children[number];
-            let code = follower.child.wait().unwrap().code();
-            let mut err = String::new();
-            follower.child.stderr.take().unwrap().read_to_string(&mut err).unwrap();
-            let rest = follower.lines.iter().collect::<Vec<_>>();
-            let lines = rest.iter().map(String::as_str).chain(err.lines());
-            let lines = lines.filter(|line| !line.starts_with("{\"level\":"));
-            (
-                code,
-                lines.map(|line| self.both.sides[number].normalize_line(line)).collect::<Vec<_>>(),
-            )
-        });
-        let [theirs, ours] = ends;
+    pub fn end(self) -> NormalizedOutput {
+        let ends = self.children.map(Background::wait_for_exit);
+        let [theirs, ours] = [0, 1].map(|side| self.both.sides[side].normalize(&ends[side]));
         assert_eq!(ours, theirs, "kvraft (left) and etcd end {} differently", self.what);
         ours
-    }
-}
-
-impl Drop for RunningCommand {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

@@ -9,5 +9,17 @@ mod check;
 mod cluster_pair;
 mod differential;
 mod etcdctl;
-pub mod reference;
 mod txn;
+
+use std::io::{Seek, Write};
+use std::process::Command;
+
+use crate::support::{CommandOutput, decode_output};
+
+/// The input is a file, because etcdctl may exit without reading it.
+fn run_with_input(mut command: Command, input: &str) -> CommandOutput {
+    let mut file = tempfile::tempfile().unwrap();
+    file.write_all(input.as_bytes()).unwrap();
+    file.rewind().unwrap();
+    decode_output(command.stdin(file).output().unwrap())
+}

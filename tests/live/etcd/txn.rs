@@ -1,65 +1,44 @@
 //! `kvctl txn` beside `etcdctl txn`: the same script must store the same values.
 
-use std::io::Write;
-use std::process::Stdio;
-
 use kvraft::types::Random;
 
-use crate::etcd::reference::{ReferenceEtcd, etcdctl, in_memory};
-use crate::support::Home;
+use super::run_with_input;
+use crate::support::{Kind, TestCluster, programs};
 
-/// Real etcd with its own client, and a kvraft node with kvctl.
-struct Pair {
-    etcd: ReferenceEtcd,
-    home: Home,
+/// Runs etcdctl on etcd. Returns its output, or `None` if it fails.
+fn etcdctl(etcd: &TestCluster, arguments: &[&str], input: &str) -> Option<String> {
+    let mut command = programs::etcdctl(&etcd.endpoint(1));
+    command.args(arguments);
+    let ended = run_with_input(command, input);
+    (ended.code == 0).then_some(ended.out)
 }
 
-impl Pair {
-    fn start() -> Pair {
-        let etcd = ReferenceEtcd::start(1, &[]);
-        let home = Home::within(in_memory("kvraft-"));
-        home.ok("cluster up -n 1");
-        Pair { etcd, home }
-    }
+/// Gives both clusters the same few keys.
+fn reset(etcd: &TestCluster, cluster: &TestCluster) {
+    let keys = "\nput a 1\nput b 2\nput p/1 3\n\n\n";
+    etcdctl(etcd, &["del", "", "--from-key"], "").unwrap();
+    etcdctl(etcd, &["txn"], keys).unwrap();
+    // This fails if there are no keys.
+    cluster.run(&["del", "", "--from-key"]);
+    assert_eq!(cluster.run_with("txn", keys.as_bytes()).code, 0);
+}
 
-    /// Runs etcdctl on etcd. Returns its output, or `None` if it fails.
-    fn etcdctl(&self, arguments: &[&str], input: &str) -> Option<String> {
-        let mut command = etcdctl(&self.etcd.addresses.join(","));
-        command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
-        let mut child = command.spawn().unwrap();
-        // etcdctl does not read the rest if it refuses the first line.
-        let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
-        let output = child.wait_with_output().unwrap();
-        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
-    }
+/// Runs a script on both. Returns whether etcdctl accepts it, and whether kvctl does.
+fn run(etcd: &TestCluster, cluster: &TestCluster, script: &str) -> (bool, bool) {
+    let is_taken = etcdctl(etcd, &["txn"], script).is_some();
+    let ours = cluster.run_with("txn", script.as_bytes());
+    assert!(!is_taken || ours.code == 0, "etcdctl takes {script:?}: {}", ours.err);
+    (is_taken, ours.code == 0)
+}
 
-    /// Gives both clusters the same few keys.
-    fn reset(&self) {
-        let keys = "\nput a 1\nput b 2\nput p/1 3\n\n\n";
-        self.etcdctl(&["del", "", "--from-key"], "").unwrap();
-        self.etcdctl(&["txn"], keys).unwrap();
-        // This fails if there are no keys.
-        self.home.run(&["del", "", "--from-key"]);
-        assert_eq!(self.home.run_with("txn", keys.as_bytes()).code, 0);
-    }
-
-    /// Runs a script on both. Returns whether etcdctl accepts it, and whether kvctl does.
-    fn run(&self, script: &str) -> (bool, bool) {
-        let is_taken = self.etcdctl(&["txn"], script).is_some();
-        let ours = self.home.run_with("txn", script.as_bytes());
-        assert!(!is_taken || ours.code == 0, "etcdctl takes {script:?}: {}", ours.err);
-        (is_taken, ours.code == 0)
-    }
-
-    /// Returns what kvctl and etcdctl find: keys and values in hexadecimal, each on its own line.
-    fn stored(&self) -> (String, String) {
-        // etcdctl writes `\x61`.
-        let theirs = self.etcdctl(&["get", "", "--from-key", "--hex"], "").unwrap();
-        let ours = self.home.json("scan");
-        let items = ours["items"].as_array().unwrap().iter();
-        let ours = items.map(|item| hex_line(item, "key") + &hex_line(item, "value")).collect();
-        (ours, theirs.replace("\\x", ""))
-    }
+/// Returns what kvctl and etcdctl find: keys and values in hexadecimal, each on its own line.
+fn stored(etcd: &TestCluster, cluster: &TestCluster) -> (String, String) {
+    // etcdctl writes `\x61`.
+    let theirs = etcdctl(etcd, &["get", "", "--from-key", "--hex"], "").unwrap();
+    let ours = cluster.json("scan");
+    let items = ours["items"].as_array().unwrap().iter();
+    let ours = items.map(|item| hex_line(item, "key") + &hex_line(item, "value")).collect();
+    (ours, theirs.replace("\\x", ""))
 }
 
 fn hex_line(item: &serde_json::Value, name: &str) -> String {
@@ -78,7 +57,8 @@ fn hex_line(item: &serde_json::Value, name: &str) -> String {
 #[test]
 #[ignore = "needs etcd"]
 fn scripts_store_what_etcdctl_stores() {
-    let pair = Pair::start();
+    let etcd = TestCluster::start(Kind::ExternalEtcd, 1);
+    let cluster = TestCluster::builder(Kind::Local, 1).in_memory().start();
     for script in [
         // Words and strings.
         "\nput k {\"a\":1,\"b\":\"c d\"}\n\n\n",
@@ -106,12 +86,12 @@ fn scripts_store_what_etcdctl_stores() {
         // Text after the third part is ignored.
         "\nput k v\n\n\nput l w\n",
     ] {
-        pair.reset();
-        assert!(pair.run(script).0, "etcdctl refuses {script:?}");
-        let (ours, theirs) = pair.stored();
+        reset(&etcd, &cluster);
+        assert!(run(&etcd, &cluster, script).0, "etcdctl refuses {script:?}");
+        let (ours, theirs) = stored(&etcd, &cluster);
         assert_eq!(ours, theirs, "kvctl (left) and etcdctl store different values: {script:?}");
     }
-    pair.reset();
+    reset(&etcd, &cluster);
     for wrong in [
         "\nput k \"\\q\"\n\n\n",
         "\nput k \"\\ud800\"\n\n\n",
@@ -128,13 +108,13 @@ fn scripts_store_what_etcdctl_stores() {
         "size(\"a\") = \"1\"\n\nput k v\n\n\n",
         "version(\"a\") = \"x\"\n\nput k v\n\n\n",
     ] {
-        assert_eq!(pair.run(wrong), (false, false), "etcdctl or kvctl takes {wrong:?}");
+        assert_eq!(run(&etcd, &cluster, wrong), (false, false), "etcdctl or kvctl takes {wrong:?}");
     }
     // Both take a lease's id as hexadecimal.
-    pair.etcdctl(&["lease", "grant", "600"], "").unwrap();
-    let lease = pair.home.ok("lease grant 600s --id 7b -o name");
-    pair.home.run_with("txn", b"\nput leased v --lease=7b\n\n\n");
-    assert_eq!(pair.home.json("get leased")["lease"], lease.trim());
+    etcdctl(&etcd, &["lease", "grant", "600"], "").unwrap();
+    let lease = cluster.ok("lease grant 600s --id 7b -o name");
+    cluster.run_with("txn", b"\nput leased v --lease=7b\n\n\n");
+    assert_eq!(cluster.json("get leased")["lease"], lease.trim());
 }
 
 /// Values consist of random pieces, many of which have a meaning in a shell or in Go.
@@ -145,7 +125,8 @@ fn random_values_are_stored_alike() {
         "a", "b c", "\"", "\"", "\\", "\\\\", "\\n", "\\\"", "\\x41", "\\u00fc", "\\777", "#", "{",
         "}", "$", "`", "=", "ü", "\t", " ", "|", "&", ";", "~", "%q", "\u{a0}",
     ];
-    let pair = Pair::start();
+    let etcd = TestCluster::start(Kind::ExternalEtcd, 1);
+    let cluster = TestCluster::builder(Kind::Local, 1).in_memory().start();
     let mut random = Random::from_seed(7);
     let mut taken = 0;
     // Each value gets its own key, so that one read compares them all.
@@ -153,14 +134,14 @@ fn random_values_are_stored_alike() {
         let count = 1 + random.below(7);
         let value: String =
             (0..count).map(|_| PIECES[random.below(PIECES.len() as u64) as usize]).collect();
-        match pair.run(&format!("\nput {key:03} {value}\n\n\n")) {
+        match run(&etcd, &cluster, &format!("\nput {key:03} {value}\n\n\n")) {
             (true, _) => taken += 1,
             // kvctl accepts more than etcdctl, so there is nothing to compare this value with.
-            (false, true) => drop(pair.home.ok(&["del", &format!("{key:03}")])),
+            (false, true) => drop(cluster.ok(&["del", &format!("{key:03}")])),
             (false, false) => {}
         }
     }
-    let (ours, theirs) = pair.stored();
+    let (ours, theirs) = stored(&etcd, &cluster);
     for (ours, theirs) in ours.lines().zip(theirs.lines()) {
         assert_eq!(ours, theirs, "kvctl (left) and etcdctl store different values");
     }

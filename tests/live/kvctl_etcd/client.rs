@@ -6,9 +6,11 @@ use kvraft::etcd_client::{Client, Error, Kind, LeaseLost, Options, pb};
 use kvraft::types::LeaseId;
 use tonic::Code;
 
-use crate::etcd::reference::ReferenceEtcd;
-use crate::kvctl_etcd::proxy::Proxy;
-use crate::support::block_on;
+use super::proxy::Proxy;
+use crate::support::Kind::ExternalEtcd;
+use crate::support::cluster::hosts::free_address;
+use crate::support::etcd_client::put;
+use crate::support::{TestCluster, block_on};
 
 fn client(endpoints: &[&str], timeout: u64) -> Client {
     let options = Options {
@@ -18,31 +20,21 @@ fn client(endpoints: &[&str], timeout: u64) -> Client {
     Client::new(endpoints, options).unwrap()
 }
 
-pub fn put(key: &str, value: &str) -> pb::PutRequest {
-    let (key, value) = (key.to_owned().into(), value.to_owned().into());
-    pb::PutRequest { key, value, ..Default::default() }
-}
-
 async fn value(client: &Client, key: &str) -> Result<String, Error> {
     let request = pb::RangeRequest { key: key.to_owned().into(), ..Default::default() };
     let found = client.range(request).await?;
     Ok(found.kvs.first().map_or(String::new(), |kv| String::from_utf8_lossy(&kv.value).into()))
 }
 
-/// Returns an address on which no server listens.
-fn unused_address() -> String {
-    kvraft_process::port_reservation::choose_port().unwrap().to_string()
-}
-
 #[test]
 #[ignore = "needs etcd"]
 fn writes_also_skip_unreachable_endpoints() {
-    let etcd = ReferenceEtcd::start(1, &[]);
-    let nowhere = unused_address();
+    let cluster = TestCluster::start(ExternalEtcd, 1);
+    let nowhere = free_address();
     block_on(async {
-        let client = client(&[&nowhere, &etcd.addresses[0]], 5_000);
+        let client = client(&[&nowhere, &cluster.endpoint(1)], 5_000);
         client.put(put("a", "1")).await.unwrap();
-        assert_eq!(client.endpoint(), etcd.addresses[0]);
+        assert_eq!(client.endpoint(), cluster.endpoint(1));
         assert_eq!(value(&client, "a").await.unwrap(), "1");
         let alone = &client.each()[0];
         let error = alone
@@ -56,8 +48,9 @@ fn writes_also_skip_unreachable_endpoints() {
 #[test]
 #[ignore = "needs etcd"]
 fn unanswered_reads_are_retried_but_writes_are_not() {
-    let etcd = ReferenceEtcd::start(1, &[]);
-    let (first, second) = (Proxy::to(&etcd.addresses[0]), Proxy::to(&etcd.addresses[0]));
+    let cluster = TestCluster::start(ExternalEtcd, 1);
+    let first = Proxy::to(&cluster.endpoint(1));
+    let second = Proxy::to(&cluster.endpoint(1));
     block_on(async {
         let client = client(&[&first.address, &second.address], 1_000);
         client.put(put("a", "1")).await.unwrap();
@@ -80,9 +73,9 @@ fn unanswered_reads_are_retried_but_writes_are_not() {
 #[test]
 #[ignore = "needs etcd"]
 fn a_refusal_keeps_the_code_and_message_of_the_server() {
-    let etcd = ReferenceEtcd::start(1, &[]);
+    let cluster = TestCluster::start(ExternalEtcd, 1);
     block_on(async {
-        let client = client(&[&etcd.addresses[0]], 5_000);
+        let client = client(&[&cluster.endpoint(1)], 5_000);
         let refused = client.put(put("", "1")).await.unwrap_err();
         assert_eq!((refused.kind, refused.code), (Kind::Refused, Code::InvalidArgument));
         assert_eq!(refused.text, "etcdserver: key is not provided");
@@ -96,9 +89,9 @@ fn a_refusal_keeps_the_code_and_message_of_the_server() {
 #[test]
 #[ignore = "needs etcd"]
 fn many_calls_share_a_connection_and_do_not_wait_for_each_other() {
-    let etcd = ReferenceEtcd::start(1, &[]);
+    let cluster = TestCluster::start(ExternalEtcd, 1);
     block_on(async {
-        let client = client(&[&etcd.addresses[0]], 20_000);
+        let client = client(&[&cluster.endpoint(1)], 20_000);
         let puts = (0..1_000).map(|n| {
             let client = client.clone();
             async move { client.put(put(&format!("k{n:04}"), "v")).await }
@@ -116,9 +109,9 @@ fn many_calls_share_a_connection_and_do_not_wait_for_each_other() {
 #[test]
 #[ignore = "needs etcd"]
 fn members_are_asked_one_by_one() {
-    let etcd = ReferenceEtcd::start(3, &[]);
+    let cluster = TestCluster::start(ExternalEtcd, 3);
     block_on(async {
-        let endpoints: Vec<&str> = etcd.addresses.iter().map(String::as_str).collect();
+        let endpoints: Vec<&str> = cluster.hosts.iter().map(|host| host.client.as_str()).collect();
         let client = client(&endpoints, 5_000);
         let mut ids = Vec::new();
         for member in client.each() {
@@ -141,10 +134,10 @@ fn members_are_asked_one_by_one() {
 #[test]
 #[ignore = "needs etcd"]
 fn a_lease_that_cannot_be_renewed_counts_as_lost_before_it_ends() {
-    let etcd = ReferenceEtcd::start(1, &[]);
-    let proxy = Proxy::to(&etcd.addresses[0]);
+    let cluster = TestCluster::start(ExternalEtcd, 1);
+    let proxy = Proxy::to(&cluster.endpoint(1));
     block_on(async {
-        let direct = client(&[&etcd.addresses[0]], 5_000);
+        let direct = client(&[&cluster.endpoint(1)], 5_000);
         let through = client(&[&proxy.address], 5_000);
         let lease = through.lease_grant(Duration::from_secs(4), LeaseId(0)).await.unwrap();
         let mut kept = through.lease_keep_alive(&lease);

@@ -1,43 +1,20 @@
-//! The checker finds a reported fault of etcd, which kvraft does not have.
+//! The final checks of `verify` on an etcd, and the manual's list of etcd's bugs.
 
-use kvraft::etcd_client::{Client, Options, pb};
 use kvraft_etcd_client::known_bugs::releases::{SCOPE, SECURITY_FIXES, SERIES};
-use pb::request_op::Request::{RequestPut, RequestRange};
 use serde_json::Value;
 
-use super::block_on;
-use super::client::put;
-use super::real_etcd::words;
-use super::server::TestServer;
-use crate::etcd::reference::ReferenceEtcd;
-use crate::support::wait::wait_until;
-use crate::support::{Home, TestCluster};
-
-const VERIFY: &str = "verify --duration 2s --workloads kubernetes --faults compact";
-
-/// Makes all members of an etcd except the one at `endpoint` store `key`, with a transaction that
-/// fails there (etcd-io/etcd#18667).
-pub fn diverge(endpoint: &str, key: &str) {
-    block_on(async {
-        let client = Client::new([endpoint], Options::default()).unwrap();
-        client.put(put("other", "1")).await.unwrap();
-        let revision = client.put(put("other", "2")).await.unwrap().header.unwrap().revision;
-        client.compact(pb::CompactionRequest { revision, physical: true }).await.unwrap();
-        let read = pb::RangeRequest { key: "other".into(), revision: 1, ..Default::default() };
-        let steps = [RequestPut(put(key, "value")), RequestRange(read)];
-        let success = steps.map(|step| pb::RequestOp { request: Some(step) }).into();
-        client.txn(pb::TxnRequest { success, ..Default::default() }).await.unwrap_err();
-    });
-}
+use super::etcdctl;
+use crate::support::etcd_client::divergence::diverge;
+use crate::support::{Kind, TestCluster, wait_until};
 
 /// Runs `verify` on an etcd without a supervisor, and calls `meanwhile` with its prefix. Returns
 /// the result of the final check `name`.
-fn final_check(etcd: &TestServer, name: &str, meanwhile: impl FnOnce(&str)) -> Value {
-    let verify = etcd.start(&words("verify --duration 5m --rate 50 --workloads register -o json"));
-    let keys = || etcd.etcdctl(&words("get verify/ --prefix --keys-only"));
+fn final_check(cluster: &TestCluster, name: &str, meanwhile: impl FnOnce(&str)) -> Value {
+    let verify = cluster.at(1).spawn("verify --duration 5m --rate 50 --workloads register -o json");
+    let keys = || etcdctl(cluster, "get verify/ --prefix --keys-only");
     wait_until("no client writes", || keys().contains("/keys/"));
     meanwhile(keys().lines().next().unwrap());
-    let result: Value = serde_json::from_str(&verify.interrupt().rest.concat()).unwrap();
+    let result: Value = serde_json::from_str(&verify.interrupt().out).unwrap();
     let mut checks = result["expectations"].as_array().unwrap().iter();
     checks.find(|it| it["name"] == name).unwrap()["held"].clone()
 }
@@ -45,9 +22,9 @@ fn final_check(etcd: &TestServer, name: &str, meanwhile: impl FnOnce(&str)) -> V
 #[test]
 #[ignore = "needs etcd"]
 fn replicas_that_differ_are_found_without_a_supervisor() {
-    let etcd = TestServer::of(ReferenceEtcd::start(3, &[]));
-    let held = final_check(&etcd, "equal replicas", |prefix| {
-        diverge(etcd.address(), &format!("{prefix}diverged"));
+    let cluster = TestCluster::start(Kind::ExternalEtcd, 3);
+    let held = final_check(&cluster, "equal replicas", |prefix| {
+        diverge(&cluster.endpoint(1), &format!("{prefix}diverged"));
     });
     assert_eq!(held, "no");
 }
@@ -55,39 +32,12 @@ fn replicas_that_differ_are_found_without_a_supervisor() {
 #[test]
 #[ignore = "needs etcd"]
 fn keys_that_cannot_be_deleted_are_reported() {
-    let etcd = TestServer::of(ReferenceEtcd::start(1, &["--bcrypt-cost=4"]));
-    let held = final_check(&etcd, "clean-up", |_| {
-        etcd.etcdctl(&words("user add root:secret"));
-        etcd.etcdctl(&words("auth enable"));
+    let cluster = TestCluster::start(Kind::ExternalEtcd, 1);
+    let held = final_check(&cluster, "clean-up", |_| {
+        etcdctl(&cluster, "user add root:secret");
+        etcdctl(&cluster, "auth enable");
     });
     assert_eq!(held, "unknown");
-}
-
-#[test]
-#[ignore = "needs etcd"]
-fn a_failed_transaction_takes_effect_on_etcd_is_repaired_and_can_be_accepted() {
-    let (home, etcd) = (Home::new(), std::env::var("ETCD").unwrap_or("etcd".into()));
-    home.ok(&format!("cluster up -n 3 --engine etcd --binary {etcd}"));
-    let history = home.path().join("history.jsonl").display().to_string();
-    let verified = home.run(&format!("{VERIFY} --history {history}"));
-    assert!(verified.out.contains("equal replicas: BROKEN"), "{}", verified.out);
-    let note = "known bug failed-transaction (etcd-io/etcd#18667, fixed in 3.7.0)";
-    assert!(verified.out.contains(&format!("{note}, not accepted")), "{}", verified.out);
-    for ended in [verified, home.run(&["check", &history])] {
-        assert!(ended.out.contains("A failed transaction took effect"), "{}", ended.out);
-        assert_eq!(ended.code, 4);
-    }
-
-    // This run also shows that the first one has left the replicas equal.
-    let junit = home.path().join("junit.xml").display().to_string();
-    let result = home.json(&format!("{VERIFY} --accept all --junit {junit}"));
-    assert_eq!(result["verdict"], "valid", "{result:#}");
-    let violations = result["check"]["violations"].as_array().unwrap();
-    assert!(violations.iter().any(|it| it["known_bug"]["issue"] == 18667), "{result:#}");
-    let report = std::fs::read_to_string(result["report"].as_str().unwrap()).unwrap();
-    assert!(report.contains(&format!("{note}, accepted")));
-    let junit = std::fs::read_to_string(junit).unwrap();
-    assert!(junit.contains("<skipped") && !junit.contains("<failure"), "{junit}");
 }
 
 #[test]
@@ -119,25 +69,4 @@ fn the_manual_has_the_date_the_series_and_the_security_fixes() {
         let fixes: Vec<_> = fix.fixed_in.iter().map(ToString::to_string).collect();
         assert!(row(fix.advisory).ends_with(&format!("| {} |", fixes.join(", "))), "{fix:?}");
     }
-}
-
-#[test]
-fn a_failed_transaction_has_no_effect_on_kvraft() {
-    let cluster = TestCluster::local(3);
-    let result = cluster.json(&words(VERIFY));
-    assert_eq!(result["verdict"], "valid", "{result:#}");
-    let history = std::fs::read_to_string(result["history"]["path"].as_str().unwrap()).unwrap();
-    assert!(history.contains("read the compacted revision"));
-}
-
-#[test]
-fn the_scenarios_are_valid_and_do_not_compact_a_protected_cluster() {
-    let (home, directory) =
-        (Home::new(), concat!(env!("CARGO_MANIFEST_DIR"), "/ops/scenarios/etcd"));
-    for file in std::fs::read_dir(directory).unwrap() {
-        home.ok(&["chaos", "lint", file.unwrap().path().to_str().unwrap()]);
-    }
-    home.up_with(1, &["protected = true"]);
-    let ended = home.run(&["chaos", "run", &format!("{directory}/compacted-delete.toml")]);
-    assert!(ended.code != 0 && ended.err.contains("`compact` needs --yes"), "{}", ended.err);
 }

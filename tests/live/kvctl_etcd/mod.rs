@@ -1,5 +1,4 @@
-//! kvctl's commands for ranges, history and transactions, and those that use etcd's API, with its
-//! client.
+//! kvctl's commands that use etcd's API, and its client.
 //!
 //! The tests of etcd's API run against kvraft nodes and against a real etcd, which implements all
 //! of it and knows nothing of kvraft. `make test-system` fetches one.
@@ -8,21 +7,26 @@ mod client;
 mod commands;
 mod disasters;
 mod doctor;
-mod engine;
-mod env;
 mod known_faults;
-mod native;
-mod process;
 mod proxy;
 mod real_etcd;
-mod server;
 mod snapshots;
 mod watching;
 
-pub use known_faults::diverge;
+use crate::support::caller::Words;
+use crate::support::{CommandOutput, TestCluster, decode_output, programs};
 
-/// Runs a future on a single thread, as kvctl and the nodes do, with what the client needs.
-pub fn block_on<T>(future: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    tokio::task::LocalSet::new().block_on(&runtime, future)
+/// Runs etcdctl with time limits that suit a busy machine.
+fn try_etcdctl(endpoint: &str, line: &str) -> CommandOutput {
+    let mut command = programs::etcdctl(endpoint);
+    command.args(["--dial-timeout=60s", "--command-timeout=60s"]).args(line.words());
+    decode_output(command.output().unwrap())
+}
+
+/// Runs etcdctl at the first node. It must succeed.
+#[track_caller]
+fn etcdctl(cluster: &TestCluster, line: &str) -> String {
+    let ended = try_etcdctl(&cluster.endpoint(1), line);
+    assert_eq!(ended.code, 0, "{line}: {}", ended.err);
+    ended.out
 }

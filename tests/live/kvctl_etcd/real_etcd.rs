@@ -2,25 +2,20 @@
 
 use serde_json::{Value, json};
 
-use super::server::TestServer;
-use crate::etcd::reference::ReferenceEtcd;
-use crate::support::TestCluster;
-use crate::support::wait::wait_until;
-
-pub fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
+use super::etcdctl;
+use crate::support::{Kind, TestCluster, wait_until};
 
 #[test]
 #[ignore = "needs etcd"]
 fn data_commands_print_the_same_for_etcd_and_kvraft() {
-    let (etcd, kvraft) = (TestServer::of_etcd(), TestCluster::local(1));
+    let cluster = TestCluster::start(Kind::ExternalEtcd, 1);
+    let kvraft = TestCluster::local(1);
     // More records than the first page holds.
     let record = |n| format!("{}\n", json!({ "key": format!("k/{n:03}"), "value": "v" }));
-    let (records, import) = (String::from_iter((0..70).map(record)), words("import -"));
-    assert_eq!(etcd.run_with(&import, &records).code, 0);
-    assert_eq!(kvraft.run_with(&import, records.as_bytes()).code, 0);
-    assert_eq!(etcd.ok("export").lines().count(), 70);
+    let records = String::from_iter((0..70).map(record));
+    assert_eq!(cluster.run_with("import -", records.as_bytes()).code, 0);
+    assert_eq!(kvraft.run_with("import -", records.as_bytes()).code, 0);
+    assert_eq!(cluster.ok("export").lines().count(), 70);
     let txn = "value(\"a\") = \"3\"\nmod(\"a\") > \"1\"\n\nput c 1\ndel b\nget a\n\nget c\n";
     for (code, line) in [
         (0, "put a 1"),
@@ -45,44 +40,21 @@ fn data_commands_print_the_same_for_etcd_and_kvraft() {
         (1, "get a --rev 72"),
         (0, "export"),
     ] {
-        let theirs = etcd.run_with(line, txn);
+        let theirs = cluster.at(1).run_with(line, txn.as_bytes());
         let ours = kvraft.run_with(line, txn.as_bytes());
         // A suggested command repeats the endpoints.
-        let notes = theirs.err.replace(&format!(" --endpoints {}", etcd.addresses[0]), "");
+        let notes = theirs.err.replace(&format!(" --endpoints {}", cluster.endpoint(1)), "");
         assert_eq!((theirs.out, notes), (ours.out, ours.err), "{line}");
         assert_eq!((theirs.code, ours.code), (code, code), "{line}");
     }
-    let diverging = etcd.run_with("txn", "\nput d 1\nget a --rev 72\n\n");
+    let diverging = cluster.run_with("txn", b"\nput d 1\nget a --rev 72\n\n");
     assert!(diverging.code == 2 && diverging.err.contains("not sent"), "{}", diverging.err);
 }
 
 #[test]
 #[ignore = "needs etcd"]
-fn one_endpoint_is_enough_to_manage_an_etcd() {
-    let etcd = TestServer::of(ReferenceEtcd::start(3, &["--strict-reconfig-check=false"]));
-    let status = etcd.json("cluster wait");
-    assert_eq!(status["nodes"][2]["grpc"], etcd.addresses[2]);
-    let last = &status["nodes"][2]["node"];
-    etcd.ok("put a 1");
-    assert_eq!(&etcd.json(&format!("get a --node {last}"))["node"], last);
-
-    let file = etcd.home.path().join("backup").display().to_string();
-    etcd.ok(&["snapshot", "save", &file]);
-    assert!(etcd.etcdctl(&["snapshot", "status", &file, "-w", "json"]).contains("\"revision\":2,"));
-    assert_eq!(etcd.home.json(&["snapshot", "inspect", &file])["revision"], 2);
-
-    etcd.ok(&format!("leader transfer {last}"));
-    etcd.ok(&format!("member remove {last}"));
-    wait_until("the member remains", || etcd.etcdctl(&["member", "list"]).lines().count() == 2);
-    for line in ["node kill 1", "member add", "verify --faults kill", "snapshot save - --keep 1"] {
-        assert!(etcd.fails(2, line).contains("an etcd"), "{line}");
-    }
-}
-
-#[test]
-#[ignore = "needs etcd"]
 fn verify_needs_only_its_prefix_and_leaves_no_keys() {
-    let etcd = TestServer::of(ReferenceEtcd::start(1, &["--bcrypt-cost=4"]));
+    let cluster = TestCluster::start(Kind::ExternalEtcd, 1);
     for line in [
         "put verify/other kept",
         "user add root:secret",
@@ -92,20 +64,20 @@ fn verify_needs_only_its_prefix_and_leaves_no_keys() {
         "user grant-role tester tester",
         "auth enable",
     ] {
-        etcd.etcdctl(&words(line));
+        etcdctl(&cluster, line);
     }
-    let keys = || etcd.etcdctl(&words("--user root:secret get a --from-key --keys-only"));
+    let keys = || etcdctl(&cluster, "--user root:secret get a --from-key --keys-only");
     // No watches: on a busy machine, etcd 3.4 really does report their progress too early.
     let kinds = "register,cas,multi-key,txn,lease,lock,lock-service";
     // Newer versions of etcd give their status only to root.
-    let status = etcd.run_with("cluster status --user tester:secret", "");
+    let status = cluster.run("cluster status --user tester:secret");
     let user = if status.err.contains("the role root") { "root" } else { "tester" };
     let line = format!("verify --user {user}:secret --duration 5m --workloads {kinds} -o json");
-    let verify = etcd.start(&words(&line));
+    let verify = cluster.spawn(&line);
     wait_until("no client appends", || keys().contains("/keys/multi-key"));
     let ended = verify.interrupt();
-    assert_eq!(ended.code, Some(0), "{ended:?}");
-    let result: Value = serde_json::from_str(&ended.rest.concat()).unwrap();
+    assert_eq!(ended.code, 0, "{ended:?}");
+    let result: Value = serde_json::from_str(&ended.out).unwrap();
     let history = std::fs::read_to_string(result["history"]["path"].as_str().unwrap()).unwrap();
     assert!(!history.contains("permission denied"));
     assert_eq!(keys().trim(), "verify/other");

@@ -8,10 +8,10 @@ use kvraft::etcd_client::{
 };
 use kvraft::types::Revision;
 
-use crate::etcd::reference::ReferenceEtcd;
-use crate::kvctl_etcd::client::put;
-use crate::kvctl_etcd::proxy::Proxy;
-use crate::support::block_on;
+use super::proxy::Proxy;
+use crate::support::Kind::ExternalEtcd;
+use crate::support::etcd_client::put;
+use crate::support::{TestCluster, block_on};
 
 fn client(endpoints: &[&str]) -> Client {
     Client::new(endpoints, Options::default()).unwrap()
@@ -39,10 +39,11 @@ async fn wait_until_established(watcher: &mut Watcher) -> Revision {
 #[ignore = "needs etcd"]
 fn reconnects_neither_skip_nor_repeat_events() {
     const WRITES: u64 = 600;
-    let etcd = ReferenceEtcd::start(1, &[]);
-    let (first, second) = (Proxy::to(&etcd.addresses[0]), Proxy::to(&etcd.addresses[0]));
+    let cluster = TestCluster::start(ExternalEtcd, 1);
+    let first = Proxy::to(&cluster.endpoint(1));
+    let second = Proxy::to(&cluster.endpoint(1));
     block_on(async {
-        let direct = client(&[&etcd.addresses[0]]);
+        let direct = client(&[&cluster.endpoint(1)]);
         let mut watcher = client(&[&first.address, &second.address]).watch(everything(None));
         assert_eq!(wait_until_established(&mut watcher).await, Revision(2));
         let writing = tokio::task::spawn_local(async move {
@@ -95,13 +96,14 @@ fn reconnects_neither_skip_nor_repeat_events() {
 #[test]
 #[ignore = "needs etcd"]
 fn a_watch_fails_over_from_a_stalled_server() {
-    let etcd = ReferenceEtcd::start(1, &[]);
-    let (first, second) = (Proxy::to(&etcd.addresses[0]), Proxy::to(&etcd.addresses[0]));
+    let cluster = TestCluster::start(ExternalEtcd, 1);
+    let first = Proxy::to(&cluster.endpoint(1));
+    let second = Proxy::to(&cluster.endpoint(1));
     block_on(async {
         let mut watcher = client(&[&first.address, &second.address]).watch(everything(None));
         wait_until_established(&mut watcher).await;
         first.stall();
-        client(&[&etcd.addresses[0]]).put(put("a", "1")).await.unwrap();
+        client(&[&cluster.endpoint(1)]).put(put("a", "1")).await.unwrap();
         let received = next(&mut watcher).await.unwrap();
         assert!(matches!(&received,
                 WatchResponse::Interrupted { endpoint, .. } if *endpoint == first.address));
@@ -116,10 +118,10 @@ fn a_watch_fails_over_from_a_stalled_server() {
 #[test]
 #[ignore = "needs etcd"]
 fn a_compaction_during_a_disconnect_is_reported() {
-    let etcd = ReferenceEtcd::start(1, &[]);
-    let proxy = Proxy::to(&etcd.addresses[0]);
+    let cluster = TestCluster::start(ExternalEtcd, 1);
+    let proxy = Proxy::to(&cluster.endpoint(1));
     block_on(async {
-        let direct = client(&[&etcd.addresses[0]]);
+        let direct = client(&[&cluster.endpoint(1)]);
         let mut watcher = client(&[&proxy.address]).watch(everything(Some(Revision(1))));
         assert_eq!(wait_until_established(&mut watcher).await, Revision(1));
         proxy.close();
@@ -138,7 +140,7 @@ fn a_compaction_during_a_disconnect_is_reported() {
         };
         let (wanted, compacted) = (Revision(1), Revision(8));
         assert_eq!(error, WatchError::Compacted { wanted, compacted });
-        let mut empty = client(&[&etcd.addresses[0]]).watch(WatchOptions {
+        let mut empty = client(&[&cluster.endpoint(1)]).watch(WatchOptions {
             key: "b".into(),
             range_end: "a".into(),
             ..WatchOptions::default()

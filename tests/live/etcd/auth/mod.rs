@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::reference::{ReferenceEtcd, in_memory};
-use crate::support::Home;
-use crate::support::etcd_client::{self, Client, addresses, connect};
+use crate::support::etcd_client::{Client, addresses, connect};
+use crate::support::{Kind, TestCluster, block_on};
 
 /// Each line is one or more callers, a colon, and a request that each of them sends.
 const SCRIPT: &str = include_str!("script.txt");
@@ -85,14 +84,12 @@ async fn play(nodes: &[Client], shift: usize) -> Vec<String> {
 fn every_node_decides_on_users_and_rights_as_etcd_does() {
     let Differences { difference: known } =
         toml::from_str(include_str!("differences.toml")).unwrap();
-    let etcd = ReferenceEtcd::start(1, &["--bcrypt-cost", "4"]);
-    let runtime = etcd_client::runtime();
-    let theirs = runtime.block_on(async { play(&connect(&etcd.addresses).await, 0).await });
+    let etcd = TestCluster::start(Kind::ExternalEtcd, 1);
+    let theirs = block_on(async { play(&connect(&etcd.endpoints()).await, 0).await });
     for shift in 0..kvraft_sweep::size(1, 3) {
-        let home = Home::within(in_memory("kvraft-"));
-        home.ok("cluster up -n 3");
-        let addresses = addresses(&home);
-        let ours = runtime.block_on(async { play(&connect(&addresses).await, shift).await });
+        let cluster = TestCluster::builder(Kind::Local, 3).in_memory().start();
+        let addresses = addresses(&cluster);
+        let ours = block_on(async { play(&connect(&addresses).await, shift).await });
         let (mut same, mut seen, mut unexpected) = (0, BTreeSet::new(), String::new());
         for (((caller, request), ours), theirs) in steps().into_iter().zip(ours).zip(&theirs) {
             let explains = |it: &Difference| {

@@ -18,10 +18,9 @@ use std::ops::RangeInclusive;
 
 use kvraft_sweep::size;
 
-use super::reference::{ReferenceEtcd, in_memory};
-use crate::support::Home;
-use crate::support::etcd_client::{self, Client, addresses, connect};
+use crate::support::etcd_client::{Client, addresses, connect};
 use crate::support::wait::TIMEOUT;
+use crate::support::{Kind, TestCluster, block_on};
 use answer::Answer;
 use generate::Generator;
 use request::Request;
@@ -44,12 +43,12 @@ fn sweep(nodes: u32, seeds: RangeInclusive<u64>, requests: usize) {
     let chosen = std::env::var("KVRAFT_DIFFERENTIAL").ok();
     let requests = chosen.map_or(requests, |it| it.parse().expect("KVRAFT_DIFFERENTIAL"));
     for seed in chosen_seeds().unwrap_or(seeds) {
-        let etcd = ReferenceEtcd::start(1, &[]);
-        let home = Home::within(in_memory("kvraft-"));
+        let etcd = TestCluster::start(Kind::ExternalEtcd, 1);
+        let builder = TestCluster::builder(Kind::Local, nodes).in_memory();
         // The cluster must never compact its history by itself.
-        home.up_with(nodes, &["history = \"all\""]);
-        let addresses = addresses(&home);
-        etcd_client::runtime().block_on(compare(&etcd, &home, &addresses, seed, requests));
+        let cluster = builder.setting("storage.history = 'all'").start();
+        let addresses = addresses(&cluster);
+        block_on(compare(&etcd, &cluster, &addresses, seed, requests));
     }
 }
 
@@ -60,19 +59,25 @@ fn chosen_seeds() -> Option<RangeInclusive<u64>> {
     Some(parse(first)..=parse(last))
 }
 
-async fn compare(etcd: &ReferenceEtcd, home: &Home, nodes: &[String], seed: u64, requests: usize) {
+async fn compare(
+    etcd: &TestCluster,
+    cluster: &TestCluster,
+    nodes: &[String],
+    seed: u64,
+    requests: usize,
+) {
     let mut generator = Generator::new(seed);
     let mut steps = Steps::new(seed, requests);
     let mut stores = Stores::connect(etcd, nodes).await;
     for number in 0..requests {
         if number == requests / 2 {
             steps.note("kvctl snapshot now");
-            home.ok("snapshot now");
+            cluster.ok("snapshot now");
         } else if number == requests * 2 / 3 {
             steps.note("kvctl node kill all");
             drop(stores);
-            home.ok("node kill all");
-            home.ok("cluster wait --timeout 100s");
+            cluster.ok("node kill all");
+            cluster.ok("cluster wait --timeout 100s");
             stores = Stores::connect(etcd, nodes).await;
             stores.compare_keys(&mut steps).await;
         }
@@ -94,8 +99,8 @@ struct Stores {
 }
 
 impl Stores {
-    async fn connect(etcd: &ReferenceEtcd, nodes: &[String]) -> Stores {
-        let etcd = Client::connect(&etcd.addresses[0]).await;
+    async fn connect(etcd: &TestCluster, nodes: &[String]) -> Stores {
+        let etcd = Client::connect(&etcd.endpoint(1)).await;
         let kvraft = connect(nodes).await;
         let etcd_watch = LiveWatch::open(&etcd).await;
         let kvraft_watch = LiveWatch::open(&kvraft[0]).await;

@@ -7,14 +7,14 @@ use std::fs;
 use regex::Regex;
 use serde_json::Value;
 
-use super::{newest_etcd, node_directory, nodes, three_members, words};
-use crate::kvctl_etcd::process::BackgroundCommand;
-use crate::support::Home;
-use crate::support::runbook;
-use crate::support::wait::{wait_for, wait_until};
+use crate::support::{Background, Kind, TestCluster, runbook, wait_for, wait_until};
 
 const PAGE: &str = "etcd-disasters";
 const SMALL_QUOTA: &str = "--quota-backend-bytes=4000000";
+
+fn three_members(flag: &str) -> TestCluster {
+    TestCluster::builder(Kind::Etcd, 3).newest_etcd().etcd_flags(flag).start()
+}
 
 /// Returns a block of the runbook.
 fn block(heading: &str, index: usize) -> String {
@@ -31,31 +31,32 @@ fn block_for(node: u64, heading: &str, index: usize) -> String {
 
 /// Follows the first section of the runbook and then the `repair`. Checks the result with a put,
 /// and with the drill's score.
-fn repair(home: &Home, drill: BackgroundCommand, repair: &[String]) {
+fn repair(cluster: &TestCluster, drill: Background, repair: &[String]) {
     let diagnosis = runbook::blocks(PAGE, "Find the cause");
-    runbook::follow(home, &[&diagnosis, repair].concat().concat());
-    home.ok("put repaired yes --timeout 60s");
+    runbook::follow(cluster, &[&diagnosis, repair].concat().concat());
+    cluster.ok("put repaired yes --timeout 60s");
     let ended = drill.wait_for_exit();
-    assert_eq!(ended.code, Some(0), "{ended:?}");
+    assert_eq!(ended.code, 0, "{ended:?}");
     assert!(!ended.err.contains("warning"), "{}", ended.err);
-    let score: Value = serde_json::from_str(&ended.rest.concat()).unwrap();
+    let score: Value = serde_json::from_str(&ended.out).unwrap();
     assert!(score["mended_seconds"].is_number() && score["verdict"] == "valid", "{score}");
 }
 
-fn start(home: &Home, exercise: &str) -> BackgroundCommand {
-    let line = format!("chaos drill --within 500ms -o json --exercise {exercise}");
-    BackgroundCommand::start(home.command(&words(&line)))
+fn start(cluster: &TestCluster, exercise: &str) -> Background {
+    cluster.spawn(&format!("chaos drill --within 500ms -o json --exercise {exercise}"))
 }
 
-fn wait_for_alarm(home: &Home) {
-    wait_until("no alarm", || home.run("alarm list").out.contains("nospace"));
+fn wait_for_alarm(cluster: &TestCluster) {
+    wait_until("no alarm", || cluster.run("alarm list").out.contains("nospace"));
 }
 
 /// Waits until `count` nodes have lost their data. Returns them, and a survivor.
-fn wait_for_loss(home: &Home, count: usize) -> (Vec<u64>, u64) {
+fn wait_for_loss(cluster: &TestCluster, count: usize) -> (Vec<u64>, u64) {
     wait_for(|| {
-        let all = nodes(home).into_iter().map(|node| node["node"].as_u64().unwrap());
-        let is_lost = |node: &u64| !node_directory(home, *node).join("etcd").exists();
+        let status = cluster.json("cluster status");
+        let nodes = status["nodes"].as_array().unwrap();
+        let all = nodes.iter().map(|node| node["node"].as_u64().unwrap());
+        let is_lost = |node: &u64| !cluster.node_directory(*node).join("etcd").exists();
         let (lost, kept): (Vec<_>, Vec<_>) = all.partition(is_lost);
         if lost.len() == count { Ok((lost, kept[0])) } else { Err("no disk is lost") }
     })
@@ -64,48 +65,48 @@ fn wait_for_loss(home: &Home, count: usize) -> (Vec<u64>, u64) {
 #[test]
 #[ignore = "needs etcd"]
 fn a_full_quota_is_repaired_only_by_all_three_steps() {
-    let home = three_members(&newest_etcd(), SMALL_QUOTA);
-    let mut drill = start(&home, "full-quota");
-    wait_for_alarm(&home);
-    home.ok("alarm disarm --timeout 60s");
-    wait_for_alarm(&home);
+    let cluster = three_members(SMALL_QUOTA);
+    let mut drill = start(&cluster, "full-quota");
+    wait_for_alarm(&cluster);
+    cluster.ok("alarm disarm --timeout 60s");
+    wait_for_alarm(&cluster);
     assert!(!drill.has_exited());
-    repair(&home, drill, &[block("The quota is full", 0)]);
+    repair(&cluster, drill, &[block("The quota is full", 0)]);
 
-    let unrepaired = home.run("chaos drill --within 1s --patience 1s --exercise full-quota");
+    let unrepaired = cluster.run("chaos drill --within 1s --patience 1s --exercise full-quota");
     assert_eq!(unrepaired.code, 4, "{}{}", unrepaired.out, unrepaired.err);
-    home.ok("put a 1");
+    cluster.ok("put a 1");
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn a_full_quota_is_raised() {
-    let home = three_members(&newest_etcd(), SMALL_QUOTA);
-    let drill = start(&home, "full-quota");
-    wait_for_alarm(&home);
-    repair(&home, drill, &[block("The quota is full", 1)]);
+    let cluster = three_members(SMALL_QUOTA);
+    let drill = start(&cluster, "full-quota");
+    wait_for_alarm(&cluster);
+    repair(&cluster, drill, &[block("The quota is full", 1)]);
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn lost_disks_are_given_back_or_replaced_with_etcdctl() {
-    let home = three_members(&newest_etcd(), "--pre-vote");
-    assert!(home.fails(1, "chaos drill --exercise full-quota").contains("--quota-backend"));
-    let unrepaired = home.run("chaos drill --within 1s --patience 1s --exercise lost-quorum");
+    let cluster = three_members("--pre-vote");
+    cluster.fails(1, "chaos drill --exercise full-quota", "--quota-backend");
+    let unrepaired = cluster.run("chaos drill --within 1s --patience 1s --exercise lost-quorum");
     assert!(unrepaired.out.contains("not in time"), "{}{}", unrepaired.out, unrepaired.err);
     assert!(unrepaired.code == 4 && unrepaired.out.contains("no acknowledged writes"));
     let add_again = |node| block_for(node, "Add a member again", 0);
 
-    let drill = start(&home, "lost-disk");
-    let (lost, _) = wait_for_loss(&home, 1);
-    repair(&home, drill, &[block_for(lost[0], "A disk is lost", 0), add_again(lost[0])]);
+    let drill = start(&cluster, "lost-disk");
+    let (lost, _) = wait_for_loss(&cluster, 1);
+    repair(&cluster, drill, &[block_for(lost[0], "A disk is lost", 0), add_again(lost[0])]);
 
-    let drill = start(&home, "lost-quorum");
-    let (lost, survivor) = wait_for_loss(&home, 2);
+    let drill = start(&cluster, "lost-quorum");
+    let (lost, survivor) = wait_for_loss(&cluster, 2);
     let back_up = block_for(survivor, "The quorum is lost", 0);
     let force = block("The quorum is lost", 1);
-    repair(&home, drill, &[back_up, force, add_again(lost[0]), add_again(lost[1])]);
-    let entries = fs::read_dir(node_directory(&home, survivor)).unwrap().flatten();
+    repair(&cluster, drill, &[back_up, force, add_again(lost[0]), add_again(lost[1])]);
+    let entries = fs::read_dir(cluster.node_directory(survivor)).unwrap().flatten();
     let logs = entries.filter(|entry| entry.path().join("member/wal").is_dir());
     assert_eq!(logs.count(), 2, "the survivor has its data and a backup");
 }
@@ -113,14 +114,14 @@ fn lost_disks_are_given_back_or_replaced_with_etcdctl() {
 #[test]
 #[ignore = "needs etcd"]
 fn lost_disks_are_replaced_with_kvctl() {
-    let home = three_members(&newest_etcd(), "--pre-vote");
-    let drill = start(&home, "lost-disk");
-    let (lost, _) = wait_for_loss(&home, 1);
-    repair(&home, drill, &[block_for(lost[0], "A disk is lost", 1)]);
+    let cluster = three_members("--pre-vote");
+    let drill = start(&cluster, "lost-disk");
+    let (lost, _) = wait_for_loss(&cluster, 1);
+    repair(&cluster, drill, &[block_for(lost[0], "A disk is lost", 1)]);
 
-    let drill = start(&home, "lost-quorum");
-    let (_, survivor) = wait_for_loss(&home, 2);
-    repair(&home, drill, &[block_for(survivor, "The quorum is lost", 2)]);
+    let drill = start(&cluster, "lost-quorum");
+    let (_, survivor) = wait_for_loss(&cluster, 2);
+    repair(&cluster, drill, &[block_for(survivor, "The quorum is lost", 2)]);
 }
 
 /// The etcdctl of these tests lists members without a quorum, but that of 3.5 does not.

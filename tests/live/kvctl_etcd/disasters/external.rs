@@ -1,65 +1,31 @@
 //! An etcd with TLS that somebody else runs.
 
-use std::process::Command;
-
-use kvraft_process::port_reservation::choose_port;
-
-use super::{PlainEtcd, newest_etcd, words};
-use crate::support::Home;
+use crate::support::cluster::hosts::{Host, free_address};
+use crate::support::programs::newest_etcd;
 use crate::support::terminal::Terminal;
-use crate::support::wait::wait_until;
-
-/// Free addresses for one member.
-pub struct Ports {
-    pub client: String,
-    peer_url: String,
-}
-
-impl Ports {
-    pub fn new() -> Ports {
-        let [client, peer] = [(); 2].map(|()| choose_port().unwrap().to_string());
-        Ports { client, peer_url: format!("http://{peer}") }
-    }
-
-    pub fn flags(&self, scheme: &str) -> [String; 3] {
-        [
-            format!("--listen-client-urls={scheme}://{}", self.client),
-            format!("--advertise-client-urls={scheme}://{}", self.client),
-            format!("--listen-peer-urls={}", self.peer_url),
-        ]
-    }
-}
+use crate::support::{Kind, TestCluster, wait_until};
 
 #[test]
 #[ignore = "needs etcd and tmux"]
 fn an_etcd_with_tls_is_measured_and_gets_and_loses_a_member() {
-    let home = Home::new();
-    let pki = home.path().join(".pki").display().to_string();
-    home.ok(&format!("certs hosts 127.0.0.1 --dir {pki}"));
-    let start = |name: &str, ports: &Ports, cluster: &str| {
-        let files = format!("{pki}/tls/127.0.0.1");
-        let tls = format!(
-            "--client-cert-auth --trusted-ca-file={files}/ca.crt --cert-file={files}/tls.crt \
-             --key-file={files}/tls.key"
-        );
-        let mut etcd = Command::new(newest_etcd());
-        etcd.arg("--data-dir").arg(home.path().join(format!(".{name}")));
-        etcd.args(ports.flags("https")).args(words(&tls)).args(words(cluster));
-        PlainEtcd::start(&mut etcd, &home.path().join(format!(".{name}.log")))
-    };
-    let first = Ports::new();
-    let url = &first.peer_url;
-    let alone =
-        format!("--name one --initial-advertise-peer-urls {url} --initial-cluster one={url}");
-    let _one = start("one", &first, &alone);
+    let mut cluster = TestCluster::builder(Kind::ExternalEtcd, 1).newest_etcd().without_starting();
+    let pki = cluster.file(".pki");
+    cluster.ok(&format!("certs hosts 127.0.0.1 --dir {pki}"));
+    let files = format!("{pki}/tls/127.0.0.1");
+    let tls = format!(
+        "--client-cert-auth --trusted-ca-file={files}/ca.crt --cert-file={files}/tls.crt \
+         --key-file={files}/tls.key"
+    );
+    cluster.host(1).options = tls.clone();
+    cluster.start_missing_nodes();
     let root = format!("{pki}/tls/root");
-    let trust = format!("--endpoints {} --cacert {root}/ca.crt", first.client);
+    let trust = format!("--endpoints {} --cacert {root}/ca.crt", cluster.endpoint(1));
     let reach = format!("{trust} --cert {root}/tls.crt --key {root}/tls.key");
-    let run = |line: &str| home.run(&format!("{line} {reach}"));
-    let json = |line: &str| home.json(&format!("{line} {reach}"));
+    let run = |line: &str| cluster.run(&format!("{line} {reach}"));
+    let json = |line: &str| cluster.json(&format!("{line} {reach}"));
 
     assert_eq!(json("cluster wait --timeout 60s")["engine"], "etcd");
-    assert_ne!(home.run(&format!("put a 1 --timeout 1s {trust}")).code, 0);
+    assert_ne!(cluster.run(&format!("put a 1 --timeout 1s {trust}")).code, 0);
     // On a busy machine, a short measurement may end before the first answer.
     wait_until("bench measures nothing", || {
         let bench = json("bench --clients 2 --keys 10 --duration 500ms --warm-up 0s --timeout 60s");
@@ -67,18 +33,23 @@ fn an_etcd_with_tls_is_measured_and_gets_and_loses_a_member() {
         bench["operations"].as_u64() > Some(0)
     });
 
-    let second = Ports::new();
-    let added = run(&format!("member add --learner --peer-url {}", second.peer_url));
+    let mut second = Host::etcd_member(&cluster, "two", &newest_etcd(), "");
+    let added = run(&format!("member add --learner --peer-url http://{}", second.peer));
     let (_, options) = added.err.split_once("options and: ").expect(&added.err);
-    let refused = run(&format!("member add --learner --peer-url {}", Ports::new().peer_url));
+    let refused = run(&format!("member add --learner --peer-url http://{}", free_address()));
     assert!(refused.code == 1 && refused.err.contains("member promote"), "{}", refused.err);
-    let _two = start("two", &second, &options.trim().replace("NAME", "two"));
+    // The fixture's own options must not hide one that the advice lacks.
+    for option in ["--name", "--initial-advertise-peer-urls"] {
+        assert!(options.contains(option), "{options}");
+    }
+    second.options = format!("{tls} {}", options.replace("NAME", "two"));
+    second.start();
     let id: u64 = added.out.split(' ').nth(1).unwrap().parse().unwrap();
     assert_eq!(json(&format!("member promote {id:x}"))["node"], id);
     assert_eq!(json("cluster wait --timeout 60s")["nodes"][1]["name"], "two");
 
     for (answer, result) in [("y", "not confirmed"), ("two", "removed in")] {
-        let terminal = Terminal::shell(&home);
+        let terminal = Terminal::shell(&cluster);
         terminal.type_line(&format!("kvctl member remove two {reach}"));
         terminal.until("no question", |screen| screen.contains("Type its name"));
         terminal.type_line(answer);
@@ -90,17 +61,14 @@ fn an_etcd_with_tls_is_measured_and_gets_and_loses_a_member() {
 #[test]
 #[ignore = "needs etcd and tmux"]
 fn a_person_is_asked_before_damage_and_a_script_on_the_same_terminal_is_not() {
-    let (home, ports) = (Home::new(), Ports::new());
-    let mut etcd = Command::new(newest_etcd());
-    etcd.arg("--data-dir").arg(home.path().join(".etcd")).args(ports.flags("http"));
-    let _etcd = PlainEtcd::start(&mut etcd, &home.path().join(".etcd.log"));
-    let reach = format!("--endpoints {} --timeout 60s", ports.client);
-    let run = |line: &str| home.run(&format!("{line} {reach}"));
-    for line in ["cluster wait", "put a 1", "put b 1", "put c 1", "put d 1"] {
+    let cluster = TestCluster::builder(Kind::ExternalEtcd, 1).newest_etcd().start();
+    let reach = format!("--endpoints {} --timeout 60s", cluster.endpoint(1));
+    let run = |line: &str| cluster.run(&format!("{line} {reach}"));
+    for line in ["put a 1", "put b 1", "put c 1", "put d 1"] {
         assert_eq!(run(line).code, 0, "{line}");
     }
     let type_line = |line: String| {
-        let terminal = Terminal::shell(&home);
+        let terminal = Terminal::shell(&cluster);
         terminal.type_line(&format!("{line}; echo exit code $?"));
         terminal
     };
@@ -122,7 +90,7 @@ fn a_person_is_asked_before_damage_and_a_script_on_the_same_terminal_is_not() {
         type_line(format!("kvctl del b --prefix --yes {reach}")),
         type_line(format!("sh -c 'kvctl del c --prefix {reach}; exit $?'")),
         // kvctl is the terminal's only process, as under `ssh -t`.
-        Terminal::start(&home, &format!("exec kvctl del d --prefix {reach}")),
+        Terminal::start(&cluster, &format!("exec kvctl del d --prefix {reach}")),
     ];
     for key in ["b", "c", "d"] {
         wait_until(key, || run(&format!("get {key}")).code == 1);
