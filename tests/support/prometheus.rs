@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::cluster::hosts::{Host, free_address};
 use super::http::HttpClient;
 use super::programs::{in_own_session, tool};
-use super::{Background, Home, TestCluster, wait_until};
+use super::{Background, Home, TestCluster, wait_for, wait_until};
 
 /// Running Prometheus server.
 pub struct Prometheus {
@@ -20,7 +20,8 @@ pub struct Prometheus {
 }
 
 impl Prometheus {
-    /// Starts Prometheus with short windows for alerts, and waits until it has found each node.
+    /// Starts Prometheus with short windows for alerts. Under a supervisor, it also waits until
+    /// each target is up.
     pub fn attach(cluster: &TestCluster) -> Prometheus {
         if !cluster.kind.is_supervised() {
             return Prometheus::for_hosts(cluster);
@@ -83,6 +84,24 @@ impl Prometheus {
         let firing = alerts["alerts"].as_array().unwrap().iter();
         let firing = firing.filter(|alert| alert["state"] == "firing");
         firing.map(|alert| alert["labels"]["alertname"].as_str().unwrap().to_owned()).collect()
+    }
+
+    /// Waits until all of these alerts fire. The names lack the prefix `Kvraft`.
+    #[track_caller]
+    pub fn wait_for_alerts(&self, names: &[&str]) {
+        wait_for(|| match self.firing() {
+            firing if names.iter().all(|name| firing.contains(&format!("Kvraft{name}"))) => Ok(()),
+            firing => Err(format!("{names:?} must fire, but these do: {firing:?}")),
+        });
+    }
+
+    /// Waits until no alert fires.
+    #[track_caller]
+    pub fn wait_until_clear(&self) {
+        wait_for(|| match self.firing() {
+            firing if firing.is_empty() => Ok(()),
+            firing => Err(format!("these do not clear: {firing:?}")),
+        });
     }
 }
 

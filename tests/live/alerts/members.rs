@@ -3,77 +3,71 @@
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::alerts::monitored_cluster::MonitoredCluster;
-use crate::support::standalone_node::{
-    CLIENT_PORT, HTTP_PORT, PEER_PORT, StandaloneNode, new_host,
-};
-use crate::support::wait::wait_until;
+use crate::support::background::kill_process;
+use crate::support::cluster::hosts::Host;
+use crate::support::prometheus::Prometheus;
+use crate::support::{TestCluster, wait_until};
 
 #[test]
 #[ignore = "needs Prometheus"]
 fn a_crash_loop_fires_alerts_until_the_node_is_started_manually() {
-    let it = MonitoredCluster::of(3);
-    let victim = it.follower();
-    let state = || {
-        let status = it.home.json("cluster status");
-        status["nodes"][victim as usize - 1].clone()
-    };
+    let cluster = TestCluster::local(3);
+    let prometheus = Prometheus::attach(&cluster);
+    let victim = cluster.follower();
     wait_until("it is not given up", || {
-        let state = state();
+        let state = &cluster.json("cluster status")["nodes"][victim as usize - 1];
         if let Some(pid) = state["pid"].as_i64() {
             let _ = kill(Pid::from_raw(pid as i32), Signal::SIGKILL);
         }
         state["state"] == "crash-looping"
     });
-    it.wait_for_alerts(&["DiesOften", "CrashLooping"]);
-    it.ok(&format!("node start {victim}"));
-    it.wait_until_clear();
+    prometheus.wait_for_alerts(&["DiesOften", "CrashLooping"]);
+    cluster.ok(&format!("node start {victim}"));
+    prometheus.wait_until_clear();
 }
 
 #[test]
 #[ignore = "needs Prometheus"]
 fn a_dead_supervisor_fires_an_alert() {
-    let it = MonitoredCluster::of(1);
-    let status = it.home.json("cluster status");
-    let supervisor = status["supervisor_pid"].as_i64().unwrap() as i32;
-    kill(Pid::from_raw(supervisor), Signal::SIGKILL).unwrap();
-    it.wait_for_alerts(&["SupervisorDown"]);
+    let cluster = TestCluster::local(1);
+    let prometheus = Prometheus::attach(&cluster);
+    kill_process(&cluster.status()["supervisor_pid"]);
+    prometheus.wait_for_alerts(&["SupervisorDown"]);
     // The next command starts a new supervisor.
-    it.ok("cluster status");
-    it.wait_until_clear();
+    cluster.ok("cluster status");
+    prometheus.wait_until_clear();
 }
 
 #[test]
 #[ignore = "needs Prometheus"]
 fn hosts_of_two_clusters_that_list_each_other_fire_an_alert() {
-    let it = MonitoredCluster::of(1);
-    let hosts = [new_host(), new_host()];
-    let start = |host: &str, peers: &[String]| {
-        let peers: Vec<_> = peers.iter().map(|peer| format!("{peer}:{PEER_PORT}")).collect();
-        StandaloneNode::start(&it.home, host, &["--peers", &peers.join(",")])
-    };
-    for host in &hosts {
-        let _alone = start(host, std::slice::from_ref(host));
-        let put = ["put", "k", "v", "--endpoints", &format!("{host}:{CLIENT_PORT}")];
-        wait_until("no cluster", || it.home.command(&put).output().unwrap().status.success());
+    let cluster = TestCluster::local(1);
+    let prometheus = Prometheus::attach(&cluster);
+    let mut hosts = Host::standalone(&cluster, 2, "", "");
+    for host in &mut hosts {
+        let both = std::mem::replace(&mut host.peers, host.peer.clone());
+        host.start();
+        cluster.eventually_ok(&["put", "k", "v", "--endpoints", &host.client]);
+        host.kill();
+        host.peers = both;
     }
-    let [_first, second] = hosts.each_ref().map(|host| start(host, &hosts));
+    hosts.iter_mut().for_each(Host::start);
     let targets = serde_json::json!([{
-        "targets": [format!("{}:{HTTP_PORT}", hosts[0])],
+        "targets": [hosts[0].http],
         "labels": { "cluster": "hosts", "node": "1" },
     }]);
-    let file = it.home.path().join("default/ops/prometheus/targets/nodes.json");
+    let file = cluster.path().join("default/ops/prometheus/targets/nodes.json");
     std::fs::write(file, targets.to_string()).unwrap();
-    it.wait_for_alerts(&["HostsDisagree"]);
+    prometheus.wait_for_alerts(&["HostsDisagree"]);
     // The runbook's steps: the second host gives up its history, and joins the first.
-    drop(second);
-    let data = it.home.path().join(&hosts[1]);
-    std::fs::rename(data.join("log"), data.join("former-log-1")).unwrap();
-    std::fs::remove_file(it.home.path().join(format!("{}.cluster", hosts[1]))).unwrap();
-    let _second = start(&hosts[1], &hosts);
+    let second = &mut hosts[1];
+    second.kill();
+    std::fs::rename(second.data.join("log"), second.data.join("former-log-1")).unwrap();
+    std::fs::remove_file(cluster.file(&format!("{}.cluster", second.name))).unwrap();
+    second.start();
     let disagreements = "max(kvraft_host_disagreements{cluster=\"hosts\"})";
     wait_until("the alert does not clear", || {
-        it.prometheus.query(disagreements)[0]["value"][1] == "0"
-            && !it.prometheus.firing().contains("KvraftHostsDisagree")
+        prometheus.query(disagreements)[0]["value"][1] == "0"
+            && !prometheus.firing().contains("KvraftHostsDisagree")
     });
 }

@@ -1,8 +1,6 @@
 //! Each test triggers alerts with a real fault on a running cluster, and checks that they clear
 //! after the repair. Prometheus uses windows of seconds instead of minutes here.
 
-mod monitored_cluster;
-
 mod access;
 mod certificates;
 mod clients;
@@ -12,6 +10,13 @@ mod members;
 mod quorum;
 mod replication;
 mod rolled_back;
+
+use crate::support::{Background, TestCluster};
+
+/// Starts clients that put keys.
+fn start_load(cluster: &TestCluster, clients: u32) -> Background {
+    cluster.spawn(&format!("bench --clients {clients} --duration 10m --timeout 1s"))
+}
 
 #[test]
 fn every_alert_has_a_test() {

@@ -12,9 +12,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::alerts::monitored_cluster::MonitoredCluster;
-use crate::support::Home;
-use crate::support::wait::wait_until;
+use super::start_load;
+use crate::support::prometheus::Prometheus;
+use crate::support::{TestCluster, wait_until};
 
 /// Election timeouts with which node 1 is slow to step down, and node 2 campaigns before node 3.
 const TIMEOUTS: &str = "
@@ -34,31 +34,29 @@ fn copy(from: &Path, to: &Path) {
 #[test]
 #[ignore = "needs Prometheus"]
 fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
-    let home = Home::new();
-    home.ok("cluster up -n 3");
-    home.ok("cluster down");
-    let file = home.path().join("default/cluster.toml");
-    fs::write(&file, fs::read_to_string(&file).unwrap() + TIMEOUTS).unwrap();
-    home.ok("cluster up");
-    let it = MonitoredCluster::cluster(home, 3);
-    it.ok("put a before");
-    let log = |node: u64| it.home.path().join(format!("default/nodes/{node}/log"));
-    let kept = |node: u64| it.home.path().join(format!("log-{node}"));
+    let cluster = TestCluster::local(3);
+    cluster.ok("cluster down");
+    cluster.edit_settings(TIMEOUTS);
+    cluster.ok("cluster up");
+    let prometheus = Prometheus::attach(&cluster);
+    cluster.ok("put a before");
+    let log = |node: u64| cluster.node_directory(node).join("log");
+    let kept = |node: u64| cluster.path().join(format!("log-{node}"));
     for node in [2, 3] {
         copy(&log(node), &kept(node));
     }
-    it.ok("leader transfer 1");
-    it.ok("put a lost");
-    it.ok("chaos cut 1-2,1-3");
-    it.ok("node stop 2 3 --yes");
+    cluster.ok("leader transfer 1");
+    cluster.ok("put a lost");
+    cluster.ok("chaos cut 1-2,1-3");
+    cluster.ok("node stop 2 3 --yes");
     for node in [2, 3] {
         fs::remove_dir_all(log(node)).unwrap();
         fs::rename(kept(node), log(node)).unwrap();
     }
-    it.ok("node start 2 3");
-    it.wait_for_alerts(&["TwoLeaders"]);
+    cluster.ok("node start 2 3");
+    prometheus.wait_for_alerts(&["TwoLeaders"]);
     let has_event = |kind: &str| {
-        let events = it.home.json("cluster events -n 1000");
+        let events = cluster.json("cluster events -n 1000");
         let mut events = events["events"].as_array().unwrap().iter();
         let about = |event: &serde_json::Value| {
             event["detail"].as_str().is_some_and(|detail| detail.starts_with("KvraftTwoLeaders"))
@@ -67,31 +65,30 @@ fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
     };
     wait_until("the alert is missing from the events", || has_event("alert-fires"));
 
-    let status = it.home.json("cluster status");
-    let other = status["nodes"][1]["client"].as_str().unwrap();
-    it.ok(&format!("put a kept --timeout 20s --endpoints {other}"));
-    it.ok("chaos heal");
+    let other = cluster.address(2, "client");
+    cluster.ok(&format!("put a kept --timeout 20s --endpoints {other}"));
+    cluster.ok("chaos heal");
     let roles = || {
-        let status = it.home.json("cluster status");
+        let status = cluster.json("cluster status");
         let role = |node: usize| status["nodes"][node]["report"]["role"].clone();
         [role(0), role(1)]
     };
     wait_until("the first does not give up", || roles() == ["follower", "leader"]);
-    it.wait_until_clear();
+    prometheus.wait_until_clear();
     wait_until("the end of the alert is missing from the events", || has_event("alert-over"));
 
     // With three nodes, the one in the minority would exit. Two cannot tell which is right.
-    it.ok("member remove 3");
-    let load = it.load(8);
-    it.wait_for_alerts(&["ReplicaDisagreement"]);
+    cluster.ok("member remove 3");
+    let load = start_load(&cluster, 8);
+    prometheus.wait_for_alerts(&["ReplicaDisagreement"]);
     drop(load);
     // The operator decides which node is right.
-    it.ok("cluster down");
-    it.ok("cluster recover --from 2 --yes --force");
-    it.ok("cluster up");
+    cluster.ok("cluster down");
+    cluster.ok("cluster recover --from 2 --yes --force");
+    cluster.ok("cluster up");
     wait_until("Prometheus does not come back", || {
-        it.home.json("ops status")["side_cars"][0]["state"] == "running"
+        cluster.json("ops status")["side_cars"][0]["state"] == "running"
     });
-    it.wait_until_clear();
-    assert_eq!(it.ok("get a"), "kept\n");
+    prometheus.wait_until_clear();
+    assert_eq!(cluster.ok("get a"), "kept\n");
 }

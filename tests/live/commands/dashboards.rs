@@ -4,12 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+
+use serde_json::Value;
 
 use crate::support::prometheus::Prometheus;
-use crate::support::wait::{wait_for, wait_until};
-use crate::support::{Home, Kind, TestCluster};
-use serde_json::Value;
+use crate::support::{Caller, Kind, TestCluster, decode_output, wait_for, wait_until};
 
 /// Returns the shipped dashboards by file name.
 fn dashboards() -> BTreeMap<String, Value> {
@@ -109,40 +108,19 @@ fn every_annotation_has_its_query_in_both_forms() {
     }
 }
 
-/// Process that is killed when dropped.
-struct KillOnDrop(Child);
-
-impl Drop for KillOnDrop {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// Starts a cluster with Prometheus, and waits until all targets are scraped.
-fn monitored_cluster() -> (Home, Prometheus) {
-    let home = Home::new();
-    // Some panels have data only with TLS.
-    home.ok("cluster up -n 3 --tls");
-    home.ok("ops up --no-grafana --windows short");
-    let prometheus = Prometheus::of_cluster(&home);
-    wait_until("Prometheus does not scrape every target", || prometheus.healthy().len() == 4);
-    (home, prometheus)
-}
-
-fn generate_activity(home: &Home) {
-    home.ok("bench --op mixed --clients 4 --duration 2s --warm-up 0s");
-    home.ok("bench --op stale-get --clients 4 --duration 1s --warm-up 0s");
-    home.ok("lease grant 60s");
-    home.ok("snapshot now");
-    home.ok("chaos delay 5ms --links 1-2");
-    home.ok("chaos pause leader");
-    home.ok("put k v");
-    home.ok("chaos heal");
-    home.ok("node kill leader");
-    home.ok("cluster wait");
-    home.ok("chaos loss 20% --links 1-3");
-    home.ok("bench --op put --clients 4 --duration 2s --warm-up 0s");
+fn generate_activity(cluster: &TestCluster) {
+    cluster.ok("bench --op mixed --clients 4 --duration 2s --warm-up 0s");
+    cluster.ok("bench --op stale-get --clients 4 --duration 1s --warm-up 0s");
+    cluster.ok("lease grant 60s");
+    cluster.ok("snapshot now");
+    cluster.ok("chaos delay 5ms --links 1-2");
+    cluster.ok("chaos pause leader");
+    cluster.ok("put k v");
+    cluster.ok("chaos heal");
+    cluster.ok("node kill leader");
+    cluster.ok("cluster wait");
+    cluster.ok("chaos loss 20% --links 1-3");
+    cluster.ok("bench --op put --clients 4 --duration 2s --warm-up 0s");
 }
 
 /// Returns the location and text of every expression of every panel.
@@ -171,17 +149,17 @@ fn has_data(prometheus: &Prometheus, expression: &str) -> bool {
 #[test]
 #[ignore = "needs Prometheus"]
 fn every_expression_of_every_panel_finds_its_data() {
-    let (home, prometheus) = monitored_cluster();
-    generate_activity(&home);
+    // Some panels have data only with TLS.
+    let cluster = TestCluster::start(Kind::Tls, 3);
+    let prometheus = Prometheus::attach(&cluster);
+    generate_activity(&cluster);
     let mut empty = expressions(dashboards());
     assert!(empty.len() > 100, "{}", empty.len());
     empty.retain(|(_, expression)| !has_data(&prometheus, expression));
     // The remaining panels need a hidden fault or a node that is down.
-    home.ok("chaos heal");
-    let mut drill = home.command("chaos drill --within 1s --patience 1m");
-    drill.args(["--exercise", "dead-follower", "--seed", "1"]);
-    let drill = drill.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    let _drill = KillOnDrop(drill);
+    cluster.ok("chaos heal");
+    let _drill =
+        cluster.spawn("chaos drill --within 1s --patience 1m --exercise dead-follower --seed 1");
     wait_until("the drill does not begin", || {
         has_data(&prometheus, "kvraft_chaos_faults{kind=\"hidden\"} > 0")
     });
@@ -221,8 +199,9 @@ fn remove_those_with_data(
 #[test]
 #[ignore = "needs Prometheus"]
 fn every_variable_has_values_and_every_annotation_is_valid() {
-    let (home, prometheus) = monitored_cluster();
-    home.ok("put k v");
+    let cluster = TestCluster::start(Kind::Tls, 3);
+    let prometheus = Prometheus::attach(&cluster);
+    cluster.ok("put k v");
     for (file, dashboard) in dashboards() {
         let variables = dashboard["templating"]["list"].as_array().unwrap();
         for variable in variables.iter().filter(|it| it["type"] == "query") {
@@ -244,8 +223,9 @@ fn every_variable_has_values_and_every_annotation_is_valid() {
 #[test]
 #[ignore = "needs Prometheus"]
 fn every_rule_and_alert_evaluates_without_an_error() {
-    let (home, prometheus) = monitored_cluster();
-    generate_activity(&home);
+    let cluster = TestCluster::start(Kind::Tls, 3);
+    let prometheus = Prometheus::attach(&cluster);
+    generate_activity(&cluster);
     // Prometheus spreads the first evaluations of the groups over their interval.
     let rules = || prometheus.get("/api/v1/rules");
     let has_run = |group: &Value| {
@@ -272,7 +252,6 @@ fn every_rule_and_alert_evaluates_without_an_error() {
 #[test]
 #[ignore = "needs promtool"]
 fn alerts_fire_when_they_must_and_only_then() {
-    let promtool = std::env::var_os("PROMTOOL").unwrap_or_else(|| "promtool".into());
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/ops/prometheus");
     let tests: Vec<_> = fs::read_dir(format!("{directory}/tests"))
         .unwrap()
@@ -280,19 +259,13 @@ fn alerts_fire_when_they_must_and_only_then() {
         .filter(|path| path.extension().is_some_and(|it| it == "yml"))
         .collect();
     assert!(!tests.is_empty());
-    let run = |arguments: &[&str], files: &[std::path::PathBuf]| {
-        let output = Command::new(&promtool).args(arguments).args(files).output();
-        let ended = crate::support::kvctl_home::decode_output(
-            output.expect("promtool is part of Debian's prometheus"),
-        );
+    let mut test = Caller::default().tool("promtool", "test rules");
+    test.args(&tests);
+    let check = Caller::default().tool("promtool", "check rules rules.yml alerts.yml");
+    for mut command in [check, test] {
+        let ended = decode_output(command.current_dir(directory).output().unwrap());
         assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
-    };
-    run(
-        &["check", "rules"],
-        &[directory.to_owned() + "/rules.yml", directory.to_owned() + "/alerts.yml"]
-            .map(Into::into),
-    );
-    run(&["test", "rules"], &tests);
+    }
     // Each alert needs test cases and a runbook.
     let alerts = fs::read_to_string(format!("{directory}/alerts.yml")).unwrap();
     let cases: String = tests.iter().map(|path| fs::read_to_string(path).unwrap()).collect();

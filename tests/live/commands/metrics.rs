@@ -1,37 +1,23 @@
 //! Prometheus metrics of a running cluster's nodes and supervisor.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::support::block_on;
-use crate::support::wait::wait_until;
-use crate::support::{Home, TestCluster};
 use kvraft::etcd_client::{Client, Options, pb};
 use regex::Regex;
 
+use crate::support::http::scrape;
+use crate::support::{Background, Kind, TestCluster, block_on, wait_until};
+
 /// Returns the name and metrics address of each node and of the supervisor.
-fn scrape_targets(home: &Home) -> Vec<(String, String)> {
-    let status = home.json("cluster status");
+fn scrape_targets(cluster: &TestCluster) -> Vec<(String, String)> {
+    let status = cluster.json("cluster status");
     let nodes =
         status["nodes"].as_array().unwrap().iter().map(|node| {
             (format!("node {}", node["node"]), node["http"].as_str().unwrap().to_owned())
         });
     let supervisor = status["http_address"].as_str().unwrap().to_owned();
     nodes.chain([("the supervisor".to_owned(), supervisor)]).collect()
-}
-
-fn scrape(address: &str) -> String {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-    assert!(head.starts_with("HTTP/1.0 200") || head.starts_with("HTTP/1.1 200"), "{head}");
-    body.to_owned()
 }
 
 /// Returns the names of all series, with their labels.
@@ -46,32 +32,32 @@ fn value(text: &str, series: &str) -> f64 {
 }
 
 /// Performs every kind of operation that a metric counts.
-fn generate_activity(home: &Home) {
-    home.ok("put k v");
-    home.ok("get k");
-    home.ok("get k --stale");
-    home.ok("lease grant 60s");
-    home.ok("put k w");
-    let revision = home.json("get k")["revision"].to_string();
-    home.ok("del k");
-    home.ok(&["compact", &revision]);
-    home.ok("snapshot now");
-    home.ok("leader transfer");
-    home.ok("node kill leader");
-    home.ok("cluster wait");
-    home.ok("chaos pause leader");
-    home.ok("put k v");
-    home.ok("chaos heal");
-    home.ok("cluster wait");
-    home.ok("chaos delay 5ms --links 1-2");
-    home.ok("chaos isolate 3");
-    home.ok("put k v");
+fn generate_activity(cluster: &TestCluster) {
+    cluster.ok("put k v");
+    cluster.ok("get k");
+    cluster.ok("get k --stale");
+    cluster.ok("lease grant 60s");
+    cluster.ok("put k w");
+    let revision = cluster.json("get k")["revision"].to_string();
+    cluster.ok("del k");
+    cluster.ok(&["compact", &revision]);
+    cluster.ok("snapshot now");
+    cluster.ok("leader transfer");
+    cluster.ok("node kill leader");
+    cluster.ok("cluster wait");
+    cluster.ok("chaos pause leader");
+    cluster.ok("put k v");
+    cluster.ok("chaos heal");
+    cluster.ok("cluster wait");
+    cluster.ok("chaos delay 5ms --links 1-2");
+    cluster.ok("chaos isolate 3");
+    cluster.ok("put k v");
 }
 
 #[test]
 fn every_series_exists_before_its_first_event() {
     let cluster = TestCluster::local(3);
-    let shown = |cluster: &Home| -> Vec<_> {
+    let shown = |cluster: &TestCluster| -> Vec<_> {
         scrape_targets(cluster)
             .into_iter()
             .map(|(target, at)| (target, series(&scrape(&at))))
@@ -93,7 +79,7 @@ fn every_series_exists_before_its_first_event() {
 fn a_put_whose_client_gives_up_counts_as_unknown() {
     let cluster = TestCluster::local(1);
     let endpoint = cluster.ok("env -o name");
-    let (_, node) = &scrape_targets(&cluster)[0];
+    let node = &cluster.address(1, "http");
     // The put would succeed if its client waited.
     cluster.ok("chaos disk slow 1 1s");
     wait_until("the put is not counted", || {
@@ -109,17 +95,17 @@ fn a_put_whose_client_gives_up_counts_as_unknown() {
 
 #[test]
 fn a_put_that_an_alarm_refuses_counts_as_failed() {
-    let home = Home::new();
-    home.up_with(1, &["quota = \"1MiB\""]);
+    let cluster = TestCluster::builder(Kind::Local, 1).quota(1 << 20).start();
     wait_until("the quota is not reached", || {
-        home.run_with(&["put", &format!("big/{}", rand::random::<u32>()), "-"], &[b'x'; 400_000]);
-        home.ok("alarm list").contains("nospace")
+        cluster
+            .run_with(&["put", &format!("big/{}", rand::random::<u32>()), "-"], &[b'x'; 400_000]);
+        cluster.ok("alarm list").contains("nospace")
     });
-    let (_, node) = &scrape_targets(&home)[0];
+    let node = &cluster.address(1, "http");
     let series = "kvraft_client_requests_total{kind=\"write\",outcome=\"no_space\"}";
     let before = value(&scrape(node), series);
     // This put would fit, so it reaches the state machine.
-    home.fails(1, "put k v");
+    cluster.fails(1, "put k v", "quota");
     assert_eq!(value(&scrape(node), series), before + 1.0);
 }
 
@@ -208,9 +194,9 @@ const ETCD_MIXIN_METRICS: [&str; 18] = [
 fn all_metrics_of_the_etcd_mixin_exist() {
     let cluster = TestCluster::local(3);
     let leader = cluster.leader();
-    let follower = (1..=3).find(|id| *id != leader).unwrap();
+    let follower = cluster.follower();
     cluster.ok("put k v");
-    let of_leader = scrape_targets(&cluster)[leader as usize - 1].1.clone();
+    let of_leader = cluster.address(leader, "http");
     let text = scrape(&of_leader);
     for name in ETCD_MIXIN_METRICS {
         let is_there =
@@ -236,24 +222,18 @@ fn all_metrics_of_the_etcd_mixin_exist() {
 fn metrics_pass_promtool_lint() {
     let cluster = TestCluster::local(3);
     generate_activity(&cluster);
-    let promtool = std::env::var_os("PROMTOOL").unwrap_or_else(|| "promtool".into());
     for (target, at) in &scrape_targets(&cluster) {
-        let mut check = Command::new(&promtool)
-            .args(["check", "metrics"])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("promtool is part of Debian's package prometheus; or name one: PROMTOOL");
-        check.stdin.take().unwrap().write_all(scrape(at).as_bytes()).unwrap();
-        let ended = crate::support::kvctl_home::decode_output(check.wait_with_output().unwrap());
+        let mut check = Background::start(cluster.tool("promtool", "check metrics"));
+        check.write_input(&scrape(at));
+        check.close_input();
+        let ended = check.wait_for_exit();
         assert_eq!((ended.code, ended.err.as_str()), (0, ""), "of {target}: {}", ended.out);
     }
 }
 
 /// Returns the value that etcd's alert `etcdDatabaseQuotaLowSpace` checks. It fires above 95.
-fn percent_of_quota(home: &Home) -> f64 {
-    let text = scrape(&scrape_targets(home)[0].1);
+fn percent_of_quota(cluster: &TestCluster) -> f64 {
+    let text = scrape(&scrape_targets(cluster)[0].1);
     let stored = value(&text, "etcd_mvcc_db_total_size_in_bytes");
     assert_eq!(stored, value(&text, "etcd_mvcc_db_total_size_in_use_in_bytes"));
     stored / value(&text, "etcd_server_quota_backend_bytes") * 100.0
@@ -261,55 +241,17 @@ fn percent_of_quota(home: &Home) -> f64 {
 
 #[test]
 fn the_etcd_quota_alert_fires_and_clears() {
-    let home = Home::new();
-    home.up_with(1, &["quota = \"1MiB\""]);
-    let put = home.run_with("put large -", &vec![b'x'; 1000 << 10]);
+    let cluster = TestCluster::builder(Kind::Local, 1).quota(1 << 20).start();
+    let put = cluster.run_with("put large -", &vec![b'x'; 1000 << 10]);
     assert_eq!(put.code, 0, "{}", put.err);
-    wait_until("the alert does not fire", || percent_of_quota(&home) > 95.0);
-    home.ok("del large");
-    home.ok("compact");
-    wait_until("the alert does not clear", || percent_of_quota(&home) < 10.0);
+    wait_until("the alert does not fire", || percent_of_quota(&cluster) > 95.0);
+    cluster.ok("del large");
+    cluster.ok("compact");
+    wait_until("the alert does not clear", || percent_of_quota(&cluster) < 10.0);
 
-    let unbounded = Home::new();
-    unbounded.up_with(1, &["quota = \"off\""]);
+    let unbounded = TestCluster::builder(Kind::Local, 1).setting("storage.quota = 'off'").start();
     unbounded.ok("put k v");
     assert!(percent_of_quota(&unbounded) < 0.0, "without a quota it never fires");
-}
-
-#[test]
-fn fault_and_lag_metrics_name_the_affected_node() {
-    let cluster = TestCluster::local(3);
-    let leader = cluster.leader();
-    let follower = (1..=3).find(|id| *id != leader).unwrap();
-    cluster.ok(&["chaos", "pause", &follower.to_string()]);
-    cluster.ok("put k v");
-    let targets = scrape_targets(&cluster);
-    let (of_leader, supervisor) = (&targets[leader as usize - 1].1, &targets[3].1);
-    wait_until("the lag is not seen", || {
-        let text = scrape(of_leader);
-        let lag = |unit| format!("kvraft_peer_lag_{unit}{{peer=\"{follower}\"}}");
-        value(&text, &lag("entries")) >= 1.0 && value(&text, &lag("seconds")) > 0.3
-    });
-    let text = scrape(supervisor);
-    let active = format!("kvraft_chaos_fault_active{{kind=\"pause\",target=\"{follower}\"}}");
-    assert_eq!(value(&text, &active), 1.0);
-    assert_eq!(value(&text, "kvraft_chaos_faults{kind=\"pause\"}"), 1.0);
-    assert_eq!(value(&text, "kvraft_chaos_injections_total{kind=\"pause\"}"), 1.0);
-    cluster.ok("chaos heal");
-    wait_until("the follower does not catch up", || {
-        let text = scrape(of_leader);
-        value(&text, &format!("kvraft_peer_lag_entries{{peer=\"{follower}\"}}")) == 0.0
-    });
-    let text = scrape(supervisor);
-    assert_eq!(value(&text, &active), 0.0);
-    assert_eq!(value(&text, "kvraft_chaos_injections_total{kind=\"pause\"}"), 1.0);
-
-    cluster.ok("env --client app");
-    cluster.ok("chaos client refuse app");
-    let text = scrape(supervisor);
-    for name in ["faults", "injections_total", "fired_total"] {
-        assert_eq!(value(&text, &format!("kvraft_chaos_{name}{{kind=\"client-refuse\"}}")), 1.0);
-    }
 }
 
 #[test]

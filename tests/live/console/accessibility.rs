@@ -3,12 +3,12 @@
 use serde_json::{Value, json};
 
 use crate::console::browser::Browser;
-use crate::support::{Home, TestCluster};
+use crate::console::http::url;
+use crate::support::TestCluster;
 
-fn open(home: &Home, size: (u32, u32)) -> Browser {
-    let url = home.json("console")["url"].as_str().unwrap().to_owned();
-    let mut page = Browser::open(&url, size);
-    page.until("document.querySelectorAll('[data-role=leader]').length === 1");
+fn open(cluster: &TestCluster, size: (u32, u32)) -> Browser {
+    let mut page = Browser::open(&url(cluster), size);
+    page.wait_for_leader();
     page
 }
 

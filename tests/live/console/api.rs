@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::console::http::{Console, Stream};
-use crate::support::{Home, TestCluster};
+use crate::support::{Kind, TestCluster, wait_until};
 
 fn leader(stream: &Stream) -> Option<u64> {
     stream.state["cluster"]["leader"].as_u64()
@@ -91,9 +91,8 @@ fn node_actions_work_and_impossible_ones_are_refused() {
 
 #[test]
 fn overriding_the_quorum_guard_returns_a_warning() {
-    let home = Home::new();
-    home.up_with(3, &["protected = true"]);
-    let console = Console::of(&home);
+    let cluster = TestCluster::builder(Kind::Local, 3).setting("protected = true").start();
+    let console = Console::of(&cluster);
     let mut page = console.stream();
     page.until("no node leads", |it| leader(it).is_some());
     let both = json!({ "kind": "isolate", "nodes": ["1", "2"] });
@@ -153,6 +152,7 @@ fn stalled_pages_do_not_block_the_supervisor() {
     assert_eq!(console.request("GET /metrics", &host, "").0, 200);
     assert!(cluster.json("cluster status")["ready"].as_bool().unwrap());
     drop(deaf);
+    wait_until("the streams stay open", || console.request("GET /console", &host, "").0 == 200);
     let mut page = console.stream();
     page.until("there is no room again", |it| leader(it).is_some());
 }

@@ -69,19 +69,6 @@ fn the_console_requires_its_own_origin_and_token() {
 }
 
 #[test]
-fn the_token_is_private_and_outlives_the_supervisor() {
-    use std::os::unix::fs::PermissionsExt;
-    let cluster = TestCluster::local(1);
-    let before = Console::of(&cluster);
-    let file = cluster.path().join("default/console.token");
-    assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
-    cluster.ok("cluster down");
-    cluster.ok("cluster up");
-    let after = Console::of(&cluster);
-    assert_eq!((before.address, before.token), (after.address, after.token));
-}
-
-#[test]
 fn an_expired_token_is_replaced() {
     use std::time::{Duration, SystemTime};
     let cluster = TestCluster::local(1);

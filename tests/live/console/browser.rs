@@ -3,39 +3,37 @@
 use std::fs;
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::process::Command;
 
 use serde_json::{Value, json};
 use tungstenite::{Message, WebSocket};
 
+use crate::console::http::url;
+use crate::support::http::HttpClient;
+use crate::support::programs::tool;
 use crate::support::test_directory::TestDirectory;
 use crate::support::wait::{TIMEOUT, wait_for};
+use crate::support::{Background, TestCluster};
 
 pub struct Browser {
-    _process: Process,
+    _process: Background,
     socket: WebSocket<TcpStream>,
     last: u64,
     /// Profile directory, removed with the browser.
     _profile: TestDirectory,
 }
 
-/// Process that is killed when dropped, also by a panic before there is a page.
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 impl Browser {
+    /// Opens the console of a cluster on a desktop's screen.
+    pub fn attach(cluster: &TestCluster) -> Browser {
+        Browser::open(&url(cluster), (1400, 900))
+    }
+
     /// Opens `url` in a window of this size.
     pub fn open(url: &str, (width, height): (u32, u32)) -> Browser {
         let profile = TestDirectory::new();
-        let program = std::env::var_os("CHROMIUM").unwrap_or_else(|| "chromium".into());
-        let process = Command::new(program)
+        let mut command = Command::new(tool("chromium"));
+        command
             .args(["--headless=new", "--disable-gpu", "--no-first-run"])
             // Chromium refuses to start its sandbox as root.
             .args(nix::unistd::geteuid().is_root().then_some("--no-sandbox"))
@@ -45,13 +43,8 @@ impl Browser {
             .arg(format!("--window-size={width},{height}"))
             .arg("about:blank")
             // A killed Chromium leaves its temporary files behind.
-            .env("TMPDIR", profile.path())
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("chromium is Debian's package chromium; or name one: CHROMIUM");
-        let process = Process(process);
+            .env("TMPDIR", profile.path());
+        let process = Background::start(command);
         let port = port(profile.path().join("DevToolsActivePort"));
         let page = page(port);
         let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
@@ -60,6 +53,8 @@ impl Browser {
         let (socket, _) = tungstenite::client(address, stream).unwrap();
         let mut browser = Browser { _process: process, socket, last: 0, _profile: profile };
         browser.command("Page.enable", json!({}));
+        // A cluster with TLS has its own authority.
+        browser.command("Security.setIgnoreCertificateErrors", json!({ "ignore": true }));
         browser.command("Page.navigate", json!({ "url": url }));
         browser
     }
@@ -101,6 +96,10 @@ impl Browser {
             let page = self.evaluate("document.body?.innerText");
             Err(format!("{expression}; the page says:\n{}", page.as_str().unwrap_or("")))
         })
+    }
+
+    pub fn wait_for_leader(&mut self) {
+        self.until("document.querySelectorAll('[data-role=leader]').length === 1");
     }
 
     /// Returns the text of the element that a selector matches.
@@ -152,22 +151,9 @@ fn port(file: PathBuf) -> u16 {
 
 /// Returns the description of the open page.
 fn page(port: u16) -> Value {
-    use std::io::{Read, Write};
+    let client = HttpClient::at(&format!("127.0.0.1:{port}"));
     let ask = || {
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
-        let request = format!("GET /json/list HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n\r\n");
-        stream.write_all(request.as_bytes()).ok()?;
-        stream.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
-        // The browser keeps the connection open, so read until the body is complete.
-        let (mut answer, mut piece) = (String::new(), [0; 4096]);
-        let pages: Value = loop {
-            let count = stream.read(&mut piece).ok().filter(|count| *count > 0)?;
-            answer.push_str(std::str::from_utf8(&piece[..count]).ok()?);
-            let body = answer.split_once("\r\n\r\n").map(|(_, body)| body);
-            if let Some(Ok(pages)) = body.map(serde_json::from_str) {
-                break pages;
-            }
-        };
+        let pages = client.send("GET", "/json/list", "").ok()?.json();
         pages.as_array()?.iter().find(|page| page["type"] == "page").cloned()
     };
     wait_for(|| ask().ok_or("the browser shows no page"))

@@ -1,17 +1,13 @@
 //! The page's controls for keys and splits, in a real browser.
 
-use serde_json::json;
-
 use crate::console::browser::Browser;
 use crate::support::wait::wait_until;
-use crate::support::{Home, Kind, TestCluster};
+use crate::support::{Kind, TestCluster};
 
 const NEWEST: &str = "document.querySelector('#outcomes li')";
 
-fn open(home: &Home) -> Browser {
-    let mut page = Browser::open("about:blank", (1400, 900));
-    page.command("Security.setIgnoreCertificateErrors", json!({ "ignore": true }));
-    page.command("Page.navigate", json!({ "url": home.json("console")["url"] }));
+fn open(cluster: &TestCluster) -> Browser {
+    let mut page = Browser::attach(cluster);
     page.until("document.querySelector('#data-node option')");
     page
 }
@@ -79,9 +75,8 @@ fn the_minority_cannot_write() {
 #[test]
 #[ignore = "needs Chromium"]
 fn the_nodes_are_split_into_any_groups_unless_the_guard_objects() {
-    let home = Home::new();
-    home.up_with(4, &["protected = true"]);
-    let mut page = open(&home);
+    let cluster = TestCluster::builder(Kind::Local, 4).setting("protected = true").start();
+    let mut page = open(&cluster);
     split(&mut page, "AAAA");
     assert_eq!(page.evaluate("document.querySelector('#split-yes').disabled"), true);
     page.click("#split-no");
@@ -122,20 +117,19 @@ fn typed_text_is_neither_markup_nor_a_shortcut() {
 #[test]
 #[ignore = "needs Chromium"]
 fn the_certificate_of_the_supervisor_is_no_login() {
-    let home = Home::new();
-    home.ok("cluster up -n 1 --tls --transport tcp");
-    let mut page = open(&home);
+    let cluster = TestCluster::start(Kind::Tls, 1);
+    let mut page = open(&cluster);
     request_until(&mut page, 1, "#data-write", "written at revision");
-    home.enable_users();
+    let cluster = cluster.with_users();
     // kvctl is root by its certificate.
-    assert_eq!(home.ok("get greeting"), "hello\n");
+    assert_eq!(cluster.ok("get greeting"), "hello\n");
     for button in ["#data-write", "#data-read", "#data-stale"] {
         let outcome = request(&mut page, 1, button);
         assert!(outcome.contains("refused") && outcome.contains("has users"), "{outcome}");
     }
     assert_eq!(page.evaluate("document.activeElement.id"), "data-user");
     page.type_into("#data-user", "alice");
-    page.type_into("#data-password", "wonderland");
+    page.type_into("#data-password", "alice-password");
     assert!(request(&mut page, 1, "#data-read").contains("permission denied"));
     page.type_into("#data-key", "app/greeting");
     assert!(request(&mut page, 1, "#data-write").contains("written at revision"));
@@ -156,7 +150,7 @@ fn a_write_whose_response_is_lost_has_an_unknown_outcome() {
            return response; };",
     );
     assert!(request(&mut page, 1, "#data-write").contains("outcome unknown"));
-    assert_eq!(home.ok("get greeting"), "hello\n");
+    assert_eq!(cluster.ok("get greeting"), "hello\n");
 }
 
 #[test]

@@ -1,13 +1,10 @@
 //! Writes and reads through one node, at the console's routes.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Stdio};
-
 use serde_json::{Value, json};
 
 use crate::console::http::Console;
 use crate::support::wait::wait_until;
-use crate::support::{Home, Kind, TestCluster};
+use crate::support::{Kind, TestCluster};
 
 fn call(console: &Console, path: &str, body: &Value) -> Value {
     let (status, answer) = console.post(path, body);
@@ -24,10 +21,10 @@ fn get(console: &Console, node: u64, stale: bool) -> Value {
 }
 
 /// Cuts node 1 off a cluster of three, and checks both sides.
-fn check_both_sides(home: &Home, console: &Console) {
+fn check_both_sides(cluster: &TestCluster, console: &Console) {
     wait_until("node 1 does not write", || put(console, 1, "old")["outcome"] == "written");
     wait_until("node 1 lacks the value", || get(console, 1, true)["value"]["text"] == "old");
-    home.enforce(|| drop(home.ok("chaos partition 1|2,3")));
+    cluster.enforce(|| drop(cluster.ok("chaos partition 1|2,3")));
     wait_until("the majority does not write", || put(console, 2, "new")["outcome"] == "written");
     wait_until("the minority does not refuse", || {
         let answer = put(console, 1, "lost");
@@ -36,45 +33,23 @@ fn check_both_sides(home: &Home, console: &Console) {
     });
     assert_eq!(get(console, 1, false)["outcome"], "refused");
     assert_eq!(get(console, 1, true)["value"]["text"], "old");
-    assert_eq!(home.ok("get k --node 3"), "new\n");
+    assert_eq!(cluster.ok("get k --node 3"), "new\n");
 }
 
-#[test]
-fn a_request_goes_only_to_the_chosen_node() {
-    let cluster = TestCluster::local(3);
+crate::on_kinds!(a_request_goes_only_to_the_chosen_node: local, etcd = "needs etcd");
+fn a_request_goes_only_to_the_chosen_node(kind: Kind) {
+    let cluster = TestCluster::start(kind, 3);
     check_both_sides(&cluster, &Console::of(&cluster));
-}
-
-#[test]
-#[ignore = "needs etcd"]
-fn a_request_goes_only_to_the_chosen_member_of_an_etcd() {
-    let cluster = TestCluster::start(Kind::Etcd, 3);
-    check_both_sides(&cluster, &Console::of(&cluster));
-}
-
-/// `kvctl console --endpoints`, which runs until it is dropped.
-struct RemoteConsole(Child);
-
-impl Drop for RemoteConsole {
-    fn drop(&mut self) {
-        let pid = nix::unistd::Pid::from_raw(self.0.id().try_into().unwrap());
-        // Unlike a kill, this lets the command remove its temporary directory.
-        let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT);
-        let _ = self.0.wait();
-    }
 }
 
 #[test]
 fn a_request_goes_only_to_the_chosen_one_of_the_endpoints() {
     let cluster = TestCluster::local(3);
-    let status = cluster.json("cluster status");
-    let ports = status["nodes"].as_array().unwrap().iter().map(|it| it["grpc"].as_str().unwrap());
-    let endpoints = ports.collect::<Vec<_>>().join(",");
-    let mut command = cluster.command(&["console", "-o", "name", "--endpoints", &endpoints]);
-    let mut remote = RemoteConsole(command.stdout(Stdio::piped()).spawn().unwrap());
-    let mut url = String::new();
-    BufReader::new(remote.0.stdout.take().unwrap()).read_line(&mut url).unwrap();
-    check_both_sides(&cluster, &Console::at(url.trim()));
+    let endpoints = cluster.endpoints().join(",");
+    let remote = cluster.spawn(&format!("console -o name --endpoints {endpoints}"));
+    check_both_sides(&cluster, &Console::at(&remote.line()));
+    // Unlike a kill, this lets the command remove its temporary directory.
+    remote.interrupt();
 }
 
 #[test]
@@ -123,7 +98,7 @@ fn requests_and_shown_values_have_limits() {
 fn a_user_has_only_its_rights_and_keeps_its_login_in_the_minority() {
     let cluster = TestCluster::local(3);
     cluster.ok("put k secret");
-    cluster.enable_users();
+    let cluster = cluster.with_users();
     let console = Console::of(&cluster);
     for answer in [put(&console, 1, "v"), get(&console, 1, false), get(&console, 1, true)] {
         assert_eq!(answer["needs_login"], true, "{answer}");
@@ -133,11 +108,11 @@ fn a_user_has_only_its_rights_and_keeps_its_login_in_the_minority() {
         call(&console, "/put", &json!({ "node": 1, "key": key, "value": "v", "login": login }))
     };
     assert_eq!(write("app/k", "wrong")["needs_login"], true);
-    assert_eq!(write("k", "wonderland")["reason"], "permission denied");
-    let written = write("app/k", "wonderland");
+    assert_eq!(write("k", "alice-password")["reason"], "permission denied");
+    let written = write("app/k", "alice-password");
     assert_eq!(written["outcome"], "written", "{written}");
 
-    let login = json!({ "user": "alice", "password": "wonderland", "token": written["token"] });
+    let login = json!({ "user": "alice", "password": "alice-password", "token": written["token"] });
     let stale = json!({ "node": 1, "key": "app/k", "stale": true, "login": login });
     // A follower may pass the leader's answer on before it has applied the write itself.
     wait_until("node 1 lacks the value", || call(&console, "/get", &stale)["value"]["text"] == "v");

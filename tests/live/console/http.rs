@@ -1,12 +1,12 @@
-//! HTTP client for the console's port, with or without the headers that its own page sends.
+//! Requests to the console's routes, with or without the headers that its own page sends.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::io::BufRead;
 use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::support::Home;
+use crate::support::TestCluster;
+use crate::support::http::{HttpClient, HttpStream};
 use crate::support::wait::TIMEOUT;
 
 pub struct Console {
@@ -14,12 +14,14 @@ pub struct Console {
     pub token: String,
 }
 
-/// Status and body.
-pub type HttpResponse = (u16, String);
+/// Returns the address of a cluster's console, with the token.
+pub fn url(cluster: &TestCluster) -> String {
+    cluster.json("console")["url"].as_str().unwrap().to_owned()
+}
 
 impl Console {
-    pub fn of(home: &Home) -> Console {
-        Console::at(home.json("console")["url"].as_str().unwrap())
+    pub fn of(cluster: &TestCluster) -> Console {
+        Console::at(&url(cluster))
     }
 
     pub fn at(url: &str) -> Console {
@@ -28,73 +30,51 @@ impl Console {
         Console { address, token: token.to_owned() }
     }
 
-    fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> TcpStream {
-        let mut stream = TcpStream::connect(&self.address).unwrap();
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        let mut head = format!("{line} HTTP/1.1\r\n");
-        for (name, value) in headers {
-            head.push_str(&format!("{name}: {value}\r\n"));
-        }
-        head.push_str(&format!("Content-Length: {}\r\n\r\n", body.len()));
-        stream.write_all((head + body).as_bytes()).unwrap();
-        stream
+    /// Sends a request with exactly these headers. Returns the status and the body.
+    pub fn request(&self, line: &str, headers: &[(&str, &str)], body: &str) -> (u16, String) {
+        let (method, path) = line.split_once(' ').unwrap();
+        let headers = headers.iter().map(|(name, value)| (name.to_lowercase(), value.to_string()));
+        let client = HttpClient { headers: headers.collect(), ..HttpClient::at(&self.address) };
+        let response = client.send(method, path, body).unwrap();
+        (response.status, response.body)
     }
 
-    /// Sends a request with exactly these headers.
-    pub fn request(&self, line: &str, headers: &[(&str, &str)], body: &str) -> HttpResponse {
-        let mut text = String::new();
-        self.send(line, headers, body).read_to_string(&mut text).unwrap();
-        let status = text.split(' ').nth(1).unwrap().parse().unwrap();
-        let (_, body) = text.split_once("\r\n\r\n").unwrap();
-        (status, body.to_owned())
-    }
-
-    fn authorization(&self) -> String {
-        format!("Bearer {}", self.token)
+    fn client(&self) -> HttpClient {
+        HttpClient::at(&self.address)
+            .with_header("Authorization", &format!("Bearer {}", self.token))
     }
 
     /// Posts with the headers that the page sends.
     pub fn post(&self, path: &str, body: &Value) -> (u16, Value) {
-        let own = format!("http://{}", self.address);
-        let authorization = self.authorization();
-        let headers = [
-            ("Host", self.address.as_str()),
-            ("Origin", own.as_str()),
-            ("Sec-Fetch-Site", "same-origin"),
-            ("Authorization", authorization.as_str()),
-        ];
-        let (status, text) =
-            self.request(&format!("POST /console{path}"), &headers, &body.to_string());
-        (status, serde_json::from_str(&text).unwrap_or_else(|_| panic!("{text}")))
+        let client = self.client().with_header("Origin", &format!("http://{}", self.address));
+        let client = client.with_header("Sec-Fetch-Site", "same-origin");
+        let response = client.post(&format!("/console{path}"), &body.to_string());
+        (response.status, response.json())
     }
 
     pub fn get(&self, path: &str) -> (u16, Value) {
-        let authorization = self.authorization();
-        let headers = [("Host", self.address.as_str()), ("Authorization", authorization.as_str())];
-        let (status, text) = self.request(&format!("GET /console{path}"), &headers, "");
-        (status, serde_json::from_str(&text).unwrap_or_else(|_| panic!("{text}")))
+        let response = self.client().get(&format!("/console{path}"));
+        (response.status, response.json())
     }
 
     pub fn stream(&self) -> Stream {
-        self.follow("GET /console/stream", "")
+        self.follow("GET", "/console/stream", "")
     }
 
     /// Starts traffic, which ends with the stream. The stream's state is that of the clients.
     pub fn traffic(&self, login: &Value) -> Stream {
-        self.follow("POST /console/traffic", &serde_json::json!({ "login": login }).to_string())
+        self.follow("POST", "/console/traffic", &serde_json::json!({ "login": login }).to_string())
     }
 
-    fn follow(&self, line: &str, body: &str) -> Stream {
-        let authorization = self.authorization();
-        let headers = [("Host", self.address.as_str()), ("Authorization", authorization.as_str())];
-        let stream = self.send(line, &headers, body);
-        Stream { lines: BufReader::new(stream), state: Value::Null, history: Vec::new() }
+    fn follow(&self, method: &str, path: &str, body: &str) -> Stream {
+        let lines = self.client().open(method, path, body).unwrap().body;
+        Stream { lines, state: Value::Null, history: Vec::new() }
     }
 }
 
 /// Event stream, with the last state and all history received so far.
 pub struct Stream {
-    lines: BufReader<TcpStream>,
+    lines: HttpStream,
     pub state: Value,
     pub history: Vec<Value>,
 }

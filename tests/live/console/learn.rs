@@ -1,31 +1,25 @@
 //! The page of `kvctl learn`.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Stdio};
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use serde_json::{Value, json};
 
 use crate::console::browser::Browser;
 use crate::console::http::Console;
-use crate::support::Home;
-use crate::support::wait::wait_until;
+use crate::support::{Background, Home, wait_until};
 
 /// A running `kvctl learn`.
 pub struct Lessons {
+    process: Background,
     home: Home,
-    process: Child,
     url: String,
 }
 
 impl Lessons {
     pub fn start(arguments: &[&str]) -> Lessons {
         let home = Home::new();
-        let mut command = home.command(&[&["learn"], arguments].concat());
-        let mut process = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-        let url = BufReader::new(process.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+        let process = home.spawn(&[&["learn"], arguments].concat());
+        let url = process.line();
         Lessons { home, process, url }
     }
 
@@ -34,13 +28,6 @@ impl Lessons {
         resize(&mut page, (1280, 720));
         page.until("document.querySelector('main:not([hidden])')");
         page
-    }
-}
-
-impl Drop for Lessons {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -242,7 +229,7 @@ fn clients_and_values_are_drawn_and_a_reload_keeps_the_moves() {
 #[ignore = "needs Chromium"]
 fn an_export_works_offline_and_shows_markup_as_text() {
     let (home, markup) = (Home::new(), "</script><img src=x>");
-    let [script, file] = ["a.txt", "a.html"].map(|it| format!("{}/{it}", home.path().display()));
+    let [script, file] = ["a.txt", "a.html"].map(|it| home.file(it));
     let lines = "# Title: @\n# @?\ncluster 3\nquietly campaign 1; deliver\npropose 1 '@'";
     fs::write(&script, lines.replace('@', markup)).unwrap();
     home.ok(&["learn", &script, "--export", &file]);
@@ -266,7 +253,7 @@ fn an_export_works_offline_and_shows_markup_as_text() {
 
 #[test]
 fn the_server_checks_host_origin_and_token_and_ends_on_ctrl_c() {
-    let mut lessons = Lessons::start(&[]);
+    let lessons = Lessons::start(&[]);
     let (address, token) = lessons.url["http://".len()..].split_once("/learn/#token=").unwrap();
     let server = Console { address: address.into(), token: token.into() };
     let bearer = format!("Bearer {token}");
@@ -279,7 +266,6 @@ fn the_server_checks_host_origin_and_token_and_ends_on_ctrl_c() {
     assert_eq!(status(&[host, token], "tests/deterministic/raft/scripts/figure_8"), 400);
 
     let (_, port) = address.split_once(':').unwrap();
-    assert!(lessons.home.fails(1, &["learn", "--port", port]).contains("another --port"));
-    kill(Pid::from_raw(lessons.process.id() as i32), Signal::SIGINT).unwrap();
-    assert!(lessons.process.wait().unwrap().success());
+    lessons.home.fails(1, &["learn", "--port", port], "another --port");
+    assert_eq!(lessons.process.interrupt().code, 0);
 }

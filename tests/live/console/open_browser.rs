@@ -1,11 +1,11 @@
 //! `kvctl console` on a machine with a desktop.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use crate::console::http::Console;
 use crate::support::TestCluster;
+use crate::support::programs::write_executable;
 use crate::support::terminal::Terminal;
 use crate::support::test_directory::TestDirectory;
 use crate::support::wait::wait_until;
@@ -13,10 +13,9 @@ use crate::support::wait::wait_until;
 /// Writes an `xdg-open` into `directory` that saves its arguments and then runs `then`. Returns the
 /// environment that selects it.
 fn opener(directory: &Path, then: &str) -> String {
-    let (file, at) = (directory.join("xdg-open"), directory.display());
+    let at = directory.display();
     let script = format!("#!/bin/sh\necho \"$@\" >{at}/arguments\n{then}\n");
-    fs::write(&file, script).unwrap();
-    fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
+    write_executable(&directory.join("xdg-open"), &script);
     format!("PATH={at}:$PATH DISPLAY=:7")
 }
 

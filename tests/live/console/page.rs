@@ -5,20 +5,16 @@ use std::net::TcpListener;
 use std::time::Instant;
 
 use crate::console::browser::Browser;
-use crate::console::http::Console;
-use crate::support::{Home, Kind, TestCluster};
-
-fn url(home: &Home) -> String {
-    home.json("console")["url"].as_str().unwrap().to_owned()
-}
+use crate::console::http::{Console, url};
+use crate::support::{Kind, TestCluster};
 
 #[test]
 #[ignore = "needs Chromium"]
 fn the_leader_is_paused_by_a_click_and_another_one_leads() {
     let cluster = TestCluster::local(5);
-    let mut page = Browser::open(&url(&cluster), (1400, 900));
+    let mut page = Browser::attach(&cluster);
     page.until("document.querySelectorAll('[id^=node-]').length === 5");
-    page.until("document.querySelectorAll('[data-role=leader]').length === 1");
+    page.wait_for_leader();
     let shows = cluster.leader();
     page.until(&format!("document.querySelector('#leader').textContent.includes('{shows}')"));
     // The token is not left where others could see it.
@@ -55,7 +51,7 @@ fn an_isolated_former_leader_keeps_its_commit_index() {
     cluster.ok("put k v");
     let former = cluster.leader();
     cluster.ok(&["chaos", "isolate", &former.to_string()]);
-    let mut page = Browser::open(&url(&cluster), (1400, 900));
+    let mut page = Browser::attach(&cluster);
     page.until(&format!(
         "document.querySelector('[data-role=leader]:not(#node-{former})') && \
          /^commit [1-9]/.test(document.querySelector('#node-{former} .figure').textContent) && \
@@ -66,14 +62,11 @@ fn an_isolated_former_leader_keeps_its_commit_index() {
 #[test]
 #[ignore = "needs Chromium"]
 fn the_page_shows_the_cluster_and_acts_on_it_with_tls_and_users() {
-    let home = Home::new();
-    home.ok("cluster up -n 3 --tls");
-    home.ok("user add root --no-password");
-    home.ok("auth enable");
-    let mut page = Browser::open("about:blank", (1400, 900));
-    page.command("Security.setIgnoreCertificateErrors", serde_json::json!({ "ignore": true }));
-    page.command("Page.navigate", serde_json::json!({ "url": url(&home) }));
-    page.until("document.querySelectorAll('[data-role=leader]').length === 1");
+    let cluster = TestCluster::start(Kind::Tls, 3);
+    cluster.ok("user add root --no-password");
+    cluster.ok("auth enable");
+    let mut page = Browser::attach(&cluster);
+    page.wait_for_leader();
     assert_eq!(page.evaluate("location.protocol"), "https:");
     page.click("#node-1");
     page.click("[data-act=pause]");
@@ -85,7 +78,7 @@ fn the_page_shows_the_cluster_and_acts_on_it_with_tls_and_users() {
 fn the_charts_of_a_new_page_include_earlier_samples() {
     let cluster = TestCluster::local(3);
     cluster.ok("bench --duration 3s --clients 4");
-    let mut page = Browser::open(&url(&cluster), (1400, 900));
+    let mut page = Browser::attach(&cluster);
     // The line has several points, although this page has only seen an idle cluster.
     let line = "document.querySelector('#chart-writes path').getAttribute('d')";
     page.until(&format!("({line} ?? '').split('L').length > 4"));
@@ -95,8 +88,8 @@ fn the_charts_of_a_new_page_include_earlier_samples() {
 #[ignore = "needs Chromium"]
 fn a_fault_is_drawn_and_summarised_when_it_ends() {
     let cluster = TestCluster::local(3);
-    let mut page = Browser::open(&url(&cluster), (1400, 900));
-    page.until("document.querySelectorAll('[data-role=leader]').length === 1");
+    let mut page = Browser::attach(&cluster);
+    page.wait_for_leader();
     cluster.ok("chaos cut 1-2");
     page.until("document.querySelector('#link-1-2').dataset.fault === 'cut'");
     page.until("document.querySelector('#faults [data-fault-id]')");
@@ -121,7 +114,7 @@ fn a_clients_fault_is_shown_and_healed() {
     let cluster = TestCluster::local(1);
     cluster.ok("env --client app");
     cluster.ok("chaos client refuse app");
-    let mut page = Browser::open(&url(&cluster), (1400, 900));
+    let mut page = Browser::attach(&cluster);
     page.until("document.querySelector('#faults')?.textContent.includes('app (fired once)')");
     page.click("#faults button");
     page.until("document.querySelector('#receipt').textContent.includes('client refuse app')");
@@ -132,8 +125,8 @@ fn a_clients_fault_is_shown_and_healed() {
 #[ignore = "needs Chromium"]
 fn a_flapping_fault_is_drawn_in_its_current_state() {
     let cluster = TestCluster::local(3);
-    let mut page = Browser::open(&url(&cluster), (1400, 900));
-    page.until("document.querySelectorAll('[data-role=leader]').length === 1");
+    let mut page = Browser::attach(&cluster);
+    page.wait_for_leader();
     assert_eq!(page.evaluate("document.querySelector('#flaps').hidden"), true);
     cluster.ok("chaos cut 1-2 --flap 700ms/700ms");
     let link = "document.querySelector('#link-1-2').dataset";
@@ -154,21 +147,20 @@ fn a_flapping_fault_is_drawn_in_its_current_state() {
 #[test]
 #[ignore = "needs Chromium"]
 fn only_refusals_by_the_quorum_guard_can_be_overridden() {
-    let home = Home::new();
-    home.up_with(1, &["protected = true"]);
-    let mut page = Browser::open(&url(&home), (1400, 900));
-    page.until("document.querySelectorAll('[data-role=leader]').length === 1");
+    let cluster = TestCluster::builder(Kind::Local, 1).setting("protected = true").start();
+    let mut page = Browser::attach(&cluster);
+    page.wait_for_leader();
     // The action was offered while the node ran. It is impossible now, and no confirmation can
     // change that.
     page.click("#node-1");
     page.until("document.querySelector('[data-act=pause]')");
-    home.ok("node stop 1 --yes");
+    cluster.ok("node stop 1 --yes");
     page.click("[data-act=pause]");
     page.until("document.querySelector('.notice.failed')");
     assert_eq!(page.evaluate("document.querySelector('#refused').open"), false);
     // Otherwise a sample from before the stop could satisfy the next condition.
     page.until("document.querySelector('#node-1').dataset.state === 'stopped'");
-    home.ok("node start 1");
+    cluster.ok("node start 1");
     page.until("document.querySelector('#node-1[data-role=leader][data-state=running]')");
 
     page.click("#node-1");
@@ -195,7 +187,7 @@ fn without_its_token_or_its_supervisor_nothing_looks_healthy() {
     drop(page);
 
     let mut page = Browser::open(&url, (400, 800));
-    page.until("document.querySelectorAll('[data-role=leader]').length === 1");
+    page.wait_for_leader();
     // Nothing is wider than a phone's screen.
     assert_eq!(page.evaluate("document.documentElement.scrollWidth <= innerWidth"), true);
     cluster.ok("cluster down");
@@ -210,7 +202,7 @@ fn a_program_that_takes_the_supervisors_port_does_not_get_the_token() {
     let cluster = TestCluster::local(1);
     let console = Console::of(&cluster);
     let mut page = Browser::open(&url(&cluster), (400, 800));
-    page.until("document.querySelectorAll('[data-role=leader]').length === 1");
+    page.wait_for_leader();
     cluster.ok("cluster down");
     let impostor = TcpListener::bind(&console.address).unwrap();
     // The supervisor returns on another port, so the impostor can relay its valid answers.
@@ -238,7 +230,7 @@ fn a_program_that_takes_the_supervisors_port_does_not_get_the_token() {
 #[ignore = "needs Chromium"]
 fn a_click_makes_a_node_lie_and_the_page_shows_its_conviction() {
     let cluster = TestCluster::start(Kind::Byzantine, 4);
-    let mut page = Browser::open(&url(&cluster), (1400, 900));
+    let mut page = Browser::attach(&cluster);
     page.until("document.querySelectorAll('[data-role=voter]').length === 4");
     assert_eq!(page.evaluate("document.querySelector('#term-label').textContent"), "view");
     page.click("#node-3");

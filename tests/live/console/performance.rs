@@ -1,6 +1,5 @@
 //! Page cost: `cargo test --release --test live console::performance -- --ignored --nocapture`.
 
-use std::process::Stdio;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -28,23 +27,20 @@ fn performance_counters(page: &mut Browser) -> impl Fn(&str) -> f64 + use<> {
 #[ignore = "it measures, which wants a quiet machine"]
 fn measure_page_performance() {
     let cluster = TestCluster::local(5);
-    let url = cluster.json("console")["url"].as_str().unwrap().to_owned();
     let paint = "performance.getEntriesByName('first-contentful-paint')[0]?.startTime ?? null";
-    let shown = "document.querySelectorAll('[data-role=leader]').length === 1";
     let mut paints = Vec::new();
     for _ in 1..PAGE_LOADS {
-        let mut page = Browser::open(&url, (1400, 900));
-        page.until(shown);
+        let mut page = Browser::attach(&cluster);
+        page.wait_for_leader();
         page.until(&format!("({paint}) !== null"));
         paints.push(page.evaluate(paint).as_f64().unwrap());
     }
     paints.sort_by(f64::total_cmp);
     println!("first paint, milliseconds: {paints:.0?}");
 
-    let mut load = cluster.command("bench --op mixed --clients 4 --duration 90s");
-    let mut load = load.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    let mut page = Browser::open(&url, (1400, 900));
-    page.until(shown);
+    let _load = cluster.spawn("bench --op mixed --clients 4 --duration 90s");
+    let mut page = Browser::attach(&cluster);
+    page.wait_for_leader();
     page.command("Performance.enable", json!({}));
     // Count the frames drawn, and find the longest task that blocked the page.
     page.evaluate(
@@ -71,6 +67,4 @@ fn measure_page_performance() {
         page.evaluate("window.long_"),
         after("JSHeapUsedSize") / f64::from(1 << 20),
     );
-    load.kill().unwrap();
-    load.wait().unwrap();
 }

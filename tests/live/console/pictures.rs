@@ -1,6 +1,5 @@
 //! The pictures of the README and the manual, which `make pictures` takes.
 
-use std::process::Stdio;
 use std::time::Duration;
 
 use base64::Engine;
@@ -8,9 +7,10 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 
 use crate::console::browser::Browser;
+use crate::console::http::url;
 use crate::console::learn::{Lessons, resize, seek};
-use crate::console::slow_motion::slow_page;
-use crate::support::Home;
+use crate::console::slow_motion::slow_cluster;
+use crate::support::{Kind, TestCluster};
 
 const OUTPUT_DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards/console");
 
@@ -29,17 +29,15 @@ fn screenshot(page: &mut Browser, name: &str, theme: &str) {
 #[test]
 #[ignore = "it writes files, for people to look at"]
 fn partition() {
-    let home = Home::with_default_timings();
-    home.ok("cluster up -n 5");
+    let cluster = TestCluster::builder(Kind::Local, 5).default_timings().start();
     // The partition should cost an election.
-    home.ok("leader transfer 1");
-    let url = home.json("console")["url"].as_str().unwrap().to_owned();
-    let mut page = Browser::open(&url, (1366, 768));
+    cluster.ok("leader transfer 1");
+    let mut page = Browser::open(&url(&cluster), (1366, 768));
     resize(&mut page, (1366, 768));
     page.click("#traffic:enabled");
     // These times are the lengths of the charts' lines before and after the partition.
     std::thread::sleep(Duration::from_secs(60));
-    home.ok("chaos partition 1,2|3,4,5 --by you");
+    cluster.ok("chaos partition 1,2|3,4,5 --by you");
     std::thread::sleep(Duration::from_secs(40));
     page.until("document.querySelectorAll('[data-clients=failing]').length === 2");
     screenshot(&mut page, "wide-dark", "dark");
@@ -53,16 +51,17 @@ fn partition() {
 #[test]
 #[ignore = "it writes files, for people to look at"]
 fn slow_motion() {
-    let (home, mut page) = slow_page(5);
-    home.ok("node kill leader");
+    let cluster = slow_cluster(5);
+    let mut page = Browser::attach(&cluster);
+    page.wait_for_leader();
+    cluster.ok("node kill leader");
     page.until("document.querySelector('#steps [data-step=leads]')");
     // Wait until the new leader has stored its own first entry.
     std::thread::sleep(Duration::from_secs(8));
-    let mut put = home.command("put greeting hello");
-    let mut put = put.stdout(Stdio::null()).spawn().unwrap();
+    let put = cluster.spawn("put greeting hello");
     page.until("document.querySelector('#steps li').dataset.step === 'stores'");
     screenshot(&mut page, "slow-dark", "dark");
-    put.wait().unwrap();
+    put.wait_for_exit();
 }
 
 #[test]

@@ -3,17 +3,17 @@
 use serde_json::json;
 
 use crate::console::browser::Browser;
-use crate::support::{Home, TestCluster};
+use crate::support::TestCluster;
 
 const HAS_FAILED: &str = "document.body.innerText.includes('The script of this page has failed')";
 const SHOWS_LEADER: &str = "document.querySelector('[data-role=leader]')";
 
 /// Opens the console in a browser that cannot load the `blocked` files.
-fn open(home: &Home, blocked: &[&str]) -> Browser {
+fn open(cluster: &TestCluster, blocked: &[&str]) -> Browser {
     let mut page = Browser::open("about:blank", (1400, 900));
     page.command("Network.enable", json!({}));
     page.command("Network.setBlockedURLs", json!({ "urls": blocked }));
-    page.command("Page.navigate", json!({ "url": home.json("console")["url"] }));
+    page.command("Page.navigate", json!({ "url": cluster.json("console")["url"] }));
     page
 }
 

@@ -3,16 +3,10 @@
 use serde_json::{Value, json};
 
 use crate::console::browser::Browser;
-use crate::support::{Home, TestCluster};
+use crate::support::{Kind, TestCluster};
 
-/// Starts a cluster in slow motion, and opens its page once there is a leader.
-pub fn slow_page(nodes: u32) -> (Home, Browser) {
-    let home = Home::with_default_timings();
-    home.ok(&["cluster", "up", "-n", &nodes.to_string(), "--slow", "20x"]);
-    let url = home.json("console")["url"].as_str().unwrap().to_owned();
-    let mut page = Browser::open(&url, (1400, 900));
-    page.until("document.querySelectorAll('[data-role=leader]').length === 1");
-    (home, page)
+pub fn slow_cluster(nodes: u32) -> TestCluster {
+    TestCluster::builder(Kind::Local, nodes).default_timings().options("--slow 20x").start()
 }
 
 /// Waits until the list has these steps in this order, with any others between them.
@@ -36,7 +30,9 @@ fn chapters(page: &mut Browser, step: &str) -> Value {
 #[test]
 #[ignore = "needs Chromium"]
 fn an_election_and_a_write_are_explained_step_by_step() {
-    let (home, mut page) = slow_page(3);
+    let cluster = slow_cluster(3);
+    let mut page = Browser::attach(&cluster);
+    page.wait_for_leader();
     page.until("document.querySelector('#slow').textContent === 'slow motion 20x'");
     // A message is drawn for as long as it takes: a fifth of the heartbeat interval, which is a
     // second, and a little more.
@@ -44,7 +40,7 @@ fn an_election_and_a_write_are_explained_step_by_step() {
         "document.getAnimations().some(({ effect }) => effect.target.matches('.message') && \
          effect.getTiming().duration > 150 && effect.getTiming().duration < 600)",
     );
-    home.ok("put k v");
+    cluster.ok("put k v");
     wait_for_steps(
         &mut page,
         &["appends", "stores", "stores", "answers", "commits", "applies", "learns"],
@@ -52,16 +48,16 @@ fn an_election_and_a_write_are_explained_step_by_step() {
     let replication = "kvraft::consensus::raft::replication";
     assert_eq!(chapters(&mut page, "appends")[0], replication);
 
-    let old = home.leader();
-    home.ok(&["node", "pause", &old.to_string()]);
+    let old = cluster.leader();
+    cluster.ok(&["node", "pause", &old.to_string()]);
     let election = ["node-paused", "asks-would", "asks-votes", "votes", "leads", "follows"];
     let first_entry = ["stores", "answers", "commits", "learns"];
     wait_for_steps(&mut page, &[&election[..], &first_entry[..]].concat());
     let words = page.evaluate("document.querySelector('#steps [data-step=leads]').textContent");
-    let new = home.leader();
+    let new = cluster.leader();
     assert!(words.as_str().unwrap().contains(&format!("Node {new} has the votes")), "{words}");
     assert_ne!(old, new);
-    home.ok(&["node", "resume", &old.to_string()]);
+    cluster.ok(&["node", "resume", &old.to_string()]);
     wait_for_steps(&mut page, &["leads", "node-resumed", "steps-down"]);
     // The old leader steps down when it sees the newer term, or earlier, when its own clock shows
     // that it has lost contact with a majority.
@@ -76,10 +72,9 @@ fn an_election_and_a_write_are_explained_step_by_step() {
 #[test]
 #[ignore = "needs Chromium"]
 fn real_time_has_one_caption_and_no_list_of_steps() {
-    let home = TestCluster::local(1);
-    let url = home.json("console")["url"].as_str().unwrap().to_owned();
-    let mut page = Browser::open(&url, (1400, 900));
-    page.until("document.querySelectorAll('[data-role=leader]').length === 1");
+    let cluster = TestCluster::local(1);
+    let mut page = Browser::attach(&cluster);
+    page.wait_for_leader();
     page.until("document.querySelector('#teach .chapter').title.includes('::raft::')");
     assert_eq!(page.evaluate("document.querySelector('#steps-box').hidden"), true);
     assert_eq!(page.evaluate("document.querySelector('#slow').hidden"), true);

@@ -3,14 +3,14 @@
 use serde_json::{Value, json};
 
 use crate::console::browser::Browser;
-use crate::console::http::{Console, Stream};
+use crate::console::http::{Console, Stream, url};
 use crate::support::wait::wait_until;
-use crate::support::{Home, Kind, TestCluster};
+use crate::support::{Kind, TestCluster};
 
 const PREFIX: &str = "kvraft-console/traffic/";
 
-fn keys_through(home: &Home, node: u64) -> usize {
-    home.ok(&["scan", PREFIX, "-o", "name", "--node", &node.to_string()]).lines().count()
+fn keys_through(cluster: &TestCluster, node: u64) -> usize {
+    cluster.ok(&["scan", PREFIX, "-o", "name", "--node", &node.to_string()]).lines().count()
 }
 
 fn wait_for_clients(traffic: &mut Stream, wanted: &[&str]) {
@@ -26,41 +26,28 @@ fn wait_for_headline(console: &Console, nodes: &str, writes: &str) {
     });
 }
 
+crate::on_kinds!(the_clients_of_a_node_that_is_cut_off_fail:
+    local, byzantine = "slow", etcd = "needs etcd");
 /// Cuts node 1 off under traffic, and ends the traffic meanwhile.
-fn check_partition(home: &Home, nodes: usize) {
-    home.ok("put kvraft-console/mine stays");
-    let console = Console::of(home);
+fn the_clients_of_a_node_that_is_cut_off_fail(kind: Kind) {
+    let cluster = &TestCluster::start(kind, 3);
+    let nodes = cluster.endpoints().len();
+    cluster.ok("put kvraft-console/mine stays");
+    let console = Console::of(cluster);
     let mut traffic = console.traffic(&Value::Null);
     let mut states = vec!["succeeding"; nodes];
     wait_for_clients(&mut traffic, &states);
-    assert_eq!(keys_through(home, 2), nodes);
+    assert_eq!(keys_through(cluster, 2), nodes);
 
-    home.ok("chaos isolate 1");
+    cluster.ok("chaos isolate 1");
     states[0] = "failing";
     wait_for_clients(&mut traffic, &states);
     wait_for_headline(&console, "node 1 is cut off", "writes continue");
-    home.ok("put k v");
+    cluster.ok("put k v");
 
     drop(traffic);
-    wait_until("the keys stay", || keys_through(home, 2) == 0);
-    assert_eq!(home.ok("get kvraft-console/mine"), "stays\n");
-}
-
-#[test]
-fn the_clients_of_a_node_that_is_cut_off_fail() {
-    check_partition(&TestCluster::local(3), 3);
-}
-
-#[test]
-#[ignore = "slow"]
-fn the_clients_of_a_byzantine_node_that_is_cut_off_fail() {
-    check_partition(&TestCluster::start(Kind::Byzantine, 4), 4);
-}
-
-#[test]
-#[ignore = "needs etcd"]
-fn the_clients_of_a_member_of_etcd_that_is_cut_off_fail() {
-    check_partition(&TestCluster::start(Kind::Etcd, 3), 3);
+    wait_until("the keys stay", || keys_through(cluster, 2) == 0);
+    assert_eq!(cluster.ok("get kvraft-console/mine"), "stays\n");
 }
 
 #[test]
@@ -85,35 +72,33 @@ fn a_write_that_arrives_after_the_removal_is_removed_too() {
 #[test]
 fn only_a_user_with_rights_has_traffic_and_the_end_of_the_cluster_removes_it() {
     let cluster = TestCluster::local(1);
-    let add_bob = cluster.run_with("user add bob", b"builder\n");
-    assert_eq!(add_bob.code, 0, "{}", add_bob.err);
+    cluster.add_user("bob");
     cluster.ok("role add traffic");
     cluster.ok(&["role", "grant-permission", "traffic", "readwrite", PREFIX, "--prefix"]);
     cluster.ok("user grant-role bob traffic");
-    cluster.enable_users();
+    let cluster = cluster.with_users();
     let console = Console::of(&cluster);
-    let alice = json!({ "user": "alice", "password": "wonderland" });
+    let alice = json!({ "user": "alice", "password": "alice-password" });
     for (login, reason) in [(&Value::Null, "enter a name"), (&alice, PREFIX)] {
         console.traffic(login).until("the user is not denied", |it| {
             it.state["reason"].as_str().is_some_and(|it| it.contains(reason))
         });
     }
 
-    let bob = json!({ "user": "bob", "password": "builder" });
+    let bob = json!({ "user": "bob", "password": "bob-password" });
     let mut pages = Vec::from_iter((0..4).map(|_| console.traffic(&bob)));
     pages.iter_mut().for_each(|page| wait_for_clients(page, &["succeeding"]));
     assert_eq!(console.post("/traffic", &json!({ "login": bob })).0, 409);
     cluster.ok("cluster down");
     cluster.ok("cluster up");
-    assert_eq!(cluster.ok(&["scan", PREFIX, "--user", "bob:builder"]), "");
+    assert_eq!(cluster.ok(&["scan", PREFIX, "--user", "bob:bob-password"]), "");
 }
 
 #[test]
 #[ignore = "needs Chromium"]
 fn the_page_tells_the_story_of_a_partition() {
     let cluster = TestCluster::local(5);
-    let url = cluster.json("console")["url"].as_str().unwrap().to_owned();
-    let mut page = Browser::open(&url, (1366, 768));
+    let mut page = Browser::open(&url(&cluster), (1366, 768));
     let clients = "[...document.querySelectorAll('.node')].map((it) => it.dataset.clients).join()";
     page.click("#traffic:enabled");
     page.until(&format!("{clients} === Array(5).fill('succeeding').join()"));

@@ -1,14 +1,13 @@
 //! Panels as Grafana would show them. `tests/grafana_display/display.js` computes them.
 
 use std::fmt;
-use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Stdio};
 use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::session::in_own_session;
+use crate::support::Background;
+use crate::support::programs::in_own_session;
 use crate::support::prometheus::Prometheus;
 
 pub const DASHBOARDS: [&str; 5] = ["overview", "raft", "storage", "clients", "chaos"];
@@ -91,8 +90,7 @@ impl fmt::Display for Screen {
 
 /// Running script. It serves a whole test, because the library takes seconds to load.
 pub struct Grafana {
-    script: Child,
-    answers: BufReader<ChildStdout>,
+    script: Background,
     dashboards: PathBuf,
 }
 
@@ -103,10 +101,8 @@ impl Grafana {
             Path::new(env!("CARGO_TARGET_TMPDIR")).join("../grafana_display/node_modules");
         assert!(modules.exists(), "`make test-system` installs {}", modules.display());
         let mut node = in_own_session("node");
-        node.arg(SCRIPT).env("NODE_PATH", modules).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut script = node.spawn().unwrap();
-        let answers = BufReader::new(script.stdout.take().unwrap());
-        Grafana { script, answers, dashboards: dashboards.to_owned() }
+        node.arg(SCRIPT).env("NODE_PATH", modules);
+        Grafana { script: Background::start(node), dashboards: dashboards.to_owned() }
     }
 
     /// Shows the last `range` of the cluster `default`.
@@ -117,16 +113,7 @@ impl Grafana {
             "cluster": "default",
             "seconds": range.as_secs(),
         });
-        writeln!(self.script.stdin.as_mut().unwrap(), "{request}").unwrap();
-        let mut answer = String::new();
-        self.answers.read_line(&mut answer).unwrap();
-        serde_json::from_str(&answer).expect("the script has failed")
-    }
-}
-
-impl Drop for Grafana {
-    fn drop(&mut self) {
-        let _ = self.script.kill();
-        let _ = self.script.wait();
+        self.script.write_input(&format!("{request}\n"));
+        serde_json::from_str(&self.script.line()).expect("the script has failed")
     }
 }

@@ -3,31 +3,20 @@
 use std::time::Duration;
 
 use super::grafana::Colour::{Green, Grey, Purple, Red, Yellow};
-use super::scene::{Health, Kind, LATENCY_ALERTS, QUOTA_BYTES, Scene, kill_process, require};
-use crate::support::wait::{wait_for, wait_until};
+use super::scene::{
+    Health, LATENCY_ALERTS, QUOTA_BYTES, Scene, inject, kill, require, start_cluster,
+};
+use crate::support::background::kill_process;
+use crate::support::{Kind, wait_for, wait_until};
 
 /// Declares a module that runs the incident on each kind of cluster.
 macro_rules! on_each_kind {
     ($incident:ident) => {
-        mod $incident {
-            #[test]
-            #[ignore = "needs Prometheus and Grafana's library"]
-            fn local() {
-                super::$incident(super::Kind::Local);
-            }
-
-            #[test]
-            #[ignore = "needs Prometheus and Grafana's library"]
-            fn standalone() {
-                super::$incident(super::Kind::Standalone);
-            }
-
-            #[test]
-            #[ignore = "needs Prometheus, etcd and Grafana's library"]
-            fn etcd() {
-                super::$incident(super::Kind::Etcd);
-            }
-        }
+        crate::on_kinds!($incident:
+            local = "needs Prometheus and Grafana's library",
+            standalone = "needs Prometheus and Grafana's library",
+            etcd = "needs Prometheus, etcd and Grafana's library",
+        );
     };
 }
 
@@ -36,38 +25,23 @@ on_each_kind!(a_dead_leader_and_a_lost_quorum);
 on_each_kind!(slow_disks);
 on_each_kind!(disks_that_hang);
 on_each_kind!(a_full_quota);
-
-#[test]
-#[ignore = "needs Prometheus and Grafana's library"]
-fn a_full_disk_in_a_local_cluster() {
-    a_full_disk(Kind::Local);
-}
-
-#[test]
-#[ignore = "needs Prometheus and Grafana's library"]
-fn a_full_disk_on_a_host() {
-    a_full_disk(Kind::Standalone);
-}
-
-#[test]
-#[ignore = "needs Prometheus and Grafana's library"]
-fn a_dead_supervisor_of_kvraft() {
-    a_dead_supervisor(Kind::Local);
-}
-
-#[test]
-#[ignore = "needs Prometheus, etcd and Grafana's library"]
-fn a_dead_supervisor_of_etcd() {
-    a_dead_supervisor(Kind::Etcd);
-}
+crate::on_kinds!(a_full_disk:
+    local = "needs Prometheus and Grafana's library",
+    standalone = "needs Prometheus and Grafana's library",
+);
+crate::on_kinds!(a_dead_supervisor:
+    local = "needs Prometheus and Grafana's library",
+    etcd = "needs Prometheus, etcd and Grafana's library",
+);
 
 /// The leader is on the smaller side.
 fn a_partition(kind: Kind) {
-    let mut scene = Scene::start(kind, 5);
-    let leader = scene.leader();
+    let cluster = &mut start_cluster(kind, 5);
+    let mut scene = Scene::attach(cluster);
+    let leader = cluster.leader();
     let [a, b, c, d] = scene.nodes_except(leader)[..] else { unreachable!() };
     let term = scene.show("overview").tile("Term").number;
-    scene.ok(&format!("chaos partition {leader},{a}/{b},{c},{d} --yes"));
+    inject(cluster, &format!("partition {leader},{a}/{b},{c},{d}"));
     scene.expect_health(Health::Degraded, |look| {
         require!(look.names_the_leader() && look.status["leader"] != leader);
         require!(look.overview.tile("Term").number > term);
@@ -76,14 +50,15 @@ fn a_partition(kind: Kind) {
         require!(look.fires(&["MemberWithoutLeader"]) && !look.fires(&["MemberDown"]));
         Ok(())
     });
-    scene.repair();
+    scene.repair(cluster);
 }
 
 fn a_dead_leader_and_a_lost_quorum(kind: Kind) {
-    let mut scene = Scene::start(kind, 3);
-    let leader = scene.leader();
+    let cluster = &mut start_cluster(kind, 3);
+    let mut scene = Scene::attach(cluster);
+    let leader = cluster.leader();
     let dead = scene.series(leader);
-    scene.kill(leader);
+    kill(cluster, leader);
     scene.expect_health(Health::Degraded, |look| {
         require!(look.names_the_leader() && look.status["leader"] != leader);
         require!(look.shows("Nodes up", "2", Yellow));
@@ -97,9 +72,9 @@ fn a_dead_leader_and_a_lost_quorum(kind: Kind) {
     });
 
     // The survivor is the leader, and so the node that is last to notice.
-    let survivor = scene.leader();
+    let survivor = cluster.leader();
     let follower = scene.nodes_except(leader).into_iter().find(|it| *it != survivor).unwrap();
-    scene.kill(follower);
+    kill(cluster, follower);
     scene.expect_health(Health::NotReady, |look| {
         require!(look.shows("Leader", "no leader", Red));
         require!(look.shows("Nodes up", "1", Yellow));
@@ -114,13 +89,14 @@ fn a_dead_leader_and_a_lost_quorum(kind: Kind) {
         }
         Ok(())
     });
-    scene.repair();
+    scene.repair(cluster);
 }
 
 fn slow_disks(kind: Kind) {
     const DELAY: Duration = Duration::from_millis(300);
-    let mut scene = Scene::start(kind, 3);
-    scene.ok(&format!("chaos disk slow all {DELAY:?} --yes"));
+    let cluster = &mut start_cluster(kind, 3);
+    let mut scene = Scene::attach(cluster);
+    inject(cluster, &format!("disk slow all {DELAY:?}"));
     scene.expect_health(Health::Ready, |look| {
         let p99 = look.overview.tile("p99 commit");
         let plausible = DELAY.as_secs_f64()..2.5 * look.clients.slowest.as_secs_f64();
@@ -131,7 +107,7 @@ fn slow_disks(kind: Kind) {
         require!(look.fires(&LATENCY_ALERTS));
         Ok(())
     });
-    scene.repair();
+    scene.repair(cluster);
     scene.expect(|look| {
         require!(look.alerts.is_empty() && look.overview.tile("p99 commit").colour == Green);
         Ok(())
@@ -140,11 +116,12 @@ fn slow_disks(kind: Kind) {
 
 /// Heartbeats need no disk, so the nodes may keep their leader.
 fn disks_that_hang(kind: Kind) {
-    let mut scene = Scene::start(kind, 3);
-    let followers = scene.nodes_except(scene.leader());
-    scene.ok(&format!("chaos disk slow {} 8s --yes", followers[0]));
+    let cluster = &mut start_cluster(kind, 3);
+    let mut scene = Scene::attach(cluster);
+    let followers = scene.nodes_except(cluster.leader());
+    inject(cluster, &format!("disk slow {} 8s", followers[0]));
     scene.expect_health(Health::Degraded, |_| Ok(()));
-    scene.ok(&format!("chaos disk slow {} 8s --yes", followers[1]));
+    inject(cluster, &format!("disk slow {} 8s", followers[1]));
     scene.expect_health(Health::NotReady, |look| {
         require!(look.overview.tile("p99 commit").colour != Green);
         require!(look.overview.panel("Errors").iter().any(|it| it.colour != Green));
@@ -152,13 +129,14 @@ fn disks_that_hang(kind: Kind) {
         require!(kind == Kind::Etcd || look.colour_of_errors("unknown") == Some(Red));
         Ok(())
     });
-    scene.repair();
+    scene.repair(cluster);
 }
 
 fn a_full_disk(kind: Kind) {
-    let mut scene = Scene::start(kind, 3);
-    let followers = scene.nodes_except(scene.leader());
-    scene.ok(&format!("chaos disk full {} --yes", followers[0]));
+    let cluster = &mut start_cluster(kind, 3);
+    let mut scene = Scene::attach(cluster);
+    let followers = scene.nodes_except(cluster.leader());
+    inject(cluster, &format!("disk full {}", followers[0]));
     scene.expect_health(Health::Degraded, |look| {
         require!(look.fires(&["DiskFull"]));
         Ok(())
@@ -166,17 +144,18 @@ fn a_full_disk(kind: Kind) {
     wait_until("the storage's tile is not red", || {
         scene.show("storage").tile("Disks full").colour == Red
     });
-    scene.ok(&format!("chaos disk full {} --yes", followers[1]));
+    inject(cluster, &format!("disk full {}", followers[1]));
     scene.expect_health(Health::NotReady, |_| Ok(()));
-    scene.repair();
+    scene.repair(cluster);
 }
 
 fn a_full_quota(kind: Kind) {
-    let mut scene = Scene::start(kind, 3);
+    let cluster = &mut start_cluster(kind, 3);
+    let mut scene = Scene::attach(cluster);
     let value = "x".repeat(QUOTA_BYTES / 32);
     wait_until("the quota is not reached", || {
-        scene.run(&format!("put big/{} {value}", rand::random::<u32>()));
-        scene.run("alarm list").out.contains("nospace")
+        cluster.run(&format!("put big/{} {value}", rand::random::<u32>()));
+        cluster.run("alarm list").out.contains("nospace")
     });
     scene.expect_health(Health::NotReady, |look| {
         require!(look.names_the_leader() && look.shows("Nodes up", "3", Green));
@@ -197,11 +176,11 @@ fn a_full_quota(kind: Kind) {
     expect_storage(&mut scene, &[Yellow, Red]);
 
     // The alarm outlasts its cause.
-    scene.ok("del big/ --prefix --yes");
-    scene.ok("compact");
+    cluster.ok("del big/ --prefix --yes");
+    cluster.ok("compact");
     // etcd compacts in the background, and an earlier defragmentation frees nothing.
     wait_until("no space is freed", || {
-        scene.run("defrag");
+        cluster.run("defrag");
         scene.show("storage").tile("Quota used").number.is_some_and(|share| share < 0.5)
     });
     expect_storage(&mut scene, &[Green]);
@@ -209,13 +188,14 @@ fn a_full_quota(kind: Kind) {
         require!(look.fires(&["QuotaExhausted"]) && !look.fires(&["QuotaNearlyUsed"]));
         Ok(())
     });
-    scene.ok("alarm disarm");
-    scene.repair();
+    cluster.ok("alarm disarm");
+    scene.repair(cluster);
 }
 
 /// The supervisor's last word was "ready", and no one restarts the node that dies after it.
 fn a_dead_supervisor(kind: Kind) {
-    let mut scene = Scene::start(kind, 3);
+    let cluster = &mut start_cluster(kind, 3);
+    let mut scene = Scene::attach(cluster);
     let status = scene.kill_supervisor();
     scene.expect_health(Health::Ready, |look| {
         require!(look.shows("Active faults", "no supervisor", Grey));
@@ -231,5 +211,5 @@ fn a_dead_supervisor(kind: Kind) {
         require!(look.fires(&["SupervisorDown", "MemberDown"]));
         Ok(())
     });
-    scene.repair();
+    scene.repair(cluster);
 }

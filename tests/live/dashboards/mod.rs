@@ -5,9 +5,7 @@
 
 mod clients;
 mod grafana;
-mod hosts;
 mod scene;
-mod session;
 
 mod conventions;
 mod incidents;

@@ -1,20 +1,16 @@
-//! Monitored cluster under load, and the comparison of its dashboards with the truth.
+//! Load on a monitored cluster, and the comparison of its dashboards with the truth.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use serde_json::Value;
 
 use super::clients::{Clients, Experience};
 use super::grafana::{Colour, DASHBOARDS, DEFAULT_RANGE, Grafana, Screen};
-use super::hosts::Hosts;
-use crate::support::node_limit;
-use crate::support::prometheus::Prometheus;
-use crate::support::wait::{wait_for, wait_until};
-use crate::support::{CommandOutput, Home, decode_output};
+use crate::support::background::kill_process;
+use crate::support::prometheus::{Prometheus, host_label};
+use crate::support::{Caller, Kind, TestCluster, node_limit, wait_for, wait_until};
 
 /// Looks in a row that must be right, so that a state that the cluster only passes through does not
 /// count. They are about a second apart.
@@ -33,14 +29,6 @@ pub const LATENCY_ALERTS: [&str; 2] = ["SlowCommit", "SlowFsync"];
 
 /// Alerts that claim that clients cannot write.
 const OUTAGE_ALERTS: [&str; 3] = ["KvraftNoLeader", "KvraftQuorumLost", "KvraftQuotaExhausted"];
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    Local,
-    Standalone,
-    Etcd,
-    Byzantine,
-}
 
 /// The numbers are those of the first tile's query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,113 +101,74 @@ impl Look {
     }
 }
 
+/// Starts a cluster that a [`Scene`] can watch.
+pub fn start_cluster(kind: Kind, nodes: u32) -> TestCluster {
+    // Prometheus and Grafana's library need as much time as a few nodes.
+    node_limit::reserve(nodes as usize + 3);
+    TestCluster::builder(kind, nodes).quota(QUOTA_BYTES).start()
+}
+
+pub fn inject(cluster: &TestCluster, fault: &str) {
+    cluster.ok(&format!("chaos {fault} --yes {}", cluster.ssh_option()));
+}
+
+/// Kills a node, which stays down until the [repair](Scene::repair).
+pub fn kill(cluster: &mut TestCluster, node: u64) {
+    if cluster.kind.is_supervised() {
+        inject(cluster, &format!("kill {node}"));
+    } else {
+        cluster.host(node).kill();
+    }
+}
+
+/// Everyone who watches a cluster.
 pub struct Scene {
-    pub kind: Kind,
     pub prometheus: Prometheus,
     grafana: Grafana,
     clients: Option<Clients>,
+    /// Asks for the status.
+    operator: Caller,
+    kind: Kind,
     endpoints: Vec<String>,
-    /// Endpoint of each node.
-    nodes: BTreeMap<u64, String>,
-    /// False if there is no supervisor, or if no command may start a new one.
-    is_supervised: bool,
-    pub hosts: Option<Hosts>,
-    pub home: Home,
 }
 
 impl Scene {
-    /// Starts a cluster with its clients, and waits until the overview shows that all is well.
-    pub fn start(kind: Kind, nodes: u32) -> Scene {
-        // Prometheus and Grafana's library need as much time as a few nodes.
-        node_limit::reserve(nodes as usize + 3);
-        let home = Home::new();
-        let is_supervised = kind != Kind::Standalone;
-        let dashboards = if is_supervised {
-            home.path().join("default/ops/dashboards")
+    /// Starts Prometheus and the clients, and waits until the overview shows that all is well.
+    pub fn attach(cluster: &TestCluster) -> Scene {
+        let dashboards = if cluster.kind.is_supervised() {
+            cluster.path().join("default/ops/dashboards")
         } else {
             Path::new(env!("CARGO_MANIFEST_DIR")).join("dashboards")
         };
-        let grafana = Grafana::start(&dashboards);
-        let mut hosts = start_cluster(&home, kind, nodes);
-        let (endpoints, prometheus) = if let Some(hosts) = &mut hosts {
-            (hosts.endpoints(), hosts.start_prometheus(&home))
-        } else {
-            home.ok("ops up --no-grafana --windows short");
-            let endpoints = home.ok("env -o name").lines().map(String::from).collect();
-            (endpoints, Prometheus::of_cluster(&home))
-        };
-        let clients = Some(Clients::start(&endpoints));
-        let nodes = BTreeMap::new();
+        let endpoints = cluster.endpoints();
         let mut scene = Scene {
-            kind,
-            prometheus,
-            grafana,
-            clients,
+            grafana: Grafana::start(&dashboards),
+            prometheus: Prometheus::attach(cluster),
+            clients: Some(Clients::start(&endpoints)),
+            operator: Caller::clone(cluster),
+            kind: cluster.kind,
             endpoints,
-            nodes,
-            is_supervised,
-            hosts,
-            home,
         };
         scene.expect_all_well();
-        for node in scene.status()["nodes"].as_array().unwrap() {
-            let endpoint = node["grpc"].as_str().unwrap_or_else(|| panic!("{node}"));
-            scene.nodes.insert(node["node"].as_u64().unwrap(), endpoint.to_owned());
-        }
         scene
     }
 
-    /// Runs kvctl with the options that reach this cluster.
-    pub fn run(&self, line: &str) -> CommandOutput {
-        let mut command = self.home.command(&line.split(' ').collect::<Vec<_>>());
-        if !self.is_supervised {
-            command.args(["--endpoints", &self.endpoints.join(",")]);
-        }
-        if self.hosts.is_some() && line.starts_with("chaos") {
-            let program = env!("CARGO_BIN_EXE_kvnode");
-            let home = self.home.path().display();
-            command.args(["--exec", &format!("'{program}' control --data '{home}/{{host}}'")]);
-        }
-        decode_output(command.output().unwrap())
-    }
-
-    pub fn ok(&self, line: &str) {
-        let ended = self.run(line);
-        assert_eq!(ended.code, 0, "{line}: {}{}", ended.out, ended.err);
-    }
-
-    /// Returns null if no node answers.
-    pub fn status(&self) -> Value {
-        serde_json::from_str(&self.run("cluster status -o json").out).unwrap_or_default()
-    }
-
-    pub fn leader(&self) -> u64 {
-        wait_for(|| self.status()["leader"].as_u64().ok_or("no node leads"))
-    }
-
     pub fn nodes_except(&self, node: u64) -> Vec<u64> {
-        self.nodes.keys().copied().filter(|it| *it != node).collect()
+        (1..=self.endpoints.len() as u64).filter(|it| *it != node).collect()
     }
 
     /// Returns the name of a node's series.
     pub fn series(&self, node: u64) -> String {
-        let label = self.hosts.as_ref().map(|hosts| hosts.label(&self.nodes[&node]));
-        format!("node {}", label.unwrap_or(node.to_string()))
-    }
-
-    /// Kills a node, which stays down until the [repair](Scene::repair).
-    pub fn kill(&mut self, node: u64) {
-        match &mut self.hosts {
-            Some(hosts) => hosts.kill(&self.nodes[&node]),
-            None => self.ok(&format!("chaos kill {node} --yes")),
-        }
+        let label = if self.kind.is_supervised() { node.to_string() } else { host_label(node) };
+        format!("node {label}")
     }
 
     /// Kills the supervisor, and returns the last status that it gave.
     pub fn kill_supervisor(&mut self) -> Value {
-        let status = self.status();
+        let status = self.operator.status();
         kill_process(&status["supervisor_pid"]);
-        self.is_supervised = false;
+        // Without endpoints, the next look would start a new supervisor.
+        self.operator = self.operator.with_variable("KVRAFT_ENDPOINTS", self.endpoints.join(","));
         status
     }
 
@@ -228,15 +177,10 @@ impl Scene {
     }
 
     /// Starts what was killed, ends all faults, and waits until no dashboard shows a trace of them.
-    pub fn repair(&mut self) {
-        match &mut self.hosts {
-            Some(hosts) => hosts.start_missing_nodes(&self.home),
-            None => self.is_supervised = true,
-        }
-        wait_for(|| {
-            let healed = self.run("chaos heal");
-            if healed.code == 0 { Ok(()) } else { Err(healed.err) }
-        });
+    pub fn repair(&mut self, cluster: &mut TestCluster) {
+        self.operator = Caller::clone(cluster);
+        cluster.start_missing_nodes();
+        cluster.eventually_ok(&format!("chaos heal {}", cluster.ssh_option()));
         self.expect_all_well();
         self.expect_nothing_red();
     }
@@ -294,7 +238,7 @@ impl Scene {
         Look {
             overview: self.show("overview"),
             alerts: self.prometheus.firing(),
-            status: self.status(),
+            status: self.operator.status(),
             clients: self.clients.as_ref().map(Clients::experience).unwrap_or_default(),
         }
     }
@@ -343,25 +287,4 @@ impl Scene {
             });
         }
     }
-}
-
-pub fn kill_process(pid: &Value) {
-    kill(Pid::from_raw(pid.as_i64().unwrap() as i32), Signal::SIGKILL).unwrap();
-}
-
-/// Returns the hosts if the cluster is standalone.
-fn start_cluster(home: &Home, kind: Kind, nodes: u32) -> Option<Hosts> {
-    let quota = format!("quota = \"{}KiB\"", QUOTA_BYTES >> 10);
-    let up = ["cluster", "up", "-n", &nodes.to_string()];
-    match kind {
-        Kind::Standalone => return Some(Hosts::start(home, nodes, &quota)),
-        Kind::Local => home.up_with(nodes, &[&quota]),
-        Kind::Byzantine => drop(home.ok(&[&up[..], &["--consensus", "bft"]].concat())),
-        Kind::Etcd => {
-            let program = std::env::var("ETCD").unwrap_or("etcd".into());
-            let quota = format!("--etcd-flag=--quota-backend-bytes={QUOTA_BYTES}");
-            home.ok(&[&up[..], &["--engine", "etcd", "--binary", &program, &quota]].concat());
-        }
-    }
-    None
 }

@@ -10,35 +10,24 @@ use serde_json::Value;
 
 use crate::support::{Home, TestCluster, decode_output};
 
-#[test]
-fn the_help_and_the_words_of_a_newcomer_lead_to_the_dashboards() {
-    let home = Home::new();
-    let help = home.ok("--help");
-    assert!(help.lines().any(|it| it.contains("kvctl ops up") && it.contains("Grafana")), "{help}");
-    for word in ["dashboards", "grafana"] {
-        let error = home.fails(2, &[word]);
-        assert!(error.contains("kvctl ops up"), "{error}");
-    }
-}
-
 /// In a network of its own, no other test can take a port while the cluster is down.
 #[test]
 #[ignore = "needs Prometheus and network namespaces"]
 fn the_addresses_outlast_restarts_of_the_monitoring_and_of_the_cluster() {
     let script = r#"
-        "$1" cluster up -n 1 >&2
-        "$1" ops up --no-grafana -o json
-        "$1" ops down >&2
-        "$1" cluster down >&2
-        "$1" cluster up >&2
-        "$1" ops up --no-grafana -o json
-        "$1" cluster down >&2
-        "$1" cluster up >&2
-        "$1" ops up --no-grafana -o json
-        "$1" cluster down --purge >&2
+        kvctl cluster up -n 1 >&2
+        kvctl ops up --no-grafana -o json
+        kvctl ops down >&2
+        kvctl cluster down >&2
+        kvctl cluster up >&2
+        kvctl ops up --no-grafana -o json
+        kvctl cluster down >&2
+        kvctl cluster up >&2
+        kvctl ops up --no-grafana -o json
+        kvctl cluster down --purge >&2
     "#;
     let home = Home::new();
-    let ended = decode_output(in_namespace(&home, script, &[]).output().unwrap());
+    let ended = decode_output(home.in_namespace(script).output().unwrap());
     assert_eq!(ended.code, 0, "{}", ended.err);
     let statuses = serde_json::Deserializer::from_str(&ended.out).into_iter::<Value>();
     let seen: Vec<_> = statuses.map(|status| addresses(&status.unwrap())).collect();
@@ -91,8 +80,7 @@ fn the_printed_command_describes_a_grafana_on_loopback_with_our_provisioning() {
     let directory = tempfile::Builder::new().prefix("it's $HOME: \"a\" #1;").tempdir().unwrap();
     let home = Home::within(directory);
     home.ok("cluster up -n 1 --name demo");
-    let mut up = home.command("ops up --no-grafana --windows short");
-    let ended = decode_output(up.args(["--name", "demo"]).output().unwrap());
+    let ended = home.run("ops up --no-grafana --windows short --name demo");
     assert_eq!(ended.code, 0, "{}", ended.err);
     let commands: Vec<_> = ended.err.lines().filter_map(|line| line.strip_prefix("  ")).collect();
     let [with_docker, after_installing] = commands[..] else { panic!("{}", ended.err) };

@@ -2,13 +2,15 @@
 
 use super::grafana::Colour::{Grey, Red, Yellow};
 use super::grafana::DASHBOARDS;
-use super::scene::{Health, Kind, Scene, require};
-use crate::support::wait::wait_until;
+use super::scene::{Health, Scene, inject, kill, require, start_cluster};
+use crate::support::prometheus::Prometheus;
+use crate::support::{Kind, wait_until};
 
 #[test]
 #[ignore = "needs Prometheus and Grafana's library"]
 fn an_idle_cluster_is_ready_and_shows_nothing_red() {
-    let mut scene = Scene::start(Kind::Local, 3);
+    let cluster = &mut start_cluster(Kind::Local, 3);
+    let mut scene = Scene::attach(cluster);
     scene.stop_clients();
     scene.expect(|look| {
         require!(look.overview.tile("Health").text == "ready" && look.alerts.is_empty());
@@ -25,12 +27,13 @@ fn an_idle_cluster_is_ready_and_shows_nothing_red() {
 #[test]
 #[ignore = "needs Prometheus and Grafana's library"]
 fn nodes_that_died_while_prometheus_was_down_show_no_values() {
-    let mut scene = Scene::start(Kind::Standalone, 3);
-    scene.hosts.as_mut().unwrap().stop_prometheus();
+    let cluster = &mut start_cluster(Kind::Standalone, 3);
+    let mut scene = Scene::attach(cluster);
+    scene.prometheus.process.take().unwrap().interrupt();
     for node in scene.nodes_except(0) {
-        scene.kill(node);
+        kill(cluster, node);
     }
-    scene.hosts.as_mut().unwrap().start_prometheus(&scene.home);
+    scene.prometheus = Prometheus::attach(cluster);
     scene.expect(|look| {
         require!(look.shows("Health", "unreachable", Red));
         require!(look.shows("Nodes up", "0", Yellow));
@@ -55,43 +58,46 @@ fn nodes_that_died_while_prometheus_was_down_show_no_values() {
             assert!(!has_number || panel.title == of_the_past, "{}{screen}", panel.title);
         }
     }
-    scene.repair();
+    scene.repair(cluster);
 }
 
 /// Of seven nodes, four are a majority but no Byzantine quorum.
 #[test]
 #[ignore = "needs Prometheus and Grafana's library"]
 fn a_byzantine_cluster_needs_more_than_two_thirds() {
-    let mut scene = Scene::start(Kind::Byzantine, 7);
-    scene.kill(1);
+    let cluster = &mut start_cluster(Kind::Byzantine, 7);
+    let mut scene = Scene::attach(cluster);
+    kill(cluster, 1);
     scene.expect_health(Health::Degraded, |_| Ok(()));
-    scene.kill(2);
-    scene.kill(3);
+    kill(cluster, 2);
+    kill(cluster, 3);
     scene.expect_health(Health::NotReady, |look| {
         require!(look.fires(&["QuorumLost", "NoLeader"]));
         Ok(())
     });
-    scene.repair();
+    scene.repair(cluster);
 }
 
 /// The leader names a follower by its ID, and Prometheus by its host.
 #[test]
 #[ignore = "needs Prometheus and Grafana's library"]
 fn a_lagging_host_fires_an_alert() {
-    let mut scene = Scene::start(Kind::Standalone, 3);
-    scene.ok("chaos isolate follower --yes");
+    let cluster = &mut start_cluster(Kind::Standalone, 3);
+    let mut scene = Scene::attach(cluster);
+    inject(cluster, "isolate follower");
     scene.expect_health(Health::Degraded, |look| {
         require!(look.fires(&["LaggingFollower"]));
         Ok(())
     });
-    scene.repair();
+    scene.repair(cluster);
 }
 
 #[test]
 #[ignore = "needs Prometheus and Grafana's library"]
 fn slow_links_raise_the_election_timeout_and_then_stop_the_clients() {
-    let mut scene = Scene::start(Kind::Local, 3);
-    scene.ok("chaos delay 400ms");
+    let cluster = &mut start_cluster(Kind::Local, 3);
+    let mut scene = Scene::attach(cluster);
+    inject(cluster, "delay 400ms");
     wait_until("the panels do not show the delay", || {
         let raft = scene.show("raft");
         let seconds = |title, name| raft.current(title, name).and_then(|it| it.number);
@@ -100,7 +106,7 @@ fn slow_links_raise_the_election_timeout_and_then_stop_the_clients() {
             && seconds("Election timeout", "node 1 current") > configured
             && seconds("Latencies behind the timeout", "node 1 round trip") > Some(0.4)
     });
-    scene.ok("chaos delay 1500ms");
+    inject(cluster, "delay 1500ms");
     scene.expect_health(Health::NotReady, |_| Ok(()));
-    scene.repair();
+    scene.repair(cluster);
 }

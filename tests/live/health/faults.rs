@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{
-    assert_health, assert_health_while, endpoints_option, etcd_cluster, ok, status, words,
-};
+use super::{assert_health, assert_health_while, endpoints_option, status};
 use crate::support::wait::wait_for;
-use crate::support::{Home, Kind, TestCluster};
+use crate::support::{Kind, TestCluster};
 use kvraft_chaos::released::{LIAR, LINK_KINDS, NODE_KINDS};
 
 const READY: &str = "ready";
@@ -93,10 +91,10 @@ const TIED_TO_THE_LEADER: &[&str] = &[
 const SAMPLE_STEP: usize = 5;
 
 /// Injects each fault, and compares the status with real requests. `views` are kvctl's options.
-fn walk(home: &Home, views: &[&str], faults: &[(&str, &str)]) {
+fn walk(cluster: &TestCluster, views: &[&str], faults: &[(&str, &str)]) {
     for (fault, health) in faults.iter().step_by(kvraft_sweep::size(SAMPLE_STEP, 1)) {
         let inject = || {
-            let mut injected = home.json(&format!("chaos {fault}"));
+            let mut injected = cluster.json(&format!("chaos {fault}"));
             injected["fault"]["at_begin"]["leader"].take()
         };
         let mut first_leader = inject();
@@ -105,19 +103,19 @@ fn walk(home: &Home, views: &[&str], faults: &[(&str, &str)]) {
             if !TIED_TO_THE_LEADER.contains(fault) {
                 return;
             }
-            let leader = status(home, "")["leader"].take();
+            let leader = status(cluster, "")["leader"].take();
             if !leader.is_null() && leader != first_leader {
-                ok(home, "chaos heal");
-                assert_health(home, "", READY, &format!("after an election under {fault}"));
+                cluster.ok("chaos heal");
+                assert_health(cluster, "", READY, &format!("after an election under {fault}"));
                 first_leader = inject();
             }
         };
         for options in views {
             let cause = format!("{fault} {options}");
-            assert_health_while(home, options, health, &cause, &mut follow_leader);
+            assert_health_while(cluster, options, health, &cause, &mut follow_leader);
         }
-        ok(home, "chaos heal");
-        assert_health(home, "", READY, &format!("after {fault}"));
+        cluster.ok("chaos heal");
+        assert_health(cluster, "", READY, &format!("after {fault}"));
     }
 }
 
@@ -148,14 +146,14 @@ fn in_an_idle_cluster_that_is_too_slow_for_requests() {
     for (fault, detail) in
         [("rate 512B", "a round trip"), ("disk slow all 20s", "to store an entry")]
     {
-        ok(&cluster, &format!("chaos {fault}"));
+        cluster.ok(&format!("chaos {fault}"));
         wait_for(|| {
             let status = status(&cluster, "");
             let is_named = status["problems"].to_string().contains(detail);
             (status["health"] == NOT_READY && is_named).then_some(()).ok_or(format!("{status:#}"))
         });
         assert_health(&cluster, "", NOT_READY, fault);
-        ok(&cluster, "chaos heal");
+        cluster.ok("chaos heal");
         assert_health(&cluster, "", READY, &format!("after {fault}"));
     }
 }
@@ -179,6 +177,6 @@ fn in_a_byzantine_cluster() {
 #[test]
 #[ignore = "needs etcd"]
 fn in_an_etcd() {
-    let home = etcd_cluster("");
-    walk(&home, &["", &endpoints_option(&home)], ETCD_FAULTS);
+    let cluster = TestCluster::start(Kind::Etcd, 3);
+    walk(&cluster, &["", &endpoints_option(&cluster)], ETCD_FAULTS);
 }
