@@ -3,32 +3,30 @@
 
 use kvraft::etcd_client::{Client, Options, pb};
 
-use super::own_etcd::OwnEtcd;
-use super::standalone_hosts::StandaloneHosts;
-use super::user::User;
-use crate::etcd::reference::in_memory;
-use crate::kvctl_etcd::{block_on, diverge};
-use crate::support::Home;
-use crate::support::wait::wait_until;
+use super::clusters::{ETCD_TLS, external_etcd, start_with_tls, through_shell, with_only};
+use super::following::{assert_accepts_puts, doctor, fill, finding, follow_check, put_large};
+use crate::support::etcd_client::divergence::diverge;
+use crate::support::{Kind, TestCluster, block_on, programs, wait_until};
 
 #[test]
 #[ignore = "slow"]
 fn faults_durability_and_voters_of_standalone_nodes() {
-    let mut hosts = StandaloneHosts::start(3, "", &[]);
-    let options = format!("{} {}", hosts.option(1), hosts.exec_option());
-    let user = User::new(&hosts.home, &options);
-    user.insist("chaos delay 5ms --for 10m");
-    user.follow_check(&user.finding("faults", "warn"));
-    user.finding("faults", "ok");
-    user.finding("voters", "ok");
+    let mut cluster = TestCluster::start(Kind::Standalone, 3);
+    let user = through_shell(&cluster);
+    user.eventually_ok("chaos delay 5ms --for 10m");
+    follow_check(&user, &finding(&user, "faults", "warn"));
+    finding(&user, "faults", "ok");
+    finding(&user, "voters", "ok");
 
-    hosts.restart(2, "durability = \"none\"\n");
-    User::new(&hosts.home, &hosts.option(1)).finding("durability", "warn");
-    hosts.restart(2, "");
-    let user = User::new(&hosts.home, &hosts.option(1));
+    let user = cluster.at(1);
+    cluster.host(2).settings = "durability = 'none'".to_owned();
+    cluster.host(2).start();
+    finding(&user, "durability", "warn");
+    cluster.host(2).settings.clear();
+    cluster.host(2).start();
     user.ok("cluster wait --timeout 60s");
-    user.finding("durability", "ok");
-    user.insist("put key value");
+    finding(&user, "durability", "ok");
+    user.eventually_ok("put key value");
 }
 
 /// Raises the alarm as etcd 3.4 and 3.5 do, with no member.
@@ -44,60 +42,52 @@ fn raise_corrupt(endpoint: &str) {
     });
 }
 
-/// Starts three members under a supervisor. Returns the option for the first one too.
-fn supervised_etcd() -> (Home, String) {
-    let home = Home::within(in_memory("advice-"));
-    let owner = User::new(&home, "");
-    owner.ok("cluster up -n 3 --engine etcd --binary $NEWEST_ETCD");
-    let option = format!("--endpoints {}", owner.status()["nodes"][0]["grpc"].as_str().unwrap());
-    (home, option)
-}
-
 #[test]
 #[ignore = "needs etcd"]
 fn lag_syncs_and_voters_of_etcd() {
-    let (home, option) = supervised_etcd();
-    let owner = User::new(&home, "");
-    let user = User::new(&home, &option);
-    owner.ok("chaos isolate 3 --for 10m");
-    owner.insist("put key value --node 1");
-    user.finding("lag", "warn");
-    owner.ok("chaos heal");
-    user.finding("lag", "ok");
+    let cluster = TestCluster::builder(Kind::Etcd, 3).newest_etcd().in_memory().start();
+    let user = cluster.at(1);
+    cluster.ok("chaos isolate 3 --for 10m");
+    cluster.eventually_ok("put key value --node 1");
+    finding(&user, "lag", "warn");
+    cluster.ok("chaos heal");
+    finding(&user, "lag", "ok");
 
     // This is far below the limit of etcd's alerts, but above that of its FAQ.
-    owner.ok("chaos disk slow 2 40ms --for 10m");
-    (0..4).for_each(|_| owner.insist("put key value --node 2"));
-    let finding = user.finding("syncs", "warn")["finding"].to_string();
-    assert!(finding.contains("node2: the 99th percentile"), "{finding}");
-    owner.ok("chaos heal");
-    owner.ok("node restart 2");
+    cluster.ok("chaos disk slow 2 40ms --for 10m");
+    for _ in 0..4 {
+        cluster.eventually_ok("put key value --node 2");
+    }
+    let slow = finding(&user, "syncs", "warn")["finding"].to_string();
+    assert!(slow.contains("node2: the 99th percentile"), "{slow}");
+    cluster.ok("chaos heal");
+    cluster.ok("node restart 2");
     wait_until("node 2 stays slow", || {
-        let (_, checks) = user.doctor();
+        let (_, checks) = doctor(&user);
         let syncs = checks.iter().find(|check| check["name"] == "syncs").unwrap();
         !syncs["finding"].to_string().contains("node2")
     });
 
-    owner.insist("member remove 3");
-    user.finding("voters", "warn");
-    owner.ok("member add");
-    user.finding("voters", "ok");
+    cluster.eventually_ok("member remove 3");
+    finding(&user, "voters", "warn");
+    cluster.ok("member add");
+    finding(&user, "voters", "ok");
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn a_nearly_full_and_a_fragmented_etcd() {
-    let etcd = OwnEtcd::ready("ETCD", 3, "--quota-backend-bytes=8000000");
-    let user = User::new(&etcd.home, &etcd.option(1));
+    let cluster = external_etcd(3).quota(8_000_000).start();
+    let user = cluster.at(1);
     let grow = || {
         wait_until("the database does not grow", || {
-            user.put_large();
+            put_large(&user);
             user.status()["nodes"][0]["report"]["database_bytes"].as_u64() > Some(6_500_000)
         });
     };
     grow();
-    user.follow_check(&user.finding("quota", "warn"));
-    user.finding("quota", "ok");
+    follow_check(&user, &finding(&user, "quota", "warn"));
+    finding(&user, "quota", "ok");
 
     grow();
     user.ok("compact");
@@ -106,70 +96,62 @@ fn a_nearly_full_and_a_fragmented_etcd() {
         user.run("put key value");
         user.run("doctor -o name").out.contains("fragmentation")
     });
-    user.follow_check(&user.finding("fragmentation", "warn"));
-    user.finding("fragmentation", "ok");
-    user.assert_accepts_puts();
+    follow_check(&user, &finding(&user, "fragmentation", "warn"));
+    finding(&user, "fragmentation", "ok");
+    assert_accepts_puts(&user);
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn the_alarm_corrupt_stays_until_the_member_that_differs_is_replaced() {
-    let (home, option) = supervised_etcd();
-    let owner = User::new(&home, "");
-    let user = User::new(&home, &option);
-    let endpoint = option.trim_start_matches("--endpoints ");
+    let cluster = TestCluster::builder(Kind::Etcd, 3).newest_etcd().in_memory().start();
+    let user = cluster.at(1);
+    let endpoint = &cluster.endpoint(1);
     diverge(endpoint, "diverged");
-    owner.insist("put key value");
+    cluster.eventually_ok("put key value");
     raise_corrupt(endpoint);
-    assert_eq!(user.finding("alarms", "fail")["commands"], serde_json::json!([]));
-    let status = owner.run("cluster status").err;
+    assert_eq!(finding(&user, "alarms", "fail")["commands"], serde_json::json!([]));
+    let status = cluster.run("cluster status").err;
     assert!(status.contains(" doctor\n") && !status.contains("alarm disarm"), "{status}");
 
-    let hashes = user.finding("hashes", "fail");
-    user.follow_check(&hashes);
+    let hashes = finding(&user, "hashes", "fail");
+    follow_check(&user, &hashes);
     let advice = hashes["advice"].as_str().unwrap();
     let outlier = &advice.strip_prefix("replace node").expect(advice)[..1];
-    owner.insist(&format!("member remove {outlier}"));
-    let survivor = owner.ok("env -o name");
-    let user = User::new(&home, &format!("--endpoints {}", survivor.lines().next().unwrap()));
-    user.finding("hashes", "ok");
-    user.follow_check(&user.finding("alarms", "fail"));
-    user.finding("alarms", "ok");
-    user.assert_accepts_puts();
+    cluster.eventually_ok(&format!("member remove {outlier}"));
+    let user = cluster.at(1);
+    finding(&user, "hashes", "ok");
+    follow_check(&user, &finding(&user, "alarms", "fail"));
+    finding(&user, "alarms", "ok");
+    assert_accepts_puts(&user);
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn versions_and_certificates_of_etcd() {
-    let tls = "pki/tls/127.0.0.1";
-    let mut etcd =
-        OwnEtcd::new("ETCD", 2, &format!("--cert-file {tls}/tls.crt --key-file {tls}/tls.key"));
-    User::new(&etcd.home, "").ok("certs hosts 127.0.0.1 --dir pki --valid 5d");
-    etcd.start_all();
-    let options = format!("{} --cacert {tls}/ca.crt", etcd.option(1));
-    let user = User::new(&etcd.home, &options);
+    let mut cluster = start_with_tls(external_etcd(2), "5d");
+    let user = cluster.at(1).with_options(&format!("--cacert {}/ca.crt", cluster.file(ETCD_TLS)));
     user.ok("cluster wait --timeout 60s");
-    user.finding("certificates", "warn");
-    User::new(&etcd.home, "").ok("certs --dir pki rotate");
-    user.finding("certificates", "ok");
+    finding(&user, "certificates", "warn");
+    with_only(&cluster, "").ok("certs --dir pki rotate");
+    finding(&user, "certificates", "ok");
 
-    etcd.variable = "NEWEST_ETCD";
-    etcd.start(2, "");
-    User::new(&etcd.home, &options).finding("versions", "warn");
-    etcd.start(1, "");
-    let user = User::new(&etcd.home, &options);
+    cluster.hosts.iter_mut().for_each(|host| host.program = programs::newest_etcd());
+    cluster.host(2).start();
+    finding(&user, "versions", "warn");
+    cluster.host(1).start();
     user.ok("cluster wait --timeout 60s");
-    user.finding("versions", "ok");
-    user.insist("put key value");
+    finding(&user, "versions", "ok");
+    user.eventually_ok("put key value");
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn the_remedy_for_a_full_store_does_not_clear_the_alarm_corrupt() {
-    let etcd = OwnEtcd::ready("ETCD", 1, "--quota-backend-bytes=1000000");
-    let user = User::new(&etcd.home, &etcd.option(1));
-    user.fill();
-    raise_corrupt(&etcd.clients[0]);
+    let cluster = external_etcd(1).quota(1_000_000).start();
+    let user = cluster.at(1);
+    fill(&user);
+    raise_corrupt(&cluster.endpoint(1));
     for command in ["doctor", "cluster status"] {
         let ended = user.run(command);
         let said = ended.out + &ended.err;

@@ -35,7 +35,7 @@ fn calls(line: &str) -> Vec<String> {
         let before = line[..start].trim_end();
         let begins_command = before.is_empty()
             || before.ends_with(['$', '|', '&', ';', '('])
-            || [" do", " then", " --"].iter().any(|word| before.ends_with(word));
+            || [" do", " then", " --", "# or:"].iter().any(|word| before.ends_with(word));
         // A diagram may have the name alone.
         if begins_command && !line[start..].starts_with("kvctl  ") {
             calls.push(up_to_end(&line[start..]).to_owned());
@@ -70,11 +70,12 @@ fn commands_of_page(text: &str) -> Vec<(String, Form)> {
     let mut fence = None;
     let text = Regex::new(r" *\\\n *").unwrap().replace_all(text, " ");
     for line in text.lines() {
+        let code = line.split_once("  # ").map_or(line, |(code, _)| code);
         if let Some(language) = line.trim_start().strip_prefix("```") {
             fence = if fence.is_some() { None } else { Some(language) };
         } else if fence == Some("console") && !line.starts_with("$ ") {
             commands.extend(commands_in(line).into_iter().map(|it| (it.to_owned(), Form::Whole)));
-        } else if fence.is_some() || (line.starts_with("    ") && !line.contains('`')) {
+        } else if fence.is_some() || (line.starts_with("    ") && !code.contains('`')) {
             commands.extend(calls(line).into_iter().map(|call| (call, Form::Whole)));
         } else {
             prose += line.trim_start();

@@ -8,12 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::sync::LazyLock;
 
-use clap::error::ErrorKind;
 use regex::Regex;
 
 use crate::support::runbook::DIRECTORY;
-use crate::support::standalone_node::{CLIENT_PORT, PEER_PORT, StandaloneNode, new_host};
-use crate::support::{Home, decode_output};
+use crate::support::{Kind, TestCluster};
 
 const MARK: &str = "**Standalone.**";
 
@@ -91,113 +89,67 @@ fn calls(line: &str) -> Vec<Vec<String>> {
     CALL.captures_iter(&line).map(|found| split(&found[1])).collect()
 }
 
-/// Cluster of one standalone node, which no command of the runbooks can harm.
-struct LoneNode {
-    _node: StandaloneNode,
-    home: Home,
-    host: String,
-}
-
-impl LoneNode {
-    fn start() -> LoneNode {
-        let home = Home::new();
-        let host = new_host();
-        let node =
-            StandaloneNode::start(&home, &host, &["--peers", &format!("{host}:{PEER_PORT}")]);
-        home.ok(&["cluster", "wait", "--endpoints", &format!("{host}:{CLIENT_PORT}")]);
-        LoneNode { _node: node, home, host }
-    }
-
-    /// Runs a command on this cluster instead of the example's. Returns the refusal, if any.
-    fn refusal(&self, call: &[String]) -> Option<String> {
-        let endpoint = format!("{}:{CLIENT_PORT}", self.host);
-        let mut arguments = vec!["--endpoints", &endpoint];
-        let mut words = call.iter().map(String::as_str);
-        while let Some(word) = words.next() {
-            let replacement: &[&str] = match word {
-                "--endpoints" => &[],
-                "--ssh" => &["--exec", "false kvnode control"],
-                "--duration" => &["--duration", "100ms"],
-                _ => {
-                    arguments.push(if matches!(word, "h1" | "h2" | "h3") {
-                        &self.host
-                    } else {
-                        word
-                    });
-                    continue;
-                }
-            };
-            arguments.extend(replacement);
-            words.next();
-        }
-        let mut command = self.home.command(&arguments);
-        command.current_dir(self.home.path()).env("KVRAFT_PASSWORD", "none");
-        let ended = decode_output(command.output().unwrap());
-        let has_shell = arguments.contains(&"--exec");
-        let is_refused =
-            ended.err.contains("help docs deploy") || (!has_shell && ended.err.contains("--ssh"));
-        (ended.code != 0 && is_refused).then_some(ended.err)
-    }
-
-    /// Returns the commands that apply to a standalone cluster but do not work there.
-    fn mistakes(&self, passages: &[Passage]) -> Vec<String> {
-        let mut mistakes = Vec::new();
-        let mut pages_by_call = BTreeMap::new();
-        for passage in passages.iter().filter(|passage| passage.applies) {
-            for line in passage.code() {
-                if USELESS.iter().any(|text| line.contains(text)) {
-                    mistakes.push(format!("{}: {} shows nothing", passage.page, line.trim()));
-                }
-                pages_by_call.extend(calls(&line).into_iter().map(|call| (call, &passage.page)));
-            }
-        }
-        for (call, page) in pages_by_call {
-            let line = call.join(" ");
-            let uses_files = FILE_COMMANDS.iter().any(|command| line.starts_with(command))
-                || call.iter().any(|word| word == "--data" || word == "--dir");
-            if !uses_files && let Some(refusal) = self.refusal(&call) {
-                mistakes.push(format!("{page}: kvctl {line}\n{refusal}"));
-            }
-        }
-        mistakes
-    }
-}
-
-#[test]
-fn every_command_parses() {
-    let mut parser = kvraft_cli::command_line();
-    let mut count = 0;
-    for passage in passages() {
-        for call in passage.code().iter().flat_map(|line| calls(line)) {
-            count += 1;
-            let words = ["kvctl".to_owned()].into_iter().chain(call.clone());
-            let words = words.map(|word| if word == "ID" { "1".to_owned() } else { word });
-            let Err(error) = parser.try_get_matches_from_mut(words) else {
+/// Runs a command on this cluster instead of the example's. Returns the refusal, if any.
+fn refusal(cluster: &TestCluster, call: &[String]) -> Option<String> {
+    let host = cluster.hosts[0].name.as_str();
+    let mut arguments = Vec::new();
+    let mut words = call.iter().map(String::as_str);
+    while let Some(word) = words.next() {
+        let replacement: &[&str] = match word {
+            "--endpoints" => &[],
+            "--ssh" => &["--exec", "false kvnode control"],
+            "--duration" => &["--duration", "100ms"],
+            _ => {
+                arguments.push(if matches!(word, "h1" | "h2" | "h3") { host } else { word });
                 continue;
-            };
-            // Prose may name a command without its arguments.
-            let is_incomplete = matches!(
-                error.kind(),
-                ErrorKind::MissingRequiredArgument
-                    | ErrorKind::MissingSubcommand
-                    | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
-            );
-            assert!(is_incomplete && !passage.is_block(), "{}: {call:?}: {error}", passage.page);
+            }
+        };
+        arguments.extend(replacement);
+        words.next();
+    }
+    let operator = cluster.at(1).in_directory(cluster.path());
+    let ended = operator.with_variable("KVRAFT_PASSWORD", "none").run(&arguments);
+    let has_shell = arguments.contains(&"--exec");
+    let is_refused =
+        ended.err.contains("help docs deploy") || (!has_shell && ended.err.contains("--ssh"));
+    (ended.code != 0 && is_refused).then_some(ended.err)
+}
+
+/// Returns the commands that apply to a standalone cluster but do not work there.
+fn mistakes(cluster: &TestCluster, passages: &[Passage]) -> Vec<String> {
+    let mut mistakes = Vec::new();
+    let mut pages_by_call = BTreeMap::new();
+    for passage in passages.iter().filter(|passage| passage.applies) {
+        for line in passage.code() {
+            if USELESS.iter().any(|text| line.contains(text)) {
+                mistakes.push(format!("{}: {} shows nothing", passage.page, line.trim()));
+            }
+            pages_by_call.extend(calls(&line).into_iter().map(|call| (call, &passage.page)));
         }
     }
-    assert!(count > 300, "only {count} commands were found");
+    for (call, page) in pages_by_call {
+        let line = call.join(" ");
+        let uses_files = FILE_COMMANDS.iter().any(|command| line.starts_with(command))
+            || call.iter().any(|word| word == "--data" || word == "--dir");
+        if !uses_files && let Some(refusal) = refusal(cluster, &call) {
+            mistakes.push(format!("{page}: kvctl {line}\n{refusal}"));
+        }
+    }
+    mistakes
 }
 
 #[test]
 fn every_step_has_a_form_that_standalone_nodes_accept() {
-    let mistakes = LoneNode::start().mistakes(&passages());
+    // No command of the runbooks can harm a cluster of one node.
+    let cluster = TestCluster::start(Kind::Standalone, 1);
+    let mistakes = mistakes(&cluster, &passages());
     assert!(mistakes.is_empty(), "add a paragraph `{MARK}` to:\n{}", mistakes.join("\n"));
 }
 
 #[test]
 fn a_step_without_a_standalone_form_is_found() {
-    let node = LoneNode::start();
-    let count = |text: &str| node.mistakes(&passages_of("page", text)).len();
+    let cluster = TestCluster::start(Kind::Standalone, 1);
+    let count = |text: &str| mistakes(&cluster, &passages_of("page", text)).len();
     for command in [
         "cluster down",
         "cluster logs",

@@ -1,11 +1,8 @@
-//! TLS and encrypted backups on real clusters, tried with kvctl, etcdctl, curl and OpenSSL.
+//! TLS on real clusters, tried with kvctl, etcdctl, curl and OpenSSL. The scripts
+//! `tests/scripts/security/tls_*.txt` cover what needs only commands.
 
-pub mod tls_cluster;
-
-mod authority;
-mod backups;
 mod bad_input;
+mod certificates;
 mod clients;
-mod peers;
 mod rotation;
 mod switch;

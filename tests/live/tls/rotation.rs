@@ -2,108 +2,96 @@
 
 use std::fs;
 
-use crate::support::wait::wait_until;
-use crate::tls::tls_cluster::{TlsCluster, as_holder, serial_of};
+use super::certificates::{
+    as_holder, assert_refused, in_tls_directory, pids, run_tool, serial_of, served_serial, tls_file,
+};
+use crate::support::{Background, Kind, TestCluster, wait_until};
 
 #[test]
 #[ignore = "needs OpenSSL"]
 fn the_authority_and_all_certificates_change_under_load_without_an_error() {
-    let it = TlsCluster::of(3);
-    let (pids, grpc) = (it.pids(), it.address(2, "grpc"));
-    fs::copy(it.tls().join("root/ca.crt"), it.tls().join("old-ca.crt")).unwrap();
-    let before = it.served_serial(&grpc);
-    let mut bench = it.spawn(it.kvctl("bench --clients 4 --duration 6s --timeout 20s -o json"));
-    wait_until("the load does not begin", || it.ok("scan --limit 1 -o name").contains('\n'));
+    let cluster = TestCluster::start(Kind::Tls, 3);
+    let first_pids = pids(&cluster);
+    let grpc = cluster.address(2, "grpc");
+    fs::copy(tls_file(&cluster, "root/ca.crt"), tls_file(&cluster, "old-ca.crt")).unwrap();
+    let before = served_serial(&cluster, &grpc);
+    let bench = cluster.spawn("bench --clients 4 --duration 6s --timeout 20s -o json");
+    wait_until("the load does not begin", || cluster.ok("scan --limit 1 -o name").contains('\n'));
 
-    it.ok("certs rotate --ca");
-    assert_eq!(it.served_serial(&grpc), before, "clients first need time to trust the new one");
-    it.ok("certs rotate");
-    let after = it.served_serial(&grpc);
-    assert!(after != before && after == serial_of(&it.tls().join("node-2/tls.crt")));
-    assert!(it.run("certs revoke --replaced").err.contains("is no longer trusted"));
+    cluster.ok("certs rotate --ca");
+    assert_eq!(
+        served_serial(&cluster, &grpc),
+        before,
+        "clients first need time to trust the new one"
+    );
+    cluster.ok("certs rotate");
+    let after = served_serial(&cluster, &grpc);
+    assert!(after != before && after == serial_of(&tls_file(&cluster, "node-2/tls.crt")));
+    assert!(cluster.run("certs revoke --replaced").err.contains("is no longer trusted"));
 
-    assert!(bench.child.wait().unwrap().success(), "{}", bench.output());
-    let result: serde_json::Value = serde_json::from_str(&bench.output()).unwrap();
+    let bench = bench.wait_for_exit();
+    assert_eq!((bench.code, bench.err.as_str()), (0, ""));
+    let result: serde_json::Value = serde_json::from_str(&bench.out).unwrap();
     assert_eq!(result["errors"], 0, "{result}");
-    assert_eq!(it.pids(), pids);
-    it.ok("put a 1");
+    assert_eq!(pids(&cluster), first_pids);
+    cluster.ok("put a 1");
     let old = as_holder("root").replace("root/ca", "old-ca");
-    it.fails(&format!("get a {old} --timeout 1s"), "not from a trusted authority");
+    assert_refused(&cluster, &format!("get a {old} --timeout 1s"), "not from a trusted authority");
 }
 
 #[test]
 #[ignore = "needs etcdctl"]
 fn revocation_ends_open_watches_and_refuses_new_connections_on_every_port() {
-    let it = TlsCluster::of(1);
-    it.ok("certs issue alice");
-    let [native, grpc, http] = ["client", "grpc", "http"].map(|port| it.address(1, port));
+    let cluster = TestCluster::start(Kind::Tls, 1);
+    cluster.ok("certs issue alice");
+    let [native, grpc, http] = ["client", "grpc", "http"].map(|port| cluster.address(1, port));
+    let caller = in_tls_directory(&cluster);
     let alice = as_holder("alice");
     let request = r#"{"create_request":{"key":"aw==","start_revision":1}}"#;
     let over_json =
-        |at| it.command("curl", &format!("-sN {alice} https://{at}/v3/watch -d {request}"));
-    let etcdctl = it.command("etcdctl", &format!("--endpoints {grpc} {alice} watch k --rev 1"));
-    let mut watches =
-        [over_json(&grpc), over_json(&http), etcdctl].map(|command| it.spawn(command));
-    let others = it.spawn(it.kvctl("watch k --rev 1"));
-    it.ok("put k before");
+        |at| caller.tool("curl", &format!("-sN {alice} https://{at}/v3/watch -d '{request}'"));
+    let etcdctl = caller.tool("etcdctl", &format!("--endpoints {grpc} {alice} watch k --rev 1"));
+    let mut watches = [over_json(&grpc), over_json(&http), etcdctl].map(Background::start);
+    let others = cluster.spawn("watch k --rev 1");
+    cluster.ok("put k before");
     for (watch, value) in watches.iter().zip(["YmVmb3Jl", "YmVmb3Jl", "before"]) {
-        wait_until("a watch misses the first value", || watch.output().contains(value));
+        watch.wait_for_output(value);
     }
 
-    it.ok("certs revoke alice");
+    cluster.ok("certs revoke alice");
     for watch in &mut watches[..2] {
-        let child = std::cell::RefCell::new(&mut watch.child);
-        wait_until("a watch stays open", || child.borrow_mut().try_wait().unwrap().is_some());
+        wait_until("a watch stays open", || watch.has_exited());
     }
-    it.ok("put k after");
-    wait_until("another client's watch has ended", || others.output().contains("after"));
+    cluster.ok("put k after");
+    others.wait_for_output("after");
     assert!(!watches[2].output().contains("after"));
-    it.wait_for_log(1, &["closed a connection", "`alice`", "is revoked"]);
+    cluster.wait_for_log(1, &["closed a connection", "`alice`", "is revoked"]);
 
-    it.fails(&format!("get k --endpoints tcp:{native} {alice} --timeout 1s"), "it is revoked");
-    it.fails(&format!("lease list --endpoints {grpc} {alice} --timeout 1s"), "it is revoked");
-    let answer = it.curl(&format!("{alice} https://{http}/v3/kv/range -d {{}}"));
+    assert_refused(
+        &cluster,
+        &format!("get k --endpoints tcp:{native} {alice} --timeout 1s"),
+        "it is revoked",
+    );
+    assert_refused(
+        &cluster,
+        &format!("lease list --endpoints {grpc} {alice} --timeout 1s"),
+        "it is revoked",
+    );
+    let range = format!("-sS --max-time 20 {alice} https://{http}/v3/kv/range -d {{}}");
+    let (_, answer) = run_tool(&cluster, "curl", &range);
     assert!(answer.contains("revoked"), "{answer}");
-    it.ok("certs issue alice");
-    it.ok(&format!("get k --endpoints tcp:{native} {alice}"));
+    cluster.ok("certs issue alice");
+    caller.ok(&format!("get k --endpoints tcp:{native} {alice}"));
 }
 
 #[test]
 #[ignore = "needs etcdctl"]
 fn a_connection_ends_when_its_certificate_expires() {
-    let it = TlsCluster::of(1);
-    let grpc = it.address(1, "grpc");
-    it.ok("certs issue brief --valid 5s");
+    let cluster = TestCluster::start(Kind::Tls, 1);
+    let grpc = cluster.address(1, "grpc");
+    cluster.ok("certs issue brief --valid 5s");
     let brief = as_holder("brief");
-    let _watch = it.spawn(it.command("etcdctl", &format!("--endpoints {grpc} {brief} watch k")));
-    it.wait_for_log(1, &["closed a connection", "`brief`", "expired at"]);
-}
-
-#[test]
-fn a_start_renews_expired_certificates_but_not_revoked_ones() {
-    let it = TlsCluster::of(1);
-    it.ok("cluster down");
-    it.ok("certs revoke root");
-    it.ok("certs rotate node-1 --valid 2s");
-    wait_until("it does not expire", || it.run("certs list").err.contains("node-1: it expired"));
-    assert!(it.run("doctor").out.contains("node-1: it expired"));
-    let serials = || ["node-1", "root"].map(|name| serial_of(&it.tls().join(name).join("tls.crt")));
-    let before = serials();
-    it.ok("cluster up");
-    assert!(serials()[0] != before[0] && serials()[1] == before[1]);
-}
-
-#[test]
-fn an_interrupted_rotation_leaves_a_usable_pair() {
-    let it = TlsCluster::of(1);
-    let file = |name: &str| it.tls().join("node-1").join(name);
-    let [certificate, key] = ["tls.crt", "tls.key"].map(|it| fs::read_to_string(file(it)).unwrap());
-    it.ok("certs rotate node-1");
-    fs::write(file("tls.key"), key + &fs::read_to_string(file("tls.key")).unwrap()).unwrap();
-    it.ok("node restart 1");
-    it.ok("put a 1");
-    fs::write(file("tls.crt"), certificate).unwrap();
-    it.ok("certs revoke --replaced");
-    it.ok("node restart 1");
-    it.ok("put a 2");
+    let line = format!("--endpoints {grpc} {brief} watch k");
+    let _watch = Background::start(in_tls_directory(&cluster).tool("etcdctl", &line));
+    cluster.wait_for_log(1, &["closed a connection", "`brief`", "expired at"]);
 }

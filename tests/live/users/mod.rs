@@ -1,12 +1,10 @@
 //! Users, tokens, limits and the audit log on real clusters. `tests/live/etcd/auth` compares the
-//! rights themselves with etcd's.
-
-pub mod user_cluster;
+//! rights themselves with etcd's, and `tests/scripts/security/users_*.txt` has the transcripts.
 
 mod audit;
 mod commands;
 mod known_bugs;
 mod limits;
-mod metrics;
+mod logins;
 mod replicas;
 mod tokens;

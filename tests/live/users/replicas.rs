@@ -1,8 +1,5 @@
-//! Rights on nodes that lag, on open streams, and for the cluster's own entries.
+//! Rights on nodes that lag, on open streams, and in the library's clients.
 
-use crate::support::wait::wait_until;
-use crate::tls::tls_cluster::TlsCluster;
-use crate::users::user_cluster::{DENIED, NO_USER, UserCluster, password};
 use kvraft::client::{self, Address, Consistency};
 use kvraft::etcd_client::WatchOptions;
 use kvraft::kv::{Command, Operation};
@@ -10,102 +7,82 @@ use kvraft::rpc::{self, Limits};
 use kvraft::schema::client_capnp;
 use kvraft_kv::auth::Caller;
 
+use super::logins::{DENIED, NO_USER, watch_as_alice};
+use crate::support::cluster::password;
+use crate::support::http::scrape;
+use crate::support::{Background, Kind, TestCluster, block_on, wait_until};
+
 #[test]
 fn a_watch_delivers_nothing_after_its_role_is_revoked() {
-    let it = UserCluster::of(3);
-    let mut watch = it.watch_as_alice();
-    it.ok_as("root", "user revoke-role alice app");
-    it.ok_as("root", "put app/k secret");
-    assert_eq!(watch.child.wait().unwrap().code(), Some(1));
-    let output = watch.output();
+    let cluster = TestCluster::local(3).with_users();
+    let watch = watch_as_alice(&cluster);
+    cluster.as_user("root").ok("user revoke-role alice app");
+    cluster.as_user("root").ok("put app/k secret");
+    let ended = watch.wait_for_exit();
+    assert_eq!(ended.code, 1);
+    let output = ended.out + &ended.err;
     assert!(output.contains(DENIED) && !output.contains("secret"), "{output}");
 }
 
 #[test]
 fn enabling_authentication_ends_anonymous_watches_and_observers() {
-    let it = UserCluster::of(1);
-    it.ok_as("root", "auth disable");
-    let _leader = it.spawn(it.kvctl("elect e first"));
-    let observer = it.spawn(it.kvctl("elect e --listen"));
-    let mut watch = it.spawn(it.kvctl("watch e/ --prefix --rev 1"));
-    wait_until("nothing is delivered", || {
-        [&observer, &watch].iter().all(|it| it.output().contains("first"))
-    });
-    let key = it.ok("scan e/ -o name");
-    it.ok("auth enable");
-    assert_eq!(watch.child.wait().unwrap().code(), Some(1));
-    it.ok_as("root", &format!("put {key} secret"));
-    wait_until("the observer continues", || observer.output().contains(NO_USER));
-    assert!(watch.output().contains(NO_USER) && !observer.output().contains("secret"));
+    let cluster = TestCluster::local(1).with_users();
+    cluster.as_user("root").ok("auth disable");
+    let _leader = cluster.spawn("elect e first");
+    let observer = cluster.spawn("elect e --listen");
+    let watch = cluster.spawn("watch e/ --prefix --rev 1");
+    observer.wait_for_output("first");
+    watch.wait_for_output("first");
+    let key = cluster.ok("scan e/ -o name");
+    cluster.ok("auth enable");
+    let ended = watch.wait_for_exit();
+    assert!(ended.code == 1 && ended.err.contains(NO_USER), "{ended:?}");
+    cluster.as_user("root").ok(&format!("put {key} secret"));
+    observer.wait_for_output(NO_USER);
+    assert!(!observer.output().contains("secret"));
 }
 
 #[test]
 fn a_watch_with_a_password_resumes_after_authentication_is_enabled() {
-    let it = UserCluster::of(1);
-    it.ok_as("root", "auth disable");
-    let watch = it.watch_as_alice();
-    it.ok("auth enable");
-    it.ok_as("root", "put app/k afterwards");
-    wait_until("the watch has ended", || watch.output().contains("afterwards"));
-}
-
-#[test]
-#[ignore = "needs curl"]
-fn a_restart_without_a_leader_does_not_bring_old_rights_back() {
-    let it = UserCluster::of(3);
-    it.ok_as("root", "auth disable");
-    it.ok("put app/k secret");
-    it.ok("snapshot now");
-    it.ok("auth enable");
-    it.fails("get app/k --node 1", NO_USER);
-    let (grpc, native) = (it.address(1, "grpc"), it.address(1, "client"));
-    it.ok("node stop all");
-    it.ok("node start 1");
-
-    it.fails(&format!("get app/k --stale --timeout 1s --endpoints {native}"), "no quorum");
-    for (path, body) in [
-        ("kv/range", r#"{"key":"YXBwL2s=","serializable":true}"#),
-        ("watch", r#"{"create_request":{"key":"YXBwL2s=","start_revision":1}}"#),
-    ] {
-        let response = it.curl(&format!("-m 20 -H grpc-timeout:1S {grpc}/v3/{path} -d {body}"));
-        assert!(response.contains("error") && !response.contains("c2VjcmV0"), "{response}");
-    }
-    let status = it.curl(&format!("{grpc}/v3/maintenance/status -d {{}}"));
-    assert!(status.contains("version"), "{status}");
-
-    it.ok("node start 2");
-    it.fails("get app/k --stale --node 1 --timeout 20s", NO_USER);
-    assert_eq!(it.ok_as("root", "get app/k --stale --node 1"), "secret\n");
+    let cluster = TestCluster::local(1).with_users();
+    cluster.as_user("root").ok("auth disable");
+    let watch = watch_as_alice(&cluster);
+    cluster.ok("auth enable");
+    cluster.as_user("root").ok("put app/k afterwards");
+    watch.wait_for_output("afterwards");
 }
 
 /// The requests reach the node before the entries that it has missed.
 #[test]
 #[ignore = "needs curl"]
 fn a_node_that_lags_neither_leaks_nor_refuses_wrongly() {
-    let it = UserCluster::of(3);
-    it.ok_as("root", "auth disable");
-    let follower = it.home.leader() as usize % 3 + 1;
-    let (grpc, native) = (it.address(follower, "grpc"), it.address(follower, "client"));
-    let leader = it.address(it.home.leader() as usize, "grpc");
-    it.ok(&format!("chaos isolate {follower}"));
-    it.ok(&format!("auth enable --endpoints {leader}"));
-    it.ok_as("root", "put app/k secret");
-    let token = it.ok_as("alice", &format!("auth token --endpoints {leader}"));
-    let metrics = || it.curl(&format!("{}/metrics", it.address(follower, "http")));
+    let cluster = TestCluster::local(3).with_users();
+    cluster.as_user("root").ok("auth disable");
+    let follower = cluster.follower();
+    let grpc = cluster.address(follower, "grpc");
+    let native = cluster.address(follower, "client");
+    let leader = cluster.address(cluster.leader(), "grpc");
+    cluster.ok(&format!("chaos isolate {follower}"));
+    cluster.ok(&format!("auth enable --endpoints {leader}"));
+    cluster.as_user("root").ok("put app/k secret");
+    let token = cluster.as_user("alice").ok(&format!("auth token --endpoints {leader}"));
+    let metrics = || scrape(&cluster.address(follower, "http"));
     // A write that the node relays into the cut would be lost.
     wait_until("the node keeps its leader", || {
         metrics().lines().any(|it| it.starts_with("etcd_server_has_leader") && it.ends_with(" 0"))
     });
     let curl = |header: &str, path: &str, body: &str| {
-        it.spawn(it.command("curl", &format!("-sS {header} {grpc}/v3/{path} -d {body}")))
+        let line = format!("-sS {header} {grpc}/v3/{path} -d '{body}'");
+        Background::start(cluster.tool("curl", &line))
     };
-    let (key, as_alice) = (r#"{"key":"YXBwL2s="}"#, format!("-H authorization:{token}"));
+    let key = r#"{"key":"YXBwL2s="}"#;
+    let as_alice = format!("-H authorization:{token}");
     let requests = [
         (curl("", "kv/range", key), NO_USER),
         (curl("", "kv/put", key), NO_USER),
         (curl("", "cluster/member/remove", r#"{"ID":1}"#), NO_USER),
         (curl(&as_alice, "kv/range", key), "c2VjcmV0"),
-        (it.spawn(it.kvctl(&format!("get app/k --timeout 20s --endpoints {native}"))), NO_USER),
+        (cluster.spawn(&format!("get app/k --timeout 20s --endpoints {native}")), NO_USER),
     ];
     wait_until("the requests do not arrive", || {
         metrics().lines().any(|it| {
@@ -114,41 +91,21 @@ fn a_node_that_lags_neither_leaks_nor_refuses_wrongly() {
                 && it.ends_with(" 2")
         })
     });
-    it.ok("chaos heal");
-    for (mut request, expected) in requests {
-        request.child.wait().unwrap();
-        assert!(request.output().contains(expected), "{expected}: {}", request.output());
+    cluster.ok("chaos heal");
+    for (request, expected) in requests {
+        let ended = request.wait_for_exit();
+        let output = ended.out + &ended.err;
+        assert!(output.contains(expected), "{expected}: {output}");
     }
 }
 
 #[test]
-fn leases_still_expire_and_history_is_still_compacted() {
-    let it = UserCluster::with_settings(1, &[("history = \"10000+5m\"", "history = \"2\"")]);
-    let lease = it.ok_as("alice", "lease grant 2 -o name");
-    it.ok_as("alice", &format!("put app/k v --lease {lease}"));
-    wait_until("the lease does not expire", || it.ok_as("alice", "scan app/ -o name").is_empty());
-    // A compaction needs more than 64 old revisions.
-    let records = it.home.path().join("records.jsonl");
-    let record = |number| format!("{{\"key\":\"app/{number}\",\"value\":\"v\"}}\n");
-    std::fs::write(&records, String::from_iter((0..70).map(record))).unwrap();
-    it.ok_as("alice", &format!("import {}", records.display()));
-    wait_until("nothing is compacted", || {
-        it.run_as("alice", "get app/k --rev 2").err.contains("compacted")
-    });
-}
-
-fn locally(test: impl Future<Output = ()>) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    tokio::task::LocalSet::new().block_on(&runtime, test);
-}
-
-#[test]
 fn a_native_client_cannot_name_its_own_caller() {
-    let it = UserCluster::of(1);
-    let address: Address = it.address(1, "client").parse().unwrap();
+    let cluster = TestCluster::local(1).with_users();
+    let address: Address = cluster.address(1, "client").parse().unwrap();
     let operation = Operation::Put { key: "k".into(), value: "forged".into() };
     let forged = Caller::System.wrap(&Command { session: None, operation }.encode());
-    locally(async {
+    block_on(async {
         let stream = rpc::connect(&address).await.unwrap();
         let (node, _connection): (client_capnp::client::Client, _) =
             rpc::Connection::open(stream, Limits::default());
@@ -162,16 +119,17 @@ fn a_native_client_cannot_name_its_own_caller() {
             "{response:?}"
         );
     });
-    assert_eq!(it.ok_as("root", "export"), "");
+    assert_eq!(cluster.as_user("root").ok("export"), "");
 }
 
 #[test]
 fn clients_log_in_again_and_never_fall_back_to_their_certificate() {
-    let it = UserCluster::new(TlsCluster::of(1));
-    it.ok("auth disable");
-    let (native, grpc) = (format!("tcp:{}", it.address(1, "client")), it.address(1, "grpc"));
-    let files = kvraft::tls::TlsFiles::in_directory(&it.tls().join("root"));
-    locally(async {
+    let cluster = TestCluster::start(Kind::Tls, 1).with_users();
+    cluster.ok("auth disable");
+    let native = format!("tcp:{}", cluster.address(1, "client"));
+    let grpc = cluster.address(1, "grpc");
+    let files = kvraft::tls::TlsFiles::in_directory(&cluster.path().join("default/tls/root"));
+    block_on(async {
         let tls = kvraft::tls::Credentials::load(files).unwrap();
         let login = || Some(kvraft::Login::new("alice", password("alice")));
         let etcd = kvraft::etcd_client::Client::with_tls([grpc], Default::default(), Some(&tls));
@@ -184,10 +142,10 @@ fn clients_log_in_again_and_never_fall_back_to_their_certificate() {
         etcd.user_list().await.unwrap();
 
         for change in ["auth enable", "user delete alice"] {
-            it.ok(change);
+            cluster.ok(change);
             if change != "auth enable" {
-                it.add_user("alice");
-                it.ok("user grant-role alice app");
+                cluster.add_user("alice");
+                cluster.ok("user grant-role alice app");
             }
             let read = native.get("secret", Consistency::Linearizable).await;
             assert!(read.unwrap_err().to_string().contains(DENIED));
