@@ -1,22 +1,12 @@
 //! Request traces, as an OpenTelemetry collector receives them: `make otel`.
 
-#[allow(dead_code, reason = "these tests use only a part of it")]
-#[path = "../support"]
-mod support {
-    pub mod failure_logs;
-    pub mod first_leader;
-    pub mod kvctl_home;
-    pub mod node_limit;
-    pub mod suggestions;
-    pub mod test_directory;
-    pub mod timings;
-    pub mod wait;
-}
+#[allow(dead_code, unused_imports, reason = "these tests use only a part of it")]
+#[path = "../support/mod.rs"]
+mod support;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -26,8 +16,8 @@ use hyper::body::{Frame, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
 use serde_json::Value;
-use support::kvctl_home::Home;
-use support::wait::wait_until;
+use support::http::HttpClient;
+use support::{Home, block_on, wait_until};
 
 /// Relevant fields of `opentelemetry.proto.collector.trace.v1.ExportTraceServiceRequest`.
 #[derive(Clone, PartialEq, Message)]
@@ -109,8 +99,7 @@ fn collector() -> (SocketAddr, CollectedSpans) {
     listener.set_nonblocking(true).unwrap();
     let heard = Arc::clone(&collected);
     std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(async move {
+        block_on(async move {
             let listener = tokio::net::TcpListener::from_std(listener).unwrap();
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
@@ -176,38 +165,26 @@ fn named<'s>(spans: &'s [(String, Span)], name: &str) -> Vec<&'s Span> {
 
 /// Sends a request to a node's JSON gateway.
 fn post(node: &Value, path: &str, trace_parent: &str, body: &str) {
-    let mut stream = TcpStream::connect(node["grpc"].as_str().unwrap()).unwrap();
-    let length = body.len();
-    write!(
-        stream,
-        "POST {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\
-         traceparent: {trace_parent}\r\ncontent-length: {length}\r\n\r\n{body}"
-    )
-    .unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let client = HttpClient::at(node["grpc"].as_str().unwrap());
+    let response = client.with_header("traceparent", trace_parent).post(path, body);
+    assert_eq!(response.status, 200, "{response:?}");
 }
 
 #[test]
 fn a_request_is_traced_from_its_client_to_the_disks_and_back() {
     let (address, collected) = collector();
     let home = Home::new();
-    let run = |arguments: &[&str], trace: &str| {
-        let mut command = home.command(arguments);
-        command.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{address}"));
-        command.env("OTEL_BSP_SCHEDULE_DELAY", "100").env("TRACEPARENT", trace);
-        let ended = support::kvctl_home::decode_output(command.output().unwrap());
-        assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
-    };
-    run(&["cluster", "up", "-n", "3"], "");
+    let traced = home
+        .with_variable("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{address}"))
+        .with_variable("OTEL_BSP_SCHEDULE_DELAY", "100");
+    traced.with_variable("TRACEPARENT", "").ok("cluster up -n 3");
     let leader = home.leader();
     let status = home.json("cluster status");
     let node = |id: u64| &status["nodes"][id as usize - 1];
     let other = if leader == 1 { 2 } else { 1 };
 
     // A write from kvctl, which contacts the leader directly.
-    run(&["put", "k", "v"], &trace_parent(4, "01"));
+    traced.with_variable("TRACEPARENT", trace_parent(4, "01")).ok("put k v");
     wait_until("kvctl and the leader say nothing", || {
         let spans = of_trace(&collected, 4);
         !named(&spans, "kvctl").is_empty() && !named(&spans, "kvraft.write").is_empty()
@@ -272,12 +249,10 @@ fn an_unresponsive_collector_does_not_block_exit() {
     // The kernel accepts connections to this listener, but nothing answers.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let nobody = silent.local_addr().unwrap();
-    for arguments in [&["cluster", "up", "-n", "1"][..], &["put", "k", "v"], &["get", "k"]] {
-        let mut command = home.command(arguments);
-        command.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{nobody}"));
-        let ended = support::kvctl_home::decode_output(command.output().unwrap());
-        assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
-    }
+    let traced = home.with_variable("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{nobody}"));
+    traced.ok("cluster up -n 1");
+    traced.ok("put k v");
+    traced.ok("get k");
     let stopped = home.ok("cluster down");
     assert!(stopped.contains("node 1 stopped\n"), "{stopped}");
 }

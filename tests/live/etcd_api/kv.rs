@@ -1,10 +1,7 @@
 //! etcd's API on a running cluster. Every node serves it, with etcd's own error messages.
 
-use crate::support::TestCluster;
-use crate::support::etcd_client::{
-    Client, assert_error, cluster, connect, get, prefix, put, runtime, text,
-};
-use crate::support::wait::wait_until;
+use crate::support::etcd_client::{Client, assert_error, cluster, connect, get, prefix, put, text};
+use crate::support::{TestCluster, block_on, wait_until};
 use bytes::Bytes;
 use http::uri::PathAndQuery;
 use kvraft::grpc::pb::etcdserverpb as pb;
@@ -23,8 +20,8 @@ fn values(response: &pb::RangeResponse) -> Vec<(String, String)> {
 
 #[test]
 fn every_node_serves_history_until_it_is_compacted() {
-    let (_home, addresses) = cluster(3);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(3);
+    block_on(async {
         let clients = connect(&addresses).await;
         let mut revisions = Vec::new();
         for (number, client) in clients.iter().enumerate() {
@@ -56,8 +53,8 @@ fn every_node_serves_history_until_it_is_compacted() {
 
 #[test]
 fn large_ranges_are_complete_in_every_sort_order() {
-    let (_home, addresses) = cluster(1);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(1);
+    block_on(async {
         let client = Client::connect(&addresses[0]).await;
         // Five MiB, which takes several responses from the state machine.
         let large = "x".repeat(100 << 10);
@@ -117,8 +114,8 @@ async fn merged(client: &Client, request: pb::RangeRequest) -> pb::RangeResponse
 
 #[test]
 fn a_delete_returns_previous_values_of_any_size() {
-    let (_home, addresses) = cluster(3);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(3);
+    block_on(async {
         let large = "x".repeat(1 << 20);
         for client in connect(&addresses).await {
             for number in 0..4 {
@@ -144,8 +141,8 @@ fn a_delete_returns_previous_values_of_any_size() {
 /// A range that covers a single key contains that key twice.
 #[test]
 fn a_key_of_any_length_can_be_read_and_deleted_by_its_name() {
-    let (_home, addresses) = cluster(1);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(1);
+    block_on(async {
         let client = Client::connect(&addresses[0]).await;
         let key = "k".repeat(1_500_000);
         for prev_kv in [false, true] {
@@ -163,8 +160,8 @@ fn a_key_of_any_length_can_be_read_and_deleted_by_its_name() {
 
 #[test]
 fn requests_may_be_compressed() {
-    let (_home, addresses) = cluster(1);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(1);
+    block_on(async {
         let endpoint = Endpoint::from_shared(format!("http://{}", addresses[0])).unwrap();
         let grpc = Grpc::new(endpoint.connect().await.unwrap());
         let mut grpc = grpc.send_compressed(CompressionEncoding::Gzip);
@@ -188,7 +185,7 @@ fn requests_may_be_compressed() {
 
 #[test]
 fn transactions_branch_and_see_their_own_writes() {
-    let (_home, addresses) = cluster(3);
+    let (_cluster, addresses) = cluster(3);
     let is_absent = |key: &'static str| pb::Compare {
         result: CompareResult::Equal as i32,
         target: CompareTarget::Version as i32,
@@ -206,7 +203,7 @@ fn transactions_branch_and_see_their_own_writes() {
         ],
         failure: vec![op(request_op::Request::RequestRange(get("t")))],
     };
-    runtime().block_on(async {
+    block_on(async {
         let first = Client::connect(&addresses[1]).await;
         let won = first.txn(request.clone()).await.unwrap();
         let lost = Client::connect(&addresses[2]).await.txn(request).await.unwrap();
@@ -229,7 +226,7 @@ fn transactions_branch_and_see_their_own_writes() {
 
 #[test]
 fn invalid_requests_are_refused_with_etcd_errors() {
-    let (_home, addresses) = cluster(1);
+    let (_cluster, addresses) = cluster(1);
     let op = |request| pb::RequestOp { request: Some(request) };
     let puts = |count: usize, key: fn(usize) -> String| pb::TxnRequest {
         success: (0..count)
@@ -237,7 +234,7 @@ fn invalid_requests_are_refused_with_etcd_errors() {
             .collect(),
         ..Default::default()
     };
-    runtime().block_on(async {
+    block_on(async {
         let client = Client::connect(&addresses[0]).await;
         let large = "x".repeat(1536 << 10);
         for (request, code, text) in [
@@ -302,9 +299,9 @@ fn invalid_requests_are_refused_with_etcd_errors() {
 
 #[test]
 fn a_member_reports_its_status() {
-    let (home, addresses) = cluster(3);
+    let (cluster, addresses) = cluster(3);
     let status = || {
-        runtime().block_on(async {
+        block_on(async {
             let client = Client::connect(&addresses[2]).await;
             let path = "/etcdserverpb.Maintenance/Status";
             client.call::<_, pb::StatusResponse>(path, pb::StatusRequest {}).await.unwrap()
@@ -312,7 +309,7 @@ fn a_member_reports_its_status() {
     };
     // The leader may change at any time.
     wait_until("the member and the supervisor name the same leader", || {
-        home.json("cluster status")["leader"].as_u64() == Some(status().leader)
+        cluster.json("cluster status")["leader"].as_u64() == Some(status().leader)
     });
     let status = status();
     assert_eq!(status.header.unwrap().member_id, 3);
@@ -320,14 +317,14 @@ fn a_member_reports_its_status() {
     // Fields added in etcd 3.6.
     assert_eq!((&status.storage_version[..], status.db_size_quota), ("3.6.0", 2 << 30));
     assert_eq!(status.downgrade_info, Some(pb::DowngradeInfo::default()));
-    runtime().block_on(async {
+    block_on(async {
         let client = Client::connect(&addresses[2]).await;
         let members = client.members(false).await.unwrap();
         let ids: Vec<u64> = members.iter().map(|member| member.id).collect();
         assert_eq!(ids, [1, 2, 3]);
         assert_eq!(members[2].client_ur_ls, [format!("http://{}", addresses[2])]);
     });
-    let output = home.ok("env");
+    let output = cluster.ok("env");
     let expected = format!("export ETCDCTL_ENDPOINTS={}\n", addresses.join(","));
     assert_eq!(output, expected);
 }
@@ -335,9 +332,9 @@ fn a_member_reports_its_status() {
 #[test]
 fn an_empty_store_has_a_size_by_which_etcdctl_can_divide() {
     let cluster = TestCluster::local(1);
-    let endpoint = cluster.ok("env -o name");
-    let status: pb::StatusResponse = runtime().block_on(async {
-        let client = Client::connect(endpoint.trim()).await;
+    let endpoint = cluster.endpoint(1);
+    let status: pb::StatusResponse = block_on(async {
+        let client = Client::connect(&endpoint).await;
         client.call("/etcdserverpb.Maintenance/Status", pb::StatusRequest {}).await.unwrap()
     });
     assert_eq!((status.db_size, status.db_size_in_use), (1, 0));

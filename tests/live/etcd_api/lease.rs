@@ -2,9 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::etcd_client::{
-    Client, assert_error, cluster, connect, get, prefix, put, runtime, text,
-};
+use crate::support::block_on;
+use crate::support::etcd_client::{Client, assert_error, cluster, connect, get, prefix, put, text};
 use crate::support::wait::{TIMEOUT, eventually};
 use bytes::Bytes;
 use futures::StreamExt;
@@ -96,8 +95,8 @@ impl Client {
 
 #[test]
 fn every_member_serves_leases_as_etcd_does() {
-    let (_home, addresses) = cluster(3);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(3);
+    block_on(async {
         let clients = connect(&addresses).await;
         let granted = clients[0].grant(0, 60).await.unwrap();
         assert!(granted.id > 0 && granted.ttl == 60);
@@ -144,8 +143,8 @@ fn every_member_serves_leases_as_etcd_does() {
 /// A client may send more requests without waiting for the responses.
 #[test]
 fn a_stream_of_keep_alives_answers_each_in_order() {
-    let (_home, addresses) = cluster(3);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(3);
+    block_on(async {
         let clients = connect(&addresses).await;
         for id in 1..=10 {
             clients[0].grant(id, 60).await.unwrap();
@@ -186,8 +185,8 @@ async fn keep_alive_anywhere(addresses: &[String], lease: i64) -> (Instant, Clie
 
 #[test]
 fn a_renewed_lease_survives_failover_and_later_expires_with_its_keys() {
-    let (home, addresses) = cluster(3);
-    runtime().block_on(async {
+    let (cluster, addresses) = cluster(3);
+    block_on(async {
         let clients = connect(&addresses).await;
         let [kept, left_alone] = [1, 2];
         for lease in [kept, left_alone] {
@@ -197,7 +196,7 @@ fn a_renewed_lease_survives_failover_and_later_expires_with_its_keys() {
         clients[1].attach("k/a", kept).await.unwrap();
         clients[1].attach("alone", left_alone).await.unwrap();
         keep_alive_anywhere(&addresses, kept).await;
-        home.ok("node kill leader");
+        cluster.ok("node kill leader");
         // A new leader renews every lease, so this takes longer than the time to live.
         let (last, client) = eventually("the one that is left alone ends", async || {
             let (asked, client) = keep_alive_anywhere(&addresses, kept).await;
@@ -220,8 +219,8 @@ fn a_renewed_lease_survives_failover_and_later_expires_with_its_keys() {
 
 #[test]
 fn a_lock_is_handed_over_and_a_cancelled_waiter_leaves_no_key() {
-    let (_home, addresses) = cluster(3);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(3);
+    block_on(async {
         let clients = connect(&addresses).await;
         for lease in [0x1a2b, 0xc, 0xd] {
             clients[0].grant(lease, 60).await.unwrap();
@@ -276,8 +275,8 @@ fn a_lock_is_handed_over_and_a_cancelled_waiter_leaves_no_key() {
 /// A client retries on another node while its first call is being cleaned up.
 #[test]
 fn a_retry_with_the_same_lease_keeps_its_queue_position() {
-    let (_home, addresses) = cluster(3);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(3);
+    block_on(async {
         let clients = connect(&addresses).await;
         for lease in [1, 2, 3] {
             clients[0].grant(lease, 60).await.unwrap();
@@ -335,18 +334,18 @@ fn a_retry_with_the_same_lease_keeps_its_queue_position() {
 /// Dropping a waiter deletes its key. That must also be safe while the node shuts down.
 #[test]
 fn a_node_stops_while_a_client_waits_for_a_lock() {
-    let (home, addresses) = cluster(1);
-    runtime().block_on(async {
+    let (cluster, addresses) = cluster(1);
+    block_on(async {
         let clients = connect(&addresses).await;
         clients[0].lock("m", 0).await.unwrap();
         let waiter = Client::connect(&addresses[0]).await;
         let waiter = tokio::spawn(async move { waiter.lock("m", 0).await });
         eventually("it waits", async || (clients[0].keys("m/").await.0.len() == 2).then_some(()))
             .await;
-        home.ok("node stop 1");
+        cluster.ok("node stop 1");
         let response = tokio::time::timeout(TIMEOUT, waiter).await.unwrap().unwrap();
         assert!(response.is_err(), "{response:?}");
-        let log = home.path().join("default/nodes/1/node.log");
+        let log = cluster.path().join("default/nodes/1/node.log");
         let log = std::fs::read_to_string(log).unwrap();
         assert!(log.contains("stopped") && !log.contains("panicked"), "{log}");
     });
@@ -354,8 +353,8 @@ fn a_node_stops_while_a_client_waits_for_a_lock() {
 
 #[test]
 fn a_lock_waiter_whose_lease_expires_gets_an_error() {
-    let (_home, addresses) = cluster(3);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(3);
+    block_on(async {
         let clients = connect(&addresses).await;
         clients[0].grant(1, 4).await.unwrap();
         clients[0].grant(2, 60).await.unwrap();
@@ -376,8 +375,8 @@ fn a_lock_waiter_whose_lease_expires_gets_an_error() {
 
 #[test]
 fn elections_are_won_in_turn_and_observed() {
-    let (_home, addresses) = cluster(3);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(3);
+    block_on(async {
         let clients = connect(&addresses).await;
         assert_error(clients[0].leader().await, Code::Unknown, "election: no leader");
         let request = election::LeaderRequest { name: "e".into() };

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::Home;
 use crate::support::etcd_client::watch_stream::{WatchStream, key, prefix};
-use crate::support::etcd_client::{Client, addresses, cluster, runtime};
+use crate::support::etcd_client::{Client, addresses, cluster};
+use crate::support::{Kind, TestCluster, block_on};
 use futures::stream::{self, StreamExt};
 use kvraft::grpc::pb::etcdserverpb as pb;
 
@@ -13,10 +13,9 @@ use kvraft::grpc::pb::etcdserverpb as pb;
 fn a_stalled_watcher_receives_all_of_twenty_thousand_puts() {
     const PUTS: usize = 20_000;
     // The default history of 10,000 revisions is too short for this test.
-    let home = Home::new();
-    home.up_with(1, &["history = \"all\""]);
-    let addresses = addresses(&home);
-    runtime().block_on(async {
+    let cluster = TestCluster::builder(Kind::Local, 1).setting("storage.history = 'all'").start();
+    let addresses = addresses(&cluster);
+    block_on(async {
         let mut stalled = Client::connect(&addresses[0]).await.watch(false).await.unwrap();
         let begun = stalled.create_and_wait(prefix("k/")).await;
         let mut beside = Client::connect(&addresses[0]).await.watch(false).await.unwrap();
@@ -44,8 +43,8 @@ fn ten_thousand_watches_receive_every_event() {
     const STREAMS: usize = 100;
     const EACH: usize = 50;
     const PUTS: usize = 5;
-    let (_home, addresses) = cluster(1);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(1);
+    block_on(async {
         let client = Client::connect(&addresses[0]).await;
         let mut streams = vec![(client.watch(false).await.unwrap(), MANY)];
         for _ in 0..10 {

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use crate::support::block_on;
 use crate::support::etcd_client::watch_stream::key;
-use crate::support::etcd_client::{Client, cluster, connect, get, runtime};
+use crate::support::etcd_client::{Client, cluster, connect, get};
 use kvraft::grpc::pb::etcdserverpb as pb;
 use kvraft::grpc::pb::etcdserverpb::{request_op, response_op};
 use tonic::Status;
@@ -39,8 +40,8 @@ fn found(response: &pb::TxnResponse) -> Vec<(Vec<u8>, i64)> {
 
 #[test]
 fn every_node_reads_what_another_one_has_acknowledged() {
-    let (_home, addresses) = cluster(3);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(3);
+    block_on(async {
         let clients = connect(&addresses).await;
         for number in 0..60 {
             let new = number.to_string();
@@ -59,8 +60,8 @@ fn every_node_reads_what_another_one_has_acknowledged() {
 /// and a later watch must not report that write as a new event.
 #[test]
 fn every_node_has_applied_what_it_acknowledges() {
-    let (_home, addresses) = cluster(3);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(3);
+    block_on(async {
         for client in connect(&addresses).await {
             for number in 0..50 {
                 let new = number.to_string();
@@ -80,22 +81,22 @@ fn every_node_has_applied_what_it_acknowledges() {
 /// A read-only transaction would wait for a majority if it went through the log.
 #[test]
 fn without_a_majority_only_serializable_reads_succeed() {
-    let (home, addresses) = cluster(3);
-    runtime().block_on(async {
+    let (cluster, addresses) = cluster(3);
+    block_on(async {
         let client = Client::connect(&addresses[0]).await.with_timeout(Duration::from_secs(2));
         client.set("k", "v").await;
         // After a linearizable read, this node has applied all acknowledged writes.
         assert_eq!(value(&client.read(false).await.unwrap()), b"v");
-        home.ok("node pause 2");
-        home.ok("node pause 3");
+        cluster.ok("node pause 2");
+        cluster.ok("node pause 3");
         assert_eq!(value(&client.read(true).await.unwrap()), b"v");
         let read = client.read_in_txn(true).await.unwrap();
         assert_eq!(found(&read)[0].0, b"v");
         client.read(false).await.unwrap_err();
         client.read_in_txn(false).await.unwrap_err();
-        home.ok("node resume 2");
-        home.ok("node resume 3");
-        home.ok("cluster wait --ready");
+        cluster.ok("node resume 2");
+        cluster.ok("node resume 3");
+        cluster.ok("cluster wait --ready");
         assert_eq!(value(&client.read(false).await.unwrap()), b"v");
         assert_eq!(found(&client.read_in_txn(false).await.unwrap())[1].0, b"v");
     });

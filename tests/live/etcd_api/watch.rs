@@ -1,9 +1,8 @@
 //! Watches through etcd's API, on a running cluster.
 
-use crate::support::Home;
 use crate::support::etcd_client::watch_stream::{key, prefix};
 use crate::support::etcd_client::{Client, addresses, cluster, put, runtime};
-use crate::support::wait::wait_until;
+use crate::support::{Kind, TestCluster, block_on};
 use kvraft::grpc::pb::etcdserverpb as pb;
 use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
 use tonic::Code;
@@ -12,8 +11,8 @@ use tonic::Code;
 #[test]
 fn a_key_that_is_deleted_and_put_at_one_revision_is_created_without_a_previous_value() {
     use pb::request_op::Request::{RequestDeleteRange, RequestPut};
-    let (_home, addresses) = cluster(1);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(1);
+    block_on(async {
         let client = Client::connect(&addresses[0]).await;
         client.set("k", "old").await;
         let mut watching = client.watch(false).await.unwrap();
@@ -30,8 +29,8 @@ fn a_key_that_is_deleted_and_put_at_one_revision_is_created_without_a_previous_v
 
 #[test]
 fn every_node_sends_the_same_events_in_the_same_order() {
-    let (_home, addresses) = cluster(3);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(3);
+    block_on(async {
         let mut clients = Vec::new();
         let mut watches = Vec::new();
         for address in &addresses {
@@ -74,8 +73,8 @@ fn every_node_sends_the_same_events_in_the_same_order() {
 
 #[test]
 fn a_half_closed_stream_still_receives_events() {
-    let (_home, addresses) = cluster(1);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(1);
+    block_on(async {
         let client = Client::connect(&addresses[0]).await;
         let mut watching = client.watch(false).await.unwrap();
         watching.create_and_wait(key("k")).await;
@@ -89,10 +88,10 @@ fn a_half_closed_stream_still_receives_events() {
 
 #[test]
 fn an_idle_watch_gets_progress_at_the_configured_interval() {
-    let home = Home::new();
-    home.up_with(1, &["watch_progress_millis = 100"]);
-    let addresses = addresses(&home);
-    runtime().block_on(async {
+    let cluster =
+        TestCluster::builder(Kind::Local, 1).setting("clients.watch_progress_millis = 100").start();
+    let addresses = addresses(&cluster);
+    block_on(async {
         let client = Client::connect(&addresses[0]).await;
         let mut watching = client.watch(false).await.unwrap();
         let create = pb::WatchCreateRequest { progress_notify: true, ..key("k") };
@@ -107,8 +106,8 @@ fn an_idle_watch_gets_progress_at_the_configured_interval() {
 
 #[test]
 fn a_synced_watch_loses_no_event_to_compaction() {
-    let (_home, addresses) = cluster(1);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(1);
+    block_on(async {
         let client = Client::connect(&addresses[0]).await;
         let mut watching = client.watch(false).await.unwrap();
         watching.create_and_wait(prefix("k/")).await;
@@ -132,8 +131,8 @@ fn a_synced_watch_loses_no_event_to_compaction() {
 
 #[test]
 fn a_progress_notification_follows_all_events_that_it_covers() {
-    let (_home, addresses) = cluster(3);
-    runtime().block_on(async {
+    let (_cluster, addresses) = cluster(3);
+    block_on(async {
         let writer = Client::connect(&addresses[0]).await;
         let mut watching = Client::connect(&addresses[2]).await.watch(false).await.unwrap();
         watching.create_and_wait(prefix("k/")).await;
@@ -163,7 +162,7 @@ fn a_progress_notification_follows_all_events_that_it_covers() {
 
 #[test]
 fn without_a_leader_only_watches_that_require_one_fail() {
-    let (home, addresses) = cluster(3);
+    let (cluster, addresses) = cluster(3);
     let runtime = runtime();
     let (mut patient, mut demanding) = runtime.block_on(async {
         let client = Client::connect(&addresses[0]).await;
@@ -173,8 +172,8 @@ fn without_a_leader_only_watches_that_require_one_fail() {
         demanding.create_and_wait(key("k")).await;
         (patient, demanding)
     });
-    home.ok("node stop 2");
-    home.ok("node stop 3");
+    cluster.ok("node stop 2");
+    cluster.ok("node stop 3");
     runtime.block_on(async {
         let ended = demanding.next().await.unwrap_err();
         assert_eq!((ended.code(), ended.message()), (Code::Unavailable, "etcdserver: no leader"));
@@ -184,9 +183,9 @@ fn without_a_leader_only_watches_that_require_one_fail() {
         // A watch that does not require a leader can still be created.
         client.watch(false).await.unwrap().create_and_wait(key("k")).await;
     });
-    home.ok("node start 2");
-    home.ok("node start 3");
-    wait_until("a leader is elected again", || home.run("put other v").code == 0);
+    cluster.ok("node start 2");
+    cluster.ok("node start 3");
+    cluster.eventually_ok("put other v");
     runtime.block_on(async {
         let revision = Client::connect(&addresses[0]).await.set("k", "v").await;
         assert_eq!(patient.revisions(1).await, [revision]);
@@ -195,7 +194,7 @@ fn without_a_leader_only_watches_that_require_one_fail() {
 
 #[test]
 fn a_watch_resumes_after_its_node_restarts() {
-    let (home, addresses) = cluster(3);
+    let (cluster, addresses) = cluster(3);
     let runtime = runtime();
     let (mut watching, mut revisions) = runtime.block_on(async {
         let client = Client::connect(&addresses[2]).await;
@@ -208,7 +207,7 @@ fn a_watch_resumes_after_its_node_restarts() {
         assert_eq!(watching.revisions(10).await, revisions);
         (watching, revisions)
     });
-    home.ok("node stop 3");
+    cluster.ok("node stop 3");
     runtime.block_on(async {
         assert!(watching.next().await.is_err(), "its node is gone");
         let client = Client::connect(&addresses[0]).await;
@@ -216,7 +215,7 @@ fn a_watch_resumes_after_its_node_restarts() {
             revisions.push(client.set(&format!("k/{number}"), "w").await);
         }
     });
-    home.ok("node start 3");
+    cluster.ok("node start 3");
     runtime.block_on(async {
         // The node serves as soon as it listens, and sends events as it catches up.
         let mut watching = loop {

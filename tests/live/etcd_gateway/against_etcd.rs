@@ -1,16 +1,12 @@
 //! Sends the same requests to a real etcd and to a node, and compares the responses.
 
-use http::Method;
-use serde_json::Value;
-
 use super::cases::{CASES, MustMatch};
-use super::client::{HttpClient, HttpResponse};
-use crate::etcd::reference::ReferenceEtcd;
+use crate::support::http::{HttpClient, HttpResponse};
+use crate::support::{Kind, TestCluster};
 
 /// Returns the store's revision.
 fn revision(web: &HttpClient) -> u64 {
-    let answer = web.post("/v3/kv/range", r#"{"key":"AA=="}"#);
-    let answer: Value = serde_json::from_str(&answer.text).unwrap();
+    let answer = web.post("/v3/kv/range", r#"{"key":"AA=="}"#).json();
     answer["header"]["revision"].as_str().unwrap().parse().unwrap()
 }
 
@@ -54,20 +50,20 @@ const HEADERS: [&str; 5] = [
 #[test]
 #[ignore = "needs etcd"]
 fn a_node_answers_as_etcd_does() {
-    let etcd = ReferenceEtcd::start(1, &[]);
-    let (_home, nodes) = super::cluster(1);
-    let (theirs, ours) = (&HttpClient::at(&etcd.addresses[0]), &nodes[0]);
+    let etcd = TestCluster::start(Kind::ExternalEtcd, 1);
+    let (_cluster, nodes) = super::start_with_clients(1);
+    let (theirs, ours) = (&HttpClient::at(&etcd.endpoint(1)), &nodes[0]);
     let bases = (revision(theirs), revision(ours));
     let mut different = Vec::new();
     for (method, path, body, same) in CASES {
-        let verb = Method::from_bytes(method.as_bytes()).unwrap();
-        let ask =
-            |web: &HttpClient, base| web.send(&verb, path, &resolve_revisions(body, base)).unwrap();
+        let ask = |web: &HttpClient, base| {
+            web.send(method, path, &resolve_revisions(body, base)).unwrap()
+        };
         let (theirs, ours) = (ask(theirs, bases.0), ask(ours, bases.1));
         let text = |answer: &HttpResponse, base| match same {
-            MustMatch::All => normalize(&answer.text, base),
+            MustMatch::All => normalize(&answer.body, base),
             MustMatch::Code => {
-                let answer: Value = serde_json::from_str(&answer.text).unwrap();
+                let answer = answer.json();
                 assert!(answer["error"] == answer["message"] && answer["error"].is_string());
                 answer["code"].to_string()
             }

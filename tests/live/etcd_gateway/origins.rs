@@ -1,19 +1,18 @@
 //! Requests that web pages of other sites can make.
 
-use http::Method;
-
 use crate::support::http::HttpClient;
-use crate::support::{Home, TestCluster};
+use crate::support::{Kind, TestCluster};
 
 const PUT: &str = r#"{"key":"aw==","value":"dg=="}"#;
 
 /// Returns clients of the etcd port, the node's HTTP port and the supervisor's port.
-fn ports(home: &Home, headers: &[(&'static str, &'static str)]) -> [HttpClient; 3] {
-    let (etcd, status) = (home.ok("env -o name"), home.json("cluster status"));
-    let console = home.json("console");
+fn ports(cluster: &TestCluster, headers: &[(&str, &str)]) -> [HttpClient; 3] {
+    let console = cluster.json("console");
     let (supervisor, _) = console["url"].as_str().unwrap().split_once("/console").unwrap();
-    [etcd.trim(), status["nodes"][0]["http"].as_str().unwrap(), supervisor]
-        .map(|address| HttpClient { headers: headers.to_vec(), ..HttpClient::at(address) })
+    [&cluster.endpoint(1), &cluster.address(1, "http"), supervisor].map(|address| {
+        let client = HttpClient::at(address);
+        headers.iter().fold(client, |client, (name, value)| client.with_header(name, value))
+    })
 }
 
 #[test]
@@ -37,10 +36,10 @@ fn other_sites_get_nothing_from_any_port() {
             let pages = ["/metrics", "/health", "/version", "/v3/watch", "/console"];
             let mut responses = Vec::from(pages.map(|path| port.get(path)));
             responses.push(port.post("/v3/kv/put", PUT));
-            responses.push(port.send(&Method::OPTIONS, "/v3/kv/put", "").unwrap());
+            responses.push(port.send("OPTIONS", "/v3/kv/put", "").unwrap());
             for response in responses {
                 assert_eq!(response.status, 403, "{headers:?}: {response:?}");
-                assert!(response.text.contains(setting), "{response:?}");
+                assert!(response.body.contains(setting), "{response:?}");
                 assert_eq!(response.header("access-control-allow-origin"), "");
             }
         }
@@ -50,14 +49,16 @@ fn other_sites_get_nothing_from_any_port() {
 
 #[test]
 fn the_settings_allow_further_origins_and_hosts() {
-    let home = Home::new();
-    home.up_with(1, &["allowed_origins = ['http://a.example']", "allowed_hosts = ['kv.example']"]);
+    let cluster = TestCluster::builder(Kind::Local, 1)
+        .setting("clients.allowed_origins = ['http://a.example']")
+        .setting("clients.allowed_hosts = ['kv.example']")
+        .start();
     let [etcd, node, supervisor] =
-        ports(&home, &[("host", "kv.example"), ("origin", "http://a.example")]);
+        ports(&cluster, &[("host", "kv.example"), ("origin", "http://a.example")]);
     assert_eq!([etcd, node].map(|port| port.post("/v3/kv/put", PUT).status), [200; 2]);
     assert_eq!(supervisor.get("/metrics").status, 200);
     assert_eq!(supervisor.get("/console").status, 403);
-    for port in ports(&home, &[("origin", "http://x.example")]) {
+    for port in ports(&cluster, &[("origin", "http://x.example")]) {
         assert_eq!(port.get("/metrics").status, 403);
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tungstenite::{Message, WebSocket};
 
-use super::client::{HttpClient, base64};
+use crate::support::http::{HttpClient, base64};
 
 fn open(web: &HttpClient, path: &str) -> Result<WebSocket<TcpStream>, String> {
     let stream = TcpStream::connect(&web.address).unwrap();
@@ -31,7 +31,7 @@ fn send_json(socket: &mut WebSocket<TcpStream>, message: &Value) {
 
 #[test]
 fn a_browser_watches_over_a_websocket() {
-    let (_home, ports) = super::cluster(1);
+    let (_cluster, ports) = super::start_with_clients(1);
     let web = &ports[0];
     let mut socket = open(web, "/v3/watch").unwrap();
     for (id, key) in [(0, "a"), (1, "b")] {

@@ -8,8 +8,7 @@ use kvraft::grpc::pb::etcdserverpb::alarm_request::AlarmAction;
 use tonic::{Status, Streaming};
 
 use crate::support::etcd_client::{self, addresses, get, put, runtime};
-use crate::support::wait::wait_until;
-use crate::support::{Home, TestCluster};
+use crate::support::{TestCluster, wait_until};
 
 /// Connection to one node, with the runtime that drives it.
 pub struct Client {
@@ -103,14 +102,14 @@ impl Client {
 }
 
 /// Starts a cluster, and connects a client to each node.
-pub fn cluster(nodes: u32) -> (Home, Vec<Client>) {
-    let home = TestCluster::local(nodes);
-    let clients = clients(&home);
-    (home, clients)
+pub fn start_with_clients(nodes: u32) -> (TestCluster, Vec<Client>) {
+    let cluster = TestCluster::local(nodes);
+    let clients = clients(&cluster);
+    (cluster, clients)
 }
 
-pub fn clients(home: &Home) -> Vec<Client> {
-    addresses(home).iter().map(|it| Client::connect(it)).collect()
+pub fn clients(cluster: &TestCluster) -> Vec<Client> {
+    addresses(cluster).iter().map(|it| Client::connect(it)).collect()
 }
 
 pub fn leader_index(clients: &[Client]) -> usize {

@@ -9,16 +9,15 @@ use kvraft::grpc::pb::grpc::reflection::v1::server_reflection_request::MessageRe
 use kvraft::grpc::pb::grpc::reflection::v1::server_reflection_response::MessageResponse;
 use tonic::Code;
 
-use crate::etcd_members::client::{Client, clients, cluster, leader_index};
-use crate::support::Home;
+use crate::etcd_members::client::{Client, clients, leader_index, start_with_clients};
 use crate::support::etcd_client::{assert_error, put};
 use crate::support::wait::{wait_for, wait_until};
+use crate::support::{Kind, TestCluster};
 
 #[test]
 fn writes_over_the_quota_are_refused_until_the_alarm_is_disarmed() {
-    let home = Home::new();
-    home.up_with(3, &["quota = \"256KiB\""]);
-    let clients = clients(&home);
+    let cluster = TestCluster::builder(Kind::Local, 3).setting("storage.quota = '256KiB'").start();
+    let clients = clients(&cluster);
     let leader = leader_index(&clients);
     let follower = &clients[(leader + 1) % 3];
     let large = "x".repeat(50 << 10);
@@ -76,9 +75,8 @@ fn writes_over_the_quota_are_refused_until_the_alarm_is_disarmed() {
 /// With many small keys, the deletions at the compacted revision are nearly as large as the keys.
 #[test]
 fn the_printed_remedy_empties_a_store_full_of_small_keys() {
-    let home = Home::new();
-    home.up_with(1, &["quota = \"1MiB\""]);
-    let client = clients(&home).remove(0);
+    let cluster = TestCluster::builder(Kind::Local, 1).setting("storage.quota = '1MiB'").start();
+    let client = clients(&cluster).remove(0);
     let fill = |batch: usize| -> Result<pb::TxnResponse, tonic::Status> {
         let put = |number| {
             let request = pb::request_op::Request::RequestPut(put(&format!("k{number}"), "x"));
@@ -91,15 +89,15 @@ fn the_printed_remedy_empties_a_store_full_of_small_keys() {
     assert!((30..100).contains(&batches), "{batches}");
     wait_until("the alarm is on", || !client.status().errors.is_empty());
 
-    home.ok("del k --prefix");
+    cluster.ok("del k --prefix");
     let start_revision = client.status().header.unwrap().revision;
-    home.ok("compact");
-    home.ok("defrag");
+    cluster.ok("compact");
+    cluster.ok("defrag");
     wait_until("nothing counts", || client.status().db_size_in_use == 0);
-    home.ok("alarm disarm");
-    home.ok("cluster restart");
+    cluster.ok("alarm disarm");
+    cluster.ok("cluster restart");
 
-    let client = clients(&home).remove(0);
+    let client = clients(&cluster).remove(0);
     let key = Bytes::from("k7");
     let create = pb::WatchCreateRequest { key, start_revision, ..Default::default() };
     let request_union = Some(pb::watch_request::RequestUnion::CreateRequest(create));
@@ -112,7 +110,7 @@ fn the_printed_remedy_empties_a_store_full_of_small_keys() {
 
 #[test]
 fn members_that_agree_have_the_same_hash_at_every_revision() {
-    let (_home, clients) = cluster(3);
+    let (_cluster, clients) = start_with_clients(3);
     let mut now = Vec::new();
     for number in 0..20 {
         let key = format!("k{}", number % 7);
@@ -152,7 +150,7 @@ fn members_that_agree_have_the_same_hash_at_every_revision() {
 
 #[test]
 fn only_the_leader_transfers_the_leadership() {
-    let (_home, clients) = cluster(3);
+    let (_cluster, clients) = start_with_clients(3);
     let leader = leader_index(&clients);
     let (own, to) = (leader as u64 + 1, (leader as u64 + 1) % 3 + 1);
     let path = "/etcdserverpb.Maintenance/MoveLeader";
@@ -174,7 +172,7 @@ fn only_the_leader_transfers_the_leadership() {
 #[test]
 fn a_snapshot_has_the_framing_of_etcd_and_kvctl_restores_it() {
     use sha2::Digest;
-    let (home, clients) = cluster(1);
+    let (cluster, clients) = start_with_clients(1);
     let large = "y".repeat(100 << 10);
     clients[0].put("large", &large).unwrap();
     clients[0].put("small", "x").unwrap();
@@ -191,17 +189,16 @@ fn a_snapshot_has_the_framing_of_etcd_and_kvctl_restores_it() {
         assert_eq!(blob.remaining_bytes, left);
     }
     assert_eq!((sum.remaining_bytes, &sum.blob[..]), (0, &sha2::Sha256::digest(&whole)[..]));
-    let file = home.path().join("saved.db");
+    let file = cluster.path().join("saved.db");
     let saved = [&whole[..], &sum.blob].concat();
     std::fs::write(&file, &saved).unwrap();
     let file = file.to_str().unwrap();
-    home.ok(&["--name", "copy", "snapshot", "restore", file, "-n", "1"]);
-    assert_eq!(home.ok("--name copy get large").trim(), large);
+    cluster.ok(&["--name", "copy", "snapshot", "restore", file, "-n", "1"]);
+    assert_eq!(cluster.ok("--name copy get large").trim(), large);
     let mut damaged = saved;
     damaged[whole.len() - 100] ^= 1;
     std::fs::write(file, damaged).unwrap();
-    let error = home.fails(1, &["--name", "other", "snapshot", "restore", file]);
-    assert!(error.contains("SHA-256"), "{error}");
+    cluster.fails(1, &["--name", "other", "snapshot", "restore", file], "SHA-256");
     // Defragmenting takes a snapshot, too.
     let path = "/etcdserverpb.Maintenance/Defragment";
     let done: pb::DefragmentResponse = clients[0].call(path, pb::DefragmentRequest {}).unwrap();
@@ -210,7 +207,7 @@ fn a_snapshot_has_the_framing_of_etcd_and_kvctl_restores_it() {
 
 #[test]
 fn auth_without_root_and_downgrade_are_refused_and_health_and_reflection_work() {
-    let (_home, clients) = cluster(1);
+    let (_cluster, clients) = start_with_clients(1);
     let client = &clients[0];
     let enable = client.call::<_, pb::AuthEnableResponse>(
         "/etcdserverpb.Auth/AuthEnable",

@@ -1,20 +1,20 @@
 //! Listing and changing the membership through any member.
 
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use kvraft::grpc::pb::etcdserverpb as pb;
 use tonic::Code;
 
-use crate::etcd_members::client::{Client, cluster, leader_index};
+use crate::etcd_members::client::{Client, leader_index, start_with_clients};
+use crate::support::cluster::hosts::free_address;
 use crate::support::etcd_client::{addresses, assert_error};
-use crate::support::wait::wait_until;
-use crate::support::{Home, TestCluster};
+use crate::support::programs::KVNODE;
+use crate::support::{Background, TestCluster, wait_until};
 
 #[test]
 fn every_member_knows_where_the_others_serve() {
-    let (home, clients) = cluster(3);
-    let addresses = addresses(&home);
+    let (cluster, clients) = start_with_clients(3);
+    let addresses = addresses(&cluster);
     for client in &clients {
         let members = client.members(true);
         for (index, member) in members.iter().enumerate() {
@@ -31,7 +31,7 @@ fn every_member_knows_where_the_others_serve() {
 #[test]
 fn a_new_cluster_knows_its_members_from_the_first_answer() {
     let cluster = TestCluster::local(3);
-    for address in cluster.ok("env -o name").lines() {
+    for address in &cluster.endpoints() {
         let names: Vec<String> =
             Client::connect(address).members(false).into_iter().map(|it| it.name).collect();
         assert_eq!(names, ["node-1", "node-2", "node-3"]);
@@ -40,7 +40,7 @@ fn a_new_cluster_knows_its_members_from_the_first_answer() {
 
 #[test]
 fn members_are_added_moved_promoted_and_removed_at_any_member() {
-    let (_home, clients) = cluster(3);
+    let (_cluster, clients) = start_with_clients(3);
     let leader = leader_index(&clients);
     let (follower, other) = (&clients[(leader + 1) % 3], &clients[(leader + 2) % 3]);
     let (first, second) = ("http://127.0.0.1:1", "http://127.0.0.1:2");
@@ -98,32 +98,22 @@ fn members_are_added_moved_promoted_and_removed_at_any_member() {
     }
 }
 
-/// Process that is killed when dropped.
-pub struct Process(pub Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// Writes `node.toml` for a manually started node, based on that of node 1.
-pub fn node_toml(home: &Home, id: u64, ports: [u16; 3]) -> PathBuf {
-    let nodes = home.path().join("default/nodes");
+/// Starts node 4 without the supervisor, with the settings of node 1. Returns it with its endpoint.
+pub fn start_by_hand(cluster: &TestCluster, peer: &str) -> (Background, String) {
+    let nodes = cluster.path().join("default/nodes");
     let text = std::fs::read_to_string(nodes.join("1/node.toml")).unwrap();
     let mut config: toml::Table = text.parse().unwrap();
-    let directory = home.path().join(format!("by-hand-{id}"));
+    let directory = cluster.path().join("by-hand");
     std::fs::create_dir(&directory).unwrap();
-    let [peer, http, grpc] = ports.map(|port| format!("127.0.0.1:{port}"));
+    let grpc = free_address();
     let at = |name: &str| toml::Value::from(format!("unix:{}/{name}", directory.display()));
-    config.insert("node".into(), (id as i64).into());
+    config.insert("node".into(), 4.into());
     config.insert("directory".into(), directory.display().to_string().into());
     config.insert("peer".into(), format!("tcp:{peer}").into());
     config.insert("client".into(), at("client.sock"));
     config.insert("control".into(), at("control.sock"));
-    config.insert("http".into(), http.into());
-    config.insert("grpc".into(), grpc.into());
+    config.insert("http".into(), free_address().into());
+    config.insert("grpc".into(), grpc.clone().into());
     let other = |id: u64| {
         let socket = nodes.join(format!("{id}/peer.sock"));
         (id.to_string(), toml::Value::from(format!("unix:{}", socket.display())))
@@ -132,39 +122,34 @@ pub fn node_toml(home: &Home, id: u64, ports: [u16; 3]) -> PathBuf {
     config.insert("join".into(), join.into());
     let path = directory.join("node.toml");
     std::fs::write(&path, config.to_string()).unwrap();
-    path
+    let kvnode = |arguments: &[&str]| {
+        let mut command = Command::new(KVNODE);
+        command.args(arguments).arg("--config").arg(&path);
+        Background::start(command)
+    };
+    assert_eq!(kvnode(&["init", "--join"]).wait_for_exit().code, 0);
+    (kvnode(&["run"]), grpc)
 }
 
-/// Returns a port that no other test gets before a node listens on it.
-pub fn free_port() -> u16 {
-    kvraft_process::port_reservation::choose_port().unwrap().port()
-}
-
-pub fn kvnode(arguments: &[&str], config: &std::path::Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_kvnode"));
-    command.args(arguments).arg("--config").arg(config);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    command
+pub fn wait_for_voter(cluster: &TestCluster, node: u64) {
+    wait_until("the member does not vote", || {
+        let list = cluster.json("member list");
+        let members = list["members"].as_array().unwrap();
+        members.iter().any(|member| member["node"] == node && member["role"] == "voter")
+    });
 }
 
 /// As with etcd, the member is added first, and an operator then starts it on any machine.
 #[test]
 fn an_added_member_is_started_manually_and_becomes_a_voter() {
-    let (home, clients) = cluster(3);
-    let ports = [free_port(), free_port(), free_port()];
-    let url = format!("http://127.0.0.1:{}", ports[0]);
+    let (cluster, clients) = start_with_clients(3);
+    let peer = free_address();
+    let url = format!("http://{peer}");
     wait_until("it is added", || clients[0].add(&url, false).is_ok());
-    let config = node_toml(&home, 4, ports);
-    assert!(kvnode(&["init", "--join"], &config).status().unwrap().success());
-    let node = Process(kvnode(&["run"], &config).spawn().unwrap());
-    let votes = || {
-        let list = home.json("member list");
-        let members = list["members"].as_array().unwrap();
-        members.iter().any(|member| member["node"] == 4 && member["role"] == "voter")
-    };
-    wait_until("it votes", votes);
+    let (node, endpoint) = start_by_hand(&cluster, &peer);
+    wait_for_voter(&cluster, 4);
     wait_until("it is known", || clients[1].members(true)[3].name == "node-4");
-    let own = Client::connect(&format!("127.0.0.1:{}", ports[2]));
+    let own = Client::connect(&endpoint);
     own.put("through the new one", "x").unwrap();
     assert_eq!(clients[0].get("through the new one", false).unwrap().count, 1);
     wait_until("it is removed", || clients[2].remove(4).is_ok());
@@ -174,15 +159,13 @@ fn an_added_member_is_started_manually_and_becomes_a_voter() {
 
 #[test]
 fn a_learner_is_restricted_as_in_etcd_until_it_is_promoted() {
-    let (home, clients) = cluster(3);
-    let ports = [free_port(), free_port(), free_port()];
-    let url = format!("http://127.0.0.1:{}", ports[0]);
+    let (cluster, clients) = start_with_clients(3);
+    let peer = free_address();
+    let url = format!("http://{peer}");
     wait_until("it is added", || clients[0].add(&url, true).is_ok());
-    let config = node_toml(&home, 4, ports);
-    assert!(kvnode(&["init", "--join"], &config).status().unwrap().success());
-    let _node = Process(kvnode(&["run"], &config).spawn().unwrap());
+    let (_node, endpoint) = start_by_hand(&cluster, &peer);
     wait_until("it is known", || clients[1].members(true)[3].name == "node-4");
-    let own = Client::connect(&format!("127.0.0.1:{}", ports[2]));
+    let own = Client::connect(&endpoint);
     wait_until("the node reports that it is a learner", || own.status().is_learner);
     let refused = "etcdserver: rpc not supported for learner";
     assert_error(own.put("", ""), Code::Unavailable, refused);
@@ -192,12 +175,12 @@ fn a_learner_is_restricted_as_in_etcd_until_it_is_promoted() {
     wait_until("it has the key", || own.get("k", true).unwrap().count == 1);
     let path = "/etcdserverpb.Maintenance/Snapshot";
     let blobs: Vec<pb::SnapshotResponse> = own.answers(path, pb::SnapshotRequest {}, usize::MAX);
-    let backup = home.path().join("backup.db");
+    let backup = cluster.path().join("backup.db");
     let whole: Vec<u8> = blobs.iter().flat_map(|it| it.blob.to_vec()).collect();
     std::fs::write(&backup, whole).unwrap();
     let backup = backup.to_str().unwrap();
-    home.ok(&["--name", "copy", "snapshot", "restore", backup, "-n", "1"]);
-    assert_eq!(home.ok("--name copy get k").trim(), "of the voters");
+    cluster.ok(&["--name", "copy", "snapshot", "restore", backup, "-n", "1"]);
+    assert_eq!(cluster.ok("--name copy get k").trim(), "of the voters");
     wait_until("it is promoted", || clients[1].promote(4).is_ok());
     wait_until("the node is a full member", || own.get("k", false).is_ok());
     assert!(!own.status().is_learner);
@@ -207,24 +190,24 @@ fn a_learner_is_restricted_as_in_etcd_until_it_is_promoted() {
 /// dead one must be removed first.
 #[test]
 fn a_dead_member_is_replaced_as_with_etcd() {
-    let (home, clients) = cluster(5);
+    let (cluster, clients) = start_with_clients(5);
     let leader = leader_index(&clients);
     let dead = (leader + 1) % 5;
-    home.ok(&["node", "stop", &(dead + 1).to_string()]);
+    cluster.ok(&["node", "stop", &(dead + 1).to_string()]);
     let other = &clients[leader];
     let url = "http://127.0.0.1:1";
     wait_until("a member is added while another is down", || other.add(url, false).is_ok());
     // The supervisor can add a member too.
-    assert_eq!(home.ok("member add -o name").trim(), "7");
+    assert_eq!(cluster.ok("member add -o name").trim(), "7");
     other.remove(dead as u64 + 1).unwrap();
     other.remove(6).unwrap();
 
-    let (home, clients) = cluster(3);
+    let (cluster, clients) = start_with_clients(3);
     let leader = leader_index(&clients);
     let (other, dead) = (&clients[leader], (leader + 1) % 3);
     wait_until("the cluster is healthy", || other.add(url, true).is_ok());
     other.remove(4).unwrap();
-    home.ok(&["node", "stop", &(dead + 1).to_string()]);
+    cluster.ok(&["node", "stop", &(dead + 1).to_string()]);
     wait_until("the dead member is reported", || match other.add(url, false) {
         Ok(added) => {
             other.remove(added.member.unwrap().id).unwrap();
@@ -240,7 +223,7 @@ fn a_dead_member_is_replaced_as_with_etcd() {
 /// clients have added.
 #[test]
 fn the_supervisor_follows_membership_changes_by_clients() {
-    let (home, clients) = cluster(3);
+    let (cluster, clients) = start_with_clients(3);
     let leader = leader_index(&clients);
     let removed = (leader + 1) % 3;
     let id = removed as u64 + 1;
@@ -249,11 +232,11 @@ fn the_supervisor_follows_membership_changes_by_clients() {
     other.remove(4).unwrap();
     wait_until("it is removed", || other.remove(id).is_ok());
     wait_until("it is retired", || {
-        let status = home.json("cluster status");
+        let status = cluster.json("cluster status");
         let retired = status["retired"].as_array().unwrap();
         retired.iter().any(|it| it["node"] == id)
     });
-    assert_eq!(home.ok("member add -o name").trim(), "5");
+    assert_eq!(cluster.ok("member add -o name").trim(), "5");
     assert_eq!(other.members(true).len(), 3);
     wait_until("it is known by name", || other.members(true)[2].name == "node-5");
 }

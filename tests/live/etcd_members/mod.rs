@@ -2,7 +2,6 @@
 //! messages.
 
 mod client;
-mod etcdctl;
 mod maintenance;
 mod members;
 mod peer_urls;

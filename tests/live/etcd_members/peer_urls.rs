@@ -1,20 +1,20 @@
 //! Peer URLs from etcdctl: host names, and several URLs for one member.
 
-use crate::etcd_members::client::cluster;
-use crate::etcd_members::etcdctl::etcdctl_at;
-use crate::etcd_members::members::{Process, free_port, kvnode, node_toml};
-use crate::support::etcd_client::addresses;
-use crate::support::wait::wait_until;
+use crate::etcd_members::client::start_with_clients;
+use crate::etcd_members::members::{start_by_hand, wait_for_voter};
+use crate::support::cluster::hosts::free_address;
+use crate::support::programs::etcdctl;
+use crate::support::wait_until;
 
 #[test]
 #[ignore = "needs etcdctl"]
 fn a_member_is_reached_at_one_of_the_urls_that_etcdctl_gave() {
-    let (home, clients) = cluster(3);
-    let address = addresses(&home).remove(0);
-    let etcdctl = |arguments: &[&str]| etcdctl_at(&address, arguments);
-    let ports = [free_port(), free_port(), free_port()];
+    let (cluster, clients) = start_with_clients(3);
+    let address = cluster.endpoint(1);
+    let etcdctl = |arguments: &[&str]| etcdctl(&address).args(arguments).output().unwrap();
+    let peer = free_address();
     // No server listens at the first URL.
-    let urls = ["http://127.0.0.1:1".to_owned(), format!("http://localhost:{}", ports[0])];
+    let urls = ["http://127.0.0.1:1".to_owned(), peer.replace("127.0.0.1", "http://localhost")];
     let (both, second) = (urls.join(","), urls[1].as_str());
     let add = ["member", "add", "node-4", "--peer-urls", &both];
     wait_until("it is added", || etcdctl(&add).status.success());
@@ -24,14 +24,8 @@ fn a_member_is_reached_at_one_of_the_urls_that_etcdctl_gave() {
     let list = || String::from_utf8(etcdctl(&["member", "list"]).stdout).unwrap();
     assert!(list().contains(&both), "{}", list());
 
-    let config = node_toml(&home, 4, ports);
-    assert!(kvnode(&["init", "--join"], &config).status().unwrap().success());
-    let _node = Process(kvnode(&["run"], &config).spawn().unwrap());
-    wait_until("it votes", || {
-        let list = home.json("member list");
-        let members = list["members"].as_array().unwrap();
-        members.iter().any(|member| member["node"] == 4 && member["role"] == "voter")
-    });
+    let (_node, _) = start_by_hand(&cluster, &peer);
+    wait_for_voter(&cluster, 4);
 
     let taken = etcdctl(&["member", "update", "3", "--peer-urls", second]);
     let why = String::from_utf8(taken.stderr).unwrap();

@@ -1,13 +1,12 @@
 //! Removals that end the link over which their answer travels.
 
 use crate::etcd_members::client::{clients, leader_index};
-use crate::support::Home;
-use crate::support::wait::wait_until;
+use crate::support::{Kind, TestCluster, wait_until};
 
 /// Removes one member through another. Both are given by their distance from the leader.
 fn check_removal(nodes: usize, removed: usize, through: usize) {
-    let home = Home::with_steady_leader(nodes as u32);
-    let clients = clients(&home);
+    let cluster = TestCluster::builder(Kind::Local, nodes as u32).steady_leader().start();
+    let clients = clients(&cluster);
     wait_until("the member is removed", || {
         let leader = leader_index(&clients);
         let id = ((leader + removed) % nodes + 1) as u64;

@@ -1,30 +1,22 @@
 //! Large writes through a follower whose links carry 1 Mbit/s, with both APIs.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-
 use crate::etcd_members::client::{Client, clients, leader_index};
 use crate::support::etcd_client::addresses;
-use crate::support::wait::wait_until;
-use crate::support::{Home, Kind, TestCluster};
+use crate::support::http::scrape;
+use crate::support::{Caller, Kind, TestCluster, wait_until};
 
 /// It takes 8 s in each direction, which is longer than etcd's limit for a request.
 const LARGE_BYTES: usize = 1_000_000;
 
 /// Returns the sum of a metric over the nodes at `addresses`.
 fn metric(addresses: &[String], name: &str) -> f64 {
-    let mut page = String::new();
-    for address in addresses {
-        let mut stream = TcpStream::connect(address).unwrap();
-        write!(stream, "GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n").unwrap();
-        stream.read_to_string(&mut page).unwrap();
-    }
+    let page = String::from_iter(addresses.iter().map(|address| scrape(address)));
     let series = page.lines().filter(|line| line.starts_with(name));
     series.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
 }
 
 /// Runs `put_large`, which gets the addresses of both followers, and small writes beside it.
-fn check_large_write(put_large: impl FnOnce(&Home, &[String], &str) + Send) {
+fn check_large_write(put_large: impl FnOnce(&Caller, &[String], &str) + Send) {
     let cluster = TestCluster::builder(Kind::Local, 3).steady_leader().start();
     let clients = clients(&cluster);
     let mut followers = addresses(&cluster);
@@ -33,8 +25,9 @@ fn check_large_write(put_large: impl FnOnce(&Home, &[String], &str) + Send) {
     let relayed = |followers: &[String]| metric(followers, "kvraft_requests_relayed_total");
     let before: Vec<f64> = followers.chunks(1).map(relayed).collect();
     let busy = || (0..2).find(|at| relayed(&followers[*at..=*at]) > before[*at]);
+    let caller: &Caller = &cluster;
     std::thread::scope(|scope| {
-        scope.spawn(|| put_large(&cluster, &followers, &"x".repeat(LARGE_BYTES)));
+        scope.spawn(|| put_large(caller, &followers, &"x".repeat(LARGE_BYTES)));
         wait_until("a follower relays the large write", || busy().is_some());
         let follower = &followers[busy().unwrap()];
         Client::connect(follower).put("etcd", "small").unwrap();
@@ -53,9 +46,9 @@ fn check_large_write(put_large: impl FnOnce(&Home, &[String], &str) + Send) {
 #[test]
 #[ignore = "slow"]
 fn a_large_native_write_travels_once_and_small_ones_pass_it() {
-    check_large_write(|home, followers, value| {
+    check_large_write(|cluster, followers, value| {
         let put = ["put", "large", "-", "--timeout", "60s", "--endpoints", &followers.join(",")];
-        let output = home.run_with(&put, value.as_bytes());
+        let output = cluster.run_with(&put, value.as_bytes());
         assert_eq!(output.code, 0, "{}", output.err);
     });
 }

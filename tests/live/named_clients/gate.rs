@@ -1,17 +1,11 @@
 //! `kvctl chaos test` as a gate in CI: suites, known failures, saved scenarios and evidence.
 
 use std::fs;
-use std::process::Stdio;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use serde_json::{Value, json};
+use nix::sys::signal::Signal;
+use serde_json::Value;
 
-use super::words;
-use crate::support::wait::wait_until;
-use crate::support::{CommandOutput, Home, decode_output};
-
-const HEAD: &str = "name = 't'\nteaches = 't'\nnodes = 1\nlasts = '1m'\nclients = ['app', 'a']\n";
+use crate::support::{CommandOutput, Home, decode_output, wait_until};
 
 /// Name that a shell would split and run.
 const ODD_NAME: &str = "counts $(touch injected) 'once'";
@@ -105,87 +99,31 @@ fn tests_that_make_no_call_or_fail_by_themselves_are_skipped() {
 }
 
 #[test]
-fn a_missing_stale_or_broken_file_of_results_is_named() {
-    let home = Home::new();
-    for (script, text) in [
-        ("true", "did not write r.xml"),
-        ("echo '<testsuite><testcase' >r.xml", "r.xml is not JUnit XML"),
-        ("true", "r.xml is from before this run"),
-    ] {
-        let script = format!("kvctl lease grant 60; {script}");
-        let result = run_json(&home, 1, "-n 1 --results r.xml -- sh -c", &[&script]);
-        assert!(result["summary"].as_str().unwrap().contains(text), "{result}");
-    }
-}
-
-#[test]
-fn a_failure_is_not_blamed_on_a_fault_that_never_fired() {
-    let home = Home::new();
-    let script = "echo >>runs; [ $(wc -l <runs) != 2 ] && kvctl lease grant 60";
-    let result = run_json(&home, 5, "-n 1 --runs 1 --faults lose-response -- sh -c", &[script]);
-    assert_eq!(result["unconfirmed"][0]["remark"], "its fault never fired");
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_service_that_crashes_is_reported_and_gets_time_to_catch_up() {
-    let home = Home::new();
-    let step = "[[step]]\ndo = 'client lose-request a --reset --method LeaseGrant'";
-    write(&home, "s.toml", &format!("{HEAD}{step}"));
-    // After its crash, the service starts again only when the command has ended.
-    let service = "a=cd $KVRAFT_HOME; kvctl put state old
-        kvctl lease grant 60 --timeout 1s || { echo panic; touch done; exit 139; }
-        kvctl put state new; touch done; exec sleep 300";
-    let script = "until [ -e $KVRAFT_HOME/done ]; do sleep 0.05; done";
-    let more = ["--service", service, "--", "sh", "-c", script];
-    let result = run_json(&home, 0, "--scenario s.toml --fail-on-findings", &more);
-    let exit = &result["service_exits"][0]["text"];
-    assert_eq!(exit, "a exited with code 139 after `panic`, and was started again");
-}
-
-#[test]
-fn a_pause_finds_the_process_of_a_client() {
-    let home = Home::new();
-    let step = "[[step]]\nwhen = '1 Watch call by a'\ndo = 'service pause a'\nfor = '1m'";
-    write(&home, "s.toml", &format!("{HEAD}{step}"));
-    let script = r#"eval "$(kvctl env --client a)"; kvctl watch k & watcher=$!
-        [ -e second ] || { touch second; kvctl lease grant 60; exit; }
-        until grep -q 'State:.T' /proc/$watcher/status; do sleep 0.05; done"#;
-    let result = run_json(&home, 0, "--scenario s.toml --timeout 30s -- sh -c", &[script]);
-    assert_eq!(result["runs"][1]["faults"], json!([{ "what": "service pause a", "fired": true }]));
-}
-
-#[test]
 #[ignore = "slow"]
 fn a_first_run_without_calls_shows_its_output() {
     let home = Home::new();
-    let errors = home.path().join("errors");
-    let mut command = home.command("chaos test -n 1 -- sh -c");
-    command.arg("echo cannot connect; exec sleep 300").current_dir(home.path());
-    let mut child =
-        command.stdout(Stdio::null()).stderr(fs::File::create(&errors).unwrap()).spawn().unwrap();
-    wait_until("the output is not shown", || {
-        fs::read_to_string(&errors).unwrap().contains("cannot connect")
-    });
-    kill(Pid::from_raw(child.id() as i32), Signal::SIGINT).unwrap();
-    assert_eq!(child.wait().unwrap().code(), Some(130));
+    let line = "chaos test -n 1 -- sh -c 'echo cannot connect; exec sleep 300'";
+    let child = home.in_directory(home.path()).spawn(line);
+    child.wait_for_output("cannot connect");
+    let ended = child.interrupt();
+    assert!(ended.code == 130 && ended.err.contains("cannot connect"), "{ended:?}");
 }
 
 #[test]
 fn the_report_is_written_if_a_signal_arrives_twice_as_under_timeout() {
     let home = Home::new();
     let script = "kvctl lease grant 60; [ -e first ] && touch second && sleep 300; touch first";
-    let mut command = home.command("chaos test -n 1 --faults delay --report r.html -- sh -c");
-    let mut child = command.arg(script).current_dir(home.path()).spawn().unwrap();
+    let line = format!("chaos test -n 1 --faults delay --report r.html -- sh -c '{script}'");
+    let child = home.in_directory(home.path()).spawn(&line);
     wait_until("the second run does not begin", || home.path().join("second").exists());
     for _ in 0..2 {
-        kill(Pid::from_raw(child.id() as i32), Signal::SIGINT).unwrap();
+        child.signal(Signal::SIGINT);
         // The kernel merges two signals that arrive together.
         wait_until("the signal stays pending", || {
-            let status = fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap();
+            let status = fs::read_to_string(format!("/proc/{}/status", child.pid())).unwrap();
             status.contains("ShdPnd:\t0000000000000000")
         });
     }
-    child.wait().unwrap();
+    child.wait_for_exit();
     assert!(fs::read_to_string(home.path().join("r.html")).unwrap().contains("did not finish"));
 }

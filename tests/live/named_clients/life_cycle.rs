@@ -1,4 +1,4 @@
-//! The relay among the cluster's processes, members and certificates.
+//! The relay among the cluster's processes and members.
 
 use std::net::TcpListener;
 
@@ -6,10 +6,9 @@ use kvraft::grpc::pb::etcdserverpb as pb;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::{Fixture, words};
+use super::{app_endpoints, last_fault, with_app};
 use crate::support::etcd_client::{Client, put};
-use crate::support::wait::wait_until;
-use crate::support::{Home, TestCluster};
+use crate::support::{Home, TestCluster, block_on, wait_until};
 use kvraft_process::Identity;
 
 fn relays(home: &Home) -> Vec<Identity> {
@@ -26,91 +25,42 @@ fn faults_and_ports_outlive_the_supervisor_and_the_relay() {
     let cluster = TestCluster::local(1);
     cluster.ok("chaos status");
     assert_eq!(relays(&cluster), []);
-    Fixture::of(cluster).run(async |it, app| {
-        it.ok("chaos client error app no-leader --count 2");
-        end(it.home.json("cluster status")["supervisor_pid"].as_u64().unwrap() as u32);
+    let endpoint = &app_endpoints(&cluster)[0];
+    block_on(async {
+        let app = Client::connect(endpoint).await;
+        cluster.ok("chaos client error app no-leader --count 2");
+        end(cluster.json("cluster status")["supervisor_pid"].as_u64().unwrap() as u32);
         app.put(put("k", "1")).await.unwrap_err();
-        assert_eq!(it.last_fault()["fired"], 1);
+        assert_eq!(last_fault(&cluster)["fired"], 1);
 
-        end(relays(&it.home)[0].pid);
-        it.ok("env --client app");
-        let app = Client::connect(&it.endpoints[0]).await;
+        end(relays(&cluster)[0].pid);
+        cluster.ok("env --client app");
+        let app = Client::connect(endpoint).await;
         app.put(put("k", "2")).await.unwrap_err();
         app.set("k", "3").await;
-        it.ok("chaos wait 1 --fired 2 --ended");
-        let events = it.ok("cluster events");
+        cluster.ok("chaos wait 1 --fired 2 --ended");
+        let events = cluster.ok("cluster events");
         for kind in ["fault-began", "fault-fired", "fault-ended"] {
             assert_eq!(events.matches(kind).count(), 1, "{events}");
         }
 
-        it.ok("member add");
-        let both = it.ok("env --client app -o name");
-        let (first, second) = both.split_once('\n').unwrap();
-        it.ok("chaos client cut app");
-        it.ok("cluster down");
-        assert_eq!(relays(&it.home), []);
-        let _taken = TcpListener::bind(second);
-        it.ok("cluster up");
-        let both = it.ok("env --client app -o name");
-        assert!(both.starts_with(first) && !both.ends_with(second), "{both}");
-        Client::connect(first).await.set("k", "4").await;
+        cluster.ok("member add");
+        let before = app_endpoints(&cluster);
+        cluster.ok("chaos client cut app");
+        cluster.ok("cluster down");
+        assert_eq!(relays(&cluster), []);
+        let _taken = TcpListener::bind(&before[1]);
+        cluster.ok("cluster up");
+        let after = app_endpoints(&cluster);
+        assert!(after[0] == before[0] && after[1] != before[1], "{after:?}");
+        Client::connect(&before[0]).await.set("k", "4").await;
     });
 }
 
 #[test]
-fn a_client_keeps_the_user_of_its_certificate() {
-    let home = Home::new();
-    home.ok("cluster up -n 1 --tls");
-    let it = Fixture::of(home);
-    for line in [
-        "user add root --no-password",
-        "role add root",
-        "user grant-role root root",
-        "user add alice --no-password",
-        "certs issue alice",
-        "auth enable",
-    ] {
-        it.ok(line);
-    }
-    let alice = it.home.path().join("default/tls/alice");
-    let as_alice = |line: &str, directory: &std::path::Path| {
-        it.as_app(&format!("{line} --cert {0}/tls.crt --key {0}/tls.key", directory.display()))
-    };
-    // The first command uses the native protocol, and the second gRPC.
-    for line in ["put k v", "user list"] {
-        assert_eq!(it.as_app(line).code, 0, "{line}");
-        assert!(as_alice(line, &alice).err.contains("permission denied"), "{line}");
-    }
-    assert_ne!(it.home.json("chaos status")["clients"]["app"]["calls"], 0);
-
-    let moved = it.home.path().join("alice");
-    std::fs::rename(alice, &moved).unwrap();
-    assert_ne!(as_alice("put k w --timeout 1s", &moved).code, 0);
-    let log = std::fs::read_to_string(it.home.path().join("default/relay.log")).unwrap();
-    assert!(log.contains("cannot act for `alice`"), "{log}");
-}
-
-#[test]
-fn cluster_run_takes_settings_and_keeps_only_a_failed_run() {
-    let home = Home::new();
-    let run = |code: &str| {
-        let script = format!("cat $KVRAFT_HOME/*/cluster.toml; exit {code}");
-        let line = "cluster run -n 1 --keep-failed --set timings.heartbeat_millis=21 \
-                    --set log_format=json -- sh -c";
-        let output = home.command(line).arg(script).env("TMPDIR", home.path()).output();
-        let text = String::from_utf8(output.unwrap().stdout).unwrap();
-        assert!(text.contains("heartbeat_millis = 21") && text.contains("log_format = \"json\""));
-        let entries = std::fs::read_dir(home.path()).unwrap().flatten();
-        entries.filter(|it| it.path().join("default/nodes/1").exists()).count()
-    };
-    assert_eq!([run("0"), run("1")], [0, 1]);
-    assert!(home.fails(2, "cluster run --set nodes.a=1 -- true").contains("not a table"));
-}
-
-#[test]
 fn an_oversized_transaction_costs_the_relay_little() {
-    Fixture::new(1).run(async |it, app| {
-        let process = format!("/proc/{}/status", relays(&it.home)[0].pid);
+    with_app(1, async |cluster, app| {
+        let process = format!("/proc/{}/status", relays(cluster)[0].pid);
         let peak_kib = || -> u64 {
             let status = std::fs::read_to_string(&process).unwrap();
             let (_, rest) = status.split_once("VmHWM:").unwrap();

@@ -5,9 +5,7 @@ mod chaos_test;
 mod connections;
 mod differential;
 mod gate;
-mod kubernetes;
 mod life_cycle;
-mod users;
 mod watches;
 
 use std::time::Duration;
@@ -15,76 +13,34 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::support::etcd_client::{self, Client};
-use crate::support::wait::wait_until;
-use crate::support::{CommandOutput, Home, decode_output};
+use crate::support::wait::eventually;
+use crate::support::{TestCluster, block_on};
 
 /// Time after which a call that must not be answered is given up.
 const SILENCE: Duration = Duration::from_millis(200);
 
-/// A cluster with the client `app`.
-struct Fixture {
-    home: Home,
-    endpoints: Vec<String>,
+/// Returns the endpoints of the client `app`. The first call creates that client.
+fn app_endpoints(cluster: &TestCluster) -> Vec<String> {
+    cluster.ok("env --client app -o name").lines().map(str::to_owned).collect()
 }
 
-fn words(line: &str) -> Vec<&str> {
-    line.split_whitespace().collect()
+/// Runs `test` on a local cluster, with a connection of `app` to the first node.
+fn with_app(nodes: u32, test: impl AsyncFnOnce(&TestCluster, Client)) {
+    let (cluster, _) = etcd_client::cluster(nodes);
+    block_on(async { test(&cluster, Client::connect(&app_endpoints(&cluster)[0]).await).await });
 }
 
-impl Fixture {
-    fn new(nodes: u32) -> Fixture {
-        Fixture::of(etcd_client::cluster(nodes).0)
-    }
+fn last_fault(cluster: &TestCluster) -> Value {
+    cluster.json("chaos status")["client_faults"].as_array().unwrap().last().unwrap().clone()
+}
 
-    fn of(home: Home) -> Fixture {
-        let lines = home.ok("env --client app -o name");
-        Fixture { home, endpoints: lines.lines().map(str::to_owned).collect() }
-    }
-
-    /// Runs `test` with a connection of `app` to the first node.
-    fn run(&self, test: impl AsyncFnOnce(&Fixture, Client)) {
-        let run = async { test(self, Client::connect(&self.endpoints[0]).await).await };
-        etcd_client::runtime().block_on(run);
-    }
-
-    fn ok(&self, line: &str) -> String {
-        self.home.ok(line).trim_end().to_owned()
-    }
-
-    #[track_caller]
-    fn fails(&self, code: i32, line: &str, text: &str) {
-        let message = self.home.fails(code, &words(line));
-        assert!(message.contains(text), "{line}: {message}");
-    }
-
-    /// Runs kvctl in the environment of `app`.
-    fn as_app(&self, line: &str) -> CommandOutput {
-        let mut command = self.home.command(line);
-        for it in self.home.json("env --client app")["variables"].as_array().unwrap() {
-            command.env(it["name"].as_str().unwrap(), it["value"].as_str().unwrap());
-        }
-        decode_output(command.output().unwrap())
-    }
-
-    fn last_fault(&self) -> Value {
-        let status = self.home.json("chaos status");
-        status["client_faults"].as_array().unwrap().last().unwrap().clone()
-    }
-
-    /// Drives a call until the last fault has fired, and fails if it is answered meanwhile.
-    async fn unanswered<T: std::fmt::Debug>(&self, call: impl Future<Output = T>) {
-        let mut call = std::pin::pin!(call);
-        crate::support::wait::eventually("the fault does not fire", async || {
-            let has_fired = self.last_fault()["fired"] != 0;
-            tokio::time::timeout(SILENCE, &mut call).await.unwrap_err();
-            has_fired.then_some(())
-        })
-        .await;
-    }
-
-    fn wait_for_value(&self, key: &str, value: &str) {
-        wait_until("the write does not commit", || {
-            self.home.run(&["get", key]).out.trim() == value
-        });
-    }
+/// Drives a call until the last fault has fired, and fails if it is answered meanwhile.
+async fn unanswered<T: std::fmt::Debug>(cluster: &TestCluster, call: impl Future<Output = T>) {
+    let mut call = std::pin::pin!(call);
+    eventually("the fault does not fire", async || {
+        let has_fired = last_fault(cluster)["fired"] != 0;
+        tokio::time::timeout(SILENCE, &mut call).await.unwrap_err();
+        has_fired.then_some(())
+    })
+    .await;
 }

@@ -9,9 +9,9 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 
 use super::client::{BROKEN, Caller, FORMATS, Format, full};
-use crate::named_clients::Fixture;
-use crate::support::etcd_client::runtime;
+use crate::named_clients::app_endpoints;
 use crate::support::wait::{eventually, wait_for_async};
+use crate::support::{Kind, TestCluster, block_on};
 use kvraft_chaos::client::PROPOSALS;
 use kvraft_grpc::proxy::method_at;
 
@@ -108,9 +108,9 @@ struct Member {
 
 impl Member {
     /// Heals a cluster of three, and returns its leader and then its followers.
-    async fn all(it: &Fixture) -> [Member; 3] {
-        it.ok("chaos heal");
-        let addresses = it.direct();
+    async fn all(cluster: &TestCluster) -> [Member; 3] {
+        cluster.ok("chaos heal");
+        let addresses = cluster.endpoints();
         eventually("the cluster does not recover", async || {
             let mut members = Vec::new();
             let mut leader = Value::Null;
@@ -129,9 +129,9 @@ impl Member {
     }
 
     /// Drops its messages to `others`. It still hears them, so it keeps its leader.
-    fn mute(&self, it: &Fixture, others: &[&Member]) {
+    fn mute(&self, cluster: &TestCluster, others: &[&Member]) {
         let nodes: Vec<_> = others.iter().map(|it| it.node.to_string()).collect();
-        it.ok(&format!("chaos one-way {} {}", self.node, nodes.join(",")));
+        cluster.ok(&format!("chaos one-way {} {}", self.node, nodes.join(",")));
     }
 
     async fn hand_over_to(&self, next: &Member) {
@@ -161,13 +161,13 @@ fn every_method_that_goes_through_the_log_is_compared() {
 #[test]
 #[ignore = "needs etcd"]
 fn without_a_leader() {
-    let it = Fixture::etcd("ETCD", "-n 2");
-    let direct = it.direct().remove(0);
-    let relayed = &it.endpoints[0];
-    runtime().block_on(async {
-        it.ok("chaos client error app no-leader --count all");
+    let cluster = TestCluster::start(Kind::Etcd, 2);
+    let direct = cluster.endpoint(1);
+    let relayed = &app_endpoints(&cluster)[0];
+    block_on(async {
+        cluster.ok("chaos client error app no-leader --count all");
         let injected = outcomes_with_and_without_metadata(relayed).await;
-        it.ok("chaos heal");
+        cluster.ok("chaos heal");
 
         // A stream that requires a leader ends some time after its loss, even if it is idle.
         let mut streams = Vec::new();
@@ -181,7 +181,7 @@ fn without_a_leader() {
                 streams.push(open.await);
             }
         }
-        it.ok("chaos kill 2");
+        cluster.ok("chaos kill 2");
         eventually("the leader stays", async || status(&direct).await["leader"].as_null()).await;
 
         confirm(injected, async || {
@@ -204,16 +204,17 @@ fn without_a_leader() {
 #[test]
 #[ignore = "needs etcd"]
 fn when_requests_time_out() {
-    let it = Fixture::etcd("ETCD", "-n 3");
-    let unlucky = it.ok("env --client unlucky -o name");
-    runtime().block_on(async {
-        it.ok("chaos client error app timeout --count all");
-        let injected = outcomes(&it.endpoints[0], false).await;
+    let cluster = TestCluster::start(Kind::Etcd, 3);
+    let relayed = &app_endpoints(&cluster)[0];
+    let unlucky = cluster.ok("env --client unlucky -o name");
+    block_on(async {
+        cluster.ok("chaos client error app timeout --count all");
+        let injected = outcomes(relayed, false).await;
         let mut lost = None;
         confirm(injected.clone(), async || {
-            let [leader, follower, other] = Member::all(&it).await;
-            follower.mute(&it, &[&leader, &other]);
-            it.ok("chaos client lose-request unlucky --method any --count all");
+            let [leader, follower, other] = Member::all(&cluster).await;
+            follower.mute(&cluster, &[&leader, &other]);
+            cluster.ok("chaos client lose-request unlucky --method any --count all");
             let first = unlucky.lines().next().unwrap();
             let (real, silent) =
                 tokio::join!(outcomes(&follower.address, false), outcomes(first, false));
@@ -234,13 +235,14 @@ fn when_requests_time_out() {
 #[ignore = "needs etcd"]
 fn when_the_leader_changes() {
     // etcd blames only a change within two election timeouts of the call.
-    let it = Fixture::etcd("ETCD", "-n 3 --etcd-flag --election-timeout=2000");
-    runtime().block_on(async {
-        it.ok("chaos client error app leader-changed --count all");
+    let cluster = TestCluster::builder(Kind::Etcd, 3).etcd_flags("--election-timeout=2000").start();
+    let relayed = &app_endpoints(&cluster)[0];
+    block_on(async {
+        cluster.ok("chaos client error app leader-changed --count all");
         // etcd either serves these two or lets them time out, depending on its open connections.
         let is_certain =
             |call: &String| !call.contains("keepalive") && !call.contains("timetolive");
-        let injected = outcomes_of(&it.endpoints[0], false, is_certain).await;
+        let injected = outcomes_of(relayed, false, is_certain).await;
         let says =
             |error: &Option<String>, text| error.as_ref().is_some_and(|it| it.contains(text));
         let (reads, others): (Outcomes, Outcomes) =
@@ -249,8 +251,8 @@ fn when_the_leader_changes() {
         // A change fails only the batch of reads about which the member has asked, so the leader
         // changes until no read is left.
         confirm(reads.clone(), async || {
-            let [leader, follower, other] = Member::all(&it).await;
-            follower.mute(&it, &[&leader, &other]);
+            let [leader, follower, other] = Member::all(&cluster).await;
+            follower.mute(&cluster, &[&leader, &other]);
             let changes = async {
                 loop {
                     leader.hand_over_to(&other).await;
@@ -267,8 +269,8 @@ fn when_the_leader_changes() {
         // Only the new leader knows the time of its election, and can blame its predecessor.
         let proposals = others.values().filter(|it| says(it, "previous leader")).count();
         confirm(others.clone(), async || {
-            let [leader, follower, _] = Member::all(&it).await;
-            follower.mute(&it, &[&leader]);
+            let [leader, follower, _] = Member::all(&cluster).await;
+            follower.mute(&cluster, &[&leader]);
             let change = async {
                 follower.until_proposals_wait(proposals).await;
                 leader.hand_over_to(&follower).await;

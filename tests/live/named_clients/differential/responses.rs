@@ -6,9 +6,9 @@ use tungstenite::Message;
 
 use super::client::{Caller, FORMATS, Format, full, without_ids};
 use crate::etcd_gateway::cases::CASES;
-use crate::named_clients::Fixture;
-use crate::support::etcd_client::runtime;
+use crate::named_clients::app_endpoints;
 use crate::support::wait::{TIMEOUT, eventually};
+use crate::support::{Kind, TestCluster, block_on};
 use kvraft_grpc::proxy::framed;
 
 // In base64, a is YQ==, b is Yg==, e is ZQ==, l is bA==, l/ is bC8= and l0 is bDA=.
@@ -134,10 +134,12 @@ impl Transcript {
     }
 }
 
-fn compare(start: impl Fn() -> Fixture) {
-    let (one, other) = (start(), start());
-    let direct = runtime().block_on(Transcript::of(&one.direct()[0]));
-    let relayed = runtime().block_on(Transcript::of(&other.endpoints[0]));
+crate::on_kinds!(calls_streams_and_locks_are_those_of_the_node: local, etcd = "needs etcd");
+fn calls_streams_and_locks_are_those_of_the_node(kind: Kind) {
+    let one = TestCluster::start(kind, 1);
+    let other = TestCluster::start(kind, 1);
+    let direct = block_on(Transcript::of(&one.endpoint(1)));
+    let relayed = block_on(Transcript::of(&app_endpoints(&other)[0]));
     for (direct, relayed) in direct.0.iter().zip(&relayed.0) {
         assert_eq!(direct, relayed);
     }
@@ -145,26 +147,15 @@ fn compare(start: impl Fn() -> Fixture) {
 
 #[test]
 #[ignore = "needs etcd"]
-fn calls_streams_and_locks_are_those_of_etcd() {
-    compare(|| Fixture::etcd("ETCD", "-n 1"));
-}
-
-#[test]
-fn calls_streams_and_locks_are_those_of_a_node() {
-    compare(|| Fixture::new(1));
-}
-
-#[test]
-#[ignore = "needs etcd"]
 fn a_watch_falls_behind_a_compaction_as_in_etcd() {
-    let it = Fixture::etcd("ETCD", "-n 1");
-    let direct = it.direct();
-    runtime().block_on(async {
+    let cluster = TestCluster::start(Kind::Etcd, 1);
+    let direct = cluster.endpoints();
+    let relayed = &app_endpoints(&cluster)[0];
+    block_on(async {
         for format in FORMATS {
-            let mut injected =
-                Caller::new(&it.endpoints[0], format).stream("watch", &[WATCH_A]).await;
+            let mut injected = Caller::new(relayed, format).stream("watch", &[WATCH_A]).await;
             injected.next().await;
-            it.ok("chaos client compact-watch app");
+            cluster.ok("chaos client compact-watch app");
             let direct = Caller::new(&direct[0], format);
             for _ in 0..2 {
                 direct.value("kv/put", PUT_A).await;

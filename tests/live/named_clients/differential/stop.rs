@@ -5,8 +5,9 @@ use std::net::TcpStream;
 
 use bytes::{Buf, BufMut};
 
-use crate::named_clients::Fixture;
+use crate::named_clients::app_endpoints;
 use crate::support::wait::TIMEOUT;
+use crate::support::{Kind, TestCluster};
 use kvraft_grpc::proxy::framed;
 
 const DATA: u8 = 0;
@@ -113,11 +114,12 @@ impl Connection {
 #[test]
 #[ignore = "needs etcd 3.5"]
 fn an_orderly_stop_is_announced_and_loses_no_call() {
-    let it = Fixture::etcd("NEWEST_ETCD", "-n 1");
-    let connections = [&it.direct()[0], &it.endpoints[0]].map(|it| Connection::watching(it));
+    let cluster = TestCluster::builder(Kind::Etcd, 1).newest_etcd().start();
+    let connections =
+        [&cluster.endpoint(1), &app_endpoints(&cluster)[0]].map(|it| Connection::watching(it));
     let [direct, relayed] = std::thread::scope(|scope| {
         let readers = connections.map(|it| scope.spawn(|| it.until_closed()));
-        it.ok("node stop 1");
+        cluster.ok("node stop 1");
         readers.map(|it| it.join().unwrap())
     });
     assert_eq!(direct.first(), Some(&Seen { kind: GOAWAY, stream: 0 }));

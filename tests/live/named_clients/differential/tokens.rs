@@ -6,9 +6,9 @@ use tungstenite::Message;
 use tungstenite::client::IntoClientRequest;
 
 use super::client::{BROKEN, Caller, FORMATS, Format, without_ids};
-use crate::named_clients::Fixture;
-use crate::support::etcd_client::runtime;
+use crate::named_clients::{app_endpoints, last_fault};
 use crate::support::wait::{TIMEOUT, eventually};
+use crate::support::{Kind, TestCluster, block_on};
 
 const KEY: &str = r#"{"key":"YQ=="}"#;
 const WATCH: &str = r#"{"create_request":{"key":"YQ=="}}"#;
@@ -75,10 +75,10 @@ async fn answers(address: &str, token: &str) -> Vec<String> {
 }
 
 /// Compares the fault with `end_really`, which makes the node refuse all tokens.
-fn compare(it: &Fixture, end_really: impl FnOnce()) {
-    let direct = &it.direct()[0];
-    let relayed = &it.endpoints[0];
-    runtime().block_on(async {
+fn compare(cluster: &TestCluster, end_really: impl FnOnce()) {
+    let direct = &cluster.endpoint(1);
+    let relayed = &app_endpoints(cluster)[0];
+    block_on(async {
         enable_users(direct).await;
         let token = log_in(relayed, Format::Json).await;
         // When etcd restarts, it repeats the logins since its last write, and keeps their tokens.
@@ -88,8 +88,8 @@ fn compare(it: &Fixture, end_really: impl FnOnce()) {
         let mut watch = caller(relayed, Format::Grpc, &token).stream("watch", &[WATCH]).await;
         assert!(watch.next().await.unwrap().contains("created"));
 
-        it.ok("chaos client expire-token app");
-        it.ok("chaos wait 1 --ended");
+        cluster.ok("chaos client expire-token app");
+        cluster.ok("chaos wait 1 --ended");
         assert_eq!(watch.next().await.unwrap(), BROKEN);
         let injected = answers(relayed, &token).await;
         assert!(injected[0].contains(INVALID), "{injected:#?}");
@@ -105,34 +105,34 @@ fn compare(it: &Fixture, end_really: impl FnOnce()) {
 #[test]
 #[ignore = "needs etcd"]
 fn an_ended_token_is_refused_as_after_a_restart_of_etcd() {
-    let it = Fixture::etcd("ETCD", "-n 1");
-    compare(&it, || drop(it.ok("node restart 1 --yes")));
+    let cluster = TestCluster::start(Kind::Etcd, 1);
+    compare(&cluster, || drop(cluster.ok("node restart 1 --yes")));
 }
 
 #[test]
 fn an_ended_token_is_refused_as_after_a_change_of_the_password() {
-    let it = Fixture::new(1);
-    compare(&it, || {
+    let cluster = TestCluster::local(1);
+    compare(&cluster, || {
         let change = ["user", "passwd", "root", "--user", "root:secret"];
-        assert_eq!(it.home.run_with(&change, b"secret\n").code, 0);
+        assert_eq!(cluster.run_with(&change, b"secret\n").code, 0);
     });
 }
 
 #[test]
 fn the_fault_waits_until_the_client_uses_a_token() {
-    let it = Fixture::new(1);
-    let relayed = &it.endpoints[0];
-    runtime().block_on(async {
+    let cluster = TestCluster::local(1);
+    let relayed = &app_endpoints(&cluster)[0];
+    block_on(async {
         enable_users(relayed).await;
-        it.ok("chaos client expire-token app");
-        it.fails(3, "chaos wait 1 --timeout 0s", "the client has no token");
+        cluster.ok("chaos client expire-token app");
+        cluster.fails(3, "chaos wait 1 --timeout 0s", "the client has no token");
         let token = log_in(relayed, Format::Grpc).await;
-        assert_eq!(it.last_fault()["fired"], 0);
+        assert_eq!(last_fault(&cluster)["fired"], 0);
         let read = async || {
             caller(relayed, Format::Grpc, &token).call("kv/range", &[KEY]).await.error().await
         };
         assert!(read().await.is_some());
-        it.ok("chaos heal");
+        cluster.ok("chaos heal");
         assert!(read().await.unwrap().contains(INVALID));
     });
 }
