@@ -208,7 +208,7 @@ fn without_rights_the_other_checks_still_run_and_find_an_expiring_certificate() 
     cluster.host(1).options = format!("--cert-file {tls}/tls.crt --key-file {tls}/tls.key");
     cluster.start_missing_nodes();
     let client = cluster.endpoint(1);
-    let caller = cluster.with_options(&format!("--cacert {tls}/ca.crt"));
+    let caller = cluster.at(1).with_options(&format!("--cacert {tls}/ca.crt"));
     for line in [
         "cluster wait --timeout 60s",
         "user add root",
