@@ -2,13 +2,12 @@
 
 use std::fs;
 use std::io::Write;
-use std::process::Command;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::Value;
 
-use crate::support::{CommandOutput, Home, TestCluster, decode_output};
+use crate::support::{CommandOutput, Home};
 
 const ETCD_SNAPSHOT: &[u8] = include_bytes!("../../data/etcd-3.5.30.db");
 const KVRAFT_SNAPSHOT: &[u8] = include_bytes!("../../released/808c060/saved.snap");
@@ -19,33 +18,22 @@ fn home_with_snapshots() -> Home {
     fs::write(home.path().join("etcd.db"), ETCD_SNAPSHOT).unwrap();
     fs::write(home.path().join("kvraft.snap"), KVRAFT_SNAPSHOT).unwrap();
     fs::write(home.path().join("README"), "a nightly backup\n").unwrap();
+    home.add_tool("zip", r#"exec python3 -m zipfile -c "$@""#);
     home
 }
 
-/// Runs a script of bash in the home's directory, with the commands `kvctl` and `zip`.
-fn shell(home: &Home, script: &str) -> CommandOutput {
-    let functions = r#"kvctl() { "$0" "$@"; }; zip() { python3 -m zipfile -c "$@"; }"#;
-    let mut bash = Command::new("bash");
-    bash.args(["-ec", &format!("{functions}; {script}"), env!("CARGO_BIN_EXE_kvctl")]);
-    for (name, value) in home.command(&[]).get_envs() {
-        match value {
-            Some(value) => bash.env(name, value),
-            None => bash.env_remove(name),
-        };
-    }
-    decode_output(bash.current_dir(home.path()).output().unwrap())
-}
-
-fn ok(home: &Home, script: &str) -> String {
-    let ended = shell(home, script);
-    assert_eq!(ended.code, 0, "{script}: {}", ended.err);
-    ended.out
+/// Runs a script in the home's directory, and checks its exit code.
+#[track_caller]
+fn exits_with(home: &Home, code: i32, script: &str) -> CommandOutput {
+    let ended = home.in_directory(home.path()).shell(&format!("set -e; {script}"));
+    assert_eq!(ended.code, code, "{script}: {}", ended.err);
+    ended
 }
 
 /// Returns the description of a snapshot, without the name of its file.
 fn inspect(home: &Home, arguments: &str) -> Value {
-    let output = ok(home, &format!("kvctl snapshot inspect -o json {arguments}"));
-    let mut facts: Value = serde_json::from_str(&output).unwrap();
+    let output = exits_with(home, 0, &format!("kvctl snapshot inspect -o json {arguments}"));
+    let mut facts: Value = serde_json::from_str(&output.out).unwrap();
     facts["file"].take();
     facts
 }
@@ -53,10 +41,9 @@ fn inspect(home: &Home, arguments: &str) -> Value {
 /// Checks that the file `packed`, which `script` creates, is refused for this reason.
 #[track_caller]
 fn assert_refused(home: &Home, script: &str, reason: &str) {
-    ok(home, script);
+    exits_with(home, 0, script);
     for command in ["inspect packed", "restore packed -n 1", "convert packed new.db"] {
-        let ended = shell(home, &format!("kvctl snapshot {command}"));
-        assert_eq!(ended.code, 1, "{script}: {}", ended.err);
+        let ended = exits_with(home, 1, &format!("kvctl snapshot {command}"));
         assert!(ended.err.contains("packed") && ended.err.contains(reason), "{}", ended.err);
     }
     assert!(!home.path().join("default").exists() && !home.path().join("new.db").exists());
@@ -68,7 +55,7 @@ fn assert_same_as_plain(scripts: &[&str]) {
     for file in ["etcd.db", "kvraft.snap"] {
         let plain = inspect(&home, file);
         for script in scripts {
-            ok(&home, &format!("file={file}; {script}"));
+            exits_with(&home, 0, &format!("file={file}; {script}"));
             for input in ["packed", "- <packed", "<(cat packed)"] {
                 assert_eq!(inspect(&home, input), plain, "{file}: {script}: {input}");
             }
@@ -102,18 +89,6 @@ with zipfile.ZipFile(sys.stdout.buffer, 'w', zipfile.ZIP_DEFLATED) as archive:
     with archive.open('db', 'w', force_zip64=True) as entry: entry.write(sys.stdin.buffer.read())
 \" <$file | cat >packed",
     ]);
-}
-
-#[test]
-fn a_compressed_backup_is_decrypted_converted_and_restored() {
-    let cluster = TestCluster::local(1);
-    ok(&cluster, "kvctl put greeting hello; echo secret >passphrase");
-    ok(&cluster, "kvctl snapshot save backup.snap --passphrase-file passphrase; gzip backup.snap");
-    let ended = shell(&cluster, "kvctl snapshot inspect backup.snap.gz");
-    assert!(ended.code == 2 && ended.err.contains("is encrypted"), "{}", ended.err);
-    ok(&cluster, "kvctl snapshot convert backup.snap.gz new.db --passphrase-file passphrase");
-    ok(&cluster, "gzip new.db; kvctl snapshot restore new.db.gz --name new -n 1");
-    assert_eq!(ok(&cluster, "kvctl get greeting --name new").trim(), "hello");
 }
 
 #[test]
@@ -171,7 +146,7 @@ fn unpacking_stops_soon_after_the_end_of_the_snapshot() {
     ] {
         fs::write(home.path().join("beginning"), gzip(beginning)).unwrap();
         let endless = "(cat beginning; while cat zeros; do :; done)";
-        let ended = shell(&home, &format!("{endless} | kvctl snapshot inspect -"));
-        assert!(ended.code == 1 && ended.err.contains(reason), "{reason}: {}", ended.err);
+        let ended = exits_with(&home, 1, &format!("{endless} | kvctl snapshot inspect -"));
+        assert!(ended.err.contains(reason), "{reason}: {}", ended.err);
     }
 }

@@ -1,30 +1,25 @@
 //! `kvctl chaos drill` from end to end: hidden faults, scoring, and cleanup.
 
-use std::process::{Child, Stdio};
-
-use crate::support::runbook;
-use crate::support::wait::wait_until;
-use crate::support::{Home, TestCluster, decode_output};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use regex::Regex;
 use serde_json::Value;
 
+use crate::support::background::kill_process;
+use crate::support::{Background, Home, TestCluster, runbook, wait_until};
+
 /// Starts a drill, and waits until it has injected its fault.
-fn start_drill(home: &Home, exercise: &str, timeout: &str) -> Child {
-    let arguments = ["chaos", "drill", "--within", "200ms", "-o", "json", "--exercise", exercise];
-    let mut command = home.command(&[&arguments[..], &["--patience", timeout]].concat());
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+fn start_drill(home: &Home, exercise: &str, timeout: &str) -> Background {
+    let options = format!("--within 200ms -o json --exercise {exercise} --patience {timeout}");
     // The event follows the write to disk, so the fault then survives a supervisor crash.
     let begun = || home.ok("cluster events --lines 1000").matches("fault-began").count();
     let before = begun();
-    let child = command.spawn().unwrap();
+    let mut drill = home.spawn(&format!("chaos drill {options}"));
+    drill.close_input();
     wait_until("something has gone wrong", || begun() > before);
-    child
+    drill
 }
 
-fn score(child: Child, code: i32) -> Value {
-    let ended = decode_output(child.wait_with_output().unwrap());
+fn score(drill: Background, code: i32) -> Value {
+    let ended = drill.wait_for_exit();
     assert_eq!(ended.code, code, "{}{}", ended.out, ended.err);
     serde_json::from_str(&ended.out).unwrap()
 }
@@ -125,7 +120,7 @@ fn the_score_reveals_the_fault_and_needless_actions() {
 fn an_unrepaired_fault_is_healed_when_the_drill_ends() {
     let cluster = TestCluster::local(3);
     let drill = start_drill(&cluster, "frozen-leader", "1s");
-    assert!(cluster.fails(1, "chaos drill").contains("faults already active"));
+    cluster.fails(1, "chaos drill", "faults already active");
     let score = score(drill, 4);
     assert_eq!((&score["mended_seconds"], &score["noticed_seconds"]), (&Value::Null, &Value::Null));
     assert_eq!(cluster.ok("chaos status"), "no fault is active\n");
@@ -137,8 +132,7 @@ fn an_unrepaired_fault_is_healed_when_the_drill_ends() {
 fn a_drill_outlives_its_supervisor_and_leaves_evidence() {
     let cluster = TestCluster::local(3);
     let drill = start_drill(&cluster, "cut-off-leader", "5m");
-    let pid = cluster.json("cluster status")["supervisor_pid"].as_i64().unwrap() as i32;
-    kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
+    kill_process(&cluster.status()["supervisor_pid"]);
     // The next command starts a new supervisor, which also keeps the fault hidden.
     wait_until("it is still there", || cluster.ok("chaos status").contains("something"));
     cluster.ok("chaos heal");

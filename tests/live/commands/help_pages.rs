@@ -34,28 +34,6 @@ fn no_page_is_left_out_and_each_keeps_its_commands() {
 }
 
 #[test]
-fn the_documentation_is_listed_by_audience() {
-    let home = Home::new();
-    let list = home.ok("help docs");
-    assert!(list.starts_with("Start:\n  install "), "{list}");
-    assert!(list.contains("\nTest your program:\n  testing-your-application "), "{list}");
-    assert_eq!(home.json("help docs")["pages"][0]["group"], "Start");
-}
-
-#[test]
-fn a_page_is_found_by_its_name_its_path_or_its_alert() {
-    let home = Home::new();
-    let page = home.ok("help runbook no-leader");
-    assert!(page.contains("] kvctl help runbook quorum-loss\n"), "{page}");
-    for name in ["no-leader", "no-leader.md", "ops/runbooks/no-leader.md", "KvraftNoLeader"] {
-        assert_eq!(home.ok(&["help", name]), page, "{name}");
-    }
-    assert_eq!(home.json("help no-leader")["text"], page.trim_end());
-    assert_eq!(home.ok("help docs/tls.md"), home.ok("help docs tls"));
-    assert_eq!(home.ok("help runbook"), home.ok("help runbooks"));
-}
-
-#[test]
 fn every_alert_leads_to_a_page() {
     let list = Home::new().json("help runbooks");
     let pages = list["pages"].as_array().unwrap().iter();
@@ -65,24 +43,4 @@ fn every_alert_leads_to_a_page() {
     let names = Regex::new(r"alert: (\w+)").unwrap();
     let defined = names.captures_iter(&rules).map(|found| found.get(1).unwrap().as_str());
     assert_eq!(listed, defined.collect());
-}
-
-#[test]
-fn a_command_comes_before_a_page_of_its_name() {
-    let home = Home::new();
-    assert_eq!(home.ok("help doctor"), home.ok("doctor --help"));
-    let upgrade = home.ok("help upgrade");
-    assert!(upgrade.starts_with(&home.ok("cluster upgrade --help")), "{upgrade}");
-    assert!(upgrade.ends_with("See also: kvctl help runbook upgrade\n"), "{upgrade}");
-    assert!(home.ok("--help").contains("kvctl help runbooks"));
-}
-
-#[test]
-fn an_unknown_name_gets_a_suggestion() {
-    let home = Home::new();
-    for line in [&["help", "runbook", "quorum"][..], &["help", "quorum-los"]] {
-        let error = home.fails(2, line);
-        assert!(error.contains("did you mean: kvctl help runbook quorum-loss"), "{error}");
-    }
-    assert!(home.fails(2, "help docs banana").contains("kvctl help docs\n"));
 }

@@ -1,7 +1,7 @@
 //! Text from keys, values and programs cannot steer a terminal or break a report.
 
 use crate::support::terminal::Terminal;
-use crate::support::{Home, TestCluster, decode_output};
+use crate::support::{Home, TestCluster};
 
 /// Overrides the direction of the text after it.
 const OVERRIDE: char = '\u{202e}';
@@ -12,7 +12,7 @@ fn any_output_of_a_program_gives_a_well_formed_report() {
     let script = r"kvctl lock a -- true
         printf 'end \357\277\277\357\277\276\1\377\342\200\256.'; false";
     let arguments = ["chaos", "test", "-n", "1", "--junit", "out.xml", "--", "sh", "-c", script];
-    let ended = decode_output(home.command(&arguments).current_dir(home.path()).output().unwrap());
+    let ended = home.in_directory(home.path()).run(&arguments);
     assert!(ended.out.contains(r"\u{202e}") && !ended.out.contains(OVERRIDE), "{}", ended.out);
     let xml = std::fs::read_to_string(home.path().join("out.xml")).unwrap();
     // The production `Char` of XML 1.0, section 2.2.
@@ -24,12 +24,13 @@ fn any_output_of_a_program_gives_a_well_formed_report() {
 #[test]
 #[ignore = "needs tmux"]
 fn a_terminal_gets_escapes_and_a_pipe_the_value() {
-    let (home, value) = (TestCluster::local(1), format!("a{OVERRIDE}b\x1b[2Jc"));
-    home.ok(&["put", "key", &value]);
-    assert_eq!(home.ok("get key --raw"), value);
-    assert!(!home.ok("scan").contains(OVERRIDE));
+    let cluster = TestCluster::local(1);
+    let value = format!("a{OVERRIDE}b\x1b[2Jc");
+    cluster.ok(&["put", "key", &value]);
+    assert_eq!(cluster.ok("get key --raw"), value);
+    assert!(!cluster.ok("scan").contains(OVERRIDE));
     for command in ["get key", "get key -o json", "export"] {
-        let terminal = Terminal::run(&home, command, "");
+        let terminal = Terminal::run(&cluster, command, "");
         let screen = terminal.until("the command does not end", |it| it.contains("ended with 0"));
         assert!(screen.contains(r"a\u202eb\u001b[2Jc"), "{screen}");
     }

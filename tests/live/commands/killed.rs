@@ -12,18 +12,17 @@ const SCRIPT: &str =
     "(trap '' TERM; exec sleep 120) & echo $$ $! >pids.new; mv pids.new pids; wait";
 
 fn assert_command_ends(home: &Home, arguments: &[&str]) {
-    let mut command = home.command(&[arguments, &["--", "sh", "-c", SCRIPT]].concat());
-    let mut kvctl = command.current_dir(home.path()).spawn().unwrap();
+    let arguments = [arguments, &["--", "sh", "-c", SCRIPT]].concat();
+    let kvctl = home.in_directory(home.path()).spawn(&arguments);
     let file = home.path().join("pids");
     wait_until("the command does not start", || file.exists());
     let identity = |pid: &str| Identity::of(pid.parse().unwrap()).unwrap().unwrap();
     let processes =
         Vec::from_iter(fs::read_to_string(file).unwrap().split_whitespace().map(identity));
     // The guard starts right after the command.
-    let guard = format!("--guard-command\0{}", owner_field(kvctl.id()));
+    let guard = format!("--guard-command\0{}", owner_field(kvctl.pid().as_raw() as u32));
     wait_until("there is no guard", || command_lines().any(|line| line.contains(&guard)));
-    kvctl.kill().unwrap();
-    kvctl.wait().unwrap();
+    drop(kvctl);
     wait_until("the command continues", || processes.iter().all(|it| !it.is_alive().unwrap()));
 }
 

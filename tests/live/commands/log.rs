@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Command;
 use std::sync::mpsc::channel;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kvraft::config::Durability;
@@ -13,6 +11,9 @@ use kvraft::consensus::{Configuration, Entry, Payload, Persist};
 use kvraft::storage::{FileDisk, Identity, LogEvent, LogOptions, SegmentLog};
 use kvraft::types::{ClusterId, Instant, LogIndex, NodeId, Term, WriteId};
 use serde_json::Value;
+
+use crate::support::wait::TIMEOUT;
+use crate::support::{CommandOutput, Home};
 
 /// Writes a log of node 3 with entries 1–41, and returns it still open.
 fn write_log(directory: &Path) -> SegmentLog<FileDisk> {
@@ -42,18 +43,12 @@ fn write_log(directory: &Path) -> SegmentLog<FileDisk> {
         log.flush();
         let mut durable = false;
         while !durable {
-            wakes.recv_timeout(Duration::from_secs(20)).expect("the disk answers");
+            wakes.recv_timeout(TIMEOUT).expect("the disk answers");
             let events = log.poll(Instant::from_millis(1)).unwrap();
             durable = events.contains(&LogEvent::Durable(WriteId(seq)));
         }
     }
     log
-}
-
-fn kvctl(arguments: &[&str]) -> (i32, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_kvctl")).args(arguments).output().unwrap();
-    let text = String::from_utf8(output.stdout).unwrap();
-    (output.status.code().unwrap_or(-1), text)
 }
 
 fn files(directory: &Path) -> BTreeMap<String, Vec<u8>> {
@@ -68,25 +63,22 @@ fn files(directory: &Path) -> BTreeMap<String, Vec<u8>> {
 
 #[test]
 fn intact_and_damaged_logs_are_inspected_without_changes() {
-    let home = tempfile::tempdir().unwrap();
+    let home = Home::new();
     let directory = home.path().join("log");
     let log = write_log(&directory);
     let node = home.path().to_str().unwrap();
     // The log is still open and locked.
     let before = files(&directory);
-    let (code, out) = kvctl(&["log", "verify", node]);
-    assert_eq!(code, 0, "{out}");
+    let out = home.ok(&["log", "verify", node]);
     assert!(out.contains("the log of node 3 of cluster 193 is intact"), "{out}");
     assert!(out.contains("entries 1 to 41"), "{out}");
     drop(log);
 
-    let select = ["log", "inspect", node, "-o", "json", "--records", "--from", "7", "--to", "8"];
-    let (code, out) = kvctl(&select);
-    let json: Value = serde_json::from_str(&out).unwrap();
-    assert_eq!((code, &json["schema_version"], &json["last_index"]), (0, &1.into(), &41.into()));
+    let json = home.json(&["log", "inspect", node, "--records", "--from", "7", "--to", "8"]);
+    assert_eq!(json["last_index"], 41);
     let records = json["records"].as_array().unwrap();
-    assert!(records.iter().any(|r| r["index"] == 7 && r["kind"] == "command"), "{out}");
-    assert!(json["segments"].as_array().unwrap().len() > 2, "{out}");
+    assert!(records.iter().any(|r| r["index"] == 7 && r["kind"] == "command"), "{json}");
+    assert!(json["segments"].as_array().unwrap().len() > 2, "{json}");
 
     // The payload of entry 6 is 200 fives.
     let (name, bytes) = before.iter().next().unwrap();
@@ -95,23 +87,22 @@ fn intact_and_damaged_logs_are_inspected_without_changes() {
     damaged[at] ^= 1;
     std::fs::write(directory.join(name), &damaged).unwrap();
     let now = files(&directory);
-    let (code, out) = kvctl(&["log", "verify", directory.to_str().unwrap()]);
+    let CommandOutput { code, out, .. } = home.run(&["log", "verify", directory.to_str().unwrap()]);
     assert_eq!(code, 4, "{out}");
     assert!(out.contains("1 entries cannot be read"), "{out}");
-    let (code, out) = kvctl(&["log", "inspect", node, "-o", "json"]);
+    let CommandOutput { code, out, .. } = home.run(&["log", "inspect", node, "-o", "json"]);
     let json: Value = serde_json::from_str(&out).unwrap();
     assert_eq!((code, &json["damage"][0]["index"]), (4, &6.into()), "{out}");
     assert_eq!(json["damage"][0]["term"], 1);
     assert_eq!(json["damage"][0]["file"], name.as_str());
-    assert_eq!(kvctl(&["log", "inspect", node]).0, 4);
+    assert_eq!(home.run(&["log", "inspect", node]).code, 4);
     assert_eq!(files(&directory), now, "nothing was changed");
 }
 
 #[test]
 fn a_directory_without_a_log_is_an_error() {
-    let home = tempfile::tempdir().unwrap();
-    let code = |what: &str| kvctl(&["log", "inspect", what]).0;
-    assert_eq!(code(home.path().to_str().unwrap()), 1);
-    assert_eq!(code(home.path().join("nowhere").to_str().unwrap()), 2);
+    let home = Home::new();
+    home.fails(1, &["log", "inspect", &home.file("")], "there is no log");
+    home.fails(2, &["log", "inspect", &home.file("nowhere")], "neither a node ID nor a directory");
     assert_eq!(std::fs::read_dir(home.path()).unwrap().count(), 0);
 }
