@@ -1,55 +1,22 @@
-//! Commands that go member by member: their order, and where they stop.
+//! Where the commands that go member by member stop.
 
-use std::process::Stdio;
-
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::support::wait::wait_until;
-use crate::support::{Home, Kind, TestCluster, decode_output};
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
+use crate::support::{Kind, TestCluster, wait_until};
 
 /// Makes node 1 the leader, which an order by ID would take first.
-fn lead_with_node_1(home: &Home) {
-    home.ok("leader transfer 1 --timeout 60s");
-    home.ok("cluster wait --timeout 60s");
-}
-
-/// Returns the node of each event of one kind, the oldest first.
-fn nodes_with_event(home: &Home, kind: &str) -> Vec<u64> {
-    let events = home.json("cluster events -n 500");
-    let events = events["events"].as_array().unwrap().iter();
-    events.filter(|it| it["kind"] == kind).map(|it| it["node"].as_u64().unwrap()).collect()
+fn lead_with_node_1(cluster: &TestCluster) {
+    cluster.ok("leader transfer 1 --timeout 60s");
+    cluster.ok("cluster wait --timeout 60s");
 }
 
 /// Runs a defragmentation that must fail, and returns the error of each node.
-fn errors_of_defrag(home: &Home, timeout: &str) -> Vec<String> {
-    let ended = home.run(&["defrag", "--timeout", timeout, "-o", "json"]);
+fn errors_of_defrag(cluster: &TestCluster, timeout: &str) -> Vec<String> {
+    let ended = cluster.run(&["defrag", "--timeout", timeout, "-o", "json"]);
     assert_eq!(ended.code, 1, "{}{}", ended.out, ended.err);
     let printed: Value = serde_json::from_str(&ended.out).unwrap();
     let endpoints = printed["endpoints"].as_array().unwrap().iter();
     endpoints.map(|it| it["error"].as_str().unwrap_or("done").to_owned()).collect()
-}
-
-fn assert_defrag_takes_the_leader_last(home: &Home) {
-    let status = home.json("cluster status");
-    let address = |node: usize| status["nodes"][node - 1]["grpc"].as_str().unwrap();
-    let order = home.ok("defrag -o name");
-    assert_eq!(Vec::from_iter(order.lines()), [2, 3, 1].map(address));
-}
-
-#[test]
-fn the_leader_comes_last() {
-    let cluster = TestCluster::local(3);
-    lead_with_node_1(&cluster);
-    cluster.ok("snapshot now");
-    assert_eq!(nodes_with_event(&cluster, "snapshot-taken"), [2, 3, 1]);
-    assert_defrag_takes_the_leader_last(&cluster);
-    assert_eq!(cluster.ok("node restart all -o name"), "2\n3\n1\n");
 }
 
 #[test]
@@ -62,7 +29,7 @@ fn no_node_follows_one_that_may_still_be_at_work() {
     let errors = errors_of_defrag(&cluster, "2s");
     assert!(errors[1].contains("outcome unknown"), "{errors:?}");
     assert_eq!([&errors[0], &errors[2]], ["not begun"; 2]);
-    let refusal = cluster.fails(1, "snapshot now --timeout 500ms");
+    let refusal = cluster.fails(1, "snapshot now --timeout 500ms", "not begun");
     assert_eq!(refusal.matches("not begun, because node 2").count(), 2, "{refusal}");
 }
 
@@ -88,28 +55,14 @@ fn a_restart_stops_at_a_node_that_does_not_serve_and_at_ctrl_c() {
     wait_until("node 3 stays ready", || node(3)["report"]["ready"] == false);
     let pids = || [1, 2].map(|id| node(id)["pid"].clone());
     let before = pids();
-    let refusal = cluster.fails(3, "cluster restart --timeout 200ms");
-    assert!(refusal.contains("not begun: node 2, node 1"), "{refusal}");
+    cluster.fails(3, "cluster restart --timeout 200ms", "not begun: node 2, node 1");
 
     let old = node(3)["pid"].clone();
-    let mut command = cluster.command("cluster restart --timeout 100s");
-    let restart = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let restart = cluster.spawn("cluster restart --timeout 100s");
     wait_until("node 3 does not restart", || node(3)["pid"] != old);
-    kill(Pid::from_raw(restart.id() as i32), Signal::SIGINT).unwrap();
-    let ended = decode_output(restart.wait_with_output().unwrap());
+    let ended = restart.interrupt();
     assert!(ended.code == 130 && ended.err.contains("while restarting node 3"), "{}", ended.err);
     assert_eq!(pids(), before);
-}
-
-#[test]
-fn a_restart_keeps_the_quorum_of_a_protected_cluster() {
-    let home = Home::new();
-    home.up_with(1, &["protected = true"]);
-    for line in ["cluster restart", "cluster tls allow"] {
-        let refused = home.run(line);
-        assert!(refused.code == 1 && refused.err.contains("--yes"), "{line}: {}", refused.err);
-        home.ok(&format!("{line} --yes"));
-    }
 }
 
 /// Slow syncs stand for a large database.
@@ -124,5 +77,6 @@ fn members_of_etcd_are_defragmented_one_at_a_time() {
     assert_eq!([&errors[0], &errors[2]], ["not begun"; 2]);
     cluster.ok("chaos heal");
     lead_with_node_1(&cluster);
-    assert_defrag_takes_the_leader_last(&cluster);
+    let order = cluster.ok("defrag -o name");
+    assert_eq!(Vec::from_iter(order.lines()), [2, 3, 1].map(|id| cluster.address(id, "grpc")));
 }

@@ -39,7 +39,7 @@ fn assert_names_the_minimum(ended: &CommandOutput) {
 #[test]
 fn commands_that_need_a_supervisor_name_the_minimum_and_start_nothing() {
     let home = Home::new();
-    for arguments in [&["cluster", "up"][..], &["cluster", "run", "--", "true"], &["doctor"]] {
+    for arguments in ["cluster up", "cluster run -- true", "doctor"] {
         assert_names_the_minimum(&run_without_new_calls(home.command(arguments), Errno::ENOSYS));
     }
     let checks = home.json("doctor")["checks"].take();
@@ -51,8 +51,7 @@ fn commands_that_need_a_supervisor_name_the_minimum_and_start_nothing() {
 fn the_supervisor_names_the_minimum_also_under_the_filter_of_an_old_container() {
     let home = Home::new();
     for error in [Errno::ENOSYS, Errno::EPERM] {
-        let mut supervisor = Command::new(env!("CARGO_BIN_EXE_kvsupd"));
-        supervisor.env("KVRAFT_HOME", home.path());
+        let supervisor = home.prepare(Command::new(env!("CARGO_BIN_EXE_kvsupd")));
         assert_names_the_minimum(&run_without_new_calls(supervisor, error));
     }
 }

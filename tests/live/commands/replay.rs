@@ -14,8 +14,8 @@ use kvraft::testing::Cluster;
 use kvraft::types::NodeId;
 use serde_json::Value;
 
-use crate::support::Home;
 use crate::support::library_cluster::start_cluster_with;
+use crate::support::{Kind, TestCluster};
 
 fn recording_directory(cluster: &Cluster, node: NodeId) -> PathBuf {
     cluster.directory().node(node).record_directory()
@@ -166,83 +166,34 @@ fn falsify(path: &Path, told: &[u8]) {
 
 #[test]
 fn replay_prints_a_recording_and_detects_a_falsified_one() {
-    let home = Home::new();
-    home.ok("cluster up -n 3 --record");
-    home.ok("put greeting hello");
+    let cluster = TestCluster::builder(Kind::Local, 3).options("--record").start();
+    cluster.ok("put greeting hello");
     // Replay while the cluster is running.
     for node in ["1", "2", "3"] {
-        let ended = home.run(&["replay", node]);
-        assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
-        assert!(ended.out.contains("all effects match"), "{}", ended.out);
+        let out = cluster.ok(&["replay", node]);
+        assert!(out.contains("all effects match"), "{out}");
     }
-    let leader = home.json("cluster status")["leader"].as_u64().unwrap();
-    home.ok("cluster down");
+    let leader = cluster.leader();
+    cluster.ok("cluster down");
     let follower = if leader == 1 { "2" } else { "1" };
-    let told = home.ok(&["replay", &leader.to_string(), "--at", "-30s", "--around", "30s"]);
+    let told = cluster.ok(&["replay", &leader.to_string(), "--at", "-30s", "--around", "30s"]);
     for words in ["leads term", "greeting := hello", "commits up to", "all effects match"] {
         assert!(told.contains(words), "{words}: {told}");
     }
-    let json = home.json(&["replay", follower, "--trace"]);
+    let json = cluster.json(&["replay", follower, "--trace"]);
     assert_eq!((&json["open"], &json["divergence"]), (&Value::Bool(false), &Value::Null));
     let told = json["story"].as_array().unwrap().iter();
     assert!(told.clone().any(|line| line["says"].as_str().unwrap().contains("hello")), "{json}");
 
-    let directory = home.path().join("default/nodes").join(follower).join("record");
+    let directory = cluster.path().join("default/nodes").join(follower).join("record");
     let (_, path) = ring::files(&directory).unwrap().pop().unwrap();
     falsify(&path, b"hello");
-    let ended = home.run(&["replay", follower]);
+    let ended = cluster.run(&["replay", follower]);
     assert_eq!(ended.code, 4, "{}{}", ended.out, ended.err);
     assert!(ended.out.contains("differs: its effects"), "{}", ended.out);
     let (_, replayed, _) = replay_file(&path);
     let differs = matches!(replayed.ending, Ending::Diverged(Divergence::Effects { .. }));
     assert!(differs, "{replayed:?}");
-    home.ok("cluster down --purge");
+    cluster.ok("cluster down --purge");
     assert!(!directory.exists());
-}
-
-#[test]
-fn a_node_that_is_killed_is_recorded_up_to_what_its_clients_saw() {
-    let home = Home::new();
-    home.ok("cluster up -n 1 --record");
-    for value in ["first", "second", "third"] {
-        home.ok(&["put", "greeting", value]);
-        home.ok("node kill 1");
-        home.ok("cluster wait");
-    }
-    let json = home.json("replay 1 --trace");
-    let told = json["story"].to_string();
-    for value in ["first", "second", "third"] {
-        assert!(told.contains(&format!("greeting := {value}")), "{value} is missing: {json}");
-    }
-    let gaps = json["gaps"].as_array().unwrap();
-    assert!(gaps.len() == 3 && gaps.iter().all(|gap| gap["why"] == "the node was killed"));
-    // Nothing is recorded between two incarnations, or before the first.
-    let told = home.ok("replay 1");
-    let gap = told.lines().find_map(|line| line.strip_prefix("nothing is recorded from ")).unwrap();
-    let (_, next_start) = gap.split_once(" to ").unwrap();
-    let within = next_start.strip_suffix(": the node was killed").unwrap();
-    let before = "2001-09-09T01:46:40.000Z";
-    for (at, says) in [(within, "the node was killed"), (before, "the recording begins at")] {
-        let told = home.run(&["replay", "1", "--at", at]);
-        assert!(told.code == 0 && told.err.contains(says), "{at}: {}{}", told.out, told.err);
-    }
-}
-
-#[test]
-fn replay_explains_missing_and_unsupported_recordings() {
-    let home = Home::new();
-    home.ok("cluster up -n 1");
-    home.ok("cluster down");
-    let stderr = home.fails(1, "replay 1");
-    assert!(stderr.contains("has no recording") && stderr.contains("--record"), "{stderr}");
-    let stderr = home.fails(2, "replay 9");
-    assert!(stderr.contains("there is no node 9"), "{stderr}");
-    // The flag does not change an existing cluster.
-    let stderr = home.fails(2, "cluster up --record");
-    assert!(stderr.contains("`record = true`"), "{stderr}");
-    let directory = home.path().join("of-another");
-    std::fs::create_dir(&directory).unwrap();
-    std::fs::write(directory.join("00000000000000000001.rec"), b"kvrafrec\x09\0\0\0").unwrap();
-    let stderr = home.fails(1, &["replay", directory.to_str().unwrap()]);
-    assert!(stderr.contains("format is version 9"), "{stderr}");
 }

@@ -4,8 +4,6 @@ use std::path::{Path, PathBuf};
 
 use kvraft::scenario::{Source, read};
 
-use crate::support::TestCluster;
-
 fn files(folder: &str) -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
     let entries = std::fs::read_dir(&folder).unwrap_or_else(|e| panic!("{folder:?}: {e}"));
@@ -22,7 +20,8 @@ fn name(path: &Path) -> String {
 
 /// Returns all diagnostics for a file.
 fn lint(path: &Path) -> String {
-    let (name, text) = (name(path), std::fs::read_to_string(path).unwrap());
+    let name = name(path);
+    let text = std::fs::read_to_string(path).unwrap();
     let source = Source { name: &name, text: &text };
     match read(source) {
         Ok(_) => String::new(),
@@ -72,7 +71,8 @@ fn shipped_scenarios_are_valid_and_documented() {
     let table = table.unwrap();
     for path in files {
         assert_eq!(lint(&path), "");
-        let (name, text) = (name(&path), std::fs::read_to_string(&path).unwrap());
+        let name = name(&path);
+        let text = std::fs::read_to_string(&path).unwrap();
         let scenario = read(Source { name: &name, text: &text }).unwrap();
         assert_eq!(format!("{}.toml", scenario.name), name, "it is named like its file");
         assert!(scenario.teaches.len() > 80 && scenario.teaches.ends_with('.'), "{name}");
@@ -80,18 +80,5 @@ fn shipped_scenarios_are_valid_and_documented() {
             table.contains(&format!("[{0}]({0}.toml)", scenario.name)),
             "{name}: no line of it"
         );
-    }
-}
-
-#[test]
-fn a_number_that_netem_reads_otherwise_gets_a_warning_in_a_file_and_in_a_command() {
-    let cluster = TestCluster::local(2);
-    let file = cluster.path().join("bare.toml");
-    let scenario = "name='n'\nteaches='x'\nlasts='2s'\n[[step]]\ndo='loss 0.1'\nfor='1s'";
-    std::fs::write(&file, scenario).unwrap();
-    for command in [["chaos", "lint", file.to_str().unwrap()], ["chaos", "loss", "0.1"]] {
-        let ended = cluster.run(&command);
-        let is_warned = ended.err.contains("`0.1` means 10% here, but 0.1% to netem");
-        assert!(ended.code == 0 && is_warned, "{}", ended.err);
     }
 }

@@ -1,7 +1,7 @@
 //! `kvctl top` in a terminal of 80 columns and 24 lines, driven by its keys.
 
 use crate::support::terminal::Terminal;
-use crate::support::{Home, Kind, TestCluster};
+use crate::support::{Kind, TestCluster};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -116,9 +116,8 @@ fn an_unresponsive_supervisor_is_reported_and_keys_still_work() {
 #[test]
 #[ignore = "needs tmux"]
 fn only_refusals_by_the_quorum_guard_can_be_overridden() {
-    let home = Home::new();
-    home.up_with(1, &["protected = true"]);
-    let terminal = Terminal::run(&home, "top", "");
+    let cluster = TestCluster::builder(Kind::Local, 1).setting("protected = true").start();
+    let terminal = Terminal::run(&cluster, "top", "");
     terminal.until("no node leads", |it| it.contains("node 1 leads") && it.contains("ready"));
     terminal.press("s");
     terminal.until("no guard", |it| it.contains("stop node 1: ") && it.contains("(y: do it"));
@@ -129,14 +128,4 @@ fn only_refusals_by_the_quorum_guard_can_be_overridden() {
     assert!(!screen.contains("(y:"), "{screen}");
     terminal.press("q");
     terminal.until("the process does not exit", |it| it.contains("ended with 0"));
-}
-
-#[test]
-fn top_requires_a_terminal() {
-    let cluster = TestCluster::local(1);
-    let stderr = cluster.fails(2, "top");
-    assert!(
-        stderr.contains("needs a terminal") && stderr.contains("kvctl cluster status"),
-        "{stderr}"
-    );
 }

@@ -1,10 +1,11 @@
 //! The build and its scripts on machines that differ from ours.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
+use crate::support::programs::write_executable;
 use crate::support::{CommandOutput, decode_output};
 
 struct Machine {
@@ -32,8 +33,7 @@ fn assert_stops_with(machine: Machine, message: &str) {
     let Machine { system, rust, .. } = machine;
     let cargo = format!("[ $1 = --version ] && echo cargo {rust} || ! echo compiling >&2");
     for (name, script) in [("uname", format!("echo {system}")), ("cargo", cargo)] {
-        fs::write(checkout.join(name), format!("#!/bin/sh\n{script}\n")).unwrap();
-        fs::set_permissions(checkout.join(name), fs::Permissions::from_mode(0o755)).unwrap();
+        write_executable(&checkout.join(name), &format!("#!/bin/sh\n{script}\n"));
     }
     let path = format!("{}:{}", checkout.display(), std::env::var("PATH").unwrap());
     for script in ["ops/make/run/up.sh", "ops/make/test/test.sh"] {

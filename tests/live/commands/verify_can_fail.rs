@@ -13,8 +13,7 @@ use kvraft_checker::judge::Property;
 use prost::Message;
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::support::Home;
-use crate::support::standalone_node::{CLIENT_PORT, PEER_PORT, StandaloneNode, new_host};
+use crate::support::{Kind, TestCluster, block_on, node_limit};
 
 /// Changes the gRPC message in `frame`, if the frame is exactly one message.
 fn rewrite<M: Message + Default>(frame: Bytes, change: impl FnOnce(&mut M)) -> Bytes {
@@ -61,7 +60,8 @@ fn alter_response(property: Property, method: &str, frame: Bytes) -> Bytes {
 
 /// Passes one connection on to the node.
 async fn relay(property: Property, mut client: TcpStream, node: String) -> std::io::Result<()> {
-    let (mut node, mut preface) = (TcpStream::connect(node).await?, [0; 3]);
+    let mut node = TcpStream::connect(node).await?;
+    let mut preface = [0; 3];
     [&client, &node].iter().try_for_each(|socket| socket.set_nodelay(true))?;
     client.peek(&mut preface).await?;
     if &preface != b"PRI" {
@@ -92,7 +92,8 @@ async fn interfere(property: Property, node: String) {
     let mut ticks = tokio::time::interval(Duration::from_millis(200));
     loop {
         ticks.tick().await;
-        let (key, range_end) = ("verify/".into(), "verify0".into());
+        let key = "verify/".into();
+        let range_end = "verify0".into();
         let found = client.range(pb::RangeRequest { key, range_end, ..Default::default() }).await;
         for key in found.into_iter().flat_map(|found| found.kvs).map(|item| item.key) {
             if property == Property::Durability {
@@ -115,17 +116,18 @@ async fn assert_caught(property: Property) {
         Property::Locks => ("lock", "6"),
         Property::Watches => ("txn,watch", "2"),
     };
-    let (home, host) = (Home::new(), new_host());
-    let listener = TcpListener::bind((&*host, 0)).await.unwrap();
-    let front = listener.local_addr().unwrap().to_string();
-    let [node, peer] = [CLIENT_PORT, PEER_PORT].map(|port| format!("{host}:{port}"));
-    let _node =
-        StandaloneNode::start(&home, &host, &["--peers", &peer, "--advertise-client", &front]);
-    let kvctl = |line: String| {
-        let command = home.command(&line.split(' ').collect::<Vec<_>>());
-        async { tokio::process::Command::from(command).output().await.unwrap() }
+    let mut cluster = TestCluster::builder(Kind::Standalone, 1).without_starting();
+    let node = cluster.endpoint(1);
+    let host = cluster.host(1);
+    let listener = TcpListener::bind((&*host.name, 0)).await.unwrap();
+    let front = listener.local_addr().unwrap();
+    host.options = format!("--advertise-client {front}");
+    host.start();
+    // A call that blocks would stall the relays of all properties.
+    let kvctl = async |line: &str| {
+        tokio::process::Command::from(cluster.command(line)).output().await.unwrap()
     };
-    assert!(kvctl(format!("cluster wait --endpoints {node}")).await.status.success());
+    assert!(kvctl("cluster wait").await.status.success());
     let mut tasks = tokio::task::JoinSet::new();
     if workloads == "register" {
         tasks.spawn_local(interfere(property, node.clone()));
@@ -142,7 +144,7 @@ async fn assert_caught(property: Property) {
     // On a busy machine, a short run may end before the fault has done harm.
     let mut found = Vec::new();
     for _ in 0..6 {
-        let output = kvctl(verify.clone()).await;
+        let output = kvctl(&verify).await;
         let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
         found.extend(report["check"]["violations"].as_array().unwrap().clone());
         if found.iter().any(|it| it["property"] == property.name()) {
@@ -152,8 +154,8 @@ async fn assert_caught(property: Property) {
     panic!("no violation of {property:?} is among {found:#?}");
 }
 
-#[tokio::test]
-async fn every_property_can_be_violated() {
-    let all = futures::future::join_all(Property::ALL.map(assert_caught));
-    tokio::task::LocalSet::new().run_until(all).await;
+#[test]
+fn every_property_can_be_violated() {
+    node_limit::reserve(Property::ALL.len());
+    block_on(futures::future::join_all(Property::ALL.map(assert_caught)));
 }
