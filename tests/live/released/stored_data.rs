@@ -96,7 +96,8 @@ fn a_released_backup_is_restored() {
 }
 
 fn as_user(home: &Home, name: &str) -> Caller {
-    home.with_options(&format!("--name=users --user={name}:test-only-{name}"))
+    let caller = home.with_options("--name=users");
+    caller.with_variable("KVRAFT_USER", format!("{name}:test-only-{name}"))
 }
 
 fn assert_rights_of_root_and_alice(home: &Home, expected: &str) {
@@ -104,7 +105,8 @@ fn assert_rights_of_root_and_alice(home: &Home, expected: &str) {
     assert_writable(&as_user(home, "alice"), "app/greeting");
     as_user(home, "alice").fails(1, "get greeting", "permission denied");
     home.fails(1, "--name=users get greeting", "user name is empty");
-    home.fails(1, "--name=users --user=root:wrong get greeting", "authentication failed");
+    let mistaken = as_user(home, "root").with_variable("KVRAFT_USER", "root:wrong");
+    mistaken.fails(1, "get greeting", "authentication failed");
 }
 
 #[test]
