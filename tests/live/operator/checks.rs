@@ -6,16 +6,21 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::client::{self, Consistency, Writer};
+use super::client::{Client, Consistency, Writer};
+use super::features::TlsMode;
 use super::model::{Model, Phase, Process};
 use super::network::Service;
-use super::processes;
+use super::processes::{self, Running};
 use super::step::{DELAY_MILLIS, Fault, LinkFault, Node, Nodes, Step};
-use super::system::System;
+use super::system::{GUEST_CERTIFICATE, ROOT_CERTIFICATE, System};
 use crate::support::Kind;
+use crate::support::wait::wait_at_most;
 
 /// Time in which a put would succeed if the cluster had a quorum. It spans several heartbeats.
 const REFUSED_PUT_TIMEOUT: Duration = Duration::from_millis(120);
+
+/// Time in which a learner gets a put, in one attempt of a check.
+const LEARNER_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Check {
@@ -23,28 +28,43 @@ pub enum Check {
     Command,
     /// `/proc` shows each node in the predicted state, and nothing of a cluster that is down.
     Processes,
-    /// Deleted files come back, and the nodes answer again.
+    /// Deleted files come back, stray segments are set aside, and the nodes answer again.
     Files,
+    /// A harmless step restarts no node.
+    Restarts,
     /// A connected quorum accepts a put, and each of its nodes gets it. Other nodes accept none.
     Service,
     /// No acknowledged write is lost.
     Durability,
     /// No message crosses a cut link, and delayed links are slow.
     Traffic,
+    /// Each node accepts plain text and certificates as the mode and the revocations say.
+    Tls,
+    /// Each serving voter lets alice and anonymous clients write only if they have the right.
+    Rights,
+    /// The named client reaches each serving voter, unless it has a fault.
+    NamedClient,
+    /// A fork has the acknowledged writes and no faults, and keeps its own writes to itself.
+    Fork,
     /// `chaos status` lists the predicted faults, with their links and nodes.
     Faults,
-    /// The status shows the predicted nodes, and its health agrees with a put and a get.
+    /// The status shows the predicted members, and its health agrees with a put and a get.
     Status,
 }
 
 impl Check {
     /// The checks after a command. Those that use kvctl come last, because it repairs things.
-    pub const ALL: [Check; 7] = [
+    pub const ALL: [Check; 12] = [
         Check::Files,
         Check::Processes,
         Check::Service,
         Check::Durability,
         Check::Traffic,
+        Check::Tls,
+        Check::Rights,
+        Check::NamedClient,
+        Check::Restarts,
+        Check::Fork,
         Check::Faults,
         Check::Status,
     ];
@@ -60,6 +80,19 @@ pub struct Checks<'a> {
     pub model: &'a Model,
     pub writer: &'a Writer,
     pub step: &'a Step,
+    pub baseline: Baseline,
+}
+
+/// Facts from just before a step.
+pub struct Baseline {
+    processes: Vec<Running>,
+    acknowledged: BTreeSet<String>,
+}
+
+impl Baseline {
+    pub fn take(system: &System, writer: &Writer) -> Baseline {
+        Baseline { processes: processes::below(system.home()), acknowledged: writer.acknowledged() }
+    }
 }
 
 /// Counters of one direction of a link.
@@ -96,6 +129,11 @@ impl Checks<'_> {
             Check::Service => self.service(),
             Check::Durability => self.durability(),
             Check::Traffic => self.traffic(),
+            Check::Restarts => self.restarts(),
+            Check::Tls => self.tls(),
+            Check::Rights => self.rights(),
+            Check::NamedClient => self.named_client(),
+            Check::Fork => self.fork(),
             Check::Faults => self.faults(),
             Check::Status => self.status(),
         }
@@ -133,52 +171,85 @@ impl Checks<'_> {
 
     fn files(&self) -> Result<(), String> {
         let patterns = self.step.deleted_files(&self.model.setup);
-        if patterns.is_empty() {
+        if patterns.is_empty() && !matches!(self.step, Step::DisturbFiles(..)) {
             return Ok(());
         }
         let listed = self.system.shell(&format!("cd \"$cluster\" && ls -d {}", patterns.join(" ")));
         ensure(listed.code == 0, || listed.err)?;
+        let all = processes::below(self.system.home());
         for node in self.model.running() {
-            let answer = client::metrics(self.system.addresses[&node].metrics);
+            let stray = self.system.home().join(format!("default/nodes/{node}/log/stray.seg"));
+            ensure(!stray.exists(), || format!("node {node} keeps a stray segment"))?;
+            let is_stale =
+                processes::pid_of(&all, node).is_some_and(processes::holds_replaced_segment);
+            ensure(!is_stale, || format!("node {node} still uses a replaced segment"))?;
+            let answer = self.system.root.get(self.system.addresses[&node].metrics, "/metrics");
             answer.map_err(|error| format!("node {node} does not answer: {error}"))?;
         }
         Ok(())
     }
 
+    fn restarts(&self) -> Result<(), String> {
+        if !self.step.is_harmless() {
+            return Ok(());
+        }
+        let all = processes::below(self.system.home());
+        for node in self.model.running() {
+            let before = processes::pid_of(&self.baseline.processes, node);
+            ensure(processes::pid_of(&all, node) == before, || format!("node {node} restarted"))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the voters that are certain to serve clients.
+    fn serving_voters(&self) -> Nodes {
+        match self.model.service() {
+            Service::Whole(nodes) => self.model.voters_in(&nodes),
+            _ => Nodes::new(),
+        }
+    }
+
     fn service(&self) -> Result<(), String> {
+        let root = &self.system.root;
         let address = |node: &Node| self.system.addresses[node].client;
         let running = self.model.running();
         let serving = match self.model.service() {
             Service::Unknown => return Ok(()),
             Service::Partial => {
-                let accepts = |node| client::put(address(node), &new_key()).is_ok();
+                let accepts = |node| root.put(address(node), &new_key()).is_ok();
                 return ensure(running.iter().any(accepts), || "no node accepts a put".to_owned());
             }
             Service::Whole(nodes) => nodes,
             Service::None => Nodes::new(),
         };
         let key = new_key();
-        for node in &serving {
+        for node in &self.model.voters_in(&serving) {
             let problem = |error| format!("node {node} of the quorum {serving:?} fails: {error}");
-            client::put(address(node), &key).map_err(problem)?;
+            root.put(address(node), &key).map_err(problem)?;
             // This read waits until the node has applied the put.
-            let found = client::keys(address(node), &key, Consistency::Linearizable);
+            let found = root.keys(address(node), &key, Consistency::Linearizable);
             ensure(!found.map_err(problem)?.is_empty(), || format!("node {node} lacks a put"))?;
         }
+        for node in serving.intersection(&self.model.learners) {
+            wait_at_most(LEARNER_TIMEOUT, || {
+                let found = root.keys(address(node), &key, Consistency::Local);
+                let has_put = found.as_ref().is_ok_and(|keys| !keys.is_empty());
+                ensure(has_put, || format!("the learner {node} lacks a put: {found:?}"))
+            })?;
+        }
         for node in running.difference(&serving) {
-            let put = client::put_within(address(node), &new_key(), REFUSED_PUT_TIMEOUT);
+            let put = root.put_within(address(node), &new_key(), REFUSED_PUT_TIMEOUT);
             ensure(put.is_err(), || format!("node {node} accepts a put without a quorum"))?;
-            let found = client::keys(address(node), &key, Consistency::Local).unwrap_or_default();
+            let found = root.keys(address(node), &key, Consistency::Local).unwrap_or_default();
             ensure(found.is_empty(), || format!("node {node} gets writes across a cut"))?;
         }
         Ok(())
     }
 
     fn durability(&self) -> Result<(), String> {
-        let Service::Whole(serving) = self.model.service() else { return Ok(()) };
         let acknowledged = self.writer.acknowledged();
-        for address in self.system.client_addresses(&serving) {
-            let stored = client::keys(address, Writer::PREFIX, Consistency::Linearizable);
+        for address in self.system.client_addresses(&self.serving_voters()) {
+            let stored = self.system.root.keys(address, Writer::PREFIX, Consistency::Linearizable);
             let stored = stored.map_err(|error| format!("cannot read the keys: {error}"))?;
             let lost = acknowledged.difference(&stored).count();
             ensure(lost == 0, || format!("{lost} of {} writes are lost", acknowledged.len()))?;
@@ -191,7 +262,7 @@ impl Checks<'_> {
         let running = self.model.running();
         let mut links = BTreeMap::<_, Traffic>::new();
         for node in &running {
-            let text = client::metrics(self.system.addresses[node].metrics);
+            let text = self.system.root.get(self.system.addresses[node].metrics, "/metrics");
             let text = text.map_err(|error| format!("node {node} has no metrics: {error}"))?;
             for peer in &running {
                 let counter = |name: &str| {
@@ -217,7 +288,7 @@ impl Checks<'_> {
         }
         let before = self.measure()?;
         for address in self.system.client_addresses(&self.model.running()) {
-            let _ = client::put_within(address, &new_key(), REFUSED_PUT_TIMEOUT);
+            let _ = self.system.root.put_within(address, &new_key(), REFUSED_PUT_TIMEOUT);
         }
         let delays = self.model.faults.iter().filter(|it| **it == Fault::Links(LinkFault::Delay));
         let delay_seconds = (delays.count() as u64 * DELAY_MILLIS) as f64 / 1000.0;
@@ -236,8 +307,97 @@ impl Checks<'_> {
         Ok(())
     }
 
+    fn tls(&self) -> Result<(), String> {
+        let features = self.model.features;
+        if features.tls == TlsMode::Off {
+            return Ok(());
+        }
+        let mut clients = vec![
+            ("plain text", Client::default(), features.tls != TlsMode::Require),
+            ("root", self.system.client_with_certificate(ROOT_CERTIFICATE), true),
+        ];
+        if let Some(is_trusted) = features.is_guest_trusted {
+            let guest = self.system.client_with_certificate(GUEST_CERTIFICATE);
+            clients.push(("the guest", guest, is_trusted));
+        }
+        for (name, client, is_accepted) in clients {
+            for node in self.model.running() {
+                let answer = client.get(self.system.addresses[&node].client, "/version");
+                ensure(answer.is_ok() == is_accepted, || {
+                    format!("node {node} answers {name} with {answer:?}")
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn rights(&self) -> Result<(), String> {
+        let features = self.model.features;
+        // Otherwise, the other checks are anonymous themselves.
+        if !features.needs_login {
+            return Ok(());
+        }
+        for node in self.serving_voters() {
+            let expect = |client: &Client, expected: &str| {
+                let put = client.put(self.system.addresses[&node].client, &new_key());
+                let answer = put.map_or_else(|error| error.to_string(), |()| "success".to_owned());
+                ensure(answer.contains(expected), || {
+                    format!("node {node} gives {:?} `{answer}`, not `{expected}`", client.user)
+                })
+            };
+            let to_alice = if features.alice_has_role { "success" } else { "permission denied" };
+            expect(&self.system.alice, to_alice)?;
+            if features.tls != TlsMode::Require {
+                expect(&Client::default(), "user name is empty")?;
+            }
+        }
+        Ok(())
+    }
+
+    fn named_client(&self) -> Result<(), String> {
+        if !self.model.features.has_named_client {
+            return Ok(());
+        }
+        for node in self.serving_voters() {
+            let relay = self.system.relays[&node];
+            if self.model.features.has_client_fault {
+                let put = self.system.root.put_within(relay, &new_key(), REFUSED_PUT_TIMEOUT);
+                ensure(put.is_err(), || format!("a put reaches node {node} despite the fault"))?;
+            } else {
+                let put = self.system.root.put(relay, &new_key());
+                put.map_err(|error| format!("the relay to node {node} fails: {error}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn fork(&self) -> Result<(), String> {
+        if !self.model.features.has_fork {
+            return Ok(());
+        }
+        let key = new_key();
+        let twin = "kvctl --name twin";
+        let used = self.system.shell(&format!("{twin} put {key} value && {twin} scan -o name"));
+        ensure(used.code == 0, || used.err)?;
+        let stored = used.out.lines().map(str::to_owned).collect();
+        let lost = self.baseline.acknowledged.difference(&stored).count();
+        ensure(lost == 0, || format!("the fork lacks {lost} writes"))?;
+        let faults = self.system.shell(&format!("{twin} chaos status -o name"));
+        ensure(faults.code == 0 && faults.out.is_empty(), || format!("its faults: {faults:?}"))?;
+        for address in self.system.client_addresses(&self.serving_voters()) {
+            let found = self.system.root.keys(address, &key, Consistency::Linearizable);
+            let found = found.map_err(|error| format!("cannot read the keys: {error}"))?;
+            ensure(found.is_empty(), || "the original has a write of the fork".to_owned())?;
+        }
+        Ok(())
+    }
+
     fn faults(&self) -> Result<(), String> {
         let status = self.system.json("chaos status")?;
+        let of_client = items(&status["client_faults"]).filter(|it| it["ended_millis"].is_null());
+        ensure(of_client.count() == usize::from(self.model.features.has_client_fault), || {
+            format!("the named client has the faults {}", status["client_faults"])
+        })?;
         let listed: Vec<_> = items(&status["faults"]).collect();
         let expected = &self.model.faults;
         ensure(listed.len() == expected.len(), || {
@@ -283,6 +443,12 @@ impl Checks<'_> {
             Service::None => return ensure(health == "not-ready", problem),
             Service::Whole(_) if self.model.is_healthy() => ensure(health == "ready", problem)?,
             Service::Whole(_) | Service::Partial => ensure(health != "not-ready", problem)?,
+        }
+        if !self.model.learners.is_empty() || matches!(self.step, Step::Promote(_)) {
+            let list = self.system.json("member list")?;
+            let learners = items(&list["members"]).filter(|it| it["role"] == "learner");
+            let learners: Nodes = learners.filter_map(|it| it["node"].as_u64()).collect();
+            ensure(learners == self.model.learners, || format!("the learners are {learners:?}"))?;
         }
         let key = new_key();
         let used = self.system.shell(&format!("kvctl put {key} value && kvctl get {key}"));

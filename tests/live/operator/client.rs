@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
@@ -12,33 +13,17 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
+use super::step::PASSWORD;
+use crate::support::Caller;
 use crate::support::http::{HttpClient, base64};
 
 /// Time limit of a request. A check repeats a request that must succeed.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Hashing a password takes long on purpose.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
+
 const WRITE_INTERVAL: Duration = Duration::from_millis(25);
-
-/// Returns the body of a successful response.
-fn request(address: SocketAddr, path: &str, body: &str, timeout: Duration) -> io::Result<String> {
-    let client = HttpClient { timeout, ..HttpClient::at(&address.to_string()) };
-    let method = if body.is_empty() { "GET" } else { "POST" };
-    let response = client.send(method, path, body).map_err(io::Error::other)?;
-    if response.status == 200 { Ok(response.body) } else { Err(io::Error::other(response.body)) }
-}
-
-pub fn metrics(address: SocketAddr) -> io::Result<String> {
-    request(address, "/metrics", "", TIMEOUT)
-}
-
-pub fn put(address: SocketAddr, key: &str) -> io::Result<()> {
-    put_within(address, key, TIMEOUT)
-}
-
-pub fn put_within(address: SocketAddr, key: &str, timeout: Duration) -> io::Result<()> {
-    let body = json!({ "key": base64(key) });
-    request(address, "/v3/kv/put", &body.to_string(), timeout).map(drop)
-}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Consistency {
@@ -47,28 +32,110 @@ pub enum Consistency {
     Local,
 }
 
-/// Returns the keys that begin with `prefix`.
-pub fn keys(
-    address: SocketAddr,
-    prefix: &str,
-    consistency: Consistency,
-) -> io::Result<BTreeSet<String>> {
-    let body = json!({
-        "key": base64(prefix),
-        "range_end": base64(&format!("{prefix}~")),
-        "serializable": consistency == Consistency::Local,
-    });
-    let response = request(address, "/v3/kv/range", &body.to_string(), TIMEOUT)?;
-    let response: Value = serde_json::from_str(&response)?;
-    let key = |pair: &Value| {
-        let bytes = BASE64_STANDARD.decode(pair["key"].as_str().unwrap()).unwrap();
-        String::from_utf8(bytes).unwrap()
-    };
-    Ok(response["kvs"].as_array().into_iter().flatten().map(key).collect())
+#[derive(Clone)]
+pub struct Certificates {
+    pub authority: PathBuf,
+    /// Directory of the client's certificate and key.
+    pub holder: PathBuf,
+}
+
+/// By default, a client is anonymous and uses plain text.
+#[derive(Clone, Default)]
+pub struct Client {
+    pub tls: Option<Certificates>,
+    pub user: Option<&'static str>,
+    /// Empty before the first login.
+    pub token: Arc<Mutex<String>>,
+}
+
+impl Client {
+    /// Returns the body of a successful response.
+    fn send(
+        &self,
+        address: SocketAddr,
+        path: &str,
+        body: &str,
+        timeout: Duration,
+    ) -> io::Result<String> {
+        let method = if body.is_empty() { "GET" } else { "POST" };
+        let token = self.token.lock().unwrap().clone();
+        let (is_ok, text) = if let Some(tls) = &self.tls {
+            let seconds = timeout.as_secs_f64();
+            let options = format!("-qsS --fail-with-body --noproxy * -m {seconds} -X {method}");
+            let mut curl = Caller::default().tool("curl", &options);
+            curl.arg("--cacert").arg(&tls.authority);
+            curl.arg("--cert").arg(tls.holder.join("tls.crt"));
+            curl.arg("--key").arg(tls.holder.join("tls.key"));
+            curl.args(["-H", &format!("Authorization:{token}"), "-d", body]);
+            let output = curl.arg(format!("https://{address}{path}")).output()?;
+            let text = [output.stdout, output.stderr].concat();
+            (output.status.success(), String::from_utf8_lossy(&text).into_owned())
+        } else {
+            let mut http = HttpClient { timeout, ..HttpClient::at(&address.to_string()) };
+            if !token.is_empty() {
+                http = http.with_header("authorization", &token);
+            }
+            let response = http.send(method, path, body).map_err(io::Error::other)?;
+            (response.status == 200, response.body)
+        };
+        if is_ok { Ok(text) } else { Err(io::Error::other(text)) }
+    }
+
+    /// Logs in unless the client has a token, and forgets a token that the node refuses.
+    fn call(&self, address: SocketAddr, path: &str, body: &Value) -> io::Result<Value> {
+        if let Some(user) = self.user
+            && self.token.lock().unwrap().is_empty()
+        {
+            let login = json!({ "name": user, "password": PASSWORD }).to_string();
+            let response = self.send(address, "/v3/auth/authenticate", &login, LOGIN_TIMEOUT)?;
+            let response: Value = serde_json::from_str(&response)?;
+            *self.token.lock().unwrap() = response["token"].as_str().unwrap().to_owned();
+        }
+        let response = self.send(address, path, &body.to_string(), TIMEOUT);
+        if response.as_ref().is_err_and(|error| error.to_string().contains("invalid auth token")) {
+            self.token.lock().unwrap().clear();
+        }
+        Ok(serde_json::from_str(&response?)?)
+    }
+
+    pub fn get(&self, address: SocketAddr, path: &str) -> io::Result<String> {
+        self.send(address, path, "", TIMEOUT)
+    }
+
+    pub fn put(&self, address: SocketAddr, key: &str) -> io::Result<()> {
+        self.call(address, "/v3/kv/put", &json!({ "key": base64(key) })).map(drop)
+    }
+
+    /// Uses the token of an earlier call, because a login would outlast the timeout.
+    pub fn put_within(&self, address: SocketAddr, key: &str, timeout: Duration) -> io::Result<()> {
+        let body = json!({ "key": base64(key) });
+        self.send(address, "/v3/kv/put", &body.to_string(), timeout).map(drop)
+    }
+
+    /// Returns the keys that begin with `prefix`.
+    pub fn keys(
+        &self,
+        address: SocketAddr,
+        prefix: &str,
+        consistency: Consistency,
+    ) -> io::Result<BTreeSet<String>> {
+        let body = json!({
+            "key": base64(prefix),
+            "range_end": base64(&format!("{prefix}~")),
+            "serializable": consistency == Consistency::Local,
+        });
+        let response = self.call(address, "/v3/kv/range", &body)?;
+        let key = |pair: &Value| {
+            let bytes = BASE64_STANDARD.decode(pair["key"].as_str().unwrap()).unwrap();
+            String::from_utf8(bytes).unwrap()
+        };
+        Ok(response["kvs"].as_array().into_iter().flatten().map(key).collect())
+    }
 }
 
 #[derive(Default)]
 struct Writes {
+    client: Client,
     addresses: Vec<SocketAddr>,
     acknowledged: BTreeSet<String>,
 }
@@ -94,7 +161,8 @@ impl Writer {
                 let addresses = shared.lock().unwrap().addresses.clone();
                 let Some(address) = addresses.iter().cycle().nth(number) else { continue };
                 let key = format!("{}{number}", Writer::PREFIX);
-                if put_within(*address, &key, TIMEOUT / 4).is_ok() {
+                let client = shared.lock().unwrap().client.clone();
+                if client.put_within(*address, &key, TIMEOUT / 4).is_ok() {
                     shared.lock().unwrap().acknowledged.insert(key);
                 }
             }
@@ -102,8 +170,10 @@ impl Writer {
         Writer { writes, stop, thread: Some(thread) }
     }
 
-    pub fn write_to(&self, addresses: Vec<SocketAddr>) {
-        self.writes.lock().unwrap().addresses = addresses;
+    pub fn write_to(&self, client: &Client, addresses: Vec<SocketAddr>) {
+        let mut writes = self.writes.lock().unwrap();
+        writes.client = client.clone();
+        writes.addresses = addresses;
     }
 
     pub fn acknowledged(&self) -> BTreeSet<String> {

@@ -7,10 +7,12 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand::{RngExt, SeedableRng};
 
+use super::features::{ClientFault, Feature, TlsMode};
 use super::model::Model;
 use super::network::Service;
 use super::step::{
-    Action, Fault, LinkFault, Node, NodeFault, NodeFile, Nodes, Setup, Span, Step, Transport,
+    Accident, Action, Fault, LinkFault, Node, NodeFault, NodeFile, Nodes, Setup, Span, Step,
+    Transport,
 };
 use crate::support::Kind;
 
@@ -21,6 +23,14 @@ const NODE_FILES: &[NodeFile] = &[
     NodeFile::Sockets,
     NodeFile::Settings,
 ];
+const SMALL_FILES: &[NodeFile] = &[NodeFile::Lock, NodeFile::TextLog, NodeFile::Key];
+const ACCIDENTS: &[Accident] = &[
+    Accident::Touch,
+    Accident::CopySettings,
+    Accident::CopySegments,
+    Accident::StrayFile,
+    Accident::StraySegment,
+];
 const CLUSTER_FILES: &[&str] =
     &["cluster.toml", "members.toml", "supervisor.json", "supervisor.sock", "events.jsonl"];
 
@@ -30,7 +40,7 @@ const HANDOVER_CHANCE: f64 = 0.3;
 /// Number of random pairs of steps among which it looks.
 const HANDOVER_ATTEMPTS: usize = 500;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 enum Family {
     Cuts,
     PartialCuts,
@@ -45,6 +55,13 @@ enum Family {
     Crashes,
     Programs,
     Files,
+    Accidents,
+    Learners,
+    Tls,
+    Users,
+    NamedClient,
+    Forks,
+    Inspections,
 }
 
 const FAMILIES: &[Family] = &[
@@ -61,18 +78,26 @@ const FAMILIES: &[Family] = &[
     Family::Crashes,
     Family::Programs,
     Family::Files,
+    Family::Accidents,
+    Family::Learners,
+    Family::Tls,
+    Family::Users,
+    Family::NamedClient,
+    Family::Forks,
+    Family::Inspections,
 ];
 
 /// Returns a cluster and about `count` steps whose results the model can predict.
 pub fn generate(kind: Kind, transport: Transport, seed: u64, count: usize) -> (Setup, Vec<Step>) {
-    let mut rng = StdRng::seed_from_u64((seed << 2) + kind as u64 + transport as u64);
+    let mut rng = StdRng::seed_from_u64(seed << 4 | (kind as u64) << 1 | transport as u64);
     let nodes = match kind {
         Kind::Byzantine => 4,
         _ => *[3, 3, 5].choose(&mut rng).unwrap(),
     };
-    let setup = Setup { kind, transport, nodes, is_protected: rng.random_bool(0.2) };
-    let size = rng.random_range(3..=7);
+    let size = rng.random_range(4..=9);
     let families: Vec<Family> = FAMILIES.sample(&mut rng, size).copied().collect();
+    let logs_in = families.contains(&Family::Users);
+    let setup = Setup { kind, transport, nodes, is_protected: rng.random_bool(0.2), logs_in };
     let mut model = Model::new(setup);
     let mut draw = Draw { rng, families, members: Nodes::new() };
     let mut steps = Vec::new();
@@ -96,11 +121,22 @@ impl Draw {
     fn steps(&mut self, model: &Model, count: usize) -> (Vec<Step>, Model) {
         let mut model = model.clone();
         let mut steps = Vec::new();
-        while steps.len() < count {
-            self.members = model.members();
-            let is_one_out = matches!(model.service(), Service::Whole(it) if it != self.members);
+        for _ in 0..count {
+            let (step, next) = self.predictable_step(&model);
+            steps.push(step);
+            model = next;
+        }
+        (steps, model)
+    }
+
+    fn predictable_step(&mut self, model: &Model) -> (Step, Model) {
+        self.members = model.members();
+        let is_one_out = matches!(model.service(), Service::Whole(it) if it != self.members);
+        loop {
             let step = match self.rng.random_range(0..50) {
+                _ if model.features.has_fork => Step::Use(Feature::RemoveFork),
                 0 => Step::Up,
+                1..6 if model.features.has_client_fault => Step::HealAll,
                 1..10 if !model.faults.is_empty() => self.heal(model.faults.len()),
                 // These changes are the ones that a node can miss.
                 10..30 if is_one_out => {
@@ -113,11 +149,9 @@ impl Draw {
                 }
             };
             if let Some((next, _)) = model.after(&step) {
-                model = next;
-                steps.push(step);
+                return (step, next);
             }
         }
-        (steps, model)
     }
 
     /// Looks for two steps after which a serving node is out, and one that was out serves instead.
@@ -179,6 +213,10 @@ impl Draw {
         self.inject(fault)
     }
 
+    fn feature(&mut self, features: &[Feature]) -> Step {
+        Step::Use(self.one_of(features))
+    }
+
     fn step(&mut self, family: Family) -> Step {
         let node = self.node();
         match family {
@@ -229,6 +267,40 @@ impl Draw {
                 1..4 => Step::DeleteClusterFile(self.one_of(CLUSTER_FILES)),
                 _ => Step::DeleteNodeFiles(self.one_of(NODE_FILES), self.nodes()),
             },
+            Family::Accidents if self.rng.random_bool(0.3) => {
+                Step::DeleteNodeFiles(self.one_of(SMALL_FILES), self.nodes())
+            }
+            Family::Accidents => Step::DisturbFiles(self.one_of(ACCIDENTS), self.nodes()),
+            Family::Learners => {
+                let newest = *self.members.last().unwrap();
+                self.one_of(&[Step::AddLearner, Step::Promote(newest), Step::RemoveMember(node)])
+            }
+            Family::Tls if self.rng.random_bool(0.1) => Step::DeleteClusterFile("tls"),
+            Family::Tls => {
+                use TlsMode::{Allow, Off, Prefer, Require};
+                let mode = self.one_of(&[Off, Allow, Prefer, Require]);
+                self.feature(&[
+                    Feature::SwitchTls(mode),
+                    Feature::IssueCertificate,
+                    Feature::RevokeCertificate,
+                    Feature::RotateCertificates,
+                    Feature::ReplaceAuthority,
+                ])
+            }
+            Family::Users if self.rng.random_bool(0.4) => Step::Use(Feature::AddUsers),
+            Family::Users => {
+                use Feature::{DisableAuth, EnableAuth, GrantRole, RevokeRole};
+                self.feature(&[EnableAuth, DisableAuth, GrantRole, RevokeRole])
+            }
+            Family::NamedClient => {
+                use ClientFault::{Cut, Refuse, Reset};
+                let fault = self.one_of(&[Cut, Refuse, Reset]);
+                self.feature(&[Feature::NameClient, Feature::DisturbClient(fault)])
+            }
+            Family::Forks => Step::Use(Feature::Fork),
+            Family::Inspections => {
+                self.feature(&[Feature::Verify, Feature::Doctor, Feature::DoctorAtEndpoints])
+            }
         }
     }
 }

@@ -9,6 +9,8 @@
 
 mod checks;
 mod client;
+mod coverage;
+mod features;
 mod generate;
 mod model;
 mod network;
@@ -26,27 +28,61 @@ use step::Transport;
 
 const STEPS: usize = 24;
 
+#[derive(Clone, Copy)]
+struct Sweep {
+    name: &'static str,
+    kind: Kind,
+    transport: Transport,
+    /// A sample runs only the first. [`coverage`] says what they must draw together.
+    seeds: &'static [u64],
+}
+
+const UNIX: Sweep = Sweep {
+    name: "unix",
+    kind: Kind::Local,
+    transport: Transport::Unix,
+    seeds: &[17, 47, 151, 154],
+};
+const TCP: Sweep =
+    Sweep { name: "tcp", kind: Kind::Local, transport: Transport::Tcp, seeds: &[74, 65, 141, 102] };
+const TLS: Sweep =
+    Sweep { name: "tls", kind: Kind::Tls, transport: Transport::Tcp, seeds: &[67, 34, 54] };
+const BYZANTINE: Sweep = Sweep {
+    name: "byzantine",
+    kind: Kind::Byzantine,
+    transport: Transport::Unix,
+    seeds: &[133, 24, 73],
+};
+const ETCD: Sweep =
+    Sweep { name: "etcd", kind: Kind::Etcd, transport: Transport::Tcp, seeds: &[45, 37, 56] };
+
 #[test]
 fn unix() {
-    operate(Kind::Local, Transport::Unix, 18);
+    operate(UNIX);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs curl"]
 fn tcp() {
-    operate(Kind::Local, Transport::Tcp, 10);
+    operate(TCP);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs curl"]
+fn tls() {
+    operate(TLS);
+}
+
+#[test]
+#[ignore = "needs curl"]
 fn byzantine() {
-    operate(Kind::Byzantine, Transport::Unix, 6);
+    operate(BYZANTINE);
 }
 
 #[test]
-#[ignore = "needs etcd"]
+#[ignore = "needs etcd 3.5"]
 fn etcd() {
-    operate(Kind::Etcd, Transport::Tcp, 9);
+    operate(ETCD);
 }
 
 fn number(variable: &str) -> Option<u64> {
@@ -54,29 +90,34 @@ fn number(variable: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|_| panic!("{variable} must be a number, not `{text}`")))
 }
 
-/// Runs one seed, and those after it until `OPERATOR_MINUTES` have passed.
-fn operate(kind: Kind, transport: Transport, fixed_seed: u64) {
+/// Returns the fixed seeds, or those from `OPERATOR_SEED` on until `OPERATOR_MINUTES` have passed.
+fn seeds(sweep: Sweep) -> Box<dyn Iterator<Item = u64>> {
+    let Some(first) = number("OPERATOR_SEED") else {
+        return Box::new(kvraft_sweep::size(&sweep.seeds[..1], sweep.seeds).iter().copied());
+    };
+    let end = Instant::now() + Duration::from_mins(number("OPERATOR_MINUTES").unwrap_or(0));
+    Box::new((first..).take_while(move |seed| *seed == first || Instant::now() < end))
+}
+
+fn operate(sweep: Sweep) {
     node_limit::reserve(6);
-    let duration = Duration::from_mins(number("OPERATOR_MINUTES").unwrap_or(0));
     let shrinking = Duration::from_mins(number("OPERATOR_SHRINK_MINUTES").unwrap_or(3));
-    let start = Instant::now();
+    let Sweep { name, kind, transport, .. } = sweep;
     let mut failed = Vec::new();
-    for seed in number("OPERATOR_SEED").unwrap_or(fixed_seed).. {
+    for seed in seeds(sweep) {
+        let start = Instant::now();
         let (setup, steps) = generate::generate(kind, transport, seed, STEPS);
         let findings = run::run(setup, &steps, run::CHECK_TIMEOUT);
-        eprintln!("{kind:?} over {transport:?}, seed {seed}: {} findings", findings.len());
+        eprintln!("{name}, seed {seed}: {} findings in {:.0?}", findings.len(), start.elapsed());
         for finding in findings {
             let finding = run::shrink(setup, finding, shrinking);
-            let name = format!("operator-{kind:?}-{transport:?}-{seed}-{:?}.sh", finding.check);
+            let name = format!("operator-{name}-{seed}-{:?}.sh", finding.check);
             let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
             fs::write(&path, run::script(setup, &finding)).unwrap();
             let commands = Vec::from_iter(finding.steps.iter().map(|it| it.command(&setup)));
             let commands = commands.join("\n    ");
             eprintln!("{}:\n    {commands}\n{}", path.display(), finding.problem);
             failed.push(seed);
-        }
-        if start.elapsed() >= duration {
-            break;
         }
     }
     failed.dedup();

@@ -5,11 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use super::network::{Service, service};
-use super::step::{Action, Fault, LinkFault, Node, NodeFault, NodeFile, Nodes, Setup, Span, Step};
+use super::features::{Feature, Features, TlsMode};
+use super::network::{Service, service, with_learners};
+use super::step::{
+    Accident, Action, Fault, LinkFault, Node, NodeFault, NodeFile, Nodes, Setup, Span, Step,
+};
 use crate::support::Kind;
 
-const MIN_MEMBERS: usize = 3;
+const MIN_VOTERS: usize = 3;
 const MAX_MEMBERS: usize = 6;
 
 /// More faults at once could add up to the election timeout.
@@ -59,6 +62,8 @@ pub struct Model {
     pub has_supervisor: bool,
     /// Active faults, oldest first.
     pub faults: Vec<Fault>,
+    pub learners: Nodes,
+    pub features: Features,
     requests: BTreeMap<Node, Request>,
     last_node: Node,
     crashes: usize,
@@ -77,7 +82,7 @@ fn slows(fault: NodeFault) -> bool {
 }
 
 /// Declines the step unless the condition holds.
-fn require(condition: bool) -> Option<()> {
+pub fn require(condition: bool) -> Option<()> {
     condition.then_some(())
 }
 
@@ -88,6 +93,8 @@ impl Model {
             phase: Phase::Missing,
             has_supervisor: false,
             faults: Vec::new(),
+            learners: Nodes::new(),
+            features: Features::new(setup),
             requests: (1..=setup.nodes).map(|node| (node, Request::Run)).collect(),
             last_node: setup.nodes,
             crashes: 0,
@@ -98,11 +105,18 @@ impl Model {
         self.requests.keys().copied().collect()
     }
 
+    pub fn voters_in(&self, nodes: &Nodes) -> Nodes {
+        nodes - &self.learners
+    }
+
     fn quorum(&self) -> usize {
-        let members = self.requests.len();
+        self.quorum_of(self.voters_in(&self.members()).len())
+    }
+
+    fn quorum_of(&self, voters: usize) -> usize {
         match self.setup.kind {
-            Kind::Byzantine => members * 2 / 3 + 1,
-            _ => members / 2 + 1,
+            Kind::Byzantine => voters * 2 / 3 + 1,
+            _ => voters / 2 + 1,
         }
     }
 
@@ -138,6 +152,15 @@ impl Model {
         self.nodes_in(&[Process::Running, Process::Slowed])
     }
 
+    /// Returns the nodes that have a process.
+    pub fn present(&self) -> Nodes {
+        &self.members() - &self.nodes_in(&[Process::Absent])
+    }
+
+    pub fn is_steady(&self) -> bool {
+        self.nodes_in(&[Process::Unsteady]).is_empty()
+    }
+
     pub fn memory_limit(&self, node: Node) -> Option<u64> {
         let limit = |fault| match fault {
             NodeFault::Memory { gibibytes } => Some(gibibytes << 30),
@@ -149,7 +172,7 @@ impl Model {
     /// True if `fault` blocks the link.
     pub fn cuts(&self, fault: &Fault, from: Node, to: Node) -> bool {
         let Fault::Links(fault) = fault else { return false };
-        from != to && fault.cuts(from, to, &self.members(), self.quorum())
+        from != to && fault.cuts(from, to, &self.members(), self.quorum_of(self.requests.len()))
     }
 
     pub fn is_cut(&self, from: Node, to: Node) -> bool {
@@ -157,14 +180,19 @@ impl Model {
     }
 
     pub fn service(&self) -> Service {
-        let unsteady = self.nodes_in(&[Process::Unsteady]);
+        let unsteady = self.voters_in(&self.nodes_in(&[Process::Unsteady]));
+        let running = self.running();
         let is_cut = |from, to| self.is_cut(from, to);
-        match service(&self.running(), &unsteady, self.quorum(), is_cut) {
+        match service(&self.voters_in(&running), &unsteady, self.quorum(), is_cut) {
             // Without PreVote, the default of etcd 3.4, a node with a part of its links can depose
             // each leader.
             Service::Partial if self.setup.kind == Kind::Etcd => Service::Unknown,
-            other => other,
+            other => with_learners(other, &(&running & &self.learners), is_cut),
         }
+    }
+
+    fn serves(&self, node: Node) -> bool {
+        matches!(self.service(), Service::Whole(nodes) if nodes.contains(&node))
     }
 
     /// True if every member runs and reaches all others.
@@ -174,6 +202,8 @@ impl Model {
 
     /// Returns the model after `step`, or `None` if the result cannot be predicted.
     pub fn after(&self, step: &Step) -> Option<(Model, Outcome)> {
+        // A fork doubles the processes, so it lasts for only one step.
+        require(!self.features.has_fork || *step == Step::Use(Feature::RemoveFork))?;
         let mut next = self.clone();
         next.has_supervisor = true;
         let outcome = match (self.phase, step) {
@@ -191,10 +221,10 @@ impl Model {
     }
 
     fn apply(&mut self, step: &Step, had_supervisor: bool) -> Option<Outcome> {
-        let is_steady = self.nodes_in(&[Process::Unsteady]).is_empty();
+        let is_steady = self.is_steady();
         let running = self.running();
         // A cluster without processes and faults counts as down once its supervisor is gone.
-        let outlives_supervisor = is_steady && self.nodes_in(&[Process::Absent]) != self.members();
+        let outlives_supervisor = is_steady && !self.present().is_empty();
         match step {
             Step::Inject(fault, span) => {
                 require(*span != Span::ShortWithoutSupervisor || outlives_supervisor)?;
@@ -206,19 +236,27 @@ impl Model {
             }
             Step::HealAll => {
                 self.faults.clear();
+                self.features.has_client_fault = false;
                 let paused = self.requests.values_mut().filter(|it| **it == Request::Pause);
                 paused.for_each(|request| *request = Request::Run);
             }
             Step::Act(action, node) => return self.act(*action, *node),
-            Step::AddMember => self.add_member()?,
+            Step::AddMember | Step::AddLearner => self.add_member(*step == Step::AddLearner)?,
+            Step::Promote(node) => {
+                require(self.can_change_members() && self.serves(*node))?;
+                require(self.learners.remove(node) && self.serves(*node))?;
+            }
             Step::RemoveMember(node) => return self.remove_member(*node),
             Step::ReplaceMember(node) => {
-                self.add_member()?;
+                self.add_member(false)?;
                 require(self.remove_member(*node)? == Outcome::Done)?;
             }
             Step::Transfer(node) => {
                 require(self.setup.kind != Kind::Byzantine && is_steady)?;
-                require(matches!(self.service(), Service::Whole(nodes) if nodes.contains(node)))?;
+                require(self.serves(*node))?;
+                if self.learners.contains(node) {
+                    return Some(Outcome::Refused);
+                }
             }
             Step::RestartAll => require(self.is_healthy())?,
             Step::Snapshot(node) => {
@@ -229,6 +267,7 @@ impl Model {
                 self.phase = Phase::Down;
                 self.has_supervisor = false;
                 self.faults.clear();
+                self.features.has_client_fault = false;
                 self.requests.values_mut().for_each(|request| *request = Request::Run);
             }
             Step::Up => require(self.is_healthy())?,
@@ -245,17 +284,30 @@ impl Model {
                 require(had_supervisor && running.contains(node))?;
                 require(self.act(Action::Restart, *node)? == Outcome::Done)?;
             }
-            Step::DeleteNodeFiles(NodeFile::Sockets | NodeFile::Settings, nodes) => {
+            Step::DisturbFiles(accident, nodes) if step.is_harmless() => {
+                require(*accident != Accident::StraySegment || self.setup.kind != Kind::Etcd)?;
+                require(nodes.is_subset(&running))?;
+                self.has_supervisor = had_supervisor;
+            }
+            Step::DeleteNodeFiles(file, nodes) if step.is_harmless() => {
+                require(*file != NodeFile::Key || self.setup.kind == Kind::Byzantine)?;
+                require(*file != NodeFile::Lock || self.setup.kind != Kind::Etcd)?;
                 require(nodes.is_subset(&running))?;
                 self.has_supervisor = had_supervisor;
             }
             // A node exits after it has saved its data.
-            Step::DeleteNodeFiles(_, nodes) => {
+            Step::DeleteNodeFiles(_, nodes) | Step::DisturbFiles(_, nodes) => {
                 require(had_supervisor && nodes.is_subset(&running) && self.crashes < MAX_CRASHES)?;
                 self.crashes += 1;
             }
-            Step::DeleteClusterFile(_) => require(had_supervisor)?,
+            Step::DeleteClusterFile(name) => {
+                require(had_supervisor && (*name != "tls" || self.features.tls != TlsMode::Off))?;
+            }
             Step::DeleteCluster => *self = Model::new(self.setup),
+            Step::Use(feature) => {
+                require(had_supervisor)?;
+                return feature.apply(self);
+            }
         }
         Some(Outcome::Done)
     }
@@ -375,35 +427,38 @@ impl Model {
     }
 
     fn can_change_members(&self) -> bool {
-        let is_steady = self.nodes_in(&[Process::Unsteady]).is_empty();
         match self.setup.kind {
             Kind::Byzantine => false,
             Kind::Etcd => self.is_healthy(),
-            _ => is_steady && matches!(self.service(), Service::Whole(_)),
+            _ => self.is_steady() && matches!(self.service(), Service::Whole(_)),
         }
     }
 
-    fn add_member(&mut self) -> Option<()> {
+    fn add_member(&mut self, is_learner: bool) -> Option<()> {
+        require(self.setup.kind != Kind::Etcd || self.learners.is_empty())?;
         require(self.can_change_members() && self.requests.len() < MAX_MEMBERS)?;
         let members = self.members();
         self.last_node += 1;
         let new = self.last_node;
         self.requests.insert(new, Request::Run);
+        self.learners.extend(is_learner.then_some(new));
         for fault in &mut self.faults {
             if let Fault::Links(LinkFault::Partition { sides, .. }) = fault {
                 let size = |side: &&mut Nodes| side.intersection(&members).count();
                 sides.iter_mut().max_by_key(size)?.insert(new);
             }
         }
-        require(matches!(self.service(), Service::Whole(nodes) if nodes.contains(&new)))
+        require(self.serves(new))
     }
 
     fn remove_member(&mut self, node: Node) -> Option<Outcome> {
-        require(self.can_change_members() && self.requests.len() > MIN_MEMBERS)?;
+        require(self.can_change_members())?;
         let Service::Whole(mut serving) = self.service() else { return None };
         serving.remove(&node);
         self.requests.remove(&node)?;
-        if serving.len() < self.quorum() {
+        self.learners.remove(&node);
+        require(self.voters_in(&self.members()).len() >= MIN_VOTERS)?;
+        if self.voters_in(&serving).len() < self.quorum() {
             return Some(Outcome::Refused);
         }
         self.release(node, |_| true);

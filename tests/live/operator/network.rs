@@ -6,7 +6,7 @@ use super::step::{LinkFault, Node, Nodes};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Service {
     /// These nodes are a quorum, reach each other and reach no other running node. All of them
-    /// serve clients.
+    /// serve clients, a learner only with local reads.
     Whole(Nodes),
     /// A quorum reaches each other, and other nodes reach only a part of it. Some node serves.
     Partial,
@@ -81,6 +81,26 @@ pub fn service(
         true => Service::Partial,
         false => Service::Unknown,
     }
+}
+
+/// Adds the running `learners` to the service of the voters.
+pub fn with_learners(
+    service: Service,
+    learners: &Nodes,
+    is_cut: impl Fn(Node, Node) -> bool,
+) -> Service {
+    let Service::Whole(voters) = service else { return service };
+    let mut serving = voters.clone();
+    for learner in learners {
+        let links = voters.iter().flat_map(|it| [(*it, *learner), (*learner, *it)]);
+        let cuts = links.filter(|(from, to)| is_cut(*from, *to)).count();
+        if cuts == 0 {
+            serving.insert(*learner);
+        } else if cuts < 2 * voters.len() {
+            return Service::Partial;
+        }
+    }
+    Service::Whole(serving)
 }
 
 fn component(first: Node, all: &Nodes, touch: impl Fn(Node, Node) -> bool) -> Nodes {

@@ -67,6 +67,13 @@ pub fn observe(pids: &[Option<u32>]) -> Vec<Process> {
     samples.iter().map(state).collect()
 }
 
+/// True if the process has a segment open that is no longer in its log's directory.
+pub fn holds_replaced_segment(pid: u32) -> bool {
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    let mut files = descriptors.filter_map(|it| fs::read_link(it.path()).ok());
+    files.any(|it| it.extension().is_some_and(|it| it == "seg (deleted)" || it == "wal (deleted)"))
+}
+
 /// Returns the limit on the size of a process's data, if it has one.
 pub fn memory_limit(pid: u32) -> Option<u64> {
     let limits = fs::read_to_string(format!("/proc/{pid}/limits")).ok()?;

@@ -3,10 +3,11 @@
 use std::fmt::Write;
 use std::time::{Duration, Instant};
 
-use super::checks::{Check, Checks};
+use super::checks::{Baseline, Check, Checks};
 use super::client::Writer;
+use super::features::Feature;
 use super::model::{Model, Outcome, Phase};
-use super::step::{FUNCTIONS, Setup, Step};
+use super::step::{Accident, Setup, Step};
 use super::system::{System, TIMED_OUT, programs};
 use crate::support::programs::newest_etcd;
 use crate::support::wait::wait_at_most;
@@ -28,40 +29,48 @@ pub struct Finding {
 
 /// Returns the steps whose results the model can predict, in order. It adds those that restart the
 /// cluster without faults, because only then every acknowledged write must be readable from disk.
-fn complete(setup: Setup, steps: &[Step]) -> Vec<(Step, Model, Outcome)> {
+pub fn complete(setup: Setup, steps: &[Step]) -> Vec<(Step, Model, Outcome)> {
     let mut model = Model::new(setup);
     let predict = |step: &Step| {
         let (next, outcome) = model.after(step)?;
         model = next.clone();
         Some((step.clone(), next, outcome))
     };
-    steps.iter().chain(&[Step::Down, Step::Up, Step::Down]).filter_map(predict).collect()
+    let end = [Step::Use(Feature::RemoveFork), Step::Down, Step::Up, Step::Down];
+    steps.iter().chain(&end).filter_map(predict).collect()
 }
 
 /// Runs the steps. A check that has failed is skipped from then on, so that the run can find more.
 pub fn run(setup: Setup, steps: &[Step], timeout: Duration) -> Vec<Finding> {
-    let mut system = System::new();
+    let mut system = System::new(setup);
     let mut writer = Writer::start();
     let mut findings: Vec<Finding> = Vec::new();
     let mut done = Vec::new();
     let mut before = Model::new(setup);
     for (step, model, outcome) in complete(setup, steps) {
         // Another test may take the port of a node that is down.
-        let staying = before.running().intersection(&model.running()).copied().collect();
-        writer.write_to(system.client_addresses(&staying));
+        let mut staying = &before.running() & &model.running();
+        if matches!(step, Step::DisturbFiles(Accident::CopySegments, _)) {
+            // A copy stays exact only while nobody writes.
+            staying.clear();
+        }
+        writer.write_to(&system.root, system.client_addresses(&staying));
         if model.phase == Phase::Missing {
             writer = Writer::start();
         }
         done.push(step.clone());
         let finding = |check, problem| Finding { check, problem, steps: done.clone() };
+        let baseline = Baseline::take(&system, &writer);
         let performed = perform(&system, &step.command(&setup), outcome)
             .and_then(|()| learn_addresses(&mut system, &before, &model));
         if let Err(problem) = performed {
             findings.push(finding(Check::Command, problem));
             break;
         }
-        writer.write_to(system.client_addresses(&model.running()));
-        let checks = Checks { system: &system, model: &model, writer: &writer, step: &step };
+        system.update_clients(model.features);
+        writer.write_to(&system.root, system.client_addresses(&model.running()));
+        let checks =
+            Checks { system: &system, model: &model, writer: &writer, step: &step, baseline };
         for check in Check::ALL {
             if findings.iter().any(|it| it.check == check) {
                 continue;
@@ -81,7 +90,14 @@ pub fn run(setup: Setup, steps: &[Step], timeout: Duration) -> Vec<Finding> {
 /// Asks for the nodes' addresses if they may have changed: with a new supervisor or a new member.
 fn learn_addresses(system: &mut System, before: &Model, after: &Model) -> Result<(), String> {
     let is_news = !before.has_supervisor || before.members() != after.members();
-    if is_news && after.has_supervisor { system.update_addresses() } else { Ok(()) }
+    if is_news && after.has_supervisor {
+        system.update_addresses()?;
+    }
+    let is_news = is_news || !before.features.has_named_client || before.learners != after.learners;
+    if is_news && after.has_supervisor && after.features.has_named_client {
+        wait_at_most(CHECK_TIMEOUT, || system.update_relays(after))?;
+    }
+    Ok(())
 }
 
 fn perform(system: &System, command: &str, expected: Outcome) -> Result<(), String> {
@@ -127,12 +143,13 @@ pub fn script(setup: Setup, finding: &Finding) -> String {
          ETCD=${{ETCD:-'{}'}}\n\
          KVRAFT_HOME=$(mktemp -d)\n\
          export KVRAFT_HOME PATH=\"$KVRAFT_HOME/bin:$PATH\"\n\
-         trap 'kvctl down; rm -rf \"$KVRAFT_HOME\"' EXIT\n\
-         {FUNCTIONS}\
+         trap 'kvctl down; kvctl --name twin down 2>/dev/null; rm -rf \"$KVRAFT_HOME\"' EXIT\n\
+         {}\
          settle() {{ sleep 2; }}\n\
          install_programs\n\n",
         programs().display(),
-        newest_etcd()
+        newest_etcd(),
+        setup.prelude()
     );
     for step in &finding.steps {
         writeln!(text, "{}; settle", step.command(&setup)).unwrap();

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use super::features::Feature;
 use crate::support::Kind;
 
 pub type Node = u64;
@@ -11,8 +12,11 @@ pub type Nodes = BTreeSet<Node>;
 /// Delay that each [`LinkFault::Delay`] adds to every link.
 pub const DELAY_MILLIS: u64 = 10;
 
+/// Password of every user.
+pub const PASSWORD: &str = "secret";
+
 /// Shell functions that the steps use. `$PROGRAMS` is the directory of the programs under test.
-pub const FUNCTIONS: &str = r#"cluster=$KVRAFT_HOME/default
+const FUNCTIONS: &str = r#"cluster=$KVRAFT_HOME/default
 install_programs() {
     mkdir -p "$KVRAFT_HOME/bin"
     for it in kvctl kvnode kvsupd; do
@@ -24,6 +28,22 @@ protect() {
     grep -q '^protected = true' "$cluster/cluster.toml" && return
     kvctl down && sed -i 's/^protected = false/protected = true/' "$cluster/cluster.toml"
     kvctl up
+}
+add_users() {
+    echo "$password" | kvctl user add root && echo "$password" | kvctl user add alice &&
+        kvctl role add app && kvctl role grant-permission app readwrite check/ --prefix &&
+        kvctl user grant-role alice app
+}
+at_endpoints() (
+    eval "$(kvctl env)"
+    [ -z "$ETCDCTL_CERT" ] ||
+        set -- "$@" --cacert "$ETCDCTL_CACERT" --cert "$ETCDCTL_CERT" --key "$ETCDCTL_KEY"
+    kvctl "$@" --endpoints "$ETCDCTL_ENDPOINTS"
+)
+# faults: prints the IDs of the active faults, except those of named clients.
+faults() { kvctl chaos status | awk '$1 + 0 && $2 != "client" { print $1 }'; }
+replace_by_copy() {
+    for it; do cp -p "$it" "$KVRAFT_HOME/copy" && mv "$KVRAFT_HOME/copy" "$it" || return; done
 }
 # crash ARGUMENT: kills the process of this cluster that has the argument, and waits for its end.
 crash() {
@@ -47,6 +67,8 @@ pub struct Setup {
     pub transport: Transport,
     pub nodes: u64,
     pub is_protected: bool,
+    /// True if every command names the user root, who may not exist yet.
+    pub logs_in: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,6 +137,58 @@ pub enum NodeFile {
     Segments,
     Sockets,
     Settings,
+    Lock,
+    TextLog,
+    /// The key with which a Byzantine node signs.
+    Key,
+}
+
+impl NodeFile {
+    /// True if a node puts the file back without a restart.
+    pub fn is_small(self) -> bool {
+        !matches!(self, NodeFile::Directory | NodeFile::Log | NodeFile::Segments)
+    }
+
+    fn pattern(self, kind: Kind) -> &'static str {
+        match (self, kind) {
+            (NodeFile::Directory, _) => "",
+            (NodeFile::Log, Kind::Etcd) => "etcd/member/wal",
+            (NodeFile::Log, _) => "log",
+            (NodeFile::Segments, Kind::Etcd) => "etcd/member/wal/*.wal",
+            (NodeFile::Segments, _) => "log/*.seg",
+            (NodeFile::Sockets, _) => "*.sock",
+            (NodeFile::Settings, _) => "node.toml",
+            (NodeFile::Lock, _) => "lock",
+            (NodeFile::TextLog, _) => "node.log",
+            (NodeFile::Key, _) => "node.key",
+        }
+    }
+}
+
+/// What a tool for backups or synchronization may do in a node's directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Accident {
+    Touch,
+    CopySettings,
+    /// The node restarts if it writes an entry that the copy lacks.
+    CopySegments,
+    StrayFile,
+    StraySegment,
+}
+
+impl Accident {
+    fn command(self, kind: Kind) -> String {
+        let log = NodeFile::Log.pattern(kind);
+        match self {
+            Accident::Touch => format!("touch -c . * {log}/*"),
+            Accident::CopySettings => "replace_by_copy node.toml".to_owned(),
+            Accident::CopySegments => {
+                format!("replace_by_copy {}", NodeFile::Segments.pattern(kind))
+            }
+            Accident::StrayFile => format!("echo stray | tee .DS_Store {log}/.DS_Store"),
+            Accident::StraySegment => "set -- log/*.seg && cp \"$1\" log/stray.seg".to_owned(),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,6 +199,8 @@ pub enum Step {
     HealAll,
     Act(Action, Node),
     AddMember,
+    AddLearner,
+    Promote(Node),
     RemoveMember(Node),
     /// Adds a member and removes this one.
     ReplaceMember(Node),
@@ -144,6 +220,13 @@ pub enum Step {
     DeleteClusterFile(&'static str),
     /// Deletes the cluster's directory.
     DeleteCluster,
+    DisturbFiles(Accident, Nodes),
+    Use(Feature),
+}
+
+/// Returns the name of a variant as a word of a command.
+pub fn word(variant: impl fmt::Debug) -> String {
+    format!("{variant:?}").to_lowercase()
 }
 
 fn list(nodes: &Nodes) -> String {
@@ -151,8 +234,16 @@ fn list(nodes: &Nodes) -> String {
 }
 
 impl Setup {
+    /// Returns the shell code that precedes the steps.
+    pub fn prelude(&self) -> String {
+        let login = if self.logs_in { "export KVRAFT_USER=root:$password\n" } else { "" };
+        format!("password={PASSWORD}\n{login}{FUNCTIONS}")
+    }
+
     fn up_command(&self) -> String {
         let options = match self.kind {
+            // `--tls` would contradict a cluster that has switched to another mode.
+            Kind::Tls => " --transport tcp $(test -d \"$cluster\" || echo --tls)",
             Kind::Byzantine => " --consensus bft",
             Kind::Etcd => " --engine etcd --binary \"$ETCD\"",
             _ if self.transport == Transport::Tcp => " --transport tcp",
@@ -216,13 +307,15 @@ impl Step {
             ),
             Step::Heal(position) => {
                 let line = position + 1;
-                format!("kvctl heal \"$(kvctl chaos status -o name | sed -n {line}p)\"")
+                format!("kvctl heal \"$(faults | sed -n {line}p)\"")
             }
             Step::HealAll => "kvctl heal".to_owned(),
             Step::Act(action, node) => {
-                format!("kvctl node {} {node}", format!("{action:?}").to_lowercase())
+                format!("kvctl node {} {node}", word(action))
             }
             Step::AddMember => "kvctl member add".to_owned(),
+            Step::AddLearner => "kvctl member add --learner".to_owned(),
+            Step::Promote(node) => format!("kvctl member promote {node}"),
             Step::RemoveMember(node) => format!("kvctl member remove {node}"),
             Step::ReplaceMember(node) => format!("kvctl member add && kvctl member remove {node}"),
             Step::Transfer(node) => format!("kvctl leader transfer {node} --timeout 30s"),
@@ -246,6 +339,24 @@ impl Step {
             }
             // The second attempt removes what a process has written meanwhile.
             Step::DeleteCluster => "rm -rf \"$cluster\" || rm -rf \"$cluster\"".to_owned(),
+            // A node looks at its files twice a second, and shows no sign if it finds them intact.
+            Step::DisturbFiles(accident, nodes) => format!(
+                "(for n in {}; do cd \"$cluster/nodes/$n\" && {} || exit; done) && sleep 0.6",
+                list(nodes).replace(',', " "),
+                accident.command(setup.kind)
+            ),
+            Step::Use(feature) => feature.command(),
+        }
+    }
+
+    /// True if every node that runs must keep its process.
+    pub fn is_harmless(&self) -> bool {
+        match self {
+            Step::DeleteNodeFiles(file, _) => file.is_small(),
+            Step::DisturbFiles(accident, _) => *accident != Accident::CopySegments,
+            Step::Use(feature) => !matches!(feature, Feature::SwitchTls(_)),
+            Step::DeleteClusterFile(_) => true,
+            _ => false,
         }
     }
 
@@ -253,15 +364,7 @@ impl Step {
     pub fn deleted_files(&self, setup: &Setup) -> Vec<String> {
         match self {
             Step::DeleteNodeFiles(file, nodes) => {
-                let pattern = match (file, setup.kind) {
-                    (NodeFile::Directory, _) => "",
-                    (NodeFile::Log, Kind::Etcd) => "etcd/member/wal",
-                    (NodeFile::Log, _) => "log",
-                    (NodeFile::Segments, Kind::Etcd) => "etcd/member/wal/*.wal",
-                    (NodeFile::Segments, _) => "log/*.seg",
-                    (NodeFile::Sockets, _) => "*.sock",
-                    (NodeFile::Settings, _) => "node.toml",
-                };
+                let pattern = file.pattern(setup.kind);
                 nodes.iter().map(|node| format!("nodes/{node}/{pattern}")).collect()
             }
             Step::DeleteClusterFile(name) => vec![name.to_string()],
