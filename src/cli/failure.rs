@@ -52,6 +52,8 @@ pub enum Exit {
 pub struct Failure {
     pub exit: Exit,
     pub message: String,
+    /// Last lines of another program that has caused the failure.
+    pub log: String,
     /// Suggested next steps, one hint per line.
     pub hints: Vec<String>,
     /// True if standard output is closed: the command ends without a message.
@@ -68,6 +70,7 @@ impl Failure {
         Failure {
             exit,
             message: message.into(),
+            log: String::new(),
             hints: Vec::new(),
             quiet: false,
             supervisor_is_unresponsive: false,

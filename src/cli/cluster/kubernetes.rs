@@ -113,6 +113,6 @@ pub async fn stop(server: Option<ApiServer>) -> Result<(), Failure> {
 impl From<ServerError> for Failure {
     fn from(error: ServerError) -> Failure {
         let failure = Failure::new(Exit::Undecided, format!("{error}, so nothing was tested"));
-        error.log().lines().fold(failure, Failure::next)
+        Failure { log: error.log().to_owned(), ..failure }
     }
 }

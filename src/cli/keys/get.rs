@@ -109,6 +109,8 @@ async fn get_one(
     let (answer, node) = run_query(cluster, &query, consistency).await?;
     let (revision, stale) = (answer.revision, command.freshness.stale);
     if stale {
+        // An etcd answers with its member's ID, which is not the number of a supervised node.
+        let node = command.freshness.node.or(node);
         let served = node.map_or_else(String::new, |node| format!(" by node {node}"));
         output::note(format!("stale: served at revision {revision}{served}"));
     }

@@ -295,6 +295,7 @@ impl Failure {
         // The lines after the first may point at a column of each other.
         let (first, rest) = message.split_at(message.find('\n').unwrap_or(message.len()));
         anstream::eprintln!("{}{rest}", wrapped_for(io::stderr(), first, PARAGRAPH_INDENT));
+        self.log.lines().for_each(|line| note(format!("       | {line}")));
         self.hints.iter().for_each(hint);
     }
 }

@@ -83,7 +83,7 @@ impl Publication<'_> {
             facts.extend(self.evidence());
         }
         if let Some(EarlyEnd { failure, has_lost_server: true }) = self.early_end {
-            let log = failure.hints.join("\n");
+            let log = failure.log.trim_end().to_owned();
             facts.extend((!log.is_empty()).then_some(("server", log)));
         }
         for (label, group) in self.listed_groups() {

@@ -159,7 +159,7 @@ impl From<PreparationError> for Failure {
             PreparationError::Control(error) => error.into(),
             PreparationError::Command(_) | PreparationError::SetupNotRun(_) => failure,
             PreparationError::SetupFailed { last_lines, .. } => {
-                last_lines.into_iter().fold(failure, Failure::next)
+                Failure { log: last_lines.join("\n"), ..failure }
             }
         }
     }
