@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 use serde_json::Value;
 
 use super::caller::{CommandOutput, decode_output};
-use super::wait::wait_for;
+use super::wait::{COMMAND_TIMEOUT, wait_at_most, wait_for};
 
 pub struct Background {
     child: Child,
@@ -96,11 +96,15 @@ impl Background {
     /// The result omits the lines that [`Background::line`] has returned.
     #[track_caller]
     pub fn wait_for_exit(mut self) -> CommandOutput {
-        let status = wait_for(|| {
+        let status = wait_at_most(COMMAND_TIMEOUT, || {
             let status = self.child.try_wait().unwrap();
             status.ok_or_else(|| format!("the process does not exit: {}", self.output()))
         });
-        decode_output(Output { status, stdout: self.unread(), stderr: read(&self.err) })
+        decode_output(Output {
+            status: status.unwrap(),
+            stdout: self.unread(),
+            stderr: read(&self.err),
+        })
     }
 
     /// Sends Ctrl-C, and waits for the exit.

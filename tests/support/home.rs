@@ -24,14 +24,6 @@ impl Home {
         Home::within(TempDir::new().unwrap())
     }
 
-    /// Creates a home whose clusters have the product's short timeouts. Their leader may change at
-    /// any moment.
-    pub fn with_default_timings() -> Home {
-        let mut home = Home::new();
-        home.caller = home.without_variable("KVRAFT_DEFAULTS");
-        home
-    }
-
     /// Creates a home that a slow disk cannot affect, if the system has a place for that.
     pub fn in_memory() -> Home {
         Home::within(TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).unwrap())

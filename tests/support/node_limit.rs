@@ -41,11 +41,6 @@ pub fn reserve_a_core() {
     reserve(NODES_PER_CORE);
 }
 
-/// Waits until no other test runs a node, and keeps it so.
-pub fn reserve_all() {
-    reserve(limit());
-}
-
 fn lock_slots(count: usize) -> Vec<File> {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("node-slots");
     fs::create_dir_all(&directory).unwrap();

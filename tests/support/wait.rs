@@ -6,6 +6,9 @@ use std::time::{Duration, Instant};
 /// Limit of every wait. Only a test that fails anyway reaches it, so it suits a busy machine.
 pub const TIMEOUT: Duration = Duration::from_secs(100);
 
+/// Limit of one command. It exceeds the longest run of `kvctl verify` on a busy machine.
+pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
+
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
 const MAX_INTERVAL: Duration = Duration::from_millis(250);
 

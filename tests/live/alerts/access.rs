@@ -1,11 +1,13 @@
 //! Alerts about users and the audit log.
 
-use crate::support::TestCluster;
 use crate::support::prometheus::Prometheus;
+use crate::support::{TestCluster, node_limit};
 
 #[test]
 #[ignore = "needs Prometheus"]
 fn wrong_passwords_and_an_unwritable_audit_log_fire_alerts() {
+    // The alert needs more than one refusal per second.
+    node_limit::reserve_a_core();
     let cluster = TestCluster::local(1);
     let prometheus = Prometheus::attach(&cluster);
     let audit = cluster.node_directory(1).join("audit");

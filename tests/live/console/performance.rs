@@ -24,7 +24,7 @@ fn performance_counters(page: &mut Browser) -> impl Fn(&str) -> f64 + use<> {
 }
 
 #[test]
-#[ignore = "it measures, which wants a quiet machine"]
+#[ignore = "on request: see the top of this file"]
 fn measure_page_performance() {
     let cluster = TestCluster::local(5);
     let paint = "performance.getEntriesByName('first-contentful-paint')[0]?.startTime ?? null";

@@ -27,7 +27,7 @@ fn screenshot(page: &mut Browser, name: &str, theme: &str) {
 }
 
 #[test]
-#[ignore = "it writes files, for people to look at"]
+#[ignore = "on request: make pictures"]
 fn partition() {
     let cluster = TestCluster::builder(Kind::Local, 5).default_timings().start();
     // The partition should cost an election.
@@ -49,7 +49,7 @@ fn partition() {
 }
 
 #[test]
-#[ignore = "it writes files, for people to look at"]
+#[ignore = "on request: make pictures"]
 fn slow_motion() {
     let cluster = slow_cluster(5);
     let mut page = Browser::attach(&cluster);
@@ -65,7 +65,7 @@ fn slow_motion() {
 }
 
 #[test]
-#[ignore = "it writes files, for people to look at"]
+#[ignore = "on request: make pictures"]
 fn lesson() {
     let lessons = Lessons::start(&["figure-8"]);
     let mut page = lessons.open();

@@ -95,8 +95,8 @@ fn follow(page: &str, at_least: usize) -> Result<(), String> {
     let steps = steps(&fs::read_to_string(&page).unwrap());
     assert!(steps.len() >= at_least, "the page has {} commands", steps.len());
     // The commands have their default timings, which assume an otherwise idle machine.
-    node_limit::reserve_all();
-    let home = Home::with_default_timings();
+    node_limit::reserve(usize::MAX);
+    let home = Home::new();
     let mut shell = shell_in_clone(&home);
     let result = steps.iter().try_for_each(|step| run::run_step(&mut shell, step, normalize));
     result.or_else(|mismatch| run::report(&page, &[*mismatch]))

@@ -8,7 +8,7 @@ use crate::script::{ERROR_PREFIX, Script, Setup, Step};
 use crate::shell::Shell;
 use crate::support::prometheus::Prometheus;
 use crate::support::wait::{TIMEOUT, wait_at_most};
-use crate::support::{Caller, CommandOutput, Home, Kind, TestCluster, failure_logs};
+use crate::support::{Caller, CommandOutput, Home, Kind, TestCluster, failure_logs, programs};
 use crate::{ROOT, helpers};
 
 /// A step that has done something else than its script says.
@@ -59,6 +59,8 @@ fn run_steps(script: &Script, kind: Option<Kind>, home: &Home, caller: &Caller) 
     let caller = caller
         .in_directory(directory)
         .with_variable("ROOT", ROOT)
+        .with_variable("ETCD", programs::etcd())
+        .with_variable("NEWEST_ETCD", programs::newest_etcd())
         .with_variable("RUNNER", std::env::current_exe().unwrap());
     let mut shell = Shell::start(home, &caller);
     shell.send(helpers::FUNCTIONS);
@@ -119,7 +121,7 @@ fn expect_refusal(shell: &mut Shell, step: &Step, kind: Kind) -> Result<(), Box<
         Kind::Local => &["--consensus bft", "--engine etcd", "TLS"],
         Kind::Tls => &["--consensus bft", "--engine etcd", "uses TCP"],
         Kind::Byzantine => &["Byzantine"],
-        Kind::Standalone => &["on this machine", "for clusters on other machines"],
+        Kind::Standalone => &["on this machine", "on other machines", "`kvctl cluster up`"],
         Kind::Etcd => &["engine etcd", "an etcd"],
         Kind::ExternalEtcd => &["on this machine", "an etcd"],
     };

@@ -6,17 +6,14 @@ use std::path::PathBuf;
 use std::process::{Child, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
-use std::time::Duration;
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
 use crate::pattern::Variables;
 use crate::support::programs::in_own_session;
+use crate::support::wait::COMMAND_TIMEOUT;
 use crate::support::{Caller, CommandOutput, Home, suggestions};
-
-/// Longer than the longest run of `kvctl verify` on a busy machine.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub struct Shell {
     bash: Child,
