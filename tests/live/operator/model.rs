@@ -262,6 +262,10 @@ impl Model {
             Step::Snapshot(node) => {
                 require(running.contains(node) && self.setup.kind != Kind::Byzantine)?;
                 require(self.setup.kind != Kind::Etcd || self.is_healthy())?;
+                // etcd does not defragment a learner.
+                if self.setup.kind == Kind::Etcd && !self.learners.is_empty() {
+                    return Some(Outcome::Refused);
+                }
             }
             Step::Down => {
                 self.phase = Phase::Down;
