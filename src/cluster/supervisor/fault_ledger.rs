@@ -99,10 +99,19 @@ impl ChaosState {
         Fault::table(self.version, &self.faults, id)
     }
 
-    /// True if `id` is being slowed down. Such a node is not paused, even if its process is
-    /// suspended at the moment.
+    /// True if an active fault slows `id` down.
     pub fn is_slowed(&self, id: NodeId) -> bool {
         self.has(id, |effects| effects.cpu_share.is_some())
+    }
+
+    /// True if `id` is not paused even while its process is suspended. A guard that slows it down
+    /// may outlast its fault, and the node is resumed when that guard ends.
+    pub fn may_be_throttled(&self, id: NodeId) -> bool {
+        let is_for_pause = |guard: &GuardRecord| {
+            self.faults.iter().any(|it| it.id == guard.fault && it.effects_on(id).pauses)
+        };
+        let mut guards = self.guards.iter().filter(|guard| guard.node == id);
+        self.is_slowed(id) || !self.has(id, pauses) && guards.any(|guard| !is_for_pause(guard))
     }
 
     /// Returns the smallest limit that the active faults demand.

@@ -193,7 +193,7 @@ impl Launcher {
 
     /// Adopts a process of node `id` that was found running.
     pub fn adopt(self: &Rc<Self>, id: NodeId, process: Process) {
-        let paused = process.is_paused() && !self.cluster.state().chaos.is_slowed(id);
+        let paused = process.is_paused() && !self.cluster.state().chaos.may_be_throttled(id);
         let stderr_offset =
             fs::metadata(self.cluster.directory.node(id).stderr()).map_or(0, |it| it.len());
         self.watch_process(id, Rc::new(process), true, stderr_offset);

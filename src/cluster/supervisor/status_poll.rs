@@ -103,7 +103,7 @@ impl Poller {
                     Err(error) => {
                         tracing::debug!(target: LOG_TARGET, node = %id, %error, "no status");
                         let paused =
-                            process.is_paused() && !self.cluster.state().chaos.is_slowed(id);
+                            process.is_paused() && !self.cluster.state().chaos.may_be_throttled(id);
                         self.handle_poll_failure(id, paused);
                     }
                 }
