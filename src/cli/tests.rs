@@ -113,7 +113,7 @@ fn nodes_are_named_by_ids_and_roles() {
 fn invalid_arguments_are_refused_with_a_reason() {
     for (line, says) in [
         ("kvctl node kill 0", "nodes are numbered from 1"),
-        ("kvctl node kill boss", "write its number, or leader, followers"),
+        ("kvctl node kill boss", "write its number, or leader, follower, followers"),
         ("kvctl cluster up -n 0", "0 is not in"),
         ("kvctl cluster up -n 99", "99 is not in"),
         ("kvctl cluster up --transport pigeon", "pigeon"),

@@ -19,7 +19,7 @@ const REQUIRED: [(Sweep, &str); 5] = [
         "IssueCertificate RevokeCertificate RotateCertificates ReplaceAuthority tls AddUsers \
          AddLearner DisturbClient Verify DoctorAtEndpoints",
     ),
-    (BYZANTINE, "Fork SwitchTls DisturbClient Key Verify Doctor DoctorAtEndpoints"),
+    (BYZANTINE, "Fork SwitchTls DisturbClient Key Verify Doctor"),
     (ETCD, "AddUsers Promote DisturbClient Touch VerifyWithLearner Doctor DoctorAtEndpoints"),
 ];
 

@@ -167,6 +167,8 @@ impl Feature {
             }
             Feature::Verify | Feature::Doctor | Feature::DoctorAtEndpoints => {
                 require(is_healthy && model.faults.is_empty() && !state.has_client_fault)?;
+                // Byzantine nodes give their status only to their supervisor.
+                require(self != Feature::DoctorAtEndpoints || model.setup.kind != Kind::Byzantine)?;
             }
         }
         Some(Outcome::Done)

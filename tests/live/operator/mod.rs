@@ -51,10 +51,10 @@ const BYZANTINE: Sweep = Sweep {
     name: "byzantine",
     kind: Kind::Byzantine,
     transport: Transport::Unix,
-    seeds: &[133, 24, 73],
+    seeds: &[133, 24, 73, 1],
 };
 const ETCD: Sweep =
-    Sweep { name: "etcd", kind: Kind::Etcd, transport: Transport::Tcp, seeds: &[45, 37, 56] };
+    Sweep { name: "etcd", kind: Kind::Etcd, transport: Transport::Tcp, seeds: &[45, 37, 56, 1] };
 
 #[test]
 fn unix() {
