@@ -33,7 +33,9 @@ pub fn etcdctl(endpoints: &str) -> Command {
 pub fn search_path(first: &Path) -> OsString {
     let programs = [KVCTL.to_owned(), tool("etcdctl")].map(PathBuf::from);
     let own = programs.iter().filter(|it| it.is_absolute()).filter_map(|it| it.parent());
-    let own = [first].into_iter().chain(own).map(Path::to_owned);
+    // `PATH` cannot hold a directory with a colon, which tests of quoting use.
+    let first = Some(first).filter(|path| !path.to_string_lossy().contains(':'));
+    let own = first.into_iter().chain(own).map(Path::to_owned);
     env::join_paths(own.chain(env::split_paths(&env::var_os("PATH").unwrap()))).unwrap()
 }
 
