@@ -123,9 +123,12 @@ impl Caller {
         command
     }
 
-    /// Runs code in bash.
+    /// Runs code in bash, by default in the home: advice may write files.
     pub fn shell(&self, code: &str) -> CommandOutput {
         let mut bash = self.prepare(Command::new("bash"));
+        if self.directory.is_none() {
+            bash.current_dir(&self.variables["KVRAFT_HOME"]);
+        }
         decode_output(bash.args(["-c", code]).output().unwrap())
     }
 
