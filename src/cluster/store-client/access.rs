@@ -7,7 +7,7 @@ use kvraft_net::login::Login;
 use kvraft_net::tls::Credentials;
 use kvraft_types::ClusterId;
 
-/// What a client presents to a cluster, and expects of it.
+/// A client's credentials, and its expectations of the cluster.
 #[derive(Clone, Default)]
 pub struct Access {
     /// The only cluster whose answers count, if it is known.

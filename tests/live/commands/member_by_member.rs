@@ -1,4 +1,4 @@
-//! Where the commands that go member by member stop.
+//! Conditions that stop a command that goes member by member.
 
 use serde_json::Value;
 

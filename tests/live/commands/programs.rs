@@ -1,4 +1,4 @@
-//! How kvctl finds and starts Prometheus and Grafana: on PATH, and behind links and scripts.
+//! kvctl finds and starts Prometheus and Grafana: on PATH, and behind links and scripts.
 
 use std::fs;
 use std::net::TcpListener;

@@ -165,7 +165,7 @@ impl NodeFile {
     }
 }
 
-/// What a tool for backups or synchronization may do in a node's directory.
+/// Change that a tool for backups or synchronization may make in a node's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Accident {
     Touch,

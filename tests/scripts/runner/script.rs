@@ -16,7 +16,7 @@ pub struct Script {
     pub steps: Vec<Step>,
 }
 
-/// What the lines before the first command ask for.
+/// Settings from the lines before the first command.
 #[derive(Clone, Default)]
 pub struct Setup {
     /// `None` stands for a home without a cluster.

@@ -2,7 +2,7 @@
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// What `kvctl cluster up` starts: a supervisor, and Raft over Unix sockets.
+    /// The default of `kvctl cluster up`: a supervisor, and Raft over Unix sockets.
     Local,
     /// A local cluster with TCP, TLS and client certificates on every port.
     Tls,

@@ -1,4 +1,4 @@
-//! What the relay keeps about Kubernetes' API server from one request to the next.
+//! State of Kubernetes' API server that the relay keeps between requests.
 
 mod access;
 mod history;
