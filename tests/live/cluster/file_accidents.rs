@@ -9,7 +9,7 @@ use crate::support::{Background, Home, Kind, TestCluster, wait_until};
 
 /// Runs `script` in the home. Each of its commands must succeed.
 pub(super) fn shell(home: &Home, script: &str) {
-    let ended = home.in_directory(home.path()).shell(&format!("set -e; {script}"));
+    let ended = home.shell(&format!("set -e; {script}"));
     assert_eq!(ended.code, 0, "{script}: {}", ended.err);
 }
 

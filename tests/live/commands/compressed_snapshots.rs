@@ -25,7 +25,7 @@ fn home_with_snapshots() -> Home {
 /// Runs a script in the home's directory, and checks its exit code.
 #[track_caller]
 fn exits_with(home: &Home, code: i32, script: &str) -> CommandOutput {
-    let ended = home.in_directory(home.path()).shell(&format!("set -e; {script}"));
+    let ended = home.shell(&format!("set -e; {script}"));
     assert_eq!(ended.code, code, "{script}: {}", ended.err);
     ended
 }
