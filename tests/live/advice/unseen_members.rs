@@ -68,7 +68,8 @@ fn an_etcd_behind_a_tunnel_has_its_quorum_until_it_loses_it() {
 
     cluster.host(2).start();
     cluster.host(3).start();
-    finding(&cluster, "cluster", "ok");
+    let everyone = format!("--endpoints {}", cluster.endpoints().join(","));
+    finding(&cluster.with_options(&everyone), "cluster", "ok");
 }
 
 #[test]
