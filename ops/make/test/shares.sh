@@ -12,7 +12,7 @@ share_targets=(
 
 # The hash of a Rust test's name selects one of these digits, so a new test moves no other. A share
 # with slow targets has fewer digits.
-share_of_hash=1111222233455555
+share_of_hash=1111222214355555
 
 # current_share: SHARE, or a number that follows from the committed files. It is the same in a
 # shallow clone, and after commits have been squashed.
