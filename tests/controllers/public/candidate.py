@@ -24,6 +24,7 @@ async def main() -> None:
     api = await config.new_client_from_config(os.environ["KUBECONFIG"])
     lock = LeaseLock("leader", "default", NAME, api)
     times = {"lease_duration": 3, "renew_deadline": 1.5, "retry_period": 1}
+    Path(os.environ["KVRAFT_HOME"], f"{NAME}.started").touch()
     while True:
         await LeaderElection(Config(lock, onstarted_leading=lead, **times)).run()
 
