@@ -12,10 +12,10 @@ use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use kvraft_config::{ClusterConfig, applied};
-use kvraft_control::{Action, SupervisorClient};
+use kvraft_control::{Action, ControlError, SupervisorClient};
 use kvraft_handle::HandleError;
 use kvraft_net::tls::cluster_mode;
-use kvraft_supervisor::rolling_restart::{self, Rank, RestartOptions};
+use kvraft_supervisor::rolling_restart::{self, Rank, RestartError, RestartOptions};
 use kvraft_types::NodeId;
 
 /// Time limit for a node of `kvctl node restart` to become ready again.
@@ -178,6 +178,14 @@ impl Procedure for Restarts<'_> {
 
     async fn step(&mut self, &Node(node): &Node) -> Result<(), Failure> {
         self.restart(node).await.map_err(|error| {
+            // A safety check has refused, so nothing is wrong with the node.
+            if let HandleError::Control(ControlError::Refused(refusal))
+            | HandleError::Restart(RestartError::Control(ControlError::Refused(refusal))) =
+                &error
+                && refusal.guarded
+            {
+                return error.into();
+            }
             let kvctl = self.global.kvctl();
             Failure::from(error)
                 .suggest("check the nodes", kvctl.command("cluster status"))

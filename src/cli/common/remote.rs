@@ -17,9 +17,12 @@ use crate::testing::chaos::Chaos;
 use crate::{Command, Global, dispatch};
 use kvraft_advice::Command as ShellCommand;
 use kvraft_config::{CLIENT_PORT, Endpoint, HostPort};
-use kvraft_handle::ClusterHandle;
+use kvraft_handle::{ClusterHandle, HandleError};
 use kvraft_net::tls::Credentials;
 use kvraft_supervisor::remote::Attachment;
+
+/// Time limit for finding out whether the endpoints belong to an etcd, which only advice needs.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
 
 const HEADING: &str = "Global options";
 
@@ -211,6 +214,9 @@ pub async fn run(global: &Global, command: Command) -> CommandResult {
     // A command line that is valid for a local cluster is no usage error.
     let exit = if remote.is_explicit() { Exit::Usage } else { Exit::Failed };
     let refuse = |failure| Failure { exit, ..failure };
+    if usage != Use::Client {
+        refuse_for_etcd(global, &command).await.map_err(refuse)?;
+    }
     let timeout = match usage {
         Use::Client => return dispatch(global, command).await,
         Use::Refused => return Err(refuse(refusal::of_local_command(global, &command))),
@@ -238,6 +244,19 @@ pub async fn run(global: &Global, command: Command) -> CommandResult {
                 .suggest("the change may still happen", global.command("member list")),
             false => interrupted(),
         }),
+    }
+}
+
+/// Refuses the commands whose advice for kvraft's hosts would be wrong for an etcd.
+async fn refuse_for_etcd(global: &Global, command: &Command) -> Result<(), Failure> {
+    let what = match command {
+        Command::Audit(_) => "`kvctl audit`",
+        Command::Cluster(Cluster::Tls(_)) => "`kvctl cluster tls`",
+        _ => return Ok(()),
+    };
+    match tokio::time::timeout(IDENTIFY_TIMEOUT, global.cluster().endpoint_to_confirm()).await {
+        Ok(Some(_)) => Err(HandleError::NeedsKvraft { what: what.to_owned() }.into()),
+        _ => Ok(()),
     }
 }
 

@@ -143,9 +143,19 @@ pub async fn to_store(
             }
             with_timeout(&client, timeout).with_login(route.access.login.clone()).into()
         }
+        Err(_) if is_etcd_at_native_endpoints(cluster).await => {
+            return Err(HandleError::needs_kvraft("an endpoint with `tcp:`"));
+        }
         Err(error) => return Err(route.diagnose(error).await),
     };
     Ok(Connection { client, route })
+}
+
+/// An etcd never answers the native protocol, which would look like a node that hangs.
+async fn is_etcd_at_native_endpoints(cluster: &ClusterHandle) -> bool {
+    let identify = tokio::time::timeout(DOWN_CONNECT_TIMEOUT, etcd_api::endpoint_of_etcd(cluster));
+    cluster.selection.endpoints.iter().all(|it| matches!(it, Endpoint::Native(_)))
+        && matches!(identify.await, Ok(Some(_)))
 }
 
 /// Keeps only the endpoint of `node` among explicitly given endpoints.

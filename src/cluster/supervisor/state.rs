@@ -256,10 +256,13 @@ impl StateFile {
         }
         let founders = self.nodes.values().filter(|node| node.founder).count();
         if founders != config.nodes as usize {
+            let remedy = match config.consensus.capabilities().membership_changes {
+                true => "`kvctl member add` and `kvctl member remove` do",
+                false => "this kind of cluster keeps its members",
+            };
             return Err(format!(
                 "`nodes` is {}, but the cluster was created with {founders}: its size is in its \
-                 log, and editing this file does not change it (`kvctl member add` and `kvctl \
-                 member remove` do)",
+                 log, and editing this file does not change it ({remedy})",
                 config.nodes,
             ));
         }

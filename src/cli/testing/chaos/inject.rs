@@ -84,7 +84,10 @@ async fn inject_into_clients(
 ) -> Result<(), Failure> {
     let known = named_clients::status(supervisor).await?.clients;
     check_known(injection.clients.iter().map(|spec| &spec.client), &known).map_err(|why| {
-        let mut failure = Failure::usage(why);
+        let mut failure = match global.cluster().hosts() {
+            Some(_) => Failure::usage("only a cluster on this machine has named clients"),
+            None => Failure::usage(why),
+        };
         let roles =
             "select a node by number, or as leader, follower, followers, majority, minority or all";
         failure.hints.extend((!injection.partition.is_empty()).then(|| roles.to_owned()));

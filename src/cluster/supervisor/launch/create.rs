@@ -88,10 +88,13 @@ fn check_requested(
         Err(LaunchError::Differs { name, what, existing, asked, advice })
     };
     if let Some(nodes) = requested.nodes.filter(|nodes| *nodes != existing.nodes) {
-        let how = format!(
-            "omit -n to use it as it is, change its nodes with `kvctl member add --name {name}` \
-             and `kvctl member remove ID --name {name}`"
-        );
+        let mut how = "omit -n to use it as it is".to_owned();
+        if existing.consensus.capabilities().membership_changes {
+            how += &format!(
+                ", change its nodes with `kvctl member add --name {name}` and `kvctl member \
+                 remove ID --name {name}`"
+            );
+        }
         return differs("-n", existing.nodes.to_string(), nodes.to_string(), how);
     }
     if let Some(consensus) = requested.consensus.filter(|it| *it != existing.consensus) {
