@@ -16,14 +16,20 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr as UnixAddress, UnixDatagram};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::net::TcpSocket;
 
 /// Number of chosen ports that a process keeps reserved. It exceeds that of the largest cluster.
 const MAX_CHOSEN: usize = 160;
+/// Ports above the range from which Linux assigns ports by default.
+const LASTING_PORTS: RangeInclusive<u16> = 61_000..=65_535;
+/// Time after which the search for a lasting port begins one port later.
+const ROTATION_STEP: Duration = Duration::from_millis(125);
 
 /// Ports that this process has chosen last. They belong to the process, because `kvctl` chooses
 /// ports for a supervisor that it starts much later.
@@ -42,7 +48,29 @@ fn bind(address: SocketAddr) -> io::Result<TcpSocket> {
 
 /// Returns a free port on 127.0.0.1, which stays reserved for the time being.
 pub fn choose_port() -> io::Result<SocketAddr> {
-    let socket = bind((Ipv4Addr::LOCALHOST, 0).into())?;
+    keep(bind((Ipv4Addr::LOCALHOST, 0).into())?)
+}
+
+/// Same as [`choose_port`], for an address that can never change, such as a peer's.
+///
+/// Nothing reserves the ports of a cluster that is down. So this port is one that the system never
+/// assigns. The search begins at a port that advances with the clock: all processes then take the
+/// ports in turn, without shared state, and return to a port only after nine minutes.
+pub fn choose_lasting_port() -> io::Result<SocketAddr> {
+    let steps = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() / ROTATION_STEP.as_millis();
+    let count = LASTING_PORTS.len();
+    for port in LASTING_PORTS.cycle().skip((steps % count as u128) as usize).take(count) {
+        let socket = TcpSocket::new_v4()?;
+        // Without SO_REUSEADDR, this also fails for a port that is only reserved.
+        if socket.bind((Ipv4Addr::LOCALHOST, port).into()).is_ok() {
+            socket.set_reuseaddr(true)?;
+            return keep(socket);
+        }
+    }
+    choose_port()
+}
+
+fn keep(socket: TcpSocket) -> io::Result<SocketAddr> {
     let address = socket.local_addr()?;
     let mut chosen = chosen();
     if chosen.len() == MAX_CHOSEN {
@@ -100,6 +128,14 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
 
     use super::*;
+
+    #[test]
+    fn lasting_ports_are_distinct_and_serve_their_nodes() {
+        let addresses = Vec::from_iter((0..20).map(|_| choose_lasting_port().unwrap()));
+        assert!(addresses.iter().all(|it| LASTING_PORTS.contains(&it.port())));
+        let nodes: io::Result<Vec<_>> = addresses.iter().map(TcpListener::bind).collect();
+        nodes.unwrap();
+    }
 
     #[test]
     fn a_claimed_port_serves_its_node_and_no_other_cluster() {

@@ -122,13 +122,12 @@ impl NodeRecord {
         founder: bool,
         ports: &mut PortAllocator,
     ) -> Result<NodeRecord, StateError> {
-        let mut address = |what: &str| -> Result<Address, StateError> {
-            Ok(match transport {
-                Transport::Unix => Address::Unix(node_directory.socket(what)),
-                Transport::Tcp => Address::Tcp(ports.next()?),
-            })
+        let [peer, client] = match transport {
+            Transport::Unix => {
+                ["peer", "client"].map(|it| Address::Unix(node_directory.socket(it)))
+            }
+            Transport::Tcp => [ports.next_for_peers()?, ports.next()?].map(Address::Tcp),
         };
-        let (peer, client) = (address("peer")?, address("client")?);
         Ok(NodeRecord {
             founder,
             standing: if founder { MembershipIntent::Member } else { MembershipIntent::Joining },

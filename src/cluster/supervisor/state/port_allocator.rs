@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use super::{StateError, StateFile};
 use kvraft_config::Address;
-use kvraft_process::port_reservation::choose_port;
+use kvraft_process::port_reservation::{choose_lasting_port, choose_port};
 
 /// Port that has replaced one that another process took.
 #[derive(Debug)]
@@ -50,9 +50,17 @@ impl PortAllocator {
         self.allocate().map_err(StateError::NoPort)
     }
 
+    pub(super) fn next_for_peers(&mut self) -> Result<SocketAddr, StateError> {
+        self.choose_with(choose_lasting_port).map_err(StateError::NoPort)
+    }
+
     pub(crate) fn allocate(&mut self) -> io::Result<SocketAddr> {
+        self.choose_with(choose_port)
+    }
+
+    fn choose_with(&self, choose: fn() -> io::Result<SocketAddr>) -> io::Result<SocketAddr> {
         loop {
-            let address = choose_port()?;
+            let address = choose()?;
             if !self.excluded.contains(&address) {
                 return Ok(address);
             }
