@@ -47,6 +47,10 @@ impl SkewedClock {
         if self.rate * NEVER.as_secs_f64() < left.as_secs_f64() {
             return self.world + NEVER;
         }
+        // A stopped clock already shows this time.
+        if self.rate == 0.0 {
+            return self.world;
+        }
         // The additional nanosecond prevents rounding from making a deadline come too early again
         // and again.
         self.world + left.div_f64(self.rate) + Duration::from_nanos(1)
@@ -117,6 +121,7 @@ mod tests {
         clock.set_rate(Instant::from_millis(5), 0.0);
         assert_eq!(clock.local(Instant::from_millis(5000)), Instant::from_millis(5));
         assert!(clock.world(Instant::from_millis(6)) >= Instant(NEVER));
+        assert_eq!(clock.world(Instant::from_millis(4)), Instant::from_millis(5));
         clock.set_rate(Instant::from_millis(5000), 1.0);
         assert_eq!(clock.world(Instant::from_millis(6)), Instant::from_millis(5001));
     }
