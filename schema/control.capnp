@@ -17,7 +17,8 @@ interface Node {
                                   # to 0: pick the most up-to-date member
   changeMembership @3 (changes :List(Change), timeoutMillis :UInt32) -> (outcome :Outcome);
                                   # applies all changes atomically, or none
-  takeSnapshot     @4 (timeoutMillis :UInt32) -> (outcome :Outcome);
+  takeSnapshot     @4 (timeoutMillis :UInt32, discardLog :Bool) -> (outcome :Outcome);
+                                  # discardLog: keep no covered entries for followers that lag
   openSnapshot     @5 () -> (snapshot :Snapshot, refused :Text);
                                   # opens the latest snapshot; refused if there is none
 

@@ -153,8 +153,8 @@ fn describe_request(history: &History, operation: &Operation, names: bool) -> St
         operation.lease.map_or_else(String::new, |lease| format!(" with {}", history.keys[lease]));
     match &operation.call {
         Call::Read => of("read"),
-        Call::Write(value) => format!("wrote {}{to}{attached}", text(value)),
-        Call::Append(more) => format!("appended {}{to}{attached}", text(more)),
+        Call::Write(value) => format!("wrote {}{to}{attached}", quote(value)),
+        Call::Append(more) => format!("appended {}{to}{attached}", quote(more)),
         Call::Delete => format!("deleted {}", if names { &key } else { "the key" }),
         Call::Cas { old, new } => {
             let verb = if operation.outcome.is_ok() { "changed" } else { "tried to change" };
@@ -169,8 +169,8 @@ fn describe_request(history: &History, operation: &Operation, names: bool) -> St
                         format!("check {key} for {}", format_value(expected))
                     }
                     TxnAction::Read => format!("read {key}"),
-                    TxnAction::Write(value) => format!("write {} to {key}", text(value)),
-                    TxnAction::Append(more) => format!("append {} to {key}", text(more)),
+                    TxnAction::Write(value) => format!("write {} to {key}", quote(value)),
+                    TxnAction::Append(more) => format!("append {} to {key}", quote(more)),
                     TxnAction::Delete => format!("delete {key}"),
                 }
             };
@@ -179,8 +179,8 @@ fn describe_request(history: &History, operation: &Operation, names: bool) -> St
         Call::Grant(ttl) => format!("requested {key} with a TTL of {ttl:?}"),
         Call::KeepAlive => format!("asked to keep {key} alive"),
         Call::Revoke => format!("asked to revoke {key}"),
-        Call::Acquire(holder) => format!("requested lock {key} for {}{attached}", text(holder)),
-        Call::Release(holder) => format!("asked to release lock {key} of {}", text(holder)),
+        Call::Acquire(holder) => format!("requested lock {key} for {}{attached}", quote(holder)),
+        Call::Release(holder) => format!("asked to release lock {key} of {}", quote(holder)),
         Call::Watch { from } => format!("began a {key} from revision {from}"),
     }
 }
@@ -227,17 +227,17 @@ fn end_of_lease(history: &History, expiry: &Expiry) -> String {
 pub(crate) fn describe_position(position: HistoryPosition) -> String {
     let line = position.line;
     match position.time {
-        // Readers compare these times, so they have three to nine decimals, without trailing zeros.
-        Some(time) => {
-            let seconds = format!("{}.{:09}", time / 1_000_000_000, time % 1_000_000_000);
-            let keep = seconds.trim_end_matches('0').len().max(seconds.len() - 6);
-            format!("at {} s (line {line})", &seconds[..keep])
-        }
+        Some(time) => format!("at {} (line {line})", format_time(time)),
         None => format!("on line {line}"),
     }
 }
 
-fn text(value: &Bytes) -> String {
+/// Milliseconds are enough, because the numbers of the lines give the exact order.
+pub(crate) fn format_time(nanos: u64) -> String {
+    format!("{}.{:03} s", nanos / 1_000_000_000, nanos / 1_000_000 % 1_000)
+}
+
+pub(crate) fn quote(value: &[u8]) -> String {
     let text = String::from_utf8_lossy(value);
     let count = text.chars().count();
     if count <= MAX_SHOWN {
@@ -251,7 +251,7 @@ fn text(value: &Bytes) -> String {
 
 /// Formats a value for readers.
 pub fn format_value(value: &Option<Bytes>) -> String {
-    value.as_ref().map_or_else(|| "nothing".to_owned(), text)
+    value.as_ref().map_or_else(|| "nothing".to_owned(), |it| quote(it))
 }
 
 /// Returns the reason why the operations on one key contradict each other.

@@ -16,7 +16,8 @@
 //! 4. [`judge`]: the verdict on all keys.
 //! 5. [`shrink`]: the smallest contradictory part of a history. [`explanation`]: the explanation of
 //!    that part for readers.
-//! 6. [`kubernetes`]: the rules for revisions, ranges and watch streams, which need no search.
+//! 6. `store`: the model for whole responses with revisions, which needs no search. Its public
+//!    entry is [`kubernetes::Log`].
 //!
 //! [`generate`] creates correct histories, to test the checker.
 
@@ -32,6 +33,8 @@ pub mod multi_key;
 mod property;
 pub mod register;
 pub mod shrink;
+#[doc(hidden)]
+pub mod store;
 pub mod values;
 mod verdict;
 

@@ -24,7 +24,7 @@ pub enum HistoryVerdict {
 
 impl History {
     /// Parses a history in one of the [supported formats](crate::history), one event per line.
-    /// It omits the process `kubernetes`: see [`Reader::finish_with_log`].
+    /// It omits whole requests and responses: see [`Reader::finish_with_log`].
     pub fn parse(text: &str) -> Result<History, BadLine> {
         let mut reader = Reader::default();
         for line in text.trim_start_matches('\u{feff}').lines() {

@@ -198,7 +198,7 @@ async fn log_in(target: &EndpointChannel, login: &Login, left: Duration) -> Resu
             if Reason::of_text(status.message()) == Some(Reason::Auth(AuthError::NotEnabled)) =>
         {
             // etcd 3.4 refuses any token now, so it is sent only where a certificate may exist.
-            Ok(if target.has_tls { PLACEHOLDER_TOKEN } else { Bytes::new() })
+            Ok(if target.tls.is_some() { PLACEHOLDER_TOKEN } else { Bytes::new() })
         }
         Err(status) => Err(status),
     }

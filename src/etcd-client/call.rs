@@ -23,6 +23,7 @@ use tonic_prost::ProstCodec;
 use super::Client;
 use super::error::{self, AttemptFailure, Error, INVALID_TOKEN, Kind, needs_login};
 use super::pool::EndpointChannel;
+use super::tap::TappedCall;
 use kvraft_net::login::forget_token_for_server;
 use kvraft_protocol::etcd::CLUSTER_METADATA;
 
@@ -101,6 +102,7 @@ impl Client {
                     }
                 }
             };
+            let tapped = TappedCall::begin(self, &target, method.path, &message);
             let sent = unary(
                 &target,
                 method,
@@ -114,6 +116,7 @@ impl Client {
             };
             let status = match tried {
                 Ok(Ok(answer)) => {
+                    tapped.response(&answer);
                     target.record_answer();
                     return Ok(answer);
                 }
@@ -125,6 +128,7 @@ impl Client {
                     Status::deadline_exceeded("the server did not answer in time")
                 }
             };
+            tapped.failure(&status);
             if let Some(login) = self.login.as_ref().filter(|_| needs_login(status.message())) {
                 // Members of 3.4 and 3.5 refuse each other's tokens. A call uses the newest token
                 // until its member has issued one, so it can be refused several times in a row.

@@ -26,6 +26,8 @@ use tonic::{Status, Streaming};
 use super::call::{Method, RetryState};
 use super::error::{self, AttemptFailure, Kind};
 use super::lease::{GrantedLease, seconds_of};
+use super::pool::EndpointChannel;
+use super::tap::TappedCall;
 use super::{Client, Error, pb};
 use kvraft_types::LeaseId;
 
@@ -174,7 +176,10 @@ async fn renew(
             renewals.requests.try_send(request).map_err(|error| error.to_string())?;
             renewals
         }
-        None => open(client, request).await.map_err(|status| error::describe(&status))?,
+        None => {
+            let target = client.responsive_endpoint().await;
+            open(client, &target, request).await.map_err(|status| error::describe(&status))?
+        }
     };
     match renewals.answers.message().await {
         Ok(Some(answer)) => {
@@ -186,11 +191,14 @@ async fn renew(
     }
 }
 
-async fn open(client: &Client, first: pb::LeaseKeepAliveRequest) -> Result<RenewalStream, Status> {
+async fn open(
+    client: &Client,
+    target: &EndpointChannel,
+    first: pb::LeaseKeepAliveRequest,
+) -> Result<RenewalStream, Status> {
     let (mut requests, outgoing) = mpsc::channel(1);
     requests.try_send(first).map_err(|error| Status::internal(error.to_string()))?;
-    let target = client.responsive_endpoint().await;
-    let answers = client.stream(&target, KEEP_ALIVE, outgoing).await?;
+    let answers = client.stream(target, KEEP_ALIVE, outgoing).await?;
     Ok(RenewalStream { requests, answers })
 }
 
@@ -200,14 +208,20 @@ impl Client {
         let mut retries = RetryState::new(self.options.timeout);
         loop {
             let target = self.responsive_endpoint().await;
+            let request = pb::LeaseKeepAliveRequest { id: id.0 as i64 };
+            let tapped = TappedCall::begin(self, &target, KEEP_ALIVE.path, &request);
             let renewed = async {
-                let mut open = open(self, pb::LeaseKeepAliveRequest { id: id.0 as i64 }).await?;
+                let mut open = open(self, &target, request).await?;
                 let answer = timeout_at(Instant::now() + RENEWAL_TIMEOUT, open.answers.message());
                 let late = |_| Status::deadline_exceeded("the server did not answer in time");
                 let answer = answer.await.map_err(late)??;
                 answer.ok_or_else(|| Status::unavailable("the server ended the stream"))
             };
-            match renewed.await {
+            match renewed
+                .await
+                .inspect(|it| tapped.response(it))
+                .inspect_err(|it| tapped.failure(it))
+            {
                 Ok(answer) if answer.ttl <= 0 => return Ok(None),
                 Ok(answer) => return Ok(Some(seconds_of(answer.ttl))),
                 Err(status) if error::classify(&status) == AttemptFailure::Refused => {

@@ -122,6 +122,22 @@ pub const FUTURE_WATCH: KnownBug = KnownBug {
     fixed_in: &[v3(4, 38), v3(5, 22), v3(6, 2)],
 };
 
+pub const STARVED_WATCH: KnownBug = KnownBug {
+    name: "starved-watch",
+    issue: Some(17529),
+    summary: "A slow watch can lose events at a compaction without an error.",
+    since: &[OLDEST],
+    fixed_in: &[v3(4, 31), v3(5, 13)],
+};
+
+pub const EXPIRED_LOCK: KnownBug = KnownBug {
+    name: "expired-lock",
+    issue: Some(11456),
+    summary: "A client receives a lock although its lease expired while it waited.",
+    since: &[OLDEST],
+    fixed_in: &[v3(5, 0)],
+};
+
 const CRASH_IN_DEFRAG: KnownBug = KnownBug {
     name: "crash-in-defrag",
     issue: Some(14685),
@@ -138,7 +154,7 @@ const SNAPSHOT_IN_DEFRAG: KnownBug = KnownBug {
     fixed_in: &[v3(4, 38), v3(5, 23), v3(6, 5)],
 };
 
-pub const ALL: [&KnownBug; 24] = [
+pub const ALL: [&KnownBug; 25] = [
     &FAILED_TRANSACTION,
     &STALLED_LESSOR,
     &PAUSED_LESSOR,
@@ -146,6 +162,8 @@ pub const ALL: [&KnownBug; 24] = [
     &COMPACTED_DELETE,
     &EARLY_PROGRESS,
     &FUTURE_WATCH,
+    &STARVED_WATCH,
+    &EXPIRED_LOCK,
     &KnownBug {
         name: "crash-under-load",
         issue: Some(13766),
@@ -169,13 +187,6 @@ pub const ALL: [&KnownBug; 24] = [
     },
     &CRASH_IN_DEFRAG,
     &SNAPSHOT_IN_DEFRAG,
-    &KnownBug {
-        name: "starved-watch",
-        issue: Some(17529),
-        summary: "A slow watch can lose events at a compaction without an error.",
-        since: &[OLDEST],
-        fixed_in: &[v3(4, 31), v3(5, 13)],
-    },
     &KnownBug {
         name: "crash-in-compaction",
         issue: Some(17780),

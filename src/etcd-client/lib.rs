@@ -47,6 +47,8 @@ mod raw_watch;
 mod reason;
 pub mod scrape;
 pub mod survey;
+#[doc(hidden)]
+pub mod tap;
 mod watch;
 
 use std::rc::Rc;
@@ -104,6 +106,7 @@ pub struct Client {
     pool: Rc<Pool>,
     options: Options,
     login: Option<Login>,
+    tap: Option<Rc<dyn tap::Tap>>,
 }
 
 impl Client {
@@ -145,7 +148,7 @@ impl Client {
         match channels.len() {
             0 => Err("no endpoints were specified".to_owned()),
             1..=MAX_ENDPOINTS => {
-                Ok(Client { pool: Rc::new(Pool::new(channels)), options, login: None })
+                Ok(Client { pool: Rc::new(Pool::new(channels)), options, login: None, tap: None })
             }
             many => Err(format!("too many endpoints ({many}); the limit is {MAX_ENDPOINTS}")),
         }

@@ -40,7 +40,7 @@ pub(super) struct EndpointChannel {
     pub(super) name: String,
     /// Connects when it is first used, and again after the connection is lost.
     pub(super) channel: Channel,
-    pub(super) has_tls: bool,
+    pub(super) tls: Option<Credentials>,
     /// Cluster that every call names.
     pub(super) expected_cluster: Cell<Option<ClusterId>>,
     /// Time of the last answer.
@@ -50,6 +50,17 @@ pub(super) struct EndpointChannel {
 impl EndpointChannel {
     /// Parses `host:port`, with or without a scheme. Does not connect.
     pub(super) fn parse(text: &str, tls: Option<&Credentials>) -> Result<EndpointChannel, String> {
+        EndpointChannel::new(text, tls, None)
+    }
+
+    /// Returns another connection to this endpoint, with a receive window of `bytes` per stream.
+    pub(super) fn with_window(&self, bytes: u32) -> EndpointChannel {
+        let other = EndpointChannel::new(&self.name, self.tls.as_ref(), Some(bytes));
+        let expected_cluster = self.expected_cluster.clone();
+        EndpointChannel { expected_cluster, ..other.expect("the name was parsed before") }
+    }
+
+    fn new(text: &str, tls: Option<&Credentials>, window: Option<u32>) -> Result<Self, String> {
         let name = match (text.split_once("://"), tls) {
             (Some(("http", name)), None) | (Some(("https", name)), Some(_)) => name,
             (Some(("https", _)), None) => {
@@ -69,6 +80,7 @@ impl EndpointChannel {
         }
         let endpoint = Endpoint::from_shared(format!("http://{name}"))
             .map_err(|_| wrong())?
+            .initial_stream_window_size(window)
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT);
         let channel = match tls.cloned() {
@@ -87,7 +99,7 @@ impl EndpointChannel {
         Ok(EndpointChannel {
             name: name.to_owned(),
             channel,
-            has_tls: tls.is_some(),
+            tls: tls.cloned(),
             expected_cluster: Cell::new(None),
             answered_at: Cell::new(None),
         })

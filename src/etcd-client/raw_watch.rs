@@ -5,6 +5,7 @@ use futures::{StreamExt, stream};
 use tonic::Streaming;
 
 use super::error::describe;
+use super::tap::TappedCall;
 use super::watch::WATCH;
 use super::{Client, pb};
 use pb::watch_request::RequestUnion;
@@ -16,6 +17,7 @@ const PROGRESS: RequestUnion = RequestUnion::ProgressRequest(pb::WatchProgressRe
 pub struct RawWatch {
     answers: Streaming<pb::WatchResponse>,
     requests: mpsc::Sender<RequestUnion>,
+    tapped: TappedCall,
 }
 
 impl RawWatch {
@@ -26,12 +28,15 @@ impl RawWatch {
         asks_progress: bool,
     ) -> Result<RawWatch, String> {
         let (requests, later) = mpsc::channel(1);
-        let first = [Some(RequestUnion::CreateRequest(create)), asks_progress.then_some(PROGRESS)];
+        let target = client.responsive_endpoint().await;
+        let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let tapped = TappedCall::begin(client, &target, WATCH.path, &request);
+        let first = [request.request_union, asks_progress.then_some(PROGRESS)];
         let all = stream::iter(first.into_iter().flatten()).chain(later);
         let all = all.map(|it| pb::WatchRequest { request_union: Some(it) });
-        let target = client.responsive_endpoint().await;
         let answers = client.stream(&target, WATCH.with_leader(false), all).await;
-        Ok(RawWatch { answers: answers.map_err(|status| describe(&status))?, requests })
+        let answers = answers.inspect_err(|status| tapped.failure(status));
+        Ok(RawWatch { answers: answers.map_err(|status| describe(&status))?, requests, tapped })
     }
 
     pub fn ask_progress(&mut self) {
@@ -42,7 +47,9 @@ impl RawWatch {
     /// Returns the next message, or the reason why the watch has ended. Dropping the future loses
     /// nothing.
     pub async fn next(&mut self) -> Result<pb::WatchResponse, String> {
-        match self.answers.message().await.map_err(|status| describe(&status))? {
+        let message = self.answers.message().await;
+        self.tapped.streamed(&message);
+        match message.map_err(|status| describe(&status))? {
             None => Err("the server ended the stream".to_owned()),
             Some(it) if it.compact_revision != 0 => {
                 Err(format!("compacted at revision {}", it.compact_revision))

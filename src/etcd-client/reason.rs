@@ -12,6 +12,8 @@ pub enum Reason {
     Compacted,
     FutureRevision,
     NoSpace,
+    KeyNotFound,
+    LeaseExists,
     LeaseNotFound,
     /// The lease of a lock ended while its owner waited.
     SessionExpired,
@@ -26,10 +28,12 @@ pub enum Reason {
 }
 
 /// The ends of the texts.
-const ENDINGS: [(&str, Reason); 9] = [
+const ENDINGS: [(&str, Reason); 11] = [
     ("has been compacted", Reason::Compacted),
     ("future revision", Reason::FutureRevision),
     ("database space exceeded", Reason::NoSpace),
+    ("etcdserver: key not found", Reason::KeyNotFound),
+    ("lease already exists", Reason::LeaseExists),
     ("requested lease not found", Reason::LeaseNotFound),
     ("session is expired", Reason::SessionExpired),
     ("etcdserver: no leader", Reason::NoLeader),

@@ -30,6 +30,7 @@ use tonic::{Status, Streaming};
 
 use super::call::{Method, RetryState};
 use super::error::{self, AttemptFailure, Kind};
+use super::tap::TappedCall;
 use super::{Client, Error, header_revision, pb, revision, signed};
 use kvraft_types::Revision;
 
@@ -130,6 +131,7 @@ struct OpenStream {
     endpoint: String,
     answers: Streaming<pb::WatchResponse>,
     requests: mpsc::Sender<pb::WatchRequest>,
+    tapped: TappedCall,
 }
 
 impl Client {
@@ -167,6 +169,7 @@ impl Watcher {
                 continue;
             };
             let (endpoint, message) = (open.endpoint.clone(), open.answers.message().await);
+            open.tapped.streamed(&message);
             match message {
                 Ok(Some(answer)) => self.handle_response(answer, endpoint)?,
                 Ok(None) => {
@@ -211,17 +214,19 @@ impl Watcher {
         };
         let create = pb::watch_request::RequestUnion::CreateRequest(create);
         let (mut requests, outgoing) = mpsc::channel(1);
-        let sent = requests.try_send(pb::WatchRequest { request_union: Some(create) });
-        let opened = match sent {
+        let request = pb::WatchRequest { request_union: Some(create) };
+        let tapped = TappedCall::begin(&self.client, &target, WATCH.path, &request);
+        let opened = match requests.try_send(request) {
             Ok(()) => self.client.stream(&target, WATCH, outgoing).await,
             Err(error) => Err(Status::internal(error.to_string())),
         };
         match opened {
             Ok(answers) => {
                 let endpoint = target.name.clone();
-                self.stream = Some(OpenStream { endpoint, answers, requests });
+                self.stream = Some(OpenStream { endpoint, answers, requests, tapped });
             }
             Err(status) => {
+                tapped.failure(&status);
                 self.client.pool.failed(&target.name);
                 if let Some(error) = self.reconnect.failed(&target.name, &status) {
                     return Err(WatchError::Failed(error));

@@ -44,11 +44,14 @@ scenario() {
 }
 
 missed=
-for bug in ${BUGS:-unconfirmed-reads no-sessions ack-before-disk forgotten-term no-pre-vote}; do
+all_bugs="unconfirmed-reads no-sessions ack-before-disk snapshot-ahead-of-state forgotten-term
+    no-pre-vote"
+for bug in ${BUGS:-$all_bugs}; do
     case $bug in
     unconfirmed-reads) way="trials partition,isolate,pause" ;;
     no-sessions) way="trials loss,cut,one-way,partition" ;;
     ack-before-disk) way="trials power-cut" ;;
+    snapshot-ahead-of-state) way="trials default" ;;
     forgotten-term) way="scenario voters-lose-power" ;;
     no-pre-vote) way="scenario half-dead-leader" ;;
     *) die "no way is known to catch $bug on a live cluster" ;;
@@ -63,7 +66,7 @@ for bug in ${BUGS:-unconfirmed-reads no-sessions ack-before-disk forgotten-term 
         missed="$missed $bug"
         say "$bug: NOT caught within $((SECONDS - began)) s"
     fi
-    grep -E "BROKEN|NO  |^ *[0-9]+\. process" "$KVRAFT_HOME/verdict.txt" | head -12 || true
+    grep -E "BROKEN|NO  |^ *[0-9]+\. " "$KVRAFT_HOME/verdict.txt" | head -12 || true
     kvctl cluster down --purge >/dev/null 2>&1 || true
 done
 [ -z "$missed" ] || die "not caught:$missed"

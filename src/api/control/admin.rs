@@ -138,7 +138,29 @@ pub struct SnapshotDescription {
     pub bytes: u64,
 }
 
+/// Makes a node take a snapshot, and keep none of the entries that it covers. An older version
+/// keeps them.
+pub async fn discard_log(
+    node: &NodeClient,
+    timeout: Duration,
+) -> Result<AdminResult, ControlError> {
+    node.take_snapshot(timeout, true).await
+}
+
 impl NodeClient {
+    async fn take_snapshot(
+        &self,
+        timeout: Duration,
+        discards_log: bool,
+    ) -> Result<AdminResult, ControlError> {
+        let mut request = self.client().take_snapshot_request();
+        request.get().set_timeout_millis(wire_millis(timeout));
+        request.get().set_discard_log(discards_log);
+        let response = self.call(timeout + GRACE, request.send().promise).await?;
+        let outcome = response.get().and_then(|it| it.get_outcome());
+        read_outcome(outcome.map_err(ControlError::malformed("outcome"))?)
+    }
+
     /// Sends a request to the node. If the connection breaks meanwhile, the outcome is unknown.
     pub async fn order(
         &self,
@@ -163,12 +185,7 @@ impl NodeClient {
                 let response = self.call(deadline, request.send().promise).await?;
                 read_outcome(response.get().and_then(|it| it.get_outcome()).map_err(&malformed)?)
             }
-            AdminRequest::TakeSnapshot => {
-                let mut request = self.client().take_snapshot_request();
-                request.get().set_timeout_millis(millis);
-                let response = self.call(deadline, request.send().promise).await?;
-                read_outcome(response.get().and_then(|it| it.get_outcome()).map_err(&malformed)?)
-            }
+            AdminRequest::TakeSnapshot => self.take_snapshot(timeout, false).await,
         }
     }
 

@@ -39,8 +39,8 @@ mod traffic;
 mod types;
 
 pub use admin::{
-    MAX_CHANGES, MAX_CHUNK, SnapshotClient, SnapshotDescription, admin_timeout, read_changes,
-    write_outcome,
+    MAX_CHANGES, MAX_CHUNK, SnapshotClient, SnapshotDescription, admin_timeout, discard_log,
+    read_changes, write_outcome,
 };
 pub use client::{MAX_GRACE, NodeClient, SupervisorClient};
 pub use error::NOT_ALLOWED;

@@ -21,6 +21,8 @@ pub enum Line {
     Event(Event),
     /// Line of the process [`kubernetes`](crate::kubernetes).
     Kubernetes(Value),
+    /// Line of the process `store` that another tool has rewritten.
+    Store(Value),
     /// The line describes no operation.
     Other,
 }
@@ -37,6 +39,10 @@ pub fn line(text: &[u8]) -> Option<Line> {
     let parsed: Value = serde_json::from_str(text).ok().or_else(|| edn::parse(text))?;
     if parsed["process"] == "kubernetes" {
         return Some(Line::Kubernetes(parsed));
+    }
+    let has_message = ["request", "response", "note"].iter().any(|it| parsed.get(it).is_some());
+    if parsed["process"] == "store" && has_message {
+        return Some(Line::Store(parsed));
     }
     let Value::Object(mut fields) = parsed else { return None };
     let process = match fields.get("process")? {
@@ -100,4 +106,20 @@ pub fn split_key(event: &mut Event) {
 /// Returns the key of an operation that names none.
 pub fn default_key(f: &str) -> Option<String> {
     matches!(f, "read" | "write" | "append" | "delete" | "cas").then(|| REGISTER.to_owned())
+}
+
+/// Returns the name of the Jepsen model that a line belongs to, if this checker lacks that model.
+pub fn unsupported_model(event: &Event) -> Option<&'static str> {
+    let value = event.value.as_ref().unwrap_or(&Value::Null);
+    let mut steps = value.as_array().into_iter().flatten();
+    match event.f.as_str() {
+        "txn" if steps.any(|step| step[0] == "r" && step[2].is_array()) => Some("list-append"),
+        "read" if value.is_array() => Some("set or list"),
+        "read" if value.is_object() => Some("bank"),
+        "transfer" => Some("bank"),
+        "add" => Some("set or counter"),
+        "enqueue" | "dequeue" | "drain" => Some("queue"),
+        "acquire" | "release" => Some("mutex"),
+        _ => None,
+    }
 }

@@ -75,7 +75,7 @@
 //! watches for a long time records a `watch` now and then, and continues with another one from
 //! `upto` + 1.
 //!
-//! Ranges, compares of revisions and raw watch streams have [their own lines](crate::kubernetes).
+//! Whole requests and responses have [their own lines](crate::kubernetes).
 //!
 //! ## Histories of other tools
 //! Jepsen's histories can be read too, in EDN or JSON. Numbers are read as strings, operations
@@ -90,7 +90,10 @@ mod count;
 mod edn;
 mod event;
 mod jepsen;
+mod kubernetes_lines;
 pub(crate) mod log;
+#[doc(hidden)]
+pub mod message;
 mod reader;
 mod types;
 

@@ -6,9 +6,10 @@ use thiserror::Error;
 
 use super::call::{attached_lease, matches_request, parse_request, parse_response};
 use super::log::Log;
+use super::message::LINE_START;
 use super::{
     Call, Event, FUNCTIONS, History, HistoryPosition, Key, MAX_LINE, MAX_OPERATIONS, Operation,
-    Outcome, TxnAction, Type, jepsen,
+    Outcome, TxnAction, Type, jepsen, kubernetes_lines,
 };
 use kvraft_text::why_not_text;
 
@@ -57,8 +58,11 @@ impl Reader {
         self.history
     }
 
-    /// Same as [`Reader::finish`], but also returns the lines of the process `kubernetes`.
-    pub fn finish_with_log(self) -> (History, Log) {
+    /// Same as [`Reader::finish`], but also returns the whole requests and responses.
+    pub fn finish_with_log(mut self) -> (History, Log) {
+        for key in self.log.keys() {
+            intern_key(key, &mut self.indexes, &mut self.history.keys);
+        }
         (self.history, self.log)
     }
 
@@ -69,13 +73,22 @@ impl Reader {
         if text.trim_ascii().is_empty() {
             return Ok(());
         }
+        if text.starts_with(LINE_START.as_bytes())
+            && let Ok(text) = str::from_utf8(text)
+        {
+            let line = serde_json::from_str(text).map_err(|it| describe_json_error(&it))?;
+            return self.log.add(self.line, line);
+        }
         let mut event: Event = match serde_json::from_slice(text) {
             Ok(event) => event,
             Err(error) => match jepsen::line(text) {
                 Some(jepsen::Line::Event(event)) => event,
                 Some(jepsen::Line::Kubernetes(fields)) => {
-                    let intern = |key| intern_key(key, &mut self.indexes, &mut self.history.keys);
-                    return self.log.add(self.line, &fields, intern);
+                    return kubernetes_lines::add(&mut self.log, self.line, &fields);
+                }
+                Some(jepsen::Line::Store(fields)) => {
+                    let line = serde_json::from_value(fields).map_err(|it| it.to_string())?;
+                    return self.log.add(self.line, line);
                 }
                 Some(jepsen::Line::Other) => return Ok(()),
                 None => {
@@ -84,6 +97,17 @@ impl Reader {
             },
         };
         jepsen::split_key(&mut event);
+        let model = jepsen::unsupported_model(&event);
+        self.add_event(event).map_err(|why| match model {
+            Some(model) => format!(
+                "this is a history of Jepsen's {model} model, which is not supported; only \
+                 registers, alone or in transactions, can be checked"
+            ),
+            None => why,
+        })
+    }
+
+    fn add_event(&mut self, event: Event) -> Result<(), String> {
         if !FUNCTIONS.contains(&event.f.as_str()) {
             let known = FUNCTIONS.join(", ");
             return Err(format!("`{}` is not a known function; expected one of {known}", event.f));

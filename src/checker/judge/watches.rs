@@ -17,8 +17,8 @@
 //! Some changes may be missing from the list unnoticed: an acknowledged write whose response had no
 //! revision, a delete that may have found nothing, and one half of an unknown transaction whose
 //! other half was received. For appends, only the end of the value is compared. Agreement is
-//! checked from the first change of a key that the watch received. A deletion by the end of a lease
-//! belongs to no operation.
+//! checked from the first change of a key that the watch received, in this line or in an earlier
+//! one that it continues. A deletion by the end of a lease belongs to no operation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,8 +44,8 @@ pub struct ChangeIndex {
     made: BTreeMap<(u64, usize), (ResultingValue, usize)>,
     /// Changes received by watches, by revision and key, with the index of the first watch.
     seen: BTreeMap<(u64, usize), (Option<Bytes>, usize)>,
-    /// Values seen by reads and deletes, by key and revision.
-    observed: BTreeMap<(usize, u64), Vec<ObservedValue>>,
+    /// Values seen by reads and deletes, by revision and key.
+    observed: BTreeMap<(u64, usize), Vec<ObservedValue>>,
     /// Revisions at which watches received a value, by key and value, except those that an
     /// acknowledged write claims.
     unclaimed: BTreeMap<(usize, Bytes), BTreeSet<u64>>,
@@ -123,7 +123,7 @@ impl ChangeIndex {
     fn record_reads(&mut self, index: usize, operation: &Operation) {
         let Outcome::Ok { found, rev: Some(rev) } = &operation.outcome else { return };
         let mut note = |key, value: &Option<Bytes>| {
-            let was = self.observed.entry((key, *rev)).or_default();
+            let was = self.observed.entry((*rev, key)).or_default();
             if was.iter().all(|(other, _)| other != value) {
                 was.push((value.clone(), index));
             }
@@ -195,6 +195,8 @@ pub fn check_watches(
     indexes: &[usize],
     go_on: &mut dyn FnMut(u64) -> bool,
 ) -> SubjectVerdict {
+    // The last revision of each process, and its last change of each key up to there.
+    let mut positions: BTreeMap<u64, (u64, LastChanges<'_>)> = BTreeMap::new();
     for &index in indexes {
         if !go_on(0) {
             return SubjectVerdict::Unknown(UnknownReason::Stopped);
@@ -205,7 +207,11 @@ pub fn check_watches(
         };
         let Call::Watch { from } = operation.call else { continue };
         let watch = WatchCheck { history, known, index, operation, changes, from, upto: *upto };
-        if let Some((other, why)) = watch.contradiction() {
+        let (reached, last_changes) = positions.entry(operation.process).or_default();
+        if std::mem::replace(reached, *upto).checked_add(1) != Some(from) {
+            last_changes.clear();
+        }
+        if let Some((other, why)) = watch.contradiction(last_changes) {
             let mut part: Vec<usize> = other.into_iter().chain([index]).collect();
             part.sort_unstable();
             part.dedup();
@@ -235,13 +241,15 @@ struct WatchCheck<'a> {
 /// Other operation in a contradiction, if there is one, and the reason.
 type Contradiction = (Option<usize>, String);
 
-impl WatchCheck<'_> {
-    fn contradiction(&self) -> Option<Contradiction> {
+type LastChanges<'a> = BTreeMap<usize, &'a Change>;
+
+impl<'a> WatchCheck<'a> {
+    fn contradiction(&self, last_changes: &mut LastChanges<'a>) -> Option<Contradiction> {
         self.find_out_of_order()
             .map(|why| (None, why))
             .or_else(|| self.changes.iter().find_map(|change| self.find_false_event(change)))
             .or_else(|| self.find_gap())
-            .or_else(|| self.find_disagreement())
+            .or_else(|| self.find_disagreement(last_changes))
     }
 
     fn name(&self, key: usize) -> &str {
@@ -413,29 +421,27 @@ impl WatchCheck<'_> {
     }
 
     /// Finds an operation that saw another value of a key than the watch reported.
-    fn find_disagreement(&self) -> Option<Contradiction> {
-        let mut changes: BTreeMap<usize, Vec<&Change>> = BTreeMap::new();
-        self.changes.iter().for_each(|it| changes.entry(it.key).or_default().push(it));
-        for (key, changes) in changes {
-            let first = (key, changes[0].revision.min(self.upto));
-            let looks = self.known.observed.range(first..=(key, self.upto));
-            let looks = looks.flat_map(|(at, all)| all.iter().map(move |it| (at, it)));
-            for ((_, revision), (was, by)) in looks {
-                let after = changes.partition_point(|change| change.revision <= *revision);
-                let last = changes[after - 1];
-                if last.value != *was {
-                    let why = format!(
-                        "At revision {revision} `{}` was {}, but the last change that the watch \
-                         received up to then, at revision {}, had left {}.",
-                        self.name(key),
-                        format_value(was),
-                        last.revision,
-                        format_value(&last.value),
-                    );
-                    return Some((Some(*by), why));
-                }
+    fn find_disagreement(&self, last_changes: &mut LastChanges<'a>) -> Option<Contradiction> {
+        let mut changes = self.changes.iter().peekable();
+        let observed = self.known.observed.range((self.from, 0)..);
+        for ((revision, key), values) in observed.take_while(|((at, _), _)| *at <= self.upto) {
+            while let Some(change) = changes.next_if(|change| change.revision <= *revision) {
+                last_changes.insert(change.key, change);
+            }
+            let Some(last) = last_changes.get(key) else { continue };
+            if let Some((was, by)) = values.iter().find(|(was, _)| *was != last.value) {
+                let why = format!(
+                    "At revision {revision} `{}` was {}, but the last change that the watch \
+                     received up to then, at revision {}, had left {}.",
+                    self.name(*key),
+                    format_value(was),
+                    last.revision,
+                    format_value(&last.value),
+                );
+                return Some((Some(*by), why));
             }
         }
+        last_changes.extend(changes.map(|change| (change.key, change)));
         None
     }
 }

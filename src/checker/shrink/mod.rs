@@ -14,9 +14,12 @@
 //! 3. *Writes* can be removed if no remaining operation notices. That depends on the actions
 //!    ([`one_key`], [`multi_key`]).
 //!
-//! Operations are removed in halves, quarters and so on, as long as the rest is a violation.
+//! Operations are removed in halves, quarters and so on, as long as the rest is a violation. That
+//! takes too long for a long history, so its part is first built up from the wrong response
+//! (`neighbourhood`).
 
 pub mod multi_key;
+mod neighbourhood;
 pub mod one_key;
 
 #[cfg(test)]
@@ -53,8 +56,13 @@ pub trait Shrinkable: Clone {
 
 /// Maximum number of attempts.
 const MAX_TRIES: u32 = 5_000;
-/// Maximum number of search steps in each attempt.
+/// Maximum number of search steps in each attempt, in addition to those for each operation.
 const MAX_STEPS: u64 = 200_000;
+const STEPS_PER_OPERATION: u64 = 4;
+/// Number of operations from which a history counts as long.
+const LONG: usize = 1_000;
+/// Maximum number of operations for removing them in halves, which takes quadratic time.
+const MAX_HALVED: usize = 20_000;
 
 /// Shrinks a violation. If `go_on` stops the work early, the result is larger.
 pub fn shrink<A: Shrinkable>(
@@ -62,6 +70,10 @@ pub fn shrink<A: Shrinkable>(
     go_on: &mut dyn FnMut(u64) -> bool,
 ) -> Vec<IndexedOperation<A>> {
     let mut shrinker = HistoryShrinker { tries: MAX_TRIES, go_on };
+    let items = if items.len() < LONG { items } else { shrinker.shorten(items) };
+    if items.len() > MAX_HALVED {
+        return items;
+    }
     let mut items = shrinker.shortest_prefix(items);
     loop {
         let before = items.len();
@@ -79,14 +91,45 @@ struct HistoryShrinker<'a> {
 }
 
 impl HistoryShrinker<'_> {
-    fn is_violation<A: Shrinkable>(&mut self, items: &[IndexedOperation<A>]) -> bool {
+    /// Returns the index of the operation that the search cannot explain, if there is a violation.
+    fn stuck_at<A: Shrinkable>(&mut self, items: &[IndexedOperation<A>]) -> Option<usize> {
         if self.tries == 0 || !(self.go_on)(0) {
-            return false;
+            return None;
         }
         self.tries -= 1;
         let operations: Vec<_> = items.iter().map(|item| item.operation.clone()).collect();
-        let mut budget = Budget { steps: MAX_STEPS, go_on: &mut *self.go_on };
-        matches!(A::check(&operations, &mut budget), SearchVerdict::Violated { .. })
+        let steps = MAX_STEPS + STEPS_PER_OPERATION * items.len() as u64;
+        match A::check(&operations, &mut Budget { steps, go_on: &mut *self.go_on }) {
+            SearchVerdict::Violated { stuck } => Some(stuck),
+            _ => None,
+        }
+    }
+
+    fn is_violation<A: Shrinkable>(&mut self, items: &[IndexedOperation<A>]) -> bool {
+        self.stuck_at(items).is_some()
+    }
+
+    /// Returns a small part of a long history, or else its shortest contradictory beginning.
+    fn shorten<A: Shrinkable>(
+        &mut self,
+        items: Vec<IndexedOperation<A>>,
+    ) -> Vec<IndexedOperation<A>> {
+        // The search usually names the wrong response, which saves the binary search for it.
+        let suspect = self.stuck_at(&items).and_then(|at| items[at].operation.returned.as_ref());
+        if let Some((end, _)) = suspect
+            && let Some(part) = self.part_at_end(&cut(&items, *end))
+        {
+            return part;
+        }
+        let prefix = self.shortest_prefix(items);
+        self.part_at_end(&prefix).unwrap_or(prefix)
+    }
+
+    fn part_at_end<A: Shrinkable>(
+        &mut self,
+        items: &[IndexedOperation<A>],
+    ) -> Option<Vec<IndexedOperation<A>>> {
+        neighbourhood::honest_parts(items).find(|part| self.is_violation(part))
     }
 
     fn shortest_prefix<A: Shrinkable>(

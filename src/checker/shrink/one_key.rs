@@ -48,7 +48,7 @@ pub(crate) fn is_honest(gone: &[IndexedOperation], rest: &[IndexedOperation]) ->
         let noticed =
             rest.iter().filter_map(needs).any(|needed| may_produce(item, needed, &pieces));
         let apart = || mismatches.iter().all(|mismatch| is_apart(item, mismatch, rest));
-        has_no_effect(item, gone.iter().chain(rest)) || (!noticed && apart())
+        (!noticed && apart()) || has_no_effect(item, gone.iter().chain(rest))
     })
 }
 
@@ -61,9 +61,12 @@ fn has_no_effect<'a>(
     let Action::CompareAndSwap { expected: Some(expected), .. } = &item.operation.action else {
         return false;
     };
+    if item.operation.returned.is_some() {
+        return false;
+    }
     let pieces = pieces(all.clone());
     let mut others = all.filter(|other| other.place != item.place);
-    item.operation.returned.is_none() && !others.any(|o| may_produce(o, Some(expected), &pieces))
+    !others.any(|o| may_produce(o, Some(expected), &pieces))
 }
 
 /// Returns all appended pieces.

@@ -7,6 +7,7 @@ mod oracle;
 mod planted;
 mod planted_multi_key;
 mod reader;
+mod store;
 mod watches;
 
 use super::history::{BadLine, History, Reader};

@@ -204,3 +204,23 @@ fn a_watch_need_not_receive_a_write_with_an_unknown_outcome() {
         );
     }
 }
+
+#[test]
+fn the_event_of_an_expiry_is_missed_although_its_put_is_in_an_earlier_line() {
+    let lines = r#"{"process":0,"type":"invoke","f":"lease","key":"L","value":["grant",2000]}
+{"process":0,"type":"ok","f":"lease","key":"L"}
+{"process":1,"type":"invoke","f":"watch","key":"k","value":{"from":2}}
+{"process":0,"type":"invoke","f":"write","key":"k","value":"a","lease":"L"}
+{"process":0,"type":"ok","f":"write","key":"k","rev":2}
+{"process":1,"type":"ok","f":"watch","key":"k","value":{"events":[[2,"k","a"]],"upto":2}}
+{"process":1,"type":"invoke","f":"watch","key":"k","value":{"from":FROM}}
+{"process":0,"type":"invoke","f":"read","key":"k"}
+{"process":0,"type":"ok","f":"read","key":"k","value":null,"rev":4}
+{"process":1,"type":"ok","f":"watch","key":"k","value":{"events":[],"upto":4}}"#;
+    let continuing_from = |from| {
+        let event = |line: &str| serde_json::from_str(&line.replace("FROM", from)).unwrap();
+        Vec::from_iter(lines.lines().map(event))
+    };
+    assert!(is_violated(&continuing_from("3")));
+    assert!(!is_violated(&continuing_from("4")));
+}

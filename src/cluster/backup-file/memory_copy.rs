@@ -7,13 +7,13 @@
 //! the snapshot itself ends or turns out to be damaged. And it takes at most half of the available
 //! memory, which leaves the other half for the state.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read, Write};
 
 use nix::sys::memfd::{MFdFlags, memfd_create};
-use procfs::{Current, Meminfo};
 
 use super::stream::{FileFormat, Stream};
+use kvraft_observe::available_memory;
 use kvraft_process::kernel;
 use kvraft_supervisor::backup::SnapshotVerifier;
 use kvraft_text::units::short_size;
@@ -124,17 +124,10 @@ impl EndFinder {
     }
 }
 
-/// Returns the bytes of memory that the machine has free, or the limit of this container if that is
-/// lower.
-fn available_memory() -> u64 {
-    let machine = Meminfo::current().ok().and_then(|it| Some(it.mem_available? + it.swap_free));
-    let container = fs::read_to_string("/sys/fs/cgroup/memory.max").ok();
-    let container = container.and_then(|limit| limit.trim().parse().ok());
-    machine.into_iter().chain(container).min().unwrap_or(u64::MAX)
-}
-
 #[cfg(test)]
 mod tests {
+    use procfs::{Current, Meminfo};
+
     use super::*;
 
     #[test]

@@ -19,10 +19,10 @@ use bytes::Bytes;
 
 use super::history_writer::OperationEnd;
 use super::planned_operation::PlannedOperation;
+use super::recorder::native::RecordedClient;
 use super::workload::WorkloadReads;
 use kvraft_checker::history::{Call, Found, Outcome};
 use kvraft_client::{CasResponse, Client, ClientError};
-use kvraft_kv::Expected;
 use kvraft_types::Revision;
 
 /// Maximum number of swaps for one append. If other clients win all of them, the append fails.
@@ -34,19 +34,26 @@ pub async fn perform(
     planned: &PlannedOperation,
     reads: WorkloadReads,
 ) -> OperationEnd {
+    perform_recorded(RecordedClient { client, recorder: None }, planned, reads).await
+}
+
+pub(crate) async fn perform_recorded(
+    client: RecordedClient<'_>,
+    planned: &PlannedOperation,
+    reads: WorkloadReads,
+) -> OperationEnd {
     let key = planned.key();
     let done = match &planned.call {
         Call::Read => {
             read(client, key, reads).await.map(|(found, rev)| ok(Found::Value(found), rev))
         }
-        Call::Write(value) => client
-            .put(key.to_owned(), value.clone())
-            .await
-            .map(|put| ok(Found::Nothing, put.revision)),
+        Call::Write(value) => {
+            client.put(key, value).await.map(|put| ok(Found::Nothing, put.revision))
+        }
         Call::Cas { old, new } => swap(client, key, old, new.clone().unwrap_or_default()).await,
         Call::Append(more) => return append(client, key, more).await,
         Call::Delete => {
-            client.delete(key.to_owned()).await.map(|deleted| ok(Found::Nothing, deleted.revision))
+            client.delete(key).await.map(|deleted| ok(Found::Nothing, deleted.revision))
         }
         other => {
             let error = format!("the native client does not support {}", other.name());
@@ -57,28 +64,27 @@ pub async fn perform(
 }
 
 async fn read(
-    client: &Client,
+    client: RecordedClient<'_>,
     key: &str,
     reads: WorkloadReads,
 ) -> Result<(Option<Bytes>, Revision), ClientError> {
-    let got = client.get(key.to_owned(), reads.into()).await?;
+    let got = client.get(key, reads.into()).await?;
     Ok((got.item.map(|item| item.value), got.revision))
 }
 
 async fn swap(
-    client: &Client,
+    client: RecordedClient<'_>,
     key: &str,
     old: &Option<Bytes>,
     new: Bytes,
 ) -> Result<Outcome, ClientError> {
-    let expected = old.clone().map_or(Expected::Absent, Expected::Value);
-    Ok(match client.compare_and_swap(key.to_owned(), expected, new).await? {
+    Ok(match client.compare_and_swap(key, old, new).await? {
         CasResponse::Swapped { revision } => ok(Found::Nothing, revision),
         CasResponse::Unchanged { .. } => Outcome::Mismatch,
     })
 }
 
-async fn append(client: &Client, key: &str, more: &Bytes) -> OperationEnd {
+async fn append(client: RecordedClient<'_>, key: &str, more: &Bytes) -> OperationEnd {
     for _ in 0..MAX_SWAP_ATTEMPTS {
         // A stale read would only make the swap fail, so this read is always linearizable.
         let old = match read(client, key, WorkloadReads::Linearizable).await {

@@ -1,18 +1,27 @@
 //! Connections of a trial's clients, to kvraft's nodes or to etcd's members.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
 use super::credentials::{ClientCredentials, connect};
 use super::history_writer::OperationEnd;
 use super::node_endpoints::NodeEndpoints;
 use super::planned_operation::PlannedOperation;
+use super::recorder::native::RecordedClient;
+use super::recorder::{EtcdTap, Recorder};
 use super::workload::WorkloadReads;
 use super::{client, etcd};
 use kvraft_checker::history::Outcome;
 use kvraft_engine::Driver;
+use kvraft_etcd_client::tap::{tapped, with_window};
 use kvraft_etcd_client::{Client, Options, Reason};
 use kvraft_types::NodeId;
+
+/// Time limit for a request of the final checks, including its retries.
+pub(crate) const FINAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Bytes of each stream that a slow client buffers.
+const SLOW_WINDOW: u32 = 16 << 10;
 
 #[derive(Clone, Debug)]
 pub struct Connector {
@@ -21,12 +30,18 @@ pub struct Connector {
     /// Hosts and ports that replace the addresses in [`NodeEndpoints`], which cannot hold the name
     /// that a certificate is issued for.
     pub hosts: BTreeMap<NodeId, String>,
+    pub(crate) recorder: Option<Rc<Recorder>>,
 }
 
 impl Connector {
     /// Creates the connector for a cluster that has a supervisor.
     pub fn new(credentials: ClientCredentials) -> Connector {
-        Connector { engine: credentials.engine(), hosts: BTreeMap::new(), credentials }
+        Connector {
+            engine: credentials.engine(),
+            hosts: BTreeMap::new(),
+            credentials,
+            recorder: None,
+        }
     }
 
     /// Returns the endpoint at which a node serves etcd's API.
@@ -40,8 +55,35 @@ impl Connector {
         nodes: impl IntoIterator<Item = &'a NodeEndpoints>,
         options: Options,
     ) -> Result<Client, String> {
-        let endpoints = nodes.into_iter().filter_map(|node| self.etcd_endpoint(node));
-        self.credentials.etcd_client(endpoints, options)
+        self.recorded_client(nodes, options, false)
+    }
+
+    /// Same as [`Connector::etcd_client`], for a client that stops reading its streams on purpose.
+    pub(crate) fn slow_etcd_client<'a>(
+        &self,
+        nodes: impl IntoIterator<Item = &'a NodeEndpoints>,
+    ) -> Result<Client, String> {
+        Ok(with_window(&self.recorded_client(nodes, Options::default(), true)?, SLOW_WINDOW))
+    }
+
+    /// Returns a client for the final checks, whose requests are not part of the history.
+    pub(crate) fn unrecorded_client(&self, nodes: &[NodeEndpoints]) -> Option<Client> {
+        let options = Options { timeout: FINAL_TIMEOUT, ..Options::default() };
+        Some(tapped(&self.etcd_client(nodes, options).ok()?, None))
+    }
+
+    fn recorded_client<'a>(
+        &self,
+        nodes: impl IntoIterator<Item = &'a NodeEndpoints>,
+        options: Options,
+        reads_slowly: bool,
+    ) -> Result<Client, String> {
+        let served = nodes.into_iter().filter_map(|it| Some((it.node, self.etcd_endpoint(it)?)));
+        let (ids, endpoints): (Vec<_>, Vec<_>) = served.unzip();
+        let client = self.credentials.etcd_client(endpoints, options)?;
+        let Some(recorder) = self.recorder.clone() else { return Ok(client) };
+        let nodes = client.each().iter().map(|it| it.endpoint().to_owned()).zip(ids).collect();
+        Ok(tapped(&client, Some(Rc::new(EtcdTap { recorder, nodes, reads_slowly }))))
     }
 
     /// Returns `None` if the node does not answer within `connect_timeout`.
@@ -61,7 +103,7 @@ impl Connector {
                 None
             }
         };
-        Some(NodeClients { node: node.node, native, etcd })
+        Some(NodeClients { node: node.node, native, etcd, recorder: self.recorder.clone() })
     }
 }
 
@@ -70,13 +112,17 @@ pub struct NodeClients {
     pub node: NodeId,
     native: Option<kvraft_client::Client>,
     etcd: Option<Client>,
+    recorder: Option<Rc<Recorder>>,
 }
 
 impl NodeClients {
     /// Performs an operation, through the native API if its kind and the node allow that.
     pub async fn perform(&self, planned: &PlannedOperation, reads: WorkloadReads) -> OperationEnd {
         match (self.native.as_ref().filter(|_| !planned.kind.needs_etcd_api()), &self.etcd) {
-            (Some(native), _) => client::perform(native, planned, reads).await,
+            (Some(client), _) => {
+                let recorder = self.recorder.as_deref().map(|recorder| (recorder, self.node));
+                client::perform_recorded(RecordedClient { client, recorder }, planned, reads).await
+            }
             (None, Some(etcd)) => {
                 let mut ended = etcd::perform(etcd, planned, reads).await;
                 // Unlike kvraft, etcd may apply a write that it answers with this error.

@@ -62,6 +62,10 @@ impl ClientCredentials {
         directory.map_or(&Kvraft, |it| driver_of(it.path()))
     }
 
+    pub(crate) fn is_on_other_machines(&self) -> bool {
+        self.remote.as_ref().and_then(ClientAccess::read).is_some()
+    }
+
     /// Returns the host that has or had `address`, if the cluster runs on other machines.
     fn host_at(&self, address: SocketAddr) -> Option<HostPort> {
         ClientAccess::read(self.remote.as_ref()?)?.hosts.remove(&address)

@@ -117,13 +117,18 @@ async fn write(
     value: Bytes,
     lease: LeaseId,
 ) -> Result<Outcome, Error> {
-    let request = pb::PutRequest { key, value, lease: lease.0 as i64, ..Default::default() };
-    let answer = client.put(request).await?;
+    let answer = client.put(put_request(key, value, lease)).await?;
     Ok(ok(Found::Nothing, revision(answer.header.as_ref())))
 }
 
+/// Values end with a counter, so every other put asks for the previous value.
+pub(crate) fn put_request(key: Bytes, value: Bytes, lease: LeaseId) -> pb::PutRequest {
+    let prev_kv = value.last().is_some_and(|digit| digit % 2 == 0);
+    pb::PutRequest { key, value, lease: lease.0 as i64, prev_kv, ..Default::default() }
+}
+
 async fn delete(client: &Client, key: Bytes) -> Result<Outcome, Error> {
-    let request = pb::DeleteRangeRequest { key, ..Default::default() };
+    let request = pb::DeleteRangeRequest { key, prev_kv: true, ..Default::default() };
     let answer = client.delete_range(request).await?;
     Ok(ok(Found::Nothing, revision(answer.header.as_ref())))
 }
@@ -226,12 +231,7 @@ fn get(key: Bytes) -> pb::RequestOp {
 fn change(key: &Bytes, value: Option<&Bytes>, lease: LeaseId) -> pb::RequestOp {
     let key = key.clone();
     operation(match value {
-        Some(value) => Request::RequestPut(pb::PutRequest {
-            key,
-            value: value.clone(),
-            lease: lease.0 as i64,
-            ..Default::default()
-        }),
+        Some(value) => Request::RequestPut(put_request(key, value.clone(), lease)),
         None => Request::RequestDeleteRange(pb::DeleteRangeRequest { key, ..Default::default() }),
     })
 }

@@ -4,8 +4,12 @@
 //! Such a history is linearizable, but shows nothing. Deletes and leases do not help, because a
 //! full store still accepts some of them.
 
+use std::collections::BTreeMap;
+
 use crate::check::{TrialCheck, Unmet};
 use kvraft_checker::history::{Call, Found, History, Operation, Outcome, TxnAction};
+use kvraft_checker::judge::Property;
+use kvraft_checker::store::Counts;
 
 /// True if the call stores a value when it succeeds.
 fn stores_value(call: &Call) -> bool {
@@ -44,6 +48,66 @@ pub fn why_without_evidence(history: &History) -> Option<&'static str> {
         && !has_acknowledged_write(history)
         && !operations().any(has_seen_value);
     has_only_failed_writes.then_some("no write in the history was acknowledged")
+}
+
+/// Returns the number of observations that could have violated a property, and their name.
+pub(crate) fn count(
+    property: Property,
+    history: &History,
+    messages: Counts,
+) -> (u64, &'static str) {
+    let succeeded = || history.operations.iter().filter(|it| it.outcome.is_ok());
+    let count = |is: fn(&Operation) -> bool| succeeded().filter(|it| is(it)).count() as u64;
+    let events = |it: &Operation| match &it.outcome {
+        Outcome::Ok { found: Found::Changes { changes, .. }, .. } => changes.len() as u64,
+        _ => 0,
+    };
+    match property {
+        Property::Linearizability => (count(|it| !read_keys(it).is_empty()), "reads and swaps"),
+        Property::Durability => {
+            (writes_before_a_read(history), "writes that were followed by a read")
+        }
+        Property::Revisions => (
+            count(|it| it.outcome.rev().is_some()).max(messages.responses),
+            "responses with a revision",
+        ),
+        Property::Transactions => {
+            (count(|it| matches!(it.call, Call::Txn(_))).max(messages.transactions), "transactions")
+        }
+        Property::Leases => {
+            let uses_lease = |it: &Operation| {
+                it.lease.is_some() || matches!(it.call, Call::KeepAlive | Call::Revoke)
+            };
+            (count(uses_lease), "uses of a lease")
+        }
+        Property::Locks => {
+            (count(|it| matches!(it.call, Call::Acquire(_))).max(messages.locks), "acquired locks")
+        }
+        Property::Watches => (succeeded().map(events).sum::<u64>().max(messages.events), "events"),
+    }
+}
+
+/// Returns the keys on whose values the result of an operation depends.
+fn read_keys(operation: &Operation) -> Vec<usize> {
+    match &operation.call {
+        Call::Read | Call::Cas { .. } => vec![operation.key],
+        Call::Txn(steps) => {
+            let reads =
+                steps.iter().filter(|it| matches!(it.deed, TxnAction::Read | TxnAction::Check(_)));
+            reads.map(|step| step.key).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn writes_before_a_read(history: &History) -> u64 {
+    let succeeded = || history.operations.iter().filter(|it| it.outcome.is_ok());
+    let mut last_reads = BTreeMap::new();
+    for read in succeeded() {
+        last_reads.extend(read_keys(read).into_iter().map(|key| (key, read.called)));
+    }
+    let was_read = |write: &&Operation| last_reads.get(&write.key).copied() > write.ended;
+    succeeded().filter(|it| stores_value(&it.call)).filter(was_read).count() as u64
 }
 
 /// Outcomes of a trial's writes.

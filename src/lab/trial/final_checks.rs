@@ -1,6 +1,5 @@
 //! Final checks after the last fault: the cluster must recover, and all data must be there.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::check::{TrialCheck, Unmet};
-use super::connector::Connector;
+use super::connector::{Connector, FINAL_TIMEOUT};
 use super::generator::{KeyPrefixes, lease_id_range};
 use super::history_handle::HistoryHandle;
 use super::history_writer::{Invocation, RecordedHistory};
@@ -18,30 +17,26 @@ use super::load_generator::{LoadGenerator, StoppedLoad};
 use super::node_endpoints::NodeEndpoints;
 use super::partial_recovery::check_partial_recovery;
 use super::planned_operation::PlannedOperation;
+use super::recorder::Recorder;
 use super::recovery::check_recovery;
+use super::replicas::{compare, last_revision};
 use super::watchers::WatchObservations;
 use super::workload::{WorkloadKind, WorkloadReads};
 use kvraft_checker::history::{Call, Outcome};
 use kvraft_client::prefix_end;
 use kvraft_config::Address;
-use kvraft_control::{ClusterStatus, NodeStatus, SupervisorClient};
-use kvraft_etcd_client::{Client, Options, pb};
+use kvraft_control::SupervisorClient;
+use kvraft_etcd_client::pb;
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::engine::Feature;
-use kvraft_types::{LogIndex, NodeId, Revision};
 
 /// Time limit for a cluster without faults to become ready.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time limit for the first acknowledged write after the recovery, if there was none before.
-const FIRST_WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time limit for a final read, including its retries.
-const READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time limit for ready replicas to have applied the same entries.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for the recovered cluster to serve writes and every other kind of request.
+const SERVICE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for leases to end without keep-alives. They live for up to four seconds, and a new
 /// leader restarts their time.
 const LEASE_EXPIRY_TIMEOUT: Duration = Duration::from_secs(15);
-const OTHER_WRITER: &str = "cannot compare the replicas: another client keeps writing";
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -63,13 +58,14 @@ pub struct FinalChecks {
 /// Performs the final checks, after the last fault has ended:
 ///
 /// 1. The cluster recovers.
-/// 2. The clients stop. At least one of their writes was acknowledged.
+/// 2. It serves writes and every other kind of request again, and the clients stop.
 /// 3. Leases end by themselves.
 /// 4. The watch clients reach the last revision.
 /// 5. Every key is read through every running node, or through those in `known` if the supervisor
 ///    does not respond.
 /// 6. The replicas are compared.
 /// 7. No term had more than one leader. In a Byzantine cluster: only liars are convicted.
+/// 8. No node has exited without a fault.
 pub async fn run_final_checks(
     supervisor: &Address,
     known: &[NodeEndpoints],
@@ -93,11 +89,11 @@ pub async fn run_final_checks(
     };
     let objects = load.objects.clone();
     let connector = load.connector.clone();
-    let mut checks = stop_and_read(load, nodes, history_handle, can_see).await;
+    let mut checks = stop_and_read(load, nodes, history_handle, monitor, can_see).await;
     checks.expectations.insert(0, recovery);
     let mut compared = compare(supervisor, &connector, &cut_off).await;
     // The transaction below would conceal an earlier difference, or race with another client.
-    if let Some(objects) = objects.filter(|_| compared.is_ok()) {
+    if let Some(objects) = objects.filter(|_| compared.as_ref().is_ok_and(|it| it.is_quiet)) {
         let again = compare(supervisor, &connector, &cut_off);
         compared = match objects.fail_on_compacted_read(again).await {
             Some(Err(Unmet::Broken(how))) => {
@@ -107,7 +103,7 @@ pub async fn run_final_checks(
             None => compared,
         };
     }
-    checks.expectations.push(TrialCheck::new(EQUAL_REPLICAS, compared));
+    checks.expectations.push(TrialCheck::new(EQUAL_REPLICAS, compared.map(|it| it.detail)));
     checks.expectations.push(match may_lie {
         false => monitor.one_leader_a_term(),
         true => TrialCheck::new(
@@ -115,6 +111,9 @@ pub async fn run_final_checks(
             super::convictions::check(supervisor, evidence_beside).await,
         ),
     });
+    if !connector.credentials.is_on_other_machines() {
+        checks.expectations.push(monitor.check_exits(began));
+    }
     checks
 }
 
@@ -124,9 +123,12 @@ pub(super) async fn stop_and_read(
     load: LoadGenerator,
     nodes: impl Future<Output = Vec<NodeEndpoints>>,
     history_handle: &HistoryHandle,
+    monitor: &LeaderMonitor,
     can_see: bool,
 ) -> FinalChecks {
-    wait_for_a_write(history_handle).await;
+    let recorder = load.connector.recorder.as_deref();
+    wait_for_service(recorder, history_handle).await;
+    let service = recorder.map(|it| check_service(it, can_see && monitor.is_calm_now()));
     let worked = Duration::from_nanos(history_handle.now());
     let connector = &load.connector.clone();
     let prefixes = load.prefixes.clone();
@@ -137,6 +139,7 @@ pub(super) async fn stop_and_read(
     // A learner serves linearizable reads only through the native API.
     let nodes = if connector.engine.has_native_api() { nodes } else { voters.clone() };
     let mut expectations = vec![history_handle.check_writes()];
+    expectations.extend(service);
     if has_leases {
         expectations.push(TrialCheck::new(
             "leases",
@@ -145,7 +148,7 @@ pub(super) async fn stop_and_read(
     }
     let mut seen = None;
     if let Some(watchers) = watchers {
-        let last = match etcd(&nodes, connector) {
+        let last = match connector.unrecorded_client(&nodes) {
             Some(client) => last_revision(&client, (prefix + "\0").into()).await,
             None => Err("no node serves etcd's API".to_owned()),
         };
@@ -165,7 +168,7 @@ pub(super) async fn stop_and_read(
 /// Keeps a node that does not answer, so that the following checks report it.
 async fn without_learners(nodes: &[NodeEndpoints], connector: &Connector) -> Vec<NodeEndpoints> {
     let answers = nodes.chunks(1).map(|node| async move {
-        let Some(member) = etcd(node, connector) else { return false };
+        let Some(member) = connector.unrecorded_client(node) else { return false };
         member.status().await.is_ok_and(|status| status.is_learner)
     });
     let answers = join_all(answers).await;
@@ -173,13 +176,29 @@ async fn without_learners(nodes: &[NodeEndpoints], connector: &Connector) -> Vec
     voters.map(|(node, _)| node.clone()).collect()
 }
 
-/// Lets the clients continue until a write is acknowledged. A short run may have spent all its time
-/// in a fault, or on a busy machine.
-async fn wait_for_a_write(history_handle: &HistoryHandle) {
-    let end = Instant::now() + FIRST_WRITE_TIMEOUT;
-    while history_handle.check_writes().held != ExpectationResult::Yes && Instant::now() < end {
+/// Lets the clients continue until the cluster has shown that it serves them. A short run may have
+/// spent all its time in a fault, or on a busy machine.
+async fn wait_for_service(recorder: Option<&Recorder>, history_handle: &HistoryHandle) {
+    let end = Instant::now() + SERVICE_TIMEOUT;
+    recorder.iter().for_each(|it| it.service.borrow_mut().mark_recovery());
+    let is_proven = || {
+        history_handle.check_writes().held == ExpectationResult::Yes
+            && recorder.is_none_or(|it| it.service.borrow().is_proven())
+    };
+    while !is_proven() && Instant::now() < end {
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// A cluster that has stopped serving a request is wrong if it is known to be healthy. One that
+/// has never served it may lack the feature, or the clients may lack the right.
+fn check_service(recorder: &Recorder, is_healthy: bool) -> TrialCheck {
+    let served = match recorder.service.borrow().check() {
+        Ok(kinds) => Ok(format!("{kinds} kinds of request were served, and none keeps failing")),
+        Err(outage) if outage.is_new && is_healthy => Err(Unmet::Broken(outage.description)),
+        Err(outage) => Err(Unmet::Unseen(outage.description)),
+    };
+    TrialCheck::new("service", served)
 }
 
 /// Returns the running nodes, without those that were stopped on purpose.
@@ -187,21 +206,6 @@ async fn running(supervisor: &Address) -> Option<Vec<NodeEndpoints>> {
     Some(NodeEndpoints::running(
         &SupervisorClient::connect(supervisor).await.ok()?.status().await.ok()?,
     ))
-}
-
-/// Returns a client that tries all nodes with etcd's API, one after the other.
-fn etcd(nodes: &[NodeEndpoints], connector: &Connector) -> Option<Client> {
-    connector.etcd_client(nodes, Options { timeout: READ_TIMEOUT, ..Options::default() }).ok()
-}
-
-/// Returns the store's last revision, as confirmed by the leader. The user must be allowed to
-/// read `key`.
-async fn last_revision(client: &Client, key: Bytes) -> Result<Revision, String> {
-    let request = pb::RangeRequest { key, count_only: true, ..Default::default() };
-    let answer = client.range(request).await.map_err(|error| error.to_string())?;
-    let revision = answer.header.map(|header| header.revision);
-    let revision = revision.and_then(|revision| u64::try_from(revision).ok());
-    revision.map(Revision).ok_or_else(|| "the response has no revision".to_owned())
 }
 
 /// Checks that all leases end without keep-alives, and that their keys disappear.
@@ -212,7 +216,7 @@ async fn check_leases_expire(
     history_handle: &HistoryHandle,
 ) -> Result<String, Unmet> {
     let began = Instant::now();
-    let Some(client) = etcd(nodes, connector) else {
+    let Some(client) = connector.unrecorded_client(nodes) else {
         return Err(Unmet::Unseen("no node serves etcd's API".to_owned()));
     };
     let ours = lease_id_range(history_handle.began_unix_millis());
@@ -296,7 +300,7 @@ async fn read_at(
     lane: u64,
     history_handle: &HistoryHandle,
 ) -> usize {
-    let Some(client) = connector.connect(node, READ_TIMEOUT, READ_TIMEOUT).await else {
+    let Some(client) = connector.connect(node, FINAL_TIMEOUT, FINAL_TIMEOUT).await else {
         return keys.len();
     };
     let process = history_handle.process(lane);
@@ -317,118 +321,3 @@ async fn read_at(
 pub const EQUAL_REPLICAS: &str = "equal replicas";
 /// Beginning of that check's detail, if the replicas were equal until the trial's last request.
 pub(crate) const AFTER_FAILED_TRANSACTION: &str = "after a failed transaction";
-
-/// Checks that all replicas that have applied the same log have the same state.
-async fn compare(
-    supervisor: &Address,
-    connector: &Connector,
-    cut_off: &[NodeId],
-) -> Result<String, Unmet> {
-    let end = Instant::now() + CATCH_UP_TIMEOUT;
-    let supervisor = SupervisorClient::connect(supervisor).await?;
-    let reachable = async || {
-        let mut status = supervisor.status().await?;
-        status.nodes.retain(|it| !cut_off.contains(&it.node));
-        match status.nodes.is_empty() {
-            true => Err(Unmet::Unseen("no node can be reached".to_owned())),
-            false => Ok(status),
-        }
-    };
-    let status = reachable().await?;
-    if !connector.engine.supports(Feature::StateHash) {
-        return compare_etcds(&NodeEndpoints::running(&status), connector, end).await;
-    }
-    let first = applied(&status);
-    loop {
-        let status = reachable().await?;
-        if let Some(verdict) = compare_hashes(&status) {
-            return verdict.map_err(Unmet::Broken);
-        }
-        if Instant::now() >= end {
-            let last = applied(&status);
-            let advances =
-                |(node, at): (&NodeId, &LogIndex)| first.get(node).is_some_and(|it| it < at);
-            if !last.is_empty() && last.iter().all(advances) {
-                return Err(Unmet::Unseen(OTHER_WRITER.to_owned()));
-            }
-            let applied = status.nodes.iter().map(|node| match &node.report {
-                Some(report) => format!("node {} at {}", node.node, report.applied_index),
-                None => format!("node {} unknown", node.node),
-            });
-            let applied: Vec<String> = applied.collect();
-            let all = applied.join(", ");
-            return Err(Unmet::Broken(format!(
-                "the replicas' applied indexes still differ: {all}"
-            )));
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// Compares the revisions and HashKV of etcd's voters, whose status has no hash.
-async fn compare_etcds(
-    nodes: &[NodeEndpoints],
-    connector: &Connector,
-    end: Instant,
-) -> Result<String, Unmet> {
-    let unseen = |error: kvraft_etcd_client::Error| Unmet::Unseen(error.to_string());
-    let client = etcd(nodes, connector).ok_or(Unmet::Unseen("no node is running".to_owned()))?;
-    let mut before = Vec::new();
-    loop {
-        let mut states = Vec::new();
-        for (node, member) in nodes.iter().zip(client.each()) {
-            if member.status().await.map_err(unseen)?.is_learner {
-                continue;
-            }
-            // After a linearizable read, the member has applied everything that was committed.
-            last_revision(&member, "verify/".into()).await.map_err(Unmet::Unseen)?;
-            let answer = member.hash_kv(Revision(0)).await.map_err(unseen)?;
-            let revision = answer.header.unwrap_or_default().revision;
-            states
-                .push((node.node, format!("the hash {:08x} at revision {revision}", answer.hash)));
-        }
-        if let Some((_, first)) = states.first()
-            && states.iter().all(|(_, state)| state == first)
-        {
-            return Ok(format!("{} replicas have {first}", states.len()));
-        }
-        // Two equal rounds show that no write came between the answers of two members.
-        if states == before && !states.is_empty() {
-            let all: Vec<_> =
-                states.iter().map(|it| format!("node {} has {}", it.0, it.1)).collect();
-            return Err(Unmet::Broken(all.join(", ")));
-        }
-        if Instant::now() >= end {
-            return Err(Unmet::Unseen(OTHER_WRITER.to_owned()));
-        }
-        before = states;
-        sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// Returns the last index that each node has applied.
-fn applied(status: &ClusterStatus) -> BTreeMap<NodeId, LogIndex> {
-    let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
-    reports.map(|report| (report.node, report.applied_index)).collect()
-}
-
-/// Compares the state hashes. Returns `None` while the nodes have not applied the same entries.
-fn compare_hashes(status: &ClusterStatus) -> Option<Result<String, String>> {
-    let alive = status.nodes.iter().filter(|node| node.state.is_alive());
-    let reports: Vec<_> = alive.map(|node| node.report.as_ref()).collect::<Option<_>>()?;
-    let first = reports.first()?;
-    let at = first.applied_index;
-    if reports.iter().any(|report| report.applied_index != at) {
-        return None;
-    }
-    let count = reports.len();
-    Some(match reports.iter().all(|report| report.state_hash == first.state_hash) {
-        true => Ok(format!("{count} replicas have the state {} at {at}", first.state_hash)),
-        false => {
-            let hash =
-                |report: &&NodeStatus| format!("node {} has {}", report.node, report.state_hash);
-            let hashes: Vec<String> = reports.iter().map(hash).collect();
-            Err(format!("at {at}, {}", hashes.join(", ")))
-        }
-    })
-}

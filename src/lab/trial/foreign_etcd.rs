@@ -24,6 +24,7 @@ use super::node_endpoints::NodeEndpoints;
 use super::scenario_runner::TimedMessage;
 use super::verdict::ClusterDescription;
 use super::workload::WorkloadKind;
+use kvraft_checker::history::message::Id;
 use kvraft_client::prefix_end;
 use kvraft_config::Address;
 use kvraft_config::etcd::Version;
@@ -32,6 +33,9 @@ use kvraft_etcd_client::survey::{Contact, Survey};
 use kvraft_etcd_client::{Client, Error, Reason, pb};
 use kvraft_protocol::KeyValueClient;
 use kvraft_types::NodeId;
+
+/// Number of attempts to compare the replicas. Another client may compact the chosen revision.
+const COMPARISONS: usize = 3;
 
 /// Returns the damage that a workload can do to a version of etcd.
 pub fn danger(kind: WorkloadKind, version: &str) -> Option<String> {
@@ -88,6 +92,8 @@ impl OwnKeys {
 pub struct ForeignEtcd {
     pub(crate) voters: Vec<(NodeId, Contact)>,
     pub(crate) description: ClusterDescription,
+    /// An endpoint may be a load balancer, which leads to any of these.
+    pub(crate) members: Vec<Id>,
     keys: OwnKeys,
     credentials: ClientCredentials,
 }
@@ -103,7 +109,8 @@ impl ForeignEtcd {
             durability: "unknown".to_owned(),
             build: format!("etcd {}", survey.versions().join("+")),
         };
-        ForeignEtcd { voters, description, keys, credentials }
+        let members = survey.members.iter().map(|member| Id(member.listed.id)).collect();
+        ForeignEtcd { voters, description, members, keys, credentials }
     }
 
     pub(crate) fn versions(&self) -> BTreeMap<NodeId, String> {
@@ -120,7 +127,12 @@ impl ForeignEtcd {
 
     pub(crate) fn connector(&self) -> Connector {
         let hosts = self.voters.iter().map(|(node, it)| (*node, it.client.endpoint().to_owned()));
-        Connector { credentials: self.credentials.clone(), engine: &Etcd, hosts: hosts.collect() }
+        Connector {
+            credentials: self.credentials.clone(),
+            engine: &Etcd,
+            hosts: hosts.collect(),
+            recorder: None,
+        }
     }
 
     pub(crate) fn prefixes(&self) -> KeyPrefixes {
@@ -131,6 +143,16 @@ impl ForeignEtcd {
     /// Compares the trial's keys, with their revisions, as each voter has them at one revision.
     /// HashKV would need the role root and read the whole database.
     pub(crate) async fn compare_replicas(&self) -> Result<String, Unmet> {
+        let mut compared = self.compare_once().await;
+        for _ in 1..COMPARISONS {
+            if let Err(Unmet::Unseen(_)) = compared {
+                compared = self.compare_once().await;
+            }
+        }
+        compared
+    }
+
+    async fn compare_once(&self) -> Result<String, Unmet> {
         let keys = &self.keys;
         let unseen = |error: Error| Unmet::Unseen(error.to_string());
         // A member that has missed a change is a revision behind, at which all may still agree.

@@ -1,6 +1,6 @@
 //! Clock and recorder of a trial, shared by all its participants.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io::Write;
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use super::history_writer::{
 };
 use super::lease_tracker::{LeaseTracker, unknown_revoke_events};
 use kvraft_checker::history::Event;
+use kvraft_checker::history::message::{Line, Note};
 use kvraft_text::unix_millis;
 use kvraft_types::LeaseId;
 
@@ -30,6 +31,7 @@ struct SharedHistory {
     processes: RefCell<Vec<u64>>,
     writer: RefCell<Option<HistoryWriter>>,
     leases: RefCell<LeaseTracker>,
+    has_messages: Cell<bool>,
 }
 
 /// Marks a clock as wrong until this value is dropped.
@@ -37,7 +39,9 @@ pub struct ClockFaultGuard(HistoryHandle);
 
 impl Drop for ClockFaultGuard {
     fn drop(&mut self) {
-        self.0.inner.leases.borrow_mut().end_clock_fault();
+        let mut leases = self.0.inner.leases.borrow_mut();
+        leases.end_clock_fault();
+        self.0.tell_model(Note::WrongClock(leases.has_clock_fault()));
     }
 }
 
@@ -53,6 +57,7 @@ impl HistoryHandle {
             processes: RefCell::new((0..lanes.max(1)).collect()),
             writer: RefCell::new(Some(HistoryWriter::new(out))),
             leases: RefCell::default(),
+            has_messages: Cell::new(false),
         };
         HistoryHandle { inner: Rc::new(inner) }
     }
@@ -106,6 +111,7 @@ impl HistoryHandle {
     pub fn begin_clock_fault(&self) -> ClockFaultGuard {
         let in_doubt = self.inner.leases.borrow_mut().begin_clock_fault(self.now());
         in_doubt.into_iter().for_each(|lease| self.mark_lease_uncertain(lease));
+        self.tell_model(Note::WrongClock(true));
         ClockFaultGuard(self.clone())
     }
 
@@ -123,11 +129,22 @@ impl HistoryHandle {
         }
     }
 
-    /// Same as [`HistoryHandle::note`], for a JSON object that is not an [`Event`].
-    pub(crate) fn note_json(&self, mut line: serde_json::Value) {
+    /// Records the first line for the checker's model.
+    pub(crate) fn begin_messages(&self, first: Note) {
+        self.inner.has_messages.set(true);
+        self.tell_model(first);
+    }
+
+    pub(crate) fn tell_model(&self, note: Note) {
+        if self.inner.has_messages.get() {
+            self.message(Line { note: Some(note), ..Line::default() });
+        }
+    }
+
+    /// Records a line for the checker's model, with the current time.
+    pub(crate) fn message(&self, line: Line) {
         if let Some(writer) = &mut *self.inner.writer.borrow_mut() {
-            line["time"] = self.now().into();
-            writer.write_line(&format!("{line}\n"));
+            writer.write_line(&Line { time: self.now(), ..line }.to_text());
         }
     }
 

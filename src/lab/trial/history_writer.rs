@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::evidence::WriteCounts;
+use super::memory_limit::MemoryLimit;
 use super::planned_operation::PlannedOperation;
 use super::workload::WorkloadKind;
 use kvraft_checker::history::{
@@ -53,6 +54,7 @@ pub struct TrialProgress {
 /// Recorder of a history.
 pub struct HistoryWriter {
     reader: Reader,
+    memory: MemoryLimit,
     hash: Xxh3,
     lines: u64,
     out: Option<Box<dyn Write>>,
@@ -67,8 +69,8 @@ pub struct HistoryWriter {
 #[derive(Clone, Debug)]
 pub struct RecordedHistory {
     pub history: History,
-    /// Lines of the workload `kubernetes`, which the checker judges by other rules.
-    pub kubernetes: Arc<Log>,
+    /// Whole requests and responses, for the checker's model.
+    pub log: Arc<Log>,
     /// XXH3 (64 bits) of the lines, hexadecimal.
     pub hash: String,
     pub lines: u64,
@@ -81,6 +83,7 @@ impl HistoryWriter {
     pub fn new(out: Option<Box<dyn Write>>) -> HistoryWriter {
         HistoryWriter {
             reader: Reader::default(),
+            memory: MemoryLimit::from_now(),
             hash: Xxh3::new(),
             lines: 0,
             out,
@@ -152,6 +155,9 @@ impl HistoryWriter {
             self.error.get_or_insert(format!("the history cannot be written: {error}"));
             self.out = None;
         }
+        if let Err(too_large) = self.memory.count(line.as_bytes()) {
+            self.error.get_or_insert(format!("{too_large}; use a shorter run or a lower rate"));
+        }
         if let Err(bad) = self.reader.line(line.trim_end().as_bytes()) {
             self.error.get_or_insert(format!("the history is invalid: {bad}"));
         }
@@ -179,8 +185,8 @@ impl HistoryWriter {
         }
         let (history, log) = self.reader.finish_with_log();
         let hash = format!("{:016x}", self.hash.digest());
-        let kubernetes = Arc::new(log);
-        RecordedHistory { history, kubernetes, hash, lines: self.lines, trouble: self.error }
+        let log = Arc::new(log);
+        RecordedHistory { history, log, hash, lines: self.lines, trouble: self.error }
     }
 }
 

@@ -8,6 +8,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -16,9 +17,11 @@ use serde::Serialize;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use super::calm_periods::CalmPeriods;
 use super::check::{TrialCheck, Unmet};
 use super::disruptions::Disruptions;
 use super::history_handle::HistoryHandle;
+use super::node_exits::NodeExits;
 use kvraft_config::Address;
 use kvraft_control::{ClusterStatus, ControlError, Event, Role, SupervisorClient, requests};
 use kvraft_etcd_client::survey::{Contact, leadership};
@@ -46,8 +49,10 @@ struct LeaderObservations {
     leaderships: Vec<Leadership>,
     claims: LeaderClaims,
     disruptions: Disruptions,
+    exits: NodeExits,
+    calm: CalmPeriods,
     /// Sequence number of the last event received from the supervisor.
-    last_event: Option<u64>,
+    last_event: u64,
 }
 
 /// Nodes that reported that they led a term.
@@ -113,6 +118,18 @@ impl LeaderMonitor {
         self.seen.borrow().disruptions.clone()
     }
 
+    pub(crate) fn calm_periods(&self) -> Vec<Range<u64>> {
+        self.seen.borrow().calm.all()
+    }
+
+    pub(crate) fn is_calm_now(&self) -> bool {
+        self.seen.borrow().calm.is_calm_now()
+    }
+
+    pub(crate) fn check_exits(&self, began_unix_millis: u64) -> TrialCheck {
+        self.seen.borrow().exits.check(began_unix_millis)
+    }
+
     /// Checks that each term seen so far had only one leader.
     pub fn one_leader_a_term(&self) -> TrialCheck {
         TrialCheck::new("one leader a term", self.seen.borrow().claims.one_leader_a_term())
@@ -133,6 +150,8 @@ async fn monitor_loop(
     loop {
         // If the supervisor does not respond, the monitor tries again, because it only observes.
         let _: Result<(), ControlError> = poll_supervisor(&address, &history_handle, &seen).await;
+        let now = history_handle.now();
+        seen.borrow_mut().calm.observe(now..now, false);
         sleep(POLL_INTERVAL).await;
     }
 }
@@ -144,18 +163,30 @@ async fn poll_supervisor(
 ) -> Result<(), ControlError> {
     let supervisor = SupervisorClient::connect(address).await?;
     loop {
+        let began = history_handle.now();
+        let leaderships = seen.borrow().leaderships.len();
         let status = supervisor.status().await?;
+        let faults = requests::faults(&supervisor).await?;
         if status.consensus().capabilities().stable_leader {
             seen.borrow_mut().record_leader(&status, history_handle.now());
         }
         seen.borrow_mut().record_reports(&status, history_handle.began_unix_millis());
         let last = seen.borrow().last_event;
-        let events = match last {
-            // The newest event from before the trial.
-            None => requests::events(&supervisor, 0, 1, Duration::ZERO).await?,
-            Some(last) => requests::events(&supervisor, last, MAX_EVENTS, Duration::ZERO).await?,
-        };
-        seen.borrow_mut().record_events(&events);
+        let events = requests::events(&supervisor, last, MAX_EVENTS, Duration::ZERO).await?;
+        let events = seen.borrow_mut().of_trial(events, history_handle.began_unix_millis());
+        let is_quiet = faults.is_empty()
+            && events.is_empty()
+            && status.nodes.iter().all(|node| node.is_ready() || !node.state.is_alive());
+        {
+            let mut seen = seen.borrow_mut();
+            if last == 0 {
+                seen.exits.record_members(&status);
+            }
+            seen.exits.record_active_faults(&faults);
+            seen.record_events(&events);
+            seen.exits.record_members(&status);
+            seen.record_poll(began..history_handle.now(), leaderships, is_quiet);
+        }
         sleep(POLL_INTERVAL).await;
     }
 }
@@ -171,13 +202,18 @@ async fn poll_etcd(
     };
     let mut last_leader = None;
     loop {
-        let (leader, term) = leadership(join_all(members.iter().map(ask)).await.iter().flatten());
+        let began = history_handle.now();
+        let leaderships = seen.borrow().leaderships.len();
+        let statuses = join_all(members.iter().map(ask)).await;
+        let (leader, term) = leadership(statuses.iter().flatten());
         if leader.is_some_and(|new| last_leader.replace(new).is_some_and(|old| old != new)) {
             seen.borrow_mut().disruptions.leader_changes += 1;
         }
         let since = history_handle.now();
         let leader = leader.and_then(number);
         seen.borrow_mut().record_leadership(Leadership { since, leader, term });
+        let is_quiet = statuses.iter().all(|it| it.as_ref().is_some_and(|it| it.leader != 0));
+        seen.borrow_mut().record_poll(began..since, leaderships, is_quiet);
         sleep(POLL_INTERVAL).await;
     }
 }
@@ -193,13 +229,24 @@ impl LeaderObservations {
         }
     }
 
+    /// Drops the events from before the trial, which the first poll returns.
+    fn of_trial(&mut self, mut events: Vec<Event>, began_unix_millis: u64) -> Vec<Event> {
+        self.last_event = events.iter().map(|it| it.sequence).fold(self.last_event, u64::max);
+        events.retain(|event| event.time_millis >= began_unix_millis);
+        events
+    }
+
     fn record_events(&mut self, events: &[Event]) {
-        let is_first = self.last_event.is_none();
-        let newest = events.iter().map(|event| event.sequence).max();
-        self.last_event = newest.max(self.last_event).or(Some(0));
-        if !is_first {
-            events.iter().for_each(|event| self.disruptions.count(&event.kind));
+        for event in events {
+            self.disruptions.count(&event.kind);
+            self.exits.record_event(event);
         }
+    }
+
+    /// `leaderships` is their number before the poll.
+    fn record_poll(&mut self, poll: Range<u64>, leaderships: usize, is_quiet: bool) {
+        let has_same_leader = self.leaderships.len() <= leaderships.max(1);
+        self.calm.observe(poll, is_quiet && has_same_leader);
     }
 
     fn record_leadership(&mut self, now: Leadership) {
@@ -227,17 +274,16 @@ mod tests {
         let mut seen = LeaderObservations::default();
         let event = |sequence| Event {
             sequence,
-            time_millis: 0,
+            time_millis: sequence,
             node: Some(NodeId(1)),
             kind: kvraft_control::EventKind::NodeStarted,
             cause: Default::default(),
             detail: String::new(),
             fault: None,
         };
-        seen.record_events(&[event(7)]);
-        seen.record_events(&[]);
-        seen.record_events(&[event(8), event(9)]);
-        assert_eq!((seen.disruptions.node_starts, seen.last_event), (2, Some(9)));
+        assert_eq!(seen.of_trial(vec![event(7), event(8)], 8), [event(8)]);
+        assert_eq!(seen.of_trial(Vec::new(), 8), []);
+        assert_eq!(seen.last_event, 8);
     }
 
     #[test]

@@ -91,6 +91,10 @@ impl LeaseTracker {
         sure.map(doubt).collect()
     }
 
+    pub(crate) fn has_clock_fault(&self) -> bool {
+        self.clock_faults > 0
+    }
+
     /// Records that a clock fault has ended.
     pub fn end_clock_fault(&mut self) {
         self.clock_faults = self.clock_faults.saturating_sub(1);

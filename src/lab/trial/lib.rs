@@ -30,7 +30,8 @@
 //!   therefore carries its own end ([`nemesis`]).
 //! - *A cluster that answers no request is never wrong.* After the last fault, it must therefore be
 //!   ready in time, every key must be readable through every node, and the replicas must be equal
-//!   ([`final_checks`]). And at least one write must have been acknowledged ([`evidence`]).
+//!   ([`final_checks`]). It must serve every kind of request again ([`recorder`]). And each
+//!   property counts its [`evidence`].
 //!
 //! # Structure
 //!
@@ -46,6 +47,7 @@
 //! effects depend on the cluster and differ from run to run.
 
 pub mod admin_action;
+mod calm_periods;
 pub mod check;
 pub mod client;
 mod completion;
@@ -72,13 +74,19 @@ pub mod lease_tracker;
 pub mod load_generator;
 pub mod lock_service;
 pub mod maintenance;
+pub mod memory_limit;
 pub mod nemesis;
 pub mod node_endpoints;
+mod node_exits;
 mod partial_recovery;
 pub mod planned_operation;
+mod probes;
 pub mod program_link;
 pub mod properties;
+pub mod rare_states;
+pub mod recorder;
 mod recovery;
+mod replicas;
 pub mod report;
 pub mod run;
 pub mod scenario_faults;

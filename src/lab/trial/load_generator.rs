@@ -23,6 +23,7 @@ use super::history_handle::HistoryHandle;
 use super::history_writer::{Invocation, OperationEnd};
 use super::kubernetes::{Compaction, Member, Objects};
 use super::node_endpoints::NodeEndpoints;
+use super::probes::Probes;
 use super::watchers::{Aim, Watchers};
 use super::workload::{Workload, WorkloadKind};
 use kvraft_checker::history::{Found, Outcome};
@@ -50,8 +51,9 @@ pub struct LoadGenerator {
     pub(super) prefixes: KeyPrefixes,
     /// Workload `kubernetes`, if it runs.
     pub(super) objects: Option<Rc<Objects>>,
-    /// Its watches, which end with the clients.
-    _object_watches: JoinSet<()>,
+    pub(super) probes: Rc<Probes>,
+    /// Probes and short watches, which end with the clients.
+    _side_tasks: JoinSet<()>,
 }
 
 /// Settings of the clients.
@@ -81,9 +83,11 @@ impl LoadGenerator {
     /// Starts the clients. They use the lanes of `history_handle` from 0 on, and the watch clients
     /// use the next ones. Must run on a `LocalSet`.
     pub fn start(options: LoadOptions<'_>, history_handle: &HistoryHandle) -> LoadGenerator {
-        let mut object_watches = JoinSet::new();
-        let objects = start_kubernetes(&options, history_handle, &mut object_watches);
+        let mut side_tasks = JoinSet::new();
+        let objects = start_kubernetes(&options, history_handle, &mut side_tasks);
         let LoadOptions { workload, seed, prefixes, nodes, connector, .. } = options;
+        let probes =
+            Probes::start(workload, &prefixes, nodes, &connector, history_handle, &mut side_tasks);
         let prefix = &prefixes.keys;
         let (stop, stopped) = watch::channel(false);
         let leases = lease_id_range(history_handle.began_unix_millis());
@@ -124,7 +128,8 @@ impl LoadGenerator {
             connector,
             prefixes,
             objects,
-            _object_watches: object_watches,
+            probes,
+            _side_tasks: side_tasks,
         }
     }
 
@@ -157,7 +162,7 @@ fn start_kubernetes(
     let timeout = workload.timeout() / 2;
     let member = |it: &NodeEndpoints| {
         let client = connector.etcd_client([it], Options { timeout, attempt_timeout: timeout });
-        Some(Member { node: it.node, client: client.ok()? })
+        Some(Member::new(it.node, client.ok()?))
     };
     let members: Vec<_> = nodes.iter().filter_map(member).collect();
     // The watches of the other workloads must not cover these keys.

@@ -39,9 +39,12 @@ pub async fn acquire(client: &Client, name: Bytes, lease: LeaseId) -> OperationE
         Ok(Err(error)) => return error_completion(&error),
         Err(_) => return unknown("timed out waiting for the lock"),
     };
-    // If the lease has ended since, the client does not hold the lock, and there is no token.
     let request = pb::RangeRequest { key, ..Default::default() };
-    let found = client.range(request).await.ok().and_then(|answer| answer.kvs.into_iter().next());
+    let found = match client.range(request).await {
+        // Only the checker's model can tell whether that happened before the client had the lock.
+        Ok(answer) if answer.kvs.is_empty() => return unknown("the lock's lease has ended"),
+        answer => answer.ok().and_then(|answer| answer.kvs.into_iter().next()),
+    };
     let token = found.and_then(|kv| u64::try_from(kv.create_revision).ok());
     OperationEnd { outcome: ok(Found::Nothing, token), error: None }
 }

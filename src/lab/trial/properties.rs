@@ -4,50 +4,52 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
+use super::evidence;
 use super::known_bugs::{BugMatch, BugMatches};
 use kvraft_checker::history::{History, KeyKind};
 use kvraft_checker::judge::{Property, Subject, SubjectVerdict, Violation};
-use kvraft_scenario::ExpectationResult;
+use kvraft_checker::kubernetes::Log;
+use kvraft_checker::store::Counts;
 
 /// Maximum number of violations that are explained.
 const MAX_KINDS: usize = 30;
 /// Number of operations above which a violation is explained only if its property has no other.
 const MAX_SHORT: usize = 20;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum PropertyStatus {
+    Held,
+    Violated,
+    /// The check did not finish.
+    Unknown,
+    /// Nothing in the history could have violated it.
+    NotTested,
+}
+
 /// Verdict on one property.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct PropertyVerdict {
+pub struct PropertyResult {
+    #[serde(skip)]
+    pub property: Property,
     pub name: &'static str,
-    pub held: ExpectationResult,
-    /// Number of keys or watched ranges that violate it or are undecided.
+    pub status: PropertyStatus,
+    /// Number of observations that could have violated it.
+    pub evidence: u64,
     pub detail: String,
 }
 
-/// Returns verdicts on the properties that the history tests. If the search of a subject gave up,
-/// each property of its kind stays undecided, unless another subject violates it.
-pub fn properties(history: &History, subjects: &[Subject]) -> Vec<PropertyVerdict> {
-    tested(history, subjects).into_iter().map(|it| verdict(history, subjects, it)).collect()
-}
-
-/// Returns the properties that the history has operations for, or that are violated.
-pub fn tested(history: &History, subjects: &[Subject]) -> Vec<Property> {
-    let counts = history.counts();
-    let is_tested = |property: &Property| {
-        property.needs().is_none_or(|function| counts.iter().any(|count| count.f == function))
-            || violations(subjects).any(|(_, it)| it.property == *property)
-    };
-    Property::ALL.into_iter().filter(is_tested).collect()
-}
-
-fn violations(subjects: &[Subject]) -> impl Iterator<Item = (&Subject, &Violation)> {
-    subjects.iter().filter_map(|subject| match &subject.verdict {
-        SubjectVerdict::Violated(violation) => Some((subject, &**violation)),
-        _ => None,
-    })
+/// Returns the verdicts on all properties. If the search of a subject gave up, each property of its
+/// kind stays undecided, unless another subject violates it.
+pub fn properties(history: &History, log: &Log, subjects: &[Subject]) -> Vec<PropertyResult> {
+    let messages = Counts::of(log);
+    Property::ALL.into_iter().map(|it| verdict(history, messages, subjects, it)).collect()
 }
 
 /// Violation with its subject, and the known bug that it matches.
 pub struct FoundViolation<'a> {
+    /// Index of the subject.
+    pub index: usize,
     pub subject: &'a Subject,
     pub violation: &'a Violation,
     pub known_bug: Option<&'a BugMatch>,
@@ -59,9 +61,12 @@ pub fn all_violations<'a>(
     known: &'a BugMatches,
 ) -> Vec<FoundViolation<'a>> {
     let found = |(index, subject): (usize, &'a Subject)| match &subject.verdict {
-        SubjectVerdict::Violated(violation) => {
-            Some(FoundViolation { subject, violation, known_bug: known.of_subjects.get(&index) })
-        }
+        SubjectVerdict::Violated(violation) => Some(FoundViolation {
+            index,
+            subject,
+            violation,
+            known_bug: known.of_subjects.get(&index),
+        }),
         _ => None,
     };
     subjects.iter().enumerate().filter_map(found).collect()
@@ -87,35 +92,54 @@ pub fn distinct_violations<'a>(
     all.into_iter().filter(is_new).take(MAX_KINDS).collect()
 }
 
-fn verdict(history: &History, subjects: &[Subject], property: Property) -> PropertyVerdict {
-    let of_watches = property == Property::Watches;
-    let count = |is: &dyn Fn(&SubjectVerdict) -> bool| -> usize {
-        let about = subjects.iter().filter(|subject| {
-            let kind = history.keys[subject.keys[0]].kind;
-            matches!(kind, KeyKind::Watched { .. }) == of_watches && is(&subject.verdict)
-        });
-        about.flat_map(|subject| &subject.keys).collect::<BTreeSet<_>>().len()
+/// True if the verdict on a subject speaks against a property, or leaves it open.
+pub fn concerns(history: &History, subject: &Subject, property: Property) -> bool {
+    let is_watch = matches!(history.keys[subject.keys[0]].kind, KeyKind::Watched { .. });
+    match &subject.verdict {
+        SubjectVerdict::Valid => false,
+        SubjectVerdict::Violated(violation) => violation.property == property,
+        SubjectVerdict::Unknown(_) => is_watch == (property == Property::Watches),
+    }
+}
+
+fn verdict(
+    history: &History,
+    messages: Counts,
+    subjects: &[Subject],
+    property: Property,
+) -> PropertyResult {
+    let (violated, undecided): (Vec<_>, Vec<_>) = subjects
+        .iter()
+        .filter(|subject| concerns(history, subject, property))
+        .partition(|subject| matches!(subject.verdict, SubjectVerdict::Violated(_)));
+    let keys = |subjects: &[&Subject]| {
+        let count = BTreeSet::from_iter(subjects.iter().flat_map(|subject| &subject.keys)).len();
+        let noun = if property == Property::Watches { "watched range" } else { "key" };
+        format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
     };
-    let noun = |count| match (of_watches, count) {
-        (true, 1) => "1 watched range".to_owned(),
-        (true, count) => format!("{count} watched ranges"),
-        (false, 1) => "1 key".to_owned(),
-        (false, count) => format!("{count} keys"),
+    let (evidence, unit) = evidence::count(property, history, messages);
+    let (status, detail) = if !violated.is_empty() {
+        (PropertyStatus::Violated, format!("violated by {}", keys(&violated)))
+    } else if evidence == 0 {
+        (PropertyStatus::NotTested, format!("not tested: the history has no {unit}"))
+    } else if !undecided.is_empty() {
+        (PropertyStatus::Unknown, format!("{} could not be decided", keys(&undecided)))
+    } else {
+        (PropertyStatus::Held, format!("held: {} ({unit}: {evidence})", promise(property)))
     };
-    let violates = |it: &SubjectVerdict| match it {
-        SubjectVerdict::Violated(found) => found.property == property,
-        _ => false,
-    };
-    let violated = count(&violates);
-    let undecided = count(&|it| matches!(it, SubjectVerdict::Unknown(_)));
-    let (held, detail) = match (violated, undecided) {
-        (0, 0) => (ExpectationResult::Yes, "no violation".to_owned()),
-        (0, undecided) => {
-            (ExpectationResult::Unknown, format!("{} could not be decided", noun(undecided)))
-        }
-        (violated, _) => (ExpectationResult::No, format!("violated by {}", noun(violated))),
-    };
-    PropertyVerdict { name: property.name(), held, detail }
+    PropertyResult { property, name: property.name(), status, evidence, detail }
+}
+
+fn promise(property: Property) -> &'static str {
+    match property {
+        Property::Linearizability => "no read was stale",
+        Property::Durability => "no acknowledged write was lost",
+        Property::Revisions => "they agree with real time",
+        Property::Transactions => "each took effect as a whole",
+        Property::Leases => "keys lived as long as their lease",
+        Property::Locks => "each had one holder at a time",
+        Property::Watches => "each change arrived once, in order",
+    }
 }
 
 #[cfg(test)]

@@ -60,9 +60,13 @@ function head() {
 }
 
 function guarantees() {
-  const looks = { yes: {}, no: { class: "broken" }, unknown: { class: "unseen" } };
-  const checks = [...data.properties, ...data.expectations].map((it) =>
-    element("li", looks[it.held], element("b", null, it.name), `: ${it.detail}`));
+  const looks = { yes: {}, no: { class: "broken" }, unknown: { class: "unseen" },
+    held: {}, violated: { class: "broken" }, "not-tested": { class: "untested" } };
+  const states = data.rare_states.map(({ name, reached, needs }) => (reached > 0
+    ? { name, status: "held", detail: `reached ${many(reached, "time")}` }
+    : { name, status: "not-tested", detail: `not tested: it needs ${needs}` }));
+  const checks = [...data.properties, ...data.expectations, ...states].map((it) =>
+    element("li", looks[it.status ?? it.held], element("b", null, it.name), `: ${it.detail}`));
   const bugs = data.known_bugs.map((it) => element("li", looks[it.accepted ? "unknown" : "no"],
     element("b", null, it.note), `: ${it.summary}`));
   return card(element("h2", null, "Guarantees"),
@@ -170,6 +174,8 @@ const IN_VIOLATION = 10; // index of the flag in a row that marks part of a cont
 const LEFT = 124, RIGHT = 10, AXIS = 22, GAP = 18;
 const kinds = [...new Set(data.injuries.map((it) => it.kind))].sort();
 const faults = data.injuries.filter((it) => !it.refused).sort((a, b) => a.begun - b.begun);
+// The steps of a violation that are not operations of a client get the last lane.
+const REQUEST_LANE = data.requests.length > 0 ? data.lanes.push("others") - 1 : -1;
 const lanes = data.lanes.map(() => []);
 for (const row of data.operations.rows) lanes[row[0]].push(row);
 const total = Math.max(data.end, 0.001);
@@ -432,6 +438,10 @@ function drawLanes({ top }) {
       if (row[IN_VIOLATION]) outlines.push([left, y, Math.max(x(ended) - left, 3), LANE - 3]);
     }
   });
+  for (const { begun, ended } of data.requests) {
+    outlines.push([x(begun), top + REQUEST_LANE * LANE + 1, Math.max(x(ended) - x(begun), 3),
+      LANE - 3]);
+  }
   // Draw the outlines last, so that nothing covers them.
   paint.strokeStyle = color("ink");
   paint.lineWidth = 2;
@@ -441,6 +451,12 @@ function drawLanes({ top }) {
 function operationTip(seconds, y) {
   const lane = Math.floor(y / LANE);
   const near = (view[1] - view[0]) / (width || 1) * 4;
+  if (lane === REQUEST_LANE) {
+    const it = data.requests.find(({ begun, ended }) =>
+      begun - near <= seconds && seconds <= ended + near);
+    return it ? [`${it.text}, at node ${it.node ?? "?"}`,
+      `from ${at(it.begun)}; line ${it.line} of the history`, "part of the contradiction"] : null;
+  }
   const distance = (row) => Math.max(row[4] / 1e6 - seconds,
     seconds - (row[5] < 0 ? total : row[5] / 1e6), 0);
   let best = null;

@@ -15,12 +15,14 @@ use serde_json::{Value, json};
 
 use super::check::TrialCheck;
 use super::known_bugs::{BugMatch, BugMatches};
-use super::properties::{FoundViolation, PropertyVerdict, distinct_violations, properties};
+use super::properties::{FoundViolation, PropertyResult, distinct_violations, properties};
+use super::rare_states::RareState;
 use super::statistics::{Curves, Statistics};
 use super::verdict::{ClusterDescription, TrialRecording, TrialResult, TrialVerdict};
 use super::workload::Workload;
 use kvraft_advice::Command;
 use kvraft_checker::history::{Call, FUNCTIONS, Found, History, Operation, Outcome};
+use kvraft_checker::store::{CitedRequest, Details};
 use kvraft_observe::VERSION;
 use kvraft_types::NodeId;
 
@@ -45,7 +47,8 @@ struct ReportData<'a> {
     versions: &'a BTreeMap<NodeId, String>,
     workload: &'a Workload,
     allowed_faults: &'a [String],
-    properties: Vec<PropertyVerdict>,
+    properties: Vec<PropertyResult>,
+    rare_states: &'a [RareState],
     expectations: &'a [TrialCheck],
     keys_judged: usize,
     statistics: &'a Statistics,
@@ -54,6 +57,8 @@ struct ReportData<'a> {
     end: f64,
     lanes: Vec<String>,
     operations: DrawnOperations,
+    /// Steps of the violations that are not among the operations.
+    requests: Vec<Value>,
     injuries: Vec<Value>,
     leaderships: Vec<Value>,
     violations: Vec<ReportedViolation<'a>>,
@@ -94,18 +99,19 @@ pub fn html(
     statistics: &Statistics,
     path: &str,
 ) -> String {
-    page(record, judgement, &BugMatches::default(), statistics, path)
+    page(record, judgement, &BugMatches::default(), &BTreeMap::new(), statistics, path)
 }
 
-/// Same as [`html`], but names the known bugs.
+/// Same as [`html`], but names the known bugs, and draws the requests in `details`.
 pub(crate) fn page(
     record: &TrialRecording,
     judgement: &TrialResult,
     known: &BugMatches,
+    details: &BTreeMap<usize, Details>,
     statistics: &Statistics,
     path: &str,
 ) -> String {
-    let data = data(record, judgement, known, statistics, path);
+    let data = data(record, judgement, known, details, statistics, path);
     // The data contains nothing that JSON cannot represent, so this does not fail.
     let json = serde_json::to_string(&data).unwrap_or_default().replace('<', "\\u003c");
     let (before, after) = TEMPLATE.split_once("/*DATA*/").unwrap_or((TEMPLATE, ""));
@@ -117,6 +123,7 @@ fn data<'a>(
     record: &'a TrialRecording,
     judgement: &'a TrialResult,
     known: &'a BugMatches,
+    details: &BTreeMap<usize, Details>,
     statistics: &'a Statistics,
     path: &str,
 ) -> ReportData<'a> {
@@ -124,6 +131,12 @@ fn data<'a>(
     let violations = distinct_violations(&judgement.subjects, known);
     let part: BTreeSet<usize> =
         violations.iter().flat_map(|it| it.violation.part.iter().copied()).collect();
+    let cited = |it: &FoundViolation<'_>| details.get(&it.index).map_or(&[][..], |it| &it.requests);
+    let request = |it: &CitedRequest| {
+        let [begun, ended] = [it.called, it.ended].map(|at| at.time.map(seconds));
+        json!({ "begun": begun, "ended": ended.or(begun), "text": it.text, "node": it.node,
+                "line": it.called.line })
+    };
     let injected_fault = |it: &super::InjectedFault| {
         let begun = seconds(it.begun);
         let ended = seconds(it.ended);
@@ -143,7 +156,8 @@ fn data<'a>(
         versions: &record.versions,
         workload: &record.workload,
         allowed_faults: &record.allowed_faults,
-        properties: properties(history, &judgement.subjects),
+        properties: properties(history, &record.recording.log, &judgement.subjects),
+        rare_states: &record.rare_states,
         expectations: &record.checks,
         keys_judged: BTreeSet::from_iter(judgement.subjects.iter().flat_map(|it| &it.keys)).len(),
         statistics,
@@ -151,9 +165,13 @@ fn data<'a>(
         end: seconds(end(history).max(record.worked.as_nanos() as u64)),
         lanes: lanes(record),
         operations: drawn(record, &part),
+        requests: violations.iter().flat_map(cited).map(request).collect(),
         injuries: record.injected_faults.iter().map(injected_fault).collect(),
         leaderships: record.leaderships.iter().map(leadership).collect(),
-        violations: violations.iter().map(|it| reported_violation(history, it)).collect(),
+        violations: violations
+            .iter()
+            .map(|it| reported_violation(history, it, cited(it)))
+            .collect(),
         known_bugs: known.bugs(),
         history: json!({ "path": path, "lines": record.recording.lines,
                          "xxh3": record.recording.hash }),
@@ -163,11 +181,15 @@ fn data<'a>(
 
 fn reported_violation<'a>(
     history: &History,
-    &FoundViolation { subject, violation, known_bug }: &FoundViolation<'a>,
+    &FoundViolation { subject, violation, known_bug, .. }: &FoundViolation<'a>,
+    requests: &[CitedRequest],
 ) -> ReportedViolation<'a> {
-    let operations = || violation.part.iter().map(|index| &history.operations[*index]);
-    let began = operations().filter_map(|it| it.called.time).min();
-    let ended = operations().filter_map(|it| it.ended?.time).max();
+    let operations = violation.part.iter().map(|index| &history.operations[*index]);
+    let positions = operations.flat_map(|it| [it.called].into_iter().chain(it.ended));
+    let positions = positions.chain(requests.iter().flat_map(|it| [it.called, it.ended]));
+    let times = positions.filter_map(|position| position.time);
+    let began = times.clone().min();
+    let ended = times.max();
     ReportedViolation {
         key: subject.name(history),
         property: violation.property.name(),

@@ -17,8 +17,11 @@ use super::kubernetes::Compaction;
 use super::leader_monitor::LeaderMonitor;
 use super::load_generator::{LoadGenerator, LoadOptions};
 use super::node_endpoints::NodeEndpoints;
+use super::rare_states::{SnapshotSource, rare_states};
+use super::recorder::Recorder;
 use super::verdict::{self, ClusterDescription, TrialRecording};
 use super::workload::Workload;
+use kvraft_checker::history::message::{Id, Note};
 use kvraft_config::Address;
 use kvraft_types::NodeId;
 
@@ -70,7 +73,11 @@ impl TrialOptions {
         prefixes: KeyPrefixes,
         nodes: &'a [NodeEndpoints],
         connector: Connector,
+        members: Vec<Id>,
+        history_handle: &HistoryHandle,
     ) -> LoadOptions<'a> {
+        let recorder = Some(Recorder::start(history_handle, prefixes.keys.clone(), members));
+        let connector = Connector { recorder, ..connector };
         let TrialOptions { workload, seed, compaction, .. } = self;
         LoadOptions { workload, seed: *seed, prefixes, nodes, connector, compaction: *compaction }
     }
@@ -86,6 +93,7 @@ pub struct Trial {
     history_handle: HistoryHandle,
     load: LoadGenerator,
     monitor: LeaderMonitor,
+    snapshots: SnapshotSource,
 }
 
 /// Way to the cluster, for the final checks.
@@ -113,12 +121,24 @@ impl Trial {
         let history_handle = options.start_history(nodes);
         let prefix = format!("{}{}/", options.prefix, history_handle.began_unix_millis());
         let connector = Connector::new(credentials.clone());
-        let load_options = options.for_load(KeyPrefixes::of(&prefix), nodes, connector);
+        let load_options = options.for_load(
+            KeyPrefixes::of(&prefix),
+            nodes,
+            connector,
+            Vec::new(),
+            &history_handle,
+        );
+        let description = ClusterDescription::of(status);
         Ok(Trial {
+            snapshots: match description.etcd_versions().into_iter().min() {
+                None if cluster.can_force_snapshots() => SnapshotSource::Run,
+                None => SnapshotSource::KvraftSettings,
+                oldest => SnapshotSource::Etcd(oldest),
+            },
             monitor: LeaderMonitor::start(supervisor, &history_handle),
             load: LoadGenerator::start(load_options, &history_handle),
             target: Target::Supervisor(supervisor.clone()),
-            description: ClusterDescription::of(status),
+            description,
             versions: verdict::versions(status),
             nodes: nodes.clone(),
             options,
@@ -130,8 +150,15 @@ impl Trial {
     pub fn start_on_foreign(etcd: ForeignEtcd, mut options: TrialOptions) -> Trial {
         let nodes = etcd.nodes();
         let history_handle = options.start_history(&nodes);
-        let load_options = options.for_load(etcd.prefixes(), &nodes, etcd.connector());
+        let load_options = options.for_load(
+            etcd.prefixes(),
+            &nodes,
+            etcd.connector(),
+            etcd.members.clone(),
+            &history_handle,
+        );
         Trial {
+            snapshots: SnapshotSource::Etcd(etcd.description.etcd_versions().into_iter().min()),
             load: LoadGenerator::start(load_options, &history_handle),
             monitor: LeaderMonitor::start_on_etcd(etcd.voters.clone(), &history_handle),
             description: etcd.description.clone(),
@@ -150,8 +177,18 @@ impl Trial {
     /// Waits until the cluster has recovered, stops the clients, reads every key through every
     /// node, and compares the replicas. The faults must have ended.
     pub async fn finish(self, faults: FaultLog) -> Result<TrialRecording, TrialError> {
-        let Trial { options, target, description, versions, nodes, history_handle, load, monitor } =
-            self;
+        let Trial {
+            options,
+            target,
+            description,
+            versions,
+            nodes,
+            history_handle,
+            load,
+            monitor,
+            snapshots,
+        } = self;
+        let probes = load.probes.clone();
         let FinalChecks { worked, expectations: final_checks, seen } = match &target {
             Target::Supervisor(supervisor) => {
                 let evidence_beside = options.evidence_beside.as_deref();
@@ -169,12 +206,18 @@ impl Trial {
                 // The operator may have stopped a member, so its silence is no violation.
                 let nodes = async { nodes.clone() };
                 let mut done =
-                    final_checks::stop_and_read(load, nodes, &history_handle, false).await;
+                    final_checks::stop_and_read(load, nodes, &history_handle, &monitor, false)
+                        .await;
                 let compared = etcd.compare_replicas().await;
                 done.expectations.push(TrialCheck::new(EQUAL_REPLICAS, compared));
                 done
             }
         };
+        for period in monitor.calm_periods() {
+            history_handle.tell_model(Note::Calm { from: period.start, to: period.end });
+        }
+        let disruptions = monitor.disruptions();
+        let installed = disruptions.totals(&[]).snapshots_installed;
         let has_ended = || TrialError::Recording("the recording has already ended".to_owned());
         let recording = history_handle.finish().ok_or_else(has_ended)?;
         let mut checks = Vec::from_iter(faults.healing);
@@ -183,6 +226,7 @@ impl Trial {
         checks.extend(faults.unfired);
         Ok(TrialRecording {
             seed: options.seed,
+            rare_states: rare_states(&options.workload, &probes, installed, snapshots),
             watcher_lanes: LoadGenerator::lanes(&options.workload, &nodes).1,
             workload: options.workload,
             allowed_faults: faults.allowed,
@@ -195,7 +239,7 @@ impl Trial {
             recording,
             injected_faults: faults.injected,
             leaderships: monitor.seen(),
-            disruptions: monitor.disruptions(),
+            disruptions,
             checks,
         })
     }

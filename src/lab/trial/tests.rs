@@ -65,13 +65,14 @@ pub(crate) fn record(events: &[Event]) -> TrialRecording {
         watches: None,
         recording: RecordedHistory {
             history: reader.finish(),
-            kubernetes: Default::default(),
+            log: Default::default(),
             hash: "abc".into(),
             lines,
             trouble: None,
         },
         injected_faults: Vec::new(),
         leaderships: Vec::new(),
+        rare_states: Vec::new(),
         disruptions: Disruptions::default(),
         checks: vec![TrialCheck::new("recovery", Ok("it was ready".into()))],
     }

@@ -11,10 +11,12 @@ use super::evidence::has_acknowledged_write;
 use super::history_writer::RecordedHistory;
 use super::leader_monitor::Leadership;
 use super::nemesis::InjectedFault;
+use super::rare_states::RareState;
 use super::watchers::WatchObservations;
 use super::workload::Workload;
 use kvraft_checker::history::History;
 use kvraft_checker::judge::{Limits, Subject, SubjectVerdict};
+use kvraft_config::etcd::Version;
 use kvraft_control::{ClusterStatus, NodeState};
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::engine;
@@ -42,6 +44,12 @@ impl ClusterDescription {
             durability: status.durability.as_str().to_owned(),
             build: if versions.is_empty() { status.build.clone() } else { versions.join(", ") },
         }
+    }
+
+    /// Returns the versions in a build such as `etcd 3.4.23, etcd 3.5.30`. kvraft's build has none.
+    pub(crate) fn etcd_versions(&self) -> Vec<Version> {
+        let versions = self.build.strip_prefix("etcd ").unwrap_or_default();
+        versions.split([' ', ',', '+']).filter_map(Version::parse).collect()
     }
 }
 
@@ -79,6 +87,7 @@ pub struct TrialRecording {
     pub leaderships: Vec<Leadership>,
     /// Disruptions of the nodes.
     pub disruptions: Disruptions,
+    pub rare_states: Vec<RareState>,
     pub checks: Vec<TrialCheck>,
 }
 
@@ -90,7 +99,7 @@ impl TrialRecording {
     /// Checks the history for contradictions. This takes a while, so it must not run on an event
     /// loop.
     pub fn judge(&self, limits: Limits<'_>) -> TrialResult {
-        let subjects = self.recording.kubernetes.check_with(self.history(), limits);
+        let subjects = self.recording.log.check_with(self.history(), limits);
         let verdict = self.verdict(&subjects, &self.checks);
         TrialResult { subjects, verdict }
     }

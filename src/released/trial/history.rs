@@ -1,4 +1,4 @@
-//! The history in its released shape, without the lines of the workload `kubernetes`.
+//! The history in its released shape, without whole requests and responses.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -28,7 +28,7 @@ impl RecordedHistory {
 
     pub(super) fn into_current(self) -> current::RecordedHistory {
         let RecordedHistory { history, hash, lines, trouble } = self;
-        current::RecordedHistory { history, kubernetes: Default::default(), hash, lines, trouble }
+        current::RecordedHistory { history, log: Default::default(), hash, lines, trouble }
     }
 }
 

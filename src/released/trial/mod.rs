@@ -2,6 +2,7 @@ mod history;
 pub mod nemesis;
 mod operations;
 mod participants;
+pub mod properties;
 mod recording;
 mod whole_trial;
 pub mod workload;
@@ -147,10 +148,6 @@ pub mod node_endpoints {
 
 pub mod planned_operation {
     pub use super::operations::{PlannedOperation as Wish, PlannedOperation};
-}
-
-pub mod properties {
-    pub use kvraft_trial::properties::{PropertyVerdict, properties};
 }
 
 pub mod report {

@@ -115,6 +115,7 @@ impl TrialRecording {
             injected_faults: self.injuries.into_iter().map(InjectedFault::into_current).collect(),
             leaderships: self.leaderships,
             disruptions: self.casualties,
+            rare_states: Vec::new(),
             checks: self.expectations,
         }
     }

@@ -37,6 +37,9 @@ pub struct InFlightAdminRequests {
     waiting: RefCell<BTreeMap<RequestId, oneshot::Sender<AdminResult>>>,
     next: Cell<u64>,
     closed: Cell<bool>,
+    /// True if the next turn is to discard the entries that the snapshot covers. The released
+    /// [`AdminRequest`] cannot say that.
+    pub(crate) discards_log: Cell<bool>,
 }
 
 impl InFlightAdminRequests {
@@ -47,6 +50,7 @@ impl InFlightAdminRequests {
             waiting: RefCell::default(),
             next: Cell::new(0),
             closed: Cell::new(false),
+            discards_log: Cell::new(false),
         }
     }
 

@@ -98,6 +98,9 @@ impl schema::Server for ControlServer {
     ) -> Result<(), capnp::Error> {
         let timeout = admin_timeout(params.get()?.get_timeout_millis());
         let result = self.submit(AdminRequest::TakeSnapshot, timeout).await;
+        if params.get()?.get_discard_log() && matches!(result, AdminResult::Done(_)) {
+            self.operators.discards_log.set(true);
+        }
         write_outcome(&result, results.get().init_outcome());
         Ok(())
     }

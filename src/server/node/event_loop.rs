@@ -190,6 +190,9 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
             events += 1;
         }
         self.report_exits(&mut replica, now);
+        if self.operators.discards_log.take() {
+            kvraft_replica::discard_covered_entries(&mut replica);
+        }
         if replica.next_deadline().is_some_and(|deadline| deadline <= now) {
             replica.handle(now, Event::Elapsed);
         }

@@ -37,7 +37,7 @@ pub use http::{
     RouteBody, from_headers, metrics,
 };
 pub use metrics_token::MetricsToken;
-pub use process::{ProcessStats, ProcessStatsError};
+pub use process::{ProcessStats, ProcessStatsError, available_memory};
 pub use registry::{LATENCY_BUCKETS, MetricError, Registry};
 pub use static_counters::{StaticCounters, StaticHistograms};
 pub use tls_metrics::TlsMetrics;

@@ -32,7 +32,7 @@ pub struct ActiveReplica<C: Consensus, D: Disk> {
     pub(super) router: Router,
     pub(super) upgrade: Upgrade,
     backlog: Backlog,
-    snapshots: Snapshots,
+    pub(super) snapshots: Snapshots,
     snapshot_check: SnapshotCheck,
     installer: Installer,
     responder: RepairResponder,

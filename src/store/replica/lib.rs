@@ -427,6 +427,13 @@ pub fn take_snapshot_notices(
     }
 }
 
+/// Discards all entries that the newest snapshot covers, so that a follower that lags needs it.
+pub fn discard_covered_entries(replica: &mut Replica<impl Consensus, impl Disk>) {
+    if let ReplicaPhase::Running(running) = &mut replica.phase {
+        running.snapshots.discard_covered_entries();
+    }
+}
+
 /// Returns the term of an entry in the log, or zero if it is compacted.
 pub fn term_at(replica: &Replica<impl Consensus, impl Disk>, index: LogIndex) -> Term {
     let runs = replica.running().map(|running| running.log.terms().1).unwrap_or_default();

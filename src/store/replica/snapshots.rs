@@ -88,6 +88,8 @@ pub struct Snapshots {
     last_cleanup: (LogIndex, BTreeSet<LogIndex>),
     /// Last entry for which a repairing peer has requested a snapshot.
     needed_by_peer: LogIndex,
+    /// Last entry to discard on request, once the mark of its snapshot is durable.
+    discard_up_to: Option<LogIndex>,
     job: Option<SnapshotJob>,
     pub(super) retry_at: Option<Instant>,
     /// State before the last entry, used only to simulate a known bug.
@@ -126,6 +128,7 @@ impl Snapshots {
             state_bytes: None,
             last_cleanup: (LogIndex(0), BTreeSet::new()),
             needed_by_peer: LogIndex(0),
+            discard_up_to: None,
             job: None,
             retry_at: None,
             before_last: None,
@@ -325,6 +328,10 @@ impl Snapshots {
         }
     }
 
+    pub(super) fn discard_covered_entries(&mut self) {
+        self.discard_up_to = Some(self.newest);
+    }
+
     /// Removes older snapshots and excess log. This is possible when the mark of the newest
     /// snapshot has become durable, or when an older snapshot is no longer being read.
     pub(super) fn clean_up_disk(
@@ -335,6 +342,9 @@ impl Snapshots {
         in_use: BTreeSet<LogIndex>,
     ) {
         let covered = log.marked();
+        if let Some(to) = self.discard_up_to.take_if(|to| *to <= covered) {
+            cx.inputs.push_back(Input::Compact { to });
+        }
         if self.last_cleanup.0 == covered && self.last_cleanup.1 == in_use {
             return;
         }

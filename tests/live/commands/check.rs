@@ -76,7 +76,8 @@ fn an_undecided_history_exits_with_5() {
 
     let late = home.run_with("check - --timeout 1us", valid().as_bytes());
     assert_eq!(late.code, 5, "{}{}", late.out, late.err);
-    assert!(late.err.contains("3 keys were not checked in time"), "{}", late.err);
+    let stages = ["reading the history took longer", "3 keys were not checked in time"];
+    assert!(stages.iter().any(|it| late.err.contains(it)), "{}", late.err);
 }
 
 #[test]

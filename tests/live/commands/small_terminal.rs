@@ -56,4 +56,7 @@ fn the_verdict_and_the_timeline_come_first_and_stay_on_the_screen() {
     assert_eq!(timeline[0], format!("faults  {}", "·".repeat(72)));
     assert!(timeline[1].ends_with(&cluster.leader().to_string()), "{screen}");
     assert!(timeline[2].contains('█') && screen.contains("report: "), "{screen}");
+    for text in ["held: linearizability (", "durability (", "not tested: transactions, leases"] {
+        assert!(screen.contains(text), "{screen}");
+    }
 }

@@ -31,7 +31,7 @@ fn a_valid_run_writes_all_reports_and_leaves_no_fault() {
     assert_eq!((&json["verdict"], &json["seed"]), (&"valid".into(), &1.into()), "{json:#}");
     assert_eq!(json["interrupted"], false);
     let expectations = json["expectations"].as_array().unwrap();
-    assert_eq!(expectations.len(), 9);
+    assert_eq!(expectations.len(), 11);
     assert!(expectations.iter().all(|it| it["held"] == "yes"), "{expectations:?}");
     let injected = |it: &Value| it["injected"].as_u64().unwrap();
     let faults: u64 = json["faults"].as_array().unwrap().iter().map(injected).sum();
@@ -41,8 +41,8 @@ fn a_valid_run_writes_all_reports_and_leaves_no_fault() {
 
     let lines = std::fs::read(&history).unwrap();
     assert_eq!(json["history"]["xxh3"], format!("{:016x}", xxh3_64(&lines)));
-    let has = |f| String::from_utf8_lossy(&lines).contains(&format!(r#""f":"{f}""#));
-    assert!(has("listed") && !has("compact"), "the default run lists keys, and keeps their past");
+    let has = |f| String::from_utf8_lossy(&lines).contains(&format!(r#""request":{{"{f}""#));
+    assert!(has("range") && !has("compact"), "the default run lists keys, and keeps their past");
     let again = cluster.json(&["check", &history]);
     assert_eq!(again["verdict"], "valid");
     assert_eq!(again["operations"], json["operations"]);

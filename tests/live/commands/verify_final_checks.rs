@@ -69,7 +69,10 @@ fn a_node_that_stays_cut_off() {
     let verify = start(&cluster, "");
     cluster.ok("chaos isolate 3");
     cluster.ok("put k v --timeout 30s");
-    wait_until("node 3 stays ready", || cluster.json("cluster status")["ready"] == false);
+    wait_until("node 3 stays ready", || {
+        let status = cluster.json("cluster status");
+        status["ready"] == false && status["nodes"][2]["report"]["ready"] == false
+    });
     assert_broken(verify, &["recovery", "final reads", "equal replicas"]);
 }
 

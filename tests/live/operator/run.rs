@@ -50,11 +50,8 @@ pub fn run(setup: Setup, steps: &[Step], timeout: Duration) -> Vec<Finding> {
     for (step, model, outcome) in complete(setup, steps) {
         // Another test may take the port of a node that is down.
         let mut staying = &before.running() & &model.running();
-        if matches!(
-            step,
-            Step::DisturbFiles(Accident::CopySegments, _) | Step::Use(Feature::Verify)
-        ) {
-            // A copy stays exact, and replicas can be compared, only while nobody writes.
+        if matches!(step, Step::DisturbFiles(Accident::CopySegments, _)) {
+            // A copy stays exact only while nobody writes.
             staying.clear();
         }
         writer.write_to(&system.root, system.client_addresses(&staying));

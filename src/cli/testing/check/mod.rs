@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use crate::Global;
 use crate::common::interrupt::Interrupt;
@@ -26,7 +27,10 @@ use kvraft_checker::judge::{Limits, Subject, SubjectVerdict};
 use kvraft_checker::kubernetes::Log;
 use kvraft_text::TextReader;
 use kvraft_trial::evidence::why_without_evidence;
+use kvraft_trial::experiment::judgement::Judgement;
 use kvraft_trial::known_bugs::BugMatches;
+use kvraft_trial::memory_limit::MemoryLimit;
+use kvraft_trial::properties::{PropertyResult, properties};
 
 /// Check whether a recorded history is linearizable, or check the evidence against a liar
 ///
@@ -64,19 +68,20 @@ in an ok) are optional. null means absent. The value depends on f:
           \"upto\":REVISION}: all events that the watch received for these revisions
 A cas, check, keep-alive, revoke or release whose condition does not hold is a fail with
 \"error\":\"mismatch\". A lease is granted once.
-The workload kubernetes of kvctl verify adds lines with \"process\":\"kubernetes\": ranges, compares
-of revisions and raw watch streams. Their violations name their lines in story, not in part.
-Jepsen histories are accepted too (history.edn, or its lines as JSON), including numeric values,
+kvctl verify adds lines with \"process\":\"store\": whole requests and responses, which are compared
+with a model of the store. The story of a violation names their lines.
+Jepsen's histories of registers are accepted too (history.edn, or as JSON), with numeric values,
 operations without keys, and nemesis lines. The whole format: cargo doc, kvraft::verify::history.
 
 Exit codes: 0 valid, 4 violation, 5 unknown (out of time or steps, no operations, or no write that
-took effect), 2 the history is malformed.
+took effect), 2 the history is malformed, of another model, or too large (over 10 million
+operations, or a fifth of the available memory).
 
 JSON fields: schema_version, verdict (valid, violation, unknown), operations: f, ok, fail, mismatch,
 info; keys, keys_valid, keys_violated, keys_unknown, seconds, unknown: key, why (steps, stopped);
 violations: key (or keys that were checked together), property (linearizability, durability,
 revisions, transactions, leases, locks, watches), story, why, part: process, f, line (of its call),
-ended_line
+ended_line; properties: name, status (held, violated, unknown, not-tested), evidence, detail
 
 With --evidence, the exit code is 0 if the evidence convicts a node, 4 if it does not hold, and 2 if
 a file is malformed. JSON fields: schema_version, verdict (convicted, invalid), cluster, node,
@@ -92,7 +97,7 @@ pub struct Check {
     /// names, else those in the evidence]
     #[arg(long, value_name = "FILE", requires = "evidence")]
     pub keys: Option<PathBuf>,
-    /// Time limit; keys that are not checked by then are unknown
+    /// Time limit for reading and checking; keys that are not checked by then are unknown
     #[arg(long, default_value = "60s", value_name = "TIME",
           value_parser = units::parse_positive_duration)]
     pub timeout: Duration,
@@ -112,7 +117,10 @@ pub struct CheckResult<'a> {
     pub subjects: &'a [Subject],
     /// Empty for a saved history, which does not name the version of its store.
     pub known_bugs: &'a BugMatches,
+    pub properties: Vec<PropertyResult>,
     pub elapsed: Duration,
+    /// False if the time ran out while the history was read.
+    is_read: bool,
 }
 
 pub async fn run(global: &Global, command: Check) -> CommandResult {
@@ -121,7 +129,12 @@ pub async fn run(global: &Global, command: Check) -> CommandResult {
     }
     let began = Instant::now();
     let file = command.file.clone();
-    let (history, log) = run_blocking(move || read_history(&file)).await??;
+    let reading = Progress::spinner("reading the history");
+    // A pipe can block a read for ever, so the thread is left behind when the time is over.
+    let read = timeout(command.timeout, run_blocking(move || read_history(&file))).await;
+    drop(reading);
+    let is_read = read.is_ok();
+    let (history, log) = if let Ok(read) = read { read?? } else { Default::default() };
     let done = Arc::new(AtomicUsize::new(0));
     let stop = Arc::new(AtomicBool::new(false));
     let deadline = began + command.timeout;
@@ -133,14 +146,15 @@ pub async fn run(global: &Global, command: Check) -> CommandResult {
             Instant::now() < deadline && !is_stopped.load(Ordering::Relaxed)
         };
         let subjects = log.check_with(&history, Limits { steps, go_on: &mut go_on });
-        (history, subjects)
+        let properties = properties(&history, &log, &subjects);
+        (history, subjects, properties)
     });
     tokio::pin!(work);
     let progress = Progress::count("checking keys", total);
     let mut interrupt = Interrupt::new()?;
     let mut interrupted = false;
     let mut tick = tokio::time::interval(Duration::from_millis(100));
-    let (history, subjects) = loop {
+    let (history, subjects, properties) = loop {
         tokio::select! {
             judged = &mut work => break judged?,
             _ = tick.tick() => progress.position(done.load(Ordering::Relaxed) as u64),
@@ -158,7 +172,9 @@ pub async fn run(global: &Global, command: Check) -> CommandResult {
         history: &history,
         subjects: &subjects,
         known_bugs: &BugMatches::default(),
+        properties,
         elapsed: began.elapsed(),
+        is_read,
     };
     if let Some(path) = &command.junit {
         render::write_junit(&render::junit("kvctl check", &checked), path)?;
@@ -168,6 +184,17 @@ pub async fn run(global: &Global, command: Check) -> CommandResult {
 }
 
 impl CheckResult<'_> {
+    pub fn of(Judgement { record, result, known_bugs, took, .. }: &Judgement) -> CheckResult<'_> {
+        CheckResult {
+            history: record.history(),
+            subjects: &result.subjects,
+            known_bugs,
+            properties: properties(record.history(), &record.recording.log, &result.subjects),
+            elapsed: *took,
+            is_read: true,
+        }
+    }
+
     /// Counts the keys of all subjects whose verdict satisfies `is`.
     fn count(&self, is: impl Fn(&SubjectVerdict) -> bool) -> usize {
         let subjects = self.subjects.iter().filter(|subject| is(&subject.verdict));
@@ -192,7 +219,10 @@ impl CheckResult<'_> {
 
     /// Returns the reason why the history proves nothing, if it does not.
     fn why_without_evidence(&self) -> Option<&'static str> {
-        why_without_evidence(self.history)
+        match self.is_read {
+            true => why_without_evidence(self.history),
+            false => Some("reading the history took longer than --timeout"),
+        }
     }
 
     /// Returns the exit code. One violated key suffices for a violation, and an unknown key is
@@ -229,6 +259,7 @@ fn read_history(path: &Path) -> Result<(History, Log), Failure> {
     };
     let mut input = BufReader::with_capacity(256 << 10, TextReader::new(input));
     let mut reader = Reader::default();
+    let mut memory = MemoryLimit::from_now();
     let mut line = Vec::new();
     loop {
         line.clear();
@@ -238,5 +269,9 @@ fn read_history(path: &Path) -> Result<(History, Log), Failure> {
         }
         let text = line.strip_suffix(b"\n").unwrap_or(&line);
         reader.line(text).map_err(|bad| Failure::usage(format!("{name}, {bad}")))?;
+        memory.count(&line).map_err(|too_large| {
+            Failure::usage(format!("cannot check {name}: {too_large}"))
+                .next("check only its first lines, or use a machine with more memory")
+        })?;
     }
 }

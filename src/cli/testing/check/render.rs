@@ -10,10 +10,12 @@ use crate::Global;
 use crate::common::units::short_duration;
 use crate::failure::Failure;
 use crate::output::{self, Format, Table};
-use kvraft_checker::history::{Count, KeyKind};
+use kvraft_checker::history::Count;
 use kvraft_checker::judge::{Property, Subject, SubjectVerdict, UnknownReason};
 use kvraft_trial::known_bugs::BugMatch;
-use kvraft_trial::properties::{FoundViolation, all_violations, distinct_violations, tested};
+use kvraft_trial::properties::{
+    FoundViolation, PropertyResult, PropertyStatus, all_violations, concerns, distinct_violations,
+};
 
 #[derive(Serialize)]
 pub struct CheckJson<'a> {
@@ -24,6 +26,7 @@ pub struct CheckJson<'a> {
     pub keys_violated: usize,
     pub keys_unknown: usize,
     seconds: f64,
+    properties: Vec<PropertyResult>,
     violations: Vec<ViolationJson<'a>>,
     /// One violation of each kind, for the text.
     #[serde(skip)]
@@ -90,6 +93,7 @@ pub fn to_json<'a>(checked: &CheckResult<'a>) -> CheckJson<'a> {
         keys_violated: checked.violated(),
         keys_unknown: checked.unknown(),
         seconds: checked.elapsed.as_secs_f64(),
+        properties: checked.properties.clone(),
         violations: json(all_violations(checked.subjects, checked.known_bugs)),
         distinct: json(distinct_violations(checked.subjects, checked.known_bugs)),
         unknown: unknown.collect(),
@@ -99,7 +103,7 @@ pub fn to_json<'a>(checked: &CheckResult<'a>) -> CheckJson<'a> {
 
 fn violation_json<'a>(
     checked: &CheckResult<'a>,
-    &FoundViolation { subject, violation, known_bug }: &FoundViolation<'a>,
+    &FoundViolation { subject, violation, known_bug, .. }: &FoundViolation<'a>,
 ) -> ViolationJson<'a> {
     let part = violation.part.iter().map(|index| {
         let operation = &checked.history.operations[*index];
@@ -129,6 +133,10 @@ fn reason(why: UnknownReason) -> &'static str {
 
 fn print_text(printed: &CheckJson<'_>, checked: &CheckResult<'_>) -> Result<(), Failure> {
     print_operations(&printed.operations)?;
+    if checked.why_without_evidence().is_none() {
+        output::line("")?;
+        print_properties(&printed.properties)?;
+    }
     print_violations(printed)?;
     let took = short_duration(checked.elapsed);
     output::line(format!(
@@ -155,6 +163,10 @@ pub fn print_operations(counts: &[Count]) -> Result<(), Failure> {
         table.add_row([count.f.to_owned()].into_iter().chain(numbers));
     }
     table.print()
+}
+
+pub fn print_properties(properties: &[PropertyResult]) -> Result<(), Failure> {
+    properties.iter().try_for_each(|it| output::paragraph(format!("{}: {}", it.name, it.detail)))
 }
 
 /// Prints one contradiction of each kind, and the known bugs among them.
@@ -214,15 +226,17 @@ pub fn print_hints(printed: &CheckJson<'_>, again: &str) {
 pub fn junit(name: &str, checked: &CheckResult<'_>) -> Report {
     let mut report = Report::new(name);
     report.set_time(checked.elapsed);
-    for property in tested(checked.history, checked.subjects) {
+    for result in &checked.properties {
+        let property = result.property;
         let mut suite = TestSuite::new(property.name());
+        suite.add_property(("evidence", result.evidence.to_string().as_str()));
         for (index, subject) in checked.subjects.iter().enumerate() {
-            let kind = checked.history.keys[subject.keys[0]].kind;
-            if (property == Property::Watches) != matches!(kind, KeyKind::Watched { .. }) {
+            let is_idle = result.status == PropertyStatus::NotTested && property.needs().is_some();
+            if is_idle || !concerns(checked.history, subject, property) {
                 continue;
             }
             let status = match &subject.verdict {
-                SubjectVerdict::Violated(violation) if violation.property == property => {
+                SubjectVerdict::Violated(violation) => {
                     let story = &violation.story;
                     let known_bug = checked.known_bugs.of_subjects.get(&index);
                     let mut status = violated_status(&story.why, known_bug);
@@ -253,6 +267,10 @@ pub fn junit(name: &str, checked: &CheckResult<'_>) -> Report {
             let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
             status.set_message(format!("no verdict: {why}"));
             suite.add_test_case(TestCase::new("history", status));
+        } else if result.status == PropertyStatus::NotTested {
+            let mut status = TestCaseStatus::skipped();
+            status.set_message(&result.detail);
+            suite.add_test_case(TestCase::new("not tested", status));
         } else if valid > 0 || suite.test_cases.is_empty() {
             let name = format!("{valid} keys that are valid");
             suite.add_test_case(TestCase::new(name, TestCaseStatus::success()));

@@ -91,10 +91,11 @@ impl OutputFiles {
         Ok(OutputFiles { history, report, _lock })
     }
 
-    /// Creates both files, and returns the writer of the history.
+    /// Creates both files, and returns the writer of the history. Its buffer is small, so that
+    /// the file follows the run closely.
     pub fn create_files(&self) -> Result<Box<dyn Write>, Failure> {
         create(&self.report)?;
-        Ok(Box::new(BufWriter::with_capacity(256 << 10, create(&self.history)?)))
+        Ok(Box::new(BufWriter::new(create(&self.history)?)))
     }
 }
 

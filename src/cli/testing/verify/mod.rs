@@ -53,10 +53,11 @@ use kvraft_trial::{Trial, TrialOptions, Workload, WorkloadKind, WorkloadReads};
 /// Each client records its requests and their responses. Meanwhile, faults derived from the seed
 /// begin and end. Each fault ends by itself, even if this command is killed.
 ///
-/// At the end, the cluster must recover, leases must expire, and every watch must have reached the
-/// last revision. The command then reads every key through every node, compares the replicas and
-/// checks the history: is there an order that explains every response? Ctrl-C heals all faults and
-/// checks the history so far; a second Ctrl-C exits. The keys verify/… are kept.
+/// At the end, the cluster must recover and serve every kind of request, leases must expire, and
+/// every watch must reach the last revision. The command then reads every key through every node,
+/// compares the replicas, and checks every field of every response against a model of the store. It
+/// also says what the run did not test. Ctrl-C heals all faults and checks the history so far; a
+/// second Ctrl-C exits. The keys verify/… are kept.
 ///
 /// If the endpoints belong to an etcd, all workloads use its API and no faults are injected. The
 /// command uses only a new prefix below verify/, and deletes its keys at the end.
@@ -103,7 +104,8 @@ the files of the last five runs are kept. `kvctl check HISTORY` checks a history
 Exit codes: 0 valid; 4 a contradiction, or a failed expectation (no recovery, a lease that survives
 without keep-alives, a watch that does not reach the last revision, an unanswered final read,
 replicas that differ, two leaders in one term, a convicted honest node, a wrong decision about a
-right); 5 unknown (no acknowledged write, out of time or steps, or the cluster is gone).
+right, a node that exits without a fault, requests that stop working); 5 unknown (no acknowledged
+write, a kind of request that keeps failing, out of time or steps, or the cluster is gone).
 
 JSON fields: schema_version, verdict (valid, violation, unknown), interrupted, seed, workload:
 clients, kinds, rate, keys, operations_per_key, timeout_millis, reads, read_percent;
@@ -118,7 +120,7 @@ snapshots_installed (a lower bound: an install right before a crash may be misse
 snapshots_installed_under_watches (on a node with an open watch); expectations: name,
 held (yes, no, unknown), detail; check: as in kvctl check, and known_bug in a violation that matches
 one; known_bugs: name, summary, issue, fixed_in, accepted, note; history: path, lines, xxh3; report,
-check_again")]
+check_again; rare_states: name, reached (how often), needs")]
 pub struct Verify {
     /// Time for which clients and faults are active
     #[arg(long, default_value = "60s", value_name = "TIME",
@@ -226,13 +228,8 @@ impl Verify {
         output_files: &OutputFiles,
         end: End,
     ) -> Result<(), Failure> {
-        let Judgement { record, result, known_bugs, statistics, took } = judgement;
-        let checked = CheckResult {
-            history: record.history(),
-            subjects: &result.subjects,
-            known_bugs,
-            elapsed: *took,
-        };
+        let Judgement { record, result, statistics, .. } = judgement;
+        let checked = CheckResult::of(judgement);
         if let Some(path) = &self.junit {
             checked::write_junit(&render::junit(&checked, record, statistics), path)?;
         }

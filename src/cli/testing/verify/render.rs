@@ -20,6 +20,8 @@ use kvraft_scenario::ExpectationResult;
 use kvraft_trial::disruptions::DisruptionTotals;
 use kvraft_trial::history_writer::TrialProgress;
 use kvraft_trial::known_bugs::{BugMatch, BugMatches};
+use kvraft_trial::properties::PropertyStatus;
+use kvraft_trial::rare_states::RareState;
 use kvraft_trial::statistics::{FaultKindStatistics, Spread};
 use kvraft_trial::verdict::ClusterDescription;
 use kvraft_trial::workload::listed;
@@ -54,6 +56,7 @@ struct VerifyJson<'a> {
     #[serde(flatten)]
     statistics: &'a Statistics,
     expectations: &'a [TrialCheck],
+    rare_states: &'a [RareState],
     check: render::CheckJson<'a>,
     known_bugs: Vec<&'a BugMatch>,
     history: HistoryFile<'a>,
@@ -124,6 +127,7 @@ impl TrialSummary<'_> {
             began_unix_millis: self.record.began_unix_millis,
             statistics: self.statistics,
             expectations: &self.record.checks,
+            rare_states: &self.record.rare_states,
             check: render::to_json(&self.checked),
             known_bugs: self.checked.known_bugs.bugs(),
             history: HistoryFile {
@@ -140,7 +144,7 @@ impl TrialSummary<'_> {
     fn print_text(&self) -> Result<(), Failure> {
         let check = render::to_json(&self.checked);
         self.print_statistics()?;
-        print_checks(&self.record.checks, self.checked.known_bugs)?;
+        self.print_guarantees()?;
         render::print_violations(&check)?;
         self.print_setup()?;
         self.print_files()?;
@@ -156,7 +160,7 @@ impl TrialSummary<'_> {
         output::line(format!("\n{}\n", timeline.join("\n")))?;
         if rows >= ROWS_FOR_STATISTICS {
             self.print_statistics()?;
-            print_checks(&self.record.checks, self.checked.known_bugs)?;
+            self.print_guarantees()?;
             self.print_setup()?;
         } else {
             self.print_checks_briefly()?;
@@ -171,13 +175,33 @@ impl TrialSummary<'_> {
         self.print_next_steps(&check)
     }
 
-    /// Prints only the names of the checks that held.
+    fn print_guarantees(&self) -> Result<(), Failure> {
+        render::print_properties(&self.checked.properties)?;
+        print_checks(&self.record.checks, self.checked.known_bugs)?;
+        for state in &self.record.rare_states {
+            output::paragraph(format!("{}: {}", state.name, describe_state(state)))?;
+        }
+        Ok(())
+    }
+
+    /// Prints only the names of what held, with the amount of evidence, and of what was not tested.
     fn print_checks_briefly(&self) -> Result<(), Failure> {
         let checks = &self.record.checks;
-        let held = checks.iter().filter(|check| check.held == ExpectationResult::Yes);
-        let names = Vec::from_iter(held.map(|check| check.name));
-        if !names.is_empty() {
-            output::paragraph(format!("held: {}", names.join(", ")))?;
+        let with = |status| self.checked.properties.iter().filter(move |it| it.status == status);
+        let names = |status| with(status).map(|it| it.name.to_owned());
+        let held = with(PropertyStatus::Held).map(|it| format!("{} ({})", it.name, it.evidence));
+        let passed = checks.iter().filter(|check| check.held == ExpectationResult::Yes);
+        let missed = self.record.rare_states.iter().filter(|state| state.reached == 0);
+        let missed = missed.map(|state| state.name.to_owned());
+        for (label, names) in [
+            ("held", Vec::from_iter(held.chain(passed.map(|check| check.name.to_owned())))),
+            ("not tested", names(PropertyStatus::NotTested).chain(missed).collect()),
+            ("not decided", names(PropertyStatus::Unknown).collect()),
+            ("violated", names(PropertyStatus::Violated).collect()),
+        ] {
+            if !names.is_empty() {
+                output::paragraph(format!("{label}: {}", names.join(", ")))?;
+            }
         }
         for (index, check) in checks.iter().enumerate() {
             if check.held != ExpectationResult::Yes {
@@ -321,6 +345,14 @@ fn time(seconds: f64) -> String {
     short_duration(Duration::try_from_secs_f64(seconds).unwrap_or_default())
 }
 
+fn describe_state(state: &RareState) -> String {
+    match state.reached {
+        0 => format!("not tested: it needs {}", state.needs),
+        1 => "reached once".to_owned(),
+        times => format!("reached {times} times"),
+    }
+}
+
 /// Describes the effects of the trial on the nodes.
 fn describe_disruptions(disruptions: &DisruptionTotals) -> String {
     format!(
@@ -404,6 +436,15 @@ pub fn junit(
             }
         };
         suite.add_test_case(TestCase::new(*name, status));
+    }
+    report.add_test_suite(suite);
+    let mut suite = TestSuite::new("rare states");
+    for state in &record.rare_states {
+        suite.add_property((state.name, state.reached.to_string().as_str()));
+        let mut status =
+            if state.reached > 0 { TestCaseStatus::success() } else { TestCaseStatus::skipped() };
+        status.set_message(describe_state(state));
+        suite.add_test_case(TestCase::new(state.name, status));
     }
     report.add_test_suite(suite);
     report

@@ -28,6 +28,12 @@ impl RunningCluster {
         let credentials = ClientCredentials::of(&status, login)?;
         Ok(RunningCluster { supervisor: supervisor.clone(), status, nodes, credentials })
     }
+
+    /// True if the nodes run on this machine, and take snapshots on request.
+    pub(crate) fn can_force_snapshots(&self) -> bool {
+        self.credentials.remote.is_none()
+            && self.status.consensus().capabilities().independent_snapshots
+    }
 }
 
 /// Reads the cluster's settings, if its directory has valid ones.

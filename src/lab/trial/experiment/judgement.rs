@@ -1,5 +1,6 @@
 //! The verdict on a trial's observations, and its report.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -11,6 +12,7 @@ use crate::statistics::Statistics;
 use crate::verdict::{TrialRecording, TrialResult};
 use kvraft_checker::DEFAULT_MAX_STEPS;
 use kvraft_checker::judge::Limits;
+use kvraft_checker::store::{self, Details, Verdicts};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -19,6 +21,8 @@ pub struct Judgement {
     pub record: TrialRecording,
     pub result: TrialResult,
     pub known_bugs: BugMatches,
+    /// By the index of their subject.
+    details: BTreeMap<usize, Details>,
     pub statistics: Statistics,
     /// Time that the check took.
     pub took: Duration,
@@ -54,7 +58,8 @@ impl Judgement {
 
     /// Returns the report as one HTML page. `history` is the path of the history's file.
     pub fn report(&self, history: &str) -> String {
-        report::page(&self.record, &self.result, &self.known_bugs, &self.statistics, history)
+        let Judgement { record, result, known_bugs, details, statistics, .. } = self;
+        report::page(record, result, known_bugs, details, statistics, history)
     }
 }
 
@@ -76,7 +81,11 @@ fn judge(
         began.elapsed() < timeout && !progress.must_stop.load(Ordering::Relaxed)
     };
     let limits = Limits { steps: DEFAULT_MAX_STEPS, go_on: &mut go_on };
-    let (result, known_bugs) = known_bugs::judge(&record, accepted, limits);
+    let verdicts = store::check(&record.recording.log, record.history(), limits);
+    let limits = Limits { steps: DEFAULT_MAX_STEPS, go_on: &mut go_on };
+    let (verdict, known_bugs) = known_bugs::judge(&record, &verdicts, accepted, limits);
+    let Verdicts { subjects, details } = verdicts;
+    let result = TrialResult { subjects, verdict };
     let took = began.elapsed();
-    Judgement { statistics: Statistics::of(&record), record, result, known_bugs, took }
+    Judgement { statistics: Statistics::of(&record), record, result, known_bugs, details, took }
 }

@@ -1,8 +1,9 @@
 //! Leases that a deposed leader has revoked.
 //!
-//! The checker reports one contradiction for a lease with its keys, which may hide a second one.
-//! So the history is checked again, and this time the leases that lived through a suspicious fault
-//! may end at any time after their last renewal. Only keys that are then valid match the bug.
+//! The model reports each early end by itself. But the search reports one contradiction for a lease
+//! with its keys, which may hide a second one. So it runs again, and this time the leases that
+//! lived through a suspicious fault may end at any time after their last renewal. Only keys that
+//! are then valid match the bug.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -12,6 +13,7 @@ use crate::verdict::TrialRecording;
 use kvraft_chaos::FaultKind;
 use kvraft_checker::history::{Call, Found, History, Outcome};
 use kvraft_checker::judge::{Limits, Subject, SubjectVerdict, check_history};
+use kvraft_checker::store::{Form, Verdicts};
 use kvraft_etcd_client::known_bugs::{KnownBug, PAUSED_LESSOR, STALLED_LESSOR};
 
 /// Each bug with the kinds of fault that keep a leader from noticing its successor.
@@ -30,18 +32,31 @@ fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
+fn overlaps(periods: &[Period], from: u64, until: u64) -> bool {
+    periods.iter().any(|period| from <= *period.end() && *period.start() <= until)
+}
+
 /// Returns the bugs that explain violated subjects completely, by the index of the subject.
 pub fn explain(
     record: &TrialRecording,
-    subjects: &[Subject],
+    Verdicts { subjects, details }: &Verdicts,
     is_present: impl Fn(&KnownBug) -> bool,
     Limits { steps, go_on }: Limits<'_>,
 ) -> BTreeMap<usize, &'static KnownBug> {
     let mut explained = BTreeMap::new();
     for (bug, kinds) in CAUSES.into_iter().filter(|(bug, _)| is_present(bug)) {
-        let leases = leases_during(record.history(), &depositions(record, kinds));
+        let periods = depositions(record, kinds);
+        for (index, details) in details {
+            if let Some(Form::EarlyEnd { from, until }) = details.form
+                && overlaps(&periods, from, until)
+            {
+                explained.entry(*index).or_insert(bug);
+            }
+        }
+        let leases = leases_during(record.history(), &periods);
         let is_candidate = |(index, subject): &(usize, &Subject)| {
             matches!(subject.verdict, SubjectVerdict::Violated(_))
+                && !details.contains_key(index)
                 && !explained.contains_key(index)
                 && subject.keys.iter().any(|key| leases.contains(key))
         };
@@ -90,7 +105,7 @@ fn leases_during(history: &History, periods: &[Period]) -> BTreeSet<usize> {
             continue;
         };
         let until = from.saturating_add(nanos(*lifetime));
-        if periods.iter().any(|period| from <= *period.end() && *period.start() <= until) {
+        if overlaps(periods, from, until) {
             leases.insert(operation.key);
         }
     }

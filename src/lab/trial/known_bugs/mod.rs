@@ -9,7 +9,7 @@
 //! A violation matches only if a member runs a version that has the bug, and the bug explains all
 //! of the violation:
 //!
-//! - The workload `kubernetes` reports each symptom apart from other violations of its rule.
+//! - The checker's model reports each narrow form apart from other violations of its rule.
 //! - The replicas were equal before the transaction that makes them differ.
 //! - The keys of a lease are valid once that lease may end early (`leases`).
 //!
@@ -25,16 +25,16 @@ use serde::Serialize;
 
 use super::check::TrialCheck;
 use super::final_checks::{AFTER_FAILED_TRANSACTION, EQUAL_REPLICAS};
-use super::verdict::{TrialRecording, TrialResult};
+use super::verdict::{TrialRecording, TrialVerdict};
 use kvraft_checker::judge::{Limits, Subject};
-use kvraft_checker::kubernetes::{Symptom, check_with_symptoms};
+use kvraft_checker::store::{Form, Verdicts};
 use kvraft_etcd_client::known_bugs::{
-    COMPACTED_DELETE, EARLY_PROGRESS, FAILED_TRANSACTION, FUTURE_WATCH, KnownBug, PAUSED_LESSOR,
-    REPEATED_EVENTS, STALLED_LESSOR, Version,
+    COMPACTED_DELETE, EARLY_PROGRESS, EXPIRED_LOCK, FAILED_TRANSACTION, FUTURE_WATCH, KnownBug,
+    PAUSED_LESSOR, REPEATED_EVENTS, STALLED_LESSOR, STARVED_WATCH, Version,
 };
 
 /// Bugs that a trial can recognise.
-pub const RECOGNISED: [&KnownBug; 7] = [
+pub const RECOGNISED: [&KnownBug; 9] = [
     &FAILED_TRANSACTION,
     &STALLED_LESSOR,
     &PAUSED_LESSOR,
@@ -42,16 +42,22 @@ pub const RECOGNISED: [&KnownBug; 7] = [
     &COMPACTED_DELETE,
     &EARLY_PROGRESS,
     &FUTURE_WATCH,
+    &STARVED_WATCH,
+    &EXPIRED_LOCK,
 ];
 
-fn bug_with(symptom: Symptom) -> &'static KnownBug {
-    match symptom {
-        Symptom::EffectOfCompactedRead => &FAILED_TRANSACTION,
-        Symptom::RepeatedEvent => &REPEATED_EVENTS,
-        Symptom::MissingFirstDeletion => &COMPACTED_DELETE,
-        Symptom::EarlyProgress => &EARLY_PROGRESS,
-        Symptom::BeforeStart => &FUTURE_WATCH,
-    }
+/// Returns the bug that a violation of this form shows, whatever the faults were.
+pub fn bug_with(form: Form) -> Option<&'static KnownBug> {
+    Some(match form {
+        Form::EffectOfCompactedRead => &FAILED_TRANSACTION,
+        Form::RepeatedEvent => &REPEATED_EVENTS,
+        Form::MissingFirstDeletion => &COMPACTED_DELETE,
+        Form::EarlyProgress => &EARLY_PROGRESS,
+        Form::BeforeStart => &FUTURE_WATCH,
+        Form::StarvedWatch => &STARVED_WATCH,
+        Form::LockAfterExpiry => &EXPIRED_LOCK,
+        Form::EarlyEnd { .. } => return None,
+    })
 }
 
 /// Names of the bugs that do not count as violations.
@@ -116,27 +122,22 @@ fn without_accepted<'a, T>(all: &'a [T], matches: &BTreeMap<usize, BugMatch>) ->
     all.iter().enumerate().filter(counts).map(|(_, it)| it).collect()
 }
 
-/// Returns the versions in a build such as `etcd 3.4.23, etcd 3.5.30`. kvraft's build has none.
-fn etcd_versions(build: &str) -> Vec<Version> {
-    let versions = build.strip_prefix("etcd ").unwrap_or_default();
-    versions.split([' ', ',', '+']).filter_map(Version::parse).collect()
-}
-
-/// Same as [`TrialRecording::judge`], but names the known bugs, and leaves the `accepted` ones out
-/// of the verdict.
+/// Names the known bugs among the checker's verdicts, and leaves the `accepted` ones out of the
+/// trial's.
 pub fn judge(
     record: &TrialRecording,
+    verdicts: &Verdicts,
     accepted: &AcceptedBugs,
-    Limits { steps, go_on }: Limits<'_>,
-) -> (TrialResult, BugMatches) {
-    let log = &record.recording.kubernetes;
-    let (subjects, symptoms) = check_with_symptoms(log, record.history(), Limits { steps, go_on });
-    let versions = etcd_versions(&record.cluster.build);
+    limits: Limits<'_>,
+) -> (TrialVerdict, BugMatches) {
+    let versions = record.cluster.etcd_versions();
     let is_present = |bug: &KnownBug| versions.iter().any(|version| bug.affects(*version));
 
-    let mut bugs: BTreeMap<_, _> = symptoms.iter().map(|(at, it)| (*at, bug_with(*it))).collect();
+    let details = verdicts.details.iter();
+    let mut bugs =
+        BTreeMap::from_iter(details.filter_map(|(at, it)| Some((*at, bug_with(it.form?)?))));
     bugs.retain(|_, bug| is_present(bug));
-    bugs.extend(leases::explain(record, &subjects, is_present, Limits { steps, go_on }));
+    bugs.extend(leases::explain(record, verdicts, is_present, limits));
 
     let mut matches = BugMatches::default();
     let has_diverged = bugs.values().any(|bug| **bug == FAILED_TRANSACTION);
@@ -150,8 +151,8 @@ pub fn judge(
         .of_subjects
         .extend(bugs.into_iter().map(|(at, bug)| (at, BugMatch::new(bug, accepted))));
 
-    let counted: Vec<_> = matches.counted_subjects(&subjects).into_iter().cloned().collect();
+    let counted: Vec<_> =
+        matches.counted_subjects(&verdicts.subjects).into_iter().cloned().collect();
     let checks: Vec<_> = matches.counted_checks(&record.checks).into_iter().cloned().collect();
-    let verdict = record.verdict(&counted, &checks);
-    (TrialResult { subjects, verdict }, matches)
+    (record.verdict(&counted, &checks), matches)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::check::Unmet;
-use crate::{InjectedFault, Leadership, TrialVerdict};
+use crate::{InjectedFault, Leadership};
 use kvraft_chaos::FaultKind;
 use kvraft_checker::history::Reader;
 
@@ -42,7 +42,7 @@ fn record(build: &str, operations: &[&str], log: &[&str]) -> TrialRecording {
     let (history, log) = reader.finish_with_log();
     let mut record = crate::tests::record(&[]);
     record.recording.history = history;
-    record.recording.kubernetes = Arc::new(log);
+    record.recording.log = Arc::new(log);
     record.cluster.build = build.to_owned();
     record.checks.clear();
     record
@@ -51,8 +51,10 @@ fn record(build: &str, operations: &[&str], log: &[&str]) -> TrialRecording {
 /// Returns the verdict, and the names of the bugs that match.
 fn outcome(record: &TrialRecording, accepted: &[&'static str]) -> (TrialVerdict, String) {
     let limits = Limits { steps: 10_000, go_on: &mut |_| true };
-    let (result, matches) = judge(record, &accepted.iter().copied().collect(), limits);
-    (result.verdict, Vec::from_iter(matches.bugs().iter().map(|it| it.name)).join(" "))
+    let verdicts = kvraft_checker::store::check(&record.recording.log, record.history(), limits);
+    let limits = Limits { steps: 10_000, go_on: &mut |_| true };
+    let (verdict, matches) = judge(record, &verdicts, &accepted.iter().copied().collect(), limits);
+    (verdict, Vec::from_iter(matches.bugs().iter().map(|it| it.name)).join(" "))
 }
 
 #[test]

@@ -1,15 +1,15 @@
-//! Watches of the workload. Each is one stream to one node, and records every message.
+//! Watches of the workload. Each is one stream to one node.
 
+use std::cell::Cell;
 use std::ops::Range;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::requests::Write;
 use super::{ALL, Compaction, KEYS, MAX_DISTANCE, Member, Objects, random_range};
-use kvraft_etcd_client::{Event, RawWatch, is_delete, pb};
+use kvraft_etcd_client::{RawWatch, event_revision, pb};
 use kvraft_types::Random;
 
 /// Pause between two watches.
@@ -22,11 +22,13 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 const COMPACTION_INTERVAL: Range<Duration> = Duration::from_secs(3)..Duration::from_secs(30);
 
 /// Watches all keys on one node for as long as its stream lasts, also while the node is cut off.
-pub async fn follow(objects: Rc<Objects>, member: usize) {
+/// `objects` owns this task.
+pub async fn follow(objects: Weak<Objects>, member: Member) {
     loop {
         sleep(PAUSE).await;
-        if let start @ 1.. = objects.newest.get() {
-            watch(&objects, &objects.members[member], ALL, start, false).await;
+        let started = objects.upgrade().filter(|it| it.newest.get() > 0);
+        if let Some(create) = started.map(|it| it.next_watch(ALL, it.newest.get())) {
+            watch(&member, create, false, &member.watched).await;
         }
     }
 }
@@ -48,8 +50,9 @@ pub async fn sample(objects: Rc<Objects>, mut random: Random) {
         } else {
             (random_range(&mut random), objects.past_revision(&mut random), true)
         };
+        let create = objects.next_watch(keys, start);
         // The end of the time is the usual end of this watch.
-        let _ = timeout(SAMPLE_DURATION, watch(&objects, member, keys, start, asks_at_once)).await;
+        let _ = timeout(SAMPLE_DURATION, watch(member, create, asks_at_once, &Cell::new(0))).await;
     }
 }
 
@@ -64,42 +67,36 @@ async fn compact_at_delete(objects: &Objects, member: &Member) -> Option<u64> {
     Some(rev)
 }
 
-/// Records one stream until it ends. `asks_at_once` requests progress together with the watch.
+impl Objects {
+    fn next_watch(&self, keys: [&str; 2], start: u64) -> pb::WatchCreateRequest {
+        self.counts.borrow_mut().watches += 1;
+        pb::WatchCreateRequest {
+            key: self.key(keys[0]),
+            range_end: self.key(keys[1]),
+            start_revision: start as i64,
+            prev_kv: true,
+            ..Default::default()
+        }
+    }
+}
+
+/// Reads one stream until it ends, and sets `reached` to the revision that it has reached.
+/// `asks_at_once` requests progress together with the watch.
 async fn watch(
-    objects: &Objects,
     member: &Member,
-    keys: [&str; 2],
-    start: u64,
+    create: pb::WatchCreateRequest,
     asks_at_once: bool,
+    reached: &Cell<u64>,
 ) {
-    let line = json!({ "from": keys[0], "to": keys[1], "start": start });
-    let id = objects.begin(member, "watch", line);
-    let create = pb::WatchCreateRequest {
-        key: objects.key(keys[0]),
-        range_end: objects.key(keys[1]),
-        start_revision: start as i64,
-        prev_kv: true,
-        ..Default::default()
-    };
-    let fail = |error: String| objects.record(id, "failed", json!({ "error": error }));
-    let opened = RawWatch::open(&member.client, create, asks_at_once).await;
-    let Ok(mut stream) = opened.map_err(fail) else { return };
-    let event = |event: &Event| {
-        let item = objects.item(&event.kv.clone().unwrap_or_default(), is_delete(event));
-        json!([item, event.prev_kv.as_ref().map(|kv| objects.item(kv, false))])
-    };
+    let Ok(mut stream) = RawWatch::open(&member.client, create, asks_at_once).await else { return };
     loop {
         match timeout(PROGRESS_INTERVAL, stream.next()).await {
             Err(_) => stream.ask_progress(),
-            Ok(Err(error)) => return fail(error),
-            Ok(Ok(message)) if !message.events.is_empty() => {
-                let events: Value = message.events.iter().map(event).collect();
-                objects.record(id, "events", json!({ "events": events }));
-            }
+            Ok(Err(_)) => return,
             Ok(Ok(message)) if message.created => {}
             Ok(Ok(message)) => {
-                let rev = message.header.unwrap_or_default().revision;
-                objects.record(id, "progress", json!({ "rev": rev }));
+                let progress = message.header.unwrap_or_default().revision as u64;
+                reached.set(message.events.last().map_or(progress, |it| event_revision(it).0));
             }
         }
     }

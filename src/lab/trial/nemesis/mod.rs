@@ -8,6 +8,7 @@
 pub mod admin_faults;
 mod extra_voter;
 pub mod fault_kinds;
+mod forced_snapshots;
 mod pace;
 pub mod plan;
 pub mod random_faults;

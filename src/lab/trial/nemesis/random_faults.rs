@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use super::Nemesis;
+use tokio::task::JoinSet;
+
 use super::admin_faults::AdminFaultKind;
 use super::plan::NemesisPlan;
+use super::{Nemesis, forced_snapshots};
 use crate::experiment::cluster::{RunningCluster, cluster_config};
 use crate::experiment::{ExperimentError, FaultLog, Faults};
 use crate::healing::check_healing;
@@ -56,6 +58,7 @@ pub struct RandomFaults {
     options: RandomFaultOptions,
     supervisor: Address,
     clock: HistoryHandle,
+    forced_snapshots: JoinSet<()>,
 }
 
 impl RandomFaults {
@@ -68,6 +71,11 @@ impl RandomFaults {
         let RandomFaultOptions { seed, ref selection, yes, .. } = options;
         let members: Vec<_> = cluster.nodes.iter().map(|endpoints| endpoints.node).collect();
         let config = cluster_config(&cluster.status);
+        let mut forced_snapshots = JoinSet::new();
+        let is_allowed = yes || config.as_ref().is_some_and(|config| !config.protected);
+        if is_allowed && !selection.kinds.is_empty() && cluster.can_force_snapshots() {
+            forced_snapshots.spawn_local(forced_snapshots::run(cluster.supervisor.clone()));
+        }
         let plan = NemesisPlan::new(seed, &selection.kinds, &members)
             .with_timings(&config.map(|config| config.timings).unwrap_or_default())
             .with_admin_kinds(&selection.admin_kinds);
@@ -75,7 +83,7 @@ impl RandomFaults {
         let owner = format!("verify, seed {seed}");
         let credentials = cluster.credentials.clone();
         let nemesis = Nemesis::start(plan, &supervisor, owner, yes, clock, credentials);
-        RandomFaults { nemesis, options, supervisor, clock: clock.clone() }
+        RandomFaults { nemesis, options, supervisor, clock: clock.clone(), forced_snapshots }
     }
 }
 
@@ -96,6 +104,7 @@ impl Faults for RandomFaults {
     }
 
     async fn heal(&mut self) {
+        self.forced_snapshots.abort_all();
         // `log` tries again, and reports a failure.
         let _ = self.nemesis.stop().await;
     }

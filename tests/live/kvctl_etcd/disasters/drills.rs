@@ -36,9 +36,10 @@ fn repair(cluster: &TestCluster, drill: Background, repair: &[String]) {
     runbook::follow(cluster, &[&diagnosis, repair].concat().concat());
     cluster.ok("put repaired yes --timeout 60s");
     let ended = drill.wait_for_exit();
-    assert_eq!(ended.code, 0, "{ended:?}");
+    let score: Value = serde_json::from_str(&ended.out).expect(&ended.err);
+    let explain = || cluster.run(&["check", score["history"].as_str().unwrap()]).out;
+    assert_eq!(ended.code, 0, "{ended:?}\n{}", explain());
     assert!(!ended.err.contains("warning"), "{}", ended.err);
-    let score: Value = serde_json::from_str(&ended.out).unwrap();
     assert!(score["mended_seconds"].is_number() && score["verdict"] == "valid", "{score}");
 }
 

@@ -113,8 +113,7 @@ pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
         output::line(format!("{}:{line}: this step never began: {why}", scenario.file))?;
     }
     let history = record.history();
-    let checked =
-        CheckResult { history, subjects: &judgement.result.subjects, known_bugs, elapsed: *took };
+    let checked = CheckResult::of(judgement);
     let check = render::to_json(&checked);
     render::print_violations(&check)?;
     output::line(format!("history: {}", output_files.history.display()))?;

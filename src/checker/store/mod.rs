@@ -1,0 +1,138 @@
+//! Compares every field of every response with one model of the store.
+//!
+//! # The problem
+//! A search for a linearizable order sees only values. A store also answers with revisions,
+//! versions, counts, leases, previous values and reasons for refusals, and programs rely on each.
+//!
+//! # The rule
+//! Each response names its revision, so no search is needed:
+//!
+//! 1. `order`: the revisions agree with real time. `headers`: so do the other fields of a header.
+//! 2. `schedule`: each request gets its place among the revisions.
+//! 3. `replay`: the requests run in that order on the model (`state`), and must get the recorded
+//!    responses.
+//! 4. `watches`: each stream has delivered exactly the model's changes.
+//! 5. `leases`, `refusals`: all claims that a lease lives or has ended agree with each other, and
+//!    so do the claims about compaction.
+//!
+//! # Caveats
+//! Other clients may write other keys, and may compact. Some claims are not linearizable in etcd,
+//! such as the time that a lease has left. They are checked only in calm periods.
+
+mod findings;
+mod headers;
+mod leases;
+mod order;
+mod refusals;
+mod replay;
+mod schedule;
+mod state;
+mod story;
+mod version;
+mod watches;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::findings::Findings;
+pub use self::findings::{CitedRequest, Details, Form};
+use self::order::Order;
+use self::schedule::Schedule;
+use crate::history::log::{Answer, Log};
+use crate::history::message::Response;
+use crate::history::{History, Key};
+use crate::judge::{Limits, Subject, SubjectVerdict, UnknownReason, check_history};
+
+/// Verdicts of the model and of the search.
+pub struct Verdicts {
+    pub subjects: Vec<Subject>,
+    /// Details of the model's violations, by the index of their subject.
+    pub details: BTreeMap<usize, Details>,
+}
+
+/// Same as [`check_history`], but also checks `log`, which must come from the same reader. Each
+/// rule that the log violates adds a subject with its first violation.
+pub fn check(log: &Log, history: &History, Limits { steps, go_on }: Limits<'_>) -> Verdicts {
+    let mut verdicts = Verdicts { subjects: Vec::new(), details: BTreeMap::new() };
+    let mut others = Vec::new();
+    if let Some(own_keys) = log.own_keys() {
+        let indexes: BTreeMap<&Key, usize> = history.keys.iter().zip(0..).collect();
+        let own_keys = own_keys.map(|key| indexes[&key]);
+        let mut findings = Findings::default();
+        let verdict = match check_log(log, history, &mut findings, &mut || go_on(0)) {
+            Some(()) => SubjectVerdict::Valid,
+            None => SubjectVerdict::Unknown(UnknownReason::Stopped),
+        };
+        for (subject, details) in findings.into_subjects(history, &indexes, own_keys[0]) {
+            verdicts.details.insert(verdicts.subjects.len(), details);
+            verdicts.subjects.push(subject);
+        }
+        others.extend(own_keys.map(|key| Subject { keys: vec![key], verdict: verdict.clone() }));
+    }
+    others.extend(check_history(history, Limits { steps, go_on }));
+    verdicts.subjects.extend(others);
+    keep_worst_verdicts(&mut verdicts.subjects);
+    verdicts
+}
+
+/// Returns `None` if `go_on` has stopped the check.
+fn check_log<'a>(
+    log: &'a Log,
+    history: &'a History,
+    findings: &mut Findings<'a>,
+    go_on: &mut dyn FnMut() -> bool,
+) -> Option<()> {
+    go_on().then_some(())?;
+    let mut answers: Vec<Answer<'_>> = log.exchanges.iter().flat_map(|it| it.answers()).collect();
+    answers.sort_by_cached_key(|answer| answer.line());
+    schedule::remove_effects_of_failures(log, &mut answers, findings);
+    let operations = if log.covers_operations { &[][..] } else { &history.operations };
+    let order = Order::check(&answers, operations, findings);
+    headers::check(log, &answers, findings);
+    go_on().then_some(())?;
+    let effects = replay::run(Schedule::of(log, &answers, &order), findings, go_on)?;
+    let compactions = refusals::check(log, &answers, &order, findings);
+    leases::check(log, &answers, &effects.ended_leases, findings);
+    for exchange in &log.exchanges {
+        watches::check(exchange, &effects, &compactions, findings, go_on)?;
+    }
+    Some(())
+}
+
+/// Calls a key valid only if both the model and the search do.
+fn keep_worst_verdicts(subjects: &mut Vec<Subject>) {
+    let is_valid = |subject: &Subject| subject.verdict == SubjectVerdict::Valid;
+    let others = subjects.iter().filter(|it| !is_valid(it));
+    let mut judged: BTreeSet<usize> = others.flat_map(|it| it.keys.clone()).collect();
+    for subject in subjects.iter_mut().filter(|it| is_valid(it)) {
+        subject.keys.retain(|key| judged.insert(*key));
+    }
+    subjects.retain(|subject| !subject.keys.is_empty());
+}
+
+/// Numbers of the messages that the model checks.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Counts {
+    pub responses: u64,
+    /// Transactions of several steps that succeeded.
+    pub transactions: u64,
+    pub events: u64,
+    pub locks: u64,
+}
+
+impl Counts {
+    pub fn of(log: &Log) -> Counts {
+        let mut counts = Counts::default();
+        for answer in log.exchanges.iter().flat_map(|it| it.answers()) {
+            counts.responses += u64::from(!answer.is_error());
+            match answer.response() {
+                Response::Txn { succeeded: true, responses } if responses.len() > 1 => {
+                    counts.transactions += 1;
+                }
+                Response::Watch(message) => counts.events += message.events.len() as u64,
+                Response::Lock { .. } => counts.locks += 1,
+                _ => {}
+            }
+        }
+        counts
+    }
+}

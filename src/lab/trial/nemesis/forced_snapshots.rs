@@ -1,0 +1,52 @@
+//! Makes a node that a fault has left behind install a snapshot.
+//!
+//! A leader keeps far more log than a run writes, so it would never send one. While a follower
+//! lags, all nodes therefore take a snapshot and discard the entries that it covers. The keys,
+//! their past revisions and the settings stay as they are.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{sleep, timeout};
+
+use kvraft_config::Address;
+use kvraft_control::{ClusterStatus, NodeClient, NodeStatus, SupervisorClient, discard_log};
+use kvraft_types::LogIndex;
+
+/// A follower lags if it lacks an entry that was committed this long ago.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Pause after each snapshot, in which followers catch up from the log.
+const PAUSE: Duration = Duration::from_secs(4);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Size above which a run would spend most of its time on snapshots.
+const MAX_SNAPSHOT_BYTES: u64 = 256 << 20;
+
+pub(super) async fn run(supervisor: Address) {
+    let mut committed = LogIndex(0);
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let status = async { SupervisorClient::connect(&supervisor).await?.status().await };
+        let Ok(status) = status.await else { continue };
+        let Some(leader) = leader(&status) else { continue };
+        if leader.snapshot_bytes > MAX_SNAPSHOT_BYTES {
+            return;
+        }
+        let earlier = std::mem::replace(&mut committed, leader.commit_index);
+        if !leader.peers.iter().any(|peer| peer.match_index < earlier) {
+            continue;
+        }
+        // Any of the nodes may lead when the follower returns. Those that fail do no harm.
+        let requests = status.nodes.iter().map(|node| {
+            timeout(SNAPSHOT_TIMEOUT, async {
+                let client = NodeClient::connect(node.node, &node.control).await?;
+                discard_log(&client, SNAPSHOT_TIMEOUT).await
+            })
+        });
+        join_all(requests).await;
+        sleep(PAUSE).await;
+    }
+}
+
+fn leader(status: &ClusterStatus) -> Option<&NodeStatus> {
+    status.node(status.leader?)?.report.as_ref()
+}
