@@ -4,6 +4,7 @@
 mod fuzz;
 mod layering;
 mod manual;
+mod mutation;
 mod paper;
 mod raft;
 mod released_crates;

@@ -4,15 +4,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo};
 use kvraft::etcd_client::{Client, Options, pb};
 use kvraft_checker::judge::Property;
 use prost::Message;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 
+use super::grpc_relay::{self, Filter};
 use crate::support::{Kind, TestCluster, block_on, node_limit};
 
 /// Changes the gRPC message in `frame`, if the frame is exactly one message.
@@ -58,32 +55,11 @@ fn alter_response(property: Property, method: &str, frame: Bytes) -> Bytes {
     }
 }
 
-/// Passes one connection on to the node.
-async fn relay(property: Property, mut client: TcpStream, node: String) -> std::io::Result<()> {
-    let mut node = TcpStream::connect(node).await?;
-    let mut preface = [0; 3];
-    [&client, &node].iter().try_for_each(|socket| socket.set_nodelay(true))?;
-    client.peek(&mut preface).await?;
-    if &preface != b"PRI" {
-        return tokio::io::copy_bidirectional(&mut client, &mut node).await.map(drop);
-    }
-    let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(node));
-    let (sender, connection) = handshake.await.map_err(std::io::Error::other)?;
-    tokio::spawn(connection);
-    let service = service_fn(move |request: http::Request<Incoming>| {
-        let method = request.uri().path().rsplit('/').next().unwrap().to_owned();
-        let altered = |alter: fn(Property, &str, Bytes) -> Bytes| {
-            let method = method.clone();
-            move |body: Incoming| {
-                body.map_frame(move |it| it.map_data(|data| alter(property, &method, data))).boxed()
-            }
-        };
-        let response = sender.clone().send_request(request.map(altered(alter_request)));
-        let alter = altered(alter_response);
-        async move { response.await.map(|response| response.map(alter)) }
-    });
-    let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-    server.serve_connection(TokioIo::new(client), service).await.map_err(std::io::Error::other)
+fn filters(property: Property, path: &str) -> [Filter; 2] {
+    [alter_request, alter_response].map(|alter| -> Filter {
+        let method = path.rsplit('/').next().unwrap().to_owned();
+        Box::new(move |frame| frame.map_data(|data| alter(property, &method, data)))
+    })
 }
 
 /// Keeps deleting or overwriting the keys of native clients, whose messages the relay cannot alter.
@@ -132,11 +108,7 @@ async fn assert_caught(property: Property) {
     if workloads == "register" {
         tasks.spawn_local(interfere(property, node.clone()));
     }
-    tasks.spawn_local(async move {
-        loop {
-            tokio::spawn(relay(property, listener.accept().await.unwrap().0, node.clone()));
-        }
-    });
+    tasks.spawn_local(grpc_relay::serve(listener, node, move |path: &str| filters(property, path)));
     let verify = format!(
         "verify --endpoints {front} --faults none --workloads {workloads} --clients {clients} \
          --rate 60 --duration 4s -o json"

@@ -1,0 +1,108 @@
+//! Measures the checker of `kvctl verify` by mutation.
+//!
+//! The input is the traffic between a run and a real etcd, as a relay saw it. Each mutant changes
+//! one response, before the recorder converts it. The model must then report a violation that
+//! `--accept all` does not excuse, or `survivors.txt` must say why the response is legal.
+
+mod mutants;
+mod traffic;
+
+use std::collections::BTreeSet;
+
+use kvraft_checker::judge::Limits;
+use kvraft_checker::store;
+use kvraft_trial::known_bugs::bug_with;
+use regex::Regex;
+
+use self::mutants::Edit;
+use self::traffic::{Content, Packet, Traffic};
+
+/// Number of responses to which each mutant is applied, one at a time.
+const PLACES: usize = 3;
+/// A change may be legal in most responses, such as a revision that a concurrent write has made.
+const MAX_PLACES: usize = 12;
+
+#[derive(Debug, PartialEq, Eq)]
+enum Verdict {
+    Valid,
+    Caught,
+    ExcusedBy(&'static str),
+}
+
+fn judge(traffic: &Traffic, edit: &Edit) -> Verdict {
+    let (history, log) = traffic.record(edit).finish_with_log();
+    let verdicts = store::check(&log, &history, Limits { steps: 1, go_on: &mut |_| true });
+    let bugs = verdicts.details.values().map(|details| bug_with(details.form?));
+    match bugs.collect::<Option<Vec<_>>>().as_deref() {
+        None => Verdict::Caught,
+        Some([]) => Verdict::Valid,
+        Some([bug, ..]) => Verdict::ExcusedBy(bug.name),
+    }
+}
+
+#[test]
+fn the_traffic_of_a_real_etcd_is_valid() {
+    assert_eq!(judge(&Traffic::load(), &Edit::new()), Verdict::Valid);
+}
+
+#[test]
+fn without_watches_and_with_lost_responses_it_stays_valid() {
+    let traffic = Traffic::load();
+    // The workloads build no condition on the responses of these calls.
+    let losable = ["/Lock", "/Unlock", "/DeleteRange", "/LeaseRevoke", "/LeaseKeepAlive"];
+    for one_in in 1..=5 {
+        let is_lost = |packet: &Packet| match packet.content {
+            Content::Request(_) => false,
+            _ if packet.method.ends_with("/Watch") => true,
+            _ => {
+                packet.call.is_multiple_of(one_in)
+                    && losable.iter().any(|it| packet.method.ends_with(it))
+            }
+        };
+        let lost = traffic.packets.iter().enumerate().filter(|(_, packet)| is_lost(packet));
+        let edit = lost.map(|(index, _)| (index, Vec::new())).collect();
+        assert_eq!(judge(&traffic, &edit), Verdict::Valid, "one in {one_in}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn each_mutant_is_caught_or_legal() {
+    let traffic = Traffic::load();
+    let mutants = mutants::of(&traffic, MAX_PLACES);
+    let mut survivors = BTreeSet::new();
+    let mut caught = 0;
+    let mut always_caught = 0;
+    for (name, edits) in &mutants {
+        let mut verdicts = Vec::new();
+        for edit in edits {
+            if verdicts.len() < PLACES || !verdicts.contains(&Verdict::Caught) {
+                verdicts.push(judge(&traffic, edit));
+            }
+        }
+        for verdict in &verdicts {
+            if let Verdict::ExcusedBy(bug) = verdict {
+                survivors.insert(format!("{name} is excused by {bug}"));
+            }
+        }
+        if verdicts.iter().all(|it| *it == Verdict::Valid) {
+            survivors.insert(name.clone());
+        } else {
+            caught += 1;
+            always_caught += usize::from(!verdicts.contains(&Verdict::Valid));
+        }
+    }
+    println!("{caught} of {} mutants were caught, {always_caught} at every place", mutants.len());
+
+    let mut unused = Vec::new();
+    let listed = include_str!("survivors.txt").lines();
+    for pattern in listed.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let before = survivors.len();
+        let regex = Regex::new(&format!("^{pattern}$")).unwrap();
+        survivors.retain(|name| !regex.is_match(name));
+        println!("{}: {pattern}", before - survivors.len());
+        unused.extend((survivors.len() == before).then_some(pattern));
+    }
+    assert!(survivors.is_empty(), "these survivors have no reason: {survivors:#?}");
+    assert!(unused.is_empty(), "no survivor matches {unused:#?}");
+}
