@@ -41,16 +41,8 @@ fn wait_for_progress(caller: &Caller) {
 }
 
 fn assert_broken(verify: Background, checks: &[&str]) {
-    assert_checks(verify, 4, "no", checks);
-}
-
-fn assert_undecided(verify: Background, checks: &[&str]) {
-    assert_checks(verify, 5, "unknown", checks);
-}
-
-fn assert_checks(verify: Background, code: i32, held: &str, checks: &[&str]) {
     verify.signal(Signal::SIGTERM);
-    assert_results(&verify.wait_for_exit(), code, held, checks);
+    assert_results(&verify.wait_for_exit(), 4, "no", checks);
 }
 
 fn assert_results(ended: &CommandOutput, code: i32, held: &str, checks: &[&str]) {
@@ -122,7 +114,8 @@ fn a_store_that_acknowledges_no_write() {
 #[test]
 fn a_history_that_cannot_be_written() {
     let cluster = TestCluster::local(1);
-    assert_undecided(start(&cluster, "--history /dev/full"), &["history"]);
+    let ended = cluster.run(&format!("{VERIFY} --history /dev/full"));
+    assert_results(&ended, 5, "unknown", &["history"]);
 }
 
 #[test]
