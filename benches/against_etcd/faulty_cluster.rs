@@ -53,7 +53,7 @@ pub enum Slowness {
 pub struct FaultyCluster {
     cluster: KvraftCluster,
     /// Addresses of etcd's API.
-    addresses: Vec<SocketAddr>,
+    pub addresses: Vec<SocketAddr>,
 }
 
 impl FaultyCluster {
@@ -87,6 +87,11 @@ impl FaultyCluster {
         let lost = Instant::now();
         self.cluster.kvctl(&["chaos", loss.as_str(), &leader.to_string()])?;
         Ok(lost)
+    }
+
+    /// Runs kvctl with the words of `line`.
+    pub fn kvctl(&self, line: &str) -> Result<()> {
+        self.cluster.kvctl(&Vec::from_iter(line.split(' '))).map(drop)
     }
 
     /// Ends all faults. Returns the time just before that command.

@@ -35,6 +35,7 @@ mod relay;
 mod report;
 mod retention_memory;
 mod sample;
+mod sick_nodes;
 mod system;
 mod third_party;
 mod throughput;
@@ -58,6 +59,7 @@ use crate::kvraft_cluster::KvraftCluster;
 use crate::machine::Machine;
 use crate::over_grpc::OverGrpc;
 use crate::report::{Report, Times};
+use crate::sick_nodes::Sickness;
 use crate::system::System;
 
 /// The nodes' allocator. The generator competes with the servers for CPU time.
@@ -132,6 +134,13 @@ pub struct Options {
     /// Measure only the cost of the relay for named clients.
     #[arg(long)]
     relay: bool,
+    /// Cases of the part `sick-nodes`.
+    #[arg(long, value_delimiter = ',', value_enum)]
+    #[arg(default_values_t = Sickness::value_variants().to_vec())]
+    sicknesses: Vec<Sickness>,
+    /// Number of rounds in each of these cases.
+    #[arg(long, default_value_t = 3)]
+    sick_rounds: usize,
     /// Cases of the parts `faults`, `stability` and `recovery`.
     #[arg(
         long,
@@ -189,6 +198,8 @@ enum Part {
     ThirdParty,
     /// Fail-over of both stores in each of --cases.
     Faults,
+    /// Puts through a healthy follower of both stores, with each of --sicknesses.
+    SickNodes,
     /// The p99 of kvraft's puts during a compaction.
     Compaction,
     /// Whether kvraft's leader keeps its term for a minute under each slowness.
@@ -342,6 +353,7 @@ async fn run_part(
         },
         Part::ThirdParty => third_party::run(options, directory.path(), report).await,
         Part::Faults => faults.compare_engines(report).await,
+        Part::SickNodes => sick_nodes::run(options, directory.path(), report).await,
         Part::Compaction => compaction::run(options, directory.path(), report).await,
         Part::Stability => faults.check_stability(report).await,
         Part::Recovery => faults.check_recovery(report).await,

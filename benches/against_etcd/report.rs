@@ -140,6 +140,7 @@ pub struct Report {
     pub compaction: Value,
     pub stability: Value,
     pub recovery: Value,
+    pub sick_nodes: Value,
 }
 
 impl Report {
@@ -160,6 +161,7 @@ impl Report {
             compaction: Value::Null,
             stability: Value::Null,
             recovery: Value::Null,
+            sick_nodes: Value::Null,
         }
     }
 
@@ -284,7 +286,7 @@ impl Report {
             "comparisons": self.comparisons, "times": self.times, "memory": self.memory,
             "forgetting": self.forgetting, "many_keys": self.many_keys, "watchers": self.watchers,
             "third_party": self.third_party, "faults": self.faults, "compaction": self.compaction,
-            "stability": self.stability, "recovery": self.recovery,
+            "stability": self.stability, "recovery": self.recovery, "sick_nodes": self.sick_nodes,
         });
         let text = serde_json::to_string_pretty(&all)? + "\n";
         std::fs::write(path, text).with_context(|| format!("writing {}", path.display()))?;

@@ -62,6 +62,8 @@ mod role;
 mod signed_command;
 mod signer;
 mod snapshot_transfer;
+#[doc(hidden)]
+pub mod speed;
 mod status;
 mod timeouts;
 mod to_bytes;
@@ -172,12 +174,31 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
     }
 
     /// Lets the core lengthen its timeouts while its links or disks are slow, with the configured
-    /// ones as the lower bound. The driver calls this before the first step, or not at all. By
-    /// default, it has no effect.
+    /// ones as the lower bound, and hand its leadership to a much faster member. The driver calls
+    /// this before the first step, or not at all. By default, it has no effect.
     fn adapt_timeouts(&mut self, _now: Instant) {}
 
     /// Returns the current timeouts, if the core [adapts](Self::adapt_timeouts) them.
     fn timeouts(&self) -> Option<Timeouts> {
+        None
+    }
+
+    /// Returns the speed of this member, if the core [measures](Self::adapt_timeouts) it.
+    #[doc(hidden)]
+    fn speed(&self, _now: Instant) -> Option<speed::Speed> {
+        None
+    }
+
+    /// Returns how long to wait for `peer`, if the core [measures](Self::adapt_timeouts) that.
+    #[doc(hidden)]
+    fn peer_timing(&self, _peer: NodeId) -> Option<speed::PeerTiming> {
+        None
+    }
+
+    /// Returns the message that tells this core whether its disk is full, if it needs to learn
+    /// that. The driver passes it in like an [exit hint](Self::exit_hint).
+    #[doc(hidden)]
+    fn disk_hint(&self, _is_full: bool) -> Option<Self::Message> {
         None
     }
 
@@ -215,7 +236,7 @@ pub enum Input<C: Consensus> {
     Read { ticket: RequestId },
     /// Request to start an election immediately, regardless of the election timeout.
     Campaign,
-    /// Request to transfer the leadership to `to`, or to the most advanced voter. Answered by
+    /// Request to transfer the leadership to `to`, or to the best other voter. Answered by
     /// [`Effect::Refuse`] if the transfer is impossible or takes longer than an election timeout.
     /// If it succeeds, there is a new leader, and no answer.
     Transfer { ticket: RequestId, to: Option<NodeId> },

@@ -6,9 +6,11 @@
 //!
 //! # The rule
 //! A lease lasts for its TTL from the time when an answered renewal *was sent*. No server ends it
-//! earlier. The client renews it after each third of the TTL, at any endpoint that answers. The
-//! lease counts as lost when a server reports that it does not exist. It also counts as lost some
-//! seconds before it could end, so that there is time to stop the work that depends on it.
+//! earlier. The client renews it after each third of the TTL, at any endpoint that answers. If
+//! the answer is late, it asks the next endpoint too, and takes the first answer of any.
+//!
+//! The lease counts as lost when a server reports that it does not exist. It also counts as lost
+//! some seconds before it could end, so that there is time to stop the work that depends on it.
 //!
 //! # Caveat
 //! A process that is stopped, or a machine that sleeps, does not notice how much time has passed.
@@ -17,7 +19,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use futures::StreamExt;
 use futures::channel::mpsc;
+use futures::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -38,6 +42,8 @@ const EXPIRY_MARGIN: Duration = Duration::from_secs(2);
 
 /// Time limit for a renewal.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Number of attempts that fit into a TTL. Five of them begin before the lease counts as lost.
+const ATTEMPTS_PER_TTL: u32 = 12;
 /// Pause after a renewal that failed.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -130,31 +136,63 @@ async fn renew_until_lost(
     lease: GrantedLease,
     updates: &watch::Sender<LeaseState>,
 ) -> LeaseLost {
-    let (mut renew_at, mut lost_at) = deadlines(lease.asked_at, lease.ttl);
-    let mut why = "no renewal was answered".to_owned();
-    let mut stream = None;
+    let mut last = Renewal { sent_at: lease.asked_at, ttl: lease.ttl, stream: None };
     loop {
-        sleep_until(renew_at.min(lost_at)).await;
-        if Instant::now() >= lost_at {
-            return LeaseLost::NotRenewed(why);
-        }
-        let sent_at = Instant::now();
-        let end = lost_at.min(sent_at + RENEWAL_TIMEOUT);
-        let renewed = timeout_at(end, renew(client, lease.id, &mut stream)).await;
-        match renewed.unwrap_or_else(|_| Err("the server did not answer in time".to_owned())) {
-            Ok(ttl) if ttl.is_zero() => return LeaseLost::Gone,
-            Ok(ttl) => {
-                (renew_at, lost_at) = deadlines(sent_at, ttl);
-                updates.send_replace(LeaseState::Alive(ttl));
+        last = match renew_in_time(client, lease.id, last).await {
+            Ok(renewal) if renewal.ttl.is_zero() => return LeaseLost::Gone,
+            Ok(renewal) => renewal,
+            Err(why) => return LeaseLost::NotRenewed(why),
+        };
+        updates.send_replace(LeaseState::Alive(last.ttl));
+    }
+}
+
+/// Answered request for a lease.
+struct Renewal {
+    sent_at: Instant,
+    ttl: Duration,
+    stream: Option<RenewalStream>,
+}
+
+/// Makes the renewal that follows `last`. Fails when the lease counts as lost.
+async fn renew_in_time(client: &Client, id: LeaseId, mut last: Renewal) -> Result<Renewal, String> {
+    let (mut next_at, lost_at) = deadlines(last.sent_at, last.ttl);
+    let mut why = "no renewal was answered".to_owned();
+    let mut attempts = FuturesUnordered::new();
+    let mut has_tried = false;
+    loop {
+        tokio::select! {
+            biased;
+            () = sleep_until(lost_at) => return Err(why),
+            Some(result) = attempts.next() => match result {
+                Ok(renewal) => return Ok(renewal),
+                Err(failure) => {
+                    why = failure;
+                    next_at = next_at.min(Instant::now() + RETRY_DELAY);
+                }
+            },
+            () = sleep_until(next_at) => {
+                if std::mem::replace(&mut has_tried, true) {
+                    client.pool.failed(&client.pool.pick().name);
+                }
+                attempts.push(attempt_renewal(client, id, last.stream.take()));
+                next_at = Instant::now() + last.ttl / ATTEMPTS_PER_TTL;
             }
-            Err(failed) => {
-                let endpoint = client.pool.pick().name.clone();
-                why = format!("{endpoint}: {failed}");
-                client.pool.failed(&endpoint);
-                stream = None;
-                renew_at = Instant::now() + RETRY_DELAY;
-            }
         }
+    }
+}
+
+async fn attempt_renewal(
+    client: &Client,
+    id: LeaseId,
+    mut stream: Option<RenewalStream>,
+) -> Result<Renewal, String> {
+    let sent_at = Instant::now();
+    let endpoint = client.pool.pick().name.clone();
+    match timeout_at(sent_at + RENEWAL_TIMEOUT, renew(client, id, &mut stream)).await {
+        Ok(Ok(ttl)) => Ok(Renewal { sent_at, ttl, stream }),
+        Ok(Err(failure)) => Err(format!("{endpoint}: {failure}")),
+        Err(_) => Err(format!("{endpoint}: the server did not answer in time")),
     }
 }
 

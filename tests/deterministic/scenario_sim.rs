@@ -122,6 +122,7 @@ performed! {
     join_under_partition "join-under-partition.toml",
     leader_removed "leader-removed.toml",
     lease_and_drift "lease-and-drift.toml",
+    limping_leader "limping-leader.toml",
     lossy_wan "lossy-wan.toml",
     minority_rejoins "minority-rejoins.toml",
     mute_leader "mute-leader.toml",

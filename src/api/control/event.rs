@@ -49,6 +49,7 @@ pub enum EventKind {
     FileRestored,
     HealthChanged,
     LeaderChanged,
+    LeaderHandover,
     LeaderLost,
     LeadershipTransferred,
     LiarConvicted,

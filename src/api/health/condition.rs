@@ -1,10 +1,12 @@
 //! Facts about its health that a member reports beside its status.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use crate::ElectionTimeout;
+use kvraft_consensus::speed::{Handover, Impairment};
 use kvraft_types::{LogIndex, NodeId, Revision};
 
 /// Facts about its health that a member reports. A node of an older version reports none.
@@ -31,6 +33,10 @@ pub struct Condition {
     /// Only etcd's members report this. A node of kvraft raises the alarm without waiting for a
     /// put.
     pub database: Option<DatabaseSize>,
+    pub obstacle: Option<Obstacle>,
+    pub impairment: Option<Impairment>,
+    /// Latest transfer of its leadership that the member has begun without a request.
+    pub handover: Option<Handover>,
 }
 
 /// Size of a member's database file, and the quota that limits it.
@@ -80,6 +86,25 @@ pub enum Stall {
     Apply,
     /// The leader receives no acknowledgement from the member.
     Replication,
+}
+
+/// Reason why a node cannot serve its clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Obstacle {
+    FullDisk,
+    LeaderUnresponsive,
+    Lagging,
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Obstacle::FullDisk => "its disk is full",
+            Obstacle::LeaderUnresponsive => "the leader does not answer it in time",
+            Obstacle::Lagging => "it lags several seconds behind the leader",
+        })
+    }
 }
 
 /// State of a member after it has applied the log up to `index`.

@@ -3,11 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use crate::speed::describe_impairment;
 use crate::{
     Alarm, Condition, DatabaseSize, ElectionTimeout, Health, HealthReport, Problem, ProblemKind,
     Stall, StateSummary,
 };
 use kvraft_consensus::FaultModel;
+use kvraft_consensus::speed::Impairment;
 use kvraft_types::NodeId;
 
 /// Known facts about a cluster at one moment.
@@ -69,6 +71,9 @@ pub fn judge(cluster: &ClusterObservation) -> HealthReport {
     problems.sort_by_key(|problem| problem.kind);
 
     let affected: BTreeSet<NodeId> = problems.iter().flat_map(|it| &it.nodes).copied().collect();
+    // A distant node is slow for good, so nothing may wait for its recovery.
+    let fails =
+        |node| problems.iter().any(|it| it.kind != ProblemKind::Slow && it.nodes.contains(node));
     let nodes = cluster.members.len();
     let health = match affected.len() {
         _ if !accepts_writes => Health::NotReady,
@@ -78,7 +83,7 @@ pub fn judge(cluster: &ClusterObservation) -> HealthReport {
     let expected = || cluster.members.iter().filter(|member| member.should_run);
     HealthReport {
         health,
-        is_ready: accepts_writes && expected().all(|member| !affected.contains(&member.node)),
+        is_ready: accepts_writes && expected().all(|member| !fails(&member.node)),
         has_started: cluster.leader.is_some() && expected().all(|it| it.not_ready.is_none()),
         problems,
         grown_timeouts: cluster.grown_timeouts(),
@@ -203,18 +208,29 @@ impl ClusterObservation {
                 ),
                 None => (ProblemKind::NodeNotReady, format!("node {node} is {state}")),
             }
-        } else {
-            let detail = match self.stall(member) {
-                Some(Stall::Disk) => format!("the disk of node {node} does not finish its writes"),
-                Some(Stall::Apply) => format!("node {node} does not apply the committed entries"),
-                Some(Stall::Replication) => {
-                    format!("the leader gets no acknowledgement from node {node}")
-                }
-                None => self.slowness(member)?,
-            };
+        } else if let Some(detail) = self.describe_stall(member) {
             (ProblemKind::Stalled, detail)
+        } else {
+            // The status shows sooner that a full disk has room again.
+            let impairment = member.condition.as_ref()?.impairment;
+            let impairment = impairment.filter(|it| *it != Impairment::FullDisk)?;
+            (ProblemKind::Slow, describe_impairment(node, impairment))
         };
         Some(Problem { kind, nodes: vec![node], detail })
+    }
+
+    fn describe_stall(&self, member: &MemberObservation) -> Option<String> {
+        let node = member.node;
+        let obstacle = member.condition.as_ref().and_then(|it| it.obstacle);
+        let of_obstacle = |obstacle| format!("node {node} cannot serve its clients: {obstacle}");
+        Some(match self.stall(member) {
+            Some(Stall::Disk) => format!("the disk of node {node} does not finish its writes"),
+            Some(Stall::Apply) => format!("node {node} does not apply the committed entries"),
+            Some(Stall::Replication) => {
+                format!("the leader gets no acknowledgement from node {node}")
+            }
+            None => self.slowness(member).or(obstacle.map(of_obstacle))?,
+        })
     }
 
     fn grown_timeouts(&self) -> Vec<ElectionTimeout> {

@@ -19,21 +19,25 @@
 //! The judgement writes nothing, so it knows only what has happened. A disk that fails or hangs in
 //! an idle cluster shows with the next write, unless an injected delay is the cause.
 //!
-//! A member's own readiness, which routes traffic to it, is not this judgement. It ignores alarms
-//! and full disks, because an operator must reach a full cluster to repair it.
+//! A member's own readiness, which routes traffic to it, is not this judgement. It ignores that a
+//! whole cluster is full, because an operator must reach the cluster to repair it.
 
 mod condition;
 mod judgement;
 mod lag;
 mod latency;
 mod report;
+mod service;
+mod speed;
 mod stalls;
 pub mod timeouts;
 
-pub use condition::{Alarm, Condition, DatabaseSize, Stall, StateSummary};
+pub use condition::{Alarm, Condition, DatabaseSize, Obstacle, Stall, StateSummary};
 pub use judgement::{ClusterObservation, MemberObservation, Silence, judge};
 pub use lag::assumed_match;
 pub use report::{Health, HealthReport, Problem, ProblemKind};
+pub use service::ServiceCheck;
+pub use speed::describe_handover;
 pub use stalls::{LogProgress, PeerProgress, StallDetector};
 pub use timeouts::ElectionTimeout;
 

@@ -46,7 +46,7 @@ impl fmt::Display for Health {
 pub struct HealthReport {
     pub health: Health,
     /// True if writes are accepted, and no node that should run has a problem. Unlike
-    /// [`Health::Ready`], this ignores nodes that an operator has stopped.
+    /// [`Health::Ready`], this ignores nodes that an operator has stopped, and slow ones.
     pub is_ready: bool,
     /// True if every node that should run follows a leader. The cluster may still refuse writes.
     pub has_started: bool,
@@ -117,6 +117,8 @@ pub enum ProblemKind {
     OverQuota = 9,
     /// A node cannot be reached from here, and nothing shows that it is down.
     Unreachable = 10,
+    /// A node serves its clients, but is much slower than another one.
+    Slow = 11,
     /// Problem that only a newer version knows. It keeps its released number.
     #[serde(other)]
     Other = 8,
@@ -135,6 +137,7 @@ impl ProblemKind {
         ProblemKind::NodeNotReady,
         ProblemKind::OverQuota,
         ProblemKind::Unreachable,
+        ProblemKind::Slow,
     ];
 
     /// Returns the word used in JSON and in metrics.
@@ -150,6 +153,7 @@ impl ProblemKind {
             ProblemKind::NodeNotReady => "node-not-ready",
             ProblemKind::OverQuota => "over-quota",
             ProblemKind::Unreachable => "unreachable",
+            ProblemKind::Slow => "slow",
             ProblemKind::Other => "other",
         }
     }
@@ -165,6 +169,7 @@ impl ProblemKind {
             ProblemKind::Stalled => Some("stalled"),
             ProblemKind::OverQuota => Some("over quota"),
             ProblemKind::Unreachable => Some("not all nodes can be seen from here"),
+            ProblemKind::Slow => Some("slow"),
             ProblemKind::Other => Some("other problem"),
         }
     }

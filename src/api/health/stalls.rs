@@ -15,6 +15,10 @@ const MIN_LIMIT: Duration = Duration::from_secs(3);
 /// Number of election timeouts that count as a stall, in a cluster that is set up to be slow.
 const ELECTION_TIMEOUTS: u32 = 3;
 
+pub(crate) fn stall_limit(election_timeout: Duration) -> Duration {
+    MIN_LIMIT.max(election_timeout * ELECTION_TIMEOUTS)
+}
+
 /// Indexes of a member's log at one moment.
 #[derive(Clone, Debug)]
 pub struct LogProgress {
@@ -38,11 +42,11 @@ pub struct PeerProgress {
 
 /// Entry that waits for a step, and the time at which it was first seen waiting.
 #[derive(Clone, Copy, Debug, Default)]
-struct Backlog(Option<(LogIndex, Duration)>);
+pub(crate) struct Backlog(Option<(LogIndex, Duration)>);
 
 impl Backlog {
     /// Returns the time for which the oldest known entry has waited.
-    fn observe(&mut self, now: Duration, done: LogIndex, wanted: LogIndex) -> Duration {
+    pub fn observe(&mut self, now: Duration, done: LogIndex, wanted: LogIndex) -> Duration {
         // An entry beyond `wanted` was removed from the log.
         let waiting = self.0.filter(|(entry, _)| done < *entry && *entry <= wanted);
         self.0 = waiting.or((done < wanted).then_some((wanted, now)));
@@ -62,7 +66,7 @@ pub struct StallDetector {
 impl StallDetector {
     pub fn new(election_timeout: Duration) -> StallDetector {
         StallDetector {
-            limit: MIN_LIMIT.max(election_timeout * ELECTION_TIMEOUTS),
+            limit: stall_limit(election_timeout),
             disk: Backlog::default(),
             apply: Backlog::default(),
             peers: BTreeMap::new(),

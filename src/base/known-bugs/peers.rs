@@ -1,4 +1,4 @@
-//! Known bugs in what a node knows of its peers: their addresses and their speed.
+//! Known bugs in what a node knows of its peers: their addresses, their speed, and what they got.
 
 use super::BugDescription;
 
@@ -9,11 +9,18 @@ pub enum PeerBug {
     NewMemberUnanswered,
     RemovedMemberAnswered,
     FixedTimeouts,
+    SlowLeaderStays,
+    ForwardAppliedTwice,
 }
 
 impl PeerBug {
-    pub const ALL: &'static [PeerBug] =
-        &[PeerBug::NewMemberUnanswered, PeerBug::RemovedMemberAnswered, PeerBug::FixedTimeouts];
+    pub const ALL: &'static [PeerBug] = &[
+        PeerBug::NewMemberUnanswered,
+        PeerBug::RemovedMemberAnswered,
+        PeerBug::FixedTimeouts,
+        PeerBug::SlowLeaderStays,
+        PeerBug::ForwardAppliedTwice,
+    ];
 
     /// Returns its name on the command line.
     pub fn slug(self) -> &'static str {
@@ -21,6 +28,8 @@ impl PeerBug {
             PeerBug::NewMemberUnanswered => "new-member-unanswered",
             PeerBug::RemovedMemberAnswered => "removed-member-answered",
             PeerBug::FixedTimeouts => "fixed-timeouts",
+            PeerBug::SlowLeaderStays => "slow-leader-stays",
+            PeerBug::ForwardAppliedTwice => "forward-applied-twice",
         }
     }
 
@@ -42,7 +51,22 @@ impl PeerBug {
                  takes longer than they allow, every candidate gives up before its votes arrive.",
                 "timeouts follow the measured round trips and disk writes",
             ),
+            PeerBug::SlowLeaderStays => (
+                "A leader stays as long as its heartbeats arrive. Its slow links, its slow CPU or \
+                 its full disk hold up the clients of all healthy nodes.",
+                "a leader hands over to a voter that could commit much sooner",
+            ),
+            PeerBug::ForwardAppliedTwice => (
+                "A follower forwards a write again because the answer was lost, and the leader has \
+                 forgotten the first copy. A write without a session takes effect twice.",
+                "a write is forwarded again only if the leader will never accept the first copy",
+            ),
         };
-        BugDescription { what, rule, section: "docs/architecture.md", seen: "kvraft 0.1.1" }
+        let seen = match self {
+            PeerBug::SlowLeaderStays => "kvraft at 271d8ce, and etcd 3.5",
+            PeerBug::ForwardAppliedTwice => "any retry without a session (dissertation, §6.3)",
+            _ => "kvraft 0.1.1",
+        };
+        BugDescription { what, rule, section: "docs/architecture.md", seen }
     }
 }

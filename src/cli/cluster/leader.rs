@@ -15,7 +15,7 @@ use kvraft_handle::member::MemberName;
 #[derive(Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
-  kvctl leader transfer                 to the most up-to-date voter
+  kvctl leader transfer                 to a fast voter that is up to date
   kvctl leader transfer 3")]
 pub enum Leader {
     Transfer(Transfer),
@@ -27,6 +27,9 @@ pub enum Leader {
 /// once. Writes that arrive meanwhile wait; none is lost. If the transfer does not succeed within
 /// an election timeout, the old leader continues, and the command retries until --timeout. If the
 /// target leads already, the command succeeds and changes nothing.
+///
+/// A slow leader of kvraft hands over by itself. But a node that is already slow when you name it
+/// stays the leader, unless its disk fills up.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -37,8 +40,8 @@ Examples:
 JSON fields: schema_version, from, to, term (the new leader's), took_millis (from the request until
 the new leader reported its leadership; the time without a leader was shorter)")]
 pub struct Transfer {
-    /// Node to become leader; for etcd also its name or hexadecimal ID [default: the voter with the
-    /// most advanced log]
+    /// Node to become leader; for etcd also its name or hexadecimal ID [default: a fast voter that
+    /// is up to date]
     #[arg(value_name = "ID")]
     pub to: Option<MemberName>,
     /// Time limit for the transfer

@@ -72,8 +72,8 @@ pub struct Up {
     /// new cluster)
     #[arg(long, value_name = "TIMES")]
     pub slow: Option<SlowMotion>,
-    /// Whether election timeouts grow while links or disks are slow (for a new cluster, or one that
-    /// is down; default: adaptive)
+    /// Whether election timeouts grow while links or disks are slow, and a slow leader hands over
+    /// (for a new cluster, or one that is down; default: adaptive)
     #[arg(long, value_name = "adaptive|fixed")]
     pub timeouts: Option<TimeoutMode>,
     /// Log format of the nodes and the supervisor (for a new cluster; default: text)

@@ -8,7 +8,7 @@ macro_rules! chapters {
 
 const CHAPTERS: &[(&str, &str)] = chapters! {
     "state" "election" "replication" "progress" "safety" "commit_index" "membership" "snapshot"
-    "read_index" "transfer" "timeouts" "durability" "apply" "validation"
+    "read_index" "transfer" "timeouts" "handover" "durability" "apply" "validation"
     "vote" "proposal" "notarization" "nullification" "finalization" "certificates" "restart"
     "requests" "reads" "catch_up" "evidence"
 };

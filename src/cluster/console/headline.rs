@@ -42,6 +42,7 @@ enum Trouble {
     Starting,
     DiskFull,
     Stalled,
+    Slow,
     StateDiffers,
     OverQuota,
     WithoutLeader,
@@ -101,6 +102,7 @@ fn own_trouble(report: &ClusterReport, model: FaultModel, id: NodeId) -> Option<
         State::Running => match problem?.kind {
             ProblemKind::DiskFull => Trouble::DiskFull,
             ProblemKind::Stalled => Trouble::Stalled,
+            ProblemKind::Slow => Trouble::Slow,
             ProblemKind::StatesDiffer => Trouble::StateDiffers,
             ProblemKind::OverQuota => Trouble::OverQuota,
             _ if lacks_leader => Trouble::WithoutLeader,
@@ -191,6 +193,7 @@ impl Situation {
             Trouble::Starting => ["is starting", "are starting"],
             Trouble::DiskFull => ["has a full disk", "have full disks"],
             Trouble::Stalled => ["is stalled", "are stalled"],
+            Trouble::Slow => ["is slow", "are slow"],
             Trouble::StateDiffers => ["has different data", "have different data"],
             Trouble::OverQuota => ["is over its quota", "are over their quota"],
             Trouble::WithoutLeader => ["has no leader", "have no leader"],

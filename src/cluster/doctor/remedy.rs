@@ -41,6 +41,9 @@ pub fn of_problem(
             Advice::by_hand(format!("do not trust the answers of node {nodes}"))
         }
         ProblemKind::DiskFull => "free some space there, and it continues by itself".into(),
+        ProblemKind::Slow => {
+            Advice::by_hand("check its links, its CPU and its disk").with_runbook("slow-commit")
+        }
         _ => return None,
     })
 }

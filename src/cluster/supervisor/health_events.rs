@@ -1,6 +1,6 @@
-//! Changes of the cluster's health and of its timeouts, as events in its history.
+//! Changes of the cluster's health and of its timeouts, and handovers, as events in its history.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -37,8 +37,15 @@ pub(super) async fn record_changes(supervisor: Rc<Supervisor>) {
     let mut recorded = Headline { health: Health::Ready.as_str(), causes: BTreeSet::new() };
     let mut previous = recorded.clone();
     let mut timeouts = TimeoutChanges::default();
+    // An earlier supervisor has recorded these.
+    let mut handovers = BTreeMap::from_iter(supervisor.nodes.handovers());
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
+        for (node, handover) in supervisor.nodes.handovers() {
+            if handovers.insert(node, handover) != Some(handover) {
+                supervisor.cluster.record_event(Some(node), ClusterEvent::LeaderHandover(handover));
+            }
+        }
         let report = supervisor.report().health;
         let current = Headline::of(&report);
         if current == previous && current != recorded && supervisor.cluster.check_up().is_ok() {

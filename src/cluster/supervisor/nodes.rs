@@ -15,6 +15,7 @@ use crate::cluster::Cluster;
 use crate::events::ClusterEvent;
 use crate::state::NodeRecord;
 use kvraft_config::ClusterConfig;
+use kvraft_consensus::speed::Handover;
 use kvraft_control::{NodeStatus, State};
 use kvraft_health::{Condition, ElectionTimeout};
 use kvraft_process::lifecycle::{Lifecycle, LifecycleAction, StartReason};
@@ -115,6 +116,15 @@ impl Nodes {
         let table = self.table.borrow();
         let running = table.values().filter(|node| node.lifecycle.state() == State::Running);
         running.filter_map(|node| node.condition.as_ref()?.election_timeout).collect()
+    }
+
+    /// Returns the latest handover of each node that has reported one.
+    pub fn handovers(&self) -> Vec<(NodeId, Handover)> {
+        let table = self.table.borrow();
+        table
+            .iter()
+            .filter_map(|(id, node)| Some((*id, node.condition.as_ref()?.handover?)))
+            .collect()
     }
 
     pub fn state_of(&self, id: NodeId) -> Option<State> {

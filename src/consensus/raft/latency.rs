@@ -49,12 +49,17 @@ impl SyncTimer {
         self.pending.get_or_insert((seq, now));
     }
 
-    /// Handles the completion of all writes up to `seq`.
-    pub fn persisted(&mut self, now: Instant, seq: WriteId) {
-        if let Some((_, since)) = self.pending.take_if(|(timed, _)| *timed <= seq) {
-            self.estimate = next_estimate(self.estimate, now.since(since));
-            self.measured_at = now;
-        }
+    /// Handles the completion of all writes up to `seq`. Returns the time that the timed one took.
+    pub fn persisted(&mut self, now: Instant, seq: WriteId) -> Option<Duration> {
+        let (_, since) = self.pending.take_if(|(timed, _)| *timed <= seq)?;
+        self.estimate = next_estimate(self.estimate, now.since(since));
+        self.measured_at = now;
+        Some(now.since(since))
+    }
+
+    /// Returns the age of the write that is being timed, or zero.
+    pub fn pending_for(&self, now: Instant) -> Duration {
+        self.pending.map_or(Duration::ZERO, |(_, since)| now.since(since))
     }
 
     /// Gives up the measurement in progress.
@@ -73,8 +78,7 @@ impl SyncTimer {
     /// Returns the time that a write takes. A disk loses no request, so a write that is still
     /// pending counts with its age.
     pub fn estimate(&self, now: Instant) -> Duration {
-        let age = self.pending.map_or(Duration::ZERO, |(_, since)| now.since(since));
-        self.estimate.max(age)
+        self.estimate.max(self.pending_for(now))
     }
 }
 

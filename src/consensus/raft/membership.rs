@@ -185,11 +185,10 @@ impl Raft {
         }
     }
 
-    /// Hands over the leadership and steps down. Called once the configuration without this leader
-    /// is committed.
-    fn leave(&mut self, now: Instant) {
+    /// Hands over the leadership and steps down, without waiting for the successor.
+    pub(super) fn leave(&mut self, now: Instant) {
         let term = self.term();
-        // The heartbeats tell the others that the change is committed.
+        // The heartbeats tell the others what is committed, such as this leader's removal.
         self.send_heartbeats();
         if let Some(to) = self.best_successor(now) {
             self.send(to, Message::TimeoutNow { term });

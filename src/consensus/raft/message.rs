@@ -178,6 +178,13 @@ impl Message {
         }
     }
 
+    pub(super) fn entry_bytes(&self) -> usize {
+        match self {
+            Message::AppendEntries { entries, .. } => entries.iter().map(Entry::size).sum(),
+            _ => 0,
+        }
+    }
+
     pub(super) fn entry_span(&self) -> Option<EntrySpan> {
         let Message::AppendEntries { term, entries, .. } = self else { return None };
         Some((*term, entries.first()?.index..entries.last()?.index.next()))

@@ -1,4 +1,4 @@
-//! The Raft consensus algorithm, as a course in eleven chapters.
+//! The Raft consensus algorithm, as a course in twelve chapters.
 //!
 //! Raft manages a replicated log on a group of servers. The servers first elect a leader, which
 //! then has complete responsibility for the log. The leader accepts log entries from clients,
@@ -35,6 +35,7 @@
 //! 9. [`read_index`]: linearizable reads that do not write to the log (§8).
 //! 10. [`transfer`]: leadership transfer (dissertation §3.10).
 //! 11. [`timeouts`]: timeouts that follow the network and the disks (§5.6).
+//! 12. [`handover`]: a slow leader makes way for a faster server.
 //!
 //! Each chapter states the problem and the rule. It then shows what can go wrong without the rule,
 //! and names the scripts that demonstrate it.
@@ -80,17 +81,22 @@
 //!   committed an entry of its own term ([`membership`]).
 //! - Snapshots are sent in acknowledged chunks, and an interrupted transfer resumes. The
 //!   configuration is part of the snapshot, and not of each message ([`snapshot`]).
-//! - A node's timeouts grow while its links or disks are slow ([`timeouts`]). The scripts and the
-//!   lessons keep the paper's fixed timeouts.
+//! - A node's timeouts grow while its links or disks are slow ([`timeouts`]), and a slow leader
+//!   gives up its role ([`handover`]). The scripts and the lessons do neither.
 //! - There is no periodic tick: the core reports its next deadline.
 
 pub mod apply;
 pub mod canonical;
 pub mod commit_index;
+mod commit_time;
 pub mod durability;
 pub mod election;
+pub mod handover;
 mod latency;
+mod link_meter;
 pub mod log;
+mod loss;
+mod measurements;
 pub mod membership;
 pub mod message;
 pub mod probe;
@@ -98,11 +104,15 @@ pub mod progress;
 pub mod quorum;
 pub mod read_index;
 pub mod replication;
+#[doc(hidden)]
+pub mod report;
 pub mod safety;
 pub mod snapshot;
 pub mod state;
 mod status;
+mod suspicion;
 pub mod timeouts;
+mod traffic;
 pub mod transfer;
 pub mod validation;
 

@@ -13,6 +13,7 @@
 use std::time::Duration;
 
 use super::message::{Message, ReadContext};
+use super::report::Report;
 use kvraft_types::{Instant, LogIndex, Term};
 
 /// Term that marks a probe.
@@ -34,6 +35,7 @@ impl Probe {
     /// Returns the probe that `message` carries, if it is one.
     pub fn of(message: &Message) -> Option<Probe> {
         let (context, sync) = match message {
+            _ if Report::of(message).is_some() => return None,
             Message::ReadIndex { term: PROBE_TERM, context } => (context, None),
             Message::ReadIndexReply { term: PROBE_TERM, context, at } => {
                 (context, Some(Duration::from_micros(at.0)))

@@ -54,7 +54,7 @@
 //! # Details
 //! A heartbeat in the replicate state names an entry that the follower certainly has. So it does
 //! not reveal the loss of a request with entries. Only the missing response does, after at least
-//! one election timeout. (Messages are lost when a connection breaks, and not while it works.)
+//! one election timeout. A leader that measures its links asks after a few round trips (`loss.rs`).
 //!
 //! # Scripts
 //! `a_slow_follower_holds_up_nobody`, `lost_messages_are_sent_again`,

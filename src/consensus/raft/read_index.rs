@@ -361,14 +361,14 @@ impl Raft {
         self.questions.last.counter += 1;
         let context = self.questions.last;
         let readers = std::mem::take(&mut self.questions.waiting);
-        let again_at = now + self.config.heartbeat_interval;
+        let again_at = now + self.read_retry_interval();
         self.questions.open = Some(ReadIndexRequest { context, readers, again_at });
         self.send(to, Message::ReadIndex { term: self.term(), context });
     }
 
     /// Retries the current request when it is due: it or its response may be lost.
     pub(super) fn retry_read_index(&mut self, now: Instant) {
-        let (leader, interval) = (self.leader(), self.config.heartbeat_interval);
+        let (leader, interval) = (self.leader(), self.read_retry_interval());
         let Some(open) = self.questions.open.as_mut().filter(|open| now >= open.again_at) else {
             return;
         };

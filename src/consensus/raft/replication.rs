@@ -102,6 +102,7 @@ impl Raft {
         let progress: BTreeMap<NodeId, Progress> =
             self.others().into_iter().map(|id| (id, Progress::new(now, first_of_term))).collect();
         self.elections_won += 1;
+        self.note_speed_at_election(now);
         // A leader accepts no snapshots.
         self.receiving = None;
         self.role = RoleState::Leader(Box::new(Leader {

@@ -61,16 +61,16 @@ use serde::{Deserialize, Serialize};
 use super::apply::ApplyProgress;
 use super::durability::Durability;
 use super::log::Log;
+use super::measurements::Measurements;
 use super::message::Message;
-use super::probe::Probe;
 use super::progress::Progress;
 use super::read_index::{ForwardedReads, PendingReads};
 use super::snapshot::SnapshotReceive;
-use super::timeouts::Measurements;
 use super::transfer::Transfer;
+use crate::speed::{PeerTiming, Speed};
 use crate::{
-    Checkpoint, Config, Consensus, Effect, Entry, EntrySpan, GroupCommit, Input, MessageSummary,
-    Persist, PersistedState, Refusal, Role, Status, TermAndVote, Timeouts,
+    Checkpoint, Config, Consensus, Effect, EntrySpan, GroupCommit, Input, MessageSummary, Persist,
+    PersistedState, Refusal, Role, Status, TermAndVote, Timeouts,
 };
 use kvraft_known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Term, WriteId};
@@ -104,7 +104,7 @@ pub struct Raft {
     /// `deadline` by the time that this timeout has [grown](super::timeouts).
     pub(super) drawn_timeout: Duration,
     /// `None` with fixed timeouts.
-    pub(super) measured: Option<Measurements>,
+    pub(super) measured: Option<Box<Measurements>>,
     /// Reads on a follower that wait for an answer from the leader.
     pub(super) questions: ForwardedReads,
     /// Snapshot that a leader is sending to this server.
@@ -230,15 +230,12 @@ impl Consensus for Raft {
             Input::LogRead { from, entries } => self.log_read(now, from, entries),
             Input::Compact { to } => self.discard_up_to(to),
         }
-        self.time_disk(now);
+        self.measure_step(now);
         self.take_effects()
     }
 
     fn log_bytes(message: &Message) -> usize {
-        match message {
-            Message::AppendEntries { entries, .. } => entries.iter().map(Entry::size).sum(),
-            _ => 0,
-        }
+        message.entry_bytes()
     }
 
     fn summarize(message: &Message) -> MessageSummary {
@@ -272,7 +269,7 @@ impl Consensus for Raft {
                 Some(notice.map_or(leader.heartbeat_due, |due| due.min(leader.heartbeat_due)))
             }
         };
-        [role, self.questions.ask_again_at(), self.next_probe()].into_iter().flatten().min()
+        [role, self.questions.ask_again_at(), self.next_measurement()].into_iter().flatten().min()
     }
 
     fn leader(&self) -> Option<NodeId> {
@@ -293,6 +290,18 @@ impl Consensus for Raft {
 
     fn timeouts(&self) -> Option<Timeouts> {
         self.describe_timeouts()
+    }
+
+    fn speed(&self, now: Instant) -> Option<Speed> {
+        self.describe_speed(now)
+    }
+
+    fn peer_timing(&self, peer: NodeId) -> Option<PeerTiming> {
+        self.describe_peer(peer)
+    }
+
+    fn disk_hint(&self, is_full: bool) -> Option<Message> {
+        self.disk_report(is_full)
     }
 
     fn snapshots_in_use(&self) -> BTreeSet<LogIndex> {
@@ -367,9 +376,7 @@ impl Raft {
 
     /// Handles the deadlines of the current state.
     fn elapsed(&mut self, now: Instant) {
-        if self.next_probe().is_some_and(|due| now >= due) {
-            self.send_probes(now);
-        }
+        self.measure(now);
         let has_timed_out = self.election_due().is_some_and(|due| now >= due);
         match &self.role {
             RoleState::Follower { .. } if has_timed_out && self.may_campaign() => {
@@ -397,8 +404,8 @@ impl Raft {
         {
             return self.leader_exited(now, term);
         }
-        if let Some(probe) = Probe::of(&message).filter(|_| from != self.id()) {
-            return self.receive_probe(now, from, probe);
+        if self.measure_message(now, from, &message) {
+            return;
         }
         if let Err(why) = super::validation::check_message(self, from, &message) {
             self.effect(Effect::PeerRejected { from, why });

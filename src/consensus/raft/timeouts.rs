@@ -47,17 +47,16 @@
 //! `tests/deterministic/replica/slowness.rs` tests the points above. `kvctl sim --bug
 //! fixed-timeouts` shows the outage without the rule.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::latency::{Latency, SyncTimer, next_estimate};
-use super::probe::Probe;
+use super::latency::Latency;
+use super::measurements::{MeasuredPeer, Measurements};
 use super::quorum::quorum;
 use super::state::{Leader, Raft, RoleState};
-use crate::{Config, Consensus, Timeouts};
+use crate::{Config, Timeouts};
 use kvraft_types::{Instant, NodeId};
 
 /// Factor between a latency and the shortest timeout that waits for it.
@@ -65,13 +64,6 @@ const MARGIN: u32 = 2;
 
 /// Largest factor by which the configured timeouts grow.
 pub const MAX_FACTOR: u32 = 64;
-
-/// Number of heartbeat intervals between two probes while there is a leader. Without one, servers
-/// probe at every heartbeat interval.
-const PROBE_HEARTBEATS: u32 = 10;
-
-/// Number of heartbeat intervals for which a measured disk write counts.
-const SYNC_LIFETIME_HEARTBEATS: u32 = 100;
 
 /// Returns the longest latency with which elections succeed reliably, if the shortest election
 /// timeout is configured as `configured`.
@@ -90,26 +82,6 @@ fn grown(config: &Config, timeout: Duration, latency: Duration) -> Duration {
     Duration::from_nanos(nanos.try_into().unwrap_or(u64::MAX))
 }
 
-/// Measurements of a server that adapts its timeouts.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Measurements {
-    /// Members that have answered a probe.
-    peers: BTreeMap<NodeId, MeasuredPeer>,
-    disk: SyncTimer,
-    /// Latency of an election, as of the last probe or answer.
-    election: Latency,
-    probed_at: Instant,
-    /// End of this server's last pause. Earlier probes measure the pause, and not the link.
-    resumed_at: Instant,
-    rival: Rival,
-}
-
-impl Measurements {
-    fn latency_of(&self, peer: NodeId) -> Latency {
-        self.peers.get(&peer).map_or_else(Latency::default, |peer| peer.latency)
-    }
-}
-
 /// Times for which a leader waits for the responses of its followers.
 pub(super) struct ResponseTimeouts<'a> {
     config: &'a Config,
@@ -123,24 +95,15 @@ impl ResponseTimeouts<'_> {
     }
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-struct MeasuredPeer {
-    latency: Latency,
-    /// Time of its last answer to a probe.
-    answered_at: Instant,
-}
-
 /// Better candidate to which this server has granted a pre-vote since it last had a leader.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-enum Rival {
-    #[default]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) enum Rival {
     None,
     Granted,
     /// This server has already let the rival go first.
     Yielded,
 }
 
-/// The timeouts.
 impl Raft {
     /// Returns the latency of what the election timer waits for.
     fn awaited_latency(&self) -> Latency {
@@ -164,7 +127,7 @@ impl Raft {
 
     /// Returns the time for which a leader waits for a response of `peer`.
     pub(super) fn response_timeout(&self, peer: NodeId) -> Duration {
-        ResponseTimeouts { config: &self.config, measured: self.measured.as_ref() }.of(peer)
+        ResponseTimeouts { config: &self.config, measured: self.measured.as_deref() }.of(peer)
     }
 
     /// Returns the state of a leader that is to be changed, and its response timeouts.
@@ -172,7 +135,7 @@ impl Raft {
         let Raft { role: RoleState::Leader(leader), config, measured, .. } = self else {
             return None;
         };
-        Some((leader, ResponseTimeouts { config, measured: measured.as_ref() }))
+        Some((leader, ResponseTimeouts { config, measured: measured.as_deref() }))
     }
 
     pub(super) fn describe_timeouts(&self) -> Option<Timeouts> {
@@ -208,99 +171,16 @@ impl Raft {
         }
         yields
     }
-}
-
-/// The measurements.
-impl Raft {
-    pub(super) fn begin_measuring(&mut self, now: Instant) {
-        self.measured.get_or_insert(Measurements { probed_at: now, ..Measurements::default() });
-    }
-
-    /// Discards the measurements in progress if this server has missed its time to probe by more
-    /// than an election timeout. Called before each step.
-    pub(super) fn detect_pause(&mut self, now: Instant) {
-        let Some(measured) = &mut self.measured else { return };
-        let interval = self.config.heartbeat_interval * PROBE_HEARTBEATS;
-        if now.since(measured.probed_at) > interval + self.config.election_timeout.start {
-            measured.resumed_at = now;
-            measured.disk.cancel();
-        }
-    }
-
-    /// Times the disk writes that are pending. Called after each step.
-    pub(super) fn time_disk(&mut self, now: Instant) {
-        let Some(measured) = &mut self.measured else { return };
-        measured.disk.persisted(now, self.durability.done);
-        if self.durability.asked > self.durability.done {
-            measured.disk.begin(now, self.durability.asked);
-        }
-    }
-
-    /// Returns the time of the next probes; `None` with fixed timeouts.
-    pub(super) fn next_probe(&self) -> Option<Instant> {
-        let probed_at = self.measured.as_ref()?.probed_at;
-        let is_electing = self.leader().is_none() && self.may_campaign();
-        let heartbeats = if is_electing { 1 } else { PROBE_HEARTBEATS };
-        Some(probed_at + self.config.heartbeat_interval * heartbeats)
-    }
-
-    /// Sends probes to the servers that this one waits for.
-    pub(super) fn send_probes(&mut self, now: Instant) {
-        if self.measured.is_none() {
-            return;
-        }
-        let members = self.others();
-        let probe = Probe { incarnation: self.questions.incarnation(), sent: now, sync: None };
-        // Only a server with an election timer or with followers needs measurements.
-        let is_waiting = self.may_campaign() || self.leading().is_some();
-        let leader = self.known_leader();
-        for id in members.iter().filter(|id| is_waiting && leader.is_none_or(|it| it == **id)) {
-            self.send(*id, probe.into_message());
-        }
-        if let Some(measured) = &mut self.measured {
-            measured.probed_at = now;
-            measured.peers.retain(|id, _| members.contains(id));
-            measured.disk.expire(now, self.config.heartbeat_interval * SYNC_LIFETIME_HEARTBEATS);
-        }
-        self.estimate_election(now);
-    }
-
-    /// Answers a probe, or learns from an answer.
-    pub(super) fn receive_probe(&mut self, now: Instant, from: NodeId, probe: Probe) {
-        let Some(sync) = probe.sync else {
-            let own = self.measured.as_ref().map(|measured| measured.disk.estimate(now));
-            let answer = Probe { sync: Some(own.unwrap_or_default()), ..probe };
-            return self.send(from, answer.into_message());
-        };
-        let is_own = probe.incarnation == self.questions.incarnation();
-        let is_member = self.others().contains(&from);
-        let Some(measured) = &mut self.measured else { return };
-        // The time in a probe is rounded down to a microsecond.
-        let is_valid = probe.sent + Duration::from_micros(1) > measured.resumed_at;
-        if is_own && is_member && is_valid {
-            let peer = measured.peers.entry(from).or_default();
-            let round_trip = next_estimate(peer.latency.round_trip, now.since(probe.sent));
-            *peer = MeasuredPeer { latency: Latency { round_trip, sync }, answered_at: now };
-            self.estimate_election(now);
-        }
-    }
-
-    /// Drops the measurements of a server that seems to have exited.
-    pub(super) fn forget_peer(&mut self, peer: NodeId) {
-        if let Some(measured) = &mut self.measured {
-            measured.peers.remove(&peer);
-        }
-    }
 
     /// Computes the latency of an election: this server's write, and then the request to the
     /// slowest server of the fastest quorum. Servers that have stopped answering do not count. If
     /// the others are no quorum, the slowest of them stands in.
-    fn estimate_election(&mut self, now: Instant) {
+    pub(super) fn estimate_election(&mut self, now: Instant) {
         let Some(measured) = &self.measured else { return };
         let configuration = self.log.configuration();
         let is_voter =
             |id| configuration.voters.contains(id) || configuration.outgoing.contains(id);
-        let interval = self.next_probe().map_or(Duration::ZERO, |at| at.since(measured.probed_at));
+        let interval = self.probe_interval();
         let answers = |peer: &MeasuredPeer| {
             let timeout = self.config.election_timeout.start;
             now.since(peer.answered_at)

@@ -36,8 +36,9 @@
 //! serves no further reads by its lease, until it is elected again
 //! ([`read_index`](super::read_index)).
 //!
-//! If a request to the target is lost, the leader notices only after an election timeout
-//! ([`progress`](super::progress)). By then it has given up, and the operator must try again.
+//! With fixed timeouts, the leader notices a lost request to the target only after an election
+//! timeout ([`progress`](super::progress)). By then it has given up, and the operator must try
+//! again.
 //!
 //! # Scripts
 //! `a_transfer_waits_for_the_target_to_catch_up`, `a_transfer_to_the_dead_is_abandoned`. In
@@ -79,10 +80,13 @@ impl Transfer {
 }
 
 impl Raft {
-    /// Handles a request to transfer the leadership to `to`, or to the most advanced voter.
+    /// Handles a request to transfer the leadership to `to`, or to the best other voter.
     pub(super) fn transfer(&mut self, now: Instant, ticket: RequestId, to: Option<NodeId>) {
         match self.transfer_target(now, to) {
-            Ok(to) => self.begin_transfer(now, Some(ticket), to),
+            Ok(target) => {
+                self.note_choice(to);
+                self.begin_transfer(now, Some(ticket), target);
+            }
             Err(why) => self.refuse(ticket, why),
         }
     }
@@ -108,19 +112,22 @@ impl Raft {
         }
     }
 
-    /// Returns the most advanced of the other voters that have responded recently.
+    /// Returns the most advanced of the [fast](super::handover) voters that respond.
     pub(super) fn best_successor(&self, now: Instant) -> Option<NodeId> {
         let leader = self.leading()?;
-        let voters = self.log.configuration().voters.iter().filter(|id| **id != self.id());
-        let alive = voters.filter_map(|id| {
-            let progress = leader.progress.get(id)?;
-            let heard = progress.last_heard?;
-            (now.since(heard) < self.response_timeout(*id)).then_some((progress.match_index, *id))
-        });
-        alive.max_by_key(|(match_index, _)| *match_index).map(|(_, id)| id)
+        let voters = self.log.configuration().voters.iter().copied();
+        let mut candidates = voters.filter(|id| self.responds(now, *id)).collect();
+        self.keep_fastest(now, &mut candidates);
+        candidates.into_iter().max_by_key(|id| leader.progress[id].match_index)
     }
 
-    /// Begins a transfer. `ticket` is `None` if no client requested it.
+    /// Returns true if the follower `id` has responded recently.
+    fn responds(&self, now: Instant, id: NodeId) -> bool {
+        let heard = self.leading().and_then(|leader| leader.progress.get(&id)?.last_heard);
+        heard.is_some_and(|heard| now.since(heard) < self.response_timeout(id))
+    }
+
+    /// Begins a transfer. `ticket` is `None` for a [handover](super::handover).
     pub(super) fn begin_transfer(&mut self, now: Instant, ticket: Option<RequestId>, to: NodeId) {
         let deadline = now + self.config.election_timeout.end;
         let Some(leader) = self.leading_mut() else { return };
@@ -148,15 +155,18 @@ impl Raft {
     fn is_transfer_overdue(&self, now: Instant) -> bool {
         let Some(leader) = self.leading() else { return false };
         let Some(Transfer { to, deadline, .. }) = &leader.transfer else { return false };
-        let heard = leader.progress.get(to).and_then(|progress| progress.last_heard);
-        let responds = heard.is_some_and(|heard| now.since(heard) < self.response_timeout(*to));
         let growth = self.growth_of(self.config.election_timeout.end);
-        now >= if responds { *deadline + growth } else { *deadline }
+        now >= if self.responds(now, *to) { *deadline + growth } else { *deadline }
     }
 
     /// Repeats TimeoutNow, or gives up. Called with each heartbeat.
     pub(super) fn maintain_transfer(&mut self, now: Instant) {
         let is_overdue = self.is_transfer_overdue(now);
+        let transfer = self.leading().and_then(|leader| leader.transfer.as_ref());
+        if is_overdue && transfer.is_some_and(|it| it.ticket.is_none() && self.responds(now, it.to))
+        {
+            return self.resign(now);
+        }
         let Some(leader) = self.leading_mut() else { return };
         let Some(transfer) = leader.transfer.take_if(|_| is_overdue) else {
             if let Some(to) = leader.transfer.as_ref().map(|transfer| transfer.to) {
@@ -183,6 +193,7 @@ impl Raft {
     pub(super) fn timeout_now(&mut self, now: Instant, from: NodeId, term: Term) {
         use crate::Consensus;
         if term == self.term() && self.leader() == Some(from) {
+            self.send_probes(now);
             self.campaign(now, true);
         }
     }

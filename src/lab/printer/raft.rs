@@ -1,6 +1,7 @@
 //! Text descriptions of Raft's messages.
 
 use kvraft_consensus::raft::probe::Probe;
+use kvraft_consensus::raft::report::Report;
 use kvraft_consensus::raft::{AppendResult, Message, SnapshotResult};
 use kvraft_types::Term;
 
@@ -14,6 +15,11 @@ impl Printer {
                 None => format!("probe of {:?}", sent.0),
                 Some(sync) => format!("answer to the probe of {:?}, sync {sync:?}", sent.0),
             };
+        }
+        if let Some(Report { commit, disk, .. }) = Report::of(message) {
+            let commit = commit.map_or("impossible".to_owned(), |time| format!("{time:?}"));
+            let disk = disk.map_or("full".to_owned(), |time| format!("{time:?}"));
+            return format!("report: commit {commit}, disk {disk}");
         }
         match message {
             Message::PreVote { next_term, last_log_index, last_log_term } => {

@@ -56,7 +56,12 @@ pub fn search_for_peer(bug: PeerBug) -> BugSearch {
     use FaultCategory::{Membership, Partition, Transfer};
     let kinds = &[Membership, Partition, Transfer];
     let (seeds, bias, description) = match bug {
-        PeerBug::FixedTimeouts => (100, Bias::default(), ""),
+        PeerBug::FixedTimeouts | PeerBug::SlowLeaderStays => (100, Bias::default(), ""),
+        PeerBug::ForwardAppliedTwice => (
+            500,
+            Bias { kinds: &[FaultCategory::Noise], rate: Some(2.0), ..Bias::default() },
+            "networks that lose messages",
+        ),
         _ => (
             5_000,
             Bias { kinds, rate: Some(4.0), ..Bias::default() },

@@ -154,6 +154,12 @@ impl Clients {
         index
     }
 
+    /// Lets a probe client perform a further write, unless it has one in progress.
+    pub(crate) fn repeat_probe(&mut self, client: usize) {
+        let client = &mut self.clients[client];
+        client.plan.operations = client.begun + u64::from(client.pending.is_none());
+    }
+
     /// Returns true if the write of a probe client was acknowledged.
     pub fn is_done(&self, client: usize) -> bool {
         let client = &self.clients[client];

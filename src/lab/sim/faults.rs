@@ -376,6 +376,7 @@ fn add_noise(policy: &mut Policy, noise: &Policy) {
     policy.duplicate = policy.duplicate.max(noise.duplicate);
     policy.reorder = policy.reorder.max(noise.reorder);
     policy.reorder_hold = policy.reorder_hold.max(noise.reorder_hold);
+    policy.rate = policy.rate.into_iter().chain(noise.rate).min();
     if noise.delay > policy.delay {
         policy.delay = noise.delay;
         policy.jitter = noise.jitter;

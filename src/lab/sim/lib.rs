@@ -61,6 +61,7 @@ pub mod schedule;
 pub mod script;
 pub mod serde_time;
 pub mod shrink;
+mod sick_minority;
 pub mod simplex;
 pub mod simulation;
 mod slowness;

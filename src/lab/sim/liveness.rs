@@ -94,6 +94,7 @@ impl<C: SimulatedCore> Simulation<C> {
         let all = self.live_members();
         self.probe(&all, "all nodes")?;
         self.run_until("all replicas are equal", |simulation| simulation.are_equal())?;
+        self.check_sick_minority()?;
         self.check_slowness()
     }
 

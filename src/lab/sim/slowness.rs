@@ -60,7 +60,7 @@ impl<C: SimulatedCore> Simulation<C> {
     /// Checks progress under slowness, if the seed asks for it. The cluster must be healthy.
     pub(crate) fn check_slowness(&mut self) -> PropertyResult {
         let mut random = Random::from_seed(self.schedule.seed ^ 0x5107_7e55);
-        if !random.chance(SHARE) || !self.promises_progress_when_slow() {
+        if !random.chance(SHARE) || !self.promises_speed(PeerBug::FixedTimeouts) {
             return Ok(());
         }
         let slowness = Slowness::draw(&mut random);
@@ -88,9 +88,10 @@ impl<C: SimulatedCore> Simulation<C> {
     }
 
     /// Returns false if the run has a scenario, or a weakness that slowness would only add to.
-    fn promises_progress_when_slow(&self) -> bool {
+    /// `bug` is the one that the check must find.
+    pub(crate) fn promises_speed(&self, bug: PeerBug) -> bool {
         let setting = &self.schedule.setting;
-        let bugs = [EnabledBug::none(), EnabledBug::only_peer(PeerBug::FixedTimeouts)];
+        let bugs = [EnabledBug::none(), EnabledBug::only_peer(bug)];
         let has_old_program = self.nodes.iter().any(|node| node.is_up() && node.is_old());
         self.schedule.scenario.is_none()
             && !self.schedule.faults.is_empty()

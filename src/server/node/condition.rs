@@ -12,11 +12,15 @@ use super::hosting::ReadinessCheck;
 use super::peers::Peers;
 use super::status::NodeView;
 use super::timeout_metrics::TimeoutMetrics;
+use kvraft_consensus::speed::Speed;
 use kvraft_control::health::log_progress;
 use kvraft_control::own_view::OwnView;
 use kvraft_control::{NodeStatus, ServedRequests};
 use kvraft_health::timeouts::{TimeoutChanges, election_timeout};
-use kvraft_health::{Alarm, Condition, ElectionTimeout, Stall, StallDetector, StateSummary};
+use kvraft_health::{
+    Alarm, Condition, ElectionTimeout, Obstacle, ServiceCheck, Stall, StallDetector, StateSummary,
+    describe_handover,
+};
 use kvraft_kv::{AlarmKind, StateMachine};
 use kvraft_observe::{MetricError, Registry};
 use kvraft_peer::WireFormat;
@@ -33,6 +37,7 @@ pub(crate) struct ConditionMonitor<C: WireFormat, D: Disk> {
     peers: Rc<RefCell<Peers<C>>>,
     readiness: ReadinessCheck,
     stalls: RefCell<StallDetector>,
+    service: RefCell<ServiceCheck>,
     alarm_gauges: IntGaugeVec,
     timeout_metrics: TimeoutMetrics,
     health_metrics: HealthMetrics,
@@ -56,18 +61,26 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             peers,
             readiness,
             stalls,
+            service: RefCell::new(ServiceCheck::new(election_timeout)),
             alarm_gauges,
             timeout_metrics,
             health_metrics,
         })
     }
 
-    /// Looks for stalls, and logs the changes of the election timeout. Runs forever.
+    /// Looks for stalls, and logs handovers and the changes of the election timeout. Runs forever.
     pub async fn run(self: Rc<Self>) {
         let mut changes = TimeoutChanges::default();
+        let mut logged = None;
         loop {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
             self.stalled(&self.view.node_status(Vec::new(), ServedRequests::default()));
+            self.obstacle();
+            if let Some(handover) =
+                self.speed().handover.filter(|it| logged.replace(*it) != Some(*it))
+            {
+                tracing::warn!(target: LOG_TARGET, "this node {}", describe_handover(handover));
+            }
             let grown = self.election_timeout().filter(ElectionTimeout::has_grown);
             if let Some(change) = changes.observe(grown) {
                 tracing::info!(target: LOG_TARGET, "{change}");
@@ -77,6 +90,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
 
     /// Returns the condition that belongs to the current `status`.
     pub fn condition(&self, status: &NodeStatus) -> Condition {
+        let speed = self.speed();
         Condition {
             not_ready: (self.readiness)().err(),
             alarms: self.alarms(),
@@ -87,7 +101,30 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             link_latency_millis: self.link_latencies(),
             disk_latency_millis: self.view.faults.disk_delay_millis(),
             database: None,
+            obstacle: self.obstacle(),
+            impairment: speed.impairment,
+            handover: speed.handover,
         }
+    }
+
+    pub fn obstacle(&self) -> Option<Obstacle> {
+        // Without a leader, the commit index may be a liar's.
+        if !C::FAULT_MODEL.capabilities().stable_leader {
+            return None;
+        }
+        let replica = self.view.replica.borrow();
+        let applied = replica.state()?.applied_index();
+        let committed = replica.group_commit()?.index;
+        self.service.borrow_mut().observe(
+            self.view.clock.uptime(),
+            applied,
+            committed,
+            self.speed(),
+        )
+    }
+
+    fn speed(&self) -> Speed {
+        kvraft_replica::speed(&self.view.replica.borrow()).unwrap_or_default()
     }
 
     fn configured_timeout(&self) -> Duration {

@@ -13,8 +13,8 @@ metrics! {
         info: IntGaugeVec = gauges("kvraft_member_info",
             "Always 1; the label holds this node's ID.", &["member"]);
         impaired: IntGaugeVec = gauges("kvraft_member_impaired",
-            "1 if the member is not ready, has a full disk or has stalled. Only a leader judges \
-             other members.", &["member"]);
+            "1 if the member is not ready, has a full disk, has stalled or is slow. Only a \
+             leader judges other members.", &["member"]);
         writes_blocked: IntGauge = gauge("kvraft_writes_blocked",
             "1 if this node leads or is ready, and knows that the cluster cannot serve a put.");
     }

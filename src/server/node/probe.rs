@@ -61,6 +61,8 @@ impl<C: WireFormat, D: Disk> ProbeSource for NodeProbe<C, D> {
     }
 
     fn ready(&self) -> Result<(), String> {
-        (self.readiness)()
+        (self.readiness)()?;
+        let obstacle = self.condition.obstacle();
+        obstacle.map_or(Ok(()), |it| Err(format!("this node cannot serve its clients: {it}")))
     }
 }

@@ -12,6 +12,7 @@ use super::context::Context;
 use super::core_driver::CoreDriver;
 use super::divergence::DivergenceDetector;
 use super::pending::{Origin, PendingRequest};
+use super::relay::answered_relay;
 use super::repair_responder::{EntryRequest, RepairResponder};
 use super::router::Router;
 use super::snapshot_check::SnapshotCheck;
@@ -94,6 +95,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         match event {
             Event::Elapsed => {
                 if self.core().next_deadline().is_some_and(|deadline| deadline <= now) {
+                    if let Some(message) = self.core().disk_hint(self.log.status().full) {
+                        self.step(Input::Receive { from: self.cx.id, message });
+                    }
                     self.step(Input::Elapsed);
                 }
                 if self.log.next_deadline().is_some_and(|deadline| deadline <= now) {
@@ -145,7 +149,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         if self.core().next_deadline() == Some(now) {
             self.step(Input::Elapsed);
         }
-        self.router.relays.maintain(&mut self.cx);
+        self.router.relays.maintain(&mut self.cx, &self.driver.core);
         self.router.admin.complete_transfers(&mut self.cx);
         self.maintain_snapshots();
         self.driver.send_signed(&mut self.cx);
@@ -192,7 +196,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             self.run_core();
             self.router.lessor.propose(&mut self.cx);
         }
-        self.router.handle_leader_change(&mut self.cx).into_iter().for_each(|id| self.dispatch(id));
+        for request_id in self.router.handle_leader_change(&mut self.cx, &self.driver.core) {
+            self.dispatch(request_id);
+        }
         self.router.barrier.request(&mut self.cx);
         self.run_core();
         let Self { cx, router, .. } = self;
@@ -248,8 +254,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                     router.begin(cx, pending, || log.status().full);
                 }
             }
-            PeerMessage::RelayReply { ticket: request_id, mut response, applied } => {
-                for retry in router.relays.large_writes.end(from, request_id, &mut response) {
+            PeerMessage::RelayReply { ticket, response, applied } => {
+                let Some(request_id) = answered_relay(cx, ticket, &response) else { return };
+                for retry in router.relays.large_writes.end(from, request_id) {
                     self.on_relay_reply(from, retry, response.clone(), applied);
                 }
                 self.on_relay_reply(from, request_id, response, applied);
@@ -284,7 +291,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         response: Response,
         applied: Option<(Term, LogIndex)>,
     ) {
-        if self.router.relays.is_awaited(&mut self.cx, from, request_id, &response) {
+        if self.router.relays.is_awaited(&self.cx, from, request_id) {
             let (term, index) = applied.unwrap_or_default();
             if index > self.cx.state.index() {
                 self.step(Input::Committed { term, index });

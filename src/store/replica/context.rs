@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use crate::latency_samples::Samples;
 use crate::pending::{Origin, PendingRequests, Stage};
+use crate::recent_responses::RecentResponses;
 use crate::snapshot_notice::Notices;
 use crate::status::Counters;
 use crate::{Fatal, Options, Output, PeerMessage};
@@ -40,6 +41,7 @@ pub struct Context<C: Consensus> {
     pub counters: Counters,
     pub samples: Samples,
     pub(crate) notices: Notices,
+    pub(crate) recent_responses: RecentResponses,
 }
 
 impl<C: Consensus> Context<C> {
@@ -67,6 +69,7 @@ impl<C: Consensus> Context<C> {
             counters: Counters::default(),
             samples: Samples::default(),
             notices: Notices::default(),
+            recent_responses: RecentResponses::default(),
         }
     }
 
@@ -134,11 +137,17 @@ impl<C: Consensus> Context<C> {
                 self.outputs.push(Output::Reply { ticket: request_id, response })
             }
             Origin::Peer { node, ticket: request_id } => {
-                let applied = Some((self.term, self.state.index()));
-                self.send(node, PeerMessage::RelayReply { ticket: request_id, response, applied });
+                self.recent_responses.add(node, request_id, &response);
+                self.reply(node, request_id, response);
             }
             Origin::Itself => {}
         }
+    }
+
+    /// Sends a response to a node's relay or question, without keeping it.
+    pub(crate) fn reply(&mut self, node: NodeId, ticket: RequestId, response: Response) {
+        let applied = Some((self.term, self.state.index()));
+        self.send(node, PeerMessage::RelayReply { ticket, response, applied });
     }
 
     /// Answers a pending request.

@@ -51,8 +51,10 @@ mod observation;
 mod options;
 pub mod pending;
 pub mod quota;
+mod recent_responses;
 mod recorder;
 pub mod relay;
+mod relay_filter;
 pub mod repair;
 mod repair_decision;
 pub mod repair_responder;
@@ -82,6 +84,7 @@ pub use status::*;
 
 use active::ActiveReplica;
 use context::Context;
+use kvraft_consensus::speed::Speed;
 use kvraft_consensus::{Configuration, Consensus, GroupCommit, Signer, Timeouts};
 use kvraft_kv::StateMachine;
 use kvraft_storage::{Disk, Identity, LogError, Recovered, SegmentLog, snapshot_repair};
@@ -409,6 +412,11 @@ pub fn adapt_timeouts(replica: &mut Replica<impl Consensus, impl Disk>) {
 /// Returns the current timeouts of the core, if it adapts them.
 pub fn timeouts(replica: &Replica<impl Consensus, impl Disk>) -> Option<Timeouts> {
     replica.running()?.core().timeouts()
+}
+
+/// Returns the speed of the core, if it measures that.
+pub fn speed(replica: &Replica<impl Consensus, impl Disk>) -> Option<Speed> {
+    replica.running().and_then(|running| running.core().speed(running.cx.now))
 }
 
 /// True if clients may be served from the local state of `replica`.

@@ -50,7 +50,7 @@ pub enum Output<M> {
 pub enum PeerMessage<M> {
     /// Message between the consensus cores.
     Consensus(M),
-    /// Client's request that a follower forwards to the leader. It is sent once and answered once.
+    /// Client's request that a follower forwards to the leader. It is sent once under each ticket.
     /// `term` is the term in which the receiver leads, as known to the sender. `trace` is the
     /// sender's trace context of a traced request.
     Relay {

@@ -20,9 +20,10 @@
 
 mod unapplied;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub use crate::relay_filter::RelayFilter;
 use kvraft_protocol::{LeaseRequest, Request, Response};
 use kvraft_types::{Instant, LeaseId, LogIndex, NodeId, Random, RequestId, Term, TraceContext};
 use unapplied::Unapplied;
@@ -95,7 +96,7 @@ impl PendingRequests {
     /// of this node uses different request IDs. Otherwise a leader's late response to a request of
     /// an earlier run could be taken for the response to a new one.
     pub fn starting_from(seed: u64) -> PendingRequests {
-        let last = RequestId(Random::from_seed(!seed).bits() >> 1);
+        let last = RequestId(Random::from_seed(!seed).bits() >> 2);
         PendingRequests { last, ..PendingRequests::default() }
     }
 
@@ -191,27 +192,31 @@ impl PendingRequests {
     /// Returns the requests that were relayed to another node than `leader` or in another term than
     /// `term`, with their recipients.
     pub fn relayed_elsewhere(&self, leader: NodeId, term: Term) -> Vec<(RequestId, NodeId)> {
-        let elsewhere = |(request_id, pending): (&RequestId, &PendingRequest)| match pending.stage {
-            Stage::Relayed { to, term: then } if (to, then) != (leader, term) => {
-                Some((*request_id, to))
-            }
-            _ => None,
-        };
-        self.requests.iter().map(|(id, it)| (id, &**it)).filter_map(elsewhere).collect()
+        let elsewhere = self.relayed().filter(|(_, to, then)| (*to, *then) != (leader, term));
+        elsewhere.map(|(request_id, to, _)| (request_id, to)).collect()
     }
 
     /// Returns the terms before `term` in which writes were relayed to `leader` that are still
     /// unanswered.
     pub fn writes_relayed_before(&self, leader: NodeId, term: Term) -> BTreeSet<Term> {
-        let relayed_in = |pending: &PendingRequest| match pending.stage {
-            Stage::Relayed { to, term: then }
-                if to == leader && then < term && pending.request.is_write() =>
-            {
-                Some(then)
-            }
+        let earlier = self.relayed().filter(|(_, to, then)| *to == leader && *then < term);
+        let writes = earlier.filter(|(id, ..)| self.requests[id].request.is_write());
+        writes.map(|(.., then)| then).collect()
+    }
+
+    /// Returns the relayed requests in order, each with its recipient and term.
+    pub(crate) fn relayed(&self) -> impl DoubleEndedIterator<Item = (RequestId, NodeId, Term)> {
+        self.requests.iter().filter_map(|(request_id, pending)| match pending.stage {
+            Stage::Relayed { to, term } => Some((*request_id, to, term)),
             _ => None,
-        };
-        self.requests.values().map(Box::as_ref).filter_map(relayed_in).collect()
+        })
+    }
+
+    /// Lets a relayed request wait for a leader again. Returns its new ID, because a node ignores
+    /// an ID that it has seen.
+    pub(crate) fn restart(&mut self, request_id: RequestId) -> Option<RequestId> {
+        let pending = self.remove(request_id)?;
+        Some(self.insert(PendingRequest { stage: Stage::Waiting, ..pending }))
     }
 
     /// Returns the requests proposed at `index` in any term. Their result is known once the entry
@@ -241,33 +246,6 @@ impl PendingRequests {
     pub fn expired(&self, now: Instant) -> Vec<RequestId> {
         let range = ..=(now, RequestId(u64::MAX));
         self.deadlines.range(range).map(|(_, request_id)| *request_id).collect()
-    }
-}
-
-/// Request IDs that one node has recently relayed. The network may deliver a relay twice, and a
-/// write without a session would then be applied twice.
-#[derive(Clone, Debug, Default)]
-pub struct RelayFilter {
-    recent: VecDeque<RequestId>,
-    ids: BTreeSet<RequestId>,
-}
-
-/// Number of recent relays whose request IDs are remembered.
-const MAX_RECENT_RELAYS: usize = 4096;
-
-impl RelayFilter {
-    /// Records `request_id`. Returns true if it was not seen recently.
-    pub fn is_new(&mut self, request_id: RequestId) -> bool {
-        if !self.ids.insert(request_id) {
-            return false;
-        }
-        self.recent.push_back(request_id);
-        if self.recent.len() > MAX_RECENT_RELAYS
-            && let Some(oldest) = self.recent.pop_front()
-        {
-            self.ids.remove(&oldest);
-        }
-        true
     }
 }
 
@@ -333,22 +311,5 @@ impl PendingRequest {
                 refused(TimedOut, &format!("the state did not reach index {at} in time"))
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn duplicate_relays_are_filtered_with_bounded_memory() {
-        let mut seen = RelayFilter::default();
-        assert!(seen.is_new(RequestId(7)));
-        assert!(!seen.is_new(RequestId(7)), "duplicated by the network");
-        for request_id in 100..100 + MAX_RECENT_RELAYS as u64 {
-            assert!(seen.is_new(RequestId(request_id)));
-        }
-        assert_eq!((seen.ids.len(), seen.recent.len()), (MAX_RECENT_RELAYS, MAX_RECENT_RELAYS));
-        assert!(seen.is_new(RequestId(7)), "too long ago");
     }
 }

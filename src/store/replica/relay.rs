@@ -10,21 +10,27 @@
 //! The write is committed in any case. If the client's timeout is about to expire because the
 //! follower lacks much of the log, the client is told of the success anyway.
 //!
-//! # A leader that restarts
-//! 1. S2 relays a write to S1, which leads term 4.
-//! 2. S1 restarts and is elected again, in term 5. It has forgotten the write, which may be in its
-//!    log.
-//! 3. S2's client waits until its request times out.
+//! # Lost messages
+//! A relay or its response may be lost, and a leader that restarts forgets its relays. The follower
+//! cannot simply send a write again, because one without a session could be applied twice. So when
+//! a response is late, it sends a *question* about the relay:
 //!
-//! S2 cannot distinguish this S1 from one that lost the leadership for a moment and will still
-//! answer. So S2 asks, by sending an empty write for term 4. No leader accepts an empty write. A
-//! leader that has restarted since term 4 answers "unknown", as to every write of that term; any
-//! other leader answers "invalid". The question may be lost with a connection that broke when S1
-//! restarted, so S2 repeats it until it gets an answer.
+//! | the leader | its answer | the follower |
+//! |---|---|---|
+//! | works on the request | none | asks again later |
+//! | has responded | the same response | passes it on |
+//! | never got the request | a refusal, and it ignores the relay from now on | relays it anew |
+//! | has restarted | "unknown" | passes that on |
+//! | no longer has the response | none, because that may still be on its way | times out |
+//!
+//! A question is an empty write, whose request ID is the relay's with the highest bit set. An older
+//! leader takes it for a request of its own. It answers "unknown" if it has restarted, and
+//! otherwise with a refusal under the question's ID, which the follower ignores.
 //!
 //! Large writes have further rules, in `relay/large_writes.rs`.
 
 mod large_writes;
+mod questions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,19 +38,18 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::PeerMessage;
-use super::context::{Context, invalid};
+use super::context::Context;
 use super::pending::{Origin, PendingRequest, RelayFilter, Stage};
 use super::transport::is_question;
 use kvraft_consensus::Consensus;
-use kvraft_protocol::{MemberRequest, MemberResult, Request, Response};
+use kvraft_known_bugs::PeerBug;
+use kvraft_protocol::{MemberRequest, MemberResult, RefusalReason, Request, Response};
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 use large_writes::LargeWrites;
+use questions::Questions;
 
-/// Delay before an unanswered question to a leader is repeated.
-const PROBE_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Maximum number of questions whose answer is still awaited, including the repeated ones.
-const MAX_OPEN_PROBES: usize = 256;
+/// Bit that distinguishes the request ID of a question from that of its relay.
+const QUESTION_BIT: u64 = 1 << 63;
 
 /// Relayed requests and open questions of a follower.
 #[derive(Clone, Debug, Default)]
@@ -52,11 +57,10 @@ pub struct Relays {
     /// Responses held back until an entry is applied here, by the index of that entry.
     held: BTreeMap<(LogIndex, RequestId), HeldResponse>,
     deadlines: BTreeSet<(Instant, LogIndex, RequestId)>,
-    /// Open questions to leaders: whether the leader has restarted since it led the term.
-    restart_probes: BTreeMap<RequestId, (NodeId, Term)>,
-    /// Time to repeat the open questions; `None` if they were sent in this turn.
-    next_probe_at: Option<Instant>,
-    /// Request IDs that each node has recently relayed here.
+    questions: Questions,
+    /// Receiver of the latest relay, until no response is outstanding.
+    pub(super) receiver: Option<NodeId>,
+    /// Request IDs that each node has relayed here.
     filters: BTreeMap<NodeId, RelayFilter>,
     /// First term that this replica has led since its start.
     pub(super) first_led: Option<Term>,
@@ -72,11 +76,11 @@ struct HeldResponse {
 }
 
 impl Relays {
-    /// Time at which the next held response must be sent, or an open question repeated.
+    /// Time at which the next held response must be sent, or a question asked.
     pub fn next_deadline(&self) -> Option<Instant> {
         let answer = self.deadlines.first().map(|(deadline, ..)| *deadline);
-        let question = self.next_probe_at.filter(|_| !self.restart_probes.is_empty());
-        [answer, question, self.large_writes.next_deadline()].into_iter().flatten().min()
+        let question = self.questions.timer.map(|(due, _)| due);
+        [answer, question].into_iter().flatten().min()
     }
 
     /// Removes and returns the responses whose entry is applied or whose deadline has passed.
@@ -111,38 +115,32 @@ impl Relays {
         relayed: &PendingRequest,
         term: Term,
     ) -> bool {
-        let is_new = !relayed.request.is_write() || self.first_led.is_some_and(|it| it <= term);
-        if let Origin::Peer { node, ticket: request_id } = relayed.origin
-            && !self.filters.entry(node).or_default().is_new(request_id)
-        {
-            // The follower asks about a large write whose response it has not received.
-            if is_new && is_question(&relayed.request) && !cx.pending.contains(relayed.origin) {
-                cx.answer(relayed.origin, invalid("the write has been answered already"));
-            }
+        let Origin::Peer { node, ticket } = relayed.origin else { return true };
+        if relayed.request.is_write() && self.first_led.is_none_or(|first| first > term) {
+            cx.reply(node, ticket, leader_restarted(cx.id));
             return false;
         }
-        if !is_new {
-            cx.answer(relayed.origin, leader_restarted(cx.id));
+        let filter = self.filters.entry(node).or_default();
+        if is_question(&relayed.request) {
+            answer_question(cx, filter, node, ticket);
+            return false;
         }
-        is_new
+        filter.is_new(ticket)
     }
 
-    /// Returns true if a client waits for this response. Handles the answer to a question.
+    /// Returns true if a client waits for a response of `from` to this request.
     pub(super) fn is_awaited(
         &mut self,
-        cx: &mut Context<impl Consensus>,
+        cx: &Context<impl Consensus>,
         from: NodeId,
         request_id: RequestId,
-        response: &Response,
     ) -> bool {
-        if let Some((leader, term)) = self.restart_probes.remove(&request_id) {
-            self.restart_probes.retain(|_, question| *question != (leader, term));
-            if leader == from && matches!(response, Response::Unknown(_)) {
-                on_leader_restart(cx, leader, term);
-            }
-        }
         let stage = cx.pending.get(request_id).map(|pending| pending.stage);
-        matches!(stage, Some(Stage::Relayed { to, .. }) if to == from)
+        let is_awaited = matches!(stage, Some(Stage::Relayed { to, .. }) if to == from);
+        if is_awaited {
+            self.questions.answered(request_id);
+        }
+        is_awaited
     }
 
     /// Passes on the response of a leader that had applied `at`, or holds it back.
@@ -169,67 +167,93 @@ impl Relays {
             .insert((at, request_id), HeldResponse { origin: pending.origin, response, deadline });
     }
 
-    /// Answers the clients whose writes are applied here or whose deadline has passed, and repeats
-    /// open questions to leaders.
-    pub(super) fn maintain(&mut self, cx: &mut Context<impl Consensus>) {
-        self.repeat_restart_probes(cx);
-        self.large_writes.maintain(cx);
+    /// Answers the clients whose writes are applied here or whose deadline has passed, and asks
+    /// about late responses.
+    pub(super) fn maintain<C: Consensus>(&mut self, cx: &mut Context<C>, core: &C) {
+        if let Some(receiver) = self.receiver
+            && self.questions.timer.is_none_or(|(due, _)| due <= cx.now)
+        {
+            let heartbeat = cx.options.consensus.heartbeat_interval;
+            let timeout = core.peer_timing(receiver).map_or(heartbeat, |it| it.loss_timeout);
+            if let Some((_, last_late)) = self.questions.timer {
+                give_up_on_old_leaders(cx, core);
+                self.ask_about_late_relays(cx, last_late, timeout);
+            }
+            let newest = cx.pending.relayed().next_back();
+            self.questions.timer = newest.map(|(id, ..)| (cx.now + timeout, id));
+            self.receiver = newest.map(|(_, to, _)| to);
+        }
         for HeldResponse { origin, response, .. } in self.release(cx.now, cx.state.index()) {
             cx.answer(origin, response);
         }
     }
 
-    /// Asks a leader that leads again whether it has restarted, if writes wait for its response.
-    pub(super) fn probe_for_restarts(&mut self, cx: &mut Context<impl Consensus>) {
-        self.restart_probes.clear();
-        let Some(leader) = cx.leader else { return };
-        for earlier in cx.pending.writes_relayed_before(leader, cx.term) {
-            self.send_restart_probe(cx, leader, earlier);
+    fn ask_about_late_relays(
+        &mut self,
+        cx: &mut Context<impl Consensus>,
+        last_late: RequestId,
+        timeout: Duration,
+    ) {
+        let late = cx.pending.relayed().take_while(|(id, ..)| *id <= last_late);
+        let late = late.map(|(id, to, term)| (self.large_writes.relay_of(id), (to, term)));
+        for (relay, (to, term)) in self.questions.select(cx.now, timeout, late.collect()) {
+            cx.send(to, question(relay, term));
         }
-    }
-
-    /// Asks `leader` whether it has restarted since it led `term`.
-    fn send_restart_probe(&mut self, cx: &mut Context<impl Consensus>, leader: NodeId, term: Term) {
-        let request_id = cx.pending.next_id();
-        self.restart_probes.insert(request_id, (leader, term));
-        if self.restart_probes.len() > MAX_OPEN_PROBES {
-            self.restart_probes.pop_first();
-        }
-        self.next_probe_at = None;
-        cx.send(leader, question(request_id, term));
-    }
-
-    /// Repeats unanswered questions under new request IDs, because a leader ignores IDs that it has
-    /// seen. The earlier IDs stay open: on a slow link, their answers are still on the way.
-    fn repeat_restart_probes(&mut self, cx: &mut Context<impl Consensus>) {
-        if self.restart_probes.is_empty() {
-            return;
-        }
-        if self.next_probe_at.is_some_and(|at| at <= cx.now) {
-            let questions: BTreeSet<_> = self.restart_probes.values().copied().collect();
-            for (leader, term) in questions {
-                self.send_restart_probe(cx, leader, term);
-            }
-        }
-        self.next_probe_at.get_or_insert(cx.now + PROBE_INTERVAL);
     }
 }
 
-/// Returns an empty write for the leader of `term`.
-fn question<M>(ticket: RequestId, term: Term) -> PeerMessage<M> {
+/// Returns the question about a relay to the leader of `term`.
+fn question<M>(relay: RequestId, term: Term) -> PeerMessage<M> {
+    let ticket = RequestId(relay.0 | QUESTION_BIT);
     let request = Request::Write { command: Bytes::new() };
     PeerMessage::Relay { ticket, term, request, timeout: Duration::ZERO, trace: None }
 }
 
-/// Answers the writes relayed to `leader` up to `term` with "unknown", because the leader has
-/// restarted and forgotten them.
-fn on_leader_restart(cx: &mut Context<impl Consensus>, leader: NodeId, term: Term) {
-    let Some((leads, in_term)) = cx.known_leader else { return };
-    for (request_id, to) in cx.pending.relayed_elsewhere(leads, in_term) {
-        let stage = cx.pending.get(request_id).map(|pending| pending.stage);
-        if to == leader && matches!(stage, Some(Stage::Relayed { term: then, .. }) if then <= term)
-        {
-            cx.finish(request_id, leader_restarted(leader));
+/// Answers a question of `node`, whose relays `filter` has recorded.
+fn answer_question(
+    cx: &mut Context<impl Consensus>,
+    filter: &mut RelayFilter,
+    node: NodeId,
+    question: RequestId,
+) {
+    let ticket = RequestId(question.0 & !QUESTION_BIT);
+    let origin = Origin::Peer { node, ticket };
+    if cx.pending.contains(origin) {
+        return;
+    }
+    if filter.is_new(ticket) || cx.options.consensus.bugs.has_peer(PeerBug::ForwardAppliedTwice) {
+        let message = format!("the request did not reach node {}; nothing was written", cx.id);
+        cx.answer(origin, Response::Refused { why: RefusalReason::TimedOut, message });
+    } else if let Some(response) = cx.recent_responses.find(node, ticket).cloned() {
+        cx.reply(node, ticket, response);
+    }
+}
+
+/// Returns the relay that a response under `ticket` ends, if any.
+pub(super) fn answered_relay(
+    cx: &Context<impl Consensus>,
+    ticket: RequestId,
+    response: &Response,
+) -> Option<RequestId> {
+    if ticket.0 & QUESTION_BIT == 0 {
+        return Some(ticket);
+    }
+    // Only a write ends with a restart. Any other request goes to the next leader.
+    let relay = RequestId(ticket.0 & !QUESTION_BIT);
+    let is_write = cx.pending.get(relay).is_none_or(|pending| pending.request.is_write());
+    (is_write && matches!(response, Response::Unknown(_))).then_some(relay)
+}
+
+/// Ends the writes that were relayed to a replaced leader, which may be dead. One that has handed
+/// over still answers them.
+pub(super) fn give_up_on_old_leaders<C: Consensus>(cx: &mut Context<C>, core: &C) {
+    let Some(leader) = cx.leader else { return };
+    for (request_id, to) in cx.pending.relayed_elsewhere(leader, cx.term) {
+        let is_write = cx.pending.get(request_id).is_some_and(|it| it.request.is_write());
+        let may_answer = to == leader || core.peer_timing(to).is_some_and(|it| it.is_handing_over);
+        if is_write && !may_answer {
+            let why = "the write was forwarded to a leader that was replaced before it answered";
+            cx.finish(request_id, Response::Unknown(why.into()));
         }
     }
 }

@@ -10,7 +10,7 @@ use super::lessor::Lessor;
 use super::member_requests::Membership;
 use super::pending::{Origin, PendingRequest, Stage};
 use super::quota::QuotaGuard;
-use super::relay::Relays;
+use super::relay::{Relays, give_up_on_old_leaders};
 use super::start_barrier::StartBarrier;
 use super::{Options, PeerMessage};
 use kvraft_consensus::{Consensus, Entry, Input, Payload, Proposal, Refusal};
@@ -82,15 +82,20 @@ impl Router {
         response: Response,
     ) {
         let Some(pending) = cx.pending.get(request_id) else { return };
-        use RefusalReason::{NoLeader, Repairing, Stopping};
-        // That node certainly did not accept the request, so it may go to the next known leader.
-        if let Response::Refused { why: NoLeader { .. } | Stopping | Repairing, .. } = response
-            && cx.handler_of(&pending.request) != Some(from)
-        {
-            cx.pending.advance(request_id, Stage::Waiting);
-            return self.dispatch(cx, request_id);
+        use RefusalReason::{NoLeader, Repairing, Stopping, TimedOut};
+        // A refused request certainly has no effect, so it may be sent again.
+        let is_worth_retrying = match response {
+            Response::Refused { why: NoLeader { .. } | Stopping | Repairing, .. } => {
+                cx.handler_of(&pending.request) != Some(from)
+            }
+            Response::Refused { why: TimedOut, .. } => cx.now < pending.deadline,
+            _ => false,
+        };
+        if !is_worth_retrying {
+            self.relays.deliver(cx, request_id, response, at);
+        } else if let Some(request_id) = cx.pending.restart(request_id) {
+            self.dispatch(cx, request_id);
         }
-        self.relays.deliver(cx, request_id, response, at);
     }
 
     /// Answers the requests whose deadline has passed.
@@ -202,6 +207,7 @@ impl Router {
                 let trace = pending.trace.map(|trace| trace.part_of(cx.id, request_id));
                 let term = cx.term;
                 cx.pending.advance(request_id, Stage::Relayed { to, term });
+                self.relays.receiver = Some(to);
                 let large_writes = &mut self.relays.large_writes;
                 let Some(timeout) = large_writes.begin(cx, (request_id, &request), to, timeout)
                 else {
@@ -222,24 +228,22 @@ impl Router {
     ///
     /// Returns the requests to dispatch. Requests relayed to the old leader may never get a
     /// response. A node that lost the leadership and regained it may have restarted in between. So
-    /// relayed reads are sent again. Relayed writes are not: if the same node leads again, it may
-    /// still answer them; otherwise their result is unknown.
-    pub fn handle_leader_change(&mut self, cx: &mut Context<impl Consensus>) -> Vec<RequestId> {
+    /// relayed reads are sent again. Relayed writes are not, because they may have an effect.
+    pub fn handle_leader_change<C: Consensus>(
+        &mut self,
+        cx: &mut Context<C>,
+        core: &C,
+    ) -> Vec<RequestId> {
         let leader = cx.leader.map(|id| (id, cx.term));
         if leader == cx.known_leader {
             return Vec::new();
         }
-        self.relays.probe_for_restarts(cx);
         cx.known_leader = leader;
         let Some((leader, term)) = leader else { return Vec::new() };
-        for (request_id, to) in cx.pending.relayed_elsewhere(leader, term) {
-            let write = matches!(cx.pending.get(request_id), Some(p) if p.request.is_write());
-            if !write {
-                cx.pending.advance(request_id, Stage::Waiting);
-            } else if to != leader {
-                let why =
-                    "the write was forwarded to a leader that was replaced before it answered";
-                cx.finish(request_id, Response::Unknown(why.into()));
+        give_up_on_old_leaders(cx, core);
+        for (request_id, _) in cx.pending.relayed_elsewhere(leader, term) {
+            if cx.pending.get(request_id).is_some_and(|pending| !pending.request.is_write()) {
+                cx.pending.restart(request_id);
             }
         }
         cx.pending.waiting()

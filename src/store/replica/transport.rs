@@ -50,7 +50,7 @@ pub fn is_large_relay<M>(message: &PeerMessage<M>) -> bool {
     matches!(message, PeerMessage::Relay { request, .. } if is_large(request))
 }
 
-/// True if a relayed request is a follower's question about its earlier writes.
+/// True if a relayed request is a follower's question about an earlier one.
 pub(super) fn is_question(request: &Request) -> bool {
     matches!(request, Request::Write { command } if command.is_empty())
 }
@@ -115,7 +115,8 @@ impl<C: Consensus> ResendFilter<C> {
             Sent::Entries((term, unsent))
         } else if !may_be_repeated(&message) {
             Sent::Other
-        } else if self.0.iter().any(|sent| matches!(sent, Sent::Data(it) if **it == message)) {
+        } else if self.0.iter().any(|sent| matches!(sent, Sent::Data(it) if is_copy(it, &message)))
+        {
             return None;
         } else {
             Sent::Data(Box::new(message.clone()))
@@ -137,9 +138,18 @@ impl<C: Consensus> ResendFilter<C> {
     }
 }
 
+fn is_copy<M: PartialEq>(sent: &PeerMessage<M>, message: &PeerMessage<M>) -> bool {
+    use PeerMessage::RelayReply;
+    match (sent, message) {
+        // A repeated response names a newer index.
+        (RelayReply { ticket: first, .. }, RelayReply { ticket, .. }) => first == ticket,
+        _ => sent == message,
+    }
+}
+
 fn may_be_repeated<M>(message: &PeerMessage<M>) -> bool {
-    use PeerMessage::{Consensus, RepairReply, SnapshotReply};
-    matches!(message, Consensus(_) | SnapshotReply { .. } | RepairReply { .. })
+    use PeerMessage::{Consensus, RelayReply, RepairReply, SnapshotReply};
+    matches!(message, Consensus(_) | RelayReply { .. } | SnapshotReply { .. } | RepairReply { .. })
 }
 
 #[cfg(test)]

@@ -183,6 +183,7 @@ fn bugs(name: &str, text: &str) -> Vec<String> {
         let code = code.replace("has_byzantine(", "has(").replace("ByzantineBug::", "Bug::");
         let code = code.replace("has_host(HostBug::", "has(Bug::");
         let code = code.replace("has_repair(RepairBug::", "has(Bug::");
+        let code = code.replace("has_peer(PeerBug::", "has(Bug::");
         let asked =
             if honours { code.replace("has_bug(", "has(").matches("has(Bug::").count() } else { 0 };
         let named = code.matches("Bug::").count() - code.matches("EnabledBug::").count();

@@ -7,7 +7,9 @@
 
 mod bounded_log;
 mod clients;
+mod handover;
 mod leases;
+mod losses;
 mod newcomers;
 mod orders;
 mod past;

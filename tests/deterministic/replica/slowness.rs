@@ -11,7 +11,7 @@ use kvraft::types::{NodeId, Term};
 use crate::replica::clients::{get, put};
 use crate::replica::world::{FOREVER, MILLI, TestResult, World};
 
-const SECOND: Duration = Duration::from_secs(1);
+pub const SECOND: Duration = Duration::from_secs(1);
 
 /// Shortest election timeout as configured.
 const CONFIGURED: Duration = Duration::from_millis(150);
@@ -19,24 +19,24 @@ const CONFIGURED: Duration = Duration::from_millis(150);
 /// Time in which a healthy group replaces a silent leader, with one split vote.
 const QUICK: Duration = Duration::from_millis(700);
 
-const SEEDS: std::ops::Range<u64> = 0..8;
+pub const SEEDS: std::ops::Range<u64> = 0..8;
 
-fn group(size: u64, seed: u64) -> TestResult<(World, NodeId)> {
+pub fn group(size: u64, seed: u64) -> TestResult<(World, NodeId)> {
     let mut world = World::at_latest_version(size, seed)?;
     let leader = world.leader()?;
     world.idle(SECOND)?;
     Ok((world, leader))
 }
 
-fn delay(millis: u32) -> Policy {
+pub fn delay(millis: u32) -> Policy {
     Policy { delay: millis * MILLI, ..Policy::default() }
 }
 
-fn slow_links(world: &mut World, policy: Policy) -> TestResult<usize> {
+pub fn slow_links(world: &mut World, policy: Policy) -> TestResult<usize> {
     world.fault(SimFaultKind::Noise { policy }, FOREVER)
 }
 
-fn slow_disk(world: &mut World, id: NodeId, millis: u32) -> TestResult<usize> {
+pub fn slow_disk(world: &mut World, id: NodeId, millis: u32) -> TestResult<usize> {
     let latency = millis * MILLI..(millis + 1) * MILLI;
     world.fault(SimFaultKind::SlowDisk { target: Target::Node(id), latency }, FOREVER)
 }
@@ -50,7 +50,7 @@ fn timeouts(world: &World, id: NodeId) -> Timeouts {
 }
 
 /// Returns the leader of the newest term that has committed an entry of that term.
-fn established(world: &World) -> Option<(Term, NodeId)> {
+pub fn established(world: &World) -> Option<(Term, NodeId)> {
     let cores = world.ids().into_iter().filter_map(|id| Some(world.replica(id)?.core()));
     let has_committed = |core: &&_| Consensus::group_commit(*core).unwrap().is_of_this_term;
     let statuses = cores.filter(has_committed).map(Consensus::status);
@@ -58,7 +58,7 @@ fn established(world: &World) -> Option<(Term, NodeId)> {
 }
 
 /// Waits for an established leader of a newer term, and returns it.
-fn successor(world: &mut World, limit: Duration) -> TestResult<NodeId> {
+pub fn successor(world: &mut World, limit: Duration) -> TestResult<NodeId> {
     let began = world.now();
     let term = world.statuses().map(|it| it.consensus.term).max().unwrap();
     loop {
@@ -72,7 +72,7 @@ fn successor(world: &mut World, limit: Duration) -> TestResult<NodeId> {
     }
 }
 
-fn assert_leader_stays(world: &mut World, time: Duration) -> TestResult {
+pub fn assert_leader_stays(world: &mut World, time: Duration) -> TestResult {
     let before = established(world);
     world.idle(time)?;
     assert!(before.is_some() && established(world) == before, "{}", world.sim.describe());
@@ -282,6 +282,7 @@ fn a_follower_learns_over_a_slow_link_that_its_leader_has_restarted() -> TestRes
     world.start(leader)?;
     world.turn(leader, Event::Campaign)?;
     assert!(matches!(world.receive(5 * SECOND)?, Response::Unknown(_)));
+    world.idle(2 * SECOND)?;
     assert_eq!(established(&world).map(|(_, id)| id), Some(leader));
     Ok(())
 }

@@ -49,7 +49,7 @@ const DISK_FAULTS: &[(&str, &str)] = &[
     ("disk slow leader 20s", DEGRADED),
     ("disk slow followers 20s", NOT_READY),
     ("disk full minority", DEGRADED),
-    ("disk full leader", NOT_READY),
+    ("disk full leader", DEGRADED),
     ("disk full followers", NOT_READY),
     ("disk read-errors minority --share 1%", READY),
     ("disk sync-error leader", READY),
@@ -79,13 +79,8 @@ const ETCD_FAULTS: &[(&str, &str)] = &[
 ];
 
 /// Faults that result in another health once another node leads.
-const TIED_TO_THE_LEADER: &[&str] = &[
-    "one-way minority leader",
-    "bridge leader",
-    "cut leader-minority",
-    "disk full minority",
-    "disk full leader",
-];
+const TIED_TO_THE_LEADER: &[&str] =
+    &["one-way minority leader", "bridge leader", "cut leader-minority", "disk full minority"];
 
 /// A sample takes every fifth fault of each list.
 const SAMPLE_STEP: usize = 5;

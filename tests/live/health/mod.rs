@@ -2,6 +2,7 @@
 
 mod alarms;
 mod faults;
+mod sick_nodes;
 
 use serde_json::Value;
 

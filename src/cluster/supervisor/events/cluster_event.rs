@@ -10,6 +10,7 @@ use crate::state::PortChange;
 use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, Healed};
 use kvraft_consensus::FaultModel;
+use kvraft_consensus::speed::Handover;
 use kvraft_control::{Cause, EventKind, LeaderTransfer, VerdictReport};
 use kvraft_health::HealthReport;
 use kvraft_health::timeouts::TimeoutChange;
@@ -25,6 +26,7 @@ pub(crate) enum ClusterEvent<'a> {
     LeaderChanged {
         term: Term,
     },
+    LeaderHandover(Handover),
     LeaderLost,
     LeadershipTransferred(&'a LeaderTransfer),
     MemberJoining,
@@ -138,6 +140,7 @@ impl ClusterEvent<'_> {
             Self::Node(event) => event.kind(),
             Self::NodeVersion { .. } => EventKind::NodeVersion,
             Self::LeaderChanged { .. } => EventKind::LeaderChanged,
+            Self::LeaderHandover(_) => EventKind::LeaderHandover,
             Self::LeaderLost => EventKind::LeaderLost,
             Self::LeadershipTransferred(_) => EventKind::LeadershipTransferred,
             Self::MemberJoining => EventKind::MemberJoining,

@@ -7,6 +7,7 @@ use super::cluster_event::{ClientFaultEnd, ClusterEvent, FaultEnd, Removal};
 use crate::bit_flip::FlippedBit;
 use kvraft_chaos::Fault;
 use kvraft_control::{LeaderTransfer, VerdictReport};
+use kvraft_health::describe_handover;
 use kvraft_types::NodeId;
 
 /// Maximum number of violations that an event lists.
@@ -22,6 +23,7 @@ impl fmt::Display for ClusterEvent<'_> {
             }
             Self::NodeRestartedOnHost => write!(f, "on its host"),
             Self::LeaderChanged { term } => write!(f, "leads in term {term}"),
+            Self::LeaderHandover(handover) => f.write_str(&describe_handover(*handover)),
             Self::LeaderLost => write!(f, "no longer leads"),
             Self::LeadershipTransferred(LeaderTransfer { from, term, took_millis, .. }) => {
                 write!(f, "from node {from}, in {took_millis} ms, term {term}")

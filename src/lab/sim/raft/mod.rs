@@ -16,6 +16,7 @@ use crate::format::PRINTER;
 use crate::properties::{Properties, PropertyResult, durability};
 use election_safety::ElectionSafety;
 use kvraft_consensus::raft::probe::Probe;
+use kvraft_consensus::raft::report::Report;
 use kvraft_consensus::raft::{AppendResult, HardState, Message, Raft};
 use kvraft_consensus::{Entry, Persist};
 use kvraft_known_bugs::Bug;
@@ -119,7 +120,7 @@ impl SimulatedCore for Raft {
             Message::AppendEntriesReply { result, .. } => {
                 matches!(result, AppendResult::Conflict { .. })
             }
-            _ => Probe::of(message).is_none(),
+            _ => Probe::of(message).is_none() && Report::of(message).is_none(),
         }
     }
 

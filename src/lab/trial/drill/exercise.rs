@@ -116,8 +116,7 @@ pub const EXERCISES: &[Exercise] = &[
         name: "full-disk",
         what: "the leader's disk was full",
         remedy: Remedy::Heal,
-        lesson: "free disk space (here: kvctl chaos heal); kvctl leader transfer lets another node \
-                 lead meanwhile",
+        lesson: "free disk space (here: kvctl chaos heal)",
         wish: |_| {
             node_fault(
                 NodeSelector::Leader,

@@ -10,28 +10,19 @@
 //! # The rule
 //! The relay of a large write in a session outlasts the attempt that caused it. A retry sends
 //! nothing, and gets the response to that relay.
-//!
-//! The relay or its response may be lost, and no timeout can tell that from a slow link. So the
-//! follower asks the leader, with an empty write under the relay's request ID that travels behind
-//! it. The leader ignores the question while it works on the write, and refuses it otherwise. The
-//! clients then learn that the outcome is unknown, and their next retry is relayed again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::question;
 use crate::context::Context;
-use crate::pending::{Stage, stamp_and_caller};
+use crate::pending::stamp_and_caller;
 use crate::transport::{is_large, write_allowance};
 use kvraft_consensus::Consensus;
 use kvraft_known_bugs::HostBug;
 use kvraft_kv::SessionStamp;
 use kvraft_kv::auth::Caller;
-use kvraft_protocol::{RefusalReason, Request, Response};
+use kvraft_protocol::Request;
 use kvraft_types::{Instant, NodeId, RequestId, Term};
-
-/// Interval between two questions about a write.
-const QUESTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of writes that are remembered. Further ones are relayed like small ones.
 const MAX_WRITES: usize = 256;
@@ -46,9 +37,7 @@ struct LargeWrite {
     leader: NodeId,
     term: Term,
     retries: Vec<RequestId>,
-    next_question_at: Instant,
-    was_questioned: bool,
-    /// Time from which a retry travels again. An older leader does not report a lost response.
+    /// Time from which a retry travels again. A leader does not report every lost response.
     expires: Instant,
 }
 
@@ -69,6 +58,7 @@ impl LargeWrites {
         let Some(stamp) = is_tracked.then(|| stamp_and_caller(command)).flatten() else {
             return Some(timeout);
         };
+        self.prune(cx);
         let is_copy = |it: &&mut LargeWrite| {
             (&it.stamp, it.leader, it.term) == (&stamp, leader, cx.term) && cx.now < it.expires
         };
@@ -85,57 +75,30 @@ impl LargeWrites {
             leader,
             term: cx.term,
             retries: Vec::new(),
-            next_question_at: cx.now + QUESTION_INTERVAL,
-            was_questioned: false,
             expires: cx.now + timeout + 2 * allowance,
         };
         self.0.insert(request_id, write);
         Some(timeout + allowance)
     }
 
-    /// Ends the relay that `response` answers, and returns the retries that get it too.
-    pub fn end(
-        &mut self,
-        from: NodeId,
-        request_id: RequestId,
-        response: &mut Response,
-    ) -> Vec<RequestId> {
-        use RefusalReason::{Busy, Invalid, Stopping};
+    /// Ends a relay that `from` has answered, and returns the retries that get the response too.
+    pub fn end(&mut self, from: NodeId, request_id: RequestId) -> Vec<RequestId> {
         let is_answered = self.0.get(&request_id).is_some_and(|write| write.leader == from);
-        let Some(write) = is_answered.then(|| self.0.remove(&request_id)).flatten() else {
-            return Vec::new();
-        };
-        // These may refuse the question, which says nothing about the effect of the write.
-        if write.was_questioned
-            && matches!(response, Response::Refused { why: Invalid | Busy { .. } | Stopping, .. })
-        {
-            *response = Response::Unknown(format!(
-                "the write was forwarded to node {from}, the leader, but it or the answer was lost"
-            ));
-        }
-        write.retries
+        let write = is_answered.then(|| self.0.remove(&request_id)).flatten();
+        write.map(|write| write.retries).unwrap_or_default()
     }
 
-    pub fn next_deadline(&self) -> Option<Instant> {
-        self.0.values().map(|write| write.next_question_at).min()
+    /// Returns the ID under which a request, or its earlier copy, was relayed.
+    pub fn relay_of(&self, request_id: RequestId) -> RequestId {
+        let first = self.0.iter().find(|(_, write)| write.retries.contains(&request_id));
+        first.map_or(request_id, |(relay, _)| *relay)
     }
 
-    /// Asks about the writes for which a client waits, and forgets those that have expired.
-    pub fn maintain(&mut self, cx: &mut Context<impl Consensus>) {
-        self.0.retain(|request_id, write| {
-            if cx.now < write.next_question_at {
-                return true;
-            }
-            write.next_question_at = cx.now + QUESTION_INTERVAL;
-            let stage = Stage::Relayed { to: write.leader, term: write.term };
-            let waits = |id: &RequestId| cx.pending.get(*id).is_some_and(|it| it.stage == stage);
-            write.retries.retain(waits);
-            let is_awaited = waits(request_id) || !write.retries.is_empty();
-            if is_awaited {
-                write.was_questioned = true;
-                cx.send(write.leader, question(*request_id, write.term));
-            }
-            is_awaited || cx.now < write.expires
+    /// Forgets the retries that have ended, and the expired writes for which none waits.
+    fn prune(&mut self, cx: &Context<impl Consensus>) {
+        self.0.retain(|_, write| {
+            write.retries.retain(|id| cx.pending.get(*id).is_some());
+            !write.retries.is_empty() || cx.now < write.expires
         });
     }
 }
