@@ -1,4 +1,4 @@
-//! What a core knows about its own speed and that of its peers.
+//! Measured speed of a core and of its peers.
 
 use std::time::Duration;
 
