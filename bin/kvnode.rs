@@ -95,7 +95,7 @@ struct Run {
     #[arg(long, value_name = "N", env = "KVRAFT_MAX_VERSION",
           value_parser = value_parser!(u16).range(1..))]
     max_version: Option<u16>,
-    /// Whether election timeouts grow while links or disks are slow.
+    /// Whether election timeouts grow while links or disks are slow, and a slow leader hands over.
     #[arg(long, value_name = "adaptive|fixed", env = timeout_mode::VARIABLE,
           default_value = "adaptive")]
     timeouts: TimeoutMode,

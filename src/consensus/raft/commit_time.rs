@@ -38,6 +38,8 @@ pub(super) struct Period {
     pub length: Duration,
     /// `None` if this server, or every quorum that it reaches, cannot write.
     pub commit: Option<Duration>,
+    /// Commit time by the quickest answer of each peer.
+    pub min_commit: Option<Duration>,
     /// Time of the quickest write, or zero if there was none; `None` if the disk is full.
     pub disk: Option<Duration>,
     /// Bytes of entries and snapshots on the busiest link.
@@ -182,8 +184,10 @@ impl CommitMeter {
         let disk = self.full_since.is_none().then_some(write);
         let lateness = std::mem::take(&mut self.lateness).mean().unwrap_or_default();
         let commit = self.commit_time(now, group, disk, |it| it.mean.saturating_add(lateness));
+        let min_commit = self.commit_time(now, group, disk, |it| it.min);
         self.before_last = self.last;
-        self.last = Period { length: now.since(self.period_start), commit, disk, bytes };
+        self.last =
+            Period { length: now.since(self.period_start), commit, min_commit, disk, bytes };
 
         let lengths =
             self.heartbeat * MIN_PERIOD_HEARTBEATS..self.heartbeat * MAX_PERIOD_HEARTBEATS;

@@ -29,6 +29,8 @@
 //! - A leader is slow *because* it leads: its probes wait behind its entries. So it first takes
 //!   from its commit time the share for which the same traffic could keep the other voter busy.
 //!   And no period counts against it while a large message is on its way.
+//! - That excuses a sick leader with much traffic. So a leader whose every probe is slow holds its
+//!   entries back for five round trips, and hands over if the probes stay slow.
 //! - Some other cause follows the leadership. So a server waits twice as long before each further
 //!   handover, and prefers a successor that has not been slow lately.
 //! - An operator wants a slow server to lead, perhaps because the clients are near it. So a server
@@ -54,6 +56,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::commit_time::{MAX_PERIOD_HEARTBEATS, Period};
+use super::idle_test::IdleTest;
 use super::link_meter::transmission_time;
 use super::report::Report;
 use super::state::{Raft, RoleState};
@@ -65,16 +68,32 @@ use kvraft_types::{Instant, NodeId, Term};
 /// A server's judgement of itself, and its past handovers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct HandoverState {
-    pub commits: Suspicion,
+    commits: Suspicion,
+    /// Delay that no probe escapes, whether or not this server's traffic could explain it.
+    steady_delay: Suspicion,
     disk: Suspicion,
     last: Option<Handover>,
     backoff: Backoff,
+    pub test: Option<IdleTest>,
+    pub test_backoff: Backoff,
     /// Successor that an operator has named, and the term that it is to lead.
     choice: Option<(NodeId, Term)>,
     /// Term that this server leads by an operator's choice.
     chosen_for: Option<Term>,
     /// True if this server has been slow ever since its election.
     was_elected_slow: bool,
+}
+
+impl HandoverState {
+    pub fn is_suspect(&self) -> bool {
+        self.commits.level > 0 || self.steady_delay.level > 0
+    }
+}
+
+/// Step that is due after a period.
+enum Decision {
+    HandOver(Handover),
+    TestFirst(Handover),
 }
 
 /// Compares the commit time of a period with that of the `other` voter.
@@ -84,6 +103,11 @@ fn slow_commits(period: Period, other: Report) -> Option<Impairment> {
     let idle_percent = (idle.as_micros() * 100).checked_div(period.length.as_micros())?;
     let without_load = own / 100 * idle_percent as u32;
     is_much_longer(without_load, best).then_some(Impairment::SlowCommits { own, best })
+}
+
+fn steady_delay(period: Period, other: Report) -> Option<Impairment> {
+    let (own, best) = period.min_commit.zip(other.commit)?;
+    is_much_longer(own, best).then_some(Impairment::SlowCommits { own, best })
 }
 
 fn slow_disk(period: Period, other: Report) -> Option<Impairment> {
@@ -98,20 +122,28 @@ impl Raft {
     pub(super) fn compare_with_peers(&mut self, now: Instant) {
         let is_voter = self.may_campaign();
         let is_delivering = self.is_delivering_large_message(now);
+        // All followers receive the same entries, so these explain no steady difference.
+        let has_usual_traffic = self.leading().is_none() && self.receiving.is_none();
         let tenure = self.leading().map_or(Duration::ZERO, |leader| now.since(leader.since));
         let Some(measured) = &mut self.measured else { return };
         let period = measured.meter.last;
         let best = measured.meter.best_report(&self.log.configuration().voters);
         let best = best.filter(|_| is_voter);
         let state = &mut measured.handover;
-        let finding = best.and_then(|best| slow_commits(period, best));
-        state.commits.observe(now, finding.filter(|_| !is_delivering));
+        let finding = best.and_then(|best| slow_commits(period, best)).filter(|_| !is_delivering);
+        let delay = best.and_then(|best| steady_delay(period, best));
+        state.commits.observe(now, finding.or(delay.filter(|_| has_usual_traffic)));
+        state.steady_delay.observe(now, delay);
         state.disk.observe(now, best.and_then(|best| slow_disk(period, best)));
-        if tenure > period.length && best.is_some() && state.commits.level == 0 {
+        if tenure > period.length && best.is_some() && !state.is_suspect() {
             state.was_elected_slow = false;
         }
-        match self.due_handover(now) {
-            Some(handover) => self.begin_handover(now, handover),
+        match self.decide(now) {
+            Some(Decision::HandOver(handover)) => self.begin_handover(now, handover),
+            Some(Decision::TestFirst(handover)) => {
+                self.begin_idle_test(now, handover);
+                self.send_reports(now);
+            }
             None => self.send_reports(now),
         }
     }
@@ -127,7 +159,7 @@ impl Raft {
         })
     }
 
-    fn due_handover(&self, now: Instant) -> Option<Handover> {
+    fn decide(&self, now: Instant) -> Option<Decision> {
         let measured = self.measured.as_ref()?;
         let leader = self.leading().filter(|leader| leader.transfer.is_none())?;
         if self.config.bugs.has_peer(PeerBug::SlowLeaderStays) {
@@ -135,25 +167,40 @@ impl Raft {
         }
         let to = self.best_successor(now)?;
         let successor = measured.meter.report_of(to).filter(|it| it.commit.is_some())?;
+        let handover = |cause| Handover { term: self.term(), to, cause };
+        let meter = &measured.meter;
+        // A full server cannot store its vote. If the successor needed it, even reads would stop.
+        if meter.stays_full(now) && meter.can_others_commit(self.log.configuration()) {
+            return Some(Decision::HandOver(handover(Impairment::FullDisk)));
+        }
 
         let state = &measured.handover;
         let is_wanted = state.was_elected_slow && state.chosen_for == Some(self.term());
-        let has_lasted = state.commits.confirmed.is_some()
-            && now.since(leader.since) >= self.settling_time()
-            && state.backoff.allows(now, state.commits.since, self.config.election_timeout.start);
-        let slowness = slow_commits(measured.meter.last, successor)
-            .filter(|_| has_lasted && !is_wanted && !successor.is_suspect);
-        // A full server cannot store its vote. If the successor needed it, even reads would stop.
-        let lacks_space = measured.meter.stays_full(now)
-            && measured.meter.can_others_commit(self.log.configuration());
-        let cause = if lacks_space { Impairment::FullDisk } else { slowness? };
-        Some(Handover { term: self.term(), to, cause })
+        if is_wanted || successor.is_suspect || now.since(leader.since) < self.settling_time() {
+            return None;
+        }
+        let has_lasted = |suspicion: Suspicion, backoff: Backoff| {
+            suspicion.confirmed.is_some()
+                && backoff.allows(now, suspicion.since, self.config.election_timeout.start)
+        };
+        if has_lasted(state.commits, state.backoff)
+            && let Some(cause) = slow_commits(meter.last, successor)
+        {
+            return Some(Decision::HandOver(handover(cause)));
+        }
+        let cause = steady_delay(meter.last, successor)?;
+        let is_test_due = has_lasted(state.steady_delay, state.backoff)
+            && has_lasted(state.steady_delay, state.test_backoff)
+            && self.idle_test(now).is_none();
+        is_test_due.then(|| Decision::TestFirst(handover(cause)))
     }
 
-    fn begin_handover(&mut self, now: Instant, handover: Handover) {
+    pub(super) fn begin_handover(&mut self, now: Instant, handover: Handover) {
         let Some(measured) = &mut self.measured else { return };
         measured.handover.backoff.record(now, self.config.election_timeout.start);
         measured.handover.last = Some(handover);
+        measured.handover.test = None;
+        measured.handover.test_backoff = Backoff::default();
         self.send_reports(now);
         self.begin_transfer(now, None, handover.to);
     }

@@ -168,7 +168,7 @@ impl Raft {
             self.send_probes_to(now, &self.measured_peers() & &peers);
         }
         if let Some(measured) = self.measured.as_mut().filter(|_| is_due) {
-            measured.meter.schedule(now, measured.handover.commits.level > 0);
+            measured.meter.schedule(now, measured.handover.is_suspect());
         }
         if self.leading().is_some_and(|leader| now >= leader.heartbeat_due) {
             self.check_for_losses(now);
@@ -197,7 +197,7 @@ impl Raft {
         self.estimate_election(now);
     }
 
-    fn send_probes_to(&mut self, now: Instant, peers: BTreeSet<NodeId>) {
+    pub(super) fn send_probes_to(&mut self, now: Instant, peers: BTreeSet<NodeId>) {
         let probe = Probe { incarnation: self.questions.incarnation(), sent: now, sync: None };
         for id in peers {
             self.send(id, probe.into_message());
@@ -225,6 +225,7 @@ impl Raft {
             *peer = MeasuredPeer { latency: Latency { round_trip, sync }, answered_at: now };
             measured.meter.links.entry(from).or_default().answered(now, probe.sent);
             self.estimate_election(now);
+            self.continue_idle_test(now, from, probe.sent);
         }
     }
 

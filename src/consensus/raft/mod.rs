@@ -92,6 +92,7 @@ mod commit_time;
 pub mod durability;
 pub mod election;
 pub mod handover;
+mod idle_test;
 mod latency;
 mod link_meter;
 pub mod log;

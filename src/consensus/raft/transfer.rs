@@ -122,7 +122,7 @@ impl Raft {
     }
 
     /// Returns true if the follower `id` has responded recently.
-    fn responds(&self, now: Instant, id: NodeId) -> bool {
+    pub(super) fn responds(&self, now: Instant, id: NodeId) -> bool {
         let heard = self.leading().and_then(|leader| leader.progress.get(&id)?.last_heard);
         heard.is_some_and(|heard| now.since(heard) < self.response_timeout(id))
     }

@@ -12,7 +12,7 @@ use super::context::Context;
 use super::core_driver::CoreDriver;
 use super::divergence::DivergenceDetector;
 use super::pending::{Origin, PendingRequest};
-use super::relay::answered_relay;
+use super::relay::{answered_relay, is_awaited};
 use super::repair_responder::{EntryRequest, RepairResponder};
 use super::router::Router;
 use super::snapshot_check::SnapshotCheck;
@@ -291,7 +291,8 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         response: Response,
         applied: Option<(Term, LogIndex)>,
     ) {
-        if self.router.relays.is_awaited(&self.cx, from, request_id) {
+        if is_awaited(&self.cx, from, request_id) {
+            self.router.relays.note_response(request_id);
             let (term, index) = applied.unwrap_or_default();
             if index > self.cx.state.index() {
                 self.step(Input::Committed { term, index });

@@ -128,19 +128,9 @@ impl Relays {
         filter.is_new(ticket)
     }
 
-    /// Returns true if a client waits for a response of `from` to this request.
-    pub(super) fn is_awaited(
-        &mut self,
-        cx: &Context<impl Consensus>,
-        from: NodeId,
-        request_id: RequestId,
-    ) -> bool {
-        let stage = cx.pending.get(request_id).map(|pending| pending.stage);
-        let is_awaited = matches!(stage, Some(Stage::Relayed { to, .. }) if to == from);
-        if is_awaited {
-            self.questions.answered(request_id);
-        }
-        is_awaited
+    /// Notes that the receiver of a relay has responded to it.
+    pub(super) fn note_response(&mut self, request_id: RequestId) {
+        self.questions.answered(request_id);
     }
 
     /// Passes on the response of a leader that had applied `at`, or holds it back.
@@ -200,6 +190,12 @@ impl Relays {
             cx.send(to, question(relay, term));
         }
     }
+}
+
+/// Returns true if a client waits for a response of `from` to this request.
+pub(super) fn is_awaited(cx: &Context<impl Consensus>, from: NodeId, id: RequestId) -> bool {
+    let stage = cx.pending.get(id).map(|pending| pending.stage);
+    matches!(stage, Some(Stage::Relayed { to, .. }) if to == from)
 }
 
 /// Returns the question about a relay to the leader of `term`.

@@ -7,8 +7,8 @@ use kvraft_types::RequestId;
 /// Number of request IDs that are remembered one by one.
 const MAX_IDS: usize = 32_768;
 
-/// Number of a follower's runs that are remembered.
-const MAX_RUNS: usize = 64;
+/// Number of a follower's runs that are remembered. Random IDs each count as a run.
+const MAX_RUNS: usize = 4_096;
 
 /// Distance from which two IDs belong to different runs. Each run counts up from a random number.
 const RUN_DISTANCE: u64 = 1 << 32;
@@ -79,6 +79,14 @@ mod tests {
         let ids = || (0..2 * MAX_IDS as u64).map(|id| RequestId(id ^ 3));
         assert!(ids().all(|id| filter.is_new(id)), "they arrive out of order");
         assert!(filter.runs[0].ids.len() < MAX_IDS);
+        assert!(!ids().any(|id| filter.is_new(id)));
+    }
+
+    #[test]
+    fn the_last_4096_random_ids_stay_seen() {
+        let mut filter = RelayFilter::default();
+        let ids = || (0..4_096).map(|run| RequestId(run * RUN_DISTANCE));
+        assert!(ids().all(|id| filter.is_new(id)));
         assert!(!ids().any(|id| filter.is_new(id)));
     }
 

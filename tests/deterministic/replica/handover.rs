@@ -126,9 +126,8 @@ fn short_slowness_moves_no_leader() -> TestResult {
     Ok(())
 }
 
-/// The delay stands for the queue that the leader's own entries cause on links of 1 Mbit/s.
-#[test]
-fn a_leader_stays_while_its_traffic_explains_its_delay() -> TestResult {
+/// Returns a group with the limits of a real cluster, and with links that delay by 1 ms.
+fn group_for_load(rate: Option<u64>) -> TestResult<(World, NodeId)> {
     let (mut world, leader) = group(3, 1)?;
     for id in world.ids() {
         world.settings().segment_bytes = 1 << 20;
@@ -138,14 +137,35 @@ fn a_leader_stays_while_its_traffic_explains_its_delay() -> TestResult {
         world.start(id)?;
     }
     world.turn(leader, Event::Campaign)?;
-    slow_links(&mut world, delay(1))?;
+    slow_links(&mut world, Policy { rate, ..delay(1) })?;
     world.idle(SECOND)?;
-    around(&mut world, leader, delay(20))?;
-    for _ in 0..400 {
-        world.send(leader, put(&[7; 2_500]), SECOND)?;
-        assert_leader_stays(&mut world, 20 * MILLI)?;
+    Ok((world, leader))
+}
+
+#[test]
+fn a_leader_stays_while_its_own_entries_fill_the_links() -> TestResult {
+    let (mut world, leader) = group_for_load(Some(128 << 10))?;
+    let before = established(&world);
+    for sent in 0..1_000 {
+        world.send(leader, put(&[7; 2_500]), PROMPTLY)?;
+        if sent >= 4 {
+            assert!(matches!(world.receive(SECOND)?, Response::Written(_)));
+        }
     }
-    assert_ne!(successor(&mut world, PROMPTLY)?, leader);
+    assert_eq!(established(&world), before);
+    Ok(())
+}
+
+#[test]
+fn much_traffic_hides_neither_a_slow_leader_nor_a_slow_follower() -> TestResult {
+    let (mut world, old) = group_for_load(None)?;
+    around(&mut world, old, delay(20))?;
+    for _ in 0..500 {
+        world.send(old, put(&[7; 3_000]), SECOND)?;
+        world.idle(20 * MILLI)?;
+    }
+    assert_ne!(established(&world).unwrap().1, old);
+    assert_eq!(impaired(&world), [old]);
     Ok(())
 }
 
