@@ -76,7 +76,9 @@ impl Connections {
 
     /// Registers a new connection; returns `None` if there is no room for it and none can be made.
     pub fn admit(self: &Rc<Self>) -> Option<Connection> {
-        if self.len() - self.closing_count() >= self.limit && !self.make_room() {
+        // Counting visits every connection.
+        let is_full = self.len() >= self.limit && self.len() - self.closing_count() >= self.limit;
+        if is_full && !self.make_room() {
             return None;
         }
         let state = Rc::new(LimitState {

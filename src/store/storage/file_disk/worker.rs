@@ -25,6 +25,12 @@ use kvraft_types::Random;
 /// Maximum number of files that are kept open.
 const MAX_OPEN_FILES: usize = 8;
 
+/// Size from which a write releases the page cache behind it.
+const LARGE_WRITE_BYTES: u64 = 64 << 10;
+
+/// Bytes of the page cache that are released together.
+const RELEASE_BYTES: u64 = 1 << 20;
+
 /// Failure of a sync or of any other system call.
 enum IoFailure {
     Io(io::Error),
@@ -125,6 +131,7 @@ impl Worker {
                 if let Some(begun) = begun {
                     times.write = Some(begun.elapsed());
                     times.sync = self.sync(file)?;
+                    self.release_cache(file, *offset, bytes.len() as u64);
                 }
             }
             Operation::Sync { file } => times.sync = self.sync(file)?,
@@ -293,6 +300,19 @@ impl Worker {
         let file = self.file(name)?;
         file.sync_data().map_err(IoFailure::Sync)?;
         Ok(Some(start.elapsed()))
+    }
+
+    /// Lets the kernel reuse the cached pages before the end of a large write that is synced. They
+    /// are rarely read again, and fresh pages cost more CPU time than the write itself.
+    fn release_cache(&mut self, name: &str, offset: u64, length: u64) {
+        let end = (offset + length) / RELEASE_BYTES * RELEASE_BYTES;
+        let is_due = length >= LARGE_WRITE_BYTES && end > offset;
+        if is_due
+            && self.durability != Durability::None
+            && let Ok(file) = self.file(name)
+        {
+            let _ = rustix::fs::fadvise(file, 0, end.try_into().ok(), rustix::fs::Advice::DontNeed);
+        }
     }
 
     fn read(&mut self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
