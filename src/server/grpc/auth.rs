@@ -6,11 +6,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use tonic::Status;
-use tonic::body::Body;
 
 use super::backend::Backend;
 use super::call::Call;
 use super::header::current_header;
+use super::response::GrpcResponse;
 use super::status::denied;
 use kvraft_access::{Access, AccessError, Action};
 use kvraft_kv::auth::{
@@ -29,7 +29,7 @@ pub struct Auth {
 type Header = Option<pb::ResponseHeader>;
 
 impl Auth {
-    pub async fn route(self, method: &str, call: Call) -> Option<http::Response<Body>> {
+    pub async fn route(self, method: &str, call: Call) -> Option<GrpcResponse> {
         /// Answers with a method of the service.
         macro_rules! answer {
             ($method:ident) => {

@@ -8,9 +8,9 @@
 //! - up to 16 KiB for each small answer;
 //! - for larger answers, 256 MiB in all that are handed out and unread, and as much again that
 //!   waits to be handed out. In each of the two, a single answer may be larger (`admission.rs`);
-//! - for each stream, [`REPLY_QUEUE_CAPACITY`] messages, one that is being handed on, and two more
-//!   plus 128 KiB in the libraries. The service determines the size of these messages. Over all
-//!   streams, only their number limits the sum.
+//! - for each stream, [`REPLY_QUEUE_CAPACITY`] messages, and two more plus 64 KiB in the library.
+//!   The service determines the size of these messages. Over all streams, only their number limits
+//!   the sum.
 //!
 //! If the client takes nothing of an answer for a minute, its connection ends within the next
 //! minute. Streams have no such limit, except `RangeStream`.
@@ -23,25 +23,24 @@ use std::cell::Cell;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::Poll;
 use std::time::Duration;
 
-use futures::Stream;
+use bytes::Buf;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, Request};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::time::error::Elapsed;
 use tonic::body::Body;
-use tonic::codec::CompressionEncoding;
-use tonic::server::{Grpc, StreamingService};
-use tonic::{Code, Response, Status, Streaming};
-use tonic_prost::ProstCodec;
+use tonic::{Code, Status, Streaming};
+use tonic_prost::ProstDecoder;
 
 use super::admission::CallPermit;
 use super::backend::Backend;
 use super::call_metrics::CallTracker;
+use super::response::{self, GrpcResponse, Reply};
 use super::status;
-use super::unary::{self, MAX_MESSAGE_BYTES, Reply};
+use super::unary::{self, MAX_MESSAGE_BYTES};
 use kvraft_access::Meter;
 use kvraft_protocol::etcd::CLUSTER_METADATA;
 use kvraft_replica::transport::write_allowance;
@@ -108,7 +107,7 @@ impl Call {
     }
 
     /// Answers the call with an error, without reading it.
-    pub fn refuse(self, status: Status) -> http::Response<Body> {
+    pub fn refuse(self, status: Status) -> GrpcResponse {
         self.tracker.finish(status.code());
         status.into_http()
     }
@@ -118,7 +117,7 @@ impl Call {
     pub async fn unary<M, A>(
         self,
         answer: impl AsyncFnOnce(M, Duration) -> Result<A, Status> + 'static,
-    ) -> http::Response<Body>
+    ) -> GrpcResponse
     where
         M: prost::Message + Default + 'static,
         A: Reply + 'static,
@@ -137,7 +136,7 @@ impl Call {
     pub async fn unary_without_deadline<M, A>(
         self,
         answer: impl AsyncFnOnce(M, Duration) -> Result<A, Status> + 'static,
-    ) -> http::Response<Body>
+    ) -> GrpcResponse
     where
         M: prost::Message + Default + 'static,
         A: Reply + 'static,
@@ -150,7 +149,7 @@ impl Call {
         self,
         answer: impl AsyncFnOnce(M, Duration) -> Result<A, Status> + 'static,
         size: &Cell<usize>,
-    ) -> http::Response<Body>
+    ) -> GrpcResponse
     where
         M: prost::Message + Default + 'static,
         A: Reply + 'static,
@@ -163,9 +162,9 @@ impl Call {
             size.set(message.encoded_len());
             self.meter.iter().for_each(|meter| meter.count_bytes(size.get()));
             let answer = answer(message, timeout).await?.framed()?;
-            self.meter.iter().for_each(|meter| meter.count_bytes(answer.length()));
-            self.permit.reserve_response(answer.length(), timeout).await?;
-            Ok(unary::send(answer))
+            self.meter.iter().for_each(|meter| meter.count_bytes(answer.remaining()));
+            self.permit.reserve_response(answer.remaining(), timeout).await?;
+            Ok(response::unary(answer))
         };
         let answered = answered.await;
         self.tracker.finish(answered.as_ref().map_or_else(Status::code, |_| Code::Ok));
@@ -176,21 +175,21 @@ impl Call {
     pub async fn stream<M, A>(
         self,
         serve: impl AsyncFnOnce(Streaming<M>, Replies<A>) -> Result<(), Status> + 'static,
-    ) -> http::Response<Body>
+    ) -> GrpcResponse
     where
         M: prost::Message + Default + 'static,
-        A: prost::Message + 'static,
+        A: Reply + Send + 'static,
     {
+        let compression = match unary::compression(self.request.headers()) {
+            Ok(compression) => compression,
+            Err(status) => return self.refuse(status),
+        };
         let wants_leader = self.wants_leader();
         let Call { request, backend, tracker, permit, .. } = self;
-        let (incoming, accepted) = oneshot::channel();
-        let (replies, outgoing) = mpsc::channel(REPLY_QUEUE_CAPACITY);
-        let bridge = StreamBridge { incoming: Some(incoming), outgoing: Some(Outgoing(outgoing)) };
-        let response = grpc::<M, A>().streaming(bridge, request).await;
-        let Ok(incoming) = accepted.await else {
-            tracker.finish(Code::Internal);
-            return response;
-        };
+        let decoder = ProstDecoder::<M>::default();
+        let limit = Some(MAX_MESSAGE_BYTES);
+        let incoming = Streaming::new_request(decoder, request.into_body(), compression, limit);
+        let (replies, mut outgoing) = mpsc::channel(REPLY_QUEUE_CAPACITY);
         tokio::task::spawn_local(async move {
             let served = tokio::select! {
                 served = serve(incoming, replies.clone()) => served,
@@ -203,14 +202,14 @@ impl Call {
             }
             drop(permit);
         });
-        response
+        response::streaming(futures::stream::poll_fn(move |cx| outgoing.poll_recv(cx)))
     }
 
     /// Answers one message with a stream.
     pub async fn server_stream<M, A>(
         self,
         serve: impl AsyncFnOnce(M, Replies<A>) -> Result<(), Status> + 'static,
-    ) -> http::Response<Body>
+    ) -> GrpcResponse
     where
         M: prost::Message + Default + 'static,
         A: prost::Message + 'static,
@@ -234,16 +233,6 @@ async fn within<W: Future>(limit: Duration, mut work: Pin<&mut W>) -> Result<W::
     }
 }
 
-fn grpc<M, A>() -> Grpc<ProstCodec<A, M>>
-where
-    M: prost::Message + Default + 'static,
-    A: prost::Message + 'static,
-{
-    Grpc::new(ProstCodec::default())
-        .apply_max_message_size_config(Some(MAX_MESSAGE_BYTES), Some(usize::MAX))
-        .accept_compressed(CompressionEncoding::Gzip)
-}
-
 /// Completes when there has been no leader for too long.
 async fn leaderless(backend: &dyn Backend) {
     let mut since = None;
@@ -258,38 +247,6 @@ async fn leaderless(backend: &dyn Backend) {
                 }
             }
         }
-    }
-}
-
-/// Both ends of a stream. The library requires a service that can move between threads, and this
-/// one can. It passes the ends on to the actual service, which cannot.
-struct StreamBridge<M, A> {
-    incoming: Option<oneshot::Sender<Streaming<M>>>,
-    outgoing: Option<Outgoing<A>>,
-}
-
-impl<M, A> StreamingService<M> for StreamBridge<M, A> {
-    type Response = A;
-    type ResponseStream = Outgoing<A>;
-    type Future = std::future::Ready<Result<Response<Outgoing<A>>, Status>>;
-
-    fn call(&mut self, request: tonic::Request<Streaming<M>>) -> Self::Future {
-        let parted = (self.incoming.take(), self.outgoing.take());
-        let (Some(incoming), Some(outgoing)) = parted else {
-            return std::future::ready(Err(Status::internal("the call was already answered")));
-        };
-        let _ = incoming.send(request.into_inner());
-        std::future::ready(Ok(Response::new(outgoing)))
-    }
-}
-
-struct Outgoing<A>(mpsc::Receiver<Result<A, Status>>);
-
-impl<A> Stream for Outgoing<A> {
-    type Item = Result<A, Status>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_recv(context)
     }
 }
 

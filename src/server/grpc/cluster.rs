@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tonic::Status;
-use tonic::body::Body;
 
 use super::backend::Backend;
 use super::call::Call;
 use super::header::header;
 use super::kv::{Kv, unexpected_response};
 use super::member;
+use super::response::GrpcResponse;
 use super::status::{self, denied};
 use kvraft_kv::version::CLUSTER_INFO_VERSION;
 use kvraft_protocol::{MemberRequest, MemberResult, Response};
@@ -28,7 +28,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<http::Response<Body>> {
+    pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<GrpcResponse> {
         let it = self;
         Some(match method {
             "MemberList" => call.unary(async move |m, time| it.list(m, time).await).await,

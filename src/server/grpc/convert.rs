@@ -8,6 +8,7 @@
 use bytes::Bytes;
 use tonic::Status;
 
+use super::response::{Framed, ListMessage};
 use super::status;
 use kvraft_kv::limits::MAX_TRANSACTION_OPS;
 use kvraft_kv::{
@@ -192,6 +193,16 @@ pub fn range_response(header: pb::ResponseHeader, answer: Answer) -> pb::RangeRe
         more: answer.more,
         count: signed(answer.count),
     }
+}
+
+/// Encodes a response whose list of keys may be long.
+pub fn framed_range(mut response: pb::RangeResponse) -> Result<Framed, Status> {
+    const KVS_TAG: u32 = 2;
+    let head = pb::RangeResponse { header: response.header.take(), ..Default::default() };
+    let items = std::mem::take(&mut response.kvs);
+    let mut framed = Framed::default();
+    framed.push(ListMessage { head, tag: KVS_TAG, items, tail: response })?;
+    Ok(framed)
 }
 
 /// Converts the responses to a transaction's operations. Each gets the revision of the store after

@@ -5,7 +5,6 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use tonic::Status;
-use tonic::body::Body;
 
 use super::call::{Call, Replies, TIMEOUT, reply};
 use super::convert::{key_value, lease_id};
@@ -14,6 +13,7 @@ use super::key_watcher::{KeyEvent, KeyWatcher};
 use super::kv::Kv;
 use super::lease::LeaseService;
 use super::lock::ensure_lease;
+use super::response::GrpcResponse;
 use super::status::denied;
 use super::waiter_queue::{WaiterQueue, delete_created_at, is_created_at, with_unknown_code};
 use super::watch::KeyRange;
@@ -31,7 +31,7 @@ pub struct Election {
 }
 
 impl Election {
-    pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<http::Response<Body>> {
+    pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<GrpcResponse> {
         let it = self;
         Some(match method {
             "Campaign" => {

@@ -4,16 +4,16 @@
 //! service name is the empty one, which denotes the whole server.
 
 use tonic::Status;
-use tonic::body::Body;
 
 use super::call::{Call, reply};
+use super::response::GrpcResponse;
 use kvraft_schema::pb::grpc::health::v1 as pb;
 use kvraft_schema::pb::grpc::health::v1::health_check_response::ServingStatus;
 
 pub struct Health;
 
 impl Health {
-    pub async fn route(self, method: &str, call: Call) -> Option<http::Response<Body>> {
+    pub async fn route(self, method: &str, call: Call) -> Option<GrpcResponse> {
         Some(match method {
             "Check" => {
                 call.unary(async |request: pb::HealthCheckRequest, _| {

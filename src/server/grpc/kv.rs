@@ -8,15 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tonic::Status;
-use tonic::body::Body;
 
 use super::backend::Backend;
 use super::call::Call;
 use super::convert;
 use super::header::header;
 use super::query_offload::{QueryOffloader, into_result};
+use super::response::{Framed, GrpcResponse, Reply};
 use super::status::{self, denied};
-use super::unary::{Framed, Reply};
 use kvraft_access::{Access, Action};
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::{
@@ -36,7 +35,7 @@ pub struct Kv {
 }
 
 impl Kv {
-    pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<http::Response<Body>> {
+    pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<GrpcResponse> {
         let kv = self;
         Some(match method {
             "Range" => call.unary(async move |message, time| kv.range(message, time).await).await,
@@ -47,7 +46,7 @@ impl Kv {
     }
 
     /// Routes the methods whose futures would enlarge those of the frequent ones.
-    async fn route_rare(self: Rc<Self>, method: &str, call: Call) -> Option<http::Response<Body>> {
+    async fn route_rare(self: Rc<Self>, method: &str, call: Call) -> Option<GrpcResponse> {
         let kv = self;
         Some(match method {
             "RangeStream" => {
@@ -83,7 +82,7 @@ impl Kv {
         let small = self.query_small(&query, consistency, timeout).await?;
         // Encoding a large answer is expensive too, so it happens on the same thread as the query.
         let header = header(&*self.backend, Revision(0));
-        let write = move |answer| convert::range_response(header, answer).framed();
+        let write = move |answer| convert::framed_range(convert::range_response(header, answer));
         match small {
             Some(answer) => write(answer),
             None => Box::pin(self.query_large(query, timeout, write)).await,

@@ -9,13 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
-use tonic::body::Body;
 use tonic::{Code, Status, Streaming};
 
 use super::call::{Call, Replies, TIMEOUT, reply};
 use super::convert::lease_id;
 use super::header::header;
 use super::kv::{Kv, decoded, unexpected_response};
+use super::response::GrpcResponse;
 use super::status::{self, denied};
 use kvraft_access::Action;
 use kvraft_kv::auth::Requirement;
@@ -41,7 +41,7 @@ pub struct LeaseService {
 }
 
 impl LeaseService {
-    pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<http::Response<Body>> {
+    pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<GrpcResponse> {
         let it = self;
         Some(match method {
             "LeaseGrant" => {

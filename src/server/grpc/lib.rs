@@ -47,6 +47,7 @@ mod member;
 pub mod proxy;
 mod query_offload;
 mod reflection;
+mod response;
 mod routes;
 mod server;
 pub mod snapshot;
@@ -60,6 +61,7 @@ mod unary;
 mod unvectored;
 mod waiter_queue;
 pub mod watch;
+mod write_batcher;
 
 pub use backend::SnapshotBytes;
 pub use backend::{Backend, Backends, Identity};

@@ -3,13 +3,13 @@
 use std::rc::Rc;
 
 use tonic::Status;
-use tonic::body::Body;
 
 use super::call::{Call, TIMEOUT};
 use super::convert;
 use super::header::header;
 use super::kv::Kv;
 use super::lease::LeaseService;
+use super::response::GrpcResponse;
 use super::waiter_queue::{WaiterQueue, with_unknown_code};
 use kvraft_schema::pb::{etcdserverpb, v3lockpb as pb};
 
@@ -23,7 +23,7 @@ pub struct Lock {
 }
 
 impl Lock {
-    pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<http::Response<Body>> {
+    pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<GrpcResponse> {
         let it = self;
         Some(match method {
             "Lock" => {

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tonic::Status;
-use tonic::body::Body;
 
 use super::backend::Backend;
 use super::call::Call;
 use super::header::{current_header, header};
 use super::kv::{Kv, unexpected_response};
+use super::response::GrpcResponse;
 use super::snapshot::{self, CLUSTER_VERSION};
 use super::status::{self, denied};
 use kvraft_access::Action;
@@ -44,7 +44,7 @@ pub struct Maintenance {
 }
 
 impl Maintenance {
-    pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<http::Response<Body>> {
+    pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<GrpcResponse> {
         let it = self;
         Some(match method {
             "Status" => call.unary(async move |message, _| it.status(message)).await,

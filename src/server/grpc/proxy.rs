@@ -17,6 +17,7 @@ pub use crate::server::{CONNECTION_WINDOW, LocalExecutor, STREAM_WINDOW, speaks_
 pub use crate::status::{no_leader, timed_out, too_many_requests};
 pub use crate::txn_size::check as check_transaction_size;
 pub use crate::unary::{MAX_MESSAGE_BYTES, PREFIX_BYTES, decompress};
+pub use crate::write_batcher::WriteBatcher;
 
 /// Returns the node's settings of HTTP/2, without pings. Those would close a connection that a
 /// fault is meant to keep silent.

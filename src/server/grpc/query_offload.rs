@@ -10,8 +10,8 @@
 //! little data ([`StateMachine::query_small`](kvraft_kv::StateMachine::query_small)), which
 //! most do. It abandons any other query, which then waits for one of [`MAX_CONCURRENT`] permits.
 //! With a permit, the query gets a copy of the state, at a cost of O(1), and a thread of its own.
-//! That thread counts once, sorts once, and encodes the answer down to the bytes on the wire. The
-//! node's thread only passes them on.
+//! That thread counts once, sorts once, and encodes the answer. It leaves a list of large values to
+//! the node's thread, which copies them [one chunk at a time](super::response).
 //!
 //! The copy is taken after the read was confirmed, so it is recent enough. Later writes and
 //! compactions do not change it, so items and count belong to the same revision.

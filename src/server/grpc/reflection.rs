@@ -11,10 +11,10 @@ use std::sync::OnceLock;
 
 use prost::Message;
 use prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet};
-use tonic::body::Body;
 use tonic::{Code, Streaming};
 
 use super::call::{Call, reply};
+use super::response::GrpcResponse;
 use kvraft_schema::pb::grpc::reflection::v1 as pb;
 use kvraft_schema::pb::grpc::reflection::v1::server_reflection_request::MessageRequest;
 use kvraft_schema::pb::grpc::reflection::v1::server_reflection_response::MessageResponse;
@@ -22,7 +22,7 @@ use kvraft_schema::pb::grpc::reflection::v1::server_reflection_response::Message
 pub struct Reflection;
 
 impl Reflection {
-    pub async fn route(self, method: &str, call: Call) -> Option<http::Response<Body>> {
+    pub async fn route(self, method: &str, call: Call) -> Option<GrpcResponse> {
         if method != "ServerReflectionInfo" {
             return None;
         }

@@ -24,6 +24,7 @@ use super::lock::Lock;
 use super::maintenance::Maintenance;
 use super::query_offload::QueryOffloader;
 use super::reflection::Reflection;
+use super::response::GrpcResponse;
 use super::startup_grace::StartupGrace;
 use super::status::{self, denied};
 use super::watch::WatchService;
@@ -46,7 +47,7 @@ impl Routes {
         request: Request<Body>,
         limit: Duration,
         permit: Arc<CallPermit>,
-    ) -> http::Response<Body> {
+    ) -> GrpcResponse {
         // Cheap: both share the same bytes.
         let uri = request.uri().clone();
         let path = uri.path();
@@ -129,7 +130,7 @@ async fn route_beyond_keys(
     kv: Rc<Kv>,
     (service, method): (&str, &str),
     call: Call,
-) -> Result<Option<http::Response<Body>>, Status> {
+) -> Result<Option<GrpcResponse>, Status> {
     let (backend, access) = (Rc::clone(&kv.backend), kv.access.clone());
     let leases = Rc::new(LeaseService { kv: Rc::clone(&kv) });
     Ok(match service {

@@ -34,7 +34,7 @@ use super::query_offload::QueryOffloader;
 use super::routes::Routes;
 use super::stall_detector::{StallDetector, TrackedBody};
 use super::startup_grace::StartupGrace;
-use super::unvectored::Unvectored;
+use super::write_batcher::WriteBatcher;
 use kvraft_access::{AccessControl, ConnectionAccess};
 use kvraft_net::connection_limit::{Connection, Connections};
 use kvraft_net::tls::{
@@ -304,7 +304,7 @@ impl Server {
         connection: &Rc<Connection>,
     ) {
         let stream = CountedStream { socket: stream, metrics: Rc::clone(&self.call_metrics) };
-        let stream = Unvectored(FrameFilter::new(stream));
+        let stream = WriteBatcher::new(FrameFilter::new(stream));
         let (routes, stall_detector) =
             (self.routes("grpc", remote), Rc::new(StallDetector::default()));
         let service = hyper::service::service_fn(|request: Request<Incoming>| {
@@ -328,11 +328,12 @@ impl Server {
             // The future is large, and the library moves it.
             .boxed_local()
         });
-        let served = http2_builder(&self.limits).serve_connection(TokioIo::new(stream), service);
+        let served =
+            http2_builder(&self.limits).serve_connection(TokioIo::new(stream.clone()), service);
         let mut served = pin!(served);
         tokio::select! {
             biased;
-            ended = &mut served => tracing::trace!(
+            ended = stream.drive(&mut served) => tracing::trace!(
                 target: LOG_TARGET, ?ended,
                 "a gRPC connection ended"
             ),
@@ -344,7 +345,7 @@ impl Server {
             }
             () = connection.evicted() => {
                 served.as_mut().graceful_shutdown();
-                let _ = tokio::time::timeout(GRACEFUL_CLOSE_TIMEOUT, served).await;
+                let _ = tokio::time::timeout(GRACEFUL_CLOSE_TIMEOUT, stream.drive(served)).await;
             }
         }
     }

@@ -20,10 +20,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
-use hyper::body::{Frame, SizeHint};
-use tonic::Status;
-use tonic::body::Body;
+use bytes::Buf;
+use hyper::body::{Body, Frame, SizeHint};
 
 use super::admission::CallPermit;
 use kvraft_net::connection_limit::RequestGuard;
@@ -91,8 +89,8 @@ impl Drop for UnreadResponse {
 }
 
 /// Response body whose bytes hold the resources of their call.
-pub struct TrackedBody {
-    body: Body,
+pub struct TrackedBody<B> {
+    body: B,
     /// `None` for a refusal, which has only a head, and for a call through the gateway, which
     /// tracks its permit itself.
     permit: Option<Arc<CallPermit>>,
@@ -100,17 +98,17 @@ pub struct TrackedBody {
     guard: Rc<RequestGuard>,
 }
 
-impl TrackedBody {
+impl<B: Body> TrackedBody<B> {
     pub fn new(
-        body: Body,
+        body: B,
         permit: Option<Arc<CallPermit>>,
         detector: &Rc<StallDetector>,
         guard: RequestGuard,
-    ) -> TrackedBody {
+    ) -> Self {
         TrackedBody { body, permit, detector: Rc::clone(detector), guard: Rc::new(guard) }
     }
 
-    fn track(&self, bytes: Bytes) -> TrackedChunk {
+    fn track(&self, bytes: B::Data) -> TrackedChunk<B::Data> {
         let is_whole = self.permit.as_ref().is_some_and(|permit| permit.is_unary());
         let waiting = is_whole.then(|| UnreadResponse::begin(&self.detector));
         let (_permit, _guard) = (self.permit.clone(), Rc::clone(&self.guard));
@@ -118,16 +116,16 @@ impl TrackedBody {
     }
 }
 
-impl hyper::body::Body for TrackedBody {
-    type Data = TrackedChunk;
-    type Error = Status;
+impl<B: Body + Unpin> Body for TrackedBody<B> {
+    type Data = TrackedChunk<B::Data>;
+    type Error = B::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<TrackedChunk>, Status>>> {
+    ) -> Poll<Option<Result<Frame<Self::Data>, B::Error>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-        let piece = |frame: Frame<Bytes>| frame.map_data(|bytes| self.track(bytes));
+        let piece = |frame: Frame<B::Data>| frame.map_data(|bytes| self.track(bytes));
         Poll::Ready(frame.map(|frame| frame.map(piece)))
     }
 
@@ -141,14 +139,14 @@ impl hyper::body::Body for TrackedBody {
 }
 
 /// Bytes of an answer that the client has not taken yet.
-pub struct TrackedChunk {
-    bytes: Bytes,
+pub struct TrackedChunk<D> {
+    bytes: D,
     waiting: Option<UnreadResponse>,
     _permit: Option<Arc<CallPermit>>,
     _guard: Rc<RequestGuard>,
 }
 
-impl Buf for TrackedChunk {
+impl<D: Buf> Buf for TrackedChunk<D> {
     fn remaining(&self) -> usize {
         self.bytes.remaining()
     }

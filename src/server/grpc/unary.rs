@@ -1,26 +1,23 @@
-//! Unary calls: decodes the body of the request and creates the body of the response.
+//! Requests of unary calls.
 //!
 //! The library treats every call as a stream: it copies incoming data into a buffer of 8 KiB and
 //! boxes each layer of body and codec. But most calls are one small message in a single frame. This
-//! module decodes such a message in place and allocates its response once.
+//! module decodes such a message in place.
 //!
 //! Requests may be compressed with gzip; responses are not compressed. Invalid messages are
 //! rejected as by the library, with its error texts. Only a message that is too large gets etcd's
 //! text.
 
 use std::any::TypeId;
-use std::convert::Infallible;
 use std::io::Read;
-use std::pin::Pin;
-use std::task::{Context, Poll};
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use flate2::read::GzDecoder;
-use http::{HeaderMap, HeaderValue, header};
+use http::HeaderMap;
 use http_body_util::BodyExt;
-use hyper::body::Frame;
 use tonic::Status;
 use tonic::body::Body;
+use tonic::codec::CompressionEncoding;
 
 use super::{status, txn_size};
 use kvraft_schema::pb::etcdserverpb::TxnRequest;
@@ -31,19 +28,24 @@ pub const MAX_MESSAGE_BYTES: usize = 2 << 20;
 /// Length of the prefix of a message: a compression flag and the message's length.
 pub const PREFIX_BYTES: usize = 5;
 
+/// Returns the compression that the client may use for the requests of a call.
+pub fn compression(headers: &HeaderMap) -> Result<Option<CompressionEncoding>, Status> {
+    match headers.get("grpc-encoding").map(|it| it.as_bytes()) {
+        None | Some(b"identity") => Ok(None),
+        Some(b"gzip") => Ok(Some(CompressionEncoding::Gzip)),
+        Some(name) => Err(Status::unimplemented(format!(
+            "Content is compressed with `{}` which isn't supported",
+            String::from_utf8_lossy(name)
+        ))),
+    }
+}
+
 /// Receives the single message of a call.
 pub async fn receive<M>(headers: &HeaderMap, mut body: Body) -> Result<M, Status>
 where
     M: prost::Message + Default + 'static,
 {
-    let encoding = headers.get("grpc-encoding").filter(|it| *it != "identity");
-    if let Some(encoding) = encoding.filter(|it| *it != "gzip") {
-        let name = String::from_utf8_lossy(encoding.as_bytes());
-        return Err(Status::unimplemented(format!(
-            "Content is compressed with `{name}` which isn't supported"
-        )));
-    }
-    let may_be_compressed = encoding.is_some();
+    let may_be_compressed = compression(headers)?.is_some();
     let mut arrived = ReceiveBuffer::Empty;
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else { continue };
@@ -160,95 +162,19 @@ pub fn decompress(bytes: &[u8]) -> Result<Bytes, Status> {
     }
 }
 
-/// Response to a call.
-pub trait Reply {
-    /// Encodes the response.
-    fn framed(self) -> Result<Framed, Status>;
-}
-
-impl<A: prost::Message> Reply for A {
-    fn framed(self) -> Result<Framed, Status> {
-        framed(&self).map(Framed)
-    }
-}
-
-/// Encoded message with its prefix. Another thread may have encoded it.
-#[derive(Debug)]
-pub struct Framed(Bytes);
-
-impl Reply for Framed {
-    fn framed(self) -> Result<Framed, Status> {
-        Ok(self)
-    }
-}
-
-impl Framed {
-    /// Returns the length in bytes, including the prefix.
-    pub fn length(&self) -> usize {
-        self.0.len()
-    }
-}
-
-/// Creates the response to a successful call.
-pub fn send(Framed(bytes): Framed) -> http::Response<Body> {
-    let whole = UnaryBody { message: Some(bytes), has_ended: false };
-    let mut response = http::Response::new(Body::new(whole));
-    let kind = HeaderValue::from_static("application/grpc");
-    response.headers_mut().insert(header::CONTENT_TYPE, kind);
-    response
-}
-
-fn framed<A: prost::Message>(answer: &A) -> Result<Bytes, Status> {
-    let length = answer.encoded_len();
-    let wire_length = u32::try_from(length)
-        .map_err(|_| Status::resource_exhausted("grpc: message too large to be sent"))?;
-    let mut bytes = BytesMut::with_capacity(PREFIX_BYTES + length);
-    bytes.put_u8(0);
-    bytes.put_u32(wire_length);
-    answer.encode(&mut bytes).map_err(|error| Status::internal(error.to_string()))?;
-    Ok(bytes.freeze())
-}
-
-/// Body with one message and the status OK.
-struct UnaryBody {
-    message: Option<Bytes>,
-    has_ended: bool,
-}
-
-impl hyper::body::Body for UnaryBody {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        if let Some(message) = self.message.take() {
-            return Poll::Ready(Some(Ok(Frame::data(message))));
-        }
-        if std::mem::replace(&mut self.has_ended, true) {
-            return Poll::Ready(None);
-        }
-        let mut trailers = HeaderMap::with_capacity(1);
-        trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
-        Poll::Ready(Some(Ok(Frame::trailers(trailers))))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.has_ended
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::Write;
 
     use flate2::write::GzEncoder;
     use futures::FutureExt;
+    use http::HeaderValue;
     use http_body_util::StreamBody;
+    use hyper::body::Frame;
     use prost::Message;
 
     use super::*;
+    use crate::gateway::framed;
     use kvraft_schema::pb::etcdserverpb::PutRequest;
 
     fn put() -> PutRequest {
@@ -281,7 +207,10 @@ mod tests {
         let (first, rest) = (message.slice(..7), message.slice(7..));
         assert_eq!(received_with(&headers, vec![first, rest]).unwrap(), put());
         // A client that announces compression may still send uncompressed messages.
-        assert_eq!(received_with(&headers, vec![framed(&put()).unwrap()]).unwrap(), put());
+        assert_eq!(
+            received_with(&headers, vec![framed(&put().encode_to_vec()).unwrap()]).unwrap(),
+            put()
+        );
         let bomb = compressed(&vec![0; MAX_MESSAGE_BYTES + 1]);
         let refused = received_with(&headers, vec![bomb]).unwrap_err();
         assert_eq!(refused.code(), tonic::Code::ResourceExhausted, "{refused}");
@@ -295,7 +224,7 @@ mod tests {
 
     #[test]
     fn a_message_may_span_any_number_of_frames() {
-        let whole = framed(&put()).unwrap();
+        let whole = framed(&put().encode_to_vec()).unwrap();
         for size in [1, 3, 5, 6, 500, 2000] {
             let frames = whole.chunks(size).map(Bytes::copy_from_slice).collect();
             assert_eq!(received(frames).unwrap(), put(), "frames of {size} bytes");
@@ -304,7 +233,7 @@ mod tests {
 
     #[test]
     fn malformed_messages_are_refused() {
-        let whole = framed(&put()).unwrap();
+        let whole = framed(&put().encode_to_vec()).unwrap();
         let large = [&[0][..], &(MAX_MESSAGE_BYTES as u32 + 1).to_be_bytes()].concat();
         let twice = [&whole[..], &whole[..]].concat();
         let compressed = [&[1][..], &whole[1..]].concat();
@@ -322,14 +251,5 @@ mod tests {
             assert_eq!(refused.code(), code, "{refused}");
             assert!(refused.message().contains(text), "{refused}");
         }
-    }
-
-    #[test]
-    fn a_response_has_one_message_and_a_status() {
-        let (head, body) = send(put().framed().unwrap()).into_parts();
-        assert_eq!(head.headers["content-type"], "application/grpc");
-        let body = body.collect().now_or_never().unwrap().unwrap();
-        assert_eq!(body.trailers().unwrap()["grpc-status"], "0");
-        assert_eq!(received(vec![body.to_bytes()]).unwrap(), put());
     }
 }

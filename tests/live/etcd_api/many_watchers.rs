@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use crate::support::etcd_client::watch_stream::{WatchStream, key, prefix};
-use crate::support::etcd_client::{Client, addresses, cluster};
+use crate::support::etcd_client::{self, Client, addresses, cluster};
 use crate::support::{Kind, TestCluster, block_on};
 use futures::stream::{self, StreamExt};
 use kvraft::grpc::pb::etcdserverpb as pb;
+use kvraft::observe::ProcessStats;
 
 #[test]
 #[ignore = "slow"]
@@ -33,6 +34,41 @@ fn a_stalled_watcher_receives_all_of_twenty_thousand_puts() {
         assert!(received.into_iter().eq(begun + 1..=last));
         let next = client.set("k/next", "").await;
         assert_eq!(stalled.revisions(1).await, [next]);
+    });
+}
+
+#[test]
+fn watchers_and_listers_that_stop_reading_keep_no_copies_of_values() {
+    const KEYS: usize = 400;
+    let (cluster, addresses) = cluster(1);
+    let pid = cluster.status()["nodes"][0]["pid"].as_u64().unwrap() as u32;
+    let resident_mib = || ProcessStats::of_process(pid).unwrap().resident_bytes >> 20;
+    block_on(async {
+        let client = Client::connect(&addresses[0]).await;
+        let put = async |number| client.set(&format!("k/{number}"), &"v".repeat(10_000)).await;
+        stream::iter(0..KEYS).map(put).buffer_unordered(16).count().await;
+        let watch_history = async |client: &Client| {
+            let watch = client.watch(false).await.unwrap();
+            watch.create(pb::WatchCreateRequest { start_revision: 1, ..prefix("k/") });
+            watch
+        };
+        let before = resident_mib();
+        let stalled = Client::connect(&addresses[0]).await;
+        let list = async |_| {
+            let request = etcd_client::prefix("k/");
+            stalled
+                .stream_one::<_, pb::RangeResponse>("/etcdserverpb.KV/Range", request)
+                .await
+                .unwrap()
+        };
+        let _watches: Vec<_> =
+            stream::iter(0..200).then(|_| watch_history(&stalled)).collect().await;
+        let _lists: Vec<_> = stream::iter(0..30).then(list).collect().await;
+        // Watches read the history in turns, so the others have got as far as they can.
+        watch_history(&client).await.revisions(KEYS).await;
+        // One message of each watch would take 100 MiB, and so would the lists.
+        let growth = resident_mib().saturating_sub(before);
+        assert!(growth < 50, "the node has grown by {growth} MiB");
     });
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use futures::Stream;
+use futures::{Stream, TryStreamExt};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, TE};
 use http::{Method as Verb, Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited, StreamBody};
@@ -51,7 +51,7 @@ impl Gateway {
         }))
     }
 
-    /// Calls a method that has one answer. Returns the message without copying it.
+    /// Calls a method that has one answer. Returns the message.
     pub async fn call(
         &self,
         method: &Method,
@@ -59,7 +59,7 @@ impl Gateway {
         body: Body,
         permit: Arc<CallPermit>,
     ) -> Result<Bytes, Status> {
-        let answer = self.respond(method, headers, body, permit).await?.collect().await?.to_bytes();
+        let answer = join_chunks(self.respond(method, headers, body, permit).await?).await?;
         match answer.len() < PREFIX_BYTES {
             true => Err(internal("the call returned no response")),
             false => Ok(answer.slice(PREFIX_BYTES..)),
@@ -95,9 +95,22 @@ impl Gateway {
         let response = (self.calls)(request, self.limit, permit).await;
         match Status::from_header_map(response.headers()) {
             Some(status) if status.code() != tonic::Code::Ok => Err(status),
-            _ => Ok(response.into_body()),
+            _ => Ok(response.into_body().into_copies()),
         }
     }
+}
+
+/// Returns the one message of a response, with its prefix. Other tasks run between its chunks.
+async fn join_chunks(body: Body) -> Result<Bytes, Status> {
+    let mut chunks = body.into_data_stream();
+    let mut message = BytesMut::from(chunks.try_next().await?.unwrap_or_default());
+    let length = message.get(1..PREFIX_BYTES).map_or(0, |mut it| it.get_u32() as usize);
+    message.reserve((PREFIX_BYTES + length).saturating_sub(message.len()));
+    while let Some(chunk) = chunks.try_next().await? {
+        message.extend_from_slice(&chunk);
+        tokio::task::yield_now().await;
+    }
+    Ok(message.freeze())
 }
 
 /// Reads a request's body, which is a single message.

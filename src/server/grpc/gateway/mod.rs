@@ -42,6 +42,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::admission::{AdmissionControl, CallPermit};
+use super::response::GrpcResponse;
 use health_checks::HealthCheck;
 
 pub use call::{framed, internal};
@@ -67,7 +68,7 @@ const CORS_HEADERS: [(&str, &str); 3] = [
 
 /// Function that answers gRPC calls. Their message must arrive within the given time.
 pub type GrpcHandler =
-    Rc<dyn Fn(Request<Body>, Duration, Arc<CallPermit>) -> LocalBoxFuture<'static, HttpResponse>>;
+    Rc<dyn Fn(Request<Body>, Duration, Arc<CallPermit>) -> LocalBoxFuture<'static, GrpcResponse>>;
 
 /// HTTP response with any body.
 pub type HttpResponse = Response<Body>;

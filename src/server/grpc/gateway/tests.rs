@@ -25,7 +25,7 @@ const BUDGET: u32 = 16 << 20;
 /// Creates a gateway to a single service, which answers all calls.
 fn gateway<F>(limit: Duration, answer: impl Fn(Call) -> F + 'static) -> Gateway
 where
-    F: Future<Output = HttpResponse> + 'static,
+    F: Future<Output = GrpcResponse> + 'static,
 {
     Gateway {
         calls: Rc::new(move |request, limit, permit| {

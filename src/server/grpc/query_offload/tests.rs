@@ -17,7 +17,7 @@ use tonic::Code;
 use super::*;
 use crate::backend::{Identity, SnapshotBytes};
 use crate::kv::Kv;
-use crate::unary;
+use crate::response;
 use crate::watch::Hub;
 use kvraft_config::quota::Quota;
 use kvraft_kv::limits::SMALL_QUERY_VISITS;
@@ -151,7 +151,7 @@ impl Fixture {
 }
 
 async fn range(kv: &Kv, request: pb::RangeRequest) -> Result<pb::RangeResponse, Status> {
-    let answer = unary::send(kv.range(request, TIMEOUT).await?);
+    let answer = response::unary(kv.range(request, TIMEOUT).await?);
     let bytes = answer.into_body().collect().await?.to_bytes();
     Ok(pb::RangeResponse::decode(&bytes[5..]).unwrap())
 }
@@ -341,7 +341,7 @@ fn long_values_make_a_large_range() {
             fixture.copied(spawn_local(async move { kv.range(everything(), TIMEOUT).await })).await;
         assert!(!asked.is_finished());
         drop(blocker);
-        let answer = unary::send(asked.await.unwrap().unwrap());
+        let answer = response::unary(asked.await.unwrap().unwrap());
         let bytes = answer.into_body().collect().await.unwrap().to_bytes();
         let answer = pb::RangeResponse::decode(&bytes[5..]).unwrap();
         assert_eq!((answer.kvs.len(), answer.more, answer.count), (5, false, 5));

@@ -140,6 +140,10 @@ impl Feed {
         ready.filter(|_| self.prefer_catch_up || self.queue.is_empty()).cloned()
     }
 
+    pub fn reads_history_next(&self) -> bool {
+        self.reader().is_some()
+    }
+
     /// Waits until [`Feed::next`] may be called. Reading the history requires a permit, which the
     /// caller keeps until other tasks have run.
     pub async fn read_permit(&self) -> Option<OwnedSemaphorePermit> {

@@ -1,9 +1,9 @@
 //! Hub, which delivers the changes of the state machine to all watches of a node.
 //!
 //! It works in small steps, each in its own turn of the event loop. However many watches there are,
-//! they block the event loop for no longer than one step: [`STEP_BUDGET`] changes examined, or
-//! batches delivered. (Finding the groups of one change is part of one step, however many distinct
-//! ranges contain its key.)
+//! they block the event loop for no longer than one step: 256 changes examined, as many streams
+//! woken, or 2,048 batches for streams that are awake. (Finding the groups of one change is part of
+//! one step, however many distinct ranges contain its key.)
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -19,8 +19,12 @@ use super::watcher::{Changes, FeedQueue, Position, SyncState, Watcher, bytes_of}
 use kvraft_kv::{Change, StateMachine};
 use kvraft_types::Revision;
 
-/// Maximum number of changes examined, and of batches delivered, in one step.
-const STEP_BUDGET: usize = 256;
+/// Maximum work of one step, in batches delivered.
+const STEP_BUDGET: usize = 2_048;
+
+/// Work of examining a change, and of waking a stream. Further batches leave with the same write.
+const CHANGE_COST: usize = 8;
+const WAKE_COST: usize = 8;
 
 /// Source of the changes.
 pub trait Source {
@@ -236,10 +240,9 @@ impl Hub {
             if *budget == 0 {
                 return ScanResult::OutOfBudget;
             }
-            *budget -= 1;
             state.at = (at.0, at.1 + 1);
             state.done = Revision(at.0.0.saturating_sub(1)).max(state.done);
-            *budget = budget.saturating_sub(state.gather(change));
+            *budget = budget.saturating_sub((1 + state.gather(change)) * CHANGE_COST);
         }
         // A revision is applied as a whole, so the last one is complete.
         if state.gathered.is_empty() {
@@ -270,9 +273,9 @@ impl Hub {
             if *budget == 0 {
                 return;
             }
-            let members = group.members(*last_watch, *budget);
-            *budget -= members.len();
+            let members = group.members(*last_watch, budget.div_ceil(WAKE_COST));
             for (_, watch) in &members {
+                *budget = budget.saturating_sub(if watch.queue.is_empty() { WAKE_COST } else { 1 });
                 // A watch that was added meanwhile has received this revision or does not want it.
                 if watch.next.get() > (*revision, 0) {
                     continue;

@@ -5,9 +5,11 @@ use std::rc::Rc;
 use prost::Message;
 
 use super::hub::Hub;
+use super::watcher::Changes;
 use crate::backend::Backend;
 use crate::convert::key_value;
 use crate::header::header;
+use crate::response::ListMessage;
 use kvraft_kv::{Change, StateMachine};
 use kvraft_protocol::etcd::signed;
 use kvraft_schema::pb::{etcdserverpb as pb, mvccpb};
@@ -46,13 +48,15 @@ pub fn refused(backend: &dyn Backend, why: &str) -> pb::WatchResponse {
 }
 
 /// Converts changes to events, including the replaced values if the client wants them.
-pub fn events(hub: &Hub, changes: &[Rc<Change>], prev_kv: bool) -> Vec<mvccpb::Event> {
-    let look =
-        |machine: &StateMachine| changes.iter().map(|it| event(machine, it, prev_kv)).collect();
-    hub.peek(look).unwrap_or_default()
+pub fn events(hub: &Hub, changes: Changes, prev_kv: bool) -> Vec<mvccpb::Event> {
+    // Without the list, the changes of a watch that catches up have no other owner.
+    let handles = changes.to_vec();
+    drop(changes);
+    let owned = handles.into_iter().map(Rc::unwrap_or_clone);
+    hub.peek(|machine| owned.map(|it| event(machine, it, prev_kv)).collect()).unwrap_or_default()
 }
 
-fn event(machine: &StateMachine, change: &Change, prev_kv: bool) -> mvccpb::Event {
+fn event(machine: &StateMachine, change: Change, prev_kv: bool) -> mvccpb::Event {
     use mvccpb::event::EventType;
     // A version that was replaced exactly at the compacted revision is unreadable, even if it was
     // not deleted yet.
@@ -60,16 +64,22 @@ fn event(machine: &StateMachine, change: &Change, prev_kv: bool) -> mvccpb::Even
     // As in etcd, a put that creates its key replaces nothing, even if its transaction has deleted
     // that key before.
     let creates = !change.is_delete && change.item.create_revision == change.item.mod_revision;
-    let previous = (prev_kv && is_kept && !creates).then(|| machine.previous(change)).flatten();
+    let previous = (prev_kv && is_kept && !creates).then(|| machine.previous(&change)).flatten();
     let (kind, kv) = match change.is_delete {
-        false => (EventType::Put, key_value(change.item.clone())),
+        false => (EventType::Put, key_value(change.item)),
         true => {
             let mod_revision = signed(change.item.mod_revision.0);
-            let key = change.item.key.clone();
+            let key = change.item.key;
             (EventType::Delete, mvccpb::KeyValue { key, mod_revision, ..Default::default() })
         }
     };
     mvccpb::Event { r#type: kind as i32, kv: Some(kv), prev_kv: previous.map(key_value) }
+}
+
+/// Separates the events of a message, so that they can be encoded in chunks.
+pub fn as_list(mut head: pb::WatchResponse) -> ListMessage<pb::WatchResponse, mvccpb::Event, ()> {
+    const EVENTS_TAG: u32 = 11;
+    ListMessage { items: std::mem::take(&mut head.events), head, tag: EVENTS_TAG, tail: () }
 }
 
 /// Splits a message that is too large. Each piece has as many events as stay below the limit, and

@@ -44,10 +44,10 @@
 //!   some tens of bytes, for one watch and one revision. The queue holds 2 MiB of changes, or a
 //!   single revision that has more. A value counts once for all watches of a stream, and is shared
 //!   with the state machine until it is compacted there.
-//! - In addition, a stream holds the four messages of `Replies` and the answers to 16 requests. A
-//!   message has half a mebibyte of keys and values, plus one revision, plus the replaced values if
-//!   the client wants them. If it is sent in fragments, the stream holds the fragments of one such
-//!   message.
+//! - In addition, a stream holds three messages, 160 KiB of smaller ones, and the answers to 16
+//!   requests. A message has half a mebibyte of keys and values, plus one revision, plus the
+//!   replaced values if the client wants them. It shares large values with the state machine. If it
+//!   is sent in fragments, the stream holds the fragments of one such message.
 //!
 //! # Caveats
 //!

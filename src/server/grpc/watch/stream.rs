@@ -7,11 +7,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
-use prost::Message;
+use bytes::Buf;
+use futures::stream::{LocalBoxStream, SelectAll, StreamExt, repeat, select_all};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::Permit;
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
-use tonic::body::Body;
 use tonic::{Code, Status, Streaming};
 
 use super::feed::{Feed, FeedOutput};
@@ -21,6 +20,7 @@ use super::range::{EventFilter, KeyRange};
 use super::watcher::Changes;
 use crate::backend::Backend;
 use crate::call::{Call, ClientGone, Replies, TIMEOUT};
+use crate::response::{Framed, GrpcResponse};
 use crate::status::{self, denied};
 use kvraft_access::{Access, AccessError, Action, WatchPermit};
 use kvraft_kv::auth::Requirement;
@@ -38,14 +38,11 @@ const MAX_PENDING_RESPONSES: usize = 16;
 pub async fn serve(
     backend: Rc<dyn Backend>,
     access: Access,
-    mut incoming: Streaming<pb::WatchRequest>,
-    replies: Replies<pb::WatchResponse>,
+    incoming: Streaming<pb::WatchRequest>,
+    replies: Replies<Framed>,
 ) -> Result<(), Status> {
-    let period = backend.progress_interval().mul_f64(rand::random_range(1.0..1.1));
-    let mut ticks = interval_at(Instant::now() + period, period);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut inputs = inputs(incoming, &*backend);
     let mut stream = WatchStream::new(backend, access);
-    let mut is_open = true;
     let began_without_login = !stream.access.connection.is_enabled();
     loop {
         let has_more = stream.has_more();
@@ -58,46 +55,73 @@ pub async fn serve(
                 if began_without_login && stream.access.is_denied(Requirement::Login) {
                     return Err(Status::unavailable("authentication was enabled: log in"));
                 }
-                let message = stream.next();
-                let should_yield = message.is_none() || read_permit.is_some();
-                if let Some(message) = message {
-                    stream.access.count_bytes(|| message.encoded_len());
-                    permit.send(Ok(message));
+                let messages = stream.next_messages()?;
+                let should_yield = !messages.has_remaining() || read_permit.is_some();
+                if messages.has_remaining() {
+                    stream.access.count_bytes(|| messages.remaining());
+                    permit.send(Ok(messages));
                 }
                 if should_yield {
                     tokio::task::yield_now().await;
                 }
             }
-            request = incoming.message(), if is_open && stream.has_room() => {
-                match request.map_err(with_etcd_message)? {
-                    Some(request) => {
-                        stream.prepare(&request).await;
-                        stream.handle_request(request)?;
-                    }
-                    None => is_open = false,
+            Some(input) = inputs.next(), if stream.has_room() => match input {
+                Input::Request(request) => {
+                    let request = request.map_err(with_etcd_message)?;
+                    stream.prepare(&request).await;
+                    stream.handle_request(request)?;
                 }
-            }
+                Input::Tick => stream.tick(),
+                // The next message begins with the check.
+                Input::RightsChanged => {}
+            },
             () = stream.feed.notified(), if !has_more => {}
-            () = stream.hub.rights_changed(), if !has_more => {}
             () = stream.hub.idle(), if !has_more && waits_for_hub => {}
-            _ = ticks.tick() => stream.tick(),
         }
     }
 }
 
+/// Input of a stream, other than the changes that it watches.
+enum Input {
+    Request(Result<pb::WatchRequest, Status>),
+    /// Progress notifications are due.
+    Tick,
+    RightsChanged,
+}
+
+/// Merges the sources of inputs. Each is then polled only after its own wake-up, and not with every
+/// change.
+fn inputs(
+    requests: Streaming<pb::WatchRequest>,
+    backend: &dyn Backend,
+) -> SelectAll<LocalBoxStream<'static, Input>> {
+    let period = backend.progress_interval().mul_f64(rand::random_range(1.0..1.1));
+    let ticks = repeat(period).then(tokio::time::sleep);
+    let rights = repeat(Rc::clone(backend.hub())).then(async |hub| hub.rights_changed().await);
+    select_all([
+        requests.map(Input::Request).boxed_local(),
+        ticks.map(|()| Input::Tick).boxed_local(),
+        rights.map(|()| Input::RightsChanged).boxed_local(),
+    ])
+}
+
 /// Waits for room for a message, and for the permit to create it.
 async fn ready<'a>(
-    replies: &'a Replies<pb::WatchResponse>,
+    replies: &'a Replies<Framed>,
     stream: &WatchStream,
 ) -> (Result<SendPermit<'a>, ClientGone>, Option<OwnedSemaphorePermit>) {
-    let Ok(room) = replies.reserve().await else { return (Err(ClientGone), None) };
+    // Messages may be large, so the stream waits until the whole queue is free.
+    let places = replies.reserve_many(replies.max_capacity()).await;
+    let Some(room) = places.ok().and_then(|mut places| places.next()) else {
+        return (Err(ClientGone), None);
+    };
     if let Some(meter) = &stream.access.meter {
         meter.wait_for_bytes().await;
     }
     (Ok(room), stream.read_permit().await)
 }
 
-type SendPermit<'a> = Permit<'a, Result<pb::WatchResponse, Status>>;
+type SendPermit<'a> = Permit<'a, Result<Framed, Status>>;
 
 /// Gives the error of a cancelled stream etcd's text, in case the client still reads it.
 fn with_etcd_message(status: Status) -> Status {
@@ -320,6 +344,18 @@ impl WatchStream {
         if is_feeds_turn { self.feed.read_permit().await } else { None }
     }
 
+    /// Returns the messages that are ready, as far as they fit. Only the first reads the history.
+    fn next_messages(&mut self) -> Result<Framed, Status> {
+        let mut messages = Framed::default();
+        while let Some(next) = self.next() {
+            messages.push(message::as_list(next))?;
+            if !messages.has_room() || self.feed.reads_history_next() {
+                break;
+            }
+        }
+        Ok(messages)
+    }
+
     /// Returns the next message, or `None` if it is not ready.
     pub fn next(&mut self) -> Option<pb::WatchResponse> {
         self.cancel_forbidden_watches();
@@ -334,7 +370,7 @@ impl WatchStream {
             return Some(message::at_revision(&*self.backend, NO_ID, revision));
         }
         match self.feed.next() {
-            FeedOutput::Events { watch, changes } => self.events(watch, &changes),
+            FeedOutput::Events { watch, changes } => self.events(watch, changes),
             FeedOutput::Compacted { watch, at } => {
                 let Watch { id, .. } = self.watches.remove(&watch)?;
                 self.numbers.remove(&id);
@@ -345,7 +381,7 @@ impl WatchStream {
         }
     }
 
-    fn events(&mut self, number: u64, changes: &Changes) -> Option<pb::WatchResponse> {
+    fn events(&mut self, number: u64, changes: Changes) -> Option<pb::WatchResponse> {
         let watch = self.watches.get_mut(&number)?;
         watch.is_silent = watch.is_silent.map(|_| false);
         let events = message::events(&self.hub, changes, watch.prev_kv);
@@ -393,7 +429,7 @@ pub struct WatchService {
 }
 
 impl WatchService {
-    pub async fn route(self, method: &str, call: Call) -> Option<http::Response<Body>> {
+    pub async fn route(self, method: &str, call: Call) -> Option<GrpcResponse> {
         Some(match method {
             "Watch" => {
                 call.stream(async move |incoming, replies| {
