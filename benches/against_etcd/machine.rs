@@ -1,8 +1,10 @@
 //! Description of the machine, and the resources that a round used.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use kvraft::observe::ProcessStats;
@@ -100,5 +102,41 @@ impl Reading {
             steal: later.steal.saturating_sub(self.steal) as f64 / total as f64,
             others: (busy - ours).max(0.0) / total as f64,
         }
+    }
+}
+
+/// CPU time of each thread, for each of some processes.
+pub struct ThreadTimes(Vec<BTreeMap<PathBuf, Duration>>);
+
+impl ThreadTimes {
+    pub fn now(pids: &[u32]) -> Result<ThreadTimes> {
+        // A thread may end at any moment.
+        let read = |thread: PathBuf| {
+            let text = fs::read_to_string(thread.join("schedstat")).ok()?;
+            Some((thread, Duration::from_nanos(text.split(' ').next()?.parse().ok()?)))
+        };
+        let mut processes = Vec::new();
+        for pid in pids {
+            let threads = fs::read_dir(format!("/proc/{pid}/task"))?;
+            processes.push(threads.flatten().filter_map(|it| read(it.path())).collect());
+        }
+        Ok(ThreadTimes(processes))
+    }
+
+    pub fn since(mut self, earlier: &ThreadTimes) -> ThreadTimes {
+        for (threads, earlier) in self.0.iter_mut().zip(&earlier.0) {
+            for (thread, time) in threads {
+                *time = time.saturating_sub(earlier.get(thread).copied().unwrap_or_default());
+            }
+        }
+        self
+    }
+
+    pub fn busiest_process(&self) -> Duration {
+        self.0.iter().map(|threads| threads.values().sum()).max().unwrap_or_default()
+    }
+
+    pub fn busiest_thread(&self) -> Duration {
+        self.0.iter().flat_map(BTreeMap::values).copied().max().unwrap_or_default()
     }
 }

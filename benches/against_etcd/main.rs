@@ -30,7 +30,9 @@ mod many_keys;
 mod network;
 mod noop_server;
 mod over_grpc;
+mod peer_bytes;
 mod plot;
+mod prepared;
 mod relay;
 mod report;
 mod retention_memory;
@@ -41,6 +43,7 @@ mod third_party;
 mod throughput;
 mod users;
 mod watchers;
+mod workloads;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -134,6 +137,13 @@ pub struct Options {
     /// Measure only the cost of the relay for named clients.
     #[arg(long)]
     relay: bool,
+    /// Workloads of the part `third-party`.
+    #[arg(long, value_delimiter = ',', value_enum)]
+    #[arg(default_values_t = workloads::Workload::value_variants().to_vec())]
+    workloads: Vec<workloads::Workload>,
+    /// Factor for the sizes of the workloads `watches`, `list`, `page` and `connections`.
+    #[arg(long, default_value_t = 1.0)]
+    scale: f64,
     /// Cases of the part `sick-nodes`.
     #[arg(long, value_delimiter = ',', value_enum)]
     #[arg(default_values_t = Sickness::value_variants().to_vec())]
@@ -194,8 +204,10 @@ impl Options {
 enum Part {
     /// Our own clients: --ops with --clients, --starts, --failovers and memory.
     Basic,
-    /// Puts with 1 and 64 clients and gets with 64, through the crate etcd-client.
+    /// Each of --workloads, through the crate etcd-client.
     ThirdParty,
+    /// Bytes between the members, for a put and for an idle second.
+    PeerBytes,
     /// Fail-over of both stores in each of --cases.
     Faults,
     /// Puts through a healthy follower of both stores, with each of --sicknesses.
@@ -283,10 +295,10 @@ async fn interrupted() -> Result<()> {
 
 async fn run_all(options: &Options) -> Result<()> {
     if let Some(value_bytes) = options.serve_nothing {
-        return noop_server::serve(value_bytes).await;
+        return noop_server::serve(options.keys, value_bytes).await;
     }
     ensure!(options.rounds > 0 && options.seconds > 0.0, "--rounds and --seconds must be positive");
-    ensure!(options.keys > 0, "--keys must be positive");
+    ensure!(options.keys > 0 && options.scale > 0.0, "--keys and --scale must be positive");
     ensure!(!options.clients.contains(&0), "--clients must be positive");
     ensure!(!options.members.contains(&0), "--members must be positive");
     ensure!(
@@ -352,6 +364,7 @@ async fn run_part(
             Protocol::Grpc => run_basic::<OverGrpc>(options, directory, report).await,
         },
         Part::ThirdParty => third_party::run(options, directory.path(), report).await,
+        Part::PeerBytes => peer_bytes::run(options, directory.path(), report).await,
         Part::Faults => faults.compare_engines(report).await,
         Part::SickNodes => sick_nodes::run(options, directory.path(), report).await,
         Part::Compaction => compaction::run(options, directory.path(), report).await,

@@ -1,43 +1,32 @@
-//! Puts and gets through the crate etcd-client, against an etcd with its default flags.
+//! [Workloads](crate::workloads) through the crate etcd-client, against an etcd with its default
+//! flags. Each workload has new clusters.
 //!
-//! The program in `benches/etcdload` makes the load of each round. A ratio is the median of the
-//! ratios of neighbouring rounds, which the machine's changing speed affects least.
+//! A ratio is the median of the ratios of neighbouring rounds, which the machine's changing speed
+//! affects least.
 
+use std::convert::Infallible;
 use std::path::Path;
-use std::process::Stdio;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use serde::{Deserialize, Serialize};
+use anyhow::{Context, Error, Result};
+use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::Options;
 use crate::etcd::Etcd;
-use crate::machine::Machine;
+use crate::grpc::Connection;
+use crate::machine::{Machine, ThreadTimes};
+use crate::noop_server::NoopCluster;
 use crate::over_grpc::OverGrpc;
 use crate::report::{Report, median};
 use crate::system::System;
-use crate::{Op, Options, throughput};
+use crate::workloads::{Load, Workload};
 
-/// An operation and a number of clients.
-#[derive(Clone, Copy)]
-struct Case {
-    op: Op,
-    clients: usize,
-}
+/// Pause between the reads of the client that runs beside a load.
+const READ_INTERVAL: Duration = Duration::from_millis(20);
 
-const CASES: [Case; 3] = [
-    Case { op: Op::Put, clients: 1 },
-    Case { op: Op::Put, clients: 64 },
-    Case { op: Op::Get, clients: 64 },
-];
-
-/// Output of `etcdload`.
-#[derive(Deserialize)]
-struct LoadResult {
-    operations: u64,
-    errors: u64,
-    p50_us: f64,
-    p99_us: f64,
-}
+const HEADINGS: [&str; 9] =
+    ["ops/s", "p50 ms", "p99 ms", "CPU µs", "node µs", "thread µs", "other ms", "MiB", "elections"];
 
 /// Figures of a round, or medians or ratios of them.
 #[derive(Clone, Copy, Serialize)]
@@ -46,148 +35,183 @@ struct Figures {
     p50_ms: f64,
     p99_ms: f64,
     cpu_us_per_operation: f64,
+    busiest_node_us: f64,
+    busiest_thread_us: f64,
+    slowest_other_read_ms: f64,
+    resident_mib: f64,
 }
 
 impl Figures {
-    fn divided_by(&self, other: &Figures) -> Figures {
+    /// Creates figures with one computation for each field.
+    fn compute(value: impl Fn(fn(&Figures) -> f64) -> f64) -> Figures {
         Figures {
-            operations_per_second: self.operations_per_second / other.operations_per_second,
-            p50_ms: self.p50_ms / other.p50_ms,
-            p99_ms: self.p99_ms / other.p99_ms,
-            cpu_us_per_operation: self.cpu_us_per_operation / other.cpu_us_per_operation,
+            operations_per_second: value(|it| it.operations_per_second),
+            p50_ms: value(|it| it.p50_ms),
+            p99_ms: value(|it| it.p99_ms),
+            cpu_us_per_operation: value(|it| it.cpu_us_per_operation),
+            busiest_node_us: value(|it| it.busiest_node_us),
+            busiest_thread_us: value(|it| it.busiest_thread_us),
+            slowest_other_read_ms: value(|it| it.slowest_other_read_ms),
+            resident_mib: value(|it| it.resident_mib),
         }
     }
 
-    fn median_of(all: &[Figures]) -> Figures {
-        Figures {
-            operations_per_second: median(all.iter().map(|it| it.operations_per_second)),
-            p50_ms: median(all.iter().map(|it| it.p50_ms)),
-            p99_ms: median(all.iter().map(|it| it.p99_ms)),
-            cpu_us_per_operation: median(all.iter().map(|it| it.cpu_us_per_operation)),
-        }
+    fn row(&self, name: &str) -> String {
+        let cells = [
+            self.operations_per_second,
+            self.p50_ms,
+            self.p99_ms,
+            self.cpu_us_per_operation,
+            self.busiest_node_us,
+            self.busiest_thread_us,
+            self.slowest_other_read_ms,
+            self.resident_mib,
+        ];
+        let decimals = |value: f64| if value < 100.0 { 2 } else { 0 };
+        format!("  {name:<7}{}", cells.map(|it| format!("{it:>10.*}", decimals(it))).concat())
     }
 }
 
-/// The rounds of one case on one cluster.
+/// The processes of a cluster.
+pub struct Members {
+    /// A single client uses the first, the leader's, so it takes the same path in both stores.
+    pub addresses: Vec<String>,
+    pub pids: Vec<u32>,
+}
+
+impl Members {
+    pub async fn of_both(ours: &OverGrpc, etcd: &Etcd) -> Result<[Members; 2]> {
+        let mut of_ours = Members { addresses: ours.addresses().await?, pids: ours.pids().await? };
+        of_ours.addresses.rotate_left(ours.leader().await?);
+        let mut of_etcd = Members { addresses: etcd.addresses(), pids: etcd.pids().await? };
+        of_etcd.addresses.rotate_left(etcd.leader().await?);
+        Ok([of_ours, of_etcd])
+    }
+}
+
+/// The rounds of one workload on one cluster.
 #[derive(Default)]
 struct Rounds {
     figures: Vec<Figures>,
     errors: u64,
+    elections: u64,
 }
 
 impl Rounds {
-    /// Runs one more round on the members with these `addresses` and `pids`.
-    async fn measure(
-        &mut self,
-        options: &Options,
-        case: Case,
-        addresses: &[String],
-        pids: &[u32],
-    ) -> Result<()> {
+    async fn measure(&mut self, load: Load, Members { addresses, pids }: &Members) -> Result<()> {
+        let other = Connection::open(&addresses[0]).await?;
+        let term = async || other.status().await.map(|it| it.raft_term).map_err(Error::msg);
+        let first_term = term().await?;
         let before = Machine::now(pids)?;
-        let result = run_load(options, case, addresses).await?;
+        let threads = ThreadTimes::now(pids)?;
+        let mut slowest_read = Duration::ZERO;
+        let result = tokio::select! {
+            result = load.run(addresses) => result?,
+            never = keep_reading(&other, &mut slowest_read) => match never {},
+        };
         let usage = before.until(&Machine::now(pids)?);
-        ensure!(result.operations > 0, "no operation succeeded, and {} failed", result.errors);
-        let operations = result.operations as f64;
+        let threads = ThreadTimes::now(pids)?.since(&threads);
+        let per_operation = |seconds: f64| seconds * 1e6 / result.operations as f64;
         self.errors += result.errors;
+        self.elections += term().await? - first_term;
         self.figures.push(Figures {
-            operations_per_second: operations / options.seconds,
+            operations_per_second: result.operations as f64 / result.seconds,
             p50_ms: result.p50_us / 1e3,
             p99_ms: result.p99_us / 1e3,
-            cpu_us_per_operation: usage.cpu_seconds * 1e6 / operations,
+            cpu_us_per_operation: per_operation(usage.cpu_seconds),
+            busiest_node_us: per_operation(threads.busiest_process().as_secs_f64()),
+            busiest_thread_us: per_operation(threads.busiest_thread().as_secs_f64()),
+            slowest_other_read_ms: slowest_read.as_secs_f64() * 1e3,
+            resident_mib: (usage.resident_bytes >> 20) as f64,
         });
         Ok(())
     }
 
     /// Prints the medians, and returns everything as JSON.
     fn report(&self, name: &str) -> Value {
-        let middle = Figures::median_of(&self.figures);
-        println!(
-            "  {name:<7}{:>9.0}{:>9.3}{:>9.3}{:>11.0}{:>8}",
-            middle.operations_per_second,
-            middle.p50_ms,
-            middle.p99_ms,
-            middle.cpu_us_per_operation,
-            self.errors
-        );
-        json!({ "median": middle, "rounds": self.figures, "errors": self.errors })
+        let Rounds { figures, errors, elections } = self;
+        let middle = Figures::compute(|field| median(figures.iter().map(field)));
+        println!("{}{elections:>10}", middle.row(name));
+        if *errors > 0 {
+            println!("  {errors} operations of {name} failed");
+        }
+        json!({ "median": middle, "rounds": figures, "errors": errors, "elections": elections })
+    }
+
+    /// Prints the ratios to `etcd`, and returns the main ones as JSON.
+    fn report_ratios(&self, etcd: &Rounds) -> Value {
+        let pairs = || self.figures.iter().zip(&etcd.figures);
+        let ratio = Figures::compute(|of| median(pairs().map(|(own, etcd)| of(own) / of(etcd))));
+        println!("{}", ratio.row("/ etcd"));
+        json!({
+            "operations_per_second": ratio.operations_per_second,
+            "p50": ratio.p50_ms, "p99": ratio.p99_ms, "cpu": ratio.cpu_us_per_operation,
+        })
+    }
+}
+
+/// Reads one key again and again. A read that fails lasts until another has succeeded.
+async fn keep_reading(connection: &Connection, slowest: &mut Duration) -> Infallible {
+    let mut began = Instant::now();
+    loop {
+        let result = connection.get_one("other".into(), false).await;
+        *slowest = began.elapsed().max(*slowest);
+        tokio::time::sleep(READ_INTERVAL).await;
+        if result.is_ok() {
+            began = Instant::now();
+        }
     }
 }
 
 pub async fn run(options: &Options, directory: &Path, report: &mut Report) -> Result<()> {
-    let members = options.fewest_members();
-    let ours = OverGrpc::start(members, directory).await?;
-    let etcd = Etcd::start_with_default_flags(members, directory).await?;
-    throughput::fill(&ours, &options.workload()).await?;
-    throughput::fill(&etcd, &options.workload()).await?;
+    println!(
+        "\nWorkloads through the crate etcd-client, against etcd's default flags. CPU times are \
+         per\noperation: of all nodes, of the busiest node, and of the busiest thread. \"other\" \
+         is the\nslowest read of another client. \"floor\" is one server that sends prepared bytes."
+    );
     let mut results = Vec::new();
-    for case in CASES {
-        let mut our_rounds = Rounds::default();
-        let mut etcd_rounds = Rounds::default();
-        for _ in 0..options.rounds {
-            let addresses = leader_first(ours.addresses().await?, ours.leader().await?);
-            let pids = ours.pids().await?;
-            our_rounds.measure(options, case, &addresses, &pids).await.context("kvraft")?;
-            let addresses = leader_first(etcd.addresses(), etcd.leader().await?);
-            let pids = etcd.pids().await?;
-            etcd_rounds.measure(options, case, &addresses, &pids).await.context("etcd")?;
-        }
-        results.push(compare(members, case, &our_rounds, &etcd_rounds));
+    for &workload in &options.workloads {
+        let result = compare(workload, options, directory).await;
+        results.push(result.with_context(|| format!("the workload {}", workload.name()))?);
     }
     report.third_party = results.into();
+    Ok(())
+}
+
+/// Measures one workload. Prints its table, and returns it as JSON.
+async fn compare(workload: Workload, options: &Options, directory: &Path) -> Result<Value> {
+    let members = options.fewest_members();
+    let load = workload.load(options);
+    println!("\n{}: {members} members, {} client(s)", workload.name(), load.clients);
+    let ours = OverGrpc::start(members, directory).await?;
+    let etcd = Etcd::start_with_default_flags(members, directory).await?;
+    let noop = NoopCluster::start(1, load.keys, load.value_bytes).await?;
+    load.fill(&ours, options).await?;
+    load.fill(&etcd, options).await?;
+    let [mut our_rounds, mut etcd_rounds, mut floor_rounds] = <[Rounds; 3]>::default();
+    for _ in 0..options.rounds {
+        let [our_members, etcd_members] = Members::of_both(&ours, &etcd).await?;
+        our_rounds.measure(load, &our_members).await.context("kvraft")?;
+        etcd_rounds.measure(load, &etcd_members).await.context("etcd")?;
+        if workload.has_floor() {
+            let addresses = noop.addresses().into_iter().cycle().take(members).collect();
+            let server = Members { addresses, pids: noop.pids() };
+            floor_rounds.measure(load, &server).await.context("the no-op server")?;
+        }
+    }
     ours.stop().await?;
-    etcd.stop().await
-}
-
-/// A single client uses the first address, so its requests take the same path in both stores.
-fn leader_first(mut addresses: Vec<String>, leader: usize) -> Vec<String> {
-    addresses.rotate_left(leader);
-    addresses
-}
-
-async fn run_load(options: &Options, case: Case, addresses: &[String]) -> Result<LoadResult> {
-    let program = std::env::var_os("ETCDLOAD");
-    let program = program.context("ETCDLOAD is not set; `make bench` builds that program")?;
-    let output = tokio::process::Command::new(&program)
-        .args(["--endpoints", &addresses.join(",")])
-        .args(["--op", case.op.as_str()])
-        .args(["--clients", &case.clients.to_string()])
-        .args(["--keys", &options.keys.to_string()])
-        .args(["--value-bytes", &options.value_bytes.to_string()])
-        .args(["--seconds", &options.seconds.to_string()])
-        .stdin(Stdio::null())
-        .kill_on_drop(true)
-        .output()
-        .await
-        .with_context(|| format!("running {}", program.display()))?;
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "etcdload failed: {stderr}");
-    serde_json::from_slice(&output.stdout).context("the output of etcdload")
-}
-
-/// Prints the table of one case, and returns it as JSON.
-fn compare(members: usize, case: Case, ours: &Rounds, etcd: &Rounds) -> Value {
-    let op = case.op.as_str();
-    println!(
-        "\n{members} members, {op}, {} client(s) of the crate etcd-client; etcd's default flags",
-        case.clients
-    );
-    println!("{:>18}{:>9}{:>9}{:>11}{:>8}", "ops/s", "p50 ms", "p99 ms", "CPU µs/op", "errors");
-    let our_json = ours.report("kvraft");
-    let etcd_json = etcd.report("etcd");
-    let pairs = ours.figures.iter().zip(&etcd.figures);
-    let ratios: Vec<Figures> = pairs.map(|(ours, etcd)| ours.divided_by(etcd)).collect();
-    let ratio = Figures::median_of(&ratios);
-    println!(
-        "  ratio  {:>9.2}{:>9.2}{:>9.2}{:>11.3}",
-        ratio.operations_per_second, ratio.p50_ms, ratio.p99_ms, ratio.cpu_us_per_operation
-    );
-    json!({
-        "members": members, "operation": op, "clients": case.clients,
-        "kvraft": our_json, "etcd": etcd_json,
-        "ratio": {
-            "operations_per_second": ratio.operations_per_second,
-            "p50": ratio.p50_ms, "p99": ratio.p99_ms, "cpu": ratio.cpu_us_per_operation,
-        },
-    })
+    etcd.stop().await?;
+    println!("{:9}{}", "", HEADINGS.map(|it| format!("{it:>10}")).concat());
+    let mut result = json!({
+        "workload": workload.name(), "members": members, "operation": load.op,
+        "clients": load.clients,
+    });
+    result["etcd"] = etcd_rounds.report("etcd");
+    result["kvraft"] = our_rounds.report("kvraft");
+    result["ratio"] = our_rounds.report_ratios(&etcd_rounds);
+    if workload.has_floor() {
+        result["floor"] = floor_rounds.report("floor");
+        result["floor_ratio"] = floor_rounds.report_ratios(&etcd_rounds);
+    }
+    Ok(result)
 }

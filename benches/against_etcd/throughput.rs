@@ -35,7 +35,7 @@ pub async fn run<O: System>(
         // The no-op server answers only reads, and has no TLS and no users.
         let noop = match (options.over, op) {
             (Protocol::Grpc, Op::Get | Op::StaleGet) if !options.tls && !options.auth => {
-                Some(NoopCluster::start(members, options.value_bytes).await?)
+                Some(NoopCluster::start(members, options.keys, options.value_bytes).await?)
             }
             _ => None,
         };

@@ -1,21 +1,27 @@
 //! One round of load through the crate etcd-client, for `make bench ARGS="--parts third-party"`.
 //!
 //! The client changes the ratios between two stores, so this program shares no code with kvraft.
-//! Each client has one request in flight, and the clients share one connection to each endpoint.
-//! The result is one line of JSON.
+//! Each client has one request in flight. The result is one line of JSON.
 
-use std::error::Error;
+mod operations;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use clap::{Parser, ValueEnum};
+use clap::Parser;
 use etcd_client::Client;
 use hdrhistogram::Histogram;
 use serde_json::json;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
-/// Timeout of a request.
-const TIMEOUT: Duration = Duration::from_secs(5);
+use operations::Op;
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// Timeout of an operation.
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause of a client after an error.
 const ERROR_PAUSE: Duration = Duration::from_millis(10);
 
@@ -28,7 +34,13 @@ struct Options {
     op: Op,
     #[arg(long)]
     clients: usize,
-    /// Number of keys. For gets, they must exist.
+    /// Number of connections that the clients share; at least one for each endpoint.
+    #[arg(long, default_value_t = 0)]
+    connections: usize,
+    /// Number of watches that each put must reach.
+    #[arg(long, default_value_t = 0)]
+    watches: usize,
+    /// Number of keys. For reads, they must exist.
     #[arg(long)]
     keys: u64,
     #[arg(long)]
@@ -37,31 +49,11 @@ struct Options {
     seconds: f64,
 }
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Op {
-    Put,
-    /// Linearizable.
-    Get,
-}
-
-struct Workload {
-    op: Op,
-    keys: u64,
+struct Load {
+    options: Options,
     value: Vec<u8>,
+    /// Time from which no operation begins.
     end: Instant,
-}
-
-impl Workload {
-    /// Executes one operation on a random key. Returns true if it succeeded.
-    async fn operate(&self, client: &mut Client) -> bool {
-        // The benchmark writes these keys before the first round.
-        let key = format!("bench/{:012}", fastrand::u64(..self.keys));
-        match self.op {
-            Op::Put => client.put(key, self.value.clone(), None).await.is_ok(),
-            // A store that answers without the value must not win.
-            Op::Get => client.get(key, None).await.is_ok_and(|found| !found.kvs().is_empty()),
-        }
-    }
 }
 
 struct Tally {
@@ -77,48 +69,70 @@ impl Tally {
     }
 }
 
-async fn run_client(mut client: Client, workload: Arc<Workload>) -> Tally {
+async fn run_client(mut client: Client, load: Arc<Load>) -> Tally {
     let mut tally = Tally::new();
     loop {
         let began = Instant::now();
-        let outcome = tokio::time::timeout(TIMEOUT, workload.operate(&mut client)).await;
-        let ended = Instant::now();
-        if outcome != Ok(true) {
+        if began >= load.end {
+            return tally;
+        }
+        if let Ok(Ok(())) = timeout(TIMEOUT, operations::execute(&load, &mut client)).await {
+            tally.latencies.saturating_record(began.elapsed().as_micros() as u64);
+        } else {
             tally.errors += 1;
             tokio::time::sleep(ERROR_PAUSE).await;
-        } else if ended <= workload.end {
-            tally.latencies.saturating_record((ended - began).as_micros() as u64);
-        }
-        if ended >= workload.end {
-            return tally;
         }
     }
 }
 
+/// Opens `count` watches, and returns a counter of all their events.
+async fn start_watches(connections: &[Client], count: usize) -> Result<watch::Receiver<u64>> {
+    let (counter, events) = watch::channel(0);
+    for connection in connections.iter().cycle().take(count) {
+        let mut stream = operations::watch(connection, 0).await?;
+        // The first message confirms the watch.
+        operations::next_events(&mut stream).await?;
+        let counter = counter.clone();
+        tokio::spawn(async move {
+            while let Ok(events) = operations::next_events(&mut stream).await {
+                counter.send_modify(|count| *count += events);
+            }
+        });
+    }
+    Ok(events)
+}
+
 // One thread leaves the other cores to the members.
 #[tokio::main(worker_threads = 1)]
-async fn main() -> Result<(), Box<dyn Error>> {
+async fn main() -> Result<()> {
     let options = Options::parse();
     let mut connections = Vec::new();
-    for endpoint in &options.endpoints {
+    let count = options.connections.max(options.endpoints.len());
+    for endpoint in options.endpoints.iter().cycle().take(count) {
         connections.push(Client::connect([endpoint], None).await?);
     }
-    let workload = Arc::new(Workload {
-        op: options.op,
-        keys: options.keys,
+    let mut events = start_watches(&connections, options.watches).await?;
+    let began = Instant::now();
+    let load = Arc::new(Load {
         value: std::iter::repeat_with(|| fastrand::u8(..)).take(options.value_bytes).collect(),
-        end: Instant::now() + Duration::from_secs_f64(options.seconds),
+        end: began + Duration::from_secs_f64(options.seconds),
+        options,
     });
     let mut clients = JoinSet::new();
-    for connection in connections.iter().cycle().take(options.clients) {
-        clients.spawn(run_client(connection.clone(), workload.clone()));
+    for connection in connections.iter().cycle().take(load.options.clients) {
+        clients.spawn(run_client(connection.clone(), load.clone()));
     }
     let mut total = Tally::new();
     for tally in clients.join_all().await {
         total.latencies.add(tally.latencies)?;
         total.errors += tally.errors;
     }
+    let expected = total.latencies.len() * load.options.watches as u64;
+    timeout(TIMEOUT, events.wait_for(|count| *count >= expected))
+        .await
+        .map_err(|_| "the watches did not get all events")??;
     let result = json!({
+        "seconds": began.elapsed().as_secs_f64(),
         "operations": total.latencies.len(),
         "errors": total.errors,
         "p50_us": total.latencies.value_at_quantile(0.5),

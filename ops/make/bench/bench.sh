@@ -30,7 +30,8 @@ if [ "$benchmark" = against_etcd ]; then
     [ $# != 0 ] || set -- --parts basic,third-party,faults,sick-nodes,compaction --ops put,get \
         --clients 64 --starts 0 --failovers 5
     need_newest_etcd
-    [[ $* != *third-party* || -n ${ETCDLOAD:-} ]] || build_etcdload
+    [[ ! $* =~ third-party|peer-bytes || -n ${ETCDLOAD:-} ]] || build_etcdload
+    [[ $* != *peer-bytes* ]] || have ss || apt_install iproute2
 fi
 
 # A benchmark runs the programs beside it.
