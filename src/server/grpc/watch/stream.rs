@@ -11,6 +11,7 @@ use bytes::Buf;
 use futures::stream::{LocalBoxStream, SelectAll, StreamExt, repeat, select_all};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::Permit;
+use tonic::body::Body;
 use tonic::{Code, Status, Streaming};
 
 use super::feed::{Feed, FeedOutput};
@@ -20,7 +21,7 @@ use super::range::{EventFilter, KeyRange};
 use super::watcher::Changes;
 use crate::backend::Backend;
 use crate::call::{Call, ClientGone, Replies, TIMEOUT};
-use crate::response::{Framed, GrpcResponse};
+use crate::response::{Framed, GrpcResponse, ResponseBody};
 use crate::status::{self, denied};
 use kvraft_access::{Access, AccessError, Action, WatchPermit};
 use kvraft_kv::auth::Requirement;
@@ -429,7 +430,12 @@ pub struct WatchService {
 }
 
 impl WatchService {
-    pub async fn route(self, method: &str, call: Call) -> Option<GrpcResponse> {
+    /// Answers a call with tonic's type of body, which copies the events once more.
+    pub async fn route(self, method: &str, call: Call) -> Option<http::Response<Body>> {
+        Some(self.answer(method, call).await?.map(ResponseBody::into_copies))
+    }
+
+    pub(crate) async fn answer(self, method: &str, call: Call) -> Option<GrpcResponse> {
         Some(match method {
             "Watch" => {
                 call.stream(async move |incoming, replies| {
