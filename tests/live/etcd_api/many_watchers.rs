@@ -65,7 +65,9 @@ fn watchers_and_listers_that_stop_reading_keep_no_copies_of_values() {
             stream::iter(0..200).then(|_| watch_history(&stalled)).collect().await;
         let _lists: Vec<_> = stream::iter(0..30).then(list).collect().await;
         // Watches read the history in turns, so the others have got as far as they can.
-        watch_history(&client).await.revisions(KEYS).await;
+        let mut reading = watch_history(&client).await;
+        assert!(reading.next().await.unwrap().created);
+        reading.revisions(KEYS).await;
         // One message of each watch would take 100 MiB, and so would the lists.
         let growth = resident_mib().saturating_sub(before);
         assert!(growth < 50, "the node has grown by {growth} MiB");
