@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use bytes::Buf;
 use http::header::AUTHORIZATION;
-use http::{HeaderMap, Request};
+use http::{HeaderMap, HeaderName, Request};
 use tokio::sync::mpsc;
 use tokio::time::error::Elapsed;
 use tonic::body::Body;
@@ -44,6 +44,12 @@ use super::unary::{self, MAX_MESSAGE_BYTES};
 use kvraft_access::Meter;
 use kvraft_protocol::etcd::CLUSTER_METADATA;
 use kvraft_replica::transport::write_allowance;
+
+// A name that is given as text would be validated in every call.
+static CLUSTER: HeaderName = HeaderName::from_static(CLUSTER_METADATA);
+static GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+static HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
+static TOKEN: HeaderName = HeaderName::from_static("token");
 
 /// Timeout for calls that set none. Same as etcd's limit. The node extends it for large writes.
 pub const TIMEOUT: Duration = Duration::from_secs(7);
@@ -88,12 +94,12 @@ impl Call {
 
     /// True if the caller prefers an error to waiting for a leader.
     pub fn wants_leader(&self) -> bool {
-        self.request.headers().get("hasleader").is_some_and(|it| it == "true")
+        self.request.headers().get(&HAS_LEADER).is_some_and(|it| it == "true")
     }
 
     /// True if the caller names a cluster, and this node is not part of it.
     pub fn is_for_another_cluster(&self) -> bool {
-        let named = self.request.headers().get(CLUSTER_METADATA);
+        let named = self.request.headers().get(&CLUSTER);
         let id = named.map(|id| id.to_str().ok().and_then(|id| id.parse().ok()));
         id.is_some_and(|id| id != Some(self.backend.identity().cluster.0))
     }
@@ -101,7 +107,7 @@ impl Call {
     /// Returns the caller's token, which is empty if there is none.
     pub fn token(&self) -> &[u8] {
         let headers = self.request.headers();
-        let token = headers.get("token").or_else(|| headers.get(AUTHORIZATION));
+        let token = headers.get(&TOKEN).or_else(|| headers.get(AUTHORIZATION));
         let token = token.map_or(&[][..], |token| token.as_bytes());
         token.strip_prefix(b"Bearer ").unwrap_or(token)
     }
@@ -252,7 +258,7 @@ async fn leaderless(backend: &dyn Backend) {
 
 /// Parses `grpc-timeout`, the caller's timeout: a number and a unit.
 fn timeout(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get("grpc-timeout")?.to_str().ok()?;
+    let text = headers.get(&GRPC_TIMEOUT)?.to_str().ok()?;
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let number: u64 = number.parse().ok()?;
     match unit {

@@ -13,7 +13,7 @@ use std::io::Read;
 
 use bytes::{Buf, Bytes};
 use flate2::read::GzDecoder;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
 use http_body_util::BodyExt;
 use tonic::Status;
 use tonic::body::Body;
@@ -30,7 +30,8 @@ pub const PREFIX_BYTES: usize = 5;
 
 /// Returns the compression that the client may use for the requests of a call.
 pub fn compression(headers: &HeaderMap) -> Result<Option<CompressionEncoding>, Status> {
-    match headers.get("grpc-encoding").map(|it| it.as_bytes()) {
+    static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
+    match headers.get(&ENCODING).map(|it| it.as_bytes()) {
         None | Some(b"identity") => Ok(None),
         Some(b"gzip") => Ok(Some(CompressionEncoding::Gzip)),
         Some(name) => Err(Status::unimplemented(format!(

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -432,7 +432,8 @@ fn reply(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Resp
 /// Returns the trace context from a request's headers. An invalid one is ignored (W3C Trace
 /// Context, §4.3).
 pub fn from_headers(headers: &HeaderMap) -> Option<TraceContext> {
-    headers.get("traceparent")?.to_str().ok()?.parse().ok()
+    static NAME: HeaderName = HeaderName::from_static("traceparent");
+    headers.get(&NAME)?.to_str().ok()?.parse().ok()
 }
 
 #[cfg(test)]
