@@ -411,7 +411,7 @@ async fn dispatch(global: &Global, command: Command) -> CommandResult {
             Snapshot::Restore(command) => snapshot::restore::run(global, command).await,
             Snapshot::Convert(command) => snapshot::convert::run(global, command).await,
         },
-        Command::Certs(command) => certs::run(global, command),
+        Command::Certs(command) => certs::run(global, command).await,
         Command::Auth(command) => auth::run(global, command).await,
         Command::User(command) => auth::user::run(global, command).await,
         Command::Role(command) => auth::role::run(global, command).await,

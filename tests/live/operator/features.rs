@@ -51,6 +51,8 @@ pub struct Features {
     pub tls: TlsMode,
     /// `None` until the guest has a certificate.
     pub is_guest_trusted: Option<bool>,
+    /// True if some node may be older than the directory of its certificate.
+    pub has_replaced_directories: bool,
     pub has_users: bool,
     pub needs_login: bool,
     pub alice_has_role: bool,
@@ -64,6 +66,7 @@ impl Features {
         Features {
             tls: if setup.kind == Kind::Tls { TlsMode::Require } else { TlsMode::Off },
             is_guest_trusted: None,
+            has_replaced_directories: false,
             has_users: false,
             needs_login: false,
             alice_has_role: false,
@@ -128,7 +131,15 @@ impl Feature {
         let state = &mut model.features;
         let has_tls = state.tls != TlsMode::Off;
         match self {
+            Feature::RevokeCertificate
+            | Feature::RotateCertificates
+            | Feature::ReplaceAuthority
+                if state.has_replaced_directories =>
+            {
+                return None;
+            }
             Feature::SwitchTls(mode) => {
+                state.has_replaced_directories = false;
                 require(is_healthy && mode != state.tls)?;
                 state.tls = mode;
             }

@@ -258,7 +258,10 @@ impl Model {
                     return Some(Outcome::Refused);
                 }
             }
-            Step::RestartAll => require(self.is_healthy())?,
+            Step::RestartAll => {
+                require(self.is_healthy())?;
+                self.features.has_replaced_directories = false;
+            }
             Step::Snapshot(node) => {
                 require(running.contains(node) && self.setup.kind != Kind::Byzantine)?;
                 require(self.setup.kind != Kind::Etcd || self.is_healthy())?;
@@ -269,6 +272,7 @@ impl Model {
             }
             Step::Down => {
                 self.phase = Phase::Down;
+                self.features.has_replaced_directories = false;
                 self.has_supervisor = false;
                 self.faults.clear();
                 self.features.has_client_fault = false;
@@ -306,6 +310,7 @@ impl Model {
             }
             Step::DeleteClusterFile(name) => {
                 require(had_supervisor && (*name != "tls" || self.features.tls != TlsMode::Off))?;
+                self.features.has_replaced_directories |= *name == "tls";
             }
             Step::DeleteCluster => *self = Model::new(self.setup),
             Step::Use(feature) => {

@@ -95,3 +95,21 @@ fn a_connection_ends_when_its_certificate_expires() {
     let _watch = Background::start(in_tls_directory(&cluster).tool("etcdctl", &line));
     cluster.wait_for_log(1, &["closed a connection", "`brief`", "expired at"]);
 }
+
+#[test]
+fn the_authority_stays_until_a_node_can_read_its_replaced_directory() {
+    let cluster = TestCluster::start(Kind::Tls, 1);
+    let certificate = tls_file(&cluster, "node-1/tls.crt");
+    fs::remove_dir_all(tls_file(&cluster, "node-1")).unwrap();
+    wait_until("the certificate does not come back", || fs::exists(&certificate).unwrap());
+    let first = cluster.run("certs rotate --ca");
+    // A kernel without Landlock needs no restart.
+    if first.code != 0 {
+        assert!(first.err.contains("node restart 1"), "{first:?}");
+        cluster.ok("node restart 1");
+        cluster.ok("certs rotate --ca");
+    }
+    cluster.ok("certs rotate");
+    cluster.ok("certs revoke --replaced");
+    cluster.ok("put a 1");
+}

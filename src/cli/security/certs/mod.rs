@@ -1,6 +1,7 @@
 //! `kvctl certs`: the cluster's certificate authority.
 
 mod arguments;
+mod replaced_directories;
 
 use serde::Serialize;
 
@@ -53,7 +54,7 @@ pub fn provide(
         .map_err(|it| explain(global, it))
 }
 
-pub fn run(global: &Global, CertsCommand { dir, command }: CertsCommand) -> CommandResult {
+pub async fn run(global: &Global, CertsCommand { dir, command }: CertsCommand) -> CommandResult {
     let (directory, config) = match (&dir, &command) {
         (None, Certs::Hosts(_)) => return Err(Failure::usage("name a directory with --dir")),
         (Some(_), Certs::Init(_)) => return Err(Failure::usage("with --dir, use `certs hosts`")),
@@ -65,6 +66,9 @@ pub fn run(global: &Global, CertsCommand { dir, command }: CertsCommand) -> Comm
             (ClusterDirectory::at(dir)?, ClusterConfig::new(global.name.clone(), 1))
         }
     };
+    if dir.is_none() && matches!(command, Certs::Rotate(_) | Certs::Revoke(_)) {
+        replaced_directories::check(global, &directory).await?;
+    }
     let certs = match &dir {
         Some(dir) => Command::kvctl("certs --dir").path(dir),
         None => global.command("certs"),
