@@ -54,6 +54,9 @@ const READ_BUFFER: usize = 16 << 10;
 /// Time after which a busy connection lets the other tasks run.
 const TIME_SLICE: Duration = Duration::from_micros(200);
 
+/// Size from which a message goes to the kernel at once, because a copy costs more than the call.
+const DIRECT_WRITE_BYTES: usize = 32 << 10;
+
 /// Capacity that an empty outbox keeps.
 const RETAINED_OUTBOX_BYTES: usize = 64 << 10;
 
@@ -144,6 +147,7 @@ impl Outbox {
 }
 
 struct Writer {
+    stream: Rc<Socket>,
     outbox: Rc<RefCell<Outbox>>,
 }
 
@@ -154,6 +158,16 @@ impl AsyncWrite for Writer {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let mut outbox = self.outbox.borrow_mut();
+        if bytes.len() >= DIRECT_WRITE_BYTES && outbox.failed.is_none() {
+            let waiting = outbox.bytes.len() - outbox.written;
+            let parts = [&outbox.bytes[outbox.written..], bytes].map(io::IoSlice::new);
+            // After an error, the bytes go to the outbox, whose next write fails too.
+            let count = self.stream.try_write_plain(&parts).unwrap_or(0);
+            outbox.advance(count.min(waiting));
+            if count > waiting {
+                return Poll::Ready(Ok(count - waiting));
+            }
+        }
         if outbox.is_full() {
             outbox.writer = Some(cx.waker().clone());
             return Poll::Pending;
@@ -273,7 +287,7 @@ impl ConnectionDriver {
             buffer: vec![0; READ_BUFFER].into(),
             filled: 0..0,
         };
-        let writer = Writer { outbox: outbox.clone() };
+        let writer = Writer { stream: stream.clone(), outbox: outbox.clone() };
         let network = VatNetwork::new(reader, writer, side, limits.reader_options());
         let system = RpcSystem::new(Box::new(network), bootstrap);
         let disconnector = system.get_disconnector();
@@ -392,6 +406,24 @@ pub fn open_counting<C: FromClientHook>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn large_writes_go_to_the_kernel_at_once_and_in_order() {
+        let (own, mut other) = tokio::net::UnixStream::pair().unwrap();
+        own.writable().await.unwrap();
+        let outbox = Rc::new(RefCell::new(Outbox { limit: 8 << 20, ..Outbox::default() }));
+        let stream = Rc::new(crate::Stream::Unix(own).into());
+        let mut writer = Writer { stream, outbox: outbox.clone() };
+        let sent = Vec::from_iter((0..4 << 20).map(|at: u32| (at % 251) as u8));
+        for part in sent.chunks(50_000).flat_map(|message| [&message[..8], &message[8..]]) {
+            futures::AsyncWriteExt::write_all(&mut writer, part).await.unwrap();
+        }
+        drop(writer);
+        let mut received = Vec::new();
+        tokio::io::AsyncReadExt::read_to_end(&mut other, &mut received).await.unwrap();
+        let Outbox { bytes, written, .. } = outbox.take();
+        assert!(!received.is_empty() && [&received, &bytes[written..]].concat() == sent);
+    }
 
     #[test]
     fn an_outbox_stays_within_its_limit_and_preserves_order() {

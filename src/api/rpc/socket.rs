@@ -115,6 +115,15 @@ impl Socket {
         }
     }
 
+    /// Writes as many bytes as the kernel takes now. With TLS, that is none.
+    pub(super) fn try_write_plain(&self, parts: &[io::IoSlice<'_>]) -> io::Result<usize> {
+        match &self.inner {
+            Inner::Plain(Stream::Unix(stream)) => stream.try_write_vectored(parts),
+            Inner::Plain(Stream::Tcp(stream)) => stream.try_write_vectored(parts),
+            Inner::Tls(_) => Ok(0),
+        }
+    }
+
     /// Writes the records that TLS has encrypted and the kernel has not taken yet.
     pub(super) fn poll_flush(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &self.inner {
