@@ -18,9 +18,10 @@ use_own_lists() {
 try_to_unpack() (
     local place=$1 package assets
     shift
-    # A program's web pages link to the files of these packages.
+    # A program's web pages link to the files of these packages, and Go's sources import them.
     mapfile -t assets < <(
-        apt-cache "${apt_lists[@]}" depends --recurse --important "$@" | grep -E '^(libjs|fonts)-'
+        apt-cache "${apt_lists[@]}" depends --recurse --important "$@" |
+            grep -E '^(libjs|fonts|golang)-'
     )
     rm -rf "$place.new" && mkdir -p "$place.new" && cd "$place.new" || exit
     apt-get -qq "${apt_lists[@]}" download "$@" "${assets[@]}" >&2 || exit
@@ -54,20 +55,20 @@ debian_mirror() {
     echo "$mirror"
 }
 
-# unpack_from SUITE PLACE PACKAGE: like unpack, from another release of Debian.
+# unpack_from SUITE PLACE PACKAGE...: like unpack, from another release of Debian.
 unpack_from() (
-    local suite=$1 place=$2 package=$3 mirror
+    local suite=$1 place=$2 mirror
     local sources=$target/apt/$suite.list keyring=/usr/share/keyrings/debian-archive-keyring.gpg
     have apt-get && mirror=$(debian_mirror) || exit
     if [ ! -f "$keyring" ]; then
         unpack "$target/keyring" debian-archive-keyring
         keyring=$target/keyring$keyring
     fi
-    say "fetching $package from Debian $suite"
+    say "fetching ${*:3} from Debian $suite"
     mkdir -p "$target/apt"
     echo "deb [signed-by=$keyring] $mirror $suite main" >"$sources"
     use_own_lists "$suite" -o "Dir::Etc::SourceList=$sources" -o Dir::Etc::SourceParts=- &&
-        try_to_unpack "$place" "$package"
+        try_to_unpack "$place" "${@:3}"
 )
 
 # need_from SUITE VARIABLE PACKAGE FILE: exports the path of a program, unless the caller has.
@@ -128,4 +129,14 @@ need_promtool() {
 # file, so they need no Docker. Debian 12 has only the former program in Python.
 need_compose() {
     need_from trixie COMPOSE docker-compose usr/libexec/docker/cli-plugins/docker-compose
+}
+
+# need_go: Go with etcd's client, testify and Ginkgo 2, which Debian 12 lacks.
+need_go() {
+    local place=$target/trixie/go
+    [ -d "$place" ] || unpack_from trixie "$place" golang-go golang-etcd-server-dev \
+        golang-github-{onsi-ginkgo-v2,stretchr-testify}-dev golang-gomega-dev ||
+        die "could not get Go from Debian trixie"
+    export PATH=$place/usr/lib/go/bin:$PATH GOROOT=$place/usr/lib/go GOCACHE=$target/go-cache
+    export GOPATH=$place/usr/share/gocode GO111MODULE=off CGO_ENABLED=0 GOFLAGS=-vet=off
 }

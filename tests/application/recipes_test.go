@@ -1,8 +1,6 @@
 // Recipes of docs/testing-your-application.md for Go, with etcd's own client:
 //
 //	kvctl cluster run -- go test recipes_test.go
-//
-// The import path is that of etcd 3.4. Since 3.5 it is go.etcd.io/etcd/client/v3.
 package recipes
 
 import (
@@ -12,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"go.etcd.io/etcd/clientv3"
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 func kvctl(t *testing.T, line string) string {

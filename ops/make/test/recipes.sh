@@ -13,6 +13,7 @@ if [ -z "${WHEEL:-}" ]; then
     WHEEL=$(echo "$place"/*.whl)
 fi
 need_etcd
+need_go
 npm_install "$target/clients/node" tests/clients/node
 pip_install "$place/venv" tests/application/requirements.txt
 "$place/venv/bin/pip" install --quiet --disable-pip-version-check --no-index "$WHEEL"
@@ -30,8 +31,4 @@ for _ in $(seq "${ROUNDS:-1}"); do
 done
 PATH=$place/venv/bin:$PATH pytest --ignore suite
 venv/bin/python "$root/tests/released/5bed07a/python_api.py"
-
-have go || apt_install golang-go
-[ -d /usr/share/gocode/src/go.etcd.io/etcd/clientv3 ] || apt_install golang-etcd-server-dev
-GO111MODULE=off GOPATH=/usr/share/gocode PATH=$place/venv/bin:$PATH \
-    kvctl cluster run -- go test -count=1 recipes_test.go
+PATH=$place/venv/bin:$PATH kvctl cluster run -- go test -count=1 recipes_test.go

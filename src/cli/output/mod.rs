@@ -10,9 +10,10 @@ mod table;
 
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
+use std::sync::LazyLock;
 use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -161,7 +162,7 @@ fn for_terminal(bytes: &[u8]) -> String {
 
 /// Prints a message that is not an error to standard error.
 pub fn note(text: impl AsRef<str>) {
-    anstream::eprintln!("{}", escaped(text));
+    PROGRESS_LINES.suspend(|| anstream::eprintln!("{}", escaped(text)));
 }
 
 /// Prints the command of another program that has run, to standard error.
@@ -172,19 +173,22 @@ pub fn command(line: &str) {
 /// Prints a warning to standard error.
 pub fn warn(text: impl AsRef<str>) {
     let yellow = anstyle::Style::new().bold().fg_color(Some(anstyle::AnsiColor::Yellow.into()));
-    anstream::eprintln!("{yellow}warning:{yellow:#} {}", escaped(text));
+    PROGRESS_LINES.suspend(|| anstream::eprintln!("{yellow}warning:{yellow:#} {}", escaped(text)));
 }
 
 /// Prints a next step to standard error.
 pub fn hint(text: impl AsRef<str>) {
     let cyan = anstyle::Style::new().bold().fg_color(Some(anstyle::AnsiColor::Cyan.into()));
-    anstream::eprintln!("{cyan}next:{cyan:#} {}", escaped(text));
+    PROGRESS_LINES.suspend(|| anstream::eprintln!("{cyan}next:{cyan:#} {}", escaped(text)));
 }
 
 /// Delay before a progress line appears. Shorter operations show none.
 const PROGRESS_DELAY: Duration = Duration::from_millis(500);
 /// Interval between updates of a progress line.
 const TICK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// All progress lines. Two that drew themselves would each leave a copy of the other behind.
+static PROGRESS_LINES: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 
 /// Progress message of a command that needs a leader during an election.
 pub const WAITING_FOR_LEADER: &str = "waiting for a leader";
@@ -232,7 +236,7 @@ impl Progress {
         let shown = bar.clone();
         let task = tokio::task::spawn_local(async move {
             sleep(PROGRESS_DELAY).await;
-            shown.set_draw_target(ProgressDrawTarget::stderr_with_hz(10));
+            let shown = PROGRESS_LINES.add(shown);
             loop {
                 shown.tick();
                 sleep(TICK_INTERVAL).await;
@@ -254,6 +258,7 @@ impl Drop for Progress {
     fn drop(&mut self) {
         self.task.abort();
         self.bar.finish_and_clear();
+        PROGRESS_LINES.remove(&self.bar);
     }
 }
 

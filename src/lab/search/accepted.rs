@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use regex::Regex;
 use serde::{Deserialize, Serialize};
 
 use crate::classification::FailureKind;
@@ -101,7 +102,7 @@ impl Observed {
             faults: self.faults.clone(),
             kind: self.kind,
             cause: self.cause.map(|kind| kind.to_string()),
-            message: self.complaint.as_ref().map(|complaint| complaint.headline.clone()),
+            message: self.complaint.as_ref().map(|complaint| as_pattern(&complaint.headline)),
             reason: String::new(),
         }
     }
@@ -155,6 +156,14 @@ impl Entry {
     }
 }
 
+/// Replaces the parts of a message that differ in each run: times, ports, addresses and IDs.
+fn as_pattern(message: &str) -> String {
+    let varying =
+        r"[0-9]+\.[0-9]+[mµ]?s|[0-9:]{7,}[0-9.]*|(0x)?[0-9a-f]{12,}|0x[0-9a-f]+|\([0-9]{3,}\)";
+    let pattern = Regex::new(varying).expect("it is valid").replace_all(message, "*");
+    if pattern.contains(char::is_alphabetic) { pattern.into_owned() } else { message.to_owned() }
+}
+
 fn contains_pattern(text: &str, pattern: &str) -> bool {
     pattern.split('*').try_fold(text, |rest, part| Some(rest.split_once(part)?.1)).is_some()
 }
@@ -198,6 +207,13 @@ mod tests {
             let filled = printed.replace("reason = \"\"", "reason = 'known'");
             assert!(AcceptedFailures::parse(&filled).unwrap().matching(&observed).is_some());
         }
+    }
+
+    #[test]
+    fn a_printed_entry_allows_another_duration_but_no_other_value() {
+        let pattern = as_pattern("a_test.go:7: Timed out after 1.001s. Expected 2");
+        assert!(contains_pattern("a_test.go:7: Timed out after 1.020s. Expected 2", &pattern));
+        assert!(!contains_pattern("a_test.go:7: Timed out after 1.001s. Expected 0", &pattern));
     }
 
     #[test]

@@ -20,8 +20,12 @@ pub struct Assumptions {
 impl Assumptions {
     /// Returns what a test with this run without faults may assume.
     pub fn of(reference: &RunRecord) -> Assumptions {
-        // Only a test that is meant for faults gives its programs names of their own.
-        if reference.clients.len() > 1 || !reference.services.is_empty() {
+        // Only a test that is meant for faults gives its programs names of their own. The test of
+        // a controller always waits for it.
+        if reference.clients.len() > 1
+            || !reference.services.is_empty()
+            || reference.kubernetes.is_some()
+        {
             return Assumptions::default();
         }
         Assumptions {

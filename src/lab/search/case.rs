@@ -12,7 +12,7 @@ use crate::findings::{EndState, Finding, FindingKind, find};
 use crate::options::SearchOptions;
 use crate::planner::Planner;
 use crate::preparation::FIRST_TIMEOUT;
-use crate::record::RunRecord;
+use crate::record::{FaultRecord, RunRecord};
 use crate::runner::{RunName, RunRequest};
 use kvraft_config::{ClusterConfig, Timings};
 use kvraft_scenario::Scenario;
@@ -30,6 +30,9 @@ const IMMEDIATE_ALLOWANCE: Duration = Duration::from_secs(5);
 /// Time limit of a single test's first run. One that hangs must leave time for the others.
 const FIRST_TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Time beyond that of the first run, from which a failure is too slow to repeat at once.
+const SLOW_FAILURE: Duration = Duration::from_secs(20);
+
 /// Scenario that the user has given, and its cluster. Planned faults take the place of its steps.
 pub struct Given {
     pub scenario: Scenario,
@@ -37,8 +40,8 @@ pub struct Given {
 }
 
 pub struct Case<'g> {
-    position_of_given: usize,
-    config: &'g ClusterConfig,
+    pub position_of_given: usize,
+    pub given: &'g Given,
     /// The given scenario, with the name of the test.
     pub scenario: Scenario,
     pub test: Option<TestId>,
@@ -81,7 +84,7 @@ impl<'g> Case<'g> {
         let first_timeout = if is_brief { FIRST_TEST_TIMEOUT } else { FIRST_TIMEOUT };
         Case {
             position_of_given,
-            config: &given.config,
+            given,
             scenario,
             test,
             timeout: options.timeout.unwrap_or(first_timeout),
@@ -119,7 +122,7 @@ impl<'g> Case<'g> {
             self.timeout = options.timeout.unwrap_or(FAULT_ALLOWANCE + reference.lasted * SLOWDOWN);
             let immediate = IMMEDIATE_ALLOWANCE + reference.lasted * IMMEDIATE_SLOWDOWN;
             self.short_timeout = options.timeout.unwrap_or(immediate);
-            let setting = setting(self.config, &options.services);
+            let setting = setting(&self.given.config, &options.services);
             let mut planner = Planner::new(reference, setting, options.seed, &options.kinds);
             if self.test.is_some() && options.kinds.is_empty() {
                 planner.assumptions = Assumptions::of(reference);
@@ -141,6 +144,17 @@ impl<'g> Case<'g> {
             Some(planner) => planner.remaining() as u32,
             None => u32::from(self.runs == 0),
         }
+    }
+
+    pub fn class(&self) -> Option<&str> {
+        self.test.as_ref().map(|test| test.class.as_str())
+    }
+
+    /// Returns true if the examination of a failed run should wait for the other plans.
+    pub fn is_slow(&self, run: &RunRecord) -> bool {
+        let usual = self.baseline.as_ref().map_or(run.lasted, |it| it.reference.lasted);
+        let is_long = run.exit_code.is_none() || run.lasted > usual + SLOW_FAILURE;
+        run.has_fired() && (is_long || run.faults.iter().any(FaultRecord::is_half_open))
     }
 
     /// Returns `None` if the command has not failed.

@@ -1,32 +1,38 @@
 //! Kind of a failure. A program that stops at an injected error has not computed anything wrong.
 //!
-//! `--allow-giving-up` lets such a run pass, so a wrong guess would hide a bug. A failure is
-//! therefore a wrong result unless all of this holds for each failed test:
+//! `--allow-giving-up` lets such a run pass, so a wrong guess would hide a bug. A test's words
+//! prove nothing: clients log the errors that they survive, and a wait for a correct count also
+//! ends with "timed out". So only the calls decide. A test has given up if all of this holds:
 //!
-//! 1. A fault has caused an error for the command itself, shortly before its end.
-//! 2. The test's complaint names that error, or the test has ended right at the failed call with an
-//!    exception or without a word.
-//! 3. It reports no failed assertion, except one about that very error.
-//! 4. If the error may merely have been logged: the command has not gone on after the failed call.
-//!
-//! A test has also given up if one of its threads has, and another waits in vain for its writes, or
-//! if it has not waited until a service could notice a silent connection.
+//! 1. A fault has made one of its calls fail, or has kept it from reaching the relay.
+//! 2. The test has only cleaned up since then.
+//! 3. It has ended soon, unless it waited for the very writes that it had abandoned.
 
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
+use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::complaint::{Complaint, complaints, reports_assertion};
-use crate::injected_errors::{EXIT_TIME, InjectedErrors, own_calls};
-use crate::kubernetes::request::has_server_failed;
+use crate::failed_calls::{EXIT_TIME, FailedCall, is_outage, is_slow_link, own_calls, own_faults};
+use crate::kubernetes::request::has_verb;
 use crate::kubernetes::silence::has_ended_too_soon;
-use crate::record::{Change, RunRecord};
-use kvraft_chaos::client::Method;
+use crate::record::{FaultRecord, RunRecord};
+use kvraft_chaos::client::{Method, Verb};
 use kvraft_control::call_record::{CallRecord, range_contains};
-use kvraft_trial::program_link::is_successful;
+use kvraft_suite::single_tests;
+
+/// Time in which a test ends at the error of a watch or a renewal. Those run in the background, so
+/// a test that takes longer has waited in vain for a recovery.
+const REACTION_TIME: Duration = Duration::from_millis(750);
+
+/// Time from the recorded start of an outage until it stops all calls.
+const OUTAGE_LAG_MICROS: u64 = 100_000;
+
+/// Number of equal requests that show a test waiting for a result.
+const POLLS: usize = 3;
 
 /// The more serious kinds come later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -53,131 +59,171 @@ pub fn classify(run: &RunRecord, reference: &RunRecord) -> Option<FailureKind> {
     if run.has_passed() {
         return None;
     }
-    if has_ended_too_soon(run) {
-        return Some(FailureKind::GaveUp);
-    }
-    // A second failure may have nothing to do with those writes.
-    let is_one_failure = run.exit_code.is_none() || run.failed_tests().count() == 1;
-    if is_one_failure && waits_for_abandoned_writes(run, reference) {
-        return Some(FailureKind::GaveUp);
-    }
-    if run.exit_code.is_none() {
-        return Some(FailureKind::Hang);
-    }
-    let errors = InjectedErrors::of(run, reference.lasted);
-    let has_given_up = |complaint: &Complaint| is_at_injected_error(run, &errors, complaint);
-    if run.has_fired() && complaints(run).iter().all(has_given_up) {
+    let is_shared = reference.results.iter().flatten().any(|it| single_tests(it).count() > 1);
+    if has_ended_too_soon(run) || (Calls { run, reference, is_shared }).show_giving_up() {
         Some(FailureKind::GaveUp)
+    } else if run.exit_code.is_none() {
+        Some(FailureKind::Hang)
     } else {
         Some(FailureKind::WrongResult)
     }
 }
 
-fn is_at_injected_error(run: &RunRecord, errors: &InjectedErrors, complaint: &Complaint) -> bool {
-    let is_assertion = reports_assertion(&complaint.details);
-    if run.kubernetes.is_some() && !is_assertion && has_ended_at_failed_request(run) {
-        return true;
-    }
-    let has_stopped = !has_gone_on(run);
-    match complaint.test {
-        Some(_) if is_assertion => has_stopped && errors.are_named_in(&complaint.reason),
-        Some(_) => {
-            // A library may wrap the error, and a program that the test has called only prints it.
-            let output = output(run);
-            let is_last = has_stopped && !has_written_since(run);
-            // A runner that tries a failed test again reports only that the test is flaky.
-            let is_rerun =
-                complaint.headline.to_lowercase().contains("flaky") && !reports_assertion(&output);
-            let is_printed = (is_last || is_rerun) && errors.are_named_in(&output);
-            let is_shown_elsewhere = is_printed || has_ended_at_failed_call(run);
-            errors.are_named_in(&complaint.reason)
-                || (has_stopped && errors.are_quoted_in(&complaint.details))
-                || (complaint.is_exception && is_shown_elsewhere)
+struct Calls<'r> {
+    run: &'r RunRecord,
+    reference: &'r RunRecord,
+    /// True if several tests have run, so that later calls may be those of the next one.
+    is_shared: bool,
+}
+
+impl Calls<'_> {
+    fn show_giving_up(&self) -> bool {
+        let run = self.run;
+        if run.has_reached_final_check {
+            return false;
         }
-        None if complaint.details.is_empty() => has_ended_at_failed_call(run),
-        None => !is_assertion && has_stopped && errors.are_named_in(&complaint.reason),
+        let failed = Vec::from_iter(own_calls(run).filter_map(|call| FailedCall::of(run, call)));
+        // Later errors of these kinds also befall a test that has already computed a wrong result.
+        let later = failed.iter().skip(1).filter(|it| is_work(it.call) && !it.has_remedy);
+        let stops = later.rev().chain(failed.first()).filter(|it| self.has_stopped_at(it));
+        let needed = if self.is_shared { run.failed_tests().count().max(1) } else { 1 };
+        stops.take(needed).count() == needed
+            || (!failed.iter().any(|it| is_work(it.call) && !it.call.is_to_api_server())
+                && own_faults(run).any(|it| is_outage(it) && self.has_stopped_in(it)))
+    }
+
+    fn has_stopped_at(&self, &FailedCall { call, noticed, .. }: &FailedCall<'_>) -> bool {
+        let has_ended = if is_watch(call) || call.method == Method::LeaseKeepAlive {
+            let last_call = own_calls(self.reference).last().map_or(0, |it| it.ended_micros);
+            let exit = self.reference.lasted.saturating_sub(self.reference.offset(last_call));
+            self.has_ended_by(
+                self.run.offset(call.ended_micros) + REACTION_TIME + exit.min(EXIT_TIME),
+            )
+        } else {
+            self.has_ended_by(noticed + self.reference.lasted + EXIT_TIME)
+                || self.waits_for_abandoned_writes(call)
+        };
+        has_ended && !self.has_gone_on_after(call)
+    }
+
+    /// A call that an outage keeps from the relay shows only by its absence.
+    fn has_stopped_in(&self, outage: &FaultRecord) -> bool {
+        let Some((began, ended)) = outage.span else { return false };
+        let since = if is_slow_link(outage) { ended } else { began + OUTAGE_LAG_MICROS };
+        let count = |run| {
+            answered(run).filter(|it| is_work(it) || is_watch(it) || is_deletion(run, it)).count()
+        };
+        let lacks_a_call = match own_calls(self.reference).next() {
+            Some(_) => count(self.run) < count(self.reference),
+            // The relay does not read a native client's calls. Its failed write may be applied.
+            None => self.run.changes.iter().filter(|change| change.micros > since).count() <= 1,
+        };
+        let later = answered(self.run).filter(|it| it.ended_micros > since && !self.is_shared);
+        let rest = if self.is_shared { self.reference.lasted } else { Duration::ZERO };
+        lacks_a_call
+            && self.work(later).next().is_none()
+            && self.has_ended_by(self.run.offset(ended) + rest + EXIT_TIME)
+    }
+
+    fn has_ended_by(&self, time: Duration) -> bool {
+        self.run.exit_code.is_some() && self.run.lasted <= time
+    }
+
+    fn has_gone_on_after(&self, failed: &CallRecord) -> bool {
+        // A call that was already waiting, such as one for a lock, may have returned since then.
+        let is_later = |it: &&CallRecord| {
+            it.began_micros > failed.began_micros
+                || it.ended_micros > failed.ended_micros + OUTAGE_LAG_MICROS
+        };
+        let later = || answered(self.run).filter(is_later);
+        let is_same = |it: &&CallRecord| match failed.method {
+            Method::WatchCancel => it.method == Method::Watch && it.keys == failed.keys,
+            _ => it.method == failed.method && it.keys == failed.keys,
+        };
+        let count = |run| own_calls(run).filter(is_same).count();
+        // A teardown may repeat a test's deletion, and the next test any call.
+        let is_usual = (self.is_shared || is_deletion(self.run, failed))
+            && count(self.run) <= count(self.reference);
+        if later().any(|it| is_same(&it)) && !is_usual {
+            true
+        } else if failed.is_to_api_server() {
+            // A controller in the test's process works on, and a teardown reads what it deletes.
+            let before_teardown = later().take_while(|it| !is_deletion(self.run, it));
+            let reads = before_teardown.filter(|it| !it.is_write && !is_watch(it));
+            let mut requests = Vec::from_iter(reads.map(|it| it.fingerprint));
+            requests.sort_unstable();
+            requests.chunk_by(u64::eq).any(|equal| equal.len() >= POLLS)
+        } else {
+            let is_related = |it| !self.is_shared || covers(it, failed) || covers(failed, it);
+            // The thread that writes does not learn of a watch's error.
+            !is_watch(failed) && self.work(later()).any(is_related)
+        }
+    }
+
+    /// Leaves out the calls of a teardown: deletions, and reads of the keys that it has deleted.
+    fn work<'c>(
+        &self,
+        calls: impl Iterator<Item = &'c CallRecord>,
+    ) -> impl Iterator<Item = &'c CallRecord> {
+        let mut deletions = Vec::new();
+        calls.filter(move |call| {
+            if is_deletion(self.run, call) {
+                deletions.push(*call);
+                return false;
+            }
+            // The next test may use the same keys again.
+            let is_harmless = !call.is_write || self.is_shared;
+            is_work(call) && !(is_harmless && deletions.iter().any(|it| covers(it, call)))
+        })
+    }
+
+    /// Returns true if another thread was watching for writes that should have followed `failed`.
+    fn waits_for_abandoned_writes(&self, failed: &CallRecord) -> bool {
+        let earlier = own_calls(self.run).filter(|it| it.ended_micros < failed.began_micros);
+        let has_retried = own_calls(self.run).filter(|it| it.fault.is_some()).count() > 1;
+        let lacks_writes = |watch: &CallRecord| {
+            let count =
+                |run: &RunRecord| run.changes.iter().filter(|it| has_key(watch, &it.key)).count();
+            count(self.run) < count(self.reference)
+        };
+        !has_retried && earlier.filter(|it| it.method == Method::Watch).any(lacks_writes)
     }
 }
 
-fn output(run: &RunRecord) -> String {
-    let own = run.output.iter().filter(|line| line.service.is_none());
-    Vec::from_iter(own.map(|line| line.text.as_str())).join("\n")
+fn answered(run: &RunRecord) -> impl Iterator<Item = &CallRecord> {
+    own_calls(run).filter(|call| FailedCall::of(run, call).is_none())
 }
 
-/// Returns true if the command has stored a value after its faults.
-fn has_written_since(run: &RunRecord) -> bool {
-    let since = run.undisturbed_since();
-    let mut writes = own_calls(run).filter(|it| it.is_applied && it.method != Method::DeleteRange);
-    writes.any(|call| call.began_micros > since && call.fault.is_none())
+/// Returns false for the calls that a client's library, or a teardown, makes by itself.
+fn is_work(call: &CallRecord) -> bool {
+    use Method::*;
+    matches!(call.method, Range | RangeStream | Put | Txn | Lock | Campaign | Proclaim | Leader)
+        || matches!(call.method, LeaseGrant | LeaseTimeToLive | LeaseLeases)
+        || (call.is_to_api_server() && !is_watch(call))
 }
 
-/// Returns true if a part of the test has stopped at a failed call, while another part was already
-/// watching for writes that the first would have made.
-fn waits_for_abandoned_writes(run: &RunRecord, reference: &RunRecord) -> bool {
-    let Some(failed) = last_failed_call(run).filter(|call| call.method.is_selectable()) else {
-        return false;
-    };
-    let lacks_writes = |watch: &CallRecord| {
-        let start = watch.keys.first().map_or("", String::as_str);
-        let is_watched = |change: &&Change| {
-            range_contains(start.as_bytes(), watch.range_end.as_bytes(), change.key.as_bytes())
-        };
-        let count = |run: &RunRecord| run.changes.iter().filter(is_watched).count();
-        count(run) < count(reference)
-    };
-    let watches = own_calls(run).filter(|call| call.method == Method::Watch);
-    let mut earlier = watches.filter(|watch| watch.ended_micros < failed.began_micros);
-    let has_retried =
-        has_gone_on(run) || own_calls(run).filter(|it| is_failed_by_fault(it)).count() > 1;
-    !has_retried && !has_written_since(run) && earlier.any(lacks_writes)
+fn is_watch(call: &CallRecord) -> bool {
+    matches!(call.method, Method::Watch | Method::WatchCancel)
 }
 
-fn last_failed_call(run: &RunRecord) -> Option<&CallRecord> {
-    own_calls(run).filter(|call| is_failed_by_fault(call)).max_by_key(|call| call.began_micros)
+fn is_deletion(run: &RunRecord, call: &CallRecord) -> bool {
+    let first = run.changes.partition_point(|it| it.revision < call.revision);
+    let mut changes = run.changes[first..].iter().take_while(|it| it.revision == call.revision);
+    match call.method {
+        Method::DeleteRange | Method::LeaseRevoke | Method::Unlock | Method::Resign => true,
+        Method::Txn => {
+            call.is_applied && changes.clone().count() > 0 && changes.all(|it| it.is_delete)
+        }
+        _ => has_verb(call, Verb::Delete) || has_verb(call, Verb::DeleteCollection),
+    }
 }
 
-fn is_failed_by_fault(call: &CallRecord) -> bool {
-    call.fault.is_some() && !is_successful(call)
+fn covers(call: &CallRecord, other: &CallRecord) -> bool {
+    other.keys.iter().any(|key| has_key(call, key))
 }
 
-/// Returns true if the command has exited right after a failed call, and has at most cleaned up.
-fn has_ended_at_failed_call(run: &RunRecord) -> bool {
-    let Some(failed) = last_failed_call(run) else { return false };
-    let later = own_calls(run).filter(|call| call.began_micros > failed.began_micros);
-    let mut requests = later.filter(|call| call.method.is_selectable());
-    let is_cleanup = |call: &CallRecord| {
-        matches!(call.method, Method::DeleteRange | Method::LeaseRevoke)
-            && call.method != failed.method
-    };
-    requests.next().is_none_or(is_cleanup)
-        && run.lasted < run.offset(failed.ended_micros) + EXIT_TIME
-}
-
-/// Returns true if a client has used the keys of its last failed call again, other than to delete
-/// them.
-fn has_gone_on(run: &RunRecord) -> bool {
-    let Some(failed) = last_failed_call(run) else { return false };
-    own_calls(run).any(|call| {
-        let is_related = if failed.keys.is_empty() {
-            call.method == failed.method
-        } else {
-            let is_cleanup = matches!(call.method, Method::DeleteRange | Method::WatchCancel);
-            call.keys == failed.keys && !is_cleanup && call.method != Method::WatchEvents
-        };
-        call.client == failed.client
-            && call.began_micros > failed.began_micros
-            && is_successful(call)
-            && is_related
-    })
-}
-
-/// Returns true if the command has ended soon after a failed request, without repeating it.
-fn has_ended_at_failed_request(run: &RunRecord) -> bool {
-    let Some(failed) = own_calls(run).filter(|request| has_server_failed(request)).last() else {
-        return false;
-    };
-    let is_repeated = own_calls(run).any(|request| {
-        request.fingerprint == failed.fingerprint && request.began_micros > failed.began_micros
-    });
-    !is_repeated && run.offset(failed.ended_micros) + EXIT_TIME > run.lasted
+fn has_key(call: &CallRecord, key: &str) -> bool {
+    call.keys
+        .iter()
+        .any(|it| range_contains(it.as_bytes(), call.range_end.as_bytes(), key.as_bytes()))
 }

@@ -1,8 +1,9 @@
 //! Order of the plans.
 //!
 //! A search rarely has time for all plans, and one kind of fault can have dozens. So it runs in
-//! rounds: each kind gets one run before any kind gets another. One table decides the rest, both
-//! which kind goes first in a round and which of its plans goes first.
+//! rounds: each kind gets one run before any kind gets another, and sits out two rounds after a
+//! slow fault. One table decides the rest, both which kind goes first in a round and which of its
+//! plans goes first.
 
 use crate::phases::Phase::{self, Acquiring, Connecting, Holding, Releasing, Watching, Writing};
 use crate::plan::Form::{self, *};
@@ -11,7 +12,7 @@ use crate::plan::Plan;
 /// Kind of fault, phases and form. An empty list stands for any phase, and `None` for any form.
 type Row = (&'static str, &'static [Phase], Option<Form>);
 
-/// A plan belongs to the first row that fits it. A plan that fits none comes last.
+/// A plan belongs to the first row that fits it. A plan that fits none comes after them.
 const ORDER: &[Row] = &[
     // The client's lease has ended, its write has an unknown outcome, or its watch is broken.
     ("revoke-leases", &[], None),
@@ -25,7 +26,6 @@ const ORDER: &[Row] = &[
     ("expire-leases", &[], None),
     ("refuse", &[Holding], Some(Long)),
     ("lose-response", &[Writing], Some(Reset)),
-    ("half-open", &[], Some(Endless)),
     ("reset", &[Watching], Some(Brief)),
     ("compact-watch", &[], None),
     ("restart-server", &[], None),
@@ -33,6 +33,7 @@ const ORDER: &[Row] = &[
     ("error", &[Connecting], Some(Endless)),
     // The same can follow, but that depends on timing or on the client's library.
     ("error", &[], Some(Renewal)),
+    ("error", &[Acquiring, Holding, Writing], Some(InARow)),
     ("refuse", &[], Some(InNewRecovery)),
     ("lose-response", &[Acquiring, Releasing], Some(Reset)),
     ("lose-response", &[], None),
@@ -45,7 +46,6 @@ const ORDER: &[Row] = &[
     ("service-terminate", &[Holding, Writing], None),
     // The client must reconnect, or wait for the store.
     ("hold-write", &[], None),
-    ("half-open", &[], None),
     ("error", &[Holding], None),
     ("error", &[Acquiring, Watching, Writing], None),
     ("lag-watch", &[], Some(Long)),
@@ -65,7 +65,12 @@ pub fn row(plan: &Plan) -> usize {
             && (phases.is_empty() || phases.contains(&plan.phase))
             && form.is_none_or(|form| form == plan.variant.form)
     };
-    ORDER.iter().position(fits).unwrap_or(ORDER.len())
+    match plan.variant.form {
+        // Many clients fail under this fault, and each run takes long.
+        _ if plan.kind().name() == "half-open" => ORDER.len() + 1,
+        FailedRecovery => 0,
+        _ => ORDER.iter().position(fits).unwrap_or(ORDER.len()),
+    }
 }
 
 #[cfg(test)]

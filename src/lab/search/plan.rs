@@ -41,6 +41,8 @@ pub enum Form {
     Endless,
     /// It acts once, and makes nobody wait.
     Once,
+    /// It also fails the first retries of a call.
+    InARow,
     /// It resets the connection of one call.
     Reset,
     /// It leaves one call without an answer.
@@ -59,6 +61,8 @@ pub enum Form {
     InRecovery,
     /// The same, where that recovery has made calls that no earlier run has shown.
     InNewRecovery,
+    /// It repeats a plan that the program has survived, and fails the first call of the recovery.
+    FailedRecovery,
 }
 
 impl Form {
@@ -94,7 +98,9 @@ impl Plan {
             matches!(spec.kind, ClientFaultKind::Reset | ClientFaultKind::Refuse)
         };
         match self.variant.form {
-            Form::Once | Form::Reset | Form::Creation => true,
+            Form::Once | Form::InARow | Form::Reset | Form::Creation => true,
+            // The program has shown that it copes with the wait, if there is any.
+            Form::FailedRecovery => true,
             Form::Brief => matches!(&self.main_fault().fault, Fault::Client(spec) if breaks(spec)),
             _ => false,
         }

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use crate::endpoint_variable::EndpointVariable;
 use crate::operator;
 use crate::program::Program;
 use crate::record::Ending;
@@ -15,13 +16,17 @@ use crate::runner::RunRequest;
 use kvraft_control::relay::Recording;
 use kvraft_control::{ControlError, SupervisorClient, named_clients};
 use kvraft_kube_apiserver::ApiServer;
-use kvraft_suite::{Invocation, Suite};
+use kvraft_suite::{GoTests, Invocation, Selection, Suite};
 
 /// Time limit of the first run, and of the setup.
 pub const FIRST_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Number of a failed setup's last lines that are kept.
 const SETUP_LINES: usize = 5;
+
+/// Time limit of Go's compiler, and the number of its last lines that are kept.
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(3600);
+const COMPILER_LINES: usize = 20;
 
 /// Environment variables, by their names.
 pub type Variables = Vec<(&'static str, OsString)>;
@@ -39,6 +44,7 @@ pub struct TestProgram {
     pub final_check: Option<String>,
     /// Clients with a fixed port for the first node.
     pub fixed_ports: Vec<(String, u16)>,
+    pub endpoint_variables: Vec<EndpointVariable>,
     pub recording: Recording,
     /// Shows the last lines of a program that has made no call for some time.
     pub show_silence: fn(Duration, &[String]),
@@ -57,6 +63,10 @@ pub enum PreparationError {
     SetupNotRun(io::Error),
     #[error("--setup {ending}")]
     SetupFailed { ending: Ending, last_lines: Vec<String> },
+    #[error("cannot compile the tests: the command {ending}")]
+    NotCompiled { ending: Ending, last_lines: Vec<String> },
+    #[error("the command has compiled no tests with `go test`")]
+    NoGoTests,
 }
 
 impl TestProgram {
@@ -64,6 +74,28 @@ impl TestProgram {
     pub fn users(&self) -> Vec<&str> {
         let services = self.services.iter().map(|(name, _)| name.as_str());
         services.chain([self.client.as_str()]).collect()
+    }
+
+    /// Lets the command compile Go's tests, which from then on run without it.
+    pub async fn compile_go(&mut self) -> Result<(), PreparationError> {
+        let mut tests = GoTests::new().map_err(PreparationError::Command)?;
+        let mut variables = tests.variables.clone();
+        variables.extend(path_with_kvctl().map(|path| ("PATH", path)));
+        let compiler = Program::new(self.suite.command.clone()).with(variables);
+        let run = compiler.run(COMPILE_TIMEOUT).await.map_err(PreparationError::Command)?;
+        if run.exit_code != Some(0) {
+            let mut last_lines = run.last_lines(None, usize::MAX);
+            // Go prints one of these for each package without an error.
+            last_lines.retain(|line| !line.starts_with("ok  ") && !line.starts_with("?  "));
+            last_lines.drain(..last_lines.len().saturating_sub(COMPILER_LINES));
+            return Err(PreparationError::NotCompiled { ending: run.ending(), last_lines });
+        }
+        let set_in_each_run = self.endpoint_variables.iter().map(|it| it.name.as_str());
+        if tests.collect(set_in_each_run).map_err(PreparationError::Command)? == 0 {
+            return Err(PreparationError::NoGoTests);
+        }
+        self.suite.selection = Selection::Go(tests);
+        Ok(())
     }
 
     /// Runs the setup. Then gives the command and each service a named client whose calls are
@@ -93,7 +125,11 @@ impl TestProgram {
             variables.extend(path_with_kvctl().map(|path| ("PATH", path)));
             // Python would buffer its output, which would then appear at the end of the timeline.
             variables.push(("PYTHONUNBUFFERED", "1".into()));
-            Ok::<_, E>(Program { words, variables })
+            let endpoints = variables.iter().find(|(name, _)| *name == "ETCDCTL_ENDPOINTS");
+            let endpoints = endpoints.and_then(|(_, value)| value.to_str()).unwrap_or_default();
+            let own = self.endpoint_variables.iter();
+            let own = own.map(|it| (it.name.as_str(), it.value(endpoints).into())).collect();
+            Ok::<_, E>(Program::new(words).with(variables).with(own))
         };
         if let Some(setup) = &self.setup {
             run_setup(&program(&self.client, None, in_shell(setup))?).await?;
@@ -112,17 +148,16 @@ impl TestProgram {
         let invocation = self.suite.invocation(request.test.as_ref(), directory);
         let Invocation { words, variables, results } =
             invocation.map_err(PreparationError::Command)?;
-        let mut command = tested(&self.client, words).await?;
+        let command = tested(&self.client, words).await?;
         let final_check = self.final_check.as_deref().map(in_shell);
         let final_check = final_check.map(|words| Program { words, ..command.clone() });
-        command.variables.extend(variables);
         let mut services = Vec::new();
         for (name, command) in &self.services {
             services.push((name.clone(), tested(name, in_shell(command)).await?));
         }
         Ok(Application {
             services,
-            command,
+            command: command.with(variables),
             client: self.client.clone(),
             results,
             expected_end: request.expected_end.clone(),

@@ -28,10 +28,19 @@ const MAX_LINE_BYTES: u64 = 2_000;
 #[derive(Clone)]
 pub struct Program {
     pub words: Vec<OsString>,
-    pub variables: Vec<(&'static str, OsString)>,
+    pub variables: Vec<(String, OsString)>,
 }
 
 impl Program {
+    pub(crate) fn new(words: Vec<OsString>) -> Program {
+        Program { words, variables: Vec::new() }
+    }
+
+    pub(crate) fn with(mut self, variables: Vec<(&str, OsString)>) -> Program {
+        self.variables.extend(variables.into_iter().map(|(name, value)| (name.to_owned(), value)));
+        self
+    }
+
     /// Runs the program alone, for at most `limit`. Returns its exit code and its output. Must run
     /// on a `LocalSet`.
     pub async fn run(&self, limit: Duration) -> io::Result<RunRecord> {

@@ -26,6 +26,8 @@ pub struct RunRecord {
     pub exit_code: Option<i32>,
     /// Results that the runner has written. `None` if the exit code is the only result.
     pub results: Option<Result<Vec<TestResult>, ResultsError>>,
+    /// True if the command has passed, and the exit code is that of the final check.
+    pub has_reached_final_check: bool,
     pub services: Vec<String>,
     /// Other clients that have a process to themselves, which a fault can pause.
     pub with_own_process: BTreeSet<String>,

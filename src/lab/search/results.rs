@@ -28,6 +28,10 @@ kvraft_text::impl_words!(Verdict: Passed = "passed", Failed = "failed",
 pub enum Conclusion {
     /// The shown run had no faults, and did not pass.
     NotPassedWithoutFaults,
+    /// More than half of a suite's tests fail without faults.
+    MostTestsFail {
+        failing: usize,
+    },
     /// No plan meets the command's calls.
     NoFaultApplies,
     /// The command has failed under faults. `ending` is that of the run before any reduction.
@@ -99,6 +103,10 @@ pub struct Results<'o> {
     /// Positions of the accepted failures that have occurred.
     pub used_entries: BTreeSet<usize>,
     pub coverage: Option<Coverage>,
+    /// True if some run has connected to the cluster.
+    pub has_connected: bool,
+    /// True if a failure has ended the search before its time.
+    pub has_stopped_early: bool,
     /// `None` while further runs can change it.
     conclusion: Option<Conclusion>,
 }
@@ -117,6 +125,8 @@ impl<'o> Results<'o> {
             service_exits: Groups::default(),
             used_entries: BTreeSet::new(),
             coverage: None,
+            has_connected: false,
+            has_stopped_early: false,
             conclusion: None,
         }
     }
@@ -124,12 +134,16 @@ impl<'o> Results<'o> {
     /// Returns the conclusion of the search, or else the one from its runs so far.
     pub fn conclusion(&self) -> Conclusion {
         let ShownRun { name, run, failure, .. } = &self.shown;
+        let failing =
+            self.cases.iter().filter(|it| it.skip == Some(Skip::FailsWithoutFaults)).count();
         if let Some(conclusion) = &self.conclusion {
             conclusion.clone()
         } else if let Some(failure) = *failure {
             Conclusion::Failed { run: name.clone(), ending: run.ending(), failure }
         } else if self.options.fail_on_findings && self.suspicious.runs() > 0 {
             Conclusion::ForbiddenFindings
+        } else if failing * 2 > self.cases.len() {
+            Conclusion::MostTestsFail { failing }
         } else {
             Conclusion::NoFailure
         }
@@ -141,6 +155,7 @@ impl<'o> Results<'o> {
             Conclusion::NotPassedWithoutFaults if self.shown.run.outcome().is_failure() => {
                 Verdict::FailsWithoutFaults
             }
+            Conclusion::MostTestsFail { .. } => Verdict::FailsWithoutFaults,
             Conclusion::NoFailure if self.is_tested() => Verdict::Passed,
             _ => Verdict::NotTested,
         }

@@ -32,7 +32,7 @@ use kvraft_kube_apiserver::CLIENT;
 use kvraft_scenario::Scenario;
 use kvraft_scenario::action::StepAction;
 use kvraft_scenario::program::{ServiceFault, ServiceFaultKind};
-use kvraft_suite::ResultsFile;
+use kvraft_suite::ResultsSource;
 use kvraft_supervisor::launch::{self, StartOptions};
 use kvraft_trial::experiment::cluster::RunningCluster;
 use kvraft_trial::experiment::{
@@ -63,8 +63,7 @@ pub struct Application {
     pub command: Program,
     /// Name of the command's own client.
     pub client: String,
-    /// File in which the command reports its tests.
-    pub results: Option<ResultsFile>,
+    pub results: Option<ResultsSource>,
     /// State that the services get time to reach after the command has passed.
     pub expected_end: Option<Rc<RefCell<EndState>>>,
     /// Shows the last lines of a program that has made no call for some time.
@@ -330,9 +329,12 @@ impl Load for ApplicationLoad<'_> {
         let supervisor = launch::start(self.directory, self.start_options).await?;
         // A fault of the nodes that cannot be healed does not change what the program did.
         let _ = supervisor.heal(&[]).await;
-        self.record.borrow_mut().results = self.application.results.as_ref().map(ResultsFile::read);
+        let output = self.record.borrow().last_lines(None, usize::MAX).join("\n");
+        self.record.borrow_mut().results =
+            self.application.results.as_ref().map(|it| it.read(&output));
         let has_passed = self.record.borrow().has_passed();
         if let Some(check) = self.application.final_check.as_ref().filter(|_| has_passed) {
+            self.record.borrow_mut().has_reached_final_check = true;
             self.command = Some(check.start(None, &self.record)?);
             self.run().await?;
             self.stop().await;

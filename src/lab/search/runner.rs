@@ -94,6 +94,8 @@ pub enum Progress<'a> {
         failure: Option<FailureKind>,
         standing: &'a Standing,
     },
+    /// The last run has failed slowly, and is examined when the search ends.
+    Postponed,
     /// The test of the last run gets no further run.
     Skipped(Skip),
 }

@@ -8,10 +8,11 @@ mod examination;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use crate::case::{Case, Given};
+use crate::classification::FailureKind;
 use crate::plan::Plan;
 use crate::planner::{Coverage, CoveredCalls, Preference};
 use crate::record::{Outcome, RunRecord};
@@ -20,7 +21,7 @@ use crate::runner::{Progress, RunName, RunRequest, Runner};
 use crate::scenarios::{InvalidScenario, with_steps};
 use crate::shown_run::ShownRun;
 use crate::standing::{Skip, Standing};
-use kvraft_suite::TestId;
+use kvraft_suite::{TestId, single_tests};
 use kvraft_types::Random;
 
 const DEFAULT_TIME: Duration = Duration::from_secs(300);
@@ -49,6 +50,8 @@ pub async fn search<R: Runner>(
         covered: CoveredCalls::default(),
         deadline: time.and_then(|time| Instant::now().checked_add(time)),
         runs: 0,
+        listed: BTreeSet::new(),
+        postponed: Vec::new(),
     };
     if !options.runs_single_tests {
         given.iter().enumerate().for_each(|given| search.add_case(given, None));
@@ -57,7 +60,8 @@ pub async fn search<R: Runner>(
     } else {
         return Ok(());
     }
-    search.run().await
+    let searched = search.run().await;
+    searched.and(search.give_up_postponed())
 }
 
 struct Search<'a, 'o, R: Runner> {
@@ -70,6 +74,10 @@ struct Search<'a, 'o, R: Runner> {
     deadline: Option<Instant>,
     /// Number of runs with faults that have begun.
     runs: u32,
+    /// All tests of the suite, including those that have subtests.
+    listed: BTreeSet<TestId>,
+    /// Slow failures that are not examined yet, each with the position of its case.
+    postponed: Vec<(usize, RunRequest, RunRecord)>,
 }
 
 /// Runs that begin at the same time.
@@ -96,6 +104,7 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         let options = self.results.options;
         let request = Case::new((0, given), None, options).request_without_faults(RunName::Listing);
         let run = self.runner.run(&request).await?;
+        self.results.has_connected |= !run.clients.is_empty();
         // A failed test explains an exit code. Otherwise, the runner may have missed some tests.
         let is_complete = run.has_passed() || run.failed_tests().next().is_some();
         let Some(Ok(results)) = run.results.as_ref().filter(|_| is_complete) else {
@@ -103,9 +112,13 @@ impl<'a, R: Runner> Search<'a, '_, R> {
             self.results.conclude_without_faults(request, run);
             return Ok(None);
         };
-        let mut tests = Vec::from_iter(BTreeSet::from_iter(results.iter().map(|it| it.id.clone())));
+        self.listed.extend(results.iter().map(|it| it.id.clone()));
+        let mut tests =
+            Vec::from_iter(BTreeSet::from_iter(single_tests(results).map(|it| it.id.clone())));
+        let failed = BTreeSet::from_iter(run.failed_tests().map(|(test, _)| test));
         let mut random = Random::from_seed(options.seed);
-        tests.sort_by_cached_key(|_| random.bits());
+        // Even a short search must learn how many tests fail by themselves.
+        tests.sort_by_cached_key(|test| (!failed.contains(test), random.bits()));
         (self.show)(Progress::Listed { tests: tests.len() })?;
         Ok(Some(tests))
     }
@@ -114,8 +127,8 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         let Some(name) = &given.1.scenario.test else {
             return tests.iter().for_each(|test| self.add_case(given, Some(test.clone())));
         };
-        if let Some(test) = tests.iter().find(|test| test.to_string() == *name) {
-            return self.add_case(given, Some(test.clone()));
+        if let Some(test) = self.listed.iter().find(|test| test.to_string() == *name).cloned() {
+            return self.add_case(given, Some(test));
         }
         self.add_case(given, Some(TestId { name: name.clone(), ..TestId::default() }));
         self.finish(self.cases.len() - 1, Skip::NotInSuite);
@@ -147,6 +160,14 @@ impl<'a, R: Runner> Search<'a, '_, R> {
                     Next::Continue => {}
                 }
             }
+        }
+        self.results.has_stopped_early = next == Next::Stop;
+        while next == Next::Continue && !self.postponed.is_empty() {
+            let (index, request, run) = self.postponed.remove(0);
+            next = self.examine(index, request, run).await?;
+        }
+        if next == Next::Abandon {
+            return Ok(());
         }
         self.results.conclude(self.conclusion());
         self.reduce().await
@@ -192,10 +213,22 @@ impl<'a, R: Runner> Search<'a, '_, R> {
             None => running(*index) == 0,
             Some(_) => case.remaining() > 0 || repeats_plans,
         };
+        // Most packages of a large suite make no call at all.
+        let mut without_calls = BTreeMap::<_, u32>::new();
+        for (case, result) in self.cases.iter().zip(&self.results.cases) {
+            *without_calls.entry(case.class()).or_default() +=
+                u32::from(result.skip == Some(Skip::NoCall));
+        }
         let position = |(index, case): &(usize, &Case<'_>)| {
             let has_had_its_turn = case.has_met_a_fault || case.runs >= FIRST_ATTEMPTS;
             let time_spent = has_had_its_turn.then_some(case.time_spent);
-            (has_had_its_turn, case.remaining() == 0, running(*index), time_spent)
+            (
+                has_had_its_turn,
+                case.remaining() == 0,
+                running(*index),
+                time_spent,
+                without_calls[&case.class()],
+            )
         };
         self.cases.iter().enumerate().filter(can_run).min_by_key(position).map(|(index, _)| index)
     }
@@ -241,17 +274,27 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         let has_others = self.cases.len() > 1;
         let case = &mut self.cases[index];
         case.time_spent += run.lasted;
+        self.results.has_connected |= !run.clients.is_empty();
         if request.name == RunName::Reference {
             return self.take_reference(index, request, run);
         }
         case.has_met_a_fault |= run.has_fired();
+        let failure = case.classify(&run);
+        let is_postponed =
+            plan.is_some() && failure > Some(FailureKind::GaveUp) && case.is_slow(&run);
         if let Some((planner, plan)) = case.planner.as_mut().zip(plan) {
+            planner.postponed.extend(is_postponed.then(|| plan.kind().name()));
             if has_others && run.has_fired() {
                 self.covered.add(&plan);
             }
             planner.learn(plan, &run);
             let planners = self.cases.iter().filter_map(|case| case.planner.as_ref());
             self.results.coverage = Some(Coverage::of(planners));
+        }
+        (self.show)(Progress::Ended { request: &request, run: &run, failure })?;
+        if is_postponed {
+            self.postponed.push((index, request, run));
+            return (self.show)(Progress::Postponed).map(|()| Next::Continue);
         }
         self.examine(index, request, run).await
     }
@@ -266,6 +309,7 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         if run.outcome() != Outcome::Passed {
             return self.take_failure_without_faults(index, request, run);
         }
+        self.excuse_subtests(index);
         let case = &mut self.cases[index];
         case.begin(&run, self.results.options);
         let has_plans = case.planner.as_ref().is_some_and(|planner| planner.remaining() > 0);
@@ -297,8 +341,32 @@ impl<'a, R: Runner> Search<'a, '_, R> {
             _ if run.exit_code == Some(0) && run.results_error().is_some() => Skip::NoResult,
             _ => Skip::FailsWithoutFaults,
         };
+        if skip != Skip::NoCall && request.name == RunName::Reference {
+            self.add_parent(index);
+        }
         self.show_in_report(request, run);
         self.skip(index, skip)
+    }
+
+    /// Adds the parent of a subtest that fails alone, because it may rely on an earlier subtest.
+    fn add_parent(&mut self, index: usize) {
+        let Case { test, position_of_given: position, given, .. } = &self.cases[index];
+        let parent = test.iter().flat_map(TestId::parents).find(|it| self.listed.contains(it));
+        let is_added = |it: &Case<'_>| it.test == parent && it.position_of_given == *position;
+        if parent.is_some() && given.scenario.test.is_none() && !self.cases.iter().any(is_added) {
+            self.add_case((*position, *given), parent);
+        }
+    }
+
+    /// Notes that the subtests of a test that has passed are not broken.
+    fn excuse_subtests(&mut self, index: usize) {
+        let Some(passed) = &self.cases[index].test else { return };
+        for (case, result) in self.cases.iter().zip(&mut self.results.cases) {
+            let has_failed = matches!(result.skip, Some(Skip::FailsWithoutFaults | Skip::NoResult));
+            if has_failed && case.test.iter().flat_map(TestId::parents).any(|it| it == *passed) {
+                result.skip = Some(Skip::NeedsOtherTests);
+            }
+        }
     }
 
     fn skip(&mut self, index: usize, skip: Skip) -> Result<Next, R::Error> {

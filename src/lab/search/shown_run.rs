@@ -12,6 +12,7 @@ use crate::runner::RunName;
 use crate::scenarios::describe;
 use crate::timeline;
 use kvraft_scenario::Scenario;
+use kvraft_scenario::action::StepAction;
 
 #[derive(Clone, Copy, Default, Serialize)]
 pub struct Reproduced {
@@ -37,6 +38,16 @@ pub struct ShownRun {
 impl ShownRun {
     pub fn faults(&self) -> Vec<String> {
         self.scenario.steps.iter().map(describe).collect()
+    }
+
+    pub fn services_under_faults(&self) -> impl Iterator<Item = &String> {
+        self.run.services.iter().filter(|service| {
+            self.scenario.steps.iter().any(|step| match &step.action {
+                StepAction::ClientFault(it) => it.clients.iter().any(|it| it.client == **service),
+                StepAction::ServiceFault(it) => it.service == **service,
+                action => *action != StepAction::Heal,
+            })
+        })
     }
 
     /// Returns a value that is greater for a run that deserves the report more.

@@ -36,8 +36,10 @@ pub enum Skip {
     NoResult,
     FailsWithoutFaults,
     NotInSuite,
+    /// A subtest passes only with the others of its parent, which gets the faults instead.
+    NeedsOtherTests,
 }
 
 kvraft_text::impl_words!(Skip: NoCall = "no-call", NoFaultApplies = "no-fault-applies",
     NoResult = "no-result", FailsWithoutFaults = "fails-without-faults",
-    NotInSuite = "not-in-suite");
+    NotInSuite = "not-in-suite", NeedsOtherTests = "needs-other-tests");

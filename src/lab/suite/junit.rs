@@ -3,57 +3,15 @@
 //! The format has no specification, and each runner adds elements and attributes of its own. So
 //! this reader takes each `testcase` at any depth, and ignores what it does not know.
 
-use std::fmt;
-
 use quick_xml::escape::unescape;
 use quick_xml::events::{BytesStart, Event};
 use quick_xml::{Reader, XmlVersion};
 
+use crate::failure::TestFailure;
+use crate::test_id::{TestId, TestResult};
+
 /// Number of bytes that are kept of a failure's message, and of its details.
 const MAX_TEXT_BYTES: usize = 64 << 10;
-
-/// A test's attributes. Those that the runner omits are empty.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TestId {
-    pub class: String,
-    pub name: String,
-    pub file: String,
-}
-
-impl fmt::Display for TestId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.class.is_empty() {
-            write!(f, "{}::", self.class)?;
-        }
-        f.write_str(&self.name)
-    }
-}
-
-/// Result of a test that has run.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TestResult {
-    pub id: TestId,
-    pub failure: Option<TestFailure>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TestFailure {
-    /// Class of the exception, if the runner reports it.
-    pub kind: String,
-    pub message: String,
-    /// Usually a stack trace, which may quote the test's source.
-    pub details: String,
-}
-
-impl TestFailure {
-    /// Returns the text that says why the test failed, without quoted source if possible.
-    pub fn reason(&self) -> &str {
-        // Some runners give only the first line of the details as the message, or just "Failed".
-        let is_only_a_title = self.details.starts_with(&self.message)
-            || (self.kind.is_empty() && self.message.eq_ignore_ascii_case("failed"));
-        if is_only_a_title && !self.details.is_empty() { &self.details } else { &self.message }
-    }
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JunitError {
@@ -121,7 +79,11 @@ impl Parser {
                 };
                 self.test = Some(TestResult { id, failure: None });
             }
-            (b"failure" | b"error", Some(TestResult { failure: failure @ None, .. })) => {
+            // A wrong result counts even if the runner's next attempt passes.
+            (
+                b"failure" | b"error" | b"flakyFailure" | b"flakyError",
+                Some(TestResult { failure: failure @ None, .. }),
+            ) => {
                 let kind = attribute(element, "type")?;
                 let message = attribute(element, "message")?;
                 *failure = Some(TestFailure { kind, message, details: String::new() });
@@ -209,6 +171,12 @@ mod tests {
             assert!((0..sample.len()).all(|end| parse(&sample[..end]).is_err()));
         }
         assert_eq!(parse("<html><testcase/></html>"), Err(JunitError::OtherFormat));
+    }
+
+    #[test]
+    fn a_rerun_hides_no_failure() {
+        let xml = "<testsuite><testcase><flakyFailure message='2 != 1'/></testcase></testsuite>";
+        assert_eq!(parse(xml).unwrap()[0].failure.as_ref().unwrap().reason(), "2 != 1");
     }
 
     #[test]

@@ -2,15 +2,21 @@
 //!
 //! An exit code says only that some test has failed. It names neither the test nor the reason, and
 //! a search that repeats the whole suite for each fault takes hours. Nearly every runner writes
-//! JUnit XML, so that is the only format that this crate reads. A [`Suite`] makes the command for
-//! all tests or for one, and says where their results will be.
+//! JUnit XML, and this crate reads that and the output of Go's tests. A [`Suite`] makes the command
+//! for all tests or for one, and says where their results will be.
 
+mod failure;
+mod go;
 mod junit;
 mod results_file;
 mod suite;
 mod template;
+mod test_id;
 
-pub use junit::{JunitError, TestFailure, TestId, TestResult, parse};
+pub use failure::{TestFailure, go_summary};
+pub use go::GoTests;
+pub use junit::{JunitError, parse};
 pub use results_file::{ResultsError, ResultsFile};
-pub use suite::{Invocation, Selection, Suite, names_results};
+pub use suite::{Invocation, ResultsSource, Selection, Suite, names_results};
 pub use template::{Template, TemplateError};
+pub use test_id::{TestId, TestResult, single_tests};

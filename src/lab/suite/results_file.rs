@@ -1,14 +1,16 @@
-//! File in which a runner is to report the results of one run.
+//! File, or directory of files, in which a runner is to report the results of one run.
 //!
 //! A runner that crashes leaves no file, half a file, or that of an earlier run. Each of these is
 //! an error, because it would otherwise pass for a run without failures.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use crate::junit::{self, JunitError, TestId, TestResult};
+use crate::junit::{self, JunitError};
+use crate::test_id::{TestId, TestResult, clear_inherited_failures};
 use kvraft_text::limited;
 
 const MAX_BYTES: u64 = 64 << 20;
@@ -30,6 +32,10 @@ pub enum ResultsError {
     NoTest(PathBuf),
     #[error("{} lists other tests, but not `{name}`", path.display())]
     OtherTests { path: PathBuf, name: String },
+    #[error("the tests of the package {0} ended with an error before all had run")]
+    Unfinished(String),
+    #[error("Go has skipped or not found {0}")]
+    NotRun(String),
 }
 
 pub struct ResultsFile {
@@ -37,14 +43,14 @@ pub struct ResultsFile {
     /// Name of the test that the run is for.
     expected: Option<String>,
     began: SystemTime,
-    /// Time at which an earlier run has written the file.
-    written_before: Option<SystemTime>,
+    /// Times at which an earlier run has written the files.
+    written_before: BTreeMap<PathBuf, SystemTime>,
 }
 
 impl ResultsFile {
-    /// Notes the state of the file before the run.
+    /// Notes the state of the files before the run.
     pub(crate) fn before_run(path: PathBuf, expected: Option<&TestId>) -> ResultsFile {
-        let written_before = fs::metadata(&path).and_then(|it| it.modified()).ok();
+        let written_before = files_at(&path).unwrap_or_default();
         let expected = expected.map(|test| test.name.clone());
         ResultsFile { path, expected, began: SystemTime::now(), written_before }
     }
@@ -52,35 +58,71 @@ impl ResultsFile {
     /// Returns the results of the tests that have run. There is at least one.
     pub fn read(&self) -> Result<Vec<TestResult>, ResultsError> {
         let path = self.path.clone();
-        let unreadable = |why: String| ResultsError::Unreadable { path: self.path.clone(), why };
-        let metadata = fs::metadata(&path).map_err(|error| match error.kind() {
+        let mut files = files_at(&path).map_err(|error| match error.kind() {
             ErrorKind::NotFound => ResultsError::Missing(path.clone()),
-            _ => unreadable(error.to_string()),
+            _ => unreadable(&path, error),
         })?;
-        if !metadata.is_file() {
-            return Err(unreadable("it is not a regular file".to_owned()));
+        if files.is_empty() {
+            return Err(ResultsError::Missing(path.join("*.xml")));
         }
-        let written = metadata.modified().map_err(|error| unreadable(error.to_string()))?;
-        if Some(written) == self.written_before || written + TIME_PRECISION < self.began {
+        files.retain(|file, written| {
+            self.written_before.get(file) != Some(written)
+                && *written + TIME_PRECISION >= self.began
+        });
+        if files.is_empty() {
             return Err(ResultsError::Stale(path));
         }
-        let bytes = limited::read_file(&path, MAX_BYTES);
-        let bytes = bytes.map_err(|error| unreadable(error.to_string()))?;
-        // A runner may copy a test's binary output into the file.
-        let text = kvraft_text::decode(&bytes)
-            .unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
-        let results = match junit::parse(&text) {
-            Ok(results) => results,
-            Err(why) => return Err(ResultsError::Broken { path, why }),
-        };
+        let mut results = Vec::new();
+        for file in files.keys() {
+            match read_junit(file) {
+                // Runners put summaries in formats of their own beside the reports.
+                Err(ResultsError::Broken { why: JunitError::OtherFormat, .. }) if *file != path => {
+                }
+                read => results.extend(read?),
+            }
+        }
+        clear_inherited_failures(&mut results);
         match &self.expected {
             _ if results.is_empty() => Err(ResultsError::NoTest(path)),
-            Some(name) if results.iter().all(|it| it.id.name != *name && it.failure.is_none()) => {
+            Some(name) if lacks(&results, name) => {
                 Err(ResultsError::OtherTests { path, name: name.clone() })
             }
             _ => Ok(results),
         }
     }
+}
+
+/// Returns true if the test has not run, and no failure explains that.
+pub(crate) fn lacks(results: &[TestResult], name: &str) -> bool {
+    results.iter().all(|it| it.id.name != name && it.failure.is_none())
+}
+
+/// Returns the file, or the XML files in the directory, with the times of their last changes.
+fn files_at(path: &Path) -> std::io::Result<BTreeMap<PathBuf, SystemTime>> {
+    let mut files = vec![path.to_owned()];
+    if path.is_dir() {
+        files =
+            path.read_dir()?.map(|entry| entry.map(|it| it.path())).collect::<Result<_, _>>()?;
+        files.retain(|file| file.extension().is_some_and(|it| it.eq_ignore_ascii_case("xml")));
+    }
+    files.into_iter().map(|file| fs::metadata(&file)?.modified().map(|time| (file, time))).collect()
+}
+
+pub(crate) fn read_junit(path: &Path) -> Result<Vec<TestResult>, ResultsError> {
+    junit::parse(&read_text(path)?).map_err(|why| ResultsError::Broken { path: path.into(), why })
+}
+
+pub(crate) fn read_text(path: &Path) -> Result<String, ResultsError> {
+    if !path.is_file() {
+        return Err(unreadable(path, "it is not a regular file"));
+    }
+    let bytes = limited::read_file(path, MAX_BYTES).map_err(|error| unreadable(path, error))?;
+    // A runner may copy a test's binary output into the file.
+    Ok(kvraft_text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))
+}
+
+fn unreadable(path: &Path, why: impl ToString) -> ResultsError {
+    ResultsError::Unreadable { path: path.to_owned(), why: why.to_string() }
 }
 
 #[cfg(test)]
@@ -90,6 +132,20 @@ mod tests {
     use super::*;
 
     const PASSED: &str = "<testsuite><testcase name='a'/></testsuite>";
+
+    #[test]
+    fn a_directory_has_the_results_of_its_new_reports() {
+        let directory = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| fs::write(directory.path().join(name), text).unwrap();
+        write("old.xml", PASSED);
+        let reports = ResultsFile::before_run(directory.path().to_owned(), None);
+        assert!(matches!(reports.read(), Err(ResultsError::Stale(_))));
+        ["a.xml", "b.xml", "a.txt"].into_iter().for_each(|name| write(name, PASSED));
+        write("summary.xml", "<failsafe-summary/>");
+        assert_eq!(reports.read().unwrap().len(), 2);
+        write("b.xml", &PASSED[..30]);
+        assert!(matches!(reports.read(), Err(ResultsError::Broken { .. })));
+    }
 
     #[test]
     fn only_a_new_and_whole_file_with_the_expected_test_has_results() {

@@ -4,9 +4,10 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-use crate::junit::TestId;
-use crate::results_file::ResultsFile;
+use crate::go::{GoResults, GoTests};
+use crate::results_file::{ResultsError, ResultsFile};
 use crate::template::{RESULTS, Template, fill};
+use crate::test_id::{TestId, TestResult};
 
 const PLUGIN_MODULE: &str = "_kvraft_each_test";
 const PLUGIN_SOURCE: &str = include_str!("_kvraft_each_test.py");
@@ -26,6 +27,8 @@ pub enum Selection {
     Template(Template),
     /// A plugin selects the test inside of pytest, and reports its result.
     Pytest,
+    /// The command has only compiled the tests, and each run starts their programs.
+    Go(GoTests),
 }
 
 /// Command for one run.
@@ -33,7 +36,22 @@ pub struct Invocation {
     pub words: Vec<OsString>,
     pub variables: Vec<(&'static str, OsString)>,
     /// `None` if the exit code is the only result.
-    pub results: Option<ResultsFile>,
+    pub results: Option<ResultsSource>,
+}
+
+pub enum ResultsSource {
+    Junit(ResultsFile),
+    Go(GoResults),
+}
+
+impl ResultsSource {
+    /// Returns the results of a command that has ended with this output. There is at least one.
+    pub fn read(&self, output: &str) -> Result<Vec<TestResult>, ResultsError> {
+        match self {
+            ResultsSource::Junit(file) => file.read(),
+            ResultsSource::Go(results) => results.read(output),
+        }
+    }
 }
 
 /// Returns true if a command has the placeholder for a file with results.
@@ -54,6 +72,11 @@ impl Suite {
         let own_file = directory.join("results.xml");
         let (words, test_in_words) = match (&self.selection, test) {
             (Selection::Pytest, _) => return self.with_plugin(test, directory, own_file),
+            (Selection::Go(tests), _) => {
+                let (words, results) = tests.prepare(test, directory)?;
+                let results = Some(ResultsSource::Go(results));
+                return Ok(Invocation { words, variables: Vec::new(), results });
+            }
             (Selection::Template(template), Some(_)) => (&template.words, test),
             _ => (&self.command, None),
         };
@@ -62,7 +85,7 @@ impl Suite {
         Ok(Invocation {
             words: fill(words, test_in_words, &path),
             variables: Vec::new(),
-            results: has_results.then(|| ResultsFile::before_run(path, test)),
+            results: has_results.then(|| ResultsSource::Junit(ResultsFile::before_run(path, test))),
         })
     }
 
@@ -85,7 +108,7 @@ impl Suite {
             variables.push(("KVRAFT_PYTEST_TEST", test.name.as_str().into()));
             variables.push(("KVRAFT_PYTEST_FILE", test.file.as_str().into()));
         }
-        let results = Some(ResultsFile::before_run(results, test));
+        let results = Some(ResultsSource::Junit(ResultsFile::before_run(results, test)));
         Ok(Invocation { words: self.command.clone(), variables, results })
     }
 }

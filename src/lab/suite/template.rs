@@ -7,7 +7,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::str::FromStr;
 
-use crate::junit::TestId;
+use crate::test_id::TestId;
 
 /// Stands for the file with the results.
 pub(crate) const RESULTS: &str = "{results}";
@@ -70,12 +70,12 @@ fn is_script_with_name(words: &[String]) -> bool {
 /// Replaces the placeholders in `words`. Those of a test stay if there is none.
 pub(crate) fn fill(words: &[OsString], test: Option<&TestId>, results: &Path) -> Vec<OsString> {
     let mut values: Vec<(&str, OsString)> = vec![(RESULTS, results.into())];
-    if let Some(TestId { class, name, file }) = test {
+    if let Some(test @ TestId { class, name, file }) = test {
         values.extend([
             (NAME, name.into()),
             (CLASS, class.into()),
             (FILE, file.into()),
-            (PATTERN, format!("^{}$", regex::escape(name)).into()),
+            (PATTERN, test.pattern().into()),
         ]);
     }
     words.iter().map(|word| fill_word(word, &values)).collect()

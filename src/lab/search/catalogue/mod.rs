@@ -52,6 +52,9 @@ const EXPIRY_MARGIN: Duration = Duration::from_secs(1);
 /// Time to live that stands in for that of a program without short leases.
 const MIN_TTL: Duration = Duration::from_secs(1);
 
+/// Number of errors in a row, which uses up the retries of many clients.
+const ERRORS_IN_A_ROW: u64 = 3;
+
 /// Number of groups of calls per client and phase that get faults.
 const MAX_GROUPS: usize = 4;
 
@@ -359,6 +362,7 @@ impl Builder<'_> {
             _ => &[NoLeader, LeaderChanged, Timeout],
         };
         kinds.extend(errors.iter().map(|error| (Kind::Error { error: *error }, Form::Once)));
+        kinds.extend(errors.first().map(|error| (Kind::Error { error: *error }, Form::InARow)));
         if matches!(group.phase, Phase::Acquiring | Phase::Writing | Phase::Releasing)
             && group.method.is_proposal()
         {
@@ -375,6 +379,9 @@ impl Builder<'_> {
         for (kind, form) in kinds {
             let mut spec = self.selecting(kind, &group.keys, skip);
             spec.method = Some(group.method.to_string());
+            if form == Form::InARow {
+                spec.count = Some(ERRORS_IN_A_ROW);
+            }
             self.add_counted(group.phase, form.deferred_if(is_deferred), spec);
         }
     }

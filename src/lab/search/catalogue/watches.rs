@@ -1,7 +1,5 @@
 //! Plans for a client that watches.
 
-use std::collections::BTreeSet;
-
 use super::{BRIEF, Builder, TRIGGER_DELAY};
 use crate::phases::{CallGroup, Keys, MAX_TTL, Phase};
 use crate::plan::{Fault, Form, PlannedFault, Start};
@@ -35,11 +33,8 @@ impl Builder<'_> {
             Keys::Key(key) if !event.range_end.is_empty() => Keys::Prefix(key.clone()),
             keys => keys.clone(),
         };
-        // A compaction needs one more write. The client's own may be its reaction to the event.
-        let own = self.profile.calls[index..].iter().filter(|call| call.is_applied);
-        let own = BTreeSet::from_iter(own.map(|call| call.revision));
-        let mut later = self.reference.changes.iter().filter(|it| it.revision > event.revision);
-        let is_written_later = later.any(|change| !own.contains(&change.revision));
+        // A compaction needs one more write.
+        let is_written_later = self.reference.changes.iter().any(|it| it.revision > event.revision);
         // An earlier call triggers the fault, so that a slow start does not change its duration.
         let lead = |call| self.profile.time_of(index).saturating_sub(self.profile.time_of(call));
         let (start, skip, lead) = match (0..index).rfind(|call| lead(*call) > TRIGGER_DELAY) {

@@ -1,27 +1,43 @@
 //! Failures of made-up runs, each with the nearest one of the other kind.
 
-use std::time::Duration;
+use proptest::prelude::*;
 
 use super::FailureKind::{GaveUp, Hang, WrongResult};
 use super::*;
-use crate::record::{FaultRecord, OutputLine, sample};
-use kvraft_chaos::client::{ClientFaultKind, ClientFaultSpec};
-use kvraft_suite::parse;
+use crate::record::sample;
+use kvraft_chaos::client::{ClientFaultKind as Kind, ClientFaultSpec};
+use kvraft_control::relay::API_SERVER;
+use kvraft_suite::{TestFailure, TestId, TestResult};
 
-const RESET: ClientFaultKind = ClientFaultKind::LoseResponse { reset: true };
-const SILENT: ClientFaultKind = ClientFaultKind::LoseResponse { reset: false };
-const USUAL: &str = "a Watch k 1; a Put k 2; a Put k 3";
+const RESET: Kind = Kind::LoseResponse { reset: true };
+const USUAL: &str = "a Watch k 1; a Put k 2; a Put k 3; a DeleteRange k 4";
 
-/// Returns a run whose fault is over with the first call, and that ends with this output.
-fn failed(kind: ClientFaultKind, calls: &str, output: &str) -> RunRecord {
+const CASES: [(Kind, &str, FailureKind); 16] = [
+    (RESET, "a Put! k 2", GaveUp),
+    (RESET, "a Put! k 2; a Put! k 3", GaveUp),
+    (RESET, "a Put! k 2; a LeaseKeepAlive - 2; a DeleteRange k 3; a Range k 3", GaveUp),
+    (RESET, "a Put! k 2; a Put k 3", WrongResult),
+    (RESET, "a Put! k 2; a Range k 2; a DeleteRange k 3", WrongResult),
+    (RESET, "a Put! k 2; b Put other 3", WrongResult),
+    (RESET, "a Put! k 2; a Range k 2; a DeleteRange! k 3", WrongResult),
+    (RESET, "a DeleteRange! k 2", GaveUp),
+    (RESET, "a DeleteRange! k 2; a DeleteRange k 2", WrongResult),
+    (Kind::CompactWatch, "a WatchCancel! k 2", GaveUp),
+    (Kind::CompactWatch, "a WatchCancel! k 2; store Put k 3", WrongResult),
+    (Kind::HalfOpen, "a WatchEvents! k 2", WrongResult),
+    (Kind::ExpireLeases, "a Txn lock 2 7; a LeaseRevoke! - 3 7", WrongResult),
+    (Kind::Refuse, "a Watch k 1", GaveUp),
+    (Kind::Refuse, "a Watch k 1; b Put k 2", WrongResult),
+    (Kind::StallWatch, "a Watch k 1", WrongResult),
+];
+
+/// Returns a failed run whose fault is over with the first call.
+fn failed(kind: Kind, calls: &str) -> RunRecord {
     let mut run = sample(calls);
     run.exit_code = Some(1);
     let of_client = Some(ClientFaultSpec::new("a", kind));
     let span = Some((0, run.calls[0].ended_micros));
     run.faults.push(FaultRecord { fired: true, span, of_client, ..FaultRecord::default() });
-    let micros = run.ended_micros();
-    let line = |text: &str| OutputLine { micros, service: None, text: text.to_owned() };
-    run.output.extend(output.lines().map(line));
     run
 }
 
@@ -29,69 +45,65 @@ fn kind(run: &RunRecord) -> FailureKind {
     classify(run, &sample(USUAL)).unwrap()
 }
 
-#[test]
-fn a_program_has_given_up_only_if_it_names_the_error_that_it_got() {
-    for (fault, calls, output, expected) in [
-        (RESET, "a Put! k 2", "Error: 14 UNAVAILABLE: read ECONNRESET", GaveUp),
-        (RESET, "a Put! k 2", "counted 21", WrongResult),
-        (RESET, "a Put! k 2", "Error: context deadline exceeded", WrongResult),
-        (SILENT, "a Put! k 2", "Error: context deadline exceeded", GaveUp),
-        (RESET, "a Put! k 2", "    assert get(k) == v\nConnectionResetError", GaveUp),
-        (
-            RESET,
-            "a Put! k 2",
-            "ConnectionResetError\nAssertionError: 21 != 20\nFAILED",
-            WrongResult,
+fn result(name: &str, failure: Option<TestFailure>) -> TestResult {
+    TestResult { id: TestId { name: name.to_owned(), ..TestId::default() }, failure }
+}
+
+proptest! {
+    #[test]
+    fn the_calls_decide_whatever_a_test_is_named_logs_or_reports(
+        [name, log, message, details] in prop::array::uniform4(
+            "(Timed out|connection reset|Unavailable|flaky|AssertionError|Test/|\n|.){0,6}"
         ),
-        (RESET, "a Put! k 2", "connection reset\nFAILED test_a - assert 21 == 20", WrongResult),
-        (RESET, "a Put! k 2; a Put other 3; a DeleteRange k 4", "connection reset", GaveUp),
-        (RESET, "a Put! k 2; a Put k 3", "connection reset\ncounted 21", WrongResult),
-        (RESET, "a Put! k 2; a Range k 2", "connection reset\ncounted 21", WrongResult),
-        (RESET, "a Put! k 2", "", GaveUp),
-        (RESET, "a Put! k 2; a Put other 3", "", WrongResult),
-        (ClientFaultKind::ExpireLeases, "a Txn lock 2 7", "a lost its connection", WrongResult),
-    ] {
-        assert_eq!(kind(&failed(fault, calls, output)), expected, "{calls}: {output}");
+        has_results: bool,
+    ) {
+        let failure = TestFailure { kind: message.clone(), message, details };
+        for (fault, calls, expected) in CASES {
+            let mut run = failed(fault, calls);
+            run.add_line(None, log.clone());
+            run.results = has_results.then(|| Ok(vec![result(&name, Some(failure.clone()))]));
+            prop_assert_eq!(kind(&run), expected, "{}", calls);
+        }
     }
 }
 
 #[test]
 fn the_error_must_be_the_commands_own_and_recent() {
-    let gave_up = failed(RESET, "a Put! k 2", "connection reset");
     let changes: [fn(&mut RunRecord); 4] = [
         |run| run.faults[0].fired = false,
         |run| run.services.push("a".to_owned()),
         |run| run.lasted += Duration::from_secs(10),
-        |run| {
-            let logged = run.output[0].clone();
-            run.output[0].micros += 1_000_000;
-            run.output.push_front(logged);
-        },
+        |run| run.has_reached_final_check = true,
     ];
-    assert_eq!(kind(&gave_up), GaveUp);
     for (index, change) in changes.into_iter().enumerate() {
-        let mut run = gave_up.clone();
+        let mut run = failed(RESET, "a Put! k 2");
         change(&mut run);
         assert_eq!(kind(&run), WrongResult, "change {index}");
     }
 }
 
 #[test]
-fn a_program_may_report_a_killed_node_before_the_supervisor_does() {
-    let mut run = failed(RESET, "a Put k 2", "connection reset");
+fn retries_with_an_expired_token_are_no_giving_up() {
+    let calls = ["a Range! k 1"; 10].join(";");
+    assert_eq!(kind(&failed(RESET, &calls)), GaveUp);
+    assert_eq!(kind(&failed(Kind::ExpireToken, &calls)), WrongResult);
+}
+
+#[test]
+fn a_program_may_stop_at_a_killed_node_before_the_supervisor_reports_it() {
+    let mut run = failed(RESET, "a Put k 2");
     let confirmed = run.ended_micros() + 1_000;
     run.faults[0].span = Some((confirmed, confirmed));
     run.faults[0].of_client = None;
     assert_eq!(kind(&run), GaveUp);
+    assert_eq!(classify(&run, &sample("a Put k 2")), Some(WrongResult));
 }
 
 #[test]
 fn the_error_of_a_retry_is_not_the_injected_one() {
-    let mut run = failed(RESET, "a LeaseRevoke! - 2; a LeaseRevoke - 2", "lease not found");
+    let mut run = failed(RESET, "a LeaseRevoke! - 2; a LeaseRevoke - 2");
     run.calls[1].error = Some("etcdserver: lease not found".to_owned());
     assert_eq!(kind(&run), WrongResult);
-    run.calls[1].fingerprint += 1;
-    assert_eq!(kind(&run), GaveUp);
 }
 
 #[test]
@@ -100,56 +112,42 @@ fn a_hang_is_one_unless_the_test_waits_for_a_writer_that_has_given_up() {
         ("a Watch k 1; a Put! k 2", GaveUp),
         ("a Put! k 2; a Watch k 2", Hang),
         ("a Watch k 1; a Put! k 2; a Range k 2", Hang),
-        ("a Watch k 1; a Put k 2; a Put! k 3", Hang),
+        ("a Watch k 1; a Put k 2; a Put k 3; a Put! k 4", Hang),
         ("a Watch k 1; a Range! k 1; a Range! k 1", Hang),
         ("a Put! k 2", Hang),
     ] {
-        let mut run = failed(RESET, calls, "");
-        run.exit_code = None;
-        assert_eq!(kind(&run), expected, "{calls}");
+        assert_eq!(
+            kind(&RunRecord { exit_code: None, ..failed(RESET, calls) }),
+            expected,
+            "{calls}"
+        );
     }
 }
 
 #[test]
-fn a_test_may_assert_on_the_error_or_get_it_from_another_program() {
-    for (calls, message, output, expected) in [
-        ("a Put! k 2", "AssertionError: ConnectionResetError is no KeyError", "", GaveUp),
-        ("a Put! k 2; a Put k 3", "AssertionError: 21 after ConnectionResetError", "", WrongResult),
-        ("a Put! k 2", "AssertionError: 21 != 20", "connection reset", WrongResult),
-        ("a Put! k 2", "exit status 1", "connection reset", GaveUp),
-        ("a Put! k 2; a DeleteRange k 3", "fetch failed", "", GaveUp),
-        ("a Watch k 1; a Put! k 2", "AssertionError: 1 event, not 2", "", GaveUp),
-        ("a Put! k 2; a Put k 3", "Flaky", "connection reset", GaveUp),
-        ("a Put! k 2; a Put k 3", "Flaky", "connection reset\nAssertionError", WrongResult),
-        ("a Put! k 2; a Range other 2", "KeyError", "", WrongResult),
-        ("a Put! k 2; a Put other 3", "exit status 1", "connection reset", WrongResult),
+fn among_several_tests_each_failure_needs_a_call_whose_keys_are_left_alone() {
+    let mut reference = sample("a Put k 2; a Range k 2; a Put next 3");
+    reference.results = Some(Ok(vec![result("a", None), result("b", None)]));
+    for (calls, failures, expected) in [
+        ("a Put! k 2; a Put next 3", 1, GaveUp),
+        ("a Put! k 2; a Put next 3", 2, WrongResult),
+        ("a Put! k 2; a Range k 2; a Put next 3", 1, WrongResult),
     ] {
-        let mut run = failed(RESET, calls, output);
-        let xml =
-            format!("<testsuite><testcase><error message='{message}'/></testcase></testsuite>");
-        run.results = Some(Ok(parse(&xml).unwrap()));
-        assert_eq!(kind(&run), expected, "{calls}: {message}");
+        let results = Some(Ok(vec![result("a", Some(TestFailure::default())); failures]));
+        let run = RunRecord { results, ..failed(RESET, calls) };
+        assert_eq!(classify(&run, &reference), Some(expected), "{calls}");
     }
 }
 
 #[test]
-fn the_results_of_each_runner_tell_the_kinds_apart() {
-    for runner in ["nextest", "node", "pytest", "unittest"] {
-        let path = format!("{}/../suite/samples/{runner}.xml", env!("CARGO_MANIFEST_DIR"));
-        let results = parse(&std::fs::read_to_string(path).unwrap()).unwrap();
-        // The calls and the output suggest the opposite for the test that has given up.
-        let mut run = failed(RESET, "a Put! k 2; a Range k 2", "AssertionError");
-        run.exit_code = Some(0);
-        for result in &results {
-            run.results = Some(Ok(vec![result.clone()]));
-            let expected = match result.id.name.as_str() {
-                "test_passes" => None,
-                "test_stops_at_the_error" => Some(GaveUp),
-                _ => Some(WrongResult),
-            };
-            assert_eq!(classify(&run, &sample(USUAL)), expected, "{runner}: {}", result.id);
-        }
-        run.results = Some(Ok(results));
-        assert_eq!(kind(&run), WrongResult);
+fn beside_a_controller_a_test_has_gone_on_if_it_retries_or_polls() {
+    for (calls, expected) in [
+        ("a create! site; a create secret; a get site; a delete site", GaveUp),
+        ("a create! secret; a create secret", WrongResult),
+        ("a create! secret; a get site; a get site; a get site", WrongResult),
+    ] {
+        let mut run = failed(RESET, calls);
+        run.calls.iter_mut().for_each(|call| call.node = API_SERVER.0);
+        assert_eq!(kind(&run), expected, "{calls}");
     }
 }

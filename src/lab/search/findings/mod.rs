@@ -52,7 +52,7 @@ pub fn find(run: &RunRecord, reference: &RunRecord) -> Vec<Finding> {
     if let Some(kubernetes) = &run.kubernetes {
         all.extend(controllers::find(run, kubernetes, reference));
     } else {
-        all.extend(writes::repetitions(run));
+        all.extend(writes::repetitions(run, reference));
         all.extend(leases::losses(run, reference));
         all.extend(leases::overwritten_keys(run));
         all.extend(tokens::never_renewed(run));

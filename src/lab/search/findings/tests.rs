@@ -22,6 +22,7 @@ const NONE: [&str; 0] = [];
 #[test]
 fn only_a_write_after_a_lost_response_is_a_repetition() {
     assert_eq!(suspicious("a Put! k 2; a Put k 3", "a Put k 2"), ["applied-twice"]);
+    assert!(suspicious("a Put! k 2; a Put k 3", "a Put k 2; a Put k 3").is_empty());
     assert_eq!(kinds("a Put k 2; a Put! k 3; b Put k 4; a Put other 5"), NONE);
     assert_eq!(suspicious("a Put k 2; a Put! k 3; a Put k 4", "a Put k 2"), NONE);
 }

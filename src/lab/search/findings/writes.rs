@@ -1,21 +1,35 @@
 //! Writes that took effect twice.
 
+use std::collections::BTreeSet;
+
 use super::{Finding, FindingKind, MAX_EXAMINED, MAX_FINDINGS, range_of};
 use crate::record::RunRecord;
 use kvraft_chaos::client::Method;
 use kvraft_control::call_record::CallRecord;
 
-pub fn repetitions(run: &RunRecord) -> Vec<Finding> {
+pub fn repetitions(run: &RunRecord, reference: &RunRecord) -> Vec<Finding> {
     let lost = run.calls.iter().filter(|call| call.is_applied && call.is_lost).take(MAX_EXAMINED);
-    lost.filter_map(|call| repetition(run, call)).take(MAX_FINDINGS).collect()
+    let unusual = lost.filter(|call| !is_repeated_anyway(run, reference, call));
+    unusual.filter_map(|call| repetition(run, call)).take(MAX_FINDINGS).collect()
+}
+
+/// Returns true if the program repeats such a request just as often without faults, as when two
+/// tests write the same fixture. Fingerprints compare only within a run.
+fn is_repeated_anyway(run: &RunRecord, reference: &RunRecord, lost: &CallRecord) -> bool {
+    let repeats = |run: &RunRecord| {
+        let alike = run.calls.iter().filter(|it| it.is_applied && is_like(it, lost));
+        alike.clone().count() - BTreeSet::from_iter(alike.map(|it| it.fingerprint)).len()
+    };
+    (1..=repeats(reference)).contains(&repeats(run))
+}
+
+fn is_like(call: &CallRecord, other: &CallRecord) -> bool {
+    (&call.client, &call.method, &call.keys) == (&other.client, &other.method, &other.keys)
 }
 
 fn repetition(run: &RunRecord, lost: &CallRecord) -> Option<Finding> {
-    let is_alike = |it: &&CallRecord| {
-        (&it.client, &it.method, &it.keys) == (&lost.client, &lost.method, &lost.keys)
-            && it.is_applied
-            && it.revision != lost.revision
-    };
+    let is_alike =
+        |it: &&CallRecord| is_like(it, lost) && it.is_applied && it.revision != lost.revision;
     // A repeated campaign or lock finds its key, and writes nothing.
     if matches!(lost.method, Method::Lock | Method::Campaign) {
         return None;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::request::{begins_watch, is_beside};
-use crate::injected_errors::EXIT_TIME;
+use crate::failed_calls::EXIT_TIME;
 use crate::record::{RunRecord, parse_calls};
 use kvraft_chaos::client::{ClientFault, ClientFaultKind, Method};
 use kvraft_control::call_record::CallRecord;

@@ -36,18 +36,8 @@ impl<R: Runner> Search<'_, '_, R> {
         request: RunRequest,
         run: RunRecord,
     ) -> Result<Next, R::Error> {
-        let failure = self.cases[index].classify(&run);
-        (self.show)(Progress::Ended { request: &request, run: &run, failure })?;
-        let mut shown = ShownRun {
-            name: request.name.clone(),
-            case: index,
-            file: self.results.cases[index].file.clone(),
-            scenario: request.scenario.clone(),
-            findings: self.findings(index, &run),
-            run,
-            failure,
-            reproduced: None,
-        };
+        let mut shown = self.describe(index, &request, run);
+        let failure = shown.failure;
         let mut failed_control = None;
         let judged = match failure {
             Some(kind) => self.judge_failure(&mut shown, kind, &mut failed_control).await,
@@ -59,15 +49,58 @@ impl<R: Runner> Search<'_, '_, R> {
             (Err(_), Some(_)) => Standing::Unconfirmed(Doubt::Unfinished),
             (Err(_), None) => Standing::NoFailure,
         };
-        let run = &shown.run;
-        let counted =
-            (self.show)(Progress::Counted { request: &request, run, failure, standing: &standing });
-        self.results.add(shown, &standing);
-        judged.and(counted)?;
+        judged.and(self.count(&request, shown, &standing))?;
         match failed_control {
             Some((request, run)) => self.take_failure_without_faults(index, request, run),
             None => Ok(self.next_after(index, failure, &standing)),
         }
+    }
+
+    /// Counts the slow failures that the search has not come back to.
+    pub(super) fn give_up_postponed(&mut self) -> Result<(), R::Error> {
+        for (index, request, run) in std::mem::take(&mut self.postponed) {
+            let shown = self.describe(index, &request, run);
+            let known = shown.failure.and_then(|kind| self.known_standing(&shown, kind));
+            let accepted = known.filter(|standing| *standing != Standing::Confirmed);
+            let reported = std::mem::take(&mut self.results.shown);
+            let counted = self.count(
+                &request,
+                shown,
+                &accepted.unwrap_or(Standing::Unconfirmed(Doubt::Unfinished)),
+            );
+            self.results.shown = reported;
+            counted?;
+        }
+        Ok(())
+    }
+
+    fn describe(&self, index: usize, request: &RunRequest, run: RunRecord) -> ShownRun {
+        ShownRun {
+            name: request.name.clone(),
+            case: index,
+            file: self.results.cases[index].file.clone(),
+            scenario: request.scenario.clone(),
+            findings: self.findings(index, &run),
+            failure: self.cases[index].classify(&run),
+            run,
+            reproduced: None,
+        }
+    }
+
+    fn count(
+        &mut self,
+        request: &RunRequest,
+        shown: ShownRun,
+        standing: &Standing,
+    ) -> Result<(), R::Error> {
+        let counted = (self.show)(Progress::Counted {
+            request,
+            run: &shown.run,
+            failure: shown.failure,
+            standing,
+        });
+        self.results.add(shown, standing);
+        counted
     }
 
     fn next_after(

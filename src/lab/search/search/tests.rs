@@ -161,13 +161,44 @@ fn an_accepted_failure_stays_in_the_results_and_the_next_one_is_found() {
 }
 
 #[test]
+fn a_slow_failure_is_confirmed_last_and_hides_no_quick_one() {
+    let options = options(2);
+    for (exit_code, reported) in [(0, FailureKind::Hang), (1, FailureKind::WrongResult)] {
+        let (results, log) = search_with(&options, |request, _| {
+            let exit_code = match request.scenario.steps.first() {
+                Some(step) if step.text.contains("lose-response") => None,
+                step => Some(step.map_or(0, |_| exit_code)),
+            };
+            RunRecord { exit_code, ..fired(request, CALLS, 0) }
+        });
+        assert_eq!(log[1..4], ["run 1 of 2", "run 2 of 2", "again without faults"]);
+        assert_eq!(results.shown.failure, Some(reported));
+        assert_eq!(results.unconfirmed.runs(), exit_code as u32);
+    }
+}
+
+#[test]
+fn a_suite_fails_if_most_tests_fail_alone_and_with_their_parent() {
+    let options = SearchOptions { runs_single_tests: true, ..options(4) };
+    let names = ["TestA", "TestB", "TestB/x", "TestB/y", "TestB/z"];
+    for (failing, verdict) in [("TestB/", Verdict::Passed), ("TestB", Verdict::FailsWithoutFaults)]
+    {
+        let (results, _) = search_with(&options, |request, _| match &request.scenario.test {
+            Some(test) => fired(request, CALLS, test.starts_with(failing).into()),
+            None => RunRecord { results: Some(Ok(names.map(passed).into())), ..sample(CALLS) },
+        });
+        assert_eq!(results.verdict(), verdict);
+    }
+}
+
+fn passed(name: &str) -> TestResult {
+    TestResult { id: TestId { name: name.to_owned(), ..TestId::default() }, failure: None }
+}
+
+#[test]
 fn each_test_meets_a_fault_before_the_time_is_shared() {
     let options = SearchOptions { runs_single_tests: true, ..options(6) };
     let (results, log) = search_with(&options, |request, _| {
-        let passed = |name: &str| TestResult {
-            id: TestId { name: name.to_owned(), ..TestId::default() },
-            failure: None,
-        };
         let mut run = fired(request, CALLS, 0);
         match request.scenario.test.as_deref() {
             None => run.results = Some(Ok(["quick", "slow", "idle", "broken"].map(passed).into())),

@@ -34,7 +34,7 @@ pub async fn load_all(
         output::note("a scenario's expectations are ignored: the command's result decides");
     }
     if !test.runs_single_tests() && scenarios.iter().any(|scenario| scenario.test.is_some()) {
-        output::note("a scenario's `test` is ignored without --pytest or --each-test");
+        output::note("a scenario's `test` is ignored without --pytest, --go or --each-test");
     }
     let mut all = Vec::new();
     let mut engines = Vec::new();

@@ -12,7 +12,7 @@ mod wording;
 pub use options::Test;
 
 use crate::Global;
-use crate::failure::{CommandResult, Exit};
+use crate::failure::{CommandResult, Exit, Failure};
 use crate::output;
 use control_plane::ControlPlanes;
 use files::Files;
@@ -24,10 +24,17 @@ use wording::EarlyEnd;
 
 pub async fn run(global: &Global, test: Test) -> CommandResult {
     test.validate()?;
-    let interrupts = Session::interrupts(&test)?;
+    let mut interrupts = Session::interrupts(&test)?;
     let options = test.search_options()?;
     let (given, engines) = given::load_all(global, &test, &options.services).await?;
-    let program = test.program();
+    let mut program = test.program();
+    if test.go {
+        let _progress = output::Progress::spinner("compiling the tests");
+        tokio::select! {
+            compiled = program.compile_go() => compiled?,
+            () = interrupts[0].wait() => return Err(Failure::new(Exit::Interrupted, "interrupted")),
+        }
+    }
     let control_planes = test.cluster.kubernetes.then(|| ControlPlanes::new(&program.users()));
     let control_planes = control_planes.transpose()?;
     let files = Files::choose(&test, options.seed)?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
+use super::wording::NO_CALL_ADVICE;
 use crate::cluster::options::ClusterOptions;
 use crate::command_line::quote;
 use crate::common::units::parse_positive_duration;
@@ -14,7 +15,7 @@ use crate::failure::Failure;
 use crate::output;
 use kvraft_chaos::client::check_client_name;
 use kvraft_control::relay::Recording;
-use kvraft_search::{AcceptedFailures, PlannedKind, SearchOptions, TestProgram};
+use kvraft_search::{AcceptedFailures, EndpointVariable, PlannedKind, SearchOptions, TestProgram};
 use kvraft_suite::{Selection, Suite, Template, names_results};
 use kvraft_text::limited;
 use kvraft_text::units::short_duration;
@@ -34,7 +35,7 @@ const MAX_ACCEPTED_BYTES: u64 = 1 << 20;
 /// failure counts if its fault has fired, the command still passes without faults, and the failure
 /// comes again. kvctl then saves the needed faults as a scenario.
 ///
-/// With --pytest or --each-test, each test of a suite is searched alone, and they share the time.
+/// With --pytest, --go or --each-test, each test is searched alone, and they share the time.
 ///
 /// To tell several programs apart, start each as a --service, or with `kvctl env --client NAME`.
 ///
@@ -47,6 +48,7 @@ Examples:
   kvctl chaos test --service a=./worker --service b=./worker --time 5m -- ./check.sh
   kvctl chaos test --runs 20 --faults lose-response,cut --junit junit.xml -- pytest
   kvctl chaos test --pytest --allow-giving-up --accept known.toml -- pytest tests
+  kvctl chaos test --go --allow-giving-up --endpoint-variable ETCD_ADDR -- go test ./...
   kvctl chaos test --each-test './run {results} {class}.{name}' -- ./run {results}
   kvctl chaos test --engine etcd -- ./my-test.sh
   kvctl chaos test --kubernetes --service operator=./operator -- pytest
@@ -66,8 +68,9 @@ failure (wrong-result, hang or gave-up), test, cause, faults (of the saved scena
 (failures, runs), findings (of the report's run; each: kind, text, suspicious), failures, accepted,
 unconfirmed, suspicious and service_exits (of all runs, grouped; each: kind, text, runs, faults,
 test, scenario, message, remark), tests (each: test, scenario, runs, met_a_fault, skipped: no-call,
-no-fault-applies, no-result, fails-without-faults or not-in-suite), coverage (phases: client, phase,
-resource with --kubernetes, planned, tried; untried_kinds), scenario, report, junit")]
+no-fault-applies, no-result, fails-without-faults, not-in-suite or needs-other-tests), coverage
+(phases: client, phase, resource with --kubernetes, planned, tried; untried_kinds), scenario,
+report, junit")]
 pub struct Test {
     /// Run this shell command beside COMMAND, as the client NAME; can be repeated
     #[arg(long = "service", value_name = "NAME=COMMAND", value_parser = parse_service,
@@ -92,6 +95,12 @@ pub struct Test {
           conflicts_with = "kubernetes", help_heading = PROGRAM)]
     pub client_ports: Vec<PortOption>,
 
+    /// Also put the first endpoint into this variable; FORMAT may contain {endpoint}, {endpoints},
+    /// {host} and {port}; can be repeated
+    #[arg(long = "endpoint-variable", value_name = "NAME[=FORMAT]", conflicts_with = "kubernetes",
+          help_heading = PROGRAM)]
+    pub endpoint_variables: Vec<EndpointVariable>,
+
     /// Time after which a run counts as hung [default: 5m; in a search, 30s plus three times the
     /// first run]
     #[arg(long, value_name = "TIME", value_parser = parse_positive_duration,
@@ -102,13 +111,17 @@ pub struct Test {
     #[arg(long, conflicts_with_all = ["each_test", "results"], help_heading = SUITE)]
     pub pytest: bool,
 
+    /// Search each test, subtest or Ginkgo spec alone; COMMAND is go test, or a script that runs it
+    #[arg(long, conflicts_with_all = ["pytest", "each_test", "results"], help_heading = SUITE)]
+    pub go: bool,
+
     /// Search each test alone with this command, in which {name}, {class}, {file} and {pattern} (a
     /// regular expression for the name) select the test
     #[arg(long, value_name = "TEMPLATE", help_heading = SUITE)]
     pub each_test: Option<Template>,
 
-    /// File to which the runner writes JUnit XML; or else put {results} into its arguments
-    #[arg(long, value_name = "FILE", help_heading = SUITE)]
+    /// File or directory with the runner's JUnit XML; or else put {results} into its arguments
+    #[arg(long, value_name = "PATH", help_heading = SUITE)]
     pub results: Option<PathBuf>,
 
     /// Time after which no further run begins [default: 5m, or none with --runs or --scenario]
@@ -236,6 +249,7 @@ fn show_silence(time: Duration, last_lines: &[String]) {
         short_duration(time)
     ));
     last_lines.iter().for_each(|line| output::note(format!("    {line}")));
+    output::note(NO_CALL_ADVICE);
 }
 
 impl Test {
@@ -284,7 +298,7 @@ impl Test {
     }
 
     pub fn runs_single_tests(&self) -> bool {
-        self.pytest || self.each_test.is_some()
+        self.pytest || self.go || self.each_test.is_some()
     }
 
     pub fn program(&self) -> TestProgram {
@@ -306,6 +320,7 @@ impl Test {
             setup: self.setup.clone(),
             final_check: self.final_check.clone(),
             fixed_ports: self.client_ports.iter().cloned().map(port).collect(),
+            endpoint_variables: self.endpoint_variables.clone(),
             recording: if self.values { Recording::KeysAndValues } else { Recording::Keys },
             show_silence,
         }
@@ -330,6 +345,9 @@ impl Test {
                 format!("{}={port}", client.as_ref().unwrap_or(&self.client)).into(),
             );
         }
+        for variable in &self.endpoint_variables {
+            option("--endpoint-variable", variable.to_string().into());
+        }
         self.setup.iter().for_each(|command| option("--setup", command.into()));
         self.final_check.iter().for_each(|command| option("--final-check", command.into()));
         self.each_test.iter().for_each(|template| option("--each-test", (&template.text).into()));
@@ -351,6 +369,7 @@ impl Test {
         cluster.settings.iter().for_each(|setting| option("--set", setting.into()));
         cluster.engine.etcd_flag.iter().for_each(|flag| option("--etcd-flag", flag.into()));
         words.extend(self.pytest.then(|| "--pytest".into()));
+        words.extend(self.go.then(|| "--go".into()));
         words.extend(self.allow_giving_up.then(|| "--allow-giving-up".into()));
         words.extend(cluster.tls.then(|| "--tls".into()));
         words.extend(cluster.kubernetes.then(|| "--kubernetes".into()));

@@ -14,9 +14,10 @@ use crate::testing::check::render::write_junit;
 use crate::testing::experiment::output_files;
 use kvraft_scenario::write::steps_to_toml;
 use kvraft_search::{
-    AcceptedFailures, CaseResult, FailureKind, Finding, Group, Groups, Outcome, Report, Results,
-    RunName, ShownRun, Skip, Verdict,
+    AcceptedFailures, CaseResult, Conclusion, Counts, FailureKind, Finding, Group, Groups, Outcome,
+    Report, Results, RunName, ShownRun, Skip, Verdict,
 };
+use kvraft_suite::go_summary;
 
 /// Number of a failed command's last lines that are printed.
 const SHOWN_LINES: usize = 10;
@@ -42,11 +43,17 @@ impl Publication<'_> {
     pub fn publish(&self, format: Format) -> Result<(), Failure> {
         let summary = wording::summary(self.results, self.early_end);
         let facts = self.facts();
-        self.write_files(&summary, &facts)?;
+        let Counts { all, gave_up, not_fired, .. } = self.results.counts;
+        let warning = (gave_up > 0 && gave_up + not_fired == all).then_some(wording::NO_RECOVERY);
+        let whole = warning.map_or(summary.clone(), |warning| format!("{summary} {warning}"));
+        self.write_files(&whole, &facts)?;
         match format {
-            Format::Json => output::json(&self.to_json(&summary)),
+            Format::Json => output::json(&self.to_json(&whole)),
             Format::Name => output::line(self.results.verdict().as_str()),
-            Format::Table => self.print(&summary, facts),
+            Format::Table => {
+                self.print(&summary, facts)?;
+                warning.map_or(Ok(()), output::line)
+            }
         }
     }
 
@@ -71,7 +78,9 @@ impl Publication<'_> {
         let shown = &self.results.shown;
         let verdict = self.results.verdict();
         let mut facts = Vec::new();
-        if verdict != Verdict::Passed {
+        let is_about_one_run = verdict != Verdict::Passed
+            && !matches!(self.results.conclusion(), Conclusion::MostTestsFail { .. });
+        if is_about_one_run {
             facts.extend(shown.scenario.test.clone().map(|test| ("test", test)));
         }
         if verdict == Verdict::Failed {
@@ -79,7 +88,7 @@ impl Publication<'_> {
             facts.extend(shown.faults().into_iter().map(|fault| ("fault", fault)));
         }
         facts.extend(shown.cause().map(|cause| ("cause", wording::cause(&cause))));
-        if verdict != Verdict::Passed {
+        if is_about_one_run {
             facts.extend(self.evidence());
         }
         if let Some(EarlyEnd { failure, has_lost_server: true }) = self.early_end {
@@ -93,6 +102,11 @@ impl Publication<'_> {
             facts.extend(self.results.coverage.iter().flat_map(wording::coverage));
         }
         facts.extend(self.gaps());
+        if self.results.has_stopped_early {
+            facts.push(("next", "the search stopped here; --keep-going tries the rest".to_owned()));
+        } else if !self.results.has_connected && !self.test.cluster.kubernetes {
+            facts.push(("next", wording::NO_CALL_ADVICE.to_owned()));
+        }
         facts
     }
 
@@ -107,14 +121,17 @@ impl Publication<'_> {
             if shown.scenario.test.is_none() {
                 facts.push(("test", test.to_string()));
             }
-            let reason = Vec::from_iter(failure.reason().lines().take(SHOWN_LINES));
-            facts.push(("message", reason.join("\n")));
+            let reason = Vec::from_iter(failure.reason().lines().take(SHOWN_LINES)).join("\n");
+            facts.push(("message", go_summary(failure.reason()).unwrap_or(reason)));
         }
         let results_error = shown.run.results_error().filter(|_| shown.run.exit_code.is_some());
         facts.extend(results_error.map(|error| ("results", error.to_string())));
         let exited = shown.run.service_exits.first().map(|exit| exit.service.as_str());
         let exited = exited.filter(|_| self.results.verdict() == Verdict::FailsWithoutFaults);
         facts.push(("output", shown.run.last_lines(exited, SHOWN_LINES).join("\n")));
+        for service in shown.services_under_faults().filter(|_| shown.failure.is_some()) {
+            facts.push(("output", shown.run.last_lines(Some(service), SHOWN_LINES).join("\n")));
+        }
         facts.retain(|(_, text)| !text.is_empty());
         facts
     }

@@ -158,7 +158,11 @@ impl From<PreparationError> for Failure {
             }
             PreparationError::Control(error) => error.into(),
             PreparationError::Command(_) | PreparationError::SetupNotRun(_) => failure,
-            PreparationError::SetupFailed { last_lines, .. } => {
+            PreparationError::NoGoTests => failure
+                .next("use `go test ./...`, also for Ginkgo, without -c or -exec")
+                .next("a script around it must pass GOFLAGS on"),
+            PreparationError::SetupFailed { last_lines, .. }
+            | PreparationError::NotCompiled { last_lines, .. } => {
                 Failure { log: last_lines.join("\n"), ..failure }
             }
         }

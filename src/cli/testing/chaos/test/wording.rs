@@ -15,6 +15,14 @@ const NAMED_TESTS: usize = 3;
 /// Length of the message that stands for a group of failures.
 const MESSAGE_CHARS: usize = 160;
 
+pub const NO_CALL_ADVICE: &str = "\
+if the tests use a fixed port, add --client-port 2379
+if they read a variable of their own, add --endpoint-variable NAME
+a server that they embed or start themselves, such as etcd, cannot be tested";
+
+pub const NO_RECOVERY: &str =
+    "Every run gave up at its fault, so the tests have shown no recovery.";
+
 /// Reason why a search has not finished.
 #[derive(Clone, Copy)]
 pub struct EarlyEnd<'f> {
@@ -26,6 +34,9 @@ pub struct EarlyEnd<'f> {
 pub fn summary(results: &Results<'_>, early_end: Option<EarlyEnd<'_>>) -> String {
     let conclusion = match results.conclusion() {
         Conclusion::NotPassedWithoutFaults => without_faults(&results.shown, results.counts),
+        Conclusion::MostTestsFail { failing } => {
+            format!("{failing} of {} tests fail without any fault.", results.cases.len())
+        }
         Conclusion::NoFaultApplies => {
             "None of the faults applies to the command's calls.".to_owned()
         }
@@ -159,6 +170,7 @@ pub fn skip(skip: Skip) -> &'static str {
         Skip::NoResult => "the runner reported no result for it",
         Skip::FailsWithoutFaults => "it fails without faults",
         Skip::NotInSuite => "the suite has no such test",
+        Skip::NeedsOtherTests => "it passes only with its whole parent test",
     }
 }
 

@@ -1,0 +1,15 @@
+#!/bin/sh
+# Go's option -exec starts this script in place of a program. It keeps the program of a package's
+# tests, and all that is needed to start it later.
+set -eu
+case $1 in
+*.test) ;;
+*) exec "$@" ;; # `go run` takes the same option.
+esac
+
+place=$(mktemp -d "${0%/*}/packages/XXXXXX")
+ln "$1" "$place" 2>/dev/null || cp "$1" "$place"
+ln -s "$(pwd -P)" "$place/directory"
+printf '%s\0' "$@" >"$place/arguments"
+cat "/proc/$$/environ" >"$place/environment"
+if grep -qF onsi/ginkgo/v2.RunSpecs "$1"; then touch "$place/ginkgo"; fi

@@ -1,0 +1,117 @@
+//! Compiled tests of one package, as `go test` would have started them.
+
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+
+use crate::test_id::{TestId, go_pattern, is_go_name, spec_pattern};
+
+/// Value of `ETCDCTL_ENDPOINTS` during the compilation. A script may copy it into a variable or a
+/// flag, which then gets the first endpoint of each run.
+pub const ENDPOINTS_PLACEHOLDER: &str = "{endpoint}";
+
+/// Flags that would change the output or repeat tests, or that name Go's deleted temporary files.
+const DROPPED_FLAGS: [&str; 7] = [
+    "ginkgo.junit-report",
+    "test.bench",
+    "test.count",
+    "test.coverprofile",
+    "test.failfast",
+    "test.gocoverdir",
+    "test.v",
+];
+
+pub struct Package {
+    /// Its directory below the current one, or else the name of its program.
+    pub name: String,
+    directory: PathBuf,
+    program: PathBuf,
+    pub arguments: Vec<String>,
+    /// Each variable that Go or a script around it has set, as `NAME=VALUE`.
+    variables: Vec<String>,
+    uses_ginkgo: bool,
+}
+
+impl Package {
+    /// Reads the files of `keep.sh`, without the `ignored` variables.
+    pub fn read(place: &Path, ignored: &[&str]) -> io::Result<Package> {
+        let mut arguments = read_list(&place.join("arguments"))?.into_iter();
+        let original = PathBuf::from(arguments.next().unwrap_or_default());
+        let mut variables = read_list(&place.join("environment"))?;
+        variables.retain(|variable| {
+            let Some((name, value)) = variable.split_once('=') else { return false };
+            !ignored.contains(&name)
+                && env::var_os(name).is_none_or(|it| it.to_string_lossy() != value)
+        });
+        let directory = fs::read_link(place.join("directory"))?;
+        let below = directory.strip_prefix(env::current_dir()?).unwrap_or(&directory).as_os_str();
+        let name = if below.is_empty() { original.file_stem().unwrap_or_default() } else { below };
+        Ok(Package {
+            name: name.to_string_lossy().into_owned(),
+            program: place.join(original.file_name().unwrap_or_default()),
+            arguments: arguments.collect(),
+            uses_ginkgo: place.join("ginkgo").exists(),
+            directory,
+            variables,
+        })
+    }
+
+    /// Returns the shell command that runs `test`, or else all. Ginkgo reports to `specs`.
+    pub fn command(&self, test: Option<&TestId>, specs: &Path) -> String {
+        let mut flags = vec![("test.v", "true".to_owned())];
+        if let Some(TestId { name, .. }) = test {
+            let spec = name.split_once('/').filter(|_| !is_go_name(name));
+            flags.push(("test.run", go_pattern(spec.map_or(name, |(parent, _)| parent))));
+            flags.extend(spec.map(|(_, spec)| ("ginkgo.focus", spec_pattern(spec))));
+        }
+        if self.uses_ginkgo {
+            flags.push(("ginkgo.junit-report", specs.to_string_lossy().into_owned()));
+            flags.push(("ginkgo.dry-run", test.is_none().to_string()));
+            // A fault finds its call by counting, so the order must not change.
+            flags.push(("ginkgo.seed", "1".to_owned()));
+        }
+        let mut words = Vec::from_iter(self.variables.iter().map(|it| with_endpoint(it)));
+        words.push(quote(&self.program.to_string_lossy()));
+        words.extend(flags.iter().map(|(name, value)| quote(&format!("-{name}={value}"))));
+        let replaced = Vec::from_iter(flags.iter().map(|(name, _)| *name).chain(DROPPED_FLAGS));
+        words.extend(without_flags(&self.arguments, &replaced).map(|it| with_endpoint(it)));
+        format!("cd {} && exec env {}", quote(&self.directory.to_string_lossy()), words.join(" "))
+    }
+}
+
+fn read_list(path: &Path) -> io::Result<Vec<String>> {
+    Ok(String::from_utf8_lossy(&fs::read(path)?).split_terminator('\0').map(Into::into).collect())
+}
+
+/// Leaves out these flags and their values, which may be words of their own.
+fn without_flags<'a>(arguments: &'a [String], names: &[&str]) -> impl Iterator<Item = &'a String> {
+    let mut awaits_value = false;
+    arguments.iter().filter(move |word| {
+        if !word.starts_with('-') {
+            return !std::mem::take(&mut awaits_value);
+        }
+        let name = word.trim_start_matches('-').split('=').next().unwrap_or_default();
+        awaits_value = names.contains(&name) && !word.contains('=');
+        !names.contains(&name)
+    })
+}
+
+fn with_endpoint(word: &str) -> String {
+    Vec::from_iter(word.split(ENDPOINTS_PLACEHOLDER).map(quote))
+        .join("\"${ETCDCTL_ENDPOINTS%%,*}\"")
+}
+
+pub fn quote(word: &str) -> String {
+    let word = word.replace('\0', "");
+    shlex::try_quote(&word).expect("only a null byte cannot be quoted").into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replaced_flag_takes_its_value_along() {
+        let words = ["-run=a", "--focus", "b", "-own", "c", "-focus=d", "e"].map(String::from);
+        assert!(without_flags(&words, &["run", "focus"]).eq(["-own", "c", "e"]));
+    }
+}
