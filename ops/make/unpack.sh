@@ -18,10 +18,13 @@ use_own_lists() {
 try_to_unpack() (
     local place=$1 package assets
     shift
-    # A program's web pages link to the files of these packages, and Go's sources import them.
+    # A program's web pages link to the files of these packages.
     mapfile -t assets < <(
         apt-cache "${apt_lists[@]}" depends --recurse --important "$@" |
-            grep -E '^(libjs|fonts|golang)-'
+            awk '/^(libjs|fonts)-/'
+        # Go's libraries have alternatives that conflict, so apt must choose among them.
+        [[ $1 != golang-* ]] || apt-get "${apt_lists[@]}" -o Dir::State::status=/dev/null \
+            --simulate --no-install-recommends install "$@" | awk '/^Inst golang-/ { print $2 }'
     )
     rm -rf "$place.new" && mkdir -p "$place.new" && cd "$place.new" || exit
     apt-get -qq "${apt_lists[@]}" download "$@" "${assets[@]}" >&2 || exit
