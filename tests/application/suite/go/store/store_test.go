@@ -27,7 +27,10 @@ func TestStore(t *testing.T) {
 		t.Run(key, func(t *testing.T) {
 			t.Parallel()
 			client := connect(t)
-			defer client.Delete(t.Context(), key)
+			defer func() {
+				_, err := client.Delete(t.Context(), key)
+				require.NoError(t, err)
+			}()
 			_, err := client.Put(t.Context(), key, "")
 			require.NoError(t, err)
 		})
