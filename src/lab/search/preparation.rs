@@ -129,6 +129,10 @@ impl TestProgram {
             let endpoints = endpoints.and_then(|(_, value)| value.to_str()).unwrap_or_default();
             let own = self.endpoint_variables.iter();
             let own = own.map(|it| (it.name.as_str(), it.value(endpoints).into())).collect();
+            // Such a suite passes `--endpoints` to etcdctl, which refuses that beside its variable.
+            if ports.is_some() && !self.endpoint_variables.is_empty() {
+                variables.retain(|(name, _)| *name != "ETCDCTL_ENDPOINTS");
+            }
             Ok::<_, E>(Program::new(words).with(variables).with(own))
         };
         if let Some(setup) = &self.setup {

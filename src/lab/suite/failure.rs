@@ -81,7 +81,7 @@ mod tests {
     #[test]
     fn a_summary_has_the_place_and_the_values_but_no_log() {
         let testify = "=== RUN   TestA\n{\"level\":\"warn\"}\n    a_test.go:9: \n        \
-            \tError Trace:\t/src/a_test.go:9\n        \tError: \tNot equal\n    logger.go:1: closed";
+            \tError Trace:\t/src/a_test.go:9\n        \tError: \tNot equal\n    log.go:1: closed";
         let gomega = "[FAILED] Expected\nIn [It] at: /src/a_test.go:7 @ 01/02/27 10:00:00.1";
         for (message, details, summary) in [
             ("Failed", testify, "a_test.go:9: Error: Not equal"),

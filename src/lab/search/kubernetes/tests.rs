@@ -375,6 +375,8 @@ fn objects_are_compared_without_what_differs_in_every_run() {
 
 #[test]
 fn only_a_command_that_ends_at_its_own_failed_request_has_given_up() {
+    let mut reference = Run::new();
+    reference.request("app", "create", "secrets/default/a", 201);
     for (user, is_repeated, expected) in [
         ("app", false, FailureKind::GaveUp),
         ("app", true, FailureKind::WrongResult),
@@ -385,10 +387,6 @@ fn only_a_command_that_ends_at_its_own_failed_request_has_given_up() {
         run.request("app", if is_repeated { "create" } else { "delete" }, "secrets/default/a", 200);
         run.0.exit_code = Some(1);
         run.0.faults.push(FaultRecord { fired: true, span: Some((0, 1)), ..Default::default() });
-        assert_eq!(
-            classify(&run.0, &RunRecord::default()),
-            Some(expected),
-            "{user}, {is_repeated}"
-        );
+        assert_eq!(classify(&run.0, &reference.0), Some(expected), "{user}, {is_repeated}");
     }
 }

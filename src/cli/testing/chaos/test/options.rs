@@ -95,8 +95,8 @@ pub struct Test {
           conflicts_with = "kubernetes", help_heading = PROGRAM)]
     pub client_ports: Vec<PortOption>,
 
-    /// Also put the first endpoint into this variable; FORMAT may contain {endpoint}, {endpoints},
-    /// {host} and {port}; can be repeated
+    /// Variable for the first endpoint, instead of ETCDCTL_ENDPOINTS; FORMAT may contain
+    /// {endpoint}, {endpoints}, {host} and {port}; can be repeated
     #[arg(long = "endpoint-variable", value_name = "NAME[=FORMAT]", conflicts_with = "kubernetes",
           help_heading = PROGRAM)]
     pub endpoint_variables: Vec<EndpointVariable>,

@@ -78,8 +78,12 @@ impl Publication<'_> {
         let shown = &self.results.shown;
         let verdict = self.results.verdict();
         let mut facts = Vec::new();
-        let is_about_one_run = verdict != Verdict::Passed
-            && !matches!(self.results.conclusion(), Conclusion::MostTestsFail { .. });
+        let is_about_one_run = match self.results.conclusion() {
+            Conclusion::MostTestsFail { .. } => {
+                shown.faults().is_empty() && shown.run.outcome().is_failure()
+            }
+            _ => verdict != Verdict::Passed,
+        };
         if is_about_one_run {
             facts.extend(shown.scenario.test.clone().map(|test| ("test", test)));
         }
