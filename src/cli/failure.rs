@@ -27,6 +27,7 @@ use kvraft_advice::{Advice, Command};
 use kvraft_client::ClientError;
 use kvraft_config::{ConfigError, LayoutError};
 use kvraft_control::{ControlError, RefusalKind, Refused, RequestError};
+use kvraft_diagnosis::Diagnosis;
 use kvraft_etcd_client::{Code, Kind, Reason};
 use kvraft_kv::{Refusal, refusal_text};
 use kvraft_net::tls::TlsError;
@@ -99,6 +100,21 @@ impl Failure {
     #[must_use]
     pub(crate) fn suggest(self, purpose: impl Into<String>, command: Command) -> Failure {
         self.next(Advice::run(purpose, command))
+    }
+
+    /// Adds what is wrong with the cluster, if anything is.
+    #[must_use]
+    pub(crate) fn with_diagnosis(
+        mut self,
+        diagnosis: &Diagnosis,
+        remedy: Option<Advice>,
+    ) -> Failure {
+        if !diagnosis.is_healthy() {
+            let new = diagnosis.lines().into_iter().filter(|line| !self.message.contains(line));
+            let lines = String::from_iter(new.map(|line| format!("\n       {line}")));
+            self.message += &lines;
+        }
+        remedy.into_iter().fold(self, Failure::next)
     }
 
     /// Prefixes the message with the operation that failed.

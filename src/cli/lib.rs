@@ -46,6 +46,7 @@ use kvraft_config::ClusterName;
 use kvraft_handle::{ClusterHandle, Selection};
 use monitor::{alarm, console, doctor, ops, top};
 use output::Format;
+use output::wrap::restore_spaces;
 use security::{audit, auth, certs};
 use shell::{completions, env, version};
 use storage::snapshot::Snapshot;
@@ -222,6 +223,7 @@ pub enum Command {
     Elect(elect::Elect),
     Import(import::Import),
     Export(export::Export),
+    Du(storage::du::Du),
     Bench(bench::Bench),
     /// Inspect and verify the log of a node, running or not
     #[command(subcommand)]
@@ -295,9 +297,9 @@ pub fn main() -> ExitCode {
         Parsed::Run(arguments) => {
             run(*arguments).map_err(|failure| command_line::add_other_meaning(&words, failure))
         }
-        Parsed::Topic(page) => output::line(page).map(|()| 0),
+        Parsed::Topic(page) => output::page(&restore_spaces(&page)).map(|()| 0),
         Parsed::Manual(help) => help.run(),
-        Parsed::Message(message) => message.exit(),
+        Parsed::Message(message) => print_message(&message),
         Parsed::Mistake { error, meant } => Err(command_line::mistake(&error, &meant)),
     };
     match outcome {
@@ -307,6 +309,16 @@ pub fn main() -> ExitCode {
             ExitCode::from(if failure.quiet { 0 } else { failure.exit as u8 })
         }
     }
+}
+
+/// Prints help, a version or an error of clap.
+fn print_message(message: &clap::Error) -> CommandResult {
+    let text = restore_spaces(&message.render().ansi().to_string());
+    if message.use_stderr() {
+        anstream::eprint!("{text}");
+        return Ok(failure::Exit::Usage as u8);
+    }
+    output::page(text.strip_suffix('\n').unwrap_or(&text)).map(|()| 0)
 }
 
 /// Returns the definition of all commands and options.
@@ -370,6 +382,7 @@ fn is_client(command: &Command) -> bool {
             | Command::Bench(_)
             | Command::Import(_)
             | Command::Export(_)
+            | Command::Du(storage::du::Du { file: None, .. })
             | Command::Compact(_)
             | Command::Defrag(_)
             | Command::Alarm(_)
@@ -429,6 +442,7 @@ async fn dispatch(global: &Global, command: Command) -> CommandResult {
         Command::Elect(command) => elect::run(global, command).await,
         Command::Import(command) => import::run(global, command).await,
         Command::Export(command) => export::run(global, command).await,
+        Command::Du(command) => storage::du::run(global, command).await,
         Command::Bench(command) => bench::run(global, command).await,
         Command::Log(command) => log::run(global, command),
         Command::Sim(command) => sim::run(global, command).await,

@@ -12,8 +12,9 @@ use serde::de::DeserializeOwned;
 use crate::client::SHORT_TIMEOUT;
 use crate::{
     ClusterStatus, ControlError, MembershipIntent, NodeClient, NodeState, NodeStatus, State,
-    SupervisorClient,
+    SupervisorClient, requests,
 };
+use kvraft_chaos::Fault;
 use kvraft_health::{
     ClusterObservation, Condition, Health, HealthReport, LogProgress, MemberObservation,
     PeerProgress, Silence,
@@ -25,11 +26,18 @@ use kvraft_types::{LogIndex, NodeId};
 /// for a status.
 const LOST_AFTER_MILLIS: u64 = 2_000;
 
+/// Error with which a node of a Byzantine cluster answers a client's request for its status. Older
+/// nodes send the same text, and no code beside it.
+pub const STATUS_PROVES_NOTHING: &str =
+    "the status of a node that may lie proves nothing: use its supervisor";
+
 /// Status and health of a cluster at the same moment.
 #[derive(Clone, Debug)]
 pub struct ClusterReport {
     pub status: ClusterStatus,
     pub health: HealthReport,
+    /// Active faults of nodes and links, without that of a drill.
+    pub faults: Vec<Fault>,
 }
 
 /// Status and condition of a node at the same moment.
@@ -67,6 +75,25 @@ impl SupervisorClient {
 /// Judges a cluster whose nodes have reported `conditions`.
 pub fn judge(status: &ClusterStatus, conditions: &BTreeMap<NodeId, Condition>) -> HealthReport {
     kvraft_health::judge(&cluster_observation(status, conditions))
+}
+
+/// Like [`judge`], for a supervisor that knows which nodes lie. A liar follows its peers like any
+/// node, but once others are missing, it alone decides whether a put succeeds.
+pub fn judge_with_faults(
+    status: &ClusterStatus,
+    conditions: &BTreeMap<NodeId, Condition>,
+    faults: &[Fault],
+) -> HealthReport {
+    let mut cluster = cluster_observation(status, conditions);
+    let is_one_missing = cluster.members.iter().any(|member| member.not_ready.is_some());
+    if is_one_missing && !cluster.model.capabilities().stable_leader {
+        for member in &mut cluster.members {
+            if faults.iter().any(|fault| !fault.effects_on(member.node).lies.is_empty()) {
+                member.not_ready.get_or_insert("lying".to_owned());
+            }
+        }
+    }
+    kvraft_health::judge(&cluster)
 }
 
 /// Judges a cluster on other machines, whose silent nodes may only be out of reach.
@@ -181,7 +208,13 @@ pub async fn cluster_report(supervisor: &SupervisorClient) -> Result<ClusterRepo
     // A supervisor of an older version sends only the status.
     let health =
         from_json(results.get_health()).unwrap_or_else(|| judge(&status, &BTreeMap::new()));
-    Ok(ClusterReport { status, health })
+    let mut faults = Vec::new();
+    if status.faults > 0 {
+        // A newer supervisor may have faults that this version cannot read.
+        faults = requests::faults(supervisor).await.unwrap_or_default();
+        faults.retain(|fault| !fault.blind);
+    }
+    Ok(ClusterReport { status, health, faults })
 }
 
 /// Requests the status and the condition of a node.

@@ -15,9 +15,10 @@ use kvraft_config::{Address, ClusterDirectory, Durability, HostPort, SlowMotion,
 use kvraft_consensus::{Algorithm, Capabilities};
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, NodeState, Role, State};
+use kvraft_diagnosis::{Diagnosis, unlisted_faults};
 use kvraft_evidence::evidence_file;
 use kvraft_handle::{Hosts, StatusView};
-use kvraft_health::{ElectionTimeout, Problem, ProblemKind};
+use kvraft_health::{ElectionTimeout, Problem};
 use kvraft_net::tls::cluster_mode;
 use kvraft_supervisor::engine;
 use kvraft_types::NodeId;
@@ -37,7 +38,8 @@ JSON fields: schema_version, name, cluster, directory, transport, durability, su
 http_address, leader, term, ready (writes are accepted, and every node that should run is ready),
 health (ready, degraded: served by a majority, not-ready: a put fails), problems: kind (no-leader,
 no-quorum, alarm-corrupt, alarm-nospace, states-differ, disk-full, stalled, node-not-ready), nodes,
-detail; grown_timeouts: node, min_millis, max_millis, configured_min_millis, round_trip_millis,
+detail; diagnosis (lines of text), remedy (commands);
+grown_timeouts: node, min_millis, max_millis, configured_min_millis, round_trip_millis,
 sync_millis, max_latency_millis; foreground, since_millis, build, faults (active injected faults),
 slow, tls, consensus (raft, or bft: the leader is then the next proposer, and the term the view),
 convicted (nodes that have provably lied), hosts (with --endpoints: peer address by node; addresses
@@ -68,7 +70,7 @@ pub fn print_view(global: &Global, view: &StatusView) -> Result<(), Failure> {
 
 /// Prints the status in the selected output format.
 pub fn print(global: &Global, report: &ClusterReport) -> Result<(), Failure> {
-    let ClusterReport { status, health } = report;
+    let ClusterReport { status, health, .. } = report;
     let remote = global.cluster().hosts();
     let tls = match remote.map(Hosts::have_tls) {
         Some(true) => TlsMode::Require,
@@ -78,7 +80,11 @@ pub fn print(global: &Global, report: &ClusterReport) -> Result<(), Failure> {
         Format::Json => {
             let (convicted, hosts) = (status.convicted(), remote.map(Hosts::of_members));
             let engine = engine::of_status(status).name();
+            let diagnosis = Diagnosis::of(report);
+            let remedy = global.cluster().remedy(&diagnosis);
             output::json(&ClusterStatusOutput {
+                diagnosis: diagnosis.lines(),
+                remedy: remedy.iter().flat_map(|it| &it.commands).map(Command::to_string).collect(),
                 status,
                 engine,
                 health: health.health.as_str(),
@@ -102,6 +108,8 @@ struct ClusterStatusOutput<'a> {
     engine: &'static str,
     health: &'static str,
     problems: &'a [Problem],
+    diagnosis: Vec<String>,
+    remedy: Vec<String>,
     grown_timeouts: &'a [ElectionTimeout],
     tls: TlsMode,
     consensus: Algorithm,
@@ -110,7 +118,7 @@ struct ClusterStatusOutput<'a> {
 }
 
 fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<(), Failure> {
-    let ClusterReport { status, health } = report;
+    let ClusterReport { status, health, .. } = report;
     let running = status.nodes.iter().filter(|node| node.state == State::Running).count();
     let Capabilities { stable_leader, term_name: term, .. } = status.consensus().capabilities();
     let leader = match status.leader {
@@ -161,6 +169,7 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
     table.print()?;
     if let Some(remote) = remote {
         remote.stray_endpoints().into_iter().for_each(output::warn);
+        unlisted_faults(status).into_iter().for_each(output::warn);
     } else {
         output::paragraph(format!(
             "supervisor: pid {}, {}://{}/metrics   directory: {}",
@@ -172,26 +181,16 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
         output::paragraph(ports::line(status))?;
         disk::warn_if_full(status);
     }
-    crate::common::health::warn(global, health);
-    let faults = match status.faults {
-        0 => None,
-        1 => Some("an injected fault is".to_owned()),
-        many => Some(format!("{many} injected faults are")),
-    };
-    if let Some(faults) = faults {
-        output::warn(format!("{faults} active: {}", global.command("chaos status")));
+    match health.grown_timeouts.first() {
+        Some(longest) if longest.is_at_limit() => output::warn(longest.to_string()),
+        Some(longest) => output::note(longest.to_string()),
+        None => {}
     }
     for node in status.convicted() {
         let check = Command::kvctl("check --evidence").path(evidence_file(&status.directory, node));
         output::warn(format!("node {node} has lied: {check}"));
     }
-    let unreachable = health.problems.iter().filter(|it| it.kind == ProblemKind::Unreachable);
-    let explained = Vec::from_iter(unreachable.flat_map(|problem| &problem.nodes));
-    for node in status.nodes.iter().filter(|node| !explained.contains(&&node.node)) {
-        if let Some(problem) = &node.problem {
-            output::warn(format!("node {}: {}", node.node, problem.trim_end()));
-        }
-    }
+    crate::common::health::warn(global, &Diagnosis::of(report));
     Ok(())
 }
 

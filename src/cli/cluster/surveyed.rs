@@ -7,9 +7,10 @@ use crate::common::health;
 use crate::common::units::short_size;
 use crate::failure::Failure;
 use crate::output::{self, Format, Table};
-use kvraft_doctor::remedy::Store;
+use kvraft_diagnosis::remedy::Store;
+use kvraft_diagnosis::{Access, Diagnosis};
 use kvraft_etcd_client::survey::{Contact, Survey, SurveyedMember};
-use kvraft_health::{HealthReport, ProblemKind};
+use kvraft_health::HealthReport;
 use kvraft_protocol::etcd::unsigned;
 
 fn problem(member: &SurveyedMember) -> Option<String> {
@@ -110,8 +111,8 @@ fn print_table(global: &Global, survey: &Survey, report: &HealthReport) -> Resul
         table.add_row(row);
     }
     table.print()?;
-    let of_nodes = report.problems.iter().filter(|it| it.kind == ProblemKind::NodeNotReady);
-    of_nodes.for_each(|problem| output::warn(&problem.detail));
-    health::warn_of(global, Store::ForeignEtcd(Some(survey)), report);
+    let diagnosis = Diagnosis::of_health(report);
+    let store = Store::ForeignEtcd(Some(survey));
+    health::warn_with(&diagnosis, diagnosis.remedy(&global.kvctl(), store, Access::Endpoints));
     Ok(())
 }

@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use super::{status, surveyed};
 use crate::Global;
-use crate::common::health;
 use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use kvraft_config::{HostPort, PEER_PORT};
 use kvraft_control::health::{ClusterReport, cluster_report};
 use kvraft_control::{ClusterStatus, SupervisorClient};
-use kvraft_doctor::remedy::Store;
 use kvraft_handle::{StatusView, Unready, WaitError};
 use kvraft_supervisor::launch::Until;
 use kvraft_types::NodeId;
@@ -70,11 +68,12 @@ pub async fn run(global: &Global, command: Wait) -> CommandResult {
         Ok(view) => view,
         Err(WaitError::Failed(error)) => return Err(error.into()),
         Err(WaitError::Unready(unready)) => {
-            let Unready { error, faults, health, survey } = *unready;
-            let store = survey.as_ref().map_or(cluster.store(), |it| Store::ForeignEtcd(Some(it)));
-            let failure =
-                health::with_causes(global, store, &faults, health.as_ref(), error.into());
-            return Err(failure.suggest("check the nodes", global.command("cluster status")));
+            let Unready { error, last } = *unready;
+            let failure = Failure::from(error);
+            return Err(match last.map(|view| view.diagnose(cluster)) {
+                Some((diagnosis, remedy)) => failure.with_diagnosis(&diagnosis, remedy),
+                None => failure.suggest("check the nodes", global.command("cluster status")),
+            });
         }
     };
     match global.output {

@@ -5,6 +5,7 @@ use clap::{Arg, ArgAction, Args, Command, CommandFactory};
 
 use super::line::Line;
 use super::synonyms::SHORT_FORMS;
+use crate::output::{terminal_size, wrap};
 use crate::{Arguments, GlobalArguments};
 
 /// Maximum width of a page, in columns.
@@ -30,7 +31,7 @@ const MORE_COMMANDS: [Group; 7] = [
     ("Keys", &["del", "scan", "watch", "cas", "txn", "lease", "lock", "elect"]),
     ("Cluster", &["cluster", "node", "member", "leader"]),
     ("Monitor", &["logs", "top", "ops", "doctor", "alarm"]),
-    ("Storage", &["snapshot", "import", "export", "compact", "defrag", "log"]),
+    ("Storage", &["du", "snapshot", "import", "export", "compact", "defrag", "log"]),
     ("Testing", &["sim", "check", "replay", "bench"]),
     ("Security", &["certs", "auth", "user", "role", "audit"]),
     ("Shell", &["env", "completions", "version"]),
@@ -77,7 +78,7 @@ pub fn lay_out(root: Command) -> Command {
 pub fn topic(line: &Line) -> Option<String> {
     let [help, topic] = &line.words[..] else { return None };
     let mut page = match (help.to_str()?, topic.to_str()?) {
-        ("help", "exit-codes") => return Some(EXIT_CODES.to_owned()),
+        ("help", "exit-codes") => return Some(wrap::lines(EXIT_CODES, width(), 0)),
         ("help", "options") => {
             let options = GlobalArguments::augment_args(Command::new("kvctl"));
             options.mut_args(compact).disable_help_flag(true)
@@ -122,6 +123,7 @@ fn lay_out_command(command: Command) -> Command {
     let purpose = text(command.get_long_about().or(command.get_about()));
     let after_help = text(command.get_after_help());
     let (examples, details) = after_help.split_once("\n\n").unwrap_or((&after_help, ""));
+    let details = fit_details(details);
     let mut before = format!("{purpose}\n\n{}", style_examples(examples));
     let mut template = "{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
     if command.get_name() == "chaos" {
@@ -166,7 +168,7 @@ fn grouped(command: &Command, groups: &[Group]) -> String {
         let mut lines = vec![heading(group)];
         for subcommand in names.iter().filter_map(|name| command.find_subcommand(name)) {
             let name = literal(&format!("{:<11}", subcommand.get_name()));
-            let purpose = textwrap::fill(&text(subcommand.get_about()), WIDTH - 14);
+            let purpose = textwrap::fill(&text(subcommand.get_about()), width().saturating_sub(14));
             lines.push(format!("  {name} {}", purpose.replace('\n', "\n              ")));
         }
         if !names.is_empty() {
@@ -181,7 +183,35 @@ fn text(styled: Option<&StyledStr>) -> String {
 }
 
 fn style_examples(examples: &str) -> String {
-    examples.replacen("Examples:", &heading("Examples"), 1)
+    let fitted = Vec::from_iter(examples.split('\n').map(fit_example)).join("\n");
+    fitted.replacen("Examples:", &heading("Examples"), 1)
+}
+
+/// Returns the number of columns that a page may use.
+fn width() -> usize {
+    terminal_size().map_or(WIDTH, |(columns, _)| WIDTH.min(columns.into()))
+}
+
+/// Keeps the command of an example whole. If the line is too long, its remark moves below it.
+fn fit_example(line: &str) -> String {
+    if width() == WIDTH || line.chars().count() <= width() || !line.starts_with(' ') {
+        return line.to_owned();
+    }
+    match line.trim_start().split_once("  ") {
+        Some((command, remark)) => {
+            format!("{}\n      {}", wrap::unbreakable(&format!("  {command}")), remark.trim_start())
+        }
+        None => wrap::unbreakable(line),
+    }
+}
+
+/// Joins the lines of each paragraph, which a narrow terminal would break once more.
+fn fit_details(details: &str) -> String {
+    let fit = |block: &str| match width() < WIDTH && !block.contains("\n ") {
+        true => block.replace('\n', " "),
+        false => block.to_owned(),
+    };
+    Vec::from_iter(details.split("\n\n").map(fit)).join("\n\n")
 }
 
 fn heading(title: &str) -> String {

@@ -119,7 +119,10 @@ impl Help {
 
 fn print(page: &Page, format: Format) -> Result<(), Failure> {
     match format {
-        Format::Table => output::line(page.text()),
+        Format::Table => output::page(&match output::terminal_size() {
+            Some((width, _)) => output::wrap::markdown(&page.text(), width.into()),
+            None => page.text(),
+        }),
         Format::Json => output::json(&PageJson { text: Some(page.text()), ..page.into() }),
         Format::Name => output::line(page.name),
     }
@@ -151,7 +154,7 @@ fn print_groups() -> Result<(), Failure> {
     for group in GROUPS {
         output::line(format!("{}:", group.title))?;
         for page in group.pages() {
-            output::line(format!("  {:width$}  {}", page.name, page.subject()))?;
+            output::paragraph(format!("  {:width$}  {}", page.name, page.subject()))?;
         }
     }
     Ok(())

@@ -88,7 +88,7 @@ pub async fn connect_with(
 }
 
 impl ClusterConnection<'_> {
-    /// Converts a client error into a failure that names missing nodes and suggests a remedy.
+    /// Converts a client error into a failure with the cluster's diagnosis.
     pub async fn explain(&self, error: ClientError) -> Failure {
         self.route.diagnose(error).await.into()
     }

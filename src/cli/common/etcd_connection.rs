@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::Global;
 use crate::common::units;
 use crate::failure::Failure;
-use crate::failure::request::add_missing_nodes;
+use crate::failure::request::add_diagnosis;
 use kvraft_etcd_client::{Client, Code, Error, Reason, WatchError};
 use kvraft_handle::error::SupervisorView;
 use kvraft_handle::{Connection, HandleError, Route};
@@ -56,7 +56,7 @@ impl EtcdConnection<'_> {
         }
     }
 
-    /// Converts a client error into a failure that names missing nodes and suggests a remedy.
+    /// Converts a client error into a failure with the cluster's diagnosis.
     pub async fn explain(&self, error: Error) -> Failure {
         let failure = Failure::from(error.clone());
         if Reason::NotCapable.caused(&error) {
@@ -74,7 +74,7 @@ impl EtcdConnection<'_> {
                 HandleError::NotRunning(cluster.clone()).into()
             }
             SupervisorView::Silent | SupervisorView::Elsewhere => failure,
-            SupervisorView::Status(status) => add_missing_nodes(cluster, failure, &status),
+            SupervisorView::Report(report, remedy) => add_diagnosis(failure, &report, remedy),
         }
     }
 

@@ -3,12 +3,14 @@
 use std::ffi::OsString;
 use std::io::{ErrorKind, Read};
 use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Serialize;
 
 use crate::Global;
 use crate::common::connection::{self, ConnectOptions};
+use crate::common::etcd_connection::{EtcdConnectOptions, maintenance_client, parse_ttl};
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::{Encoding, JsonItem, JsonKey, parse_lease, printable};
 use crate::output::{self, Format};
@@ -21,13 +23,14 @@ use kvraft_types::{LeaseId, NodeId, Revision};
 
 /// Set a key to a value
 ///
-/// The key is detached from its lease unless --lease or --ignore-lease is given.
+/// The key is detached from its lease unless --ttl, --lease or --ignore-lease is given.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   kvctl put greeting hello
   kvctl put config - < config.json          the value from standard input
   kvctl put --hex 00ff value                a binary key
+  kvctl put session/7 open --ttl 30s        deleted after that time
   kvctl put node/7 up --lease 694d77aa9e38260f
   kvctl put node/7 --ignore-value --lease 694d77aa9e38260f
   kvctl put greeting hi --prev-kv           also print the previous value
@@ -48,6 +51,10 @@ pub struct Put {
     pub value: Option<OsString>,
     #[command(flatten)]
     pub how: PutOptions,
+    /// Attach the key to a new lease, which deletes it after this time
+    #[arg(long, value_name = "TIME", value_parser = parse_ttl,
+          conflicts_with_all = ["lease", "ignore_lease"])]
+    ttl: Option<Duration>,
     /// Node to contact, instead of any node
     #[arg(long, value_name = "ID", value_parser = connection::parse_node)]
     pub node: Option<NodeId>,
@@ -100,11 +107,17 @@ struct PutResult {
     prev: Option<KeyValue>,
 }
 
-pub async fn run(global: &Global, command: Put) -> CommandResult {
+pub async fn run(global: &Global, mut command: Put) -> CommandResult {
     let key = command.encoding.parse_key(&command.key)?;
     let value = command.value.as_ref().map(read_value).transpose()?.unwrap_or_default();
     let shown = command.encoding.show(&key);
     let cluster = connection::connect(global, &command.reach, command.node).await?;
+    if let Some(ttl) = command.ttl {
+        let reach = EtcdConnectOptions { timeout: command.reach.timeout };
+        let etcd = maintenance_client(global, &reach).await?;
+        command.how.lease =
+            Some(etcd.run(etcd.client.lease_grant(ttl, LeaseId::default())).await?.id);
+    }
     let operation = match command.how == PutOptions::default() {
         true => Operation::Put { key: key.clone(), value },
         false => {

@@ -1,5 +1,6 @@
 //! `kvctl ops`: Prometheus and Grafana beside the cluster.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -127,6 +128,8 @@ pub async fn run(global: &Global, command: Ops) -> CommandResult {
         Ops::Down(_) => MonitoringRequest::Down,
     };
     let supervisor = global.cluster().supervisor().await?;
+    let stops = matches!(command, Ops::Down(_))
+        && !supervisor.ops(&MonitoringRequest::Look).await?.side_cars.is_empty();
     let progress = Progress::spinner(match request {
         MonitoringRequest::Up { .. } => "waiting until Prometheus monitors every node",
         MonitoringRequest::Down => "stopping the monitoring",
@@ -140,6 +143,7 @@ pub async fn run(global: &Global, command: Ops) -> CommandResult {
     match global.output {
         Format::Json => output::json(&OpsOutput { status: &status, grafana_container })?,
         Format::Name => status.side_cars.iter().try_for_each(|it| output::line(&it.name))?,
+        Format::Table if stops => output::note("stopped the monitoring, and kept its data"),
         Format::Table => {
             print(global, &command, &status)?;
             if let Ops::Up(up) = &command {
@@ -273,5 +277,11 @@ fn print_alerts(prometheus: &SidecarStatus, alerts: &[FiringAlert]) -> Result<()
             or_none(summary.clone()),
         ]);
     }
-    table.print()
+    table.print()?;
+    // A narrow terminal has no room for that column.
+    if output::terminal_size().is_some() {
+        let runbooks = alerts.iter().filter_map(|it| runbook_command(it.runbook.as_deref()?));
+        BTreeSet::from_iter(runbooks).iter().for_each(output::hint);
+    }
+    Ok(())
 }

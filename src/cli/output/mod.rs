@@ -6,7 +6,9 @@
 //! help; fields are added but not removed. `-o name` prints bare names, one per line, for shells.
 //! Colours appear only on a terminal and follow `NO_COLOR` and `CLICOLOR_FORCE`.
 
+mod pager;
 mod table;
+pub mod wrap;
 
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
@@ -20,6 +22,7 @@ use tokio::time::sleep;
 
 use super::failure::Failure;
 use kvraft_types::NodeId;
+pub use pager::page;
 pub use table::{Table, columns_to_drop};
 
 /// Version of the JSON documents. It increases when a field is removed or changes its meaning.
@@ -107,26 +110,19 @@ fn terminal_width() -> Option<u16> {
     terminal_size().map(|(columns, _)| columns)
 }
 
-/// Prints prose, which a terminal gets broken between its words. A command must be a [`line()`],
-/// because it could not be copied from several.
+/// Prints prose, which a terminal gets broken between its words.
 pub fn paragraph(text: impl AsRef<str>) -> Result<(), Failure> {
     styled_line(wrapped(&escaped(text), PARAGRAPH_INDENT))
 }
 
-/// Breaks `text` for a terminal, and indents the continued lines. A long word, such as a path,
-/// stays whole.
+/// Breaks `text` for a terminal, and indents the continued lines.
 pub fn wrapped(text: &str, indent: usize) -> String {
     wrapped_for(io::stdout(), text, indent)
 }
 
 fn wrapped_for(stream: impl AsFd, text: &str, indent: usize) -> String {
     let Some((width, _)) = size_of_terminal(stream) else { return text.to_owned() };
-    let indent = " ".repeat(indent);
-    let options = textwrap::Options::new(width.into())
-        .subsequent_indent(&indent)
-        .break_words(false)
-        .word_splitter(textwrap::WordSplitter::NoHyphenation);
-    Vec::from_iter(text.split('\n').map(|line| textwrap::fill(line, &options))).join("\n")
+    wrap::lines(text, width.into(), indent)
 }
 
 /// Prints a line with colours, if the terminal supports them. Its other text must be [`escaped`].
@@ -162,7 +158,11 @@ fn for_terminal(bytes: &[u8]) -> String {
 
 /// Prints a message that is not an error to standard error.
 pub fn note(text: impl AsRef<str>) {
-    PROGRESS_LINES.suspend(|| anstream::eprintln!("{}", escaped(text)));
+    to_standard_error(&escaped(text), PARAGRAPH_INDENT);
+}
+
+fn to_standard_error(text: &str, indent: usize) {
+    PROGRESS_LINES.suspend(|| anstream::eprintln!("{}", wrapped_for(io::stderr(), text, indent)));
 }
 
 /// Prints the command of another program that has run, to standard error.
@@ -173,13 +173,13 @@ pub fn command(line: &str) {
 /// Prints a warning to standard error.
 pub fn warn(text: impl AsRef<str>) {
     let yellow = anstyle::Style::new().bold().fg_color(Some(anstyle::AnsiColor::Yellow.into()));
-    PROGRESS_LINES.suspend(|| anstream::eprintln!("{yellow}warning:{yellow:#} {}", escaped(text)));
+    to_standard_error(&format!("{yellow}warning:{yellow:#} {}", escaped(text)), "warning: ".len());
 }
 
 /// Prints a next step to standard error.
 pub fn hint(text: impl AsRef<str>) {
     let cyan = anstyle::Style::new().bold().fg_color(Some(anstyle::AnsiColor::Cyan.into()));
-    PROGRESS_LINES.suspend(|| anstream::eprintln!("{cyan}next:{cyan:#} {}", escaped(text)));
+    to_standard_error(&format!("{cyan}next:{cyan:#} {}", escaped(text)), "next: ".len());
 }
 
 /// Delay before a progress line appears. Shorter operations show none.
@@ -297,9 +297,10 @@ impl Failure {
         use anstyle::{AnsiColor, Style};
         let red = Style::new().bold().fg_color(Some(AnsiColor::Red.into()));
         let message = format!("{red}error:{red:#} {}", escaped(&self.message));
-        // The lines after the first may point at a column of each other.
-        let (first, rest) = message.split_at(message.find('\n').unwrap_or(message.len()));
-        anstream::eprintln!("{}{rest}", wrapped_for(io::stderr(), first, PARAGRAPH_INDENT));
+        // A mark that points at a column of the line above it must stay below that.
+        let excerpt = message.find('\n').filter(|at| message[*at..].contains('^'));
+        let (prose, rest) = message.split_at(excerpt.unwrap_or(message.len()));
+        anstream::eprintln!("{}{rest}", wrapped_for(io::stderr(), prose, "error: ".len()));
         self.log.lines().for_each(|line| note(format!("       | {line}")));
         self.hints.iter().for_each(hint);
     }

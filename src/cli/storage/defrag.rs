@@ -13,7 +13,7 @@ use crate::common::member_by_member::{self, Procedure};
 use crate::common::units::{parse_positive_duration, short_duration};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
-use kvraft_doctor::remedy::defragment_elsewhere;
+use kvraft_diagnosis::remedy::defragment_elsewhere;
 use kvraft_etcd_client::defragmentation::{defragment, finish_compaction};
 use kvraft_etcd_client::health::read_from;
 use kvraft_etcd_client::survey::{SurveyedMember, is_list_of_proxies};

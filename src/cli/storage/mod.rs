@@ -2,6 +2,7 @@
 
 pub mod compact;
 pub mod defrag;
+pub mod du;
 pub mod export;
 pub mod import;
 pub mod log;

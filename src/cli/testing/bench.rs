@@ -233,7 +233,8 @@ async fn describe_cluster(cluster: &ClusterConnection<'_>) -> MeasuredCluster {
         transport: servers.transport.map(String::from),
         build: servers.build,
     };
-    if let SupervisorView::Status(status) = cluster.route.supervisor_view().await
+    if let SupervisorView::Report(report, _) = cluster.route.supervisor_view().await
+        && let status = report.status
         && engine::of_status(&status).supports(Feature::NodeSettings)
     {
         let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());

@@ -32,7 +32,6 @@ mod auth;
 mod backend;
 mod chapter;
 mod data;
-mod headline;
 mod node_client;
 mod page;
 mod redirect;

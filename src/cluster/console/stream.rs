@@ -22,7 +22,6 @@ use tokio::sync::{mpsc, watch};
 
 use super::Backend;
 use super::actions::WithText;
-use super::headline::Headline;
 use super::response::{error_response, json, with_headers};
 use kvraft_chaos::catalog::Layer;
 use kvraft_chaos::client::ClientFault;
@@ -30,6 +29,7 @@ use kvraft_chaos::{Fault, FaultSpec};
 use kvraft_consensus::Algorithm;
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, EndedFault, Event};
+use kvraft_diagnosis::{Diagnosis, Headline};
 use kvraft_observe::RouteBody;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
@@ -194,12 +194,10 @@ fn state(supervisor: &dyn Backend) -> StateUpdate {
     let report = supervisor.report();
     let model = supervisor.config().fault_model();
     let now = unix_millis();
-    let headline = Headline::of(&report, model, &faults, now);
+    let Diagnosis { headline, details: problems, .. } = Diagnosis::of(&report);
     let faults = faults.into_iter().map(LabelledFault::from).collect();
     let ended = ended.into_iter().map(WithText::from).collect();
-    let ClusterReport { status: cluster, health } = report;
-    let causes = health.problems.iter().filter(|problem| problem.kind.label().is_some());
-    let problems = causes.map(|problem| problem.detail.clone()).collect();
+    let ClusterReport { status: cluster, health, .. } = report;
     // A client of the etcd API can add voters that the supervisor does not run.
     let voters = cluster.nodes.iter().filter_map(|node| Some(node.report.as_ref()?.voters.len()));
     let most = voters.fold(cluster.nodes.len(), usize::max);

@@ -5,8 +5,6 @@
 //! | [`check_machine`] | this machine, and the standalone node on it |
 //! | [`check_standalone`] | a running kvraft on other machines |
 //! | [`check_etcd`] | a running etcd |
-//!
-//! Other commands give the same [remedies](remedy) as they do.
 
 mod cluster;
 mod disk;
@@ -14,7 +12,6 @@ mod endpoints;
 mod finding;
 mod host;
 mod machine;
-pub mod remedy;
 mod standalone;
 
 use std::time::Duration;

@@ -7,13 +7,14 @@ use std::time::Duration;
 use nix::sys::resource::{Resource, getrlimit};
 
 use super::finding::DoctorCheck;
-use super::remedy::Store;
 use super::{EXPIRY_WARN, cluster, disk, host};
 use kvraft_advice::{Advice, Command, Kvctl};
 use kvraft_ca::{self as certificates, CertificateRow};
 use kvraft_config::{ClusterDirectory, ClusterName, Home, LayoutError};
 use kvraft_control::SupervisorClient;
 use kvraft_control::health::cluster_report;
+use kvraft_diagnosis::remedy::Store;
+use kvraft_diagnosis::{Access, Diagnosis};
 use kvraft_node::sandbox::{self, SANDBOX_VARIABLE, SandboxSupport};
 use kvraft_process::kernel;
 use kvraft_process::spawn::program;
@@ -79,7 +80,7 @@ async fn check_running(
 ) -> Option<DoctorCheck> {
     let supervisor = SupervisorClient::connect(&directory.supervisor_address()).await.ok()?;
     Some(match cluster_report(&supervisor).await {
-        Ok(report) => cluster::check_local(kvctl, store, &report),
+        Ok(report) => cluster::check(&Diagnosis::of(&report), kvctl, store, Access::Supervisor),
         Err(error) => DoctorCheck::warn(
             cluster::NAME,
             format!("not checked: {error}"),

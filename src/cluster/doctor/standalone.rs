@@ -5,27 +5,31 @@ use std::collections::BTreeSet;
 use super::cluster;
 use super::endpoints::{Endpoints, check_store, check_voters};
 use super::finding::DoctorCheck;
-use super::remedy::Store;
 use kvraft_advice::{Advice, Kvctl};
 use kvraft_config::Durability;
 use kvraft_control::health::ClusterReport;
-use kvraft_control::{ClusterStatus, NodeStatus};
+use kvraft_control::{ClusterStatus, NodeStatus, State};
+use kvraft_diagnosis::remedy::{self, Store};
+use kvraft_diagnosis::{Access, Diagnosis, unlisted_faults};
 
 /// Examines the cluster of `report`. The checks of its store run only with `endpoints`.
-/// `can_inject` is true if the user has named a way to the hosts.
 pub async fn check_standalone(
     report: &ClusterReport,
     endpoints: Option<Endpoints<'_>>,
     kvctl: &Kvctl,
-    can_inject: bool,
+    access: Access,
 ) -> Vec<DoctorCheck> {
     let nodes: Vec<_> = report.status.nodes.iter().filter_map(|it| it.report.as_ref()).collect();
+    let mut of_cluster = cluster::check(&Diagnosis::of(report), kvctl, Store::Kvraft, access);
+    if endpoints.is_some() {
+        of_cluster = cluster::beside_store_checks(of_cluster, &report.health);
+    }
     let mut checks = vec![
-        cluster::check_remote(kvctl, Store::Kvraft, &report.health, endpoints.is_some()),
+        of_cluster,
         check_voters(report.status.view().voters.len()),
         check_versions(&nodes),
         check_durability(&nodes),
-        check_faults(kvctl, &report.status, can_inject),
+        check_faults(kvctl, &report.status, access),
     ];
     if let Some(endpoints) = endpoints {
         checks.extend(check_store(endpoints, &report.health).await);
@@ -56,15 +60,27 @@ fn check_durability(nodes: &[&NodeStatus]) -> DoctorCheck {
     }
 }
 
-fn check_faults(kvctl: &Kvctl, status: &ClusterStatus, can_inject: bool) -> DoctorCheck {
+fn check_faults(kvctl: &Kvctl, status: &ClusterStatus, access: Access) -> DoctorCheck {
     const NAME: &str = "faults";
-    let advice = if can_inject {
+    if let Some(finding) = unlisted_faults(status) {
+        return DoctorCheck::warn(
+            NAME,
+            finding,
+            "run the doctor on their machine, without --endpoints",
+        );
+    }
+    let all_answer = status.nodes.iter().all(|node| node.state == State::Running);
+    let advice = if access == Access::Hosts {
         Advice::run("end them", kvctl.command("chaos heal"))
     } else {
-        Advice::run("ending them needs --ssh or --exec; list them", kvctl.command("chaos status"))
+        remedy::list_faults(kvctl)
     };
     match status.faults {
-        0 => DoctorCheck::ok(NAME, "none is injected"),
+        0 if all_answer => DoctorCheck::ok(NAME, "none is injected"),
+        0 => DoctorCheck::ok(
+            NAME,
+            "the nodes that answer have none; those of the others are unknown",
+        ),
         count => DoctorCheck::warn(NAME, format!("{count} injected"), advice),
     }
 }

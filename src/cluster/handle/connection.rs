@@ -10,6 +10,8 @@ use super::{ClusterHandle, HandleError, Selection, etcd_api, local_etcd, supervi
 use kvraft_client::{Client, ClientError, EndpointState, Options};
 use kvraft_config::{ClusterDirectory, Endpoint, PeerEndpoint};
 use kvraft_control::SupervisorClient;
+use kvraft_control::health::cluster_report;
+use kvraft_diagnosis::Diagnosis;
 use kvraft_evidence::keys::public_keys_file;
 use kvraft_net::tls::Credentials;
 use kvraft_store_client::probe::{self, Connected};
@@ -65,8 +67,10 @@ impl<'a> Route<'a> {
     pub async fn supervisor_view(&self) -> SupervisorView {
         let Some(directory) = &self.directory else { return SupervisorView::Elsewhere };
         let address = directory.supervisor_address();
-        let status = async { SupervisorClient::connect(&address).await?.status().await };
-        status.await.map_or(SupervisorView::Silent, |it| SupervisorView::Status(Box::new(it)))
+        let asked = async { cluster_report(&SupervisorClient::connect(&address).await?).await };
+        let Ok(report) = asked.await else { return SupervisorView::Silent };
+        let remedy = self.cluster.remedy(&Diagnosis::of(&report));
+        SupervisorView::Report(Box::new(report), remedy)
     }
 
     /// Adds the state of the cluster to the error of a request.

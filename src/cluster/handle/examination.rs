@@ -3,7 +3,7 @@
 use super::etcd_cluster::EtcdCluster;
 use super::{ClusterHandle, HandleError, Kind, etcd_api, local_etcd, supervision};
 use kvraft_advice::{Advice, Kvctl};
-use kvraft_doctor::remedy::{self, Store};
+use kvraft_diagnosis::remedy::{self, Store};
 use kvraft_doctor::{DoctorCheck, Endpoints, check_etcd, check_standalone};
 use kvraft_etcd_client::survey::{Survey, SurveyedMember};
 use kvraft_etcd_client::{Options, health};
@@ -26,8 +26,7 @@ pub async fn examine(cluster: &ClusterHandle) -> Result<Findings, HandleError> {
     let client = etcd_api::maintenance_client(cluster, Options::default().timeout).await.ok();
     let store = client.map(|(client, _)| EtcdCluster::new(cluster, &client)).transpose()?;
     let store = store.as_ref().map(|store| endpoints(store, kvctl, false));
-    let can_inject = cluster.hosts().is_some_and(|hosts| hosts.accept_faults());
-    let checks = check_standalone(&report, store, kvctl, can_inject).await;
+    let checks = check_standalone(&report, store, kvctl, cluster.access()).await;
     Ok(Findings { checks, are_hosts_unchecked: true })
 }
 

@@ -43,7 +43,8 @@ use std::time::Duration;
 use kvraft_advice::Advice;
 use kvraft_config::{ClusterDirectory, ClusterName, Home, LayoutError, NodeConfig};
 use kvraft_control::{ClusterStatus, SupervisorClient};
-use kvraft_doctor::remedy::Store;
+use kvraft_diagnosis::remedy::Store;
+use kvraft_diagnosis::{Access, Diagnosis};
 use kvraft_engine::{Engine, Etcd, Kvraft, driver_of};
 use kvraft_etcd_client::survey::Survey;
 use kvraft_net::login::Login;
@@ -265,6 +266,20 @@ impl ClusterHandle {
     /// [attached](ClusterHandle::attach).
     pub fn store(&self) -> Store<'static> {
         examination::known_store(self)
+    }
+
+    /// Returns the user's means to repair the nodes.
+    pub fn access(&self) -> Access {
+        match self.kind {
+            Kind::Direct | Kind::LocalEtcd => Access::Supervisor,
+            _ if self.hosts().is_some_and(|hosts| hosts.accept_faults()) => Access::Hosts,
+            _ => Access::Endpoints,
+        }
+    }
+
+    /// Returns the first step that repairs this cluster, unless it is healthy.
+    pub fn remedy(&self, diagnosis: &Diagnosis) -> Option<Advice> {
+        diagnosis.remedy(&self.selection.kvctl, self.store(), self.access())
     }
 
     /// Returns the remedy for an exhausted quota. It asks the endpoints for their members.

@@ -6,9 +6,10 @@ use tokio::time::sleep;
 
 use super::etcd_cluster::EtcdCluster;
 use super::{Activity, ClusterHandle, HandleError, Kind, supervision};
-use kvraft_chaos::Fault;
+use kvraft_advice::Advice;
 use kvraft_control::health::{ClusterReport, cluster_report};
-use kvraft_control::requests;
+use kvraft_diagnosis::Diagnosis;
+use kvraft_diagnosis::remedy::Store;
 use kvraft_etcd_client::health::judge;
 use kvraft_etcd_client::survey::Survey;
 use kvraft_health::HealthReport;
@@ -18,9 +19,24 @@ use kvraft_supervisor::launch::{self, Until};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// State of a cluster. A supervisor knows other facts than the members tell about themselves.
+#[derive(Debug)]
 pub enum StatusView {
     Reported(Box<ClusterReport>),
     Surveyed(Survey, HealthReport),
+}
+
+impl StatusView {
+    /// Returns the diagnosis of `cluster`, and its remedy unless the cluster is healthy.
+    pub fn diagnose(&self, cluster: &ClusterHandle) -> (Diagnosis, Option<Advice>) {
+        let (diagnosis, store) = match self {
+            StatusView::Reported(report) => (Diagnosis::of(report), cluster.store()),
+            StatusView::Surveyed(survey, health) => {
+                (Diagnosis::of_health(health), Store::ForeignEtcd(Some(survey)))
+            }
+        };
+        let remedy = diagnosis.remedy(&cluster.selection.kvctl, store, cluster.access());
+        (diagnosis, remedy)
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -31,14 +47,11 @@ pub enum WaitError {
     Failed(#[from] HandleError),
 }
 
-/// Cluster that has not reached a state, with the likely causes.
+/// Cluster that has not reached a state.
 #[derive(Debug)]
 pub struct Unready {
     pub error: HandleError,
-    pub faults: Vec<Fault>,
-    pub health: Option<HealthReport>,
-    /// The members of an etcd at endpoints.
-    pub survey: Option<Survey>,
+    pub last: Option<StatusView>,
 }
 
 pub async fn observe(cluster: &ClusterHandle) -> Result<StatusView, HandleError> {
@@ -65,9 +78,7 @@ pub async fn wait(
         Ok(report) => Ok(StatusView::Reported(Box::new(report))),
         Err(error) => Err(WaitError::Unready(Box::new(Unready {
             error: error.into(),
-            faults: requests::faults(&supervisor).await.unwrap_or_default(),
-            health: cluster_report(&supervisor).await.ok().map(|report| report.health),
-            survey: None,
+            last: cluster_report(&supervisor).await.ok().map(|it| StatusView::Reported(it.into())),
         }))),
     }
 }
@@ -88,7 +99,7 @@ async fn wait_for_members(
                         return Ok(StatusView::Surveyed(survey, health));
                     }
                     why = Some(health.describe_problems());
-                    last = Some((health, survey));
+                    last = Some(StatusView::Surveyed(survey, health));
                 }
                 Err(HandleError::Etcd(error))
                     if error.kind != kvraft_etcd_client::Kind::Refused =>
@@ -105,6 +116,5 @@ async fn wait_for_members(
         return polled;
     }
     let error = HandleError::TimedOut { activity: Activity::Waiting(until), why };
-    let (health, survey) = last.unzip();
-    Err(WaitError::Unready(Box::new(Unready { error, faults: Vec::new(), health, survey })))
+    Err(WaitError::Unready(Box::new(Unready { error, last })))
 }

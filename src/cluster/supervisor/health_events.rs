@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::daemon::Supervisor;
 use crate::events::ClusterEvent;
+use kvraft_diagnosis::Diagnosis;
 use kvraft_health::timeouts::TimeoutChanges;
 use kvraft_health::{Health, HealthReport, ProblemKind};
 
@@ -46,14 +47,15 @@ pub(super) async fn record_changes(supervisor: Rc<Supervisor>) {
                 supervisor.cluster.record_event(Some(node), ClusterEvent::LeaderHandover(handover));
             }
         }
-        let report = supervisor.report().health;
-        let current = Headline::of(&report);
+        let report = supervisor.report();
+        let current = Headline::of(&report.health);
         if current == previous && current != recorded && supervisor.cluster.check_up().is_ok() {
-            supervisor.cluster.record_event(None, ClusterEvent::HealthChanged(&report));
+            let event = ClusterEvent::HealthChanged(report.health.health, &Diagnosis::of(&report));
+            supervisor.cluster.record_event(None, event);
             recorded = current.clone();
         }
         previous = current;
-        if let Some(change) = timeouts.observe(report.grown_timeouts.first().copied())
+        if let Some(change) = timeouts.observe(report.health.grown_timeouts.first().copied())
             && supervisor.cluster.check_up().is_ok()
         {
             supervisor.cluster.record_event(None, ClusterEvent::TimeoutsChanged(&change));

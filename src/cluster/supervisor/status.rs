@@ -10,7 +10,7 @@ use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::{Address, ClusterConfig, PeerEndpoint};
 use kvraft_console::{ClientPort, Reply, Traffic};
-use kvraft_control::health::{ClusterReport, judge, judge_remote};
+use kvraft_control::health::{ClusterReport, judge_remote, judge_with_faults};
 use kvraft_control::{
     Action, ClusterStatus, EndedFault, Event, HealResult, InjectionResult, NodeState, Refused,
     Retired, State, Throughput,
@@ -27,11 +27,13 @@ impl Supervisor {
         let reporting = table.iter().filter(|(_, node)| node.report.is_some());
         let conditions = reporting.filter_map(|(id, node)| Some((*id, node.condition.clone()?)));
         let conditions = conditions.collect();
+        let faults =
+            Vec::from_iter(self.cluster.state().chaos.active().filter(|it| !it.blind).cloned());
         let health = match &self.cluster.remote {
             Some(remote) => judge_remote(&status, &conditions, remote.has_served_read.get()),
-            None => judge(&status, &conditions),
+            None => judge_with_faults(&status, &conditions, &faults),
         };
-        ClusterReport { status: ClusterStatus { ready: health.is_ready, ..status }, health }
+        ClusterReport { status: ClusterStatus { ready: health.is_ready, ..status }, health, faults }
     }
 
     fn status_before_judgement(&self) -> ClusterStatus {
@@ -113,7 +115,7 @@ pub(super) struct SupervisorProbe(pub Rc<Supervisor>, pub TlsMetrics);
 
 impl ProbeSource for SupervisorProbe {
     fn refresh(&self) {
-        let ClusterReport { status, health } = self.0.report();
+        let ClusterReport { status, health, .. } = self.0.report();
         self.0.cluster.metrics.refresh(&status, &self.0.cluster.state().chaos.shown());
         self.0.cluster.metrics.refresh_health(&health);
         self.0.cluster.metrics.refresh_clients(self.0.cluster.state().clients.active());

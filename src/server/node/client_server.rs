@@ -23,6 +23,7 @@ use super::remote_control::{ACCESS_TIMEOUT, RemoteControl, denied};
 use kvraft_access::{Access, AccessControl, AccessError, Action, ConnectionAccess};
 use kvraft_codec::CodecError;
 use kvraft_consensus::Lie;
+use kvraft_control::health::STATUS_PROVES_NOTHING;
 use kvraft_grpc::watch::Source;
 use kvraft_kv::Query;
 use kvraft_kv::auth::{AuthError, Requirement};
@@ -287,8 +288,7 @@ impl schema::Server for ClientServer {
         mut results: schema::AdminResults,
     ) -> Result<(), capnp::Error> {
         let Some(services) = self.services.control.clone() else {
-            let why = "the status of a node that may lie proves nothing: use its supervisor";
-            return Err(capnp::Error::failed(why.to_owned()));
+            return Err(capnp::Error::failed(STATUS_PROVES_NOTHING.to_owned()));
         };
         let token = params.get()?.get_token()?;
         // The request may have to wait for an unknown token.

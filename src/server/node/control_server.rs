@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::admin_log;
 use super::admin_metrics::AdminMetrics;
 use super::admin_requests::InFlightAdminRequests;
 use super::faults::Faults;
@@ -38,7 +39,7 @@ impl ControlServer {
     async fn submit(&self, request: AdminRequest, timeout: Duration) -> AdminResult {
         let result = self.operators.submit(request.clone(), timeout).await;
         self.metrics.ended(&request, &result);
-        tracing::info!(target: LOG_TARGET, "{request:?}: {result:?}");
+        tracing::info!(target: LOG_TARGET, "the {}", admin_log::describe(&request, &result));
         result
     }
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 
+use super::admin_log;
 use super::admin_requests::InFlightAdminRequests;
 use super::client_metrics::{ClientMetrics, PendingRequest, RequestKind};
 use super::in_flight::{ConnectionShare, InFlightRequests, refused};
@@ -161,7 +162,8 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
         let operators = Rc::clone(&self.operators);
         async move {
             let result = operators.submit(order.clone(), timeout).await;
-            tracing::info!(target: LOG_TARGET, "etcd client requested {order:?}: {result:?}");
+            let text = admin_log::describe(&order, &result);
+            tracing::info!(target: LOG_TARGET, "an etcd client's {text}");
             result
         }
         .boxed_local()

@@ -36,6 +36,7 @@
 //!   writes its data again from memory (`file_watch`). Exit code 1, so that it is started again.
 //! - *With an unusable log*: exit code 78, and a supervisor does not restart the node.
 
+mod admin_log;
 pub mod admin_metrics;
 pub mod admin_requests;
 mod audit_files;

@@ -210,7 +210,7 @@ fn open<C: WireFormat>(
     if let Some(tear) = &report.tear {
         tracing::warn!(
             target: LOG_TARGET,
-            "the last stop left a torn write, which was never acknowledged: {tear:?}"
+            "the last stop left a torn write, which was never acknowledged: {tear}"
         );
     }
     if let Some(first) = report.damaged.first() {

@@ -60,3 +60,30 @@ fn the_verdict_and_the_timeline_come_first_and_stay_on_the_screen() {
         assert!(screen.contains(text), "{screen}");
     }
 }
+
+#[test]
+#[ignore = "needs tmux"]
+fn long_help_goes_to_the_pager_with_its_prose_wrapped() {
+    let home = Home::new();
+    let pager = "PAGER='cat >$KVRAFT_HOME/paged'";
+    let words = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_owned));
+    let is_wide_prose = |line: &str| !line.starts_with(' ') && line.chars().count() > 80;
+    for command in ["help runbook no-leader", "du --help"] {
+        last_screen(&Terminal::run(&home, command, &format!("NO_COLOR=1 {pager}")));
+        let paged = std::fs::read_to_string(home.path().join("paged")).unwrap();
+        let piped = home.ok(command);
+        assert!(piped.lines().any(is_wide_prose) && !paged.lines().any(is_wide_prose), "{paged}");
+        assert_eq!(words(&paged), words(&piped));
+    }
+}
+
+#[test]
+#[ignore = "needs tmux"]
+fn top_shows_the_diagnosis_its_remedy_and_the_failures_of_one_client() {
+    let cluster = TestCluster::local(3);
+    cluster.ok("chaos isolate 1");
+    let _client = Terminal::start(&cluster, "while :; do kvctl get a --node 1 --timeout 1s; done");
+    let texts = ["node 1 is cut off; writes continue", "kvctl chaos heal", "fail 0."];
+    let terminal = Terminal::run(&cluster, "top", "");
+    terminal.until("a part is missing", |it| texts.iter().all(|text| it.contains(text)));
+}

@@ -50,11 +50,13 @@ pub enum Check {
     Faults,
     /// The status shows the predicted members, and its health agrees with a put and a get.
     Status,
+    /// The diagnosis predicts writes and names the faults. Its last remedy repairs the cluster.
+    Diagnosis,
 }
 
 impl Check {
     /// The checks after a command. Those that use kvctl come last, because it repairs things.
-    pub const ALL: [Check; 12] = [
+    pub const ALL: [Check; 13] = [
         Check::Files,
         Check::Processes,
         Check::Service,
@@ -67,6 +69,7 @@ impl Check {
         Check::Fork,
         Check::Faults,
         Check::Status,
+        Check::Diagnosis,
     ];
 
     /// True if a failure means that the model no longer describes the cluster.
@@ -103,7 +106,7 @@ struct Traffic {
     delivery_seconds: f64,
 }
 
-fn ensure(condition: bool, problem: impl FnOnce() -> String) -> Result<(), String> {
+pub fn ensure(condition: bool, problem: impl FnOnce() -> String) -> Result<(), String> {
     if condition { Ok(()) } else { Err(problem()) }
 }
 
@@ -112,7 +115,7 @@ fn new_key() -> String {
     format!("check/{}/", NUMBER.fetch_add(1, Ordering::Relaxed))
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
+pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
@@ -122,7 +125,9 @@ impl Checks<'_> {
             Check::Processes if self.model.phase != Phase::Up => self.nothing_is_left(),
             _ if self.model.phase != Phase::Up => Ok(()),
             // kvctl would start a supervisor, which is the next step's job.
-            Check::Faults | Check::Status if !self.model.has_supervisor => Ok(()),
+            Check::Faults | Check::Status | Check::Diagnosis if !self.model.has_supervisor => {
+                Ok(())
+            }
             Check::Command => Ok(()),
             Check::Processes => self.processes(),
             Check::Files => self.files(),
@@ -136,6 +141,7 @@ impl Checks<'_> {
             Check::Fork => self.fork(),
             Check::Faults => self.faults(),
             Check::Status => self.status(),
+            Check::Diagnosis => super::diagnosis::compare(self.system, self.model),
         }
     }
 

@@ -10,6 +10,7 @@
 mod checks;
 mod client;
 mod coverage;
+mod diagnosis;
 mod features;
 mod generate;
 mod model;

@@ -47,7 +47,18 @@ pub fn run(setup: Setup, steps: &[Step], timeout: Duration) -> Vec<Finding> {
     let mut findings: Vec<Finding> = Vec::new();
     let mut done = Vec::new();
     let mut before = Model::new(setup);
-    for (step, model, outcome) in complete(setup, steps) {
+    let planned = complete(setup, steps);
+    // The model need not predict a remedy that comes just before the final down, up and down.
+    let final_restart = planned.len().saturating_sub(3);
+    for (step, model, outcome) in planned {
+        if done.len() == final_restart
+            && matches!(step, Step::Down)
+            && before.phase == Phase::Up
+            && before.has_supervisor
+            && let Err(problem) = super::diagnosis::follow_remedy(&system)
+        {
+            findings.push(Finding { check: Check::Diagnosis, problem, steps: done.clone() });
+        }
         // Another test may take the port of a node that is down.
         let mut staying = &before.running() & &model.running();
         if matches!(step, Step::DisturbFiles(Accident::CopySegments, _)) {

@@ -8,6 +8,7 @@ use crate::common::health;
 use crate::failure::CommandResult;
 use crate::failure::maintenance::finish_recovery;
 use crate::output::{self, Format, format_ids};
+use kvraft_diagnosis::Diagnosis;
 use kvraft_handle::recovery::Refill;
 use kvraft_supervisor::recover::{RecoveryPlan, RecoveryResult};
 use kvraft_types::NodeId;
@@ -40,7 +41,7 @@ pub(super) async fn run(
             output::hint(finish_recovery(refill.nodes, &global.kvctl()).to_string());
         } else {
             let refilled = refill.run(command.timeout).await?;
-            health::warn(global, &refilled.health);
+            health::warn(global, &Diagnosis::of_health(&refilled.health));
             added = refilled.added;
             commands = refilled.commands;
         }

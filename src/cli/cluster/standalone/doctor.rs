@@ -9,6 +9,7 @@ use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::monitor::doctor::{self, DoctorOutput};
 use crate::output::Progress;
+use kvraft_control::health::STATUS_PROVES_NOTHING;
 use kvraft_doctor::{DATA_VARIABLE, DoctorCheck};
 use kvraft_handle::Findings;
 use kvraft_node::standalone::DataDirectory;
@@ -17,6 +18,12 @@ pub async fn run(global: &Global, hosts: &Hosts, unreachable: Option<Failure>) -
     let shell = Shell::of(global)?;
     let progress = Progress::spinner("running checks");
     let Findings { mut checks, are_hosts_unchecked } = match unreachable {
+        Some(failure) if failure.message.contains(STATUS_PROVES_NOTHING) => {
+            let message =
+                "the nodes of a Byzantine cluster may lie, so their status proves nothing";
+            return Err(Failure::usage(message)
+                .next("run the doctor on their machine, without --endpoints"));
+        }
         Some(failure) => {
             let advice = "check the endpoints, and --cacert if they use TLS; a host of kvraft that \
                           waits for the others says why in its log, and at :2381/ready";

@@ -16,6 +16,7 @@ use crate::common::sparkline;
 use crate::common::units::timestamp;
 use kvraft_chaos::Fault;
 use kvraft_control::{Event, EventKind, Health, Throughput};
+use kvraft_diagnosis::Diagnosis;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
@@ -57,7 +58,7 @@ pub fn screen(frame: &mut Frame<'_>, view: &ViewState) {
     let nodes = view.nodes().len() as u16;
     let width = frame.area().width;
     let footer_lines = footer(view, width);
-    let problems = [problem_lines(view, width), fault_lines(view, width)].concat();
+    let problems = diagnosis_lines(view, width);
     let heights = [1 + problems.len() as u16, nodes + 1, 1, 0, footer_lines.len() as u16];
     let [head, table, history, rest, foot] = Layout::vertical(heights.map(|height| match height {
         0 => Constraint::Fill(1),
@@ -111,12 +112,13 @@ fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState, problems: Vec<Lin
         }
     }
     let commit = if total.commits > 0.0 { short(total.commit) } else { "-".to_owned() };
+    let decimals = usize::from(total.failed > 0.0 && total.failed < 10.0);
     let writes = first.len();
     first.extend([
         Span::raw(format!("  write {:.0}/s", total.writes)),
         Span::raw(format!(" {commit}")),
         Span::raw(format!("  read {:.0}/s", total.reads)),
-        Span::raw(format!("  fail {:.0}/s", total.failed)),
+        Span::raw(format!("  fail {:.decimals$}/s", total.failed)),
     ]);
     // The latency goes first, then the reads, the failures and the writes.
     let first = fit(first, &[writes + 1, writes + 2, writes + 3, writes], area.width);
@@ -124,15 +126,22 @@ fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState, problems: Vec<Lin
     frame.render_widget(Paragraph::new(lines), area);
 }
 
-/// Returns the problems that the table of nodes does not show.
-fn problem_lines(view: &ViewState, width: u16) -> Vec<Line<'static>> {
-    let problems = view.health.iter().flat_map(|report| &report.problems);
-    let causes = problems.filter(|problem| problem.kind.label().is_some());
-    let details: Vec<_> = causes.map(|problem| problem.detail.as_str()).collect();
-    if details.is_empty() || view.unreachable_for().is_some() {
-        return Vec::new();
-    }
-    wrap(&details.join("; "), width, MAX_PROBLEM_LINES, style(Color::Red))
+/// Returns the diagnosis, with the faults as its causes, and the remedy.
+fn diagnosis_lines(view: &ViewState, width: u16) -> Vec<Line<'static>> {
+    let faults = fault_lines(view, width);
+    let trouble = view.trouble.as_ref().filter(|_| view.unreachable_for().is_none());
+    let Some((Diagnosis { headline, details, .. }, remedy)) = trouble else { return faults };
+    let color = if headline.accepts_writes() { Color::Yellow } else { Color::Red };
+    let text = [&[headline.to_string()][..], details].concat().join("; ");
+    let commands = Vec::from_iter(remedy.commands.iter().map(ToString::to_string));
+    let next = format!("next: {}: {}", remedy.text, commands.join("; "));
+    let next = next.trim_end_matches(": ");
+    [
+        wrap(&text, width, MAX_PROBLEM_LINES, style(color)),
+        faults,
+        wrap(next, width, MAX_PROBLEM_LINES, style(Color::Cyan)),
+    ]
+    .concat()
 }
 
 /// Breaks `text` into at most `max_lines` lines, and marks the place at which it is cut.

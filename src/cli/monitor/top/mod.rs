@@ -30,6 +30,7 @@ use crate::Global;
 use crate::common::interrupt::Interrupt;
 use crate::failure::{CommandResult, Failure};
 use kvraft_control::SupervisorClient;
+use kvraft_diagnosis::Diagnosis;
 
 /// Monitor the cluster and inject faults in the terminal
 ///
@@ -103,6 +104,8 @@ async fn watch(
             Some(polled) = polled.recv() => match polled {
                 PollResult::Update { report, faults, client_faults, events, moments } => {
                     view.client_faults = client_faults;
+                    let diagnosis = Diagnosis::of(&report);
+                    view.trouble = global.cluster().remedy(&diagnosis).map(|it| (diagnosis, it));
                     view.update(*report, faults, events);
                     view.add_samples(moments);
                 }

@@ -5,11 +5,13 @@ use std::time::{Duration, Instant};
 
 use super::action::{ActionOutcome, UserAction};
 use super::rates::{RateTracker, Rates};
+use kvraft_advice::Advice;
 use kvraft_chaos::Fault;
 use kvraft_chaos::client::ClientFault;
 use kvraft_consensus::Capabilities;
 use kvraft_control::health::{ClusterReport, known_match};
 use kvraft_control::{ClusterStatus, Event, NodeState, State, Throughput};
+use kvraft_diagnosis::Diagnosis;
 use kvraft_health::HealthReport;
 use kvraft_supervisor::engine;
 use kvraft_text::unix_millis;
@@ -23,6 +25,9 @@ const MAX_EVENTS: usize = 1000;
 
 /// Time span for which the throughput is kept.
 pub const HISTORY_WINDOW: Duration = Duration::from_secs(120);
+
+/// Time over which failures are averaged. A client fails only once in each of its timeouts.
+const FAILURE_WINDOW: Duration = Duration::from_secs(6);
 
 /// Progress of a log, as indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +64,8 @@ pub struct ViewState {
     /// Name of the store that the nodes run, unless it is kvraft.
     pub foreign_engine: Option<&'static str>,
     pub health: Option<HealthReport>,
+    /// The diagnosis and its remedy, unless the cluster is healthy.
+    pub trouble: Option<(Diagnosis, Advice)>,
     pub faults: Vec<Fault>,
     pub client_faults: Vec<ClientFault>,
     pub events: VecDeque<Event>,
@@ -88,6 +95,7 @@ impl ViewState {
             status: None,
             foreign_engine: None,
             health: None,
+            trouble: None,
             faults: Vec::new(),
             client_faults: Vec::new(),
             events: VecDeque::new(),
@@ -106,7 +114,7 @@ impl ViewState {
 
     /// Updates the view with a response of the supervisor.
     pub fn update(&mut self, report: ClusterReport, faults: Vec<Fault>, events: Vec<Event>) {
-        let ClusterReport { status, health } = report;
+        let ClusterReport { status, health, .. } = report;
         self.health = Some(health);
         let engine = engine::of_status(&status);
         // The header has no room for the version.
@@ -203,10 +211,13 @@ impl ViewState {
             let rates = self.rates.of(node.node);
             total.reads += rates.reads;
             total.writes += rates.writes;
-            total.failed += rates.failed;
             total.commits += rates.commits;
             micros += rates.commits * rates.commit.as_micros() as f64;
         }
+        let since = unix_millis().saturating_sub(FAILURE_WINDOW.as_millis() as u64);
+        let recent = self.history.iter().filter(|sample| sample.at_millis > since);
+        let failed = Vec::from_iter(recent.filter_map(|sample| sample.failed));
+        total.failed = failed.iter().fold(0.0, |sum, it| sum + it) / failed.len().max(1) as f64;
         if total.commits > 0.0 {
             total.commit = Duration::from_micros((micros / total.commits) as u64);
         }

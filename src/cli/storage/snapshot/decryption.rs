@@ -16,7 +16,7 @@ pub struct Decryption {
 
 impl Decryption {
     /// Opens the backup at `path`, or standard input for `-`.
-    pub(super) async fn open(&self, path: &Path) -> Result<Source, Failure> {
+    pub(crate) async fn open(&self, path: &Path) -> Result<Source, Failure> {
         let bytes = input_length(path);
         let progress = Progress::bytes(Activity::ReadingBackup { bytes }.to_string(), bytes);
         let report = |bytes| progress.position(bytes);

@@ -1,7 +1,7 @@
 //! `kvctl snapshot`: the whole state as of one log entry, in one file.
 
 pub mod convert;
-mod decryption;
+pub(super) mod decryption;
 pub mod inspect;
 pub mod now;
 pub mod restore;
@@ -28,7 +28,7 @@ pub enum Snapshot {
 }
 
 /// Does `work` on another thread, so that this one can show progress and notice signals.
-async fn with_progress<T: Send + 'static>(
+pub(super) async fn with_progress<T: Send + 'static>(
     what: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {

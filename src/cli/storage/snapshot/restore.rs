@@ -21,6 +21,7 @@ use kvraft_config::quota::Quota;
 use kvraft_config::{
     ClusterConfig, Durability, HostPort, MAX_NODES, PEER_PORT, TlsMode, Transport,
 };
+use kvraft_diagnosis::Diagnosis;
 use kvraft_handle::check_config;
 use kvraft_handle::restore::{RestoreRequest, Restored, last_term};
 use kvraft_hosts::generation::GenerationRecord;
@@ -263,6 +264,6 @@ async fn start(global: &Global, timeout: Duration) -> Result<(), Failure> {
             global.command("cluster logs"),
         )
     })?;
-    crate::common::health::warn(global, &report.health);
+    crate::common::health::warn(global, &Diagnosis::of(&report));
     Ok(())
 }

@@ -11,6 +11,7 @@ use crate::output::{self, Format, Table};
 use kvraft_chaos::Fault;
 use kvraft_control::named_clients::{self, ClientsStatus};
 use kvraft_control::requests;
+use kvraft_diagnosis::unlisted_faults;
 
 /// JSON output of the command.
 #[derive(Serialize)]
@@ -37,12 +38,18 @@ pub async fn run(global: &Global) -> CommandResult {
         .map(|it| (it.id, it.to_string(), 0, it.since_millis, it.until_millis, &it.by));
     let mut rows: Vec<_> = of_nodes.chain(of_clients).collect();
     rows.sort_by_key(|row| row.0);
+    let unlisted = match global.cluster().hosts() {
+        Some(_) => unlisted_faults(&supervisor.status().await?),
+        None => None,
+    };
+    unlisted.into_iter().for_each(output::warn);
     match global.output {
         Format::Json => return output::json(&FaultListJson { faults, named }).map(|()| 0),
         Format::Name => {
             rows.dedup_by_key(|row| row.0);
             return rows.iter().try_for_each(|row| output::line(row.0.to_string())).map(|()| 0);
         }
+        Format::Table if unlisted.is_some() => {}
         Format::Table if rows.is_empty() => output::line("no fault is active")?,
         Format::Table => {
             let mut table = Table::new(&["id", "fault", "links", "since", "ends in", "by"])

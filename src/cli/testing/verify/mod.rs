@@ -169,6 +169,7 @@ pub struct Verify {
 /// Consistency of the clients' reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum ReadConsistencyArg {
+    /// Latest state, as a quorum confirms it
     Linearizable,
     /// Local state of a replica, possibly outdated; causes violations on purpose
     Stale,

@@ -12,6 +12,9 @@ const GAP = 3000;
 // A newly opened page has no rates for this long, which says nothing about the nodes.
 const WARM_UP = 1500;
 
+// A rate of this many times the median is a burst.
+const BURST = 4;
+
 const LINES = [
   { name: "writes", title: "Writes", unit: "/s", words: rate, of: (sample) => sample.writes },
   { name: "reads", title: "Reads", unit: "/s", words: rate, of: (sample) => sample.reads },
@@ -76,7 +79,7 @@ export class Charts {
 
   updateChart({ line, parts, element }, view, first) {
     const values = this.samples.map(line.of).filter((value) => value !== null);
-    const top = Math.max(...values, 1e-9) * 1.1;
+    const top = Math.min(Math.max(...values, 1e-9), line.unit ? rateLimit(values) : Infinity) * 1.1;
     setAttribute(parts.path, "d", path(this.samples, line.of, first, top));
     const now = view.offline ? null : line.of(this.samples.at(-1) ?? {});
     const unknown = now === null || now === undefined;
@@ -84,6 +87,13 @@ export class Charts {
     setAttribute(element, "data-zero", unknown || now === 0);
     marks(parts.marks, this.events, first);
   }
+}
+
+// Returns the rate at which a chart cuts off a short burst, such as an import. On the burst's own
+// scale, ordinary traffic would look like none.
+function rateLimit(rates) {
+  const sorted = rates.filter((value) => value > 0).sort((a, b) => a - b);
+  return sorted.length === 0 ? Infinity : sorted[(sorted.length - 1) >> 1] * BURST;
 }
 
 function totals(served) {
@@ -123,7 +133,7 @@ function path(samples, of, first, top) {
       continue;
     }
     const joined = before !== null && sample.at - before < GAP;
-    const up = (HEIGHT - 1 - (value / top) * (HEIGHT - 2)).toFixed(1);
+    const up = (HEIGHT - 1 - Math.min(value / top, 1) * (HEIGHT - 2)).toFixed(1);
     words += `${joined ? "L" : "M"}${across(sample.at, first)} ${up}`;
     before = sample.at;
   }

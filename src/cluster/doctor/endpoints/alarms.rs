@@ -3,8 +3,8 @@
 use super::examination::Examination;
 use super::hashes::Comparison;
 use crate::finding::DoctorCheck;
-use crate::remedy;
 use kvraft_advice::Advice;
+use kvraft_diagnosis::remedy;
 use kvraft_etcd_client::condition::alarms_in;
 use kvraft_health::{Alarm, HealthReport, ProblemKind};
 

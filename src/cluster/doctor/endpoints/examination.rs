@@ -9,8 +9,8 @@ use futures::future::join_all;
 
 use super::Endpoints;
 use crate::finding::DoctorCheck;
-use crate::remedy::Store;
 use kvraft_advice::{Advice, Kvctl};
+use kvraft_diagnosis::remedy::Store;
 use kvraft_etcd_client::scrape::{Metrics, ScrapeError};
 use kvraft_etcd_client::survey::{Contact, Survey, lacks_role};
 use kvraft_etcd_client::{AuthError, Client, Code, Error, Kind, Reason, pb};

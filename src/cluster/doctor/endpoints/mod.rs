@@ -17,6 +17,7 @@ use self::examination::Examination;
 use super::cluster;
 use super::finding::{CheckStatus, DoctorCheck};
 use kvraft_advice::Kvctl;
+use kvraft_diagnosis::{Access, Diagnosis};
 use kvraft_etcd_client::Client;
 use kvraft_etcd_client::health::judge;
 use kvraft_etcd_client::survey::Survey;
@@ -41,8 +42,13 @@ pub async fn check_etcd(etcd: Endpoints<'_>) -> Vec<DoctorCheck> {
     let mut checks = match &examination.survey {
         Ok(survey) => {
             let health = health.insert(judge(survey, etcd.tls).await);
-            let members = cluster::check_remote(etcd.kvctl, examination.store(), health, true);
-            vec![members, check_etcd_voters(survey)]
+            let members = cluster::check(
+                &Diagnosis::of_health(health),
+                etcd.kvctl,
+                examination.store(),
+                Access::Endpoints,
+            );
+            vec![cluster::beside_store_checks(members, health), check_etcd_voters(survey)]
         }
         Err(obstacle) => vec![quorum::check(&examination, obstacle).await, obstacle.skip("voters")],
     };

@@ -2,7 +2,7 @@
 
 use super::examination::{Examination, Member, Obstacle};
 use crate::finding::DoctorCheck;
-use crate::remedy;
+use kvraft_diagnosis::remedy;
 use kvraft_etcd_client::condition;
 use kvraft_health::DatabaseSize;
 use kvraft_protocol::etcd::unsigned;

@@ -14,10 +14,12 @@ use std::sync::Arc;
 use super::activity::Activity;
 use super::operator::OperatorError;
 use super::selection::Selection;
+use kvraft_advice::Advice;
 use kvraft_backup_file::UnpackError;
 use kvraft_client::ClientError;
 use kvraft_config::{ConfigError, Endpoint, LayoutError};
-use kvraft_control::{ClusterStatus, ControlError, RequestError};
+use kvraft_control::health::ClusterReport;
+use kvraft_control::{ControlError, RequestError};
 use kvraft_engine::Unsupported;
 use kvraft_node::standalone::HostError;
 use kvraft_supervisor::launch::LaunchError;
@@ -138,7 +140,8 @@ pub enum SupervisorView {
     /// The client has endpoints, which may belong to any cluster.
     Elsewhere,
     Silent,
-    Status(Box<ClusterStatus>),
+    /// The state, and the remedy unless the cluster is healthy.
+    Report(Box<ClusterReport>, Option<Advice>),
 }
 
 fn list(nodes: &[NodeId]) -> String {

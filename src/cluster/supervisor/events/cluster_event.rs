@@ -12,7 +12,8 @@ use kvraft_chaos::{Fault, Healed};
 use kvraft_consensus::FaultModel;
 use kvraft_consensus::speed::Handover;
 use kvraft_control::{Cause, EventKind, LeaderTransfer, VerdictReport};
-use kvraft_health::HealthReport;
+use kvraft_diagnosis::Diagnosis;
+use kvraft_health::Health;
 use kvraft_health::timeouts::TimeoutChange;
 use kvraft_process::lifecycle::NodeEvent;
 use kvraft_types::{NodeId, Term};
@@ -64,7 +65,7 @@ pub(crate) enum ClusterEvent<'a> {
         offence: &'a str,
         evidence: &'a Path,
     },
-    HealthChanged(&'a HealthReport),
+    HealthChanged(Health, &'a Diagnosis),
     TimeoutsChanged(&'a TimeoutChange),
     AlertFires {
         description: &'a str,
@@ -158,7 +159,7 @@ impl ClusterEvent<'_> {
             Self::ClientFaultEnded { .. } => EventKind::FaultEnded,
             Self::LogCorrupted(_) => EventKind::LogCorrupted,
             Self::LiarConvicted { .. } => EventKind::LiarConvicted,
-            Self::HealthChanged(_) => EventKind::HealthChanged,
+            Self::HealthChanged(..) => EventKind::HealthChanged,
             Self::TimeoutsChanged(_) => EventKind::TimeoutsChanged,
             Self::AlertFires { .. } => EventKind::AlertFires,
             Self::AlertOver { .. } => EventKind::AlertOver,

@@ -71,12 +71,10 @@ impl fmt::Display for ClusterEvent<'_> {
             Self::LiarConvicted { offence, evidence } => {
                 write!(f, "{offence}; the evidence is in {}", evidence.display())
             }
-            Self::HealthChanged(report) if report.problems.is_empty() => {
-                write!(f, "{}", report.health)
+            Self::HealthChanged(health, diagnosis) if diagnosis.is_healthy() => {
+                write!(f, "{health}")
             }
-            Self::HealthChanged(report) => {
-                write!(f, "{}; {}", report.health, report.describe_problems())
-            }
+            Self::HealthChanged(health, diagnosis) => write!(f, "{health}; {diagnosis}"),
             Self::TimeoutsChanged(change) => write!(f, "{change}"),
             Self::AlertFires { description } => write!(f, "{description}"),
             Self::AlertOver { name } => write!(f, "{name}"),

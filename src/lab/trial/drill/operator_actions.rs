@@ -35,9 +35,7 @@ pub fn action_from_event(event: &Event, fault: &Fault, remedy: Remedy) -> Option
             return Some(new_action(event, "leadership transferred", true));
         }
         (EventKind::FaultEnded, Cause::Healed) if is_about(event, fault.id) => {
-            // Healing does not count as a repair if the cluster's own commands could have repaired
-            // the fault.
-            return Some(new_action(event, "healed", remedy == Remedy::Heal));
+            return Some(new_action(event, "healed", true));
         }
         _ => return None,
     };
@@ -96,7 +94,7 @@ mod tests {
             Event { fault, ..event(0, FaultEnded, cause) }
         };
         assert_eq!(of(&ended(7, Cause::Healed), Remedy::Heal), Some(true));
-        assert_eq!(of(&ended(7, Cause::Healed), Remedy::Node), Some(false));
+        assert_eq!(of(&ended(7, Cause::Healed), Remedy::Node), Some(true));
         assert_eq!(of(&ended(8, Cause::Healed), Remedy::Heal), None);
         assert_eq!(of(&ended(7, Cause::Other), Remedy::Heal), None);
     }

@@ -100,7 +100,9 @@ impl<C: SteppedCore> Group<C> {
         let disk = &self.nodes[&id].disk;
         let TermAndVote { term, voted_for } = C::term_and_vote(&disk.hard_state);
         let vote = voted_for.map(|it| format!("its vote for node {it} in {} {term}", C::TERM_NAME));
-        let vote = vote.as_deref().unwrap_or("no vote");
+        // Without a lasting leader, a node votes on blocks, and not for a node.
+        let has_leaders = C::FAULT_MODEL.capabilities().stable_leader;
+        let vote = vote.as_deref().unwrap_or(if has_leaders { "no vote" } else { "its votes" });
         format!("its log up to entry {}, and {vote}", disk.log.last_index())
     }
 

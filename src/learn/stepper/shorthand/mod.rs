@@ -56,6 +56,7 @@ pub fn expand(words: &[String], now: &Situation) -> Result<Vec<Words>, String> {
             let restarts = now.down.iter().map(|id| command(["restart", &id.to_string()]));
             Ok([command(["heal"])].into_iter().chain(restarts).collect())
         }
+        ("deliver" | "drop" | "duplicate" | "hold", ["all"]) => resolve(&[name], now),
         ("put", [key, value]) => resolve(&["propose", "leader", &format!("{key}={value}")], now),
         ("get", [] | [_]) => resolve(&["read", "leader"], now),
         ("transfer", _) if group == "leader" => {

@@ -1,12 +1,10 @@
 //! Remedies for the problems of a cluster.
 //!
-//! The doctor, `cluster status` and a failed request all give these, so that they cannot disagree.
 //! A remedy must work when its commands run once, as printed. None of them destroys current data.
 
 use std::net::SocketAddr;
 
 use kvraft_advice::{Advice, Command, Kvctl};
-use kvraft_control::{ClusterStatus, NodeState, State};
 use kvraft_etcd_client::known_bugs::{Version, defragmentation_bugs};
 use kvraft_etcd_client::survey::{Survey, SurveyedMember};
 use kvraft_health::{HealthReport, Problem, ProblemKind};
@@ -22,7 +20,7 @@ pub enum Store<'a> {
 }
 
 /// Returns the remedy for a problem that the nodes' states and roles do not show.
-pub fn of_problem(
+pub(crate) fn of_problem(
     kvctl: &Kvctl,
     store: Store<'_>,
     health: &HealthReport,
@@ -40,9 +38,13 @@ pub fn of_problem(
             let nodes = Vec::from_iter(problem.nodes.iter().map(ToString::to_string)).join(", ");
             Advice::by_hand(format!("do not trust the answers of node {nodes}"))
         }
-        ProblemKind::DiskFull => "free some space there, and it continues by itself".into(),
-        ProblemKind::Slow => {
-            Advice::by_hand("check its links, its CPU and its disk").with_runbook("slow-commit")
+        ProblemKind::DiskFull => {
+            Advice::by_hand("free some space on each full disk, and its node continues by itself")
+                .with_runbook("disk-full")
+        }
+        ProblemKind::Slow | ProblemKind::Stalled => {
+            Advice::by_hand("check the links, CPUs and disks of those nodes")
+                .with_runbook("slow-commit")
         }
         _ => return None,
     })
@@ -87,7 +89,8 @@ fn shrink(kvctl: &Kvctl, store: Store<'_>, last: impl IntoIterator<Item = Comman
     let Some(Defragmentation { commands, obstacles }) = Defragmentation::of(kvctl, store) else {
         return Advice::by_hand(format!("{DELETE}; {THROUGH_PROXY}")).with_runbook(runbook);
     };
-    let commands = [kvctl.command("compact")].into_iter().chain(commands).chain(last);
+    let largest = kvctl.command("du").comment("shows which keys fill the store");
+    let commands = [largest, kvctl.command("compact")].into_iter().chain(commands).chain(last);
     let text = format!("{obstacles}{DELETE}, and then discard the history");
     Advice::new(text, commands).with_runbook(runbook)
 }
@@ -177,19 +180,28 @@ pub fn defragment_elsewhere(kvctl: &Kvctl, member: &SurveyedMember) -> Option<Co
     Some(kvctl.at([url]).command("defrag").comment(place))
 }
 
-/// Returns the command that brings back a node of this machine.
-pub fn bring_back(kvctl: &Kvctl, node: &NodeState) -> Option<Command> {
-    match node.state {
-        State::Stopped | State::CrashLooping => Some(kvctl.command("node start").arg(node.node)),
-        State::Paused => Some(kvctl.command("node resume").arg(node.node)),
-        _ => None,
-    }
+/// Returns the advice for faults that the user cannot end from here.
+pub fn list_faults(kvctl: &Kvctl) -> Advice {
+    Advice::run("ending the faults needs --ssh or --exec; list them", kvctl.command("chaos status"))
 }
 
-/// Returns the commands that end the faults of a cluster of this machine, and start its nodes.
-pub fn restore_nodes(kvctl: &Kvctl, status: &ClusterStatus) -> Vec<Command> {
-    let heal = (status.faults > 0).then(|| kvctl.command("chaos heal"));
-    // The status does not tell which nodes a fault keeps down. A start after its end does nothing.
-    let starts = status.nodes.iter().filter_map(|node| bring_back(kvctl, node));
-    heal.into_iter().chain(starts).collect()
+/// A member that does not answer here may run, and the others may have a quorum with it. So the
+/// advice names a recovery only if the members that answer have lost their peers too.
+pub(crate) fn of_members(kvctl: &Kvctl, store: Store<'_>, health: &HealthReport) -> Advice {
+    let has_unseen = health.has(ProblemKind::Unreachable);
+    if has_unseen && health.has_quorum() && !health.has(ProblemKind::NodeNotReady) {
+        return Advice::by_hand(
+            "the cluster has a quorum; to examine the other members, name each in --endpoints, or \
+             repeat this command on their hosts",
+        );
+    }
+    let advice = Advice::run(
+        "check on their hosts that these members run, and that their links work; then look again",
+        kvctl.command("cluster status"),
+    );
+    match store {
+        _ if health.has_quorum() || has_unseen => advice,
+        Store::Kvraft => advice.with_runbook("no-leader"),
+        Store::LocalEtcd(_) | Store::ForeignEtcd(_) => advice.with_runbook("etcd-disasters"),
+    }
 }

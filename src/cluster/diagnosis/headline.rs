@@ -1,9 +1,10 @@
-//! The headline of the page: which nodes have a problem, and what that means for writes.
+//! The first line of a diagnosis: which nodes have a problem, and what that means for writes.
 //!
 //! It uses only what an operator may know. A node that a drill has cut off is thus described by its
 //! symptom.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use serde::Serialize;
 
@@ -11,16 +12,22 @@ use kvraft_chaos::Fault;
 use kvraft_consensus::FaultModel;
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{Health, State};
-use kvraft_health::ProblemKind;
+use kvraft_health::{HealthReport, ProblemKind};
 use kvraft_types::NodeId;
 
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 pub struct Headline {
     /// For example, "nodes 1 and 2 are cut off".
     nodes: String,
     /// For example, "writes continue".
     writes: &'static str,
     severity: Severity,
+    /// Nodes that are behind for a reason that the headline does not give.
+    #[serde(skip)]
+    vague: Vec<NodeId>,
+    /// Size of the quorum and number of the voters, if no quorum is possible.
+    #[serde(skip)]
+    missing_quorum: Option<(usize, usize)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -60,12 +67,36 @@ struct Situation {
     /// Pairs of nodes between which an injected fault lets no message pass, in either direction.
     cuts: Vec<[NodeId; 2]>,
     has_quorum: bool,
-    accepts_writes: bool,
+    /// Fate of a write that reaches a quorum, unless it succeeds.
+    obstacle: Option<&'static str>,
+}
+
+const CONTINUE: &str = "writes continue";
+const NO_QUORUM: &str = "writes fail without a quorum";
+
+fn obstacle(health: &HealthReport) -> Option<&'static str> {
+    let words = if health.has(ProblemKind::AlarmCorrupt) {
+        "writes fail"
+    } else if health.has(ProblemKind::AlarmNospace) || health.has(ProblemKind::OverQuota) {
+        "puts fail, because the quota is full"
+    } else if health.has(ProblemKind::DiskFull) {
+        "writes fail for lack of disk space"
+    } else {
+        "writes time out, because the quorum is too slow"
+    };
+    (health.health == Health::NotReady).then_some(words)
+}
+
+impl fmt::Display for Headline {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; {}", self.nodes, self.writes)
+    }
 }
 
 impl Headline {
-    pub fn of(report: &ClusterReport, model: FaultModel, faults: &[Fault], now: u64) -> Headline {
-        let ClusterReport { status, health } = report;
+    pub(crate) fn of(report: &ClusterReport, now: u64) -> Headline {
+        let ClusterReport { status, health, faults } = report;
+        let model = status.fault_model();
         let ids = || status.nodes.iter().map(|node| node.node);
         let mut cuts = Vec::new();
         for from in ids() {
@@ -83,9 +114,42 @@ impl Headline {
             nodes: ids().map(|node| (node, own_trouble(report, model, node))).collect(),
             cuts,
             has_quorum: health.has_quorum(),
-            accepts_writes: health.health != Health::NotReady,
+            obstacle: obstacle(health),
         };
         situation.headline()
+    }
+
+    pub(crate) fn of_health(health: &HealthReport) -> Headline {
+        let affected = BTreeSet::from_iter(health.problems.iter().flat_map(|it| &it.nodes));
+        let nodes = match affected.len() {
+            0 => "all nodes are running".to_owned(),
+            1 => "one node has a problem".to_owned(),
+            count => format!("{count} nodes have problems"),
+        };
+        let (writes, severity) = match obstacle(health) {
+            _ if !health.has_quorum() => (NO_QUORUM, Severity::NotReady),
+            Some(words) => (words, Severity::NotReady),
+            None if affected.is_empty() => (CONTINUE, Severity::Ready),
+            None => (CONTINUE, Severity::Degraded),
+        };
+        Headline { nodes, writes, severity, vague: Vec::new(), missing_quorum: None }
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.severity == Severity::Ready
+    }
+
+    pub fn accepts_writes(&self) -> bool {
+        self.severity != Severity::NotReady
+    }
+
+    pub(crate) fn is_vague_about(&self, node: NodeId) -> bool {
+        self.vague.contains(&node)
+    }
+
+    pub(crate) fn quorum_rule(&self) -> Option<String> {
+        let (quorum, voters) = self.missing_quorum.filter(|(_, voters)| *voters > 1)?;
+        Some(format!("{quorum} of {voters} voters must run and reach each other"))
     }
 }
 
@@ -131,18 +195,26 @@ impl Situation {
         let has_lost_leader = self.leader.is_some_and(|leader| !self.reaches_quorum(leader));
         let is_possible = self.voters.iter().any(|it| self.is_up(*it) && self.reaches_quorum(*it));
         let (writes, severity) = if !is_possible {
-            ("writes fail without a quorum", Severity::NotReady)
+            (NO_QUORUM, Severity::NotReady)
         } else if has_lost_leader || !self.has_quorum {
             let has_leaders = self.model.capabilities().stable_leader;
             let words = if has_leaders { "writes wait for a leader" } else { "writes wait" };
             (words, Severity::NotReady)
-        } else if !self.accepts_writes {
-            ("writes fail", Severity::NotReady)
+        } else if let Some(words) = self.obstacle {
+            (words, Severity::NotReady)
         } else {
             let severity = if groups.is_empty() { Severity::Ready } else { Severity::Degraded };
-            ("writes continue", severity)
+            (CONTINUE, severity)
         };
-        Headline { nodes: parts.join(", "), writes, severity }
+        let vague = groups.range(Trouble::WithoutLeader..).flat_map(|(_, nodes)| nodes);
+        let voters = self.voters.len();
+        Headline {
+            nodes: parts.join(", "),
+            writes,
+            severity,
+            vague: vague.copied().collect(),
+            missing_quorum: (!is_possible).then(|| (self.model.quorum(voters), voters)),
+        }
     }
 
     fn are_linked(&self, a: NodeId, b: NodeId) -> bool {
@@ -226,13 +298,12 @@ mod tests {
             cuts: pairs.filter(|[a, b]| group_of(a) != group_of(b)).collect(),
             voters,
             has_quorum: true,
-            accepts_writes: true,
+            obstacle: None,
         }
     }
 
     fn words(situation: &Situation) -> String {
-        let Headline { nodes, writes, .. } = situation.headline();
-        format!("{nodes}; {writes}")
+        situation.headline().to_string()
     }
 
     #[test]
@@ -258,11 +329,13 @@ mod tests {
         situation.nodes.insert(NodeId(5), Some(Trouble::Down));
         let expected = "nodes 1 and 2 are cut off, node 5 is down; writes fail without a quorum";
         assert_eq!(words(&situation), expected);
+        situation.voters.drain(..2);
+        assert!(situation.headline().accepts_writes(), "learners do not count");
     }
 
     #[test]
     fn an_alarm_stops_the_writes_of_healthy_nodes() {
-        let situation = Situation { accepts_writes: false, ..split(1, &[]) };
+        let situation = Situation { obstacle: Some("writes fail"), ..split(1, &[]) };
         assert_eq!(words(&situation), "all 5 nodes are running; writes fail");
     }
 }

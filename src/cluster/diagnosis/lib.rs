@@ -1,0 +1,165 @@
+//! What is wrong with a cluster, what that means for its clients, and the remedy.
+//!
+//! A user who meets a failure asks several commands, and their answers must agree. So failed
+//! requests, `status`, `top`, `doctor`, the events and the console all print one [`Diagnosis`]. It
+//! puts the [health](kvraft_health) and the injected faults into words. The fault of a drill stays
+//! secret, and shows only by its symptoms.
+
+mod headline;
+pub mod remedy;
+
+use std::fmt;
+
+use kvraft_advice::{Advice, Kvctl};
+use kvraft_control::health::ClusterReport;
+use kvraft_control::{ClusterStatus, State};
+use kvraft_health::{HealthReport, Problem, ProblemKind};
+use kvraft_types::NodeId;
+use remedy::Store;
+
+pub use headline::Headline;
+
+#[derive(Clone, Debug)]
+pub struct Diagnosis {
+    pub headline: Headline,
+    /// Facts that the headline lacks, such as the time of a slow disk.
+    pub details: Vec<String>,
+    /// One line for each injected fault.
+    pub causes: Vec<String>,
+    health: HealthReport,
+    stopped: Vec<NodeId>,
+    paused: Vec<NodeId>,
+}
+
+/// Means that a user has to repair the nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// The nodes run on this machine.
+    Supervisor,
+    /// kvctl reaches their hosts, and so can end faults.
+    Hosts,
+    Endpoints,
+}
+
+impl Diagnosis {
+    pub fn of(report: &ClusterReport) -> Diagnosis {
+        let ClusterReport { status, health, .. } = report;
+        let headline = Headline::of(report, kvraft_text::unix_millis());
+        let in_states = |states: &[State]| {
+            status.nodes.iter().filter(|it| states.contains(&it.state)).map(|it| it.node).collect()
+        };
+        Diagnosis {
+            details: details(report, &headline),
+            causes: causes(report),
+            health: health.clone(),
+            stopped: in_states(&[State::Stopped, State::CrashLooping]),
+            paused: in_states(&[State::Paused]),
+            headline,
+        }
+    }
+
+    /// Diagnoses a cluster without a supervisor, of which only the health is known.
+    pub fn of_health(health: &HealthReport) -> Diagnosis {
+        Diagnosis {
+            headline: Headline::of_health(health),
+            details: health.problems.iter().map(|problem| problem.detail.clone()).collect(),
+            causes: Vec::new(),
+            health: health.clone(),
+            stopped: Vec::new(),
+            paused: Vec::new(),
+        }
+    }
+
+    /// Returns true if there is neither a problem nor a fault.
+    pub fn is_healthy(&self) -> bool {
+        self.health.problems.is_empty() && self.headline.is_ready() && self.lines().len() == 1
+    }
+
+    pub fn lines(&self) -> Vec<String> {
+        [&[self.headline.to_string()][..], &self.details, &self.causes].concat()
+    }
+
+    /// Returns the first step of the repair, or `None` for a healthy cluster.
+    pub fn remedy(&self, kvctl: &Kvctl, store: Store<'_>, access: Access) -> Option<Advice> {
+        use ProblemKind::{AlarmCorrupt, AlarmNospace, OverQuota};
+        let health = &self.health;
+        let mut problems = health.problems.iter().filter(|_| health.has_quorum());
+        let of_problem = problems.find_map(|it| remedy::of_problem(kvctl, store, health, it));
+        // An alarm outlasts every fault, but clearing it needs a quorum.
+        let has_alarm = [AlarmCorrupt, AlarmNospace, OverQuota].iter().any(|it| health.has(*it));
+        let of_nodes = self.restore_nodes(kvctl, access);
+        let known = if has_alarm { of_problem.or(of_nodes) } else { of_nodes.or(of_problem) };
+        let advice = known.unwrap_or_else(|| match access {
+            Access::Supervisor => {
+                Advice::run("if this lasts, read the logs", kvctl.command("cluster logs"))
+            }
+            Access::Hosts | Access::Endpoints => remedy::of_members(kvctl, store, health),
+        });
+        (!self.is_healthy()).then_some(advice)
+    }
+
+    fn restore_nodes(&self, kvctl: &Kvctl, access: Access) -> Option<Advice> {
+        let mut steps = Vec::new();
+        if !self.causes.is_empty() {
+            if access == Access::Endpoints {
+                return Some(remedy::list_faults(kvctl));
+            }
+            // This also resumes every paused node.
+            steps.push(("end the faults", kvctl.command("chaos heal")));
+        } else if !self.paused.is_empty() {
+            steps.push(("resume what is paused", kvctl.command("node resume").args(&self.paused)));
+        }
+        // An operator may have stopped a node that a fault keeps down too.
+        if access == Access::Supervisor && !self.stopped.is_empty() {
+            steps.push(("start what is down", kvctl.command("node start").args(&self.stopped)));
+        }
+        let (texts, commands): (Vec<_>, Vec<_>) = steps.into_iter().unzip();
+        (!texts.is_empty()).then(|| Advice::new(texts.join(", and "), commands))
+    }
+}
+
+impl fmt::Display for Diagnosis {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.lines().join("; "))
+    }
+}
+
+fn details(
+    ClusterReport { status, health, .. }: &ClusterReport,
+    headline: &Headline,
+) -> Vec<String> {
+    let says_more = |problem: &&Problem| {
+        let has_reason = |id: &NodeId| {
+            headline.is_vague_about(*id) || status.node(*id).is_some_and(|it| it.problem.is_some())
+        };
+        let adds_facts = problem.kind.label().is_some() && problem.kind != ProblemKind::DiskFull;
+        adds_facts || problem.nodes.iter().any(has_reason)
+    };
+    let problems = health.problems.iter().filter(says_more).map(|it| it.detail.clone());
+    // The health leaves out a node that is still joining.
+    let others = status
+        .nodes
+        .iter()
+        .filter(|it| health.problems.iter().all(|of| !of.nodes.contains(&it.node)));
+    let of_others = others
+        .filter_map(|it| Some(format!("node {}: {}", it.node, it.problem.as_ref()?.trim_end())));
+    headline.quorum_rule().into_iter().chain(problems).chain(of_others).collect()
+}
+
+fn causes(ClusterReport { status, faults, .. }: &ClusterReport) -> Vec<String> {
+    let mut causes =
+        Vec::from_iter(faults.iter().map(|it| format!("injected fault {}: {it}", it.id)));
+    if status.faults as usize > causes.len() {
+        causes.push("a named client has an injected fault".to_owned());
+    }
+    causes
+}
+
+/// Describes the faults that nodes at endpoints apply without listing them. Only their own
+/// supervisor has that list.
+pub fn unlisted_faults(status: &ClusterStatus) -> Option<&'static str> {
+    let mut reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
+    (status.faults == 0 && reports.any(|report| report.faults > 0)).then_some(
+        "the nodes have injected faults, which only their own supervisor can list and end",
+    )
+}
