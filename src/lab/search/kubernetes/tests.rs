@@ -386,7 +386,8 @@ fn only_a_command_that_ends_at_its_own_failed_request_has_given_up() {
         run.request(user, "create", "secrets/default/a", 500);
         run.request("app", if is_repeated { "create" } else { "delete" }, "secrets/default/a", 200);
         run.0.exit_code = Some(1);
-        run.0.faults.push(FaultRecord { fired: true, span: Some((0, 1)), ..Default::default() });
+        let span = Some((0, run.now()));
+        run.0.faults.push(FaultRecord { fired: true, span, ..Default::default() });
         assert_eq!(classify(&run.0, &reference.0), Some(expected), "{user}, {is_repeated}");
     }
 }
