@@ -31,6 +31,9 @@ const SIZE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Bytes beyond twice those of the current keys, from which old revisions are worth a look.
 const NOTABLE_BYTES: u64 = 512 << 10;
 
+/// Bytes that a store may need for each key, apart from its name and value.
+const KEY_OVERHEAD: u64 = 256;
+
 /// Show which prefixes and keys fill the store, the largest first
 ///
 /// Works on a running kvraft or etcd, which it reads page by page, and on a backup of either. It
@@ -125,14 +128,14 @@ async fn of_store(global: &Global, command: &Du, mut tally: Tally) -> CommandRes
     }
     let stored = if command.prefix.is_empty() { stored_bytes(global).await } else { None };
     drop(progress);
-    let bytes = tally.total.bytes;
+    let Usage { keys, bytes, .. } = tally.total;
     print(global, tally, false, stored)?;
     let Some(stored) = stored.filter(|_| global.output == Format::Table) else { return Ok(0) };
     output::note(format!(
         "with old revisions and its overhead, the store has {}",
         short_size(stored)
     ));
-    if stored > 2 * bytes + NOTABLE_BYTES {
+    if stored > 2 * bytes + keys * KEY_OVERHEAD + NOTABLE_BYTES {
         let commands =
             [global.command("snapshot save du.snap"), Command::kvctl("du --file du.snap")];
         output::hint(Advice::new("see the old revisions of each prefix", commands).to_string());
