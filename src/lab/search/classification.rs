@@ -16,7 +16,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::failed_calls::{EXIT_TIME, FailedCall, is_outage, is_slow_link, own_calls, own_faults};
+use crate::failed_calls::{
+    EXIT_TIME, FailedCall, REQUEST_TIMEOUT, is_outage, is_slow_link, own_calls, own_faults,
+};
 use crate::kubernetes::request::has_verb;
 use crate::kubernetes::silence::has_ended_too_soon;
 use crate::record::{FaultRecord, RunRecord};
@@ -93,12 +95,12 @@ impl Calls<'_> {
     }
 
     fn has_stopped_at(&self, &FailedCall { call, noticed, .. }: &FailedCall<'_>) -> bool {
-        let has_ended = if is_watch(call) || call.method == Method::LeaseKeepAlive {
+        let has_ended = if is_in_background(call) {
             let last_call = own_calls(self.reference).last().map_or(0, |it| it.ended_micros);
             let exit = self.reference.lasted.saturating_sub(self.reference.offset(last_call));
-            self.has_ended_by(
-                self.run.offset(call.ended_micros) + REACTION_TIME + exit.min(EXIT_TIME),
-            )
+            // A runner needs longer to report a failure than a pass.
+            let exit = (exit * 3).min(EXIT_TIME);
+            self.has_ended_by(self.run.offset(call.ended_micros) + REACTION_TIME + exit)
         } else {
             self.has_ended_by(noticed + self.reference.lasted + EXIT_TIME)
                 || self.waits_for_abandoned_writes(call)
@@ -120,9 +122,13 @@ impl Calls<'_> {
         };
         let later = answered(self.run).filter(|it| it.ended_micros > since && !self.is_shared);
         let rest = if self.is_shared { self.reference.lasted } else { Duration::ZERO };
+        // A client that backs off fails only at its timeout. But a test with a watch may have spent
+        // that time waiting for an event in vain.
+        let timeout =
+            if own_calls(self.run).any(is_watch) { Duration::ZERO } else { REQUEST_TIMEOUT };
         lacks_a_call
             && self.work(later).next().is_none()
-            && self.has_ended_by(self.run.offset(ended) + rest + EXIT_TIME)
+            && self.has_ended_by(self.run.offset(ended) + timeout + rest + EXIT_TIME)
     }
 
     fn has_ended_by(&self, time: Duration) -> bool {
@@ -141,9 +147,11 @@ impl Calls<'_> {
             _ => it.method == failed.method && it.keys == failed.keys,
         };
         let count = |run| own_calls(run).filter(is_same).count();
-        // A teardown may repeat a test's deletion, and the next test any call.
-        let is_usual = (self.is_shared || is_deletion(self.run, failed))
-            && count(self.run) <= count(self.reference);
+        // A teardown may repeat a deletion or a call of maintenance, and the next test any call.
+        let suits_teardown =
+            is_deletion(self.run, failed) || !(is_work(failed) || is_in_background(failed));
+        let is_usual =
+            (self.is_shared || suits_teardown) && count(self.run) <= count(self.reference);
         if later().any(|it| is_same(&it)) && !is_usual {
             true
         } else if failed.is_to_api_server() {
@@ -200,6 +208,10 @@ fn is_work(call: &CallRecord) -> bool {
     matches!(call.method, Range | RangeStream | Put | Txn | Lock | Campaign | Proclaim | Leader)
         || matches!(call.method, LeaseGrant | LeaseTimeToLive | LeaseLeases)
         || (call.is_to_api_server() && !is_watch(call))
+}
+
+fn is_in_background(call: &CallRecord) -> bool {
+    is_watch(call) || call.method == Method::LeaseKeepAlive
 }
 
 fn is_watch(call: &CallRecord) -> bool {

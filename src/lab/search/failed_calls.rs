@@ -12,7 +12,7 @@ use kvraft_trial::program_link::is_successful;
 pub const EXIT_TIME: Duration = Duration::from_secs(2);
 
 /// Time after which a call without an answer fails with etcd's timeout.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Time by which a fault of nodes can precede its record, which begins when the supervisor has
 /// confirmed it.
@@ -62,9 +62,11 @@ impl<'r> FailedCall<'r> {
         let spec = fault.of_client.as_ref();
         let noticed = match spec.map(|spec| spec.kind) {
             Some(Kind::Cut) if call.is_lost => run.offset(fault.span?.1),
-            Some(Kind::LoseResponse { reset: false } | Kind::HalfOpen) => {
-                run.offset(call.ended_micros) + REQUEST_TIMEOUT
-            }
+            Some(
+                Kind::LoseRequest { reset: false }
+                | Kind::LoseResponse { reset: false }
+                | Kind::HalfOpen,
+            ) => run.offset(call.ended_micros) + REQUEST_TIMEOUT,
             _ => run.offset(call.ended_micros),
         };
         let has_remedy = spec.is_some_and(|it| {

@@ -151,3 +151,30 @@ fn beside_a_controller_a_test_has_gone_on_if_it_retries_or_polls() {
         assert_eq!(kind(&run), expected, "{calls}");
     }
 }
+
+#[test]
+fn a_client_notices_a_silent_loss_only_at_its_timeout() {
+    for (reset, expected) in [(false, GaveUp), (true, WrongResult)] {
+        for fault in [Kind::LoseRequest { reset }, Kind::LoseResponse { reset }] {
+            let mut run = failed(fault, "a Put! k 2");
+            run.lasted += Duration::from_secs(9);
+            assert_eq!(kind(&run), expected, "{fault:?}");
+        }
+    }
+}
+
+#[test]
+fn a_call_that_the_teardown_always_makes_is_no_retry() {
+    let run = failed(RESET, "a MemberList! - 1; a MemberList - 1");
+    assert_eq!(classify(&run, &sample("a MemberList - 1; a MemberList - 1")), Some(GaveUp));
+    assert_eq!(classify(&run, &sample("a MemberList - 1")), Some(WrongResult));
+}
+
+#[test]
+fn a_timeout_after_an_outage_is_giving_up_unless_the_test_watches() {
+    for (calls, expected) in [("a Put k 2", GaveUp), ("a Watch k 1", WrongResult)] {
+        let mut run = failed(Kind::Refuse, calls);
+        run.lasted += Duration::from_secs(5);
+        assert_eq!(kind(&run), expected, "{calls}");
+    }
+}
