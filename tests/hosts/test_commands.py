@@ -43,7 +43,7 @@ class Commands(HostsTest):
             self.assertEqual((refused.returncode, reason in refused.stderr), (code, True), refused)
         self.stop("h3")
         status = self.kvctl("cluster", "status", *one)
-        self.assertIn("node 3: h3:2379: no process is listening", status.stderr)
+        self.assertIn("node 3 is unresponsive (h3:2379: no process is listening)", status.stderr)
         self.assertEqual(self.kvctl("top", "--endpoints", "h3", check=False).returncode, 3)
         self.kvctl("member", "remove", "3", *one)
         self.assertEqual(self.kvctl("member", "list", "-o", "name", *one).stdout, "1\n2\n")
