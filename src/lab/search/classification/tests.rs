@@ -174,6 +174,7 @@ fn a_call_that_the_teardown_always_makes_is_no_retry() {
 fn a_timeout_after_an_outage_is_giving_up_unless_the_test_watches() {
     for (calls, expected) in [("a Put k 2", GaveUp), ("a Watch k 1", WrongResult)] {
         let mut run = failed(Kind::Refuse, calls);
+        run.faults[0].span = Some((run.calls[0].ended_micros, run.calls[0].ended_micros));
         run.lasted += Duration::from_secs(5);
         assert_eq!(kind(&run), expected, "{calls}");
     }
