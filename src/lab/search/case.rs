@@ -31,7 +31,8 @@ const IMMEDIATE_ALLOWANCE: Duration = Duration::from_secs(5);
 const FIRST_TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Time beyond that of the first run, from which a failure is too slow to repeat at once.
-const SLOW_FAILURE: Duration = Duration::from_secs(20);
+/// It exceeds the usual waits of tests, so that an ordinary failure ends the search early.
+const SLOW_FAILURE: Duration = Duration::from_secs(45);
 
 /// Scenario that the user has given, and its cluster. Planned faults take the place of its steps.
 pub struct Given {
