@@ -152,7 +152,9 @@ impl Calls<'_> {
             is_deletion(self.run, failed) || !(is_work(failed) || is_in_background(failed));
         let is_usual =
             (self.is_shared || suits_teardown) && count(self.run) <= count(self.reference);
-        if later().any(|it| is_same(&it)) && !is_usual {
+        // A repeated read counts as work below, unless it checks a teardown's deletion.
+        let is_read = failed.method == Method::Range && !failed.is_to_api_server();
+        if later().any(|it| is_same(&it)) && !is_usual && !is_read {
             true
         } else if failed.is_to_api_server() {
             // A controller in the test's process works on, and a teardown reads what it deletes.

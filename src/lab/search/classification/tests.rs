@@ -168,6 +168,11 @@ fn a_call_that_the_teardown_always_makes_is_no_retry() {
     let run = failed(RESET, "a MemberList! - 1; a MemberList - 1");
     assert_eq!(classify(&run, &sample("a MemberList - 1; a MemberList - 1")), Some(GaveUp));
     assert_eq!(classify(&run, &sample("a MemberList - 1")), Some(WrongResult));
+
+    let reference = sample("a Range k 1; a DeleteRange k 2; a Range k 2");
+    let kind = |calls| classify(&failed(RESET, calls), &reference);
+    assert_eq!(kind("a Range! k 1; a DeleteRange k 2; a Range! k 2; a Range k 2"), Some(GaveUp));
+    assert_eq!(kind("a Range! k 1; a Range k 1; a DeleteRange k 2"), Some(WrongResult));
 }
 
 #[test]
