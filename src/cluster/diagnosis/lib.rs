@@ -1,4 +1,4 @@
-//! What is wrong with a cluster, what that means for its clients, and the remedy.
+//! Describes the problems of a cluster, their effect on its clients, and the remedy.
 //!
 //! A user who meets a failure asks several commands, and their answers must agree. So failed
 //! requests, `status`, `top`, `doctor`, the events and the console all print one [`Diagnosis`]. It
