@@ -2,6 +2,7 @@
 
 use crate::support::node_limit;
 use crate::support::terminal::Terminal;
+use crate::support::wait::wait_for;
 use crate::support::{Home, TestCluster};
 
 fn last_screen(terminal: &Terminal) -> String {
@@ -86,4 +87,35 @@ fn top_shows_the_diagnosis_its_remedy_and_the_failures_of_one_client() {
     let texts = ["node 1 is cut off; writes continue", "kvctl chaos heal", "fail 0."];
     let terminal = Terminal::run(&cluster, "top", "");
     terminal.until("a part is missing", |it| texts.iter().all(|text| it.contains(text)));
+}
+
+#[test]
+#[ignore = "needs tmux"]
+fn a_search_leaves_no_progress_line() {
+    node_limit::reserve(3);
+    let home = Home::new();
+    let test = "kvctl put a 1; until [ -e $GATE ]; do sleep 0.05; done";
+    let search = format!("chaos test --runs 1 --faults delay -- sh -c '{test}'");
+    let terminal = Terminal::run(&home, &search, "GATE=$KVRAFT_HOME/gate");
+    let has_progress = |screen: &str| {
+        ["without faults (", "run 1 of 1 ("].iter().any(|text| screen.contains(text))
+    };
+    terminal.until("no progress is shown", has_progress);
+    std::fs::write(home.path().join("gate"), "").unwrap();
+    let screen = terminal.until("the search does not end", |it| it.contains("ended with"));
+    assert!(screen.contains("without faults: passed") && !has_progress(&screen), "{screen}");
+}
+
+#[test]
+#[ignore = "needs tmux and Prometheus"]
+fn an_alert_keeps_its_runbook_when_that_column_does_not_fit() {
+    let cluster = TestCluster::local(3);
+    cluster.ok("ops up --no-grafana --windows short");
+    cluster.ok("chaos kill 2");
+    wait_for(|| {
+        let status = cluster.ok("ops status");
+        status.contains("KvraftMemberDown").then_some(()).ok_or(status)
+    });
+    let screen = last_screen(&Terminal::run(&cluster, "ops status", ""));
+    assert!(screen.contains("next: kvctl help runbook member-down\n"), "{screen}");
 }

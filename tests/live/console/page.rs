@@ -86,6 +86,29 @@ fn the_charts_of_a_new_page_include_earlier_samples() {
 
 #[test]
 #[ignore = "needs Chromium"]
+fn an_import_does_not_flatten_the_chart_of_later_writes() {
+    let cluster = TestCluster::local(1);
+    let mut page = Browser::attach(&cluster);
+    page.wait_for_leader();
+    page.evaluate(
+        "import('/console/charts.js').then(({ Charts }) => {
+            const charts = new Charts();
+            charts.remember([5000, 5000, 0, 20, 20, 20].map((writes, second) => (
+                { at_millis: second * 1000, writes, reads: 0, failed: 0, commit_millis: 1 }
+            )));
+            charts.update({ now: 6000 });
+            const { path } = charts.charts[0].parts;
+            const last = path.getPointAtLength(path.getTotalLength());
+            window.heightOfLast = 1 - last.y / path.ownerSVGElement.viewBox.baseVal.height;
+        })",
+    );
+    page.until("window.heightOfLast");
+    let height = page.evaluate("window.heightOfLast").as_f64().unwrap();
+    assert!(height > 0.2, "ordinary writes reach only {height} of the chart's height");
+}
+
+#[test]
+#[ignore = "needs Chromium"]
 fn a_fault_is_drawn_and_summarised_when_it_ends() {
     let cluster = TestCluster::local(3);
     let mut page = Browser::attach(&cluster);

@@ -170,6 +170,15 @@ fn in_a_byzantine_cluster() {
 }
 
 #[test]
+fn with_a_quorum_that_needs_the_votes_of_a_liar() {
+    let cluster = TestCluster::start(Kind::Byzantine, 4);
+    cluster.ok("chaos liar 4 --vote-selectively");
+    assert_health(&cluster, "", READY, "a liar");
+    cluster.ok("chaos isolate 1");
+    assert_health(&cluster, "", NOT_READY, "a liar and an isolated node");
+}
+
+#[test]
 #[ignore = "needs etcd"]
 fn in_an_etcd() {
     let cluster = TestCluster::start(Kind::Etcd, 3);
