@@ -27,6 +27,7 @@ pub struct Diagnosis {
     /// One line for each injected fault.
     pub causes: Vec<String>,
     health: HealthReport,
+    /// Nodes that stay down when the faults end.
     stopped: Vec<NodeId>,
     paused: Vec<NodeId>,
 }
@@ -43,16 +44,20 @@ pub enum Access {
 
 impl Diagnosis {
     pub fn of(report: &ClusterReport) -> Diagnosis {
-        let ClusterReport { status, health, .. } = report;
+        let ClusterReport { status, health, faults } = report;
         let headline = Headline::of(report, kvraft_text::unix_millis());
         let in_states = |states: &[State]| {
             status.nodes.iter().filter(|it| states.contains(&it.state)).map(|it| it.node).collect()
         };
+        let mut stopped: Vec<_> = in_states(&[State::Stopped, State::CrashLooping]);
+        stopped.retain(|id| {
+            !faults.iter().any(|it| it.effects_on(*id).keeps_down() && !it.spent.contains(id))
+        });
         Diagnosis {
             details: details(report, &headline),
             causes: causes(report),
             health: health.clone(),
-            stopped: in_states(&[State::Stopped, State::CrashLooping]),
+            stopped,
             paused: in_states(&[State::Paused]),
             headline,
         }
@@ -109,7 +114,6 @@ impl Diagnosis {
         } else if !self.paused.is_empty() {
             steps.push(("resume what is paused", kvctl.command("node resume").args(&self.paused)));
         }
-        // An operator may have stopped a node that a fault keeps down too.
         if access == Access::Supervisor && !self.stopped.is_empty() {
             steps.push(("start what is down", kvctl.command("node start").args(&self.stopped)));
         }

@@ -282,8 +282,7 @@ impl PendingRequest {
             ),
             Stage::Waiting => refused(
                 NoLeader { leader: None },
-                "no leader was known in time, so the request was not sent: is a majority of the \
-                 nodes up and connected?",
+                "no leader was known in time, so the request was not sent",
             ),
             Stage::Proposed { index, term } => Response::Unknown(format!(
                 "the write is in the log at index {index} of term {term}, but no majority \
