@@ -5,26 +5,29 @@ use textwrap::core::display_width;
 /// Stands for a space at which no line may break. It is a character for private use.
 const FIXED_SPACE: &str = "\u{e000}";
 
-/// First words of the commands that kvctl suggests.
-const PROGRAMS: [&str; 18] = [
-    "$",
-    "chmod",
-    "chown",
-    "docker",
-    "etcd",
-    "etcdctl",
-    "etcdutl",
-    "eval",
-    "journalctl",
-    "kill",
-    "kubectl",
-    "kvctl",
-    "kvnode",
-    "mv",
-    "rm",
-    "ssh",
-    "sudo",
-    "systemctl",
+/// Beginnings of the commands that kvctl suggests. Sentences also begin with the word "etcd".
+const PROGRAMS: &[&str] = &[
+    "$ ",
+    "chattr ",
+    "chmod ",
+    "chown ",
+    "docker ",
+    "etcd -",
+    "etcdctl ",
+    "etcdutl ",
+    "eval ",
+    "journalctl ",
+    "kill ",
+    "kubectl ",
+    "kvctl ",
+    "kvnode ",
+    "mv ",
+    "rm ",
+    "ssh ",
+    "sudo ",
+    "systemctl ",
+    "ulimit ",
+    "unset ",
 ];
 
 /// Indent from which Markdown shows a block as code.
@@ -72,7 +75,7 @@ fn is_command(line: &str) -> bool {
 }
 
 fn begins_with_program(text: &str) -> bool {
-    text.split_whitespace().next().is_some_and(|word| PROGRAMS.contains(&word))
+    PROGRAMS.iter().any(|program| text.trim_start().starts_with(program))
 }
 
 /// A command within a line is in backticks, or follows a colon and ends the line.
@@ -153,6 +156,12 @@ mod tests {
             "next: end all of the\n  faults:\n  kvctl --name b chaos heal\n  kvctl node start 1 2 3"
         );
         assert_eq!(lines("first run `kvctl cluster up`", 20, 0), "first run\n`kvctl cluster up`");
+    }
+
+    #[test]
+    fn a_sentence_about_etcd_is_no_command() {
+        assert_eq!(lines("ports: etcd clients 1, 2", 20, 0), "ports: etcd clients\n1, 2");
+        assert_eq!(lines("start: etcd --name new", 20, 0), "start:\netcd --name new");
     }
 
     #[test]

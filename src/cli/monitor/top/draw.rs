@@ -8,12 +8,14 @@ use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Clear, Paragraph};
+use textwrap::WordSplitter;
 
 use super::nodes;
 use super::text::{BOLD, DIM, fit, seconds, style};
 use super::view::{HISTORY_WINDOW, Panel, ViewState};
 use crate::common::sparkline;
 use crate::common::units::timestamp;
+use crate::output::wrap::{restore_spaces, unbreakable};
 use kvraft_chaos::Fault;
 use kvraft_control::{Event, EventKind, Health, Throughput};
 use kvraft_diagnosis::Diagnosis;
@@ -133,7 +135,7 @@ fn diagnosis_lines(view: &ViewState, width: u16) -> Vec<Line<'static>> {
     let Some((Diagnosis { headline, details, .. }, remedy)) = trouble else { return faults };
     let color = if headline.accepts_writes() { Color::Yellow } else { Color::Red };
     let text = [&[headline.to_string()][..], details].concat().join("; ");
-    let commands = Vec::from_iter(remedy.commands.iter().map(ToString::to_string));
+    let commands = Vec::from_iter(remedy.commands.iter().map(|it| unbreakable(&it.to_string())));
     let next = format!("next: {}: {}", remedy.text, commands.join("; "));
     let next = next.trim_end_matches(": ");
     [
@@ -148,7 +150,9 @@ fn diagnosis_lines(view: &ViewState, width: u16) -> Vec<Line<'static>> {
 fn wrap(text: &str, width: u16, max_lines: usize, style: Style) -> Vec<Line<'static>> {
     const MARK: &str = "...";
     let width = usize::from(width.max(1));
-    let mut lines = Vec::from_iter(textwrap::wrap(text, width).into_iter().map(String::from));
+    let options = textwrap::Options::new(width).word_splitter(WordSplitter::NoHyphenation);
+    let mut lines =
+        Vec::from_iter(textwrap::wrap(text, options).iter().map(|it| restore_spaces(it)));
     if lines.len() > max_lines {
         lines.truncate(max_lines);
         let last = lines.pop().unwrap_or_default();
