@@ -96,11 +96,7 @@ impl Calls<'_> {
 
     fn has_stopped_at(&self, &FailedCall { call, noticed, .. }: &FailedCall<'_>) -> bool {
         let has_ended = if is_in_background(call) {
-            let last_call = own_calls(self.reference).last().map_or(0, |it| it.ended_micros);
-            let exit = self.reference.lasted.saturating_sub(self.reference.offset(last_call));
-            // A runner needs longer to report a failure than a pass.
-            let exit = (exit * 3).min(EXIT_TIME);
-            self.has_ended_by(self.run.offset(call.ended_micros) + REACTION_TIME + exit)
+            self.has_ended_right_after(call)
         } else {
             self.has_ended_by(noticed + self.reference.lasted + EXIT_TIME)
                 || self.waits_for_abandoned_writes(call)
@@ -112,6 +108,9 @@ impl Calls<'_> {
     fn has_stopped_in(&self, outage: &FaultRecord) -> bool {
         let Some((began, ended)) = outage.span else { return false };
         let since = if is_slow_link(outage) { ended } else { began + OUTAGE_LAG_MICROS };
+        if self.has_stopped_at_broken_watch(since) {
+            return true;
+        }
         let count = |run| {
             answered(run).filter(|it| is_work(it) || is_watch(it) || is_deletion(run, it)).count()
         };
@@ -129,6 +128,26 @@ impl Calls<'_> {
         lacks_a_call
             && self.work(later).next().is_none()
             && self.has_ended_by(self.run.offset(ended) + timeout + rest + EXIT_TIME)
+    }
+
+    /// A test sees the error of a broken watch when it asks for the event of its next write.
+    fn has_stopped_at_broken_watch(&self, broken_micros: u64) -> bool {
+        let mut later = answered(self.run).filter(|it| it.ended_micros > broken_micros);
+        let Some(write) = later.find(|it| it.is_write) else { return false };
+        let of_watches =
+            self.run.calls.iter().filter(|it| is_watch(it) || it.method == Method::WatchEvents);
+        let last = of_watches.rev().find(|it| it.client == write.client && covers(it, write));
+        last.is_some_and(|it| it.method != Method::WatchCancel && it.ended_micros < broken_micros)
+            && is_work(write)
+            && self.has_ended_right_after(write)
+    }
+
+    fn has_ended_right_after(&self, call: &CallRecord) -> bool {
+        let last_call = own_calls(self.reference).last().map_or(0, |it| it.ended_micros);
+        let exit = self.reference.lasted.saturating_sub(self.reference.offset(last_call));
+        // A runner needs longer to report a failure than a pass.
+        let exit = (exit * 3).min(EXIT_TIME);
+        self.has_ended_by(self.run.offset(call.ended_micros) + REACTION_TIME + exit)
     }
 
     fn has_ended_by(&self, time: Duration) -> bool {

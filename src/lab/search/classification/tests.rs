@@ -184,3 +184,18 @@ fn a_timeout_after_an_outage_is_giving_up_unless_the_test_watches() {
         assert_eq!(kind(&run), expected, "{calls}");
     }
 }
+
+#[test]
+fn a_broken_watch_excuses_only_a_test_that_ends_at_its_first_missed_write() {
+    for (calls, expected) in [
+        ("a Watch k 1; a Put k 2", GaveUp),
+        ("a Watch k 1; a Put k 2; a Put k 3", WrongResult),
+        ("a Watch k 1; a Put other 2", WrongResult),
+        ("a Watch k 1; a Watch k 1; a Put k 2", WrongResult),
+        ("a WatchCancel k 1; a Put k 2", WrongResult),
+    ] {
+        let mut run = failed(Kind::Reset, calls);
+        run.faults[0].span = Some((run.calls[0].ended_micros, run.calls[0].ended_micros));
+        assert_eq!(kind(&run), expected, "{calls}");
+    }
+}

@@ -167,7 +167,7 @@ pub fn skip(skip: Skip) -> &'static str {
     match skip {
         Skip::NoCall => "it makes no call",
         Skip::NoFaultApplies => "no fault applies to its calls",
-        Skip::NoResult => "the runner reported no result for it",
+        Skip::NoResult => "the runner skipped it, or reported no result",
         Skip::FailsWithoutFaults => "it fails without faults",
         Skip::NotInSuite => "the suite has no such test",
         Skip::NeedsOtherTests => "it passes only with its whole parent test",
