@@ -84,7 +84,7 @@ pub struct AimedCalls {
 }
 
 impl Plan {
-    fn main_fault(&self) -> &PlannedFault {
+    pub fn main_fault(&self) -> &PlannedFault {
         self.faults.last().expect("a plan has a fault")
     }
 

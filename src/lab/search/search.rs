@@ -257,8 +257,13 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         self.runs += 1;
         case.runs += 1;
         let mut request = case.request(RunName::WithFaults { number: self.runs, total }, scenario);
-        if has_others && options.repeat > 0 && plan.as_ref().is_some_and(Plan::is_immediate) {
-            request.timeout = case.short_timeout;
+        if let Some(plan) = plan.as_ref().filter(|it| it.is_immediate())
+            && has_others
+            && options.repeat > 0
+        {
+            // A fault that waits in vain for its compaction holds an event until its own end.
+            let held = plan.main_fault().lasts.unwrap_or_default();
+            request.timeout = request.timeout.min(case.short_timeout.saturating_add(held));
         }
         Ok((request, plan))
     }

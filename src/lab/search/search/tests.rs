@@ -1,5 +1,8 @@
 //! Searches with made-up programs.
 
+use std::cell::Cell;
+use std::time::Duration;
+
 use futures::FutureExt;
 
 use super::*;
@@ -214,4 +217,25 @@ fn each_test_meets_a_fault_before_the_time_is_shared() {
     assert_eq!(case("broken").skip, Some(Skip::FailsWithoutFaults));
     assert_eq!((case("slow").counts.all, case("quick").counts.all), (1, 5), "{log:#?}");
     assert_eq!(results.verdict(), Verdict::Passed);
+}
+
+#[test]
+fn a_test_is_not_taken_for_hung_while_a_fault_holds_its_event() {
+    let options = SearchOptions { runs_single_tests: true, ..options(30) };
+    let held = Cell::new(0);
+    search_with(&options, |request, _| {
+        let mut run = fired(request, "a Watch k 1; a Put k 2; a WatchEvents k 2; a Put k 3", 0);
+        run.lasted = Duration::from_millis(100);
+        if request.scenario.test.is_none() {
+            run.results = Some(Ok(["first", "second"].map(passed).into()));
+        }
+        if let [step] = &request.scenario.steps[..]
+            && step.text.contains("compact-watch")
+        {
+            assert!(request.timeout > step.lasts.unwrap());
+            held.set(held.get() + 1);
+        }
+        run
+    });
+    assert!(held.get() > 0);
 }
