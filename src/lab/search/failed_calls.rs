@@ -22,7 +22,7 @@ pub struct FailedCall<'r> {
     pub call: &'r CallRecord,
     /// Time in the run by which the client has seen the error.
     pub noticed: Duration,
-    /// True if a new token, connection or node would have avoided further errors.
+    /// True if a new token, lease, connection or node would have avoided further errors.
     pub has_remedy: bool,
 }
 
@@ -70,7 +70,9 @@ impl<'r> FailedCall<'r> {
             _ => run.offset(call.ended_micros),
         };
         let has_remedy = spec.is_some_and(|it| {
-            matches!(it.kind, Kind::ExpireToken | Kind::HalfOpen) || !it.nodes.is_empty()
+            matches!(it.kind, Kind::ExpireToken | Kind::ExpireLeases | Kind::RevokeLeases)
+                || it.kind == Kind::HalfOpen
+                || !it.nodes.is_empty()
         });
         Some(FailedCall { call, noticed, has_remedy })
     }

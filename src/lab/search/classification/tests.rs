@@ -12,7 +12,7 @@ use kvraft_suite::{TestFailure, TestId, TestResult};
 const RESET: Kind = Kind::LoseResponse { reset: true };
 const USUAL: &str = "a Watch k 1; a Put k 2; a Put k 3; a DeleteRange k 4";
 
-const CASES: [(Kind, &str, FailureKind); 16] = [
+const CASES: [(Kind, &str, FailureKind); 19] = [
     (RESET, "a Put! k 2", GaveUp),
     (RESET, "a Put! k 2; a Put! k 3", GaveUp),
     (RESET, "a Put! k 2; a LeaseKeepAlive - 2; a DeleteRange k 3; a Range k 3", GaveUp),
@@ -26,6 +26,9 @@ const CASES: [(Kind, &str, FailureKind); 16] = [
     (Kind::CompactWatch, "a WatchCancel! k 2; store Put k 3", WrongResult),
     (Kind::HalfOpen, "a WatchEvents! k 2", WrongResult),
     (Kind::ExpireLeases, "a Txn lock 2 7; a LeaseRevoke! - 3 7", WrongResult),
+    (Kind::ExpireLeases, "a Put! k 2 7", GaveUp),
+    (Kind::ExpireLeases, "a Put! k 2 7; a Range k 2; a Put! k 2 7", WrongResult),
+    (Kind::RevokeLeases, "a Put! k 2 7; a Range k 2; a Put! k 2 7", WrongResult),
     (Kind::Refuse, "a Watch k 1", GaveUp),
     (Kind::Refuse, "a Watch k 1; b Put k 2", WrongResult),
     (Kind::StallWatch, "a Watch k 1", WrongResult),
