@@ -162,7 +162,10 @@ impl<R: Runner> Search<'_, '_, R> {
             if reproduced.runs - reproduced.failures > ALLOWED_MISSES {
                 return Ok(Standing::Unconfirmed(Doubt::NotRepeated));
             }
-            self.repeat(shown.case, &shown.scenario, kind, &mut reproduced).await?;
+            let run = self.repeat(shown.case, &shown.scenario, kind, &mut reproduced).await?;
+            if let Some(standing) = self.replace_hang(shown, run) {
+                return Ok(standing);
+            }
         }
         shown.reproduced = Some(reproduced);
         let misses = reproduced.runs - reproduced.failures;
@@ -172,6 +175,21 @@ impl<R: Runner> Search<'_, '_, R> {
             Some(_) => Standing::Unconfirmed(Doubt::FailsWithoutFaults),
             None => Standing::Confirmed,
         })
+    }
+
+    /// A first try with little time may stop a test before it reports its wrong result. This takes
+    /// a repetition with that report instead, and returns its standing if that is known.
+    fn replace_hang(&self, shown: &mut ShownRun, repetition: RunRecord) -> Option<Standing> {
+        let kind = self.cases[shown.case].classify(&repetition)?;
+        let says_more =
+            shown.failure == Some(FailureKind::Hang) && kind == FailureKind::WrongResult;
+        if !says_more || !repetition.has_fired() {
+            return None;
+        }
+        shown.failure = Some(kind);
+        shown.findings = self.findings(shown.case, &repetition);
+        shown.run = repetition;
+        self.known_standing(shown, kind)
     }
 
     /// Returns the standing of a failure that needs no further run.
@@ -250,12 +268,12 @@ impl<R: Runner> Search<'_, '_, R> {
         scenario: &Scenario,
         kind: FailureKind,
         reproduced: &mut Reproduced,
-    ) -> Result<(), R::Error> {
+    ) -> Result<RunRecord, R::Error> {
         let name = RunName::Repetition { number: reproduced.runs + 1 };
         let run = self.run_aside(index, name, scenario.clone()).await?;
         reproduced.runs += 1;
         reproduced.failures += u32::from(self.fails_alike(index, &run, kind));
-        Ok(())
+        Ok(run)
     }
 
     /// Returns true if a fault has fired, and the run has failed as seriously as with `kind`. The

@@ -239,3 +239,15 @@ fn a_test_is_not_taken_for_hung_while_a_fault_holds_its_event() {
     });
     assert!(held.get() > 0);
 }
+
+#[test]
+fn a_test_that_fails_with_more_time_is_not_reported_as_hung() {
+    let options = options(1);
+    let (results, _) = search_with(&options, |request, index| RunRecord {
+        exit_code: (index != 1).then_some(request.scenario.steps.len() as i32),
+        ..fired(request, CALLS, 0)
+    });
+    assert_eq!(results.verdict(), Verdict::Failed);
+    assert_eq!(results.shown.failure, Some(FailureKind::WrongResult));
+    assert_eq!(results.shown.run.exit_code, Some(1));
+}
