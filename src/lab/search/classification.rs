@@ -33,7 +33,7 @@ const REACTION_TIME: Duration = Duration::from_millis(750);
 /// Time from the recorded start of an outage until it stops all calls.
 const OUTAGE_LAG_MICROS: u64 = 100_000;
 
-/// Number of equal requests that show a test waiting for a result.
+/// Number of repeated requests that show a test waiting for a result.
 const POLLS: usize = 3;
 
 /// The more serious kinds come later.
@@ -94,14 +94,18 @@ impl Calls<'_> {
                 && own_faults(run).any(|it| is_outage(it) && self.has_stopped_in(it)))
     }
 
-    fn has_stopped_at(&self, &FailedCall { call, noticed, .. }: &FailedCall<'_>) -> bool {
+    fn has_stopped_at(&self, failed: &FailedCall<'_>) -> bool {
+        let &FailedCall { call, noticed, has_remedy } = failed;
         let has_ended = if is_in_background(call) {
             self.has_ended_right_after(call)
         } else {
             self.has_ended_by(noticed + self.reference.lasted + EXIT_TIME)
                 || self.waits_for_abandoned_writes(call)
         };
-        has_ended && !self.has_gone_on_after(call)
+        let later = own_calls(self.run).filter(|it| it.began_micros > call.began_micros);
+        let failed_again = later.filter(|it| is_work(it) && FailedCall::of(self.run, it).is_some());
+        let has_ignored_remedy = has_remedy && failed_again.count() >= POLLS;
+        has_ended && !has_ignored_remedy && !self.has_gone_on_after(call)
     }
 
     /// A call that an outage keeps from the relay shows only by its absence.

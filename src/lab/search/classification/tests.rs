@@ -90,6 +90,10 @@ fn retries_with_an_expired_token_are_no_giving_up() {
     let calls = ["a Range! k 1"; 10].join(";");
     assert_eq!(kind(&failed(RESET, &calls)), GaveUp);
     assert_eq!(kind(&failed(Kind::ExpireToken, &calls)), WrongResult);
+
+    let slow = RunRecord { lasted: Duration::from_secs(60), ..sample(USUAL) };
+    assert_eq!(classify(&failed(Kind::ExpireToken, &calls), &slow), Some(WrongResult));
+    assert_eq!(classify(&failed(Kind::ExpireToken, "a Range! k 1"), &slow), Some(GaveUp));
 }
 
 #[test]
