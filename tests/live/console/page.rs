@@ -93,10 +93,11 @@ fn an_import_does_not_flatten_the_chart_of_later_writes() {
     page.evaluate(
         "import('/console/charts.js').then(({ Charts }) => {
             const charts = new Charts();
-            charts.remember([5000, 5000, 0, 20, 20, 20].map((writes, second) => (
+            const rates = [...Array(30).fill(800), 0, ...Array(5).fill(20)];
+            charts.remember(rates.map((writes, second) => (
                 { at_millis: second * 1000, writes, reads: 0, failed: 0, commit_millis: 1 }
             )));
-            charts.update({ now: 6000 });
+            charts.update({ now: rates.length * 1000 });
             const { path } = charts.charts[0].parts;
             const last = path.getPointAtLength(path.getTotalLength());
             window.heightOfLast = 1 - last.y / path.ownerSVGElement.viewBox.baseVal.height;

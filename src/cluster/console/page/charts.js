@@ -12,8 +12,9 @@ const GAP = 3000;
 // A newly opened page has no rates for this long, which says nothing about the nodes.
 const WARM_UP = 1500;
 
-// A rate of this many times the median is a burst.
+// A burst has this many times the median rate of the most recent samples with any traffic.
 const BURST = 4;
+const RECENT_SAMPLES = 10;
 
 const LINES = [
   { name: "writes", title: "Writes", unit: "/s", words: rate, of: (sample) => sample.writes },
@@ -89,10 +90,10 @@ export class Charts {
   }
 }
 
-// Returns the rate at which a chart cuts off a short burst, such as an import. On the burst's own
-// scale, ordinary traffic would look like none.
+// Returns the rate at which a chart cuts off a burst, such as an import. On the burst's own scale,
+// ordinary traffic would look like none.
 function rateLimit(rates) {
-  const sorted = rates.filter((value) => value > 0).sort((a, b) => a - b);
+  const sorted = rates.filter((value) => value > 0).slice(-RECENT_SAMPLES).sort((a, b) => a - b);
   return sorted.length === 0 ? Infinity : sorted[(sorted.length - 1) >> 1] * BURST;
 }
 
