@@ -1,6 +1,7 @@
 //! Sets `KVRAFT_PROFILE`, the kind of build that the programs report, and links the quick build.
 
 use std::env;
+use std::path::Path;
 
 fn main() {
     println!("cargo:rerun-if-changed=bin/build.rs");
@@ -16,6 +17,9 @@ fn main() {
         env::var("CARGO_CFG_TARGET_FEATURE").is_ok_and(|all| all.contains("crt-static"));
     if !is_release && is_glibc && !is_static {
         println!("cargo:rustc-link-arg-bin=kvctl=-no-pie");
-        println!("cargo:rustc-link-arg-tests=-no-pie");
+        // Cargo refuses this instruction in the published crate, which has no tests.
+        if Path::new("tests/live/main.rs").exists() {
+            println!("cargo:rustc-link-arg-tests=-no-pie");
+        }
     }
 }
