@@ -107,7 +107,8 @@ cargo_install git --locked --git "file://$PWD" kvraft
 # The crates are not published, so each takes the place of its entry in the registry.
 patches=()
 for crate in "$out"/crates/*.crate; do
-    tar -C "$stage/sources" -xf "$crate"
+    # A crate's files have a fixed date, so Cargo would reuse the results of an earlier run.
+    tar -C "$stage/sources" --touch -xf "$crate"
     crate=$(basename "$crate" "-$version.crate")
     [ "$crate" != kvraft ] || continue
     patches+=(--config "patch.crates-io.$crate.path='$stage/sources/$crate-$version'")
