@@ -66,9 +66,8 @@ impl Routes {
         if self.backend.is_learner() && !is_allowed_on_learner(service, method) {
             return call.refuse(status::not_supported_for_learner());
         }
-        if !matches!(service, "etcdserverpb.Maintenance" | "grpc.health.v1.Health") {
-            self.startup_grace.wait_for_version(&*self.backend).await;
-        }
+        let version = || self.backend.state().map(|state| state.version());
+        self.startup_grace.wait_for_version((service, method), version).await;
         if path == "/etcdserverpb.Cluster/MemberList" {
             self.startup_grace.wait_for_member_names(&*self.backend).await;
         }

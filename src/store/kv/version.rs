@@ -63,6 +63,3 @@ pub const AUTH_VERSION: u16 = 6;
 
 /// First version in which a write sweeps only in proportion to its own size.
 pub const PACED_SWEEP_VERSION: u16 = 7;
-
-/// Newest version that accepts requests which the one before it refuses.
-pub const ALL_FEATURES_VERSION: u16 = AUTH_VERSION;
