@@ -96,10 +96,19 @@ impl Certificates {
 }
 
 impl Simplex {
-    /// Returns true if the message is a certificate that this node holds. Every node passes every
-    /// certificate on, so dropping these saves most verifications.
+    /// Returns true if this node holds the message already, or would not keep it because of its
+    /// age. Dropping these saves most verifications: every node passes every certificate on, and a
+    /// node that was down gets thousands of old messages from each peer's queue.
     pub(crate) fn is_redundant(&self, message: &Message) -> bool {
-        matches!(message, Message::Certificate(it) if self.certificates.contains(&it.statement))
+        let is_old = |statement: &Statement| statement.view() < self.oldest_nearby_view();
+        match message {
+            Message::Vote(vote) => is_old(&vote.statement),
+            Message::Certificate(Certificate { statement, .. }) => {
+                self.certificates.contains(statement)
+                    || (is_old(statement) && !self.needs(statement.view(), statement.kind()))
+            }
+            _ => false,
+        }
     }
 
     /// Counts a vote, which may complete a certificate.

@@ -11,6 +11,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Block, Certificate, Message, Simplex, View};
 
+/// Maximum number of blocks in one answer. The receiver must verify two certificates for each,
+/// however small the block is. If that outlasted its timeout, it would ask the next peer, and spend
+/// its time on copies of one answer.
+const BLOCKS_PER_ANSWER: usize = 32;
+
 /// For each peer: the index that it has asked for, and the entries read so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct LogReads(BTreeMap<NodeId, (LogIndex, Vec<Entry>)>);
@@ -29,7 +34,8 @@ impl Simplex {
     fn serve_uncommitted(&mut self, peer: NodeId, from: LogIndex, view: View) {
         let branch = self.notarized_branch(view).or_else(|| self.parent_branch().ok());
         let (mut blocks, mut bytes) = (Vec::new(), 0);
-        for block in branch.into_iter().flatten().filter(|block| block.first_index() >= from) {
+        let missing = branch.into_iter().flatten().filter(|block| block.first_index() >= from);
+        for block in missing.take(BLOCKS_PER_ANSWER) {
             bytes += block.size();
             if !blocks.is_empty() && bytes > self.config.max_message_bytes {
                 break;
@@ -71,7 +77,8 @@ impl Simplex {
     }
 
     fn serve_entries(&mut self, peer: NodeId, entries: &[Entry]) {
-        let blocks = entries.chunk_by(|a, b| a.term == b.term).map(Block::from_entries);
+        let views = entries.chunk_by(|a, b| a.term == b.term);
+        let blocks = views.take(BLOCKS_PER_ANSWER).map(Block::from_entries);
         // An index inside a block, which only a liar asks for, yields nothing.
         let mut blocks: Vec<Block> = blocks.collect::<Option<_>>().unwrap_or_default();
         let newest = self.certificates.notarizations.get(&self.chain.committed_view);
