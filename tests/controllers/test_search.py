@@ -68,8 +68,9 @@ def test_public_controller_passes(controller, test):
     assert found["verdict"] == "passed" and not found["suspicious"], found
 
 
-def test_two_leaders_are_found_and_named():
-    options = ["--service=rival=python public/candidate.py rival", "--seed=1", "--repeat=1"]
+def test_two_leaders_are_found_and_named_although_the_rival_starts_slowly():
+    rival = "sleep 8; exec python public/candidate.py rival"
+    options = [f"--service=rival={rival}", "--seed=1", "--repeat=1"]
     found = chaos_test(
         "python public/candidate.py operator", ["pytest", "public/test_election.py"], *options
     )

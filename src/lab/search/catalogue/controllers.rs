@@ -234,19 +234,31 @@ impl<'a> Builder<'a> {
             spec.key = Some(lock.key.to_owned());
             spec
         };
-        let mut hang = of_lock(Kind::LoseRequest { reset: false });
-        // The first renewal may still belong to the acquisition.
-        hang.skip = renewals.min(2) as u64;
-        self.add(acquisition, Phase::Holding, Form::Renewal.first(), vec![from_the_start(hang)]);
+        let hang = of_lock(Kind::LoseRequest { reset: false });
+        let failing = of_lock(Kind::Error { error: LeaderChanged });
+        let cut = ClientFaultSpec::new(lock.leader, Kind::Cut);
 
-        let start = self.after(acquisition);
-        let failing =
-            for_a_while(of_lock(Kind::Error { error: LeaderChanged }), &start, LEADER_OUTAGE);
-        self.add(acquisition, Phase::Holding, Form::Renewal.first(), vec![failing]);
-        if lock.has_rivals {
-            let cut =
-                for_a_while(ClientFaultSpec::new(lock.leader, Kind::Cut), &start, LEADER_OUTAGE);
-            self.add(acquisition, Phase::Holding, Form::Long.first(), vec![cut]);
+        let mut moments = Vec::new();
+        // A rival starts after the acquisition, and may need longer for that than a fault lasts.
+        if let Some(poll) = lock.first_poll {
+            let start = self.after(poll);
+            moments.push((start.clone(), PlannedFault { start, ..from_the_start(hang.clone()) }));
+        }
+        // A short test can end before any rival is up, so each fault also has an early plan.
+        let mut early_hang = hang;
+        // The first renewal may still belong to the acquisition.
+        early_hang.skip = renewals.min(2) as u64;
+        moments.push((self.after(acquisition), from_the_start(early_hang)));
+
+        for (index, (start, hang)) in moments.into_iter().enumerate() {
+            let mut add = |form: Form, fault| {
+                self.add(acquisition, Phase::Holding, form.deferred_if(index > 0), vec![fault]);
+            };
+            add(Form::Renewal, hang);
+            add(Form::Renewal, for_a_while(failing.clone(), &start, LEADER_OUTAGE));
+            if lock.has_rivals {
+                add(Form::Long, for_a_while(cut.clone(), &start, LEADER_OUTAGE));
+            }
         }
     }
 

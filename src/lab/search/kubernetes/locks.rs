@@ -22,6 +22,8 @@ pub struct Lock<'r> {
     pub leader: &'r str,
     /// True if another service may want it.
     pub has_rivals: bool,
+    /// First successful read by a rival.
+    pub first_poll: Option<&'r CallRecord>,
     /// Successful writes by any client.
     pub writes: Vec<&'r CallRecord>,
 }
@@ -39,9 +41,11 @@ fn lock_at<'r>(run: &'r RunRecord, at: &'r str) -> Option<Lock<'r>> {
     let calls = || run.calls.iter().filter(|call| key(call) == at && is_of_controller(call));
     let writes = Vec::from_iter(calls().filter(|call| call.is_applied && is_successful(call)));
     let first = writes.first()?;
-    let polls = calls().filter(|it| has_verb(it, Verb::Get) && it.client != first.client).count();
+    let is_poll = |call: &&CallRecord| has_verb(call, Verb::Get) && call.client != first.client;
+    let polls = calls().filter(is_poll).count();
+    let first_poll = calls().filter(is_poll).find(|call| is_successful(call));
     let is_lock = resource(first) == Some(LEASES) || writes.len().min(polls) >= MIN_ROUNDS;
     // A short test can end before a slower replica has asked for the lock.
     let has_rivals = polls > 0 || run.services.iter().any(|it| !run.clients.contains(it));
-    is_lock.then(|| Lock { key: at, leader: &first.client, has_rivals, writes })
+    is_lock.then(|| Lock { key: at, leader: &first.client, has_rivals, first_poll, writes })
 }

@@ -207,7 +207,10 @@ fn election(lock: &str) -> Run {
 fn a_leader_starts_first_and_its_renewal_hangs_whatever_its_lock_is() {
     for lock in [LEASE, "configmaps/default/leader"] {
         let run = election(lock);
-        assert_eq!(run.plans(&[])[0], format!("client lose-request a --key {lock} --skip 2"));
+        let hang = format!("client lose-request a --key {lock}");
+        let plans = run.plans(&[]);
+        assert_eq!(plans[0], format!("{hang}, after 1 get call by b"));
+        assert!(plans.contains(&format!("{hang} --skip 2")), "{plans:#?}");
         let mut planner = run.planner(&[]);
         let plan = planner.next_alone().unwrap();
         assert!(planner.needs_to_lead(&plan));
@@ -215,6 +218,15 @@ fn a_leader_starts_first_and_its_renewal_hangs_whatever_its_lock_is() {
     let mut planner = reconciliation(&["operator"]).planner(&[]);
     let plan = planner.next_alone().unwrap();
     assert!(!planner.needs_to_lead(&plan));
+}
+
+#[test]
+fn an_outage_of_the_leader_first_waits_for_its_rival() {
+    let plans = election(LEASE).plans(&[]);
+    for kind in ["client cut a", "client error a"] {
+        let first = plans.iter().find(|plan| plan.starts_with(kind)).unwrap();
+        assert!(first.ends_with("after 1 get call by b"), "{plans:#?}");
+    }
 }
 
 #[test]
