@@ -15,7 +15,9 @@ home=$(mktemp -d)
 trap 'rm -rf "$home"' EXIT
 export PATH=$bin:$place/python/bin:$PATH KVRAFT_HOME=$home KVRAFT_BIN_DIR=$bin
 export NODE_PATH=$place/node/node_modules OLD_KOPF=$place/old-kopf/bin/kopf
-export PYTHONPATH=$root/ops/python:$root/tests/controllers/example PYTHONDONTWRITEBYTECODE=1
+export PYTHONPATH=$root/ops/python:$root/tests/controllers/example
+# Without stored bytecode, each start of a controller takes seconds, which its test must wait for.
+export PYTHONPYCACHEPREFIX=$place/bytecode
 export PYTEST_ADDOPTS="--quiet -p no:cacheprovider"
 cd tests/controllers || exit
 # A conftest.py would also be loaded by the tests that the search runs, in the directories below.
