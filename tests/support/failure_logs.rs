@@ -19,9 +19,10 @@ pub fn print_on_failure(directory: &Path) {
     HOOK.call_once(|| {
         let print_panic = panic::take_hook();
         panic::set_hook(Box::new(move |panic| {
+            // The message comes first, because an excerpt of the output may end within the logs.
+            print_panic(panic);
             let directories = DIRECTORIES.try_with(RefCell::take).unwrap_or_default();
             directories.iter().for_each(|directory| print_logs(directory));
-            print_panic(panic);
         }));
     });
     DIRECTORIES.with_borrow_mut(|directories| directories.push(directory.to_owned()));
