@@ -6,10 +6,13 @@ use std::time::{Duration, Instant};
 use kvraft::etcd_client::{Client, Options, pb};
 use tokio::time::MissedTickBehavior;
 
-use crate::support::block_on;
+use crate::support::{Kind, block_on};
 
 /// Time between two puts of one client. A closed loop would starve the other tests.
 const PACE: Duration = Duration::from_millis(100);
+
+/// The same in a Byzantine cluster, whose signatures would otherwise leave Prometheus no CPU time.
+const BYZANTINE_PACE: Duration = Duration::from_secs(1);
 
 const OPTIONS: Options =
     Options { timeout: Duration::from_secs(3), attempt_timeout: Duration::from_secs(2) };
@@ -42,13 +45,14 @@ pub struct Clients(Arc<Mutex<Vec<Put>>>);
 
 impl Clients {
     /// Starts one client for each endpoint, which tries that one first.
-    pub fn start(endpoints: &[String]) -> Clients {
+    pub fn start(kind: Kind, endpoints: &[String]) -> Clients {
+        let pace = if kind == Kind::Byzantine { BYZANTINE_PACE } else { PACE };
         let puts = Arc::default();
         for first in 0..endpoints.len() {
             let mut endpoints = endpoints.to_vec();
             endpoints.rotate_left(first);
             let puts = Arc::downgrade(&puts);
-            std::thread::spawn(move || block_on(keep_putting(endpoints, puts)));
+            std::thread::spawn(move || block_on(keep_putting(endpoints, pace, puts)));
         }
         Clients(puts)
     }
@@ -64,9 +68,9 @@ impl Clients {
     }
 }
 
-async fn keep_putting(endpoints: Vec<String>, puts: Weak<Mutex<Vec<Put>>>) {
+async fn keep_putting(endpoints: Vec<String>, pace: Duration, puts: Weak<Mutex<Vec<Put>>>) {
     let client = Client::new(endpoints, OPTIONS).unwrap();
-    let mut pace = tokio::time::interval(PACE);
+    let mut pace = tokio::time::interval(pace);
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         pace.tick().await;

@@ -144,7 +144,7 @@ impl Scene {
         let mut scene = Scene {
             grafana: Grafana::start(&dashboards),
             prometheus: Prometheus::attach(cluster),
-            clients: Some(Clients::start(&endpoints)),
+            clients: Some(Clients::start(cluster.kind, &endpoints)),
             operator: Caller::clone(cluster),
             kind: cluster.kind,
             endpoints,
