@@ -69,7 +69,7 @@ recipes: ## Run the recipes and examples for testing an application (ROUNDS=20)
 controllers: ## Test `chaos test --kubernetes` with real controllers (TESTS="-k public")
 	@bash ops/make/test/controllers.sh
 
-upgrade: ## Upgrade a running cluster under load (RELEASE=271d8ce, or an older one)
+upgrade: ## Upgrade a running cluster under load (RELEASE=dcd5daf, or an older one)
 	@bash ops/make/test/upgrade.sh
 
 dashboards: ## Check the dashboards against Grafana's published types

@@ -32,3 +32,4 @@ include!("../released/808c060/api.rs");
 include!("../released/5bed07a/api.rs");
 include!("../released/504835f/api.rs");
 include!("../released/271d8ce/api.rs");
+include!("../released/dcd5daf/api.rs");

@@ -22,7 +22,7 @@ mod library {
     mod tiny_history;
 }
 
-const RELEASES: [&str; 5] = ["030d7f8", "808c060", "5bed07a", "504835f", "271d8ce"];
+const RELEASES: [&str; 6] = ["030d7f8", "808c060", "5bed07a", "504835f", "271d8ce", "dcd5daf"];
 
 /// Reads a fixture of a release.
 fn fixture(release: &str, name: &str) -> String {

@@ -36,7 +36,7 @@ fn assert_released_data(caller: &Caller, release: &str) {
     ];
     let (export, answers) = match release {
         "5bed07a" => ("cluster.jsonl", &answers[..1]),
-        "504835f" | "271d8ce" => ("cluster.jsonl", &answers[..0]),
+        "504835f" | "271d8ce" | "dcd5daf" => ("cluster.jsonl", &answers[..0]),
         _ => ("expected.jsonl", &answers[..]),
     };
     assert_export(caller, &fixture(release, export));
@@ -50,6 +50,18 @@ fn assert_released_data(caller: &Caller, release: &str) {
     if release == "271d8ce" {
         assert_eq!(caller.ok("get greeting --rev=3103"), "hello\n");
         caller.fails(1, "get greeting --rev=3102", "compacted");
+    }
+    if release == "dcd5daf" {
+        assert_eq!(caller.ok("get greeting --rev=502"), "hello\n");
+        let usage = caller.json("du");
+        let expected: Value = serde_json::from_str(&fixture(release, "du.json")).unwrap();
+        for (field, expected) in expected.as_object().unwrap() {
+            // The overhead of a key is not part of the promise.
+            match field.as_str() {
+                "stored_bytes" => assert!(usage[field].is_u64()),
+                _ => assert_eq!(usage.get(field), Some(expected), "du: {field}"),
+            }
+        }
     }
     assert_writable(caller, "greeting");
 }

@@ -143,7 +143,7 @@ def implementations(outer: Scope, own_scope: Scope, item: Item) -> Checks:
                 traits[check(scope, [f"a: {own}"], "impl BOUNDS", "a")].append(bound)
         else:
             for member in members:
-                if member.is_public:
+                if member.is_public and not member.is_hidden:
                     yield from value(scope, member, f"<{own}>::{member.name}")
     for template, bounds in traits.items():
         yield template.replace("BOUNDS", " + ".join(sorted(bounds)))
@@ -165,7 +165,8 @@ def trait(outer: Scope, item: Item) -> Checks:
     user = outer.substitute({"Self": "This"}).enter(item.inner["generics"])
     user = user.declare(["This"], [f"This: {own}"])
     for member in members:
-        yield from value(user, member, f"<This as {own}>::{member.name}")
+        if not member.is_hidden:
+            yield from value(user, member, f"<This as {own}>::{member.name}")
     scope = outer.enter(item.inner["generics"])
     if item.inner["is_dyn_compatible"] and all(it.kind == "function" for it in members):
         yield check(scope, [f"_: &dyn {own}"], "()", "")

@@ -47,6 +47,11 @@ class Item:
         return bool(self.json["visibility"] == "public")
 
     @property
+    def is_hidden(self) -> bool:
+        """Hidden items are not offered. Those of releases up to 271d8ce keep their checks."""
+        return {"other": "#[doc(hidden)]"} in self.json["attrs"]
+
+    @property
     def is_exhaustive(self) -> bool:
         return "non_exhaustive" not in self.json["attrs"]
 
@@ -90,9 +95,11 @@ class Library:
             if item.kind == "use":
                 name = item.inner["name"]
                 target = self.resolve(item.crate, item.inner["id"]) or item
-                if item.inner["is_glob"]:
+                if item.inner["is_glob"] and not item.is_hidden:
                     globbed.update(self.exports(target))
                     continue
+            if item.is_hidden or target.is_hidden:
+                continue
             named[name, target.kind in VALUE_KINDS] = target
         return globbed | named
 
