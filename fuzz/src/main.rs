@@ -2,14 +2,8 @@
 
 #![no_main]
 
-#[path = "../../src/learn/stepper"]
-mod raft {
-    pub mod log;
-}
-#[path = "../../tests/deterministic/spec"]
-mod spec {
-    pub mod disk;
-}
+#[path = "../../tests/consensus/spec/disk.rs"]
+mod core_disk;
 #[path = "../../tests/deterministic/fuzz/targets/mod.rs"]
 mod targets;
 

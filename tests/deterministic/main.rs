@@ -5,11 +5,13 @@ mod fuzz;
 mod layering;
 mod manual;
 mod mutation;
-mod paper;
-mod raft;
 mod released_crates;
 mod released_store;
 mod replica;
 mod scenario_sim;
 mod sim;
-mod spec;
+
+/// The disk of the core's model, on which a fuzz target runs the core too.
+#[allow(dead_code, reason = "the model uses the rest")]
+#[path = "../consensus/spec/disk.rs"]
+mod core_disk;

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Part of make soak: the full explorations of tests/deterministic/spec, one at a time. Each prints
+# Part of make soak: the full explorations of tests/consensus/spec, one at a time. Each prints
 # its states, transitions, depth, time and memory; a violation prints the shortest trace.
 # SPEC=full_loss runs one of them; SPEC_VERBOSE=1 prints a line per level.
 # shellcheck source=ops/make/common.sh
@@ -8,5 +8,5 @@
 need_build_tools
 
 say "the spec: every state within its bounds"
-nice -n 10 cargo test --locked --package kvraft --release --test deterministic -- \
+nice -n 10 cargo test --locked --package kvraft-consensus-tests --release -- \
     --include-ignored --test-threads 1 --nocapture "${SPEC:-full_}"

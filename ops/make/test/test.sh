@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # make test: the tests that need only Rust and a C compiler. CRATE=replica runs those of one crate,
-# and TESTS="raft:: paper::" those whose name contains one of the words.
+# and TESTS="raft:: paper::" those whose name contains one of the words. If each word begins with
+# the name of a module or a script below tests/, only the programs that have those are built.
 # shellcheck source=ops/make/common.sh
 . "$(dirname "$0")/../common.sh"
 
@@ -21,6 +22,30 @@ packages_with_examples() {
         done | sort -u
 }
 
+# programs_with WORD: prints Cargo's options for the test programs with a file of that name.
+programs_with() {
+    local name=${1%%::*} directory
+    for directory in live deterministic scripts consensus; do
+        [ -n "$(find "tests/$directory" -name "$name" -o -name "$name.rs" -o -name "$name.txt")" ] ||
+            continue
+        case $directory in
+        consensus) printf '%s\n' --package=kvraft-consensus-tests --benches ;;
+        *) echo "--test=$directory" ;;
+        esac
+    done
+}
+
+# Prints Cargo's options for the test programs that the filters need, or nothing for all.
+selected_programs() {
+    local word programs all=
+    for word in "${filters[@]}"; do
+        programs=$(programs_with "$word")
+        [ -n "$programs" ] || return 0
+        all+=$programs$'\n'
+    done
+    printf '%s' "$all" | sort -u
+}
+
 need_build_tools
 skip_optimising_unit_tests
 read -ra filters <<<"${TESTS:-}"
@@ -30,7 +55,15 @@ if [ -n "${CRATE:-}" ]; then
         die "there is no crate kvraft-$CRATE; try CRATE=replica"
     # The root package selects the features of a whole run, so no dependency is rebuilt. --benches
     # selects the crate's tests, but no target of the root package.
-    step "tests of $CRATE" run_tests -p kvraft -p "kvraft-$CRATE" --benches -- "${filters[@]}"
+    packages=(-p kvraft -p "kvraft-$CRATE")
+    [ "$CRATE" != consensus ] || packages+=(-p kvraft-consensus-tests)
+    step "tests of $CRATE" run_tests "${packages[@]}" --benches -- "${filters[@]}"
+    exit
+fi
+
+mapfile -t programs < <(selected_programs)
+if [ ${#programs[@]} != 0 ]; then
+    step "tests in ${programs[*]}" run_tests -p kvraft "${programs[@]}" -- "${filters[@]}"
     exit
 fi
 

@@ -8,7 +8,6 @@ use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 use kvraft_chaos::catalog::Layer;
 use kvraft_chaos::client::{self, ClientFault};
 use kvraft_chaos::{Fault, FaultKind};
-use kvraft_checker::judge::Property;
 use kvraft_control::{ClusterStatus, EventKind, State, VerdictReport};
 use kvraft_health::{HealthReport, ProblemKind};
 use kvraft_observe::{MetricError, Registry};
@@ -17,6 +16,10 @@ use kvraft_types::NodeId;
 
 /// Possible verdicts of a trial.
 pub(super) const VERDICTS: [&str; 3] = ["valid", "violation", "unknown"];
+
+/// Names of the checker's properties. With this copy, an edit of the checker rebuilds less.
+const PROPERTIES: [&str; 7] =
+    ["linearizability", "durability", "revisions", "transactions", "leases", "locks", "watches"];
 
 /// Label of violations that are not properties of a history, such as differing replicas.
 const EXPECTATION: &str = "expectation";
@@ -127,8 +130,7 @@ impl Metrics {
             self.fired.with_label_values(&[&kind]);
         }
         VERDICTS.iter().for_each(|verdict| drop(self.trials.with_label_values(&[verdict])));
-        let properties = Property::ALL.iter().map(|property| property.name());
-        for property in properties.chain([EXPECTATION]) {
+        for property in PROPERTIES.into_iter().chain([EXPECTATION]) {
             self.violations.with_label_values(&[property]);
         }
         for kind in FaultKind::ALL {
@@ -184,8 +186,7 @@ impl Metrics {
     pub fn record_verdict(&self, report: &VerdictReport) {
         self.trials.with_label_values(&[report.verdict.as_str()]).inc();
         for (name, count) in &report.violations {
-            let known = Property::ALL.iter().map(|property| property.name());
-            let name = known.into_iter().find(|it| it == name).unwrap_or(EXPECTATION);
+            let name = PROPERTIES.into_iter().find(|it| it == name).unwrap_or(EXPECTATION);
             self.violations.with_label_values(&[name]).inc_by(*count);
         }
     }
@@ -253,4 +254,14 @@ impl Metrics {
 
 fn client_label(kind: &str) -> String {
     format!("client-{kind}")
+}
+
+#[cfg(test)]
+mod tests {
+    use kvraft_checker::judge::Property;
+
+    #[test]
+    fn the_labels_are_the_properties_of_the_checker() {
+        assert_eq!(super::PROPERTIES, Property::ALL.map(Property::name));
+    }
 }

@@ -1,6 +1,6 @@
 //! Scripts that drive a group of consensus cores by hand, one message or timer at a time.
 //!
-//! The lessons of `kvctl learn` and the golden scripts in `tests/deterministic/raft` share this
+//! The lessons of `kvctl learn` and the golden scripts in `tests/consensus/raft` share this
 //! interpreter. It splits each command into steps, and returns a [`Frame`] for each: the new state,
 //! the reasons for it, and the verdicts of the safety checks. A frame also has the command that
 //! repeats exactly its step. So the frames up to any point are a script again, which a student can

@@ -263,7 +263,7 @@ fn the_server_checks_host_origin_and_token_and_ends_on_ctrl_c() {
     assert_eq!(status(&[host], "election"), 401);
     assert_eq!(status(&[host, token, ("Sec-Fetch-Site", "cross-site")], "election"), 403);
     assert!([403, 421].contains(&status(&[("Host", "other.example"), token], "election")));
-    assert_eq!(status(&[host, token], "tests/deterministic/raft/scripts/figure_8"), 400);
+    assert_eq!(status(&[host, token], "tests/consensus/raft/scripts/figure_8"), 400);
 
     let (_, port) = address.split_once(':').unwrap();
     lessons.home.fails(1, &["learn", "--port", port], "another --port");

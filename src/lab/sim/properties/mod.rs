@@ -10,7 +10,7 @@
 //! Most checks take constant time because of the `Chain`, a hash of an entry and all entries before
 //! it. Two logs that have the same chain at an index are equal up to that index.
 //!
-//! `tests/deterministic/spec/properties` states the same properties for whole states, in the
+//! `tests/consensus/spec/properties` states the same properties for whole states, in the
 //! paper's words. It can examine only a few states that way: all those that the core can reach
 //! within small bounds. If only one of the two checkers finds a bug, the other checker has a bug.
 //!

@@ -19,8 +19,8 @@ use kvraft::consensus::{
 use kvraft::types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 use super::script::Script;
-use crate::raft::log::Log;
-use crate::spec::disk::{Disk, Snapshot};
+use crate::core_disk::{Disk, Snapshot};
+use kvraft_stepper::log::Log;
 
 pub fn run(data: &[u8]) {
     run_script(data);
