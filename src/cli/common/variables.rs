@@ -1,6 +1,8 @@
 //! Environment variables through which other programs find a cluster.
 
 use std::net::SocketAddr;
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 
 use serde::Serialize;
 
@@ -71,8 +73,24 @@ pub(crate) fn variables_for(endpoints: &[String], tls: Option<&TlsFiles>) -> Vec
     }
     let value = endpoints.join(",");
     let mut variables = vec![Variable { name: "ETCDCTL_ENDPOINTS", value }];
+    // Before 3.4, etcdctl uses another API by default.
+    if !etcdctl_warns_of_api() {
+        variables.push(Variable { name: "ETCDCTL_API", value: "3".to_owned() });
+    }
     variables.extend(file_variables(tls, ["ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"]));
     variables
+}
+
+/// True if the `etcdctl` on the `PATH` prints a warning when `ETCDCTL_API` is set, as 3.6 does.
+fn etcdctl_warns_of_api() -> bool {
+    static WARNS: LazyLock<bool> = LazyLock::new(|| {
+        let mut command = Command::new("etcdctl");
+        command.arg("version").env("ETCDCTL_API", "3").stdin(Stdio::null());
+        let Ok(output) = command.output() else { return false };
+        let printed = [output.stdout, output.stderr].concat();
+        output.status.success() && String::from_utf8_lossy(&printed).contains("ETCDCTL_API")
+    });
+    *WARNS
 }
 
 /// Returns variables with these names for the authority, the certificate and the key.
