@@ -1,9 +1,12 @@
 //! Lists of keys and values, as printed by `scan` and `get`.
 
+use crate::common::connection::ClusterConnection;
+use crate::common::pages::Pages;
 use crate::failure::Failure;
 use crate::keys::key_encoding::{Encoding, JsonItem, printable};
 use crate::output::{self, Format, SCHEMA_VERSION};
 use kvraft_kv::KeyValue;
+use kvraft_protocol::Consistency;
 use kvraft_types::Revision;
 
 /// Prints items page by page, so that a large range is never held in memory.
@@ -26,7 +29,32 @@ impl Listing {
         Listing { format, encoding, keys_only, values_only, stale, printed: 0, buffer: Vec::new() }
     }
 
-    pub fn begin(&self) -> Result<(), Failure> {
+    /// Prints all pages, and returns the number of keys in the range.
+    pub async fn print(
+        &mut self,
+        mut pages: Pages,
+        cluster: &ClusterConnection<'_>,
+        consistency: Consistency,
+    ) -> Result<u64, Failure> {
+        // If the first request fails, standard output stays empty.
+        let mut page = pages.next(cluster, consistency).await?.unwrap_or_default();
+        let count = page.count;
+        self.begin()?;
+        loop {
+            for item in &page.items {
+                self.item(item)?;
+            }
+            self.flush()?;
+            match pages.next(cluster, consistency).await? {
+                Some(next) => page = next,
+                None => break,
+            }
+        }
+        self.end(page.revision, count, page.more)?;
+        Ok(count)
+    }
+
+    fn begin(&self) -> Result<(), Failure> {
         match self.format {
             Format::Json => output::write(
                 format!("{{\"schema_version\":{SCHEMA_VERSION},\"items\":[").as_bytes(),
@@ -35,7 +63,7 @@ impl Listing {
         }
     }
 
-    pub fn item(&mut self, item: &KeyValue) -> Result<(), Failure> {
+    fn item(&mut self, item: &KeyValue) -> Result<(), Failure> {
         let text = &mut self.buffer;
         match self.format {
             Format::Json => {
@@ -58,11 +86,11 @@ impl Listing {
         Ok(())
     }
 
-    pub fn flush(&mut self) -> Result<(), Failure> {
+    fn flush(&mut self) -> Result<(), Failure> {
         output::write(&std::mem::take(&mut self.buffer))
     }
 
-    pub fn end(&self, revision: Revision, count: u64, more: bool) -> Result<(), Failure> {
+    fn end(&self, revision: Revision, count: u64, more: bool) -> Result<(), Failure> {
         match self.format {
             Format::Json => output::write(
                 format!("\n],\"revision\":{revision},\"count\":{count},\"more\":{more}}}\n")

@@ -12,6 +12,7 @@ pub mod login_options;
 pub mod member_by_member;
 pub mod node_or_directory;
 pub mod operator;
+pub mod pages;
 pub mod programs;
 pub mod remote;
 pub mod requirements;

@@ -5,12 +5,13 @@ use serde::Serialize;
 use crate::Global;
 use crate::common::connection::{self, ClusterConnection, ConnectOptions, ReadOptions};
 use crate::common::listing::Listing;
+use crate::common::pages::Pages;
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::{Encoding, JsonItem};
 use crate::keys::key_range::{KeyRangeArgs, RangeOptions, SelectedKeys};
 use crate::keys::scan::print_count;
 use crate::output::{self, Format};
-use kvraft_kv::{Answer, Query, RangeRequest, SortOrder, SortTarget, after};
+use kvraft_kv::{Answer, Query};
 use kvraft_protocol::Consistency;
 use kvraft_types::{NodeId, Revision};
 
@@ -152,83 +153,6 @@ async fn get_range(
     let ReadOptions { stale, .. } = command.freshness;
     let mut listing = Listing::new(global.output, command.encoding, command.want.keys_only, stale);
     listing.values_only = command.print_value_only;
-    // Print nothing before the first response has arrived.
-    let (mut answer, _) = run_query(cluster, &Query::Range(request.clone()), consistency).await?;
-    let (revision, count) = (answer.revision, answer.count);
-    listing.begin()?;
-    loop {
-        for item in &answer.items {
-            listing.item(item)?;
-        }
-        listing.flush()?;
-        if !advance(&mut request, &answer, revision) {
-            break;
-        }
-        (answer, _) = run_query(cluster, &Query::Range(request.clone()), consistency).await?;
-    }
-    listing.end(revision, count, answer.more)?;
+    listing.print(Pages::new(request), cluster, consistency).await?;
     Ok(0)
-}
-
-/// Changes the request to continue after `answer` at the same revision. Returns false if no keys
-/// are left or the limit is reached.
-fn advance(request: &mut RangeRequest, answer: &Answer, first: Revision) -> bool {
-    let received = answer.items.len() as u64;
-    let Some(last) = answer.items.last().filter(|_| answer.more) else { return false };
-    if request.limit > 0 {
-        request.limit = request.limit.saturating_sub(received);
-        if request.limit == 0 {
-            return false;
-        }
-    }
-    if request.revision == Revision(0) {
-        request.revision = first;
-    }
-    match (request.sort_target, request.sort_order) {
-        (SortTarget::Key, SortOrder::None | SortOrder::Ascend) => request.start = after(&last.key),
-        _ => request.skip += received,
-    }
-    true
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use kvraft_kv::KeyValue;
-
-    fn answer(key: &'static str, more: bool) -> Answer {
-        let item = KeyValue {
-            key: key.into(),
-            value: "".into(),
-            create_revision: Revision(2),
-            mod_revision: Revision(2),
-            version: 1,
-            lease: Default::default(),
-        };
-        Answer { items: vec![item], more, ..Answer::default() }
-    }
-
-    #[test]
-    fn pages_share_one_revision_and_stop_at_the_limit() {
-        let mut request = RangeRequest { limit: 2, ..RangeRequest::default() };
-        assert!(advance(&mut request, &answer("k", true), Revision(9)));
-        assert_eq!((&request.start[..], request.limit, request.skip), (&b"k\0"[..], 1, 0));
-        assert_eq!(request.revision, Revision(9));
-        assert!(!advance(&mut request, &answer("l", true), Revision(9)));
-        assert!(!advance(&mut RangeRequest::default(), &answer("k", false), Revision(9)));
-    }
-
-    #[test]
-    fn other_sort_orders_skip_the_keys_already_read() {
-        let newest = (SortTarget::Mod, SortOrder::Descend);
-        let mut request = RangeRequest {
-            sort_target: newest.0,
-            sort_order: newest.1,
-            revision: Revision(5),
-            ..RangeRequest::default()
-        };
-        assert!(advance(&mut request, &answer("k", true), Revision(9)));
-        assert_eq!((request.skip, &request.start[..]), (1, &b""[..]));
-        assert_eq!(request.revision, Revision(5));
-    }
 }

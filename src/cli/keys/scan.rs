@@ -8,18 +8,18 @@ use serde::Serialize;
 use crate::Global;
 use crate::common::connection::{self, ClusterConnection, ConnectOptions, ReadOptions};
 use crate::common::listing::Listing;
+use crate::common::pages::Pages;
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::Encoding;
 use crate::output::{self, Format};
-use kvraft_client::{Range, prefix_end};
-use kvraft_kv::Answer;
+use kvraft_client::Range;
+use kvraft_kv::{Answer, RangeRequest};
 use kvraft_protocol::Consistency;
 use kvraft_types::{NodeId, Revision};
 
 /// List keys and values in key order
 ///
-/// Large ranges are read page by page. Each page shows the cluster at one point in time, so a later
-/// page may contain writes that are newer than the earlier pages.
+/// All keys are as of one revision, even if clients write meanwhile.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -30,8 +30,8 @@ Examples:
   kvctl scan users/ -o json | jq '.items[].key'
 
 JSON fields: schema_version, items: key (or key_b64), value (or value_b64; not with --keys-only),
-create_revision, mod_revision, version; then revision (of the store, at the last page), count (keys
-in the range at the first page), more (true if --limit cut off further keys)")]
+create_revision, mod_revision, version; then revision (of the store, as listed), count (keys in the
+range), more (true if --limit cut off further keys)")]
 pub struct Scan {
     /// Prefix of the keys to list
     #[arg(conflicts_with_all = ["start", "end"])]
@@ -69,32 +69,22 @@ struct CountOutput {
 }
 
 pub async fn run(global: &Global, command: Scan) -> CommandResult {
-    let mut range = range(&command)?;
+    let range = range(&command)?;
     let cluster = connection::connect(global, &command.reach, command.freshness.node).await?;
     let consistency = command.freshness.consistency();
     if command.count_only {
         return count(global, &cluster, range, consistency).await;
     }
-    range.keys_only = command.keys_only || global.output == Format::Name;
+    let request = RangeRequest {
+        start: range.start,
+        end: range.end,
+        limit: command.limit.unwrap_or(0),
+        keys_only: command.keys_only || global.output == Format::Name,
+        ..RangeRequest::default()
+    };
     let ReadOptions { stale, .. } = command.freshness;
     let mut listing = Listing::new(global.output, command.encoding, command.keys_only, stale);
-    let mut pages = Pages::new(range, command.limit);
-    let mut count = None;
-    let mut last = (Revision(0), false);
-    // If the first request fails, standard output stays empty.
-    let mut next = pages.next(&cluster, consistency).await?;
-    listing.begin()?;
-    while let Some(page) = next {
-        count.get_or_insert(page.count);
-        last = (page.revision, page.more);
-        for item in &page.items {
-            listing.item(item)?;
-        }
-        listing.flush()?;
-        next = pages.next(&cluster, consistency).await?;
-    }
-    listing.end(last.0, count.unwrap_or_default(), last.1)?;
-    if count == Some(0) {
+    if listing.print(Pages::new(request), &cluster, consistency).await? == 0 {
         explain_star(global, &command);
     }
     Ok(0)
@@ -156,51 +146,4 @@ fn range(command: &Scan) -> Result<Range, Failure> {
         return Err(Failure::usage("--start must not be greater than --end"));
     }
     Ok(range)
-}
-
-/// Range of keys that is read page by page.
-pub struct Pages {
-    range: Range,
-    /// Number of keys left to read, or `None` for all.
-    remaining: Option<u64>,
-    done: bool,
-}
-
-impl Pages {
-    pub fn new(range: Range, limit: Option<u64>) -> Pages {
-        Pages { range, remaining: limit, done: false }
-    }
-
-    /// Creates the pages for all keys with `prefix`.
-    pub fn with_prefix(prefix: Bytes) -> Pages {
-        let end = prefix_end(&prefix);
-        Pages::new(Range { start: prefix, end, ..Range::default() }, None)
-    }
-
-    /// Reads the next page, if there is one.
-    pub async fn next(
-        &mut self,
-        cluster: &ClusterConnection<'_>,
-        consistency: Consistency,
-    ) -> Result<Option<Answer>, Failure> {
-        if self.done || self.remaining == Some(0) {
-            return Ok(None);
-        }
-        let range = Range { limit: self.remaining.unwrap_or(0), ..self.range.clone() };
-        let answer = match cluster.client.range(range, consistency).await {
-            Ok(response) => response.answer,
-            Err(error) => return Err(cluster.explain(error).await),
-        };
-        self.remaining = self.remaining.map(|left| left.saturating_sub(answer.items.len() as u64));
-        match answer.items.last() {
-            Some(item) if answer.more => {
-                // The smallest key after the last one read.
-                let mut start = item.key.to_vec();
-                start.push(0);
-                self.range.start = start.into();
-            }
-            _ => self.done = true,
-        }
-        Ok(Some(answer))
-    }
 }

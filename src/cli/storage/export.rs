@@ -8,17 +8,18 @@ use std::path::PathBuf;
 use tempfile::NamedTempFile;
 
 use crate::common::connection::{self, ConnectOptions, ReadOptions};
+use crate::common::pages::Pages;
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::JsonPair;
-use crate::keys::scan::Pages;
 use crate::storage::snapshot::save;
 use crate::{Global, output};
 use leases::LeaseTtls;
 
 /// Write all records as JSON Lines in key order
 ///
-/// Nodes with equal state produce identical exports, byte for byte. A large store is read page by
-/// page. For the state at a single point in time, export while no client writes.
+/// Nodes with equal state produce identical exports, byte for byte. All records are as of one
+/// revision, even if clients write meanwhile. An export that fails on standard output ends with a
+/// line that `kvctl import` refuses.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -86,19 +87,37 @@ pub async fn run(global: &Global, command: Export) -> CommandResult {
 
 /// Standard output, or a file that gets its final name when it is complete.
 enum Sink {
-    Stdout,
+    Stdout(IncompleteMark),
     File { file: NamedTempFile, path: PathBuf },
+}
+
+/// Ends the output of a failed export. The shell's file would otherwise pass for a backup.
+#[derive(Default)]
+struct IncompleteMark {
+    is_needed: bool,
+}
+
+impl Drop for IncompleteMark {
+    fn drop(&mut self) {
+        if self.is_needed {
+            // The export has already failed, perhaps because its reader has left.
+            let _ = output::line("INCOMPLETE: this export failed before its last record");
+        }
+    }
 }
 
 impl Sink {
     fn open(path: Option<PathBuf>) -> Result<Sink, Failure> {
-        let Some(path) = path else { return Ok(Sink::Stdout) };
+        let Some(path) = path else { return Ok(Sink::Stdout(IncompleteMark::default())) };
         Ok(Sink::File { file: save::temp_file_beside(&path)?, path })
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         match self {
-            Sink::Stdout => output::write(bytes),
+            Sink::Stdout(mark) => {
+                mark.is_needed = true;
+                output::write(bytes)
+            }
             Sink::File { file, path } => {
                 file.as_file_mut().write_all(bytes).map_err(|error| write_failure(path, &error))
             }
@@ -106,7 +125,13 @@ impl Sink {
     }
 
     fn finish(self) -> Result<(), Failure> {
-        let Sink::File { file, path } = self else { return Ok(()) };
+        let (file, path) = match self {
+            Sink::File { file, path } => (file, path),
+            Sink::Stdout(mut mark) => {
+                mark.is_needed = false;
+                return Ok(());
+            }
+        };
         file.as_file().sync_all().map_err(|error| write_failure(&path, &error))?;
         save::persist(file, &path, true)
     }
