@@ -195,6 +195,12 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
         None
     }
 
+    /// True if `message`, from another member, shows that the leader is handing over on purpose.
+    #[doc(hidden)]
+    fn is_planned_change(_message: &Self::Message) -> bool {
+        false
+    }
+
     /// Returns the message that tells this core whether its disk is full, if it needs to learn
     /// that. The driver passes it in like an [exit hint](Self::exit_hint).
     #[doc(hidden)]

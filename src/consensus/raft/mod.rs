@@ -47,7 +47,7 @@
 //! reduction for the model checker).
 //!
 //! # Scripts
-//! The scripts in `tests/deterministic/raft/scripts` drive a few servers by hand, one message and
+//! The scripts in `tests/consensus/raft/scripts` drive a few servers by hand, one message and
 //! one disk write at a time, and show the result. Begin with normal operation:
 //! `a_leader_is_elected`, `a_split_vote_is_settled_by_time`,
 //! `entries_are_replicated_and_committed`, `a_minority_commits_nothing`,
@@ -67,7 +67,7 @@
 //! group that makes no progress. The simulator finds the same bugs in whole clusters by random
 //! search, and explains what happened: `kvctl sim --bug figure-8`.
 //!
-//! `tests/deterministic/paper` tests the claims of the paper one by one, each on a single server.
+//! `tests/consensus/paper` tests the claims of the paper one by one, each on a single server.
 //!
 //! # Differences from the paper
 //! - Requests and responses are separate messages, because either can be lost.

@@ -284,6 +284,10 @@ impl Consensus for Raft {
         (self.known_leader() == Some(peer)).then(|| Message::TimeoutNow { term: self.term() })
     }
 
+    fn is_planned_change(message: &Message) -> bool {
+        matches!(message, Message::TimeoutNow { .. } | Message::RequestVote { transfer: true, .. })
+    }
+
     fn adapt_timeouts(&mut self, now: Instant) {
         self.begin_measuring(now);
     }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::auth::{Caller, EntryResult, Envelope, Requirement};
 use crate::cluster_info::ClusterInfo;
+use crate::store::KEYS_PER_STEP;
 use crate::version::{AUTH_VERSION, CLUSTER_INFO_VERSION};
 use crate::{
     Command, LeaseStatus, MachineSnapshot, Operation, OperationResult, Query, Restore,
@@ -17,6 +18,9 @@ use kvraft_types::{LeaseId, LogIndex, Revision, Term};
 /// Version of the state machine in a cluster that cannot raise it.
 const FIXED_VERSION: u16 = 6;
 
+/// Size that no entry of a revocation exceeds, even with a session, a caller and a signature.
+const MAX_REVOCATION_BYTES: usize = 4096;
+
 /// State after the applied entries. A clone takes O(1).
 #[derive(Clone, Debug)]
 pub struct AppliedState {
@@ -25,6 +29,14 @@ pub struct AppliedState {
     /// Term of the last entry, and the configuration active there.
     pub term: Term,
     pub configuration: Configuration,
+    staged: Option<Box<StagedEntry>>,
+}
+
+/// Copy of the state machine to which the next entry is being applied in steps.
+#[derive(Clone, Debug)]
+struct StagedEntry {
+    machine: StateMachine,
+    result: EntryResult,
 }
 
 /// Amount of stored data and of history. Each field is the state machine's figure of that name.
@@ -45,7 +57,42 @@ impl AppliedState {
         if !capabilities.upgrades {
             machine.start_at(FIXED_VERSION);
         }
-        AppliedState { machine, capabilities, term: Term(0), configuration: Default::default() }
+        let configuration = Configuration::default();
+        AppliedState { machine, capabilities, term: Term(0), configuration, staged: None }
+    }
+
+    /// Does a step of the work for the next entry, which has no visible effect. Returns true once
+    /// [`apply`](Self::apply) takes little time. Only the revocation of a lease with many keys
+    /// needs steps.
+    pub fn prepare(&mut self, entry: &Entry) -> bool {
+        if let Some(staged) = &mut self.staged {
+            return staged.machine.store.continue_staging();
+        }
+        let store = &self.machine.store;
+        let Payload::Command(command) = &entry.payload else { return true };
+        if !store.may_need_staging() || command.len() > MAX_REVOCATION_BYTES {
+            return true;
+        }
+        let Ok(Some((Operation::LeaseRevoke { id }, _))) = self.decode_write(command) else {
+            return true;
+        };
+        if !store.needs_staging(id) {
+            return true;
+        }
+        if !store.is_finished() {
+            self.machine.finish_deletions(KEYS_PER_STEP);
+            return false;
+        }
+        let mut machine = self.machine.clone();
+        machine.store.arm_staging();
+        let result = machine.apply_entry(entry.index, self.unsigned(command));
+        self.staged = Some(Box::new(StagedEntry { machine, result }));
+        false
+    }
+
+    /// True if the next entry replaces the whole state machine, which may take long to drop.
+    pub fn is_staged(&self) -> bool {
+        self.staged.is_some()
     }
 
     /// Applies the next entry, and returns the result of its command.
@@ -53,6 +100,12 @@ impl AppliedState {
         self.term = entry.term;
         let mut result = None;
         match &entry.payload {
+            Payload::Command(_) if let Some(mut staged) = self.staged.take() => {
+                assert_eq!(staged.machine.applied_index(), entry.index, "another entry is staged");
+                while !staged.machine.store.continue_staging() {}
+                self.machine = staged.machine;
+                result = Some(staged.result);
+            }
             Payload::Command(it) => {
                 result = Some(self.machine.apply_entry(entry.index, self.unsigned(it)))
             }
@@ -84,6 +137,7 @@ impl AppliedState {
     /// Drops the keys to make room for a snapshot, and returns the old state machine. The state
     /// then counts as that of index 0, but keeps its users and members for requests of its status.
     pub fn clear(&mut self) -> StateMachine {
+        self.staged = None;
         let (applied, store) = Default::default();
         let empty = StateMachine { applied, store, ..self.machine.clone() };
         std::mem::replace(&mut self.machine, empty)
@@ -104,6 +158,7 @@ impl AppliedState {
             return Err(format!("it holds the state as of {}", machine.applied_index()));
         }
         (self.term, self.configuration) = (mark.term, mark.configuration);
+        self.staged = None;
         Ok(std::mem::replace(&mut self.machine, machine))
     }
 

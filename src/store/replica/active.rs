@@ -151,6 +151,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         }
         self.router.relays.maintain(&mut self.cx, &self.driver.core);
         self.router.admin.complete_transfers(&mut self.cx);
+        self.router.admin.follow_shutdown_transfer(&self.cx, &self.driver.core);
         self.maintain_snapshots();
         self.driver.send_signed(&mut self.cx);
         self.keep_uncovered_entries();
@@ -245,7 +246,12 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             PeerMessage::Consensus(message) => match C::log_bytes(&message) {
                 // The leader repeats the message until there is room.
                 bytes @ 1.. if !cx.has_room(bytes) => cx.counters.dropped_for_space += 1,
-                _ => self.step(Input::Receive { from, message }),
+                _ => {
+                    if from != cx.id && C::is_planned_change(&message) {
+                        router.relays.note_planned_change(cx);
+                    }
+                    self.step(Input::Receive { from, message })
+                }
             },
             PeerMessage::Relay { ticket: request_id, term, request, timeout, trace } => {
                 let origin = Origin::Peer { node: from, ticket: request_id };

@@ -67,6 +67,8 @@ pub struct AdminRequests {
     pending: BTreeMap<RequestId, PendingAdmin>,
     /// Transfer of the leadership before a stop, while it is in progress.
     shutdown_transfer: Option<RequestId>,
+    /// Time until which requests may arrive from peers that did not know the successor yet.
+    linger_until: Option<Instant>,
     /// Members that are to become voters, by the request that waits for the entry.
     pub(super) enlisting: BTreeMap<RequestId, NodeId>,
 }
@@ -78,7 +80,7 @@ impl AdminRequests {
     }
 
     pub fn next_deadline(&self) -> Option<Instant> {
-        self.pending.values().map(|admin| admin.deadline).min()
+        self.pending.values().map(|admin| admin.deadline).chain(self.linger_until).min()
     }
 
     /// Records the entry that begins the change requested by `request_id`.
@@ -157,9 +159,27 @@ impl AdminRequests {
         }
     }
 
-    /// True if this replica is still handing over its leadership before it stops.
-    pub(super) fn is_handing_over(&self, cx: &Context<impl Consensus>) -> bool {
-        self.shutdown_transfer.is_some() && cx.leads()
+    /// Ends the transfer before a stop a round trip after the successor is known.
+    pub(super) fn follow_shutdown_transfer<C: Consensus>(&mut self, cx: &Context<C>, core: &C) {
+        if self.shutdown_transfer.is_none() || cx.leads() {
+            return;
+        }
+        if self.linger_until.is_none() && cx.leader.is_some() {
+            let timings = cx.others().into_iter().filter_map(|peer| core.peer_timing(peer));
+            let heartbeat = cx.options.consensus.heartbeat_interval;
+            let longest = timings.map(|it| it.loss_timeout).fold(heartbeat, Duration::max);
+            self.linger_until = Some(cx.now + longest);
+        }
+        if self.linger_until.take_if(|until| *until <= cx.now).is_some() && cx.pending.count() == 0
+        {
+            self.shutdown_transfer = None;
+        }
+    }
+
+    /// True if this replica is still handing over its leadership before it stops. That includes
+    /// answering the requests that its followers have forwarded.
+    pub(super) fn is_handing_over(&self) -> bool {
+        self.shutdown_transfer.is_some()
     }
 
     /// Forgets a change that a client has requested, and returns the ID of that request.

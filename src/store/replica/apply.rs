@@ -15,6 +15,7 @@
 //! heartbeats, votes and clients. The core learns how far the replica has applied, and limits the
 //! number of bytes that it hands over before they are applied.
 //!
+//! An entry that is too much work for one turn is [prepared](AppliedState::prepare) in several.
 //! While a snapshot is being [installed](super::snapshot_install), the entries after it wait too.
 
 use std::collections::VecDeque;
@@ -24,6 +25,7 @@ use super::Fatal;
 use super::context::Context;
 use super::latency_samples::MAX_SAMPLES;
 use kvraft_consensus::{Consensus, Entry};
+use kvraft_kv::AppliedState;
 use kvraft_types::{Instant, LogIndex};
 
 /// Approximate maximum time for applying entries in one turn, if there is a stopwatch.
@@ -60,8 +62,13 @@ impl Backlog {
     }
 
     /// Returns the next entry, unless this turn has reached its limit.
-    fn next(&mut self) -> Option<Entry> {
+    fn next(&mut self, state: &mut AppliedState) -> Option<Entry> {
         if self.bytes >= self.apply_bytes || self.time >= APPLY_TIME {
+            return None;
+        }
+        if !state.prepare(self.entries.front()?) {
+            // The step has used up this turn.
+            self.bytes = self.apply_bytes;
             return None;
         }
         let entry = self.entries.pop_front()?;
@@ -83,9 +90,13 @@ impl Backlog {
     ) -> Option<LogIndex> {
         let (mut last, before) = (None, self.time);
         let begun = cx.options.stopwatch.map(|time| (time, time()));
-        while let Some(entry) = self.next() {
+        while let Some(entry) = self.next(&mut cx.state) {
             last = Some(entry.index);
+            let replaced = cx.state.is_staged().then(|| cx.state.machine().clone());
             apply(cx, entry);
+            if let Some(replaced) = replaced {
+                (cx.options.discard)(replaced);
+            }
             if let Some(to) = cx.state.outgrown() {
                 let supports = cx.options.machine.supports;
                 cx.failure.get_or_insert(Fatal::Outgrown { to, supports });

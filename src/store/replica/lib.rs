@@ -409,6 +409,13 @@ pub fn adapt_timeouts(replica: &mut Replica<impl Consensus, impl Disk>) {
     }
 }
 
+/// Makes `replica` refuse writes that would take its stored size beyond `bytes`.
+pub fn set_capacity(replica: &mut Replica<impl Consensus, impl Disk>, bytes: u64) {
+    if let Some(running) = replica.running_mut() {
+        running.router.quota.capacity = Some(bytes);
+    }
+}
+
 /// Returns the current timeouts of the core, if it adapts them.
 pub fn timeouts(replica: &Replica<impl Consensus, impl Disk>) -> Option<Timeouts> {
     replica.running()?.core().timeouts()

@@ -23,6 +23,10 @@
 //! raises no alarm. Otherwise an operator who compacts and clears the alarm at once would get it
 //! back.
 //!
+//! # The memory of one node
+//! The quota may exceed what a node can hold. Such a node refuses the writes that pass through it
+//! before its memory runs out. It raises no alarm, because the other nodes may have more.
+//!
 //! # Caveats
 //! The quota ignores commands in flight, so the stored data may exceed it slightly: at most by what
 //! the core accepts before it reports "busy". The leader may also refuse a retry whose first
@@ -46,6 +50,8 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub struct QuotaGuard {
     bytes: Option<u64>,
+    /// Stored size for which this node has memory, if that is known.
+    pub(super) capacity: Option<u64>,
     /// A write was refused since the last turn.
     is_reached: bool,
     /// A write was refused that will fit once compacted versions are swept.
@@ -58,6 +64,7 @@ impl QuotaGuard {
     pub fn of(quota: Quota) -> QuotaGuard {
         QuotaGuard {
             bytes: quota.bytes(),
+            capacity: None,
             is_reached: false,
             waits_for_sweep: false,
             proposed: None,
@@ -69,13 +76,22 @@ impl QuotaGuard {
         self.bytes
     }
 
-    /// Refuses a client's operation that would exceed the quota. Only the leader checks this.
+    /// Refuses a client's operation that would exceed this node's memory, or the quota. Only the
+    /// leader checks the quota.
     pub(super) fn check(
         &mut self,
         cx: &mut Context<impl Consensus>,
         operation: &Operation,
     ) -> Result<(), Response> {
         let (cost, size) = (operation.cost(), cx.state.usage().size);
+        if let Some(capacity) = self.capacity.filter(|it| cost > 0 && size + cost > *it) {
+            let message = format!(
+                "node {} stores {size} bytes, and its memory limit allows {capacity}: delete keys \
+                 and compact, or raise the limit",
+                cx.id
+            );
+            return Err(Response::Refused { why: RefusalReason::NoSpace, message });
+        }
         let Some(quota) = self.bytes.filter(|_| cost > 0 && is_enforced(cx)) else {
             return Ok(());
         };

@@ -27,6 +27,11 @@
 //! leader takes it for a request of its own. It answers "unknown" if it has restarted, and
 //! otherwise with a refusal under the question's ID, which the follower ignores.
 //!
+//! # A planned change of the leader
+//! A leader that hands over refuses the writes that it has not appended. The follower keeps these
+//! until it knows the successor, and sends them there. The old leader still answers the others, so
+//! the follower does not give up on them as it does after a crash.
+//!
 //! Large writes have further rules, in `relay/large_writes.rs`.
 
 mod large_writes;
@@ -65,6 +70,8 @@ pub struct Relays {
     /// First term that this replica has led since its start.
     pub(super) first_led: Option<Term>,
     pub(super) large_writes: LargeWrites,
+    /// Leader that has handed over on purpose, and the time until which it may still answer.
+    departing: Option<(NodeId, Instant)>,
 }
 
 /// Response to a write that is committed but not applied here yet.
@@ -166,7 +173,7 @@ impl Relays {
             let heartbeat = cx.options.consensus.heartbeat_interval;
             let timeout = core.peer_timing(receiver).map_or(heartbeat, |it| it.loss_timeout);
             if let Some((_, last_late)) = self.questions.timer {
-                give_up_on_old_leaders(cx, core);
+                self.give_up_on_old_leaders(cx, core);
                 self.ask_about_late_relays(cx, last_late, timeout);
             }
             let newest = cx.pending.relayed().next_back();
@@ -175,6 +182,32 @@ impl Relays {
         }
         for HeldResponse { origin, response, .. } in self.release(cx.now, cx.state.index()) {
             cx.answer(origin, response);
+        }
+    }
+
+    /// Notes that the current leader is handing over on purpose.
+    pub(super) fn note_planned_change(&mut self, cx: &Context<impl Consensus>) {
+        // Its last entries are committed after one election, and the answers follow at once.
+        let until = cx.now + 2 * cx.options.consensus.election_timeout.end;
+        if let Some(leader) = cx.leader {
+            self.departing = Some((leader, until));
+        }
+    }
+
+    /// Ends the writes that were relayed to a replaced leader, which may be dead. One that has
+    /// handed over still answers them.
+    pub(super) fn give_up_on_old_leaders<C: Consensus>(&self, cx: &mut Context<C>, core: &C) {
+        let Some(leader) = cx.leader else { return };
+        for (request_id, to) in cx.pending.relayed_elsewhere(leader, cx.term) {
+            let is_write = cx.pending.get(request_id).is_some_and(|it| it.request.is_write());
+            let may_answer = to == leader
+                || self.departing.is_some_and(|(node, until)| node == to && cx.now < until)
+                || core.peer_timing(to).is_some_and(|it| it.is_handing_over);
+            if is_write && !may_answer {
+                let why =
+                    "the write was forwarded to a leader that was replaced before it answered";
+                cx.finish(request_id, Response::Unknown(why.into()));
+            }
         }
     }
 
@@ -238,20 +271,6 @@ pub(super) fn answered_relay(
     let relay = RequestId(ticket.0 & !QUESTION_BIT);
     let is_write = cx.pending.get(relay).is_none_or(|pending| pending.request.is_write());
     (is_write && matches!(response, Response::Unknown(_))).then_some(relay)
-}
-
-/// Ends the writes that were relayed to a replaced leader, which may be dead. One that has handed
-/// over still answers them.
-pub(super) fn give_up_on_old_leaders<C: Consensus>(cx: &mut Context<C>, core: &C) {
-    let Some(leader) = cx.leader else { return };
-    for (request_id, to) in cx.pending.relayed_elsewhere(leader, cx.term) {
-        let is_write = cx.pending.get(request_id).is_some_and(|it| it.request.is_write());
-        let may_answer = to == leader || core.peer_timing(to).is_some_and(|it| it.is_handing_over);
-        if is_write && !may_answer {
-            let why = "the write was forwarded to a leader that was replaced before it answered";
-            cx.finish(request_id, Response::Unknown(why.into()));
-        }
-    }
 }
 
 /// Returns the response to a write that `leader` may have accepted before it restarted.

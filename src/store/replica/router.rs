@@ -10,7 +10,7 @@ use super::lessor::Lessor;
 use super::member_requests::Membership;
 use super::pending::{Origin, PendingRequest, Stage};
 use super::quota::QuotaGuard;
-use super::relay::{Relays, give_up_on_old_leaders};
+use super::relay::Relays;
 use super::start_barrier::StartBarrier;
 use super::{Options, PeerMessage};
 use kvraft_consensus::{Consensus, Entry, Input, Payload, Proposal, Refusal};
@@ -84,17 +84,21 @@ impl Router {
         let Some(pending) = cx.pending.get(request_id) else { return };
         use RefusalReason::{NoLeader, Repairing, Stopping, TimedOut};
         // A refused request certainly has no effect, so it may be sent again.
-        let is_worth_retrying = match response {
-            Response::Refused { why: NoLeader { .. } | Stopping | Repairing, .. } => {
-                cx.handler_of(&pending.request) != Some(from)
+        let is_stepping_down = matches!(
+            response,
+            Response::Refused { why: NoLeader { .. } | Stopping | Repairing, .. }
+        );
+        let has_successor = cx.handler_of(&pending.request) != Some(from);
+        let was_lost = matches!(response, Response::Refused { why: TimedOut, .. });
+        if is_stepping_down && !has_successor && cx.capabilities().stable_leader {
+            // The request waits here, and the next change of the leader dispatches it.
+            cx.pending.restart(request_id);
+        } else if is_stepping_down && has_successor || was_lost && cx.now < pending.deadline {
+            if let Some(request_id) = cx.pending.restart(request_id) {
+                self.dispatch(cx, request_id);
             }
-            Response::Refused { why: TimedOut, .. } => cx.now < pending.deadline,
-            _ => false,
-        };
-        if !is_worth_retrying {
+        } else {
             self.relays.deliver(cx, request_id, response, at);
-        } else if let Some(request_id) = cx.pending.restart(request_id) {
-            self.dispatch(cx, request_id);
         }
     }
 
@@ -240,7 +244,7 @@ impl Router {
         }
         cx.known_leader = leader;
         let Some((leader, term)) = leader else { return Vec::new() };
-        give_up_on_old_leaders(cx, core);
+        self.relays.give_up_on_old_leaders(cx, core);
         for (request_id, _) in cx.pending.relayed_elsewhere(leader, term) {
             if cx.pending.get(request_id).is_some_and(|pending| !pending.request.is_write()) {
                 cx.pending.restart(request_id);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvraft::consensus::Role;
 use kvraft::kv::Outcome;
-use kvraft::replica::{Event, Response};
+use kvraft::replica::{Event, Replica, Response};
 use kvraft::sim::schedule::{SimFaultKind, Target};
 use kvraft::types::{NodeId, Revision, Term};
 
@@ -170,5 +170,35 @@ fn a_reelected_leader_that_did_not_restart_still_answers() -> TestResult {
     world.turn(leader, Event::Campaign)?;
     written(&world.receive(2 * LONG)?)?;
     assert_eq!(world.leader()?, leader);
+    Ok(())
+}
+
+/// The write is sent at each moment around the stop: it is in the old leader's log, on its way
+/// there, or sent to a leader that has handed over already.
+#[test]
+fn a_follower_fails_no_write_while_its_leader_stops() -> TestResult {
+    for seed in 0..40 {
+        let (mut world, leader) = group(seed)?;
+        let mut followers = world.ids();
+        followers.retain(|id| *id != leader);
+        let follower = followers[seed as usize % 2];
+        let before = world.status(leader).map(|status| status.revision.0);
+        let offset = MILLI * (seed as u32 / 4);
+        if seed / 2 % 2 == 0 {
+            world.send(follower, put(b"kept"), LONG)?;
+            world.idle(offset)?;
+            world.turn(leader, Event::Stop)?;
+        } else {
+            world.turn(leader, Event::Stop)?;
+            world.idle(offset)?;
+            world.send(follower, put(b"kept"), LONG)?;
+        }
+        while world.replica(leader).is_some_and(Replica::is_handing_over) {
+            world.idle(MILLI)?;
+        }
+        world.crash(leader)?;
+        let revision = written(&world.receive(LONG)?).map_err(|why| format!("{seed}: {why}"))?;
+        assert_eq!(Some(revision.0 - 1), before, "seed {seed}: it was applied twice");
+    }
     Ok(())
 }

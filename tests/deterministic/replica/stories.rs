@@ -169,9 +169,10 @@ fn a_leader_that_stops_hands_over_first() -> TestResult {
         |world: &World| world.replica(leader).is_some_and(Replica::is_handing_over);
     assert!(is_handing_over(&world));
     // This is shorter than any election timeout.
-    world.run_until(20, |world| !is_handing_over(world))?;
-    let next = world.leader()?;
-    assert_ne!(next, leader);
+    world.run_until(20, |world| {
+        world.status(leader).is_some_and(|it| it.consensus.leader.is_some_and(|id| id != leader))
+    })?;
+    world.run_until(200, |world| !is_handing_over(world))?;
     let response = world.ask(leader, clients::put(b"too late"))?;
     let Response::Refused { why, .. } = response else { panic!("{response:?}") };
     assert_eq!(why, RefusalReason::Stopping);

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use imbl::OrdMap;
 
 use super::LeaseKeys;
+use super::revocation::KEYS_PER_STEP;
 use crate::hash::{self, Digest};
 use crate::{LeaseCheckpoint, LeaseStatus, Refusal};
 use kvraft_types::LeaseId;
@@ -26,6 +27,8 @@ pub struct Leases {
     by_id: OrdMap<LeaseId, Lease>,
     /// Sum of the hashes of all leases, without their keys.
     digest: Digest,
+    /// Number of [large](Lease::is_large) leases.
+    large: usize,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -44,6 +47,11 @@ impl Lease {
         LeaseStatus { id, granted, remaining, keys: Vec::new() }
     }
 
+    /// True if the lease has too many keys to revoke it in one step.
+    pub(super) fn is_large(&self) -> bool {
+        self.keys.tree().len() > KEYS_PER_STEP
+    }
+
     fn hash(&self, id: LeaseId) -> u128 {
         hash::of_lease(id, self.granted, self.remaining)
     }
@@ -52,6 +60,10 @@ impl Lease {
 impl Leases {
     pub fn count(&self) -> u64 {
         self.by_id.len() as u64
+    }
+
+    pub(super) fn has_large(&self) -> bool {
+        self.large > 0
     }
 
     pub fn get(&self, id: LeaseId) -> Option<&Lease> {
@@ -80,6 +92,7 @@ impl Leases {
     pub fn remove(&mut self, id: LeaseId) -> Result<Lease, Refusal> {
         let lease = self.by_id.remove(&id).ok_or(Refusal::LeaseNotFound)?;
         self.digest.remove(lease.hash(id));
+        self.large -= usize::from(lease.is_large());
         Ok(lease)
     }
 
@@ -102,10 +115,14 @@ impl Leases {
             return;
         }
         if let Some(lease) = self.by_id.get_mut(&from) {
+            self.large -= usize::from(lease.is_large());
             lease.keys.remove(key);
+            self.large += usize::from(lease.is_large());
         }
         if let Some(lease) = self.by_id.get_mut(&to) {
+            self.large -= usize::from(lease.is_large());
             lease.keys.attach(key);
+            self.large += usize::from(lease.is_large());
         }
     }
 

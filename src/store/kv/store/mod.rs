@@ -24,6 +24,7 @@ mod query;
 mod range;
 mod restore;
 mod revision_log;
+mod revocation;
 mod transaction;
 mod tree;
 
@@ -37,9 +38,11 @@ pub use key_index::{KeyIndex, SetResult};
 pub use key_version::KeyVersion;
 pub use lease::{Lease, Leases};
 pub use lease_keys::LeaseKeys;
+pub use query::as_change;
 pub use range::{Items, RangeResult};
 pub use restore::StoredChange;
 pub use revision_log::{Position, RevisionLog, SWEEP_PER_ENTRY, SweepBudget};
+pub(crate) use revocation::KEYS_PER_STEP;
 
 use super::hash::{self, Digest};
 use super::{Expected, KeyValue, Operation, OperationResult, Outcome, Refusal};
@@ -62,6 +65,7 @@ pub struct Store {
     /// Number of deleted keys whose bookkeeping is done at once; see [`deletion`]. Not part of the
     /// state.
     eager_deletions: usize,
+    staging: revocation::Staging,
 }
 
 /// Changes of one command. The first consumes a revision, and all of them have that revision.
@@ -81,8 +85,15 @@ impl Default for Store {
             history: None,
             leases: Leases::default(),
             eager_deletions: deletion::EAGER_DELETIONS,
+            staging: revocation::Staging::Off,
         }
     }
+}
+
+/// Returns the store of a machine. Its versions are handles that share the stored bytes, so a list
+/// of them takes little memory.
+pub fn of(machine: &crate::StateMachine) -> &Store {
+    &machine.store
 }
 
 impl Store {
@@ -251,14 +262,6 @@ impl Store {
                 OperationResult::LeasesCheckpointed
             }
         })
-    }
-
-    /// Ends a lease and deletes its keys, in order and at one revision. Returns their number.
-    fn revoke(&mut self, id: LeaseId) -> Result<u64, Refusal> {
-        let lease = self.leases.remove(id)?;
-        let mut changes = ChangeCounter::default();
-        self.delete_leased(&mut changes, id, &lease);
-        Ok(u64::from(changes.count))
     }
 
     /// Returns the revision of the next change, and its number in that revision.

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::inline_key::InlineKey;
-use super::{Position, RevisionLog, Store};
+use super::{KeyVersion, Position, RevisionLog, Store};
 use crate::limits::{ITEM_OVERHEAD_BYTES, MAX_ANSWER_PAYLOAD_BYTES};
 use crate::{Answer, CancelCheck, Change, KeyValue, Query, Refusal};
 use kvraft_types::{LeaseId, Revision};
@@ -95,11 +95,7 @@ impl Store {
 
     /// Returns all changes from this position on, in order.
     pub fn changes(&self, from: Position) -> Result<impl Iterator<Item = Change> + '_, Refusal> {
-        let history = self.history.as_ref().ok_or(Refusal::UnknownVersion)?;
-        match from.0 < history.compacted() {
-            true => Err(Refusal::Compacted),
-            false => Ok(visible_changes(history, from)),
-        }
+        Ok(self.versions(from)?.map(as_change))
     }
 
     /// Returns all changes from this position on, even if they are compacted. Refused only once the
@@ -108,11 +104,31 @@ impl Store {
         &self,
         from: Position,
     ) -> Result<impl Iterator<Item = Change> + '_, Refusal> {
+        Ok(self.versions_left(from)?.map(as_change))
+    }
+
+    /// Same as [`Store::changes`], as the stored versions with their positions.
+    pub fn versions(
+        &self,
+        from: Position,
+    ) -> Result<impl Iterator<Item = (Position, &KeyVersion)>, Refusal> {
+        let history = self.history.as_ref().ok_or(Refusal::UnknownVersion)?;
+        match from.0 < history.compacted() {
+            true => Err(Refusal::Compacted),
+            false => Ok(visible_versions(history, from)),
+        }
+    }
+
+    /// Same as [`Store::changes_left`], as the stored versions with their positions.
+    pub fn versions_left(
+        &self,
+        from: Position,
+    ) -> Result<impl Iterator<Item = (Position, &KeyVersion)>, Refusal> {
         let history = self.history.as_ref().ok_or(Refusal::UnknownVersion)?;
         let is_left = history.first_change().is_some_and(|first| first <= from);
         match from.0 < history.compacted() && !is_left {
             true => Err(Refusal::Compacted),
-            false => Ok(visible_changes(history, from)),
+            false => Ok(visible_versions(history, from)),
         }
     }
 
@@ -136,9 +152,15 @@ impl Store {
     }
 }
 
-fn visible_changes(history: &RevisionLog, from: Position) -> impl Iterator<Item = Change> + '_ {
+fn visible_versions(
+    history: &RevisionLog,
+    from: Position,
+) -> impl Iterator<Item = (Position, &KeyVersion)> {
     let is_visible = |at: &Position| history.unfinished().is_none_or(|revision| at.0 < revision);
-    history.log_from(from).take_while(move |(at, _)| is_visible(at)).map(|((_, sub), item)| {
-        Change { sub: *sub, is_delete: item.is_tombstone(), item: item.show(true) }
-    })
+    history.log_from(from).take_while(move |(at, _)| is_visible(at)).map(|(at, item)| (*at, item))
+}
+
+/// Converts a stored version, at its position in the history, to a change.
+pub fn as_change(((_, sub), item): (Position, &KeyVersion)) -> Change {
+    Change { sub, is_delete: item.is_tombstone(), item: item.show(true) }
 }

@@ -24,9 +24,8 @@ use crate::{CancelCheck, KeyValue, RangeRequest, Refusal, SortOrder, SortTarget,
 use kvraft_types::Revision;
 
 /// Result of reading a range.
-#[derive(Default)]
-pub struct RangeResult {
-    pub items: Vec<KeyValue>,
+pub struct RangeResult<Item = KeyValue> {
+    pub items: Vec<Item>,
     /// True if the limit or the size left items out.
     pub more: bool,
     /// True if the size left items out.
@@ -41,6 +40,13 @@ pub struct RangeResult {
     pub walked: u64,
 }
 
+impl<Item> Default for RangeResult<Item> {
+    fn default() -> Self {
+        let items = Vec::new();
+        RangeResult { items, more: false, cut: false, count: 0, payload: 0, visited: 0, walked: 0 }
+    }
+}
+
 impl Store {
     /// Reads a range, but returns no more than `max_bytes` bytes of it; the first item always fits.
     pub fn range(
@@ -49,6 +55,17 @@ impl Store {
         max_bytes: usize,
         keep_going: CancelCheck,
     ) -> Result<RangeResult, Refusal> {
+        self.range_as(request, max_bytes, keep_going, |item| item.show(!request.keys_only))
+    }
+
+    /// Same as [`Store::range`], with items that `show` makes from the stored versions.
+    pub fn range_as<Item>(
+        &self,
+        request: &RangeRequest,
+        max_bytes: usize,
+        keep_going: CancelCheck,
+        show: impl Fn(&KeyVersion) -> Item,
+    ) -> Result<RangeResult<Item>, Refusal> {
         let as_of = self.read_revision(request.revision)?;
         let mut rest = self.items(&request.start, &request.end, as_of, keep_going);
         let mut page = Page::new(request, max_bytes);
@@ -60,7 +77,7 @@ impl Store {
         } else if request.is_in_key_order() || request.count_only {
             for item in rest.by_ref() {
                 count += 1;
-                if request.matches_filters(item) && !page.take(item) {
+                if request.matches_filters(item) && !page.take(item, &show) {
                     break;
                 }
             }
@@ -74,7 +91,7 @@ impl Store {
             if !rest.is_cancelled {
                 wanted.sort_by(|one, two| request.compare(one, two));
             }
-            wanted.into_iter().all(|item| page.take(item));
+            wanted.into_iter().all(|item| page.take(item, &show));
         }
         let count = match whole {
             true => self.keys.count() as u64,
@@ -175,7 +192,7 @@ impl Store {
     }
 
     /// Returns the version of `key` at `revision`, if that is still known.
-    pub fn key_at(&self, key: &Bytes, revision: Revision) -> Option<&KeyVersion> {
+    pub fn key_at(&self, key: &[u8], revision: Revision) -> Option<&KeyVersion> {
         self.history.as_ref().filter(|history| revision >= history.compacted())?;
         self.keys.at(key, revision)
     }
@@ -246,16 +263,16 @@ impl<'a> Iterator for Items<'a> {
 }
 
 /// Answer that is being filled.
-struct Page {
+struct Page<Item> {
     skip: u64,
     limit: u64,
     max_bytes: usize,
     with_values: bool,
-    found: RangeResult,
+    found: RangeResult<Item>,
 }
 
-impl Page {
-    fn new(request: &RangeRequest, max_bytes: usize) -> Page {
+impl<Item> Page<Item> {
+    fn new(request: &RangeRequest, max_bytes: usize) -> Self {
         let limit = match (request.count_only, request.limit) {
             (true, _) => 0,
             (false, 0) => u64::MAX,
@@ -266,7 +283,7 @@ impl Page {
     }
 
     /// Adds the next item. Returns false if neither it nor any later item belongs to the answer.
-    fn take(&mut self, item: &KeyVersion) -> bool {
+    fn take(&mut self, item: &KeyVersion, show: impl Fn(&KeyVersion) -> Item) -> bool {
         if self.limit == 0 {
             return false;
         }
@@ -282,7 +299,7 @@ impl Page {
         found.more = found.cut || limited;
         if !found.more {
             found.payload = payload;
-            found.items.push(item.show(self.with_values));
+            found.items.push(show(item));
         }
         !found.more
     }

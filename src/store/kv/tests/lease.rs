@@ -3,6 +3,8 @@
 use super::history::machine_with_history;
 use super::*;
 use crate::limits::MAX_LEASE_TTL;
+use kvraft_consensus::{Entry, FaultModel, Payload};
+use kvraft_types::Term;
 
 fn grant(id: u64, ttl: u64) -> Operation {
     Operation::LeaseGrant { id: LeaseId(id), ttl }
@@ -185,4 +187,52 @@ fn pages_at_one_revision_are_consistent_during_writes() {
         apply(&mut machine, &unstamped(put("k9", "new")));
     }
     assert_eq!(seen, wanted);
+}
+
+/// Applies an entry as a replica does. Returns its result, and the number of steps before it.
+fn apply_in_steps(state: &mut AppliedState, command: &Command) -> (Outcome, usize) {
+    let payload = Payload::Command(command.encode());
+    let entry = Entry { index: state.index().next(), term: Term(1), payload };
+    let before = (state.usage().revision, state.machine().query(&Query::Range(all_keys())));
+    let mut steps = 0;
+    while !state.prepare(&entry) {
+        let now = (state.usage().revision, state.machine().query(&Query::Range(all_keys())));
+        assert_eq!(now, before, "a step is visible");
+        steps += 1;
+    }
+    (state.apply(&entry).unwrap().outcome().unwrap().clone(), steps)
+}
+
+fn all_keys() -> RangeRequest {
+    RangeRequest { count_only: true, ..RangeRequest::default() }
+}
+
+#[test]
+fn a_lease_with_many_scattered_keys_is_revoked_in_steps_with_the_same_result() {
+    let mut stepped = AppliedState::new(StateMachineOptions::default(), FaultModel::Crash);
+    let raises = (2..=version::LATEST_VERSION).map(|to| Operation::RaiseVersion { to });
+    let puts = (0..21_000).map(|number| leased(&format!("k{number:05}"), number % 3));
+    for operation in raises.chain([grant(1, 5), grant(2, 5)]).chain(puts) {
+        assert_eq!(apply_in_steps(&mut stepped, &unstamped(operation)).1, 0);
+    }
+    let mut at_once = stepped.machine().clone();
+    let revoke = |id| Operation::LeaseRevoke { id: LeaseId(id) };
+    // The second revocation meets the unfinished deletion of the first, and the third is a retry.
+    for (command, min_steps) in [
+        (stamped(7, 1, 0, revoke(1)), 4),
+        (stamped(7, 2, 0, revoke(2)), 7),
+        (stamped(7, 2, 0, revoke(2)), 0),
+    ] {
+        let (outcome, steps) = apply_in_steps(&mut stepped, &command);
+        assert_eq!(outcome, apply(&mut at_once, &command));
+        assert!(steps >= min_steps, "{steps} steps");
+        assert_eq!(finished_hash(stepped.machine()), finished_hash(&at_once));
+    }
+    let changes = |mut machine: StateMachine| {
+        machine.finish_deletions(usize::MAX);
+        Vec::from_iter(machine.changes(Revision(21_002)).unwrap())
+    };
+    let expected = changes(at_once);
+    assert_eq!(expected.len(), 14_000);
+    assert!(changes(stepped.into_machine()) == expected);
 }

@@ -101,7 +101,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     }
 
     pub fn is_handing_over(&self) -> bool {
-        self.router.admin.is_handing_over(&self.cx)
+        self.router.admin.is_handing_over()
     }
 
     pub fn leases(&self) -> (Revision, Vec<LeaseId>) {
