@@ -12,8 +12,9 @@ use kvraft::node::{self, EXIT_CONFIGURATION, NodeError};
 use kvraft_config::{TimeoutMode, timeout_mode};
 use kvraft_node::RunOptions;
 use kvraft_node::standalone::{self, DataDirectory, HostError, HostOptions, PeerSource, Security};
-use kvraft_node::{LostLog, StartRecord};
+use kvraft_node::{LostLog, MIN_CLIENT_MEMORY, StartRecord};
 use kvraft_observe::build_info;
+use kvraft_text::units::parse_size;
 
 /// Memory allocator. Each turn of a busy node's event loop allocates and frees thousands of small
 /// blocks. jemalloc does this with about a tenth less CPU time than the system allocator, and holds
@@ -99,8 +100,18 @@ struct Run {
     #[arg(long, value_name = "adaptive|fixed", env = timeout_mode::VARIABLE,
           default_value = "adaptive")]
     timeouts: TimeoutMode,
+    /// Memory for all clients [default: a quarter of what the data leaves, at most 1GiB].
+    #[arg(long, value_name = "SIZE", env = "KVRAFT_CLIENT_MEMORY", value_parser = client_memory)]
+    client_memory: Option<usize>,
     #[command(flatten)]
     host: HostArguments,
+}
+
+fn client_memory(text: &str) -> Result<usize, String> {
+    match parse_size(text).map_err(|error| error.to_string())? {
+        ..MIN_CLIENT_MEMORY => Err(format!("the minimum is {}MiB", MIN_CLIENT_MEMORY >> 20)),
+        bytes => Ok(bytes),
+    }
 }
 
 #[derive(Args)]
@@ -241,8 +252,8 @@ fn execute(command: Command) -> Result<(), Failure> {
     }
 }
 
-fn run(Run { config, max_version, timeouts, host }: Run) -> Result<(), Failure> {
-    let options = RunOptions { max_version, timeouts };
+fn run(Run { config, max_version, timeouts, client_memory, host }: Run) -> Result<(), Failure> {
+    let options = RunOptions { max_version, timeouts, client_memory };
     let Some(file) = config else { return Ok(standalone::run(host.into_options(options)?)?) };
     let config = NodeConfig::read(&file)?;
     if let Err(error) = StartRecord::of(&config, &file).save() {

@@ -23,6 +23,7 @@ mod kvctl_etcd;
 mod named_clients;
 mod node;
 mod operator;
+mod overload;
 mod released;
 mod tls;
 mod users;

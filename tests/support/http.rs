@@ -161,3 +161,10 @@ pub fn scrape(address: &str) -> String {
 pub fn base64(text: &str) -> String {
     STANDARD.encode(text)
 }
+
+/// Returns the value of a series in the metrics of a node.
+pub fn metric(address: &str, series: &str) -> f64 {
+    let text = scrape(address);
+    let value = text.lines().find_map(|line| line.strip_prefix(series));
+    value.unwrap().trim().parse().unwrap()
+}

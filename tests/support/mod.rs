@@ -15,6 +15,7 @@ pub mod programs;
 pub mod prometheus;
 pub mod runbook;
 pub mod suggestions;
+pub mod suspended_client;
 pub mod terminal;
 pub mod test_directory;
 pub mod timings;

@@ -40,13 +40,16 @@ use capnp::message::ReaderOptions;
 use capnp_rpc::rpc_twoparty_capnp::Side;
 use capnp_rpc::twoparty::VatNetwork;
 use capnp_rpc::{Disconnector, RpcSystem};
+use futures::future::Either;
 use futures::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use super::Socket;
+use super::client_memory::{ConnectionMemory, ReservingReader};
 use super::until_idle::UntilIdle;
 use kvraft_net::connection_limit;
+use kvraft_net::stall_timer::StallTimer;
 
 /// Bytes read from a stream at once, unless a message needs more.
 const READ_BUFFER: usize = 16 << 10;
@@ -101,6 +104,9 @@ struct Outbox {
     has_received: bool,
     /// Counter of all bytes that the other side has sent.
     received: Rc<Cell<u64>>,
+    /// Set if the connection counts against a budget.
+    memory: Option<Rc<ConnectionMemory>>,
+    stall_timer: Option<StallTimer>,
 }
 
 impl Outbox {
@@ -118,6 +124,14 @@ impl Outbox {
         }
         self.bytes.extend_from_slice(&bytes[..count]);
         count
+    }
+
+    /// Records that the kernel has taken bytes, from the outbox or directly.
+    fn record_sent(&mut self, count: usize) {
+        if let (Some(memory), Some(stall_timer)) = (&self.memory, &mut self.stall_timer) {
+            memory.record_sent(count);
+            stall_timer.record_progress();
+        }
     }
 
     /// Removes bytes that the kernel has taken, and wakes the tasks that wait for room.
@@ -163,6 +177,9 @@ impl AsyncWrite for Writer {
             let parts = [&outbox.bytes[outbox.written..], bytes].map(io::IoSlice::new);
             // After an error, the bytes go to the outbox, whose next write fails too.
             let count = self.stream.try_write_plain(&parts).unwrap_or(0);
+            if count > 0 {
+                outbox.record_sent(count);
+            }
             outbox.advance(count.min(waiting));
             if count > waiting {
                 return Poll::Ready(Ok(count - waiting));
@@ -276,9 +293,15 @@ impl ConnectionDriver {
         side: Side,
         bootstrap: Option<capnp::capability::Client>,
         limits: Limits,
+        memory: Option<Rc<ConnectionMemory>>,
     ) -> ConnectionDriver {
         let stream = Rc::new(stream);
-        let outbox = Outbox { limit: limits.max_outbox_bytes, ..Outbox::default() };
+        let outbox = Outbox {
+            limit: limits.max_outbox_bytes,
+            stall_timer: memory.as_ref().map(|memory| memory.stall_timer()),
+            memory: memory.clone(),
+            ..Outbox::default()
+        };
         let outbox = Rc::new(RefCell::new(outbox));
         let reader = SocketReader {
             stream: stream.clone(),
@@ -286,6 +309,12 @@ impl ConnectionDriver {
             applies_backpressure: side == Side::Server,
             buffer: vec![0; READ_BUFFER].into(),
             filled: 0..0,
+        };
+        let reader = match memory {
+            Some(memory) => {
+                Either::Left(ReservingReader::new(reader, memory, limits.max_message_bytes))
+            }
+            None => Either::Right(reader),
         };
         let writer = Writer { stream: stream.clone(), outbox: outbox.clone() };
         let network = VatNetwork::new(reader, writer, side, limits.reader_options());
@@ -305,9 +334,18 @@ impl ConnectionDriver {
         let mut outbox = self.outbox.borrow_mut();
         while !outbox.bytes.is_empty() {
             match self.stream.poll_write(cx, &outbox.bytes[outbox.written..]) {
-                Poll::Pending => return,
+                Poll::Pending => {
+                    let timer = outbox.stall_timer.as_mut();
+                    if timer.is_none_or(|timer| timer.poll_stalled(cx).is_pending()) {
+                        return;
+                    }
+                    outbox.fail(io::ErrorKind::TimedOut);
+                }
                 Poll::Ready(Ok(0)) => outbox.fail(io::ErrorKind::WriteZero),
-                Poll::Ready(Ok(count)) => outbox.advance(count),
+                Poll::Ready(Ok(count)) => {
+                    outbox.record_sent(count);
+                    outbox.advance(count);
+                }
                 Poll::Ready(Err(error)) => outbox.fail(error.kind()),
             }
         }
@@ -356,7 +394,17 @@ pub fn serve(
     bootstrap: capnp::capability::Client,
     limits: Limits,
 ) -> ConnectionDriver {
-    ConnectionDriver::new(stream.into(), Side::Server, Some(bootstrap), limits)
+    serve_within(stream.into(), bootstrap, limits, None)
+}
+
+/// Same as [`serve`], and counts the connection's messages in `memory`.
+pub fn serve_within(
+    stream: Socket,
+    bootstrap: capnp::capability::Client,
+    limits: Limits,
+    memory: Option<Rc<ConnectionMemory>>,
+) -> ConnectionDriver {
+    ConnectionDriver::new(stream, Side::Server, Some(bootstrap), limits, memory)
 }
 
 /// Calling side of a connection. Dropping it ends the connection and fails the calls in flight.
@@ -395,7 +443,7 @@ pub fn open_counting<C: FromClientHook>(
     limits: Limits,
     received: Rc<Cell<u64>>,
 ) -> (C, Connection) {
-    let mut driver = ConnectionDriver::new(stream, Side::Client, None, limits);
+    let mut driver = ConnectionDriver::new(stream, Side::Client, None, limits, None);
     driver.outbox.borrow_mut().received = received;
     let client = driver.system.inner_mut().bootstrap(Side::Server);
     let (owner, gone) = oneshot::channel();

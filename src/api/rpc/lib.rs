@@ -18,7 +18,8 @@
 //! - *The other side never reads.* Cap'n Proto's queue of outgoing messages has no limit. A server
 //!   stops reading from a connection whose answers are not taken, so the queue is limited by the
 //!   requests that it has already admitted. A client must limit its own calls in flight and give
-//!   each a deadline.
+//!   each a deadline. A node also counts its clients' messages against its budget
+//!   ([`ConnectionMemory`]).
 //! - *Too many clients connect.* A [`Server`] has a limit on connections and closes those beyond
 //!   it.
 //! - *A killed process leaves a socket file behind.* The file is replaced if no process listens on
@@ -29,6 +30,7 @@
 //! Cap'n Proto's clients and servers are not `Send`. Everything here must run on one thread, on a
 //! tokio `LocalSet` (or `LocalRuntime`).
 
+mod client_memory;
 pub mod client_messages;
 mod connection;
 mod dial;
@@ -40,10 +42,11 @@ mod transport;
 mod unix;
 mod until_idle;
 
-pub use connection::{Connection, ConnectionDriver, Limits, open_counting, serve};
+pub use client_memory::ConnectionMemory;
+pub use connection::{Connection, ConnectionDriver, Limits, open_counting, serve, serve_within};
 pub use dial::{dial, resolve};
 pub use kept_socket::KeptSocket;
-pub use server::{Server, ServerCounters, ServerOptions};
+pub use server::{Server, ServerCounters, ServerOptions, run_server};
 pub use socket::Socket;
 pub use transport::{Listener, Stream, TransportError, connect, listen, listen_within};
 

@@ -8,7 +8,7 @@ use futures::future::OptionFuture;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::{JoinError, JoinSet};
 
-use super::{Limits, Listener, Socket, Stream, serve};
+use super::{ConnectionMemory, Limits, Listener, Socket, Stream, serve_within};
 use kvraft_config::Address;
 use kvraft_net::connection_limit::{Connection, Connections};
 use kvraft_net::rate_limit::LogThrottle;
@@ -74,6 +74,14 @@ enum TaskEnd {
     Refused(String),
 }
 
+/// Capability of a connection, and the memory that counts its messages.
+type Bootstrap = (capnp::capability::Client, Option<Rc<ConnectionMemory>>);
+
+/// Same as [`Server::run_with_remotes`], for connections that count against a budget.
+pub async fn run_server(server: Server, bootstrap: impl FnMut(Remote) -> Bootstrap) {
+    server.accept_all(bootstrap).await;
+}
+
 impl Server {
     /// Creates a server for `listener`.
     pub fn new(listener: Listener, options: ServerOptions) -> Server {
@@ -117,9 +125,13 @@ impl Server {
 
     /// Same as [`Server::run`], but `bootstrap` gets the connection's client.
     pub async fn run_with_remotes(
-        mut self,
+        self,
         mut bootstrap: impl FnMut(Remote) -> capnp::capability::Client,
     ) {
+        self.accept_all(|remote| (bootstrap(remote), None)).await;
+    }
+
+    async fn accept_all(mut self, mut bootstrap: impl FnMut(Remote) -> Bootstrap) {
         let mut connections = JoinSet::new();
         let mut successors = self.successors.take();
         loop {
@@ -143,7 +155,8 @@ impl Server {
                 let (remote, limits) = (socket.remote(), self.options.limits);
                 let client =
                     Remote { address: socket.remote_address(), certificate: remote.clone() };
-                let served = serve(socket, bootstrap(client), limits);
+                let (capability, memory) = bootstrap(client);
+                let served = serve_within(socket, capability, limits, memory);
                 connections.spawn_local(async move {
                     tokio::select! {
                         ended = served.with_slot(Rc::clone(&slot)) => TaskEnd::Closed(ended),

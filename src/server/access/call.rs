@@ -133,7 +133,11 @@ impl Access {
         }
         // Keeps the writes of unknown callers out of the log.
         self.precheck(Requirement::Login, action, timeout).await?;
-        self.propose(self.caller.wrap(&command), action, timeout).await
+        let wrapped = self.caller.wrap(&command);
+        // A write that waits keeps only one copy, because the node's budget counts one.
+        let inner = wrapped.slice(wrapped.len() - command.len()..);
+        drop(command);
+        self.propose(wrapped, Action::Command(&inner), timeout).await
     }
 
     /// Sends a request about a lease to the leader.

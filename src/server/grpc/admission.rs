@@ -1,196 +1,235 @@
-//! Limits on the resources that calls hold, from their first byte until their answer is taken.
-//!
-//! `node/in_flight.rs` has a further limit, which covers the native protocol too.
-//!
-//! # The problem
-//! A client can send requests and never read the answers. Each answer then stays in memory for as
-//! long as the client is connected, and a single answer may contain the whole store.
+//! Resources that a call holds, from its first byte until its answer is taken.
 //!
 //! # The rule
-//! Each call takes one of a limited number of slots. It keeps it until the last byte of its answer
-//! has left for the client, or the call is cancelled. A small answer needs nothing else: all small
-//! answers together take at most the number of slots times [`SMALL_RESPONSE_BYTES`]. A larger
-//! answer takes its bytes from a budget before it is handed out, and returns them with its slot. If
-//! too few bytes are left, it waits for as long as its caller would. The answers that wait have a
-//! budget of the same size; an answer that exceeds it is discarded and its call refused. An answer
-//! that is larger than the whole budget takes all of it, and only one such answer can wait.
+//! Each call takes one of a limited number of slots, and [`CALL_BYTES`] of the node's
+//! [budget](kvraft_net::memory_budget). Most calls need nothing else. A larger message needs a
+//! reservation of its own:
 //!
-//! # Caveats
-//! An answer counts only when it is complete; `query_offload.rs` limits how many are being made. A
-//! refused call has no slot. Its response head waits in the library, limited by the number of calls
-//! that each connection may have.
+//! | message | is reserved | if there is no room |
+//! |---|---|---|
+//! | request | when its length is known | it waits, or is refused if too many do |
+//! | response to a read | when it is made | it is dropped, and made again when there is room |
+//! | result of a write | when it is made | the [outcome is unknown](crate::applied) |
+//! | message of a stream | before it is encoded | the stream waits |
+//!
+//! A refused call has no slot. Its response head waits in the library, limited by the number of
+//! calls that each connection may have.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::Buf;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
+use super::response::Framed;
 use super::status;
+use kvraft_net::memory_budget::{MemoryBudget, Reservation, SMALL_BYTES};
+use kvraft_net::pacer::Pacer;
 
-/// Maximum size in bytes of an answer that does not count against the budget.
-pub const SMALL_RESPONSE_BYTES: usize = 16 << 10;
+/// Memory of a call: its task, its state in the libraries, and messages of [`INCLUDED_BYTES`].
+const CALL_BYTES: usize = 12 << 10;
+
+/// Size up to which a message needs no reservation of its own.
+const INCLUDED_BYTES: usize = 2 << 10;
+
+/// Time for which a request waits for room. Same as the timeout of a call.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Limits shared by all sockets of the server.
 pub struct AdmissionControl {
     calls: Arc<Semaphore>,
-    /// Free bytes for answers that are handed out.
-    unread: Arc<Semaphore>,
-    /// Free bytes for answers that wait to be handed out.
-    waiting: Semaphore,
-    budget: u32,
+    pub budget: Arc<MemoryBudget>,
+    pub pacer: Pacer,
 }
 
 /// Resources held by one call. All parts of the call share them.
 pub struct CallPermit {
     admission: Arc<AdmissionControl>,
-    /// Share of the budget for a large answer. Unset until there is an answer, and always for a
-    /// stream.
-    response_bytes: OnceLock<Option<OwnedSemaphorePermit>>,
-    /// Share of the budget for the data that a stream still has to send.
-    stream_bytes: OnceLock<OwnedSemaphorePermit>,
+    request: Mutex<Option<Reservation>>,
+    response: Mutex<Option<Reservation>>,
+    is_unary: AtomicBool,
+    _memory: Reservation,
     _slot: OwnedSemaphorePermit,
 }
 
 impl AdmissionControl {
-    /// Sets limits of `calls` concurrent calls and `budget` bytes of large answers.
-    pub fn new(calls: usize, budget: u32) -> AdmissionControl {
-        AdmissionControl {
-            calls: Arc::new(Semaphore::new(calls)),
-            unread: Arc::new(Semaphore::new(budget as usize)),
-            waiting: Semaphore::new(budget as usize),
-            budget,
-        }
+    /// Sets a limit of `calls` concurrent calls.
+    pub fn new(calls: usize, budget: Arc<MemoryBudget>) -> Arc<AdmissionControl> {
+        let calls = Arc::new(Semaphore::new(calls));
+        Arc::new(AdmissionControl { calls, budget, pacer: Pacer::default() })
     }
 
-    /// Admits a call if a slot is free.
+    /// Admits a call if there is room for it.
     pub fn admit(self: &Arc<Self>) -> Result<Arc<CallPermit>, Status> {
         let slot = Arc::clone(&self.calls).try_acquire_owned();
-        let slot = slot.map_err(|_| status::too_many_requests())?;
         Ok(Arc::new(CallPermit {
+            _slot: slot.map_err(|_| status::too_many_requests())?,
+            _memory: self.budget.try_reserve(CALL_BYTES).ok_or_else(status::too_many_requests)?,
             admission: Arc::clone(self),
-            response_bytes: OnceLock::new(),
-            stream_bytes: OnceLock::new(),
-            _slot: slot,
+            request: Mutex::default(),
+            response: Mutex::default(),
+            is_unary: AtomicBool::new(false),
         }))
     }
 
-    /// Returns the number of free slots and of free bytes.
+    /// Returns the number of free slots and of used bytes.
     #[cfg(test)]
-    pub fn free(&self) -> (usize, usize) {
-        (self.calls.available_permits(), self.unread.available_permits())
+    pub fn usage(&self) -> (usize, usize) {
+        (self.calls.available_permits(), self.budget.used())
     }
 }
 
 impl CallPermit {
-    /// Reserves room for an answer of one message that is about to be handed out. Waits for at most
-    /// `timeout`.
-    ///
-    /// # Errors
-    /// Too many bytes wait already, or there was no room in time.
-    pub async fn reserve_response(&self, bytes: usize, timeout: Duration) -> Result<(), Status> {
-        let share = match bytes > SMALL_RESPONSE_BYTES {
-            true => Some(self.admission.reserve(bytes, timeout).await?),
-            false => None,
-        };
-        let _ = self.response_bytes.set(share);
-        Ok(())
+    pub fn budget(&self) -> &Arc<MemoryBudget> {
+        &self.admission.budget
     }
 
-    /// Reserves room for the data that a stream has to send. Waits for at most `timeout`.
-    ///
-    /// # Errors
-    /// Same as for [`answer`](CallPermit::reserve_response).
-    pub async fn reserve_stream(&self, bytes: usize, timeout: Duration) -> Result<(), Status> {
-        if bytes > SMALL_RESPONSE_BYTES {
-            let _ = self.stream_bytes.set(self.admission.reserve(bytes, timeout).await?);
+    /// Waits for the turn of a step that handles this many bytes, unless they are few.
+    pub async fn pace(&self, bytes: usize) {
+        if bytes > SMALL_BYTES {
+            self.admission.pacer.turn(bytes).await;
+        }
+    }
+
+    /// Reserves room for a request of this length, unless the call has it already.
+    pub fn hold_request(&self, length: usize) -> Result<(), Status> {
+        match length <= INCLUDED_BYTES || self.try_grow(&self.request, length) {
+            true => Ok(()),
+            false => Err(status::too_many_requests()),
+        }
+    }
+
+    /// Same as [`CallPermit::hold_request`], but waits for room. Up to `window` bytes of the
+    /// request arrive meanwhile.
+    pub async fn wait_for_request(&self, length: usize, window: usize) -> Result<(), Status> {
+        if self.hold_request(length).is_ok() {
+            return Ok(());
+        }
+        let arriving = self.budget().try_reserve_while_waiting(length.min(window));
+        let _arriving = arriving.ok_or_else(status::too_many_requests)?;
+        Box::pin(self.wait_for_room(&self.request, length, REQUEST_TIMEOUT)).await
+    }
+
+    pub fn release_request(&self) {
+        lock(&self.request).take();
+    }
+
+    /// Reserves room for the response to a call that has had no effect.
+    pub fn hold_response(&self, bytes: usize) -> Result<(), Status> {
+        match bytes <= INCLUDED_BYTES || self.try_grow(&self.response, bytes) {
+            true => Ok(()),
+            false => Err(status::too_many_requests()),
+        }
+    }
+
+    /// Reserves room for the result of a write.
+    pub fn hold_result(&self, response: &Framed) -> Result<(), Status> {
+        if self.hold_response(response.remaining()).is_err() {
+            let room = self.budget().try_reserve_result(response.remaining());
+            *lock(&self.response) = Some(room.ok_or_else(status::too_many_requests)?);
         }
         Ok(())
     }
 
-    /// True if the answer is a single message, not a stream.
+    /// Returns an answer for which the call holds room. If there is none, it drops the answer,
+    /// waits for at most `timeout`, and reads again. So a read that waits takes no memory.
+    pub async fn read_with_room<A>(
+        &self,
+        timeout: Duration,
+        size: impl Fn(&A) -> usize,
+        read: impl AsyncFn() -> Result<A, Status>,
+    ) -> Result<A, Status> {
+        let mut has_waited = false;
+        loop {
+            let answer = read().await?;
+            let bytes = size(&answer);
+            match self.hold_response(bytes) {
+                Ok(()) => return Ok(answer),
+                Err(refusal) if has_waited => return Err(refusal),
+                Err(_) => drop(answer),
+            }
+            // The range may grow in the meantime.
+            let wanted = bytes + bytes / 8;
+            Box::pin(self.wait_for_room(&self.response, wanted, timeout)).await?;
+            has_waited = true;
+        }
+    }
+
+    /// Records that the answer is a single message, not a stream.
+    pub fn mark_unary(&self) {
+        self.is_unary.store(true, Ordering::Relaxed);
+    }
+
     pub fn is_unary(&self) -> bool {
-        self.response_bytes.get().is_some()
+        self.is_unary.load(Ordering::Relaxed)
+    }
+
+    fn try_grow(&self, place: &Mutex<Option<Reservation>>, bytes: usize) -> bool {
+        lock(place).get_or_insert_with(|| self.budget().nothing()).try_grow(bytes)
+    }
+
+    async fn wait_for_room(
+        &self,
+        place: &Mutex<Option<Reservation>>,
+        bytes: usize,
+        timeout: Duration,
+    ) -> Result<(), Status> {
+        lock(place).take();
+        let room = tokio::time::timeout(timeout, Arc::clone(self.budget()).reserve(bytes)).await;
+        *lock(place) = Some(room.map_err(|_| status::too_many_requests())?);
+        Ok(())
     }
 }
 
-impl AdmissionControl {
-    async fn reserve(
-        &self,
-        bytes: usize,
-        timeout: Duration,
-    ) -> Result<OwnedSemaphorePermit, Status> {
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.budget);
-        if let Ok(share) = Arc::clone(&self.unread).try_acquire_many_owned(bytes) {
-            return Ok(share);
-        }
-        let too_many = |_| status::too_many_requests();
-        let _waiting = self.waiting.try_acquire_many(bytes).map_err(too_many)?;
-        // First come, first served: small answers cannot keep out a large one for ever.
-        let share = Arc::clone(&self.unread).acquire_many_owned(bytes);
-        match tokio::time::timeout(timeout, share).await {
-            Ok(Ok(share)) => Ok(share),
-            Ok(Err(_)) | Err(_) => Err(status::too_many_requests()),
-        }
-    }
+fn lock(place: &Mutex<Option<Reservation>>) -> MutexGuard<'_, Option<Reservation>> {
+    place.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns the permit of a call that has a budget to itself.
+#[cfg(test)]
+pub fn test_permit() -> Arc<CallPermit> {
+    AdmissionControl::new(1, MemoryBudget::new(1 << 30)).admit().unwrap()
 }
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt;
+    use std::cell::Cell;
+    use std::pin::pin;
 
     use super::*;
 
     const TIMEOUT: Duration = Duration::from_secs(20);
-    const BUDGET: u32 = 100 << 10;
-    const HALF: usize = 50 << 10;
+    const MIB: usize = 1 << 20;
 
-    #[test]
-    fn small_answers_are_not_counted_and_large_ones_wait_in_order() {
-        let admission = Arc::new(AdmissionControl::new(10, BUDGET));
-        let ask = |bytes: usize| {
-            let permit = admission.admit().unwrap();
-            async move { permit.reserve_response(bytes, TIMEOUT).await.map(|()| permit) }
-                .boxed_local()
+    #[tokio::test(start_paused = true)]
+    async fn a_read_without_room_waits_and_reads_again() {
+        let admission = AdmissionControl::new(10, MemoryBudget::new(8 * MIB));
+        let other = admission.budget.try_reserve(4 * MIB);
+        let permit = admission.admit().unwrap();
+        let reads = Cell::new(0);
+        let read = async || {
+            reads.update(|count| count + 1);
+            Ok(3 * MIB)
         };
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(async {
-            let half = ask(HALF).await.unwrap_or_else(|_| panic!("the answer should fit"));
-            // Larger than the whole budget, so it waits for all of it.
-            let mut oversized = ask(usize::MAX);
-            assert!(futures::poll!(&mut oversized).is_pending());
-            let refused = ask(HALF).await.map(drop).unwrap_err();
-            assert_eq!(refused.message(), "etcdserver: too many requests");
-            let small = ask(SMALL_RESPONSE_BYTES).now_or_never().unwrap();
-            assert!(small.is_ok_and(|permit| permit.is_unary()));
-            drop(half);
-            let oversized =
-                oversized.await.unwrap_or_else(|_| panic!("the budget should be free now"));
-            assert_eq!(admission.free(), (9, 0));
-            let mut next = [ask(HALF), ask(HALF)];
-            assert!(next.iter_mut().all(|it| it.now_or_never().is_none()));
-            drop(oversized);
-            let [first, second] = next;
-            let both = (first.await, second.await);
-            assert!(both.0.is_ok() && both.1.is_ok() && admission.free() == (8, 0));
-            drop(both);
-            assert_eq!(admission.free(), (10, BUDGET as usize));
-        });
+        let refused = permit.read_with_room(TIMEOUT, |bytes| *bytes, read).await.unwrap_err();
+        assert_eq!(refused.message(), "etcdserver: too many requests");
+        assert_eq!(admission.usage(), (9, 4 * MIB + CALL_BYTES));
+        let mut waiting = pin!(permit.read_with_room(TIMEOUT, |bytes| *bytes, read));
+        assert!(futures::poll!(&mut waiting).is_pending());
+        drop(other);
+        assert_eq!((waiting.await.unwrap(), reads.get()), (3 * MIB, 3));
     }
 
     #[test]
-    fn a_timed_out_reservation_is_refused_and_leaks_nothing() {
-        let admission = Arc::new(AdmissionControl::new(10, BUDGET));
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(async {
-            let (first, second) = (admission.admit().unwrap(), admission.admit().unwrap());
-            first.reserve_response(HALF + 1, TIMEOUT).await.unwrap();
-            let soon = Duration::from_millis(10);
-            assert!(second.reserve_response(HALF, soon).await.is_err());
-            // A waiting answer whose client goes away.
-            assert!(second.reserve_response(HALF, TIMEOUT).now_or_never().is_none());
-            drop(first);
-            second.reserve_response(BUDGET as usize, TIMEOUT).now_or_never().unwrap().unwrap();
-        });
+    fn small_calls_are_admitted_when_large_requests_are_refused() {
+        let admission = AdmissionControl::new(10, MemoryBudget::new(8 * MIB));
+        let permits = [0; 4].map(|_| admission.admit().unwrap());
+        let held = permits.each_ref().map(|permit| permit.hold_request(2 * MIB).is_ok());
+        assert_eq!(held, [true, true, false, false]);
+        assert!(admission.admit().unwrap().hold_request(10_000).is_ok());
+        drop(permits);
+        assert_eq!(admission.usage(), (10, 0));
     }
 }

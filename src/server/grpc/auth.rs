@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tonic::Status;
 
+use super::applied::Applied;
 use super::backend::Backend;
 use super::call::Call;
 use super::header::current_header;
@@ -40,7 +41,7 @@ impl Auth {
         macro_rules! change {
             ($request:pat => $operation:expr, $response:ident) => {
                 call.unary(async move |$request, time| {
-                    Ok(pb::$response { header: self.change($operation, time).await? })
+                    Ok(self.change($operation, time).await?.map(|header| pb::$response { header }))
                 })
                 .await
             };
@@ -114,27 +115,28 @@ impl Auth {
         &self,
         request: pb::AuthUserAddRequest,
         timeout: Duration,
-    ) -> Result<pb::AuthUserAddResponse, Status> {
+    ) -> Result<Applied<pb::AuthUserAddResponse>, Status> {
         let pb::AuthUserAddRequest { name, password, options, hashed_password } = request;
         let action = Action::Admin("UserAdd", Some(&name));
         let password = match options.is_some_and(|options| options.no_password) {
             true => None,
             false => Some(self.hash((password, hashed_password), action, timeout).await?),
         };
-        let header = self.change(AuthOperation::AddUser { name, password }, timeout).await?;
-        Ok(pb::AuthUserAddResponse { header })
+        let applied = self.change(AuthOperation::AddUser { name, password }, timeout).await?;
+        Ok(applied.map(|header| pb::AuthUserAddResponse { header }))
     }
 
     async fn change_password(
         &self,
         request: pb::AuthUserChangePasswordRequest,
         timeout: Duration,
-    ) -> Result<pb::AuthUserChangePasswordResponse, Status> {
+    ) -> Result<Applied<pb::AuthUserChangePasswordResponse>, Status> {
         let pb::AuthUserChangePasswordRequest { name, password, hashed_password } = request;
         let action = Action::Admin("UserChangePassword", Some(&name));
         let password = self.hash((password, hashed_password), action, timeout).await?;
-        let header = self.change(AuthOperation::ChangePassword { name, password }, timeout).await?;
-        Ok(pb::AuthUserChangePasswordResponse { header })
+        let applied =
+            self.change(AuthOperation::ChangePassword { name, password }, timeout).await?;
+        Ok(applied.map(|header| pb::AuthUserChangePasswordResponse { header }))
     }
 
     async fn hash(
@@ -211,9 +213,13 @@ impl Auth {
         self.access.connection.inspect(|machine| machine.auth().clone())
     }
 
-    async fn change(&self, operation: AuthOperation, timeout: Duration) -> Result<Header, Status> {
+    async fn change(
+        &self,
+        operation: AuthOperation,
+        timeout: Duration,
+    ) -> Result<Applied<Header>, Status> {
         self.access.change(operation, timeout).await.map_err(denied)?;
-        Ok(self.header())
+        Ok(Applied::new(self.header()))
     }
 
     fn header(&self) -> Header {

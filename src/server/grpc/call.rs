@@ -1,23 +1,13 @@
 //! Calls on their way to a service: one message for one message, or streams.
 //!
 //! # The rule
-//! A call counts against the server's limits ([`CallPermit`]) until the client has taken its
-//! answer, or the last message of its stream. The server accepts at most 20,000 calls and refuses
-//! more. Their answers take this much memory:
-//!
-//! - up to 16 KiB for each small answer;
-//! - for larger answers, 256 MiB in all that are handed out and unread, and as much again that
-//!   waits to be handed out. In each of the two, a single answer may be larger (`admission.rs`);
-//! - for each stream, [`REPLY_QUEUE_CAPACITY`] messages, and two more plus 64 KiB in the library.
-//!   The service determines the size of these messages. Over all streams, only their number limits
-//!   the sum.
-//!
-//! If the client takes nothing of an answer for a minute, its connection ends within the next
-//! minute. Streams have no such limit, except `RangeStream`.
+//! A call counts against the server's [limits](crate::admission) until the client has taken its
+//! answer, or the last message of its stream.
 //!
 //! A service sends the answers of a stream to a [`Replies`], which buffers a few and then makes the
 //! service wait. A client that does not read thus blocks only its own stream. When the client goes
-//! away, the service stops at once.
+//! away, the service stops at once. While the budget is tight, a stream sends its next message only
+//! when the last one has left.
 
 use std::cell::Cell;
 use std::pin::{Pin, pin};
@@ -27,21 +17,22 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Buf;
+use futures::Stream;
 use http::header::AUTHORIZATION;
-use http::{HeaderMap, HeaderName, Request};
-use tokio::sync::mpsc;
+use http::request::Parts;
+use http::{HeaderMap, HeaderName};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::error::Elapsed;
-use tonic::body::Body;
-use tonic::{Code, Status, Streaming};
-use tonic_prost::ProstDecoder;
+use tonic::{Code, Status};
 
 use super::admission::CallPermit;
 use super::backend::Backend;
 use super::call_metrics::CallTracker;
-use super::response::{self, GrpcResponse, Reply};
+use super::request_body::RequestBody;
+use super::response::{self, Framed, GrpcResponse, Reply};
 use super::status;
-use super::unary::{self, MAX_MESSAGE_BYTES};
 use kvraft_access::Meter;
+use kvraft_net::memory_budget::{MemoryBudget, SMALL_BYTES};
 use kvraft_protocol::etcd::CLUSTER_METADATA;
 use kvraft_replica::transport::write_allowance;
 
@@ -64,7 +55,8 @@ const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Call with the resources that it holds.
 pub struct Call {
-    pub request: Request<Body>,
+    pub head: CallHead,
+    pub body: RequestBody,
     pub backend: Rc<dyn Backend>,
     pub tracker: CallTracker,
     /// Time limit from the first byte to the answer. Also ends calls whose message remains
@@ -86,32 +78,37 @@ pub async fn reply<A>(replies: &Replies<A>, answer: A) -> Result<(), ClientGone>
     replies.send(Ok(answer)).await.map_err(|_| ClientGone)
 }
 
-impl Call {
+/// Path and metadata of a call.
+pub struct CallHead(pub Parts);
+
+impl CallHead {
     /// Returns the time that the caller waits: its `grpc-timeout`, limited to etcd's timeout.
     pub fn timeout(&self) -> Duration {
-        timeout(self.request.headers()).map_or(TIMEOUT, |time| time.min(TIMEOUT))
+        timeout(&self.0.headers).map_or(TIMEOUT, |time| time.min(TIMEOUT))
     }
 
     /// True if the caller prefers an error to waiting for a leader.
     pub fn wants_leader(&self) -> bool {
-        self.request.headers().get(&HAS_LEADER).is_some_and(|it| it == "true")
+        self.0.headers.get(&HAS_LEADER).is_some_and(|it| it == "true")
     }
 
     /// True if the caller names a cluster, and this node is not part of it.
-    pub fn is_for_another_cluster(&self) -> bool {
-        let named = self.request.headers().get(&CLUSTER);
+    pub fn is_for_another_cluster(&self, backend: &dyn Backend) -> bool {
+        let named = self.0.headers.get(&CLUSTER);
         let id = named.map(|id| id.to_str().ok().and_then(|id| id.parse().ok()));
-        id.is_some_and(|id| id != Some(self.backend.identity().cluster.0))
+        id.is_some_and(|id| id != Some(backend.identity().cluster.0))
     }
 
     /// Returns the caller's token, which is empty if there is none.
     pub fn token(&self) -> &[u8] {
-        let headers = self.request.headers();
+        let headers = &self.0.headers;
         let token = headers.get(&TOKEN).or_else(|| headers.get(AUTHORIZATION));
         let token = token.map_or(&[][..], |token| token.as_bytes());
         token.strip_prefix(b"Bearer ").unwrap_or(token)
     }
+}
 
+impl Call {
     /// Answers the call with an error, without reading it.
     pub fn refuse(self, status: Status) -> GrpcResponse {
         self.tracker.finish(status.code());
@@ -152,7 +149,7 @@ impl Call {
 
     /// Stores the size of the request in `size` once it has arrived.
     async fn answer_one<M, A>(
-        self,
+        mut self,
         answer: impl AsyncFnOnce(M, Duration) -> Result<A, Status> + 'static,
         size: &Cell<usize>,
     ) -> GrpcResponse
@@ -160,16 +157,17 @@ impl Call {
         M: prost::Message + Default + 'static,
         A: Reply + 'static,
     {
-        let timeout = self.timeout();
-        let (head, body) = self.request.into_parts();
-        let received = within(self.limit, pin!(unary::receive(&head.headers, body))).await;
+        let timeout = self.head.timeout();
+        let received = within(self.limit, pin!(self.body.only_message())).await;
         let answered = async {
             let message: M = received.unwrap_or_else(|_| Err(status::timed_out()))?;
             size.set(message.encoded_len());
             self.meter.iter().for_each(|meter| meter.count_bytes(size.get()));
-            let answer = answer(message, timeout).await?.framed()?;
+            let answer = answer(message, timeout).await?;
+            self.permit.release_request();
+            let answer = answer.into_response(&self.permit)?;
+            self.permit.mark_unary();
             self.meter.iter().for_each(|meter| meter.count_bytes(answer.remaining()));
-            self.permit.reserve_response(answer.remaining(), timeout).await?;
             Ok(response::unary(answer))
         };
         let answered = answered.await;
@@ -178,24 +176,14 @@ impl Call {
     }
 
     /// Exchanges messages in both directions until `serve` returns or the client goes away.
-    pub async fn stream<M, A>(
+    pub async fn stream<A: Reply + Send + 'static>(
         self,
-        serve: impl AsyncFnOnce(Streaming<M>, Replies<A>) -> Result<(), Status> + 'static,
-    ) -> GrpcResponse
-    where
-        M: prost::Message + Default + 'static,
-        A: Reply + Send + 'static,
-    {
-        let compression = match unary::compression(self.request.headers()) {
-            Ok(compression) => compression,
-            Err(status) => return self.refuse(status),
-        };
-        let wants_leader = self.wants_leader();
-        let Call { request, backend, tracker, permit, .. } = self;
-        let decoder = ProstDecoder::<M>::default();
-        let limit = Some(MAX_MESSAGE_BYTES);
-        let incoming = Streaming::new_request(decoder, request.into_body(), compression, limit);
-        let (replies, mut outgoing) = mpsc::channel(REPLY_QUEUE_CAPACITY);
+        serve: impl AsyncFnOnce(RequestBody, Replies<A>) -> Result<(), Status> + 'static,
+    ) -> GrpcResponse {
+        let wants_leader = self.head.wants_leader();
+        let Call { body: incoming, backend, tracker, permit, .. } = self;
+        let budget = Arc::clone(permit.budget());
+        let (replies, outgoing) = mpsc::channel(REPLY_QUEUE_CAPACITY);
         tokio::task::spawn_local(async move {
             let served = tokio::select! {
                 served = serve(incoming, replies.clone()) => served,
@@ -208,7 +196,7 @@ impl Call {
             }
             drop(permit);
         });
-        response::streaming(futures::stream::poll_fn(move |cx| outgoing.poll_recv(cx)))
+        response::streaming(within_budget(outgoing, budget))
     }
 
     /// Answers one message with a stream.
@@ -218,10 +206,10 @@ impl Call {
     ) -> GrpcResponse
     where
         M: prost::Message + Default + 'static,
-        A: prost::Message + 'static,
+        A: Reply + Send + 'static,
     {
         let limit = self.limit;
-        self.stream(async move |mut incoming: Streaming<M>, replies| {
+        self.stream(async move |mut incoming: RequestBody, replies| {
             let message = tokio::time::timeout(limit, incoming.message()).await;
             let message = message.map_err(|_| status::timed_out())??;
             let message = message.ok_or_else(|| Status::internal("Missing request message."))?;
@@ -229,6 +217,29 @@ impl Call {
         })
         .await
     }
+}
+
+/// Encodes the messages of a stream, each when there is room for it.
+fn within_budget<A: Reply + Send>(
+    messages: mpsc::Receiver<Result<A, Status>>,
+    budget: Arc<MemoryBudget>,
+) -> impl Stream<Item = Result<Framed, Status>> {
+    let start = (messages, budget, None::<oneshot::Receiver<()>>);
+    futures::stream::try_unfold(start, async |(mut messages, budget, last_sent)| {
+        if let Some(last_sent) = last_sent {
+            let _ = last_sent.await;
+        }
+        let Some(message) = messages.recv().await.transpose()? else { return Ok(None) };
+        let memory = match message.copied_bytes() {
+            bytes if bytes > SMALL_BYTES => Some(Arc::clone(&budget).reserve(bytes).await),
+            _ => None,
+        };
+        let mut framed = message.framed()?;
+        framed.memory = memory.or_else(|| Some(budget.charge(framed.own_bytes())));
+        let (unsent, sent) = budget.is_tight().then(oneshot::channel).unzip();
+        framed.unsent = unsent;
+        Ok(Some((framed, (messages, budget, sent))))
+    })
 }
 
 /// Limits the time of `work`. Most work completes at once and needs no timer.

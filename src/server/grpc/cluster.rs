@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::Status;
 
+use super::applied::Applied;
 use super::backend::Backend;
 use super::call::Call;
 use super::header::header;
@@ -55,39 +56,40 @@ impl Cluster {
         &self,
         request: pb::MemberAddRequest,
         timeout: Duration,
-    ) -> Result<pb::MemberAddResponse, Status> {
+    ) -> Result<Applied<pb::MemberAddResponse>, Status> {
         let address = self.address_of(&request.peer_ur_ls)?;
         let change = MemberRequest::Add { address, learner: request.is_learner };
-        let (node, members) = self.change(change, timeout).await?;
-        let member = members.iter().find(|member| member.id == node.0).cloned();
-        Ok(pb::MemberAddResponse { header: self.header(), member, members })
+        Ok(self.change(change, timeout).await?.map(|(node, members)| {
+            let member = members.iter().find(|member| member.id == node.0).cloned();
+            pb::MemberAddResponse { header: self.header(), member, members }
+        }))
     }
 
     async fn promote(
         &self,
         request: pb::MemberPromoteRequest,
         timeout: Duration,
-    ) -> Result<pb::MemberPromoteResponse, Status> {
+    ) -> Result<Applied<pb::MemberPromoteResponse>, Status> {
         let change = MemberRequest::Promote { node: member_id(request.id)? };
-        let (_, members) = self.change(change, timeout).await?;
-        Ok(pb::MemberPromoteResponse { header: self.header(), members })
+        let applied = self.change(change, timeout).await?;
+        Ok(applied.map(|(_, members)| pb::MemberPromoteResponse { header: self.header(), members }))
     }
 
     async fn remove(
         &self,
         request: pb::MemberRemoveRequest,
         timeout: Duration,
-    ) -> Result<pb::MemberRemoveResponse, Status> {
+    ) -> Result<Applied<pb::MemberRemoveResponse>, Status> {
         let change = MemberRequest::Remove { node: member_id(request.id)? };
-        let (_, members) = self.change(change, timeout).await?;
-        Ok(pb::MemberRemoveResponse { header: self.header(), members })
+        let applied = self.change(change, timeout).await?;
+        Ok(applied.map(|(_, members)| pb::MemberRemoveResponse { header: self.header(), members }))
     }
 
     async fn update(
         &self,
         request: pb::MemberUpdateRequest,
         timeout: Duration,
-    ) -> Result<pb::MemberUpdateResponse, Status> {
+    ) -> Result<Applied<pb::MemberUpdateResponse>, Status> {
         let node = member_id(request.id)?;
         // As in etcd, a missing member is reported before invalid URLs.
         if !self.members().iter().any(|member| member.id == node.0) {
@@ -97,8 +99,8 @@ impl Cluster {
             }
         }
         let address = self.address_of(&request.peer_ur_ls)?;
-        let (_, members) = self.change(MemberRequest::Update { node, address }, timeout).await?;
-        Ok(pb::MemberUpdateResponse { header: self.header(), members })
+        let applied = self.change(MemberRequest::Update { node, address }, timeout).await?;
+        Ok(applied.map(|(_, members)| pb::MemberUpdateResponse { header: self.header(), members }))
     }
 
     fn address_of(&self, urls: &[String]) -> Result<String, Status> {
@@ -112,7 +114,7 @@ impl Cluster {
         &self,
         change: MemberRequest,
         timeout: Duration,
-    ) -> Result<(NodeId, Vec<pb::Member>), Status> {
+    ) -> Result<Applied<(NodeId, Vec<pb::Member>)>, Status> {
         let state = self.backend.state().ok_or_else(status::no_leader)?;
         if state.version() < CLUSTER_INFO_VERSION {
             return Err(status::not_capable());
@@ -127,24 +129,27 @@ impl Cluster {
         let was_member = removed.is_some_and(|node| self.is_member(node));
         match self.kv.access.change_members(change, timeout).await.map_err(denied)? {
             Response::Member(MemberResult::Done { node }) => {
-                // The leader has applied the change, but this member may be behind. A member that
-                // removed itself receives no further entries, so it does not wait.
-                if removed != Some(self.backend.identity().node)
-                    && let Err(status) = catch_up().await
-                    && removed.is_none()
-                    && !self.is_member(node)
-                {
-                    // The answer must describe the member.
-                    return Err(status);
-                }
-                Ok((node, self.members_without(removed)))
+                let describe = async |node| {
+                    // The leader has applied the change, but this member may be behind. A member
+                    // that removed itself receives no further entries, so it does not wait.
+                    if removed != Some(self.backend.identity().node)
+                        && let Err(status) = catch_up().await
+                        && removed.is_none()
+                        && !self.is_member(node)
+                    {
+                        // The answer must describe the member.
+                        return Err(status.into());
+                    }
+                    Ok((node, self.members_without(removed)))
+                };
+                Ok(Applied::new(node).then(describe).await?)
             }
             Response::Member(MemberResult::Refused(why)) => Err(status::from_member_refusal(why)),
             // The leader may have changed before it answered. IDs are never used again, so the
             // next one knows whether the removal took effect.
             Response::Unknown(_) if was_member => match (catch_up().await, removed) {
                 (Ok(()), Some(node)) if !self.is_member(node) => {
-                    Ok((node, self.members_without(removed)))
+                    Ok(Applied::new((node, self.members_without(removed))))
                 }
                 _ => Err(status::timed_out()),
             },

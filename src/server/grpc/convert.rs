@@ -8,9 +8,11 @@
 use bytes::Bytes;
 use tonic::Status;
 
-use super::response::{Framed, ListMessage};
+use super::list_item::{ListItem, StoredItem};
+use super::response::{Framed, ListMessage, Reply, list_bytes};
 use super::status;
 use kvraft_kv::limits::MAX_TRANSACTION_OPS;
+use kvraft_kv::store::KeyVersion;
 use kvraft_kv::{
     Answer, Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, PutRequest,
     RangeRequest, RequestOp, ResponseOp, SortOrder, SortTarget, Transaction, TransactionResult,
@@ -195,13 +197,47 @@ pub fn range_response(header: pb::ResponseHeader, answer: Answer) -> pb::RangeRe
     }
 }
 
-/// Encodes a response whose list of keys may be long.
+/// Encodes a response whose keys or values may be large.
 pub fn framed_range(mut response: pb::RangeResponse) -> Result<Framed, Status> {
-    const KVS_TAG: u32 = 2;
-    let head = pb::RangeResponse { header: response.header.take(), ..Default::default() };
+    let payload: usize = response.kvs.iter().map(|item| item.key.len() + item.value.len()).sum();
+    // Small items take less memory once they are encoded, and only that size is reserved.
+    if payload <= 2 * size_of_val(&response.kvs[..]) {
+        return response.framed();
+    }
     let items = std::mem::take(&mut response.kvs);
+    range_with_items(response, items, None)
+}
+
+/// Same as [`range_with_items`], for versions of the store.
+pub fn stored_range(
+    response: pb::RangeResponse,
+    items: Vec<KeyVersion>,
+    keys_only: bool,
+    envelope: Option<u32>,
+) -> Result<Framed, Status> {
+    let items = items.into_iter();
+    match keys_only {
+        true => range_with_items(response, items.map(StoredItem::<false>).collect(), envelope),
+        false => range_with_items(response, items.map(StoredItem::<true>).collect(), envelope),
+    }
+}
+
+/// Encodes a response without keys as if it had `items`. See [`ListMessage`] for `envelope`.
+pub fn range_with_items(
+    mut response: pb::RangeResponse,
+    items: Vec<impl ListItem>,
+    envelope: Option<u32>,
+) -> Result<Framed, Status> {
+    const KVS_TAG: u32 = 2;
     let mut framed = Framed::default();
-    framed.push(ListMessage { head, tag: KVS_TAG, items, tail: response })?;
+    framed.push_list(ListMessage {
+        envelope,
+        head: pb::RangeResponse { header: response.header.take(), ..Default::default() },
+        tag: KVS_TAG,
+        list_bytes: list_bytes(&items),
+        items: items.into_iter(),
+        tail: response,
+    })?;
     Ok(framed)
 }
 

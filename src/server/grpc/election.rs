@@ -6,6 +6,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use tonic::Status;
 
+use super::applied::Applied;
 use super::call::{Call, Replies, TIMEOUT, reply};
 use super::convert::{key_value, lease_id};
 use super::header::header;
@@ -15,7 +16,9 @@ use super::lease::LeaseService;
 use super::lock::ensure_lease;
 use super::response::GrpcResponse;
 use super::status::denied;
-use super::waiter_queue::{WaiterQueue, delete_created_at, is_created_at, with_unknown_code};
+use super::waiter_queue::{
+    Joined, WaiterQueue, delete_created_at, is_created_at, with_unknown_code,
+};
 use super::watch::KeyRange;
 use kvraft_access::Action;
 use kvraft_kv::auth::Requirement;
@@ -68,33 +71,43 @@ impl Election {
         })
     }
 
-    async fn campaign(&self, request: pb::CampaignRequest) -> Result<pb::CampaignResponse, Status> {
+    async fn campaign(
+        &self,
+        request: pb::CampaignRequest,
+    ) -> Result<Applied<pb::CampaignResponse>, Status> {
         let lease = ensure_lease(&self.leases, request.lease).await?;
         let queue = WaiterQueue::new(&self.kv, &request.name);
-        let mut joined = queue.join(lease, request.value).await?;
-        let leader = pb::LeaderKey {
-            name: request.name,
-            key: joined.queued.key.clone(),
-            rev: signed(joined.queued.created.0),
-            lease,
-        };
-        if !joined.is_first {
-            queue.wait(&joined.queued).await?;
-            // etcd does not check this, and tells a candidate with an expired lease that it leads.
-            if !joined.queued.exists().await?.1 {
-                return Err(not_leader());
+        let wait = async |mut joined: Joined| {
+            let leader = pb::LeaderKey {
+                name: request.name,
+                key: joined.queued.key.clone(),
+                rev: signed(joined.queued.created.0),
+                lease,
+            };
+            if !joined.is_first {
+                queue.wait(&joined.queued).await?;
+                // etcd does not check this, and tells a candidate without a lease that it leads.
+                if !joined.queued.exists().await?.1 {
+                    return Ok(None);
+                }
             }
-        }
-        joined.queued.keep();
-        let header = Some(header(&*self.kv.backend, joined.revision));
-        Ok(pb::CampaignResponse { header, leader: Some(leader) })
+            joined.queued.keep();
+            let header = Some(header(&*self.kv.backend, joined.revision));
+            Ok(Some(pb::CampaignResponse { header, leader: Some(leader) }))
+        };
+        queue.join(lease, request.value).await?.then(wait).await?.or_verdict(not_leader)
     }
 
-    async fn proclaim(&self, request: pb::ProclaimRequest) -> Result<pb::ProclaimResponse, Status> {
+    async fn proclaim(
+        &self,
+        request: pb::ProclaimRequest,
+    ) -> Result<Applied<pb::ProclaimResponse>, Status> {
         let leader = request.leader.ok_or_else(no_leader_field)?;
         let lease = ensure_lease(&self.leases, leader.lease).await?;
-        let revision = self.announce(&leader, lease, request.value).await?;
-        Ok(pb::ProclaimResponse { header: Some(header(&*self.kv.backend, revision)) })
+        let applied = self.announce(&leader, lease, request.value).await?;
+        Ok(applied.map(|revision| pb::ProclaimResponse {
+            header: Some(header(&*self.kv.backend, revision)),
+        }))
     }
 
     /// Sets the value of the leader's key, unless the key was deleted or created again since.
@@ -103,15 +116,17 @@ impl Election {
         leader: &pb::LeaderKey,
         lease: i64,
         value: Bytes,
-    ) -> Result<Revision, Status> {
+    ) -> Result<Applied<Revision>, Status> {
         let (key, created) = key_of(leader)?;
         let Some(created) = created else { return Err(not_leader()) };
         let compare = vec![is_created_at(&key, created)];
         let put = PutRequest { key, value, lease: lease_id(lease), ..PutRequest::default() };
         let success = vec![RequestOp::Put(put)];
         let transaction = Transaction { compare, success, failure: Vec::new() };
-        let (revision, result) = self.kv.transact(transaction, TIMEOUT).await?;
-        if result.succeeded { Ok(revision) } else { Err(not_leader()) }
+        let applied = self.kv.transact(transaction, TIMEOUT).await?;
+        applied
+            .map(|(revision, result)| result.succeeded.then_some(revision))
+            .or_verdict(not_leader)
     }
 
     async fn leader(&self, request: pb::LeaderRequest) -> Result<pb::LeaderResponse, Status> {
@@ -178,13 +193,18 @@ impl Election {
             .map_err(denied)
     }
 
-    async fn resign(&self, request: pb::ResignRequest) -> Result<pb::ResignResponse, Status> {
+    async fn resign(
+        &self,
+        request: pb::ResignRequest,
+    ) -> Result<Applied<pb::ResignResponse>, Status> {
         let leader = request.leader.ok_or_else(no_leader_field)?;
         let (key, created) = key_of(&leader)?;
         // No key has such a high revision, so nothing is deleted.
         let transaction = delete_created_at(&key, created.unwrap_or(Revision(u64::MAX)));
-        let (revision, _) = self.kv.transact(transaction, TIMEOUT).await?;
-        Ok(pb::ResignResponse { header: Some(header(&*self.kv.backend, revision)) })
+        let applied = self.kv.transact(transaction, TIMEOUT).await?;
+        Ok(applied.map(|(revision, _)| pb::ResignResponse {
+            header: Some(header(&*self.kv.backend, revision)),
+        }))
     }
 }
 

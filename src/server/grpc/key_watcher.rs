@@ -4,22 +4,22 @@
 //! An observer takes the next change when its client has taken the previous one. If the next change
 //! is compacted, the observer gets an error and reads the current state again.
 
-use std::collections::VecDeque;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use tonic::{Code, Status};
 
 use super::backend::Backend;
 use super::status;
-use super::watch::{KeyRange, Subscription, WatchRefusal};
-use kvraft_kv::{Change, KeyValue, Refusal};
+use super::watch::{EventList, KeyRange, Subscription, WatchRefusal};
+use kvraft_kv::{KeyValue, Refusal};
 use kvraft_types::Revision;
 
 /// Observed keys, with changes that have arrived but are not yet delivered.
 pub struct KeyWatcher {
     changes: Subscription,
-    pending: VecDeque<Rc<Change>>,
+    /// Events that have arrived, and the number of those that are delivered.
+    pending: Option<(Arc<EventList>, usize)>,
 }
 
 /// Change of an observed key.
@@ -44,7 +44,7 @@ impl KeyWatcher {
         let range = range.ok_or_else(|| Status::internal("etcdserver: the key range is empty"))?;
         let changes = backend.hub().watch(range, Some(Revision(after.0 + 1)));
         let changes = changes.map_err(|why| refusal_status(&why))?;
-        Ok(KeyWatcher { changes, pending: VecDeque::new() })
+        Ok(KeyWatcher { changes, pending: None })
     }
 
     /// Returns the next put, or `None` if it is compacted.
@@ -61,14 +61,18 @@ impl KeyWatcher {
     /// Waits for the next change.
     pub async fn next(&mut self) -> KeyEvent {
         loop {
-            if let Some(change) = self.pending.pop_front() {
+            if let Some((list, delivered)) = self.pending.take()
+                && let Some(change) = list.events.get(delivered).map(|event| event.to_change())
+            {
+                let has_more = delivered + 1 < list.events.len();
+                self.pending = has_more.then_some((list, delivered + 1));
                 return match change.is_delete {
                     true => KeyEvent::Deleted,
-                    false => KeyEvent::Put(change.item.clone()),
+                    false => KeyEvent::Put(change.item),
                 };
             }
-            match self.changes.next().await {
-                Ok(changes) => self.pending.extend(changes.iter().cloned()),
+            match self.changes.next_events().await {
+                Ok(list) => self.pending = Some((list, 0)),
                 Err(_) => return KeyEvent::Compacted,
             }
         }

@@ -6,21 +6,26 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use tonic::Status;
 
+use super::admission::CallPermit;
+use super::applied::{Applied, UnknownOutcome};
 use super::backend::Backend;
 use super::call::Call;
 use super::convert;
 use super::header::header;
-use super::query_offload::{QueryOffloader, into_result};
-use super::response::{Framed, GrpcResponse, Reply};
+use super::list_item::StoredItem;
+use super::query_offload::{Job, QueryOffloader, StoredRange, into_result};
+use super::request_body::PREFIX_BYTES;
+use super::response::{Framed, GrpcResponse, ListMessage, Reply, list_bytes};
 use super::status::{self, denied};
 use kvraft_access::{Access, Action};
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::{
-    Answer, Command, DeleteRangeRequest, Operation, OperationResult, Outcome, PutRequest, Query,
-    RangeRequest, Refusal, RequestOp, ResponseOp, Transaction, TransactionResult, is_one_key,
+    Answer, Command, DeleteRangeRequest, KeyValue, Operation, OperationResult, Outcome, PutRequest,
+    Query, RangeRequest, Refusal, RequestOp, ResponseOp, Transaction, TransactionResult,
+    is_one_key,
 };
 use kvraft_protocol::Consistency;
 use kvraft_protocol::etcd::{signed, unsigned};
@@ -38,9 +43,15 @@ impl Kv {
     pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<GrpcResponse> {
         let kv = self;
         Some(match method {
-            "Range" => call.unary(async move |message, time| kv.range(message, time).await).await,
+            "Range" => {
+                let permit = Arc::clone(&call.permit);
+                call.unary(async move |message, time| kv.range(message, time, &permit).await).await
+            }
             "Put" => call.unary(async move |message, time| kv.put(message, time).await).await,
-            "Txn" => call.unary(async move |message, time| kv.txn(message, time).await).await,
+            "Txn" => {
+                let permit = Arc::clone(&call.permit);
+                call.unary(async move |message, time| kv.txn(message, time, &permit).await).await
+            }
             _ => return Box::pin(kv.route_rare(method, call)).await,
         })
     }
@@ -50,14 +61,16 @@ impl Kv {
         let kv = self;
         Some(match method {
             "RangeStream" => {
-                let (timeout, claim) = (call.timeout(), Arc::clone(&call.permit));
+                let (timeout, claim) = (call.head.timeout(), Arc::clone(&call.permit));
                 call.server_stream(async move |message, replies| {
                     range_stream::serve(&kv, message, timeout, &claim, &replies).await
                 })
                 .await
             }
             "DeleteRange" => {
-                call.unary(async move |message, time| kv.delete_range(message, time).await).await
+                let permit = Arc::clone(&call.permit);
+                call.unary(async move |message, time| kv.delete_range(message, time, &permit).await)
+                    .await
             }
             "Compact" => {
                 call.unary(async move |message, time| kv.compact(message, time).await).await
@@ -70,6 +83,7 @@ impl Kv {
         &self,
         request: pb::RangeRequest,
         timeout: Duration,
+        permit: &CallPermit,
     ) -> Result<Framed, Status> {
         if !request.serializable && self.backend.is_learner() {
             return Err(status::not_supported_for_learner());
@@ -79,31 +93,50 @@ impl Kv {
             false => Consistency::Linearizable,
         };
         let query = Query::Range(convert::range(request)?);
-        let small = self.query_small(&query, consistency, timeout).await?;
-        // Encoding a large answer is expensive too, so it happens on the same thread as the query.
-        let header = header(&*self.backend, Revision(0));
-        let write = move |answer| convert::framed_range(convert::range_response(header, answer));
-        match small {
-            Some(answer) => write(answer),
-            None => Box::pin(self.query_large(query, timeout, write)).await,
-        }
+        let read = async || {
+            let small = self.query_small(&query, consistency, timeout).await?;
+            let header = header(&*self.backend, Revision(0));
+            match small {
+                Some(answer) => convert::framed_range(convert::range_response(header, answer)),
+                None => Box::pin(self.large_range(&query, header, timeout)).await,
+            }
+        };
+        permit.read_with_room(timeout, Framed::remaining, read).await
+    }
+
+    async fn large_range(
+        &self,
+        query: &Query,
+        header: pb::ResponseHeader,
+        timeout: Duration,
+    ) -> Result<Framed, Status> {
+        let Query::Range(request) = query else { return Err(unexpected_response()) };
+        let keys_only = request.keys_only;
+        // Finding the size of a long list is expensive too, so it happens on the query's thread.
+        let encode = move |StoredRange { summary, items }| {
+            let response = convert::range_response(header, summary);
+            convert::stored_range(response, items, keys_only, None)
+        };
+        self.begin_job(query, timeout).await?.range(request.clone(), encode).await
     }
 
     pub async fn put(
         &self,
         request: pb::PutRequest,
         timeout: Duration,
-    ) -> Result<pb::PutResponse, Status> {
+    ) -> Result<Applied<pb::PutResponse>, Status> {
         let put = convert::put(request)?;
         let is_plain = put.lease.0 == 0 && !put.prev_kv && !put.ignore_value && !put.ignore_lease;
         if is_plain {
             let PutRequest { key, value, .. } = put;
-            let outcome = self.write(Operation::Put { key, value }, timeout).await?;
-            let header = Some(header(&*self.backend, outcome.revision));
-            return Ok(pb::PutResponse { header, prev_kv: None });
+            let applied = self.write(Operation::Put { key, value }, timeout).await?;
+            return Ok(applied.map(|outcome| pb::PutResponse {
+                header: Some(header(&*self.backend, outcome.revision)),
+                prev_kv: None,
+            }));
         }
         let lease = put.lease;
-        let done = match self.transact_one(RequestOp::Put(put), timeout).await {
+        let applied = match self.transact_one(RequestOp::Put(put), timeout).await {
             // The key and the lease may both be missing. The transaction reports the missing key
             // first, but a put must report the missing lease.
             Err(status)
@@ -115,17 +148,19 @@ impl Kv {
             }
             other => other,
         };
-        let (revision, response) = done?;
-        let ResponseOp::Put { prev } = response else { return Err(unexpected_response()) };
-        let header = Some(header(&*self.backend, revision));
-        Ok(pb::PutResponse { header, prev_kv: prev.map(convert::key_value) })
+        Ok(applied?.try_map(|(revision, response)| {
+            let ResponseOp::Put { prev } = response else { return Err(unexpected_response()) };
+            let header = Some(header(&*self.backend, revision));
+            Ok(pb::PutResponse { header, prev_kv: prev.map(convert::key_value) })
+        })?)
     }
 
     pub async fn delete_range(
         &self,
         request: pb::DeleteRangeRequest,
         timeout: Duration,
-    ) -> Result<Framed, Status> {
+        permit: &CallPermit,
+    ) -> Result<Applied<Framed>, Status> {
         let delete = convert::delete_range(request)?;
         // The result may be too large for an outcome, or a long key that is named twice may make
         // the request too large. In both cases nothing was deleted.
@@ -134,9 +169,12 @@ impl Kv {
         let is_too_large = |it: &Status| too_large.iter().any(|too| too.message() == it.message());
         match self.delete(delete.clone(), timeout).await {
             Err(status) if delete.prev_kv && is_too_large(&status) => {
-                self.delete_then_read(delete, timeout).await
+                let without_values = DeleteRangeRequest { prev_kv: false, ..delete.clone() };
+                let applied = self.delete(without_values, timeout).await?;
+                let read = async |done| self.read_deleted(delete, done, timeout, permit).await;
+                Ok(applied.then(read).await?)
             }
-            deleted => deleted?.framed(),
+            applied => Ok(applied?.try_map(Reply::framed)?),
         }
     }
 
@@ -144,54 +182,71 @@ impl Kv {
         &self,
         delete: DeleteRangeRequest,
         timeout: Duration,
-    ) -> Result<pb::DeleteRangeResponse, Status> {
-        let (revision, deleted, prev) = match is_one_key(&delete.start, &delete.end) {
-            // A range names the key twice, which makes the command too large for a long key.
-            true if !delete.prev_kv => {
-                let outcome = self.write(Operation::Delete { key: delete.start }, timeout).await?;
-                let OperationResult::Deleted { existed } = outcome.effect else {
-                    return Err(unexpected_response());
-                };
-                (outcome.revision, u64::from(existed), Vec::new())
-            }
-            _ => match self.transact_one(RequestOp::DeleteRange(delete), timeout).await? {
-                (revision, ResponseOp::DeleteRange { deleted, prev }) => (revision, deleted, prev),
-                _ => return Err(unexpected_response()),
-            },
-        };
-        Ok(pb::DeleteRangeResponse {
+    ) -> Result<Applied<pb::DeleteRangeResponse>, Status> {
+        let response = |revision, deleted, prev: Vec<KeyValue>| pb::DeleteRangeResponse {
             header: Some(header(&*self.backend, revision)),
             deleted: signed(deleted),
             prev_kvs: prev.into_iter().map(convert::key_value).collect(),
-        })
+        };
+        // A range names the key twice, which makes the command too large for a long key.
+        if is_one_key(&delete.start, &delete.end) && !delete.prev_kv {
+            let applied = self.write(Operation::Delete { key: delete.start }, timeout).await?;
+            return Ok(applied.try_map(|outcome| match outcome.effect {
+                OperationResult::Deleted { existed } => {
+                    Ok(response(outcome.revision, u64::from(existed), Vec::new()))
+                }
+                _ => Err(unexpected_response()),
+            })?);
+        }
+        let applied = self.transact_one(RequestOp::DeleteRange(delete), timeout).await?;
+        Ok(applied.try_map(|(revision, result)| match result {
+            ResponseOp::DeleteRange { deleted, prev } => Ok(response(revision, deleted, prev)),
+            _ => Err(unexpected_response()),
+        })?)
     }
 
-    /// Deletes keys whose values are too large for the outcome of a command. Reads the values at
-    /// the revision before the deletion instead.
-    async fn delete_then_read(
+    /// Adds the values that are too large for the outcome of a command to the response of their
+    /// deletion. Reads them at the revision before it.
+    async fn read_deleted(
         &self,
-        delete: DeleteRangeRequest,
+        DeleteRangeRequest { start, end, .. }: DeleteRangeRequest,
+        done: pb::DeleteRangeResponse,
         timeout: Duration,
-    ) -> Result<Framed, Status> {
-        let (start, end) = (delete.start.clone(), delete.end.clone());
-        let done = self.delete(DeleteRangeRequest { prev_kv: false, ..delete }, timeout).await?;
+        permit: &CallPermit,
+    ) -> Result<Framed, UnknownOutcome> {
+        const PREV_KVS_TAG: u32 = 3;
         if done.deleted == 0 {
-            return done.framed();
+            return Ok(done.framed()?);
         }
         // The leader has applied the deletion, but this member may not have.
         self.catch_up(timeout).await?;
         let deleted_at = done.header.as_ref().map_or(0, |header| unsigned(header.revision));
         let revision = Revision(deleted_at.saturating_sub(1));
         let range = RangeRequest { start, end, revision, ..RangeRequest::default() };
-        let write = move |found: Answer| {
-            let prev_kvs = found.items.into_iter().map(convert::key_value).collect();
-            pb::DeleteRangeResponse { prev_kvs, ..done }.framed()
+        let read = async || {
+            let head = done.clone();
+            let encode = move |found: StoredRange| {
+                let items: Vec<StoredItem> = found.items.into_iter().map(StoredItem).collect();
+                let mut framed = Framed::default();
+                framed.push_list(ListMessage {
+                    envelope: None,
+                    head,
+                    tag: PREV_KVS_TAG,
+                    list_bytes: list_bytes(&items),
+                    items: items.into_iter(),
+                    tail: (),
+                })?;
+                Ok(framed)
+            };
+            let job = self.begin_job(&Query::Range(range.clone()), timeout).await?;
+            job.range(range.clone(), encode).await
         };
-        let written = self.query_large(Query::Range(range), timeout, write).await;
-        written.map_err(|error| match error.message() == status::compacted().message() {
-            // The original error would suggest that nothing was deleted.
-            true => Status::unknown("etcdserver: keys deleted, but their values are compacted"),
-            false => error,
+        let response = permit.read_with_room(timeout, Framed::remaining, read).await;
+        response.map_err(|error| match error.message() == status::compacted().message() {
+            true => UnknownOutcome::explained(
+                "etcdserver: keys deleted, but their values are compacted",
+            ),
+            false => error.into(),
         })
     }
 
@@ -200,72 +255,80 @@ impl Kv {
         &self,
         operation: RequestOp,
         timeout: Duration,
-    ) -> Result<(Revision, ResponseOp), Status> {
+    ) -> Result<Applied<(Revision, ResponseOp)>, Status> {
         let transaction = Transaction { success: vec![operation], ..Transaction::default() };
-        let (revision, mut result) = self.transact(transaction, timeout).await?;
-        let response = result.responses.pop().ok_or_else(unexpected_response)?;
-        Ok((revision, response))
+        let applied = self.transact(transaction, timeout).await?;
+        Ok(applied.try_map(|(revision, mut result)| {
+            Ok((revision, result.responses.pop().ok_or_else(unexpected_response)?))
+        })?)
     }
 
     pub async fn transact(
         &self,
         transaction: Transaction,
         timeout: Duration,
-    ) -> Result<(Revision, TransactionResult), Status> {
-        let outcome = self.write(Operation::Transaction(transaction), timeout).await?;
-        match outcome.effect {
+    ) -> Result<Applied<(Revision, TransactionResult)>, Status> {
+        let applied = self.write(Operation::Transaction(transaction), timeout).await?;
+        Ok(applied.try_map(|outcome| match outcome.effect {
             OperationResult::Transaction(result) => {
                 Ok((outcome.revision, Arc::unwrap_or_clone(result)))
             }
             _ => Err(unexpected_response()),
-        }
+        })?)
     }
 
     pub async fn txn(
         &self,
         request: pb::TxnRequest,
         timeout: Duration,
-    ) -> Result<pb::TxnResponse, Status> {
+        permit: &CallPermit,
+    ) -> Result<Framed, Status> {
         let consistency = consistency(&request);
         let transaction = convert::transaction(request)?;
-        let (revision, result) = match transaction.only_reads() {
-            true => self.transact_read_only(transaction, consistency, timeout).await?,
-            false => self.transact(transaction, timeout).await?,
+        if !transaction.only_reads() {
+            let applied = self.transact(transaction, timeout).await?;
+            let response = applied.map(|(revision, result)| self.txn_response(revision, &result));
+            return response.into_response(permit);
+        }
+        // A read-only transaction is a query, which needs no log entry.
+        let query = Query::Transaction(transaction);
+        let read = async || {
+            let answer = self.query(query.clone(), consistency, timeout).await?;
+            let result = answer.transaction.ok_or_else(unexpected_response)?;
+            Ok(self.txn_response(answer.revision, &result))
         };
-        let changed = convert::has_changed(&result.responses);
-        let before = Revision(revision.0 - u64::from(changed));
-        Ok(pb::TxnResponse {
-            header: Some(header(&*self.backend, revision)),
-            succeeded: result.succeeded,
-            responses: convert::responses(&result, before),
-        })
+        let size = |response: &pb::TxnResponse| PREFIX_BYTES + response.copied_bytes();
+        let response = Box::pin(permit.read_with_room(timeout, size, read)).await?;
+        permit.pace(response.copied_bytes()).await;
+        response.framed()
     }
 
-    /// Executes a read-only transaction as a query, which needs no log entry.
-    async fn transact_read_only(
-        &self,
-        transaction: Transaction,
-        consistency: Consistency,
-        timeout: Duration,
-    ) -> Result<(Revision, TransactionResult), Status> {
-        let query = Query::Transaction(transaction);
-        let answer = self.query(query, consistency, timeout).await?;
-        Ok((answer.revision, answer.transaction.ok_or_else(unexpected_response)?))
+    fn txn_response(&self, revision: Revision, result: &TransactionResult) -> pb::TxnResponse {
+        let changed = convert::has_changed(&result.responses);
+        let before = Revision(revision.0 - u64::from(changed));
+        pb::TxnResponse {
+            header: Some(header(&*self.backend, revision)),
+            succeeded: result.succeeded,
+            responses: convert::responses(result, before),
+        }
     }
 
     pub async fn compact(
         &self,
         request: pb::CompactionRequest,
         timeout: Duration,
-    ) -> Result<pb::CompactionResponse, Status> {
+    ) -> Result<Applied<pb::CompactionResponse>, Status> {
         let Ok(revision) = u64::try_from(request.revision) else {
             return Err(status::compacted());
         };
         let operation = Operation::Compact { revision: Revision(revision) };
-        let outcome = self.write(operation, timeout).await?;
-        // The leader has applied the compaction. This member must apply it too before it answers.
-        self.catch_up(timeout).await?;
-        Ok(pb::CompactionResponse { header: Some(header(&*self.backend, outcome.revision)) })
+        let applied = self.write(operation, timeout).await?;
+        let respond = async |outcome: Outcome| {
+            // The leader has applied the compaction. This member must too before it answers.
+            self.catch_up(timeout).await?;
+            Ok(pb::CompactionResponse { header: Some(header(&*self.backend, outcome.revision)) })
+        };
+        Ok(applied.then(respond).await?)
     }
 
     /// Waits until this member has applied every write acknowledged so far.
@@ -274,14 +337,21 @@ impl Kv {
     }
 
     /// Writes through the log. Does not retry, because etcd's clients do so themselves.
-    pub async fn write(&self, operation: Operation, timeout: Duration) -> Result<Outcome, Status> {
+    pub async fn write(
+        &self,
+        operation: Operation,
+        timeout: Duration,
+    ) -> Result<Applied<Outcome>, Status> {
         let command = Command { session: None, operation };
         command.validate().map_err(|invalid| status::from_invalid(&invalid))?;
-        let written = self.access.write(command.encode(), timeout).await.map_err(denied)?;
-        let outcome = decoded(Outcome::decode(&written))?;
+        let encoded = command.encode();
+        // The budget covers one copy of a write that waits.
+        drop(command);
+        let written = self.access.write(encoded, timeout).await.map_err(denied)?;
+        let outcome = decoded(Outcome::decode(&written)).map_err(UnknownOutcome::from)?;
         match outcome.effect {
             OperationResult::Refused(refusal) => Err(status::from_refusal(refusal)),
-            _ => Ok(outcome),
+            _ => Ok(Applied::new(outcome)),
         }
     }
 
@@ -294,7 +364,10 @@ impl Kv {
     ) -> Result<Answer, Status> {
         match self.query_small(&query, consistency, timeout).await? {
             Some(answer) => Ok(answer),
-            None => Box::pin(self.query_large(query, timeout, Ok)).await,
+            None => {
+                let job = Box::pin(self.begin_job(&query, timeout)).await?;
+                Box::pin(job.answer(query)).await
+            }
         }
     }
 
@@ -314,18 +387,13 @@ impl Kv {
         answer.map(into_result).transpose()
     }
 
-    /// Answers an expensive query on another thread, and passes the answer to `make` there.
-    pub async fn query_large<T: Send + 'static>(
-        &self,
-        query: Query,
-        timeout: Duration,
-        make: impl FnOnce(Answer) -> Result<T, Status> + Send + 'static,
-    ) -> Result<T, Status> {
+    /// Waits for a thread for an expensive query, and checks the rights in its copy of the state.
+    pub async fn begin_job(&self, query: &Query, timeout: Duration) -> Result<Job, Status> {
         let job = self.offloader.begin(&*self.backend, timeout).await?;
         self.access
-            .recheck(&job.state, Requirement::Query(&query), Action::Query(&query))
+            .recheck(&job.state, Requirement::Query(query), Action::Query(query))
             .map_err(denied)?;
-        job.answer(query, make).await
+        Ok(job)
     }
 }
 

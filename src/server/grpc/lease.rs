@@ -9,18 +9,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
+use super::applied::Applied;
 use super::call::{Call, Replies, TIMEOUT, reply};
 use super::convert::lease_id;
 use super::header::header;
 use super::kv::{Kv, decoded, unexpected_response};
+use super::query_offload::into_result;
+use super::request_body::RequestBody;
 use super::response::GrpcResponse;
 use super::status::{self, denied};
 use kvraft_access::Action;
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::limits::MAX_LEASE_TTL;
-use kvraft_kv::{Answer, Operation, Outcome, Query, Refusal};
+use kvraft_kv::{Answer, CancelCheck, Operation, Outcome, Query, Refusal, StateMachine};
 use kvraft_protocol::etcd::{signed, unsigned};
 use kvraft_protocol::{Consistency, LeaseRequest, RefusalReason, Response};
 use kvraft_schema::pb::etcdserverpb as pb;
@@ -68,18 +71,18 @@ impl LeaseService {
         &self,
         request: pb::LeaseGrantRequest,
         timeout: Duration,
-    ) -> Result<pb::LeaseGrantResponse, Status> {
+    ) -> Result<Applied<pb::LeaseGrantResponse>, Status> {
         if unsigned(request.ttl) > MAX_LEASE_TTL {
             return Err(status::too_large_ttl());
         }
         let ttl = unsigned(request.ttl).max(MIN_TTL);
-        let (id, outcome) = self.grant_with_id(request.id, ttl, timeout).await?;
-        Ok(pb::LeaseGrantResponse {
+        let applied = self.grant_with_id(request.id, ttl, timeout).await?;
+        Ok(applied.map(|(id, outcome)| pb::LeaseGrantResponse {
             header: Some(header(&*self.kv.backend, outcome.revision)),
             id,
             ttl: signed(ttl),
             error: String::new(),
-        })
+        }))
     }
 
     /// Grants a lease with the given ID. If that is 0, draws a free positive ID.
@@ -88,7 +91,7 @@ impl LeaseService {
         id: i64,
         ttl: u64,
         timeout: Duration,
-    ) -> Result<(i64, Outcome), Status> {
+    ) -> Result<Applied<(i64, Outcome)>, Status> {
         let mut draws = 0;
         loop {
             let drawn = if id == 0 { rand::random_range(1..=i64::MAX) } else { id };
@@ -99,7 +102,7 @@ impl LeaseService {
                     if id == 0
                         && draws < MAX_ID_ATTEMPTS
                         && error.code() == Code::FailedPrecondition => {}
-                granted => return granted.map(|outcome| (drawn, outcome)),
+                granted => return Ok(granted?.map(|outcome| (drawn, outcome))),
             }
         }
     }
@@ -108,16 +111,18 @@ impl LeaseService {
         &self,
         request: pb::LeaseRevokeRequest,
         timeout: Duration,
-    ) -> Result<pb::LeaseRevokeResponse, Status> {
+    ) -> Result<Applied<pb::LeaseRevokeResponse>, Status> {
         let operation = Operation::LeaseRevoke { id: lease_id(request.id) };
-        let outcome = self.kv.write(operation, timeout).await?;
-        Ok(pb::LeaseRevokeResponse { header: Some(header(&*self.kv.backend, outcome.revision)) })
+        let applied = self.kv.write(operation, timeout).await?;
+        Ok(applied.map(|outcome| pb::LeaseRevokeResponse {
+            header: Some(header(&*self.kv.backend, outcome.revision)),
+        }))
     }
 
     /// Answers keep-alives in the order of the requests, until the last one has its answer.
     async fn keep_alive(
         &self,
-        mut requests: Streaming<pb::LeaseKeepAliveRequest>,
+        mut requests: RequestBody,
         replies: Replies<pb::LeaseKeepAliveResponse>,
     ) -> Result<(), Status> {
         let mut in_flight = FuturesOrdered::new();
@@ -126,7 +131,7 @@ impl LeaseService {
             tokio::select! {
                 request = requests.message(), if is_open && in_flight.len() < MAX_IN_FLIGHT => {
                     match request? {
-                        Some(request) => in_flight.push_back(self.renew(request.id)),
+                        Some(pb::LeaseKeepAliveRequest { id }) => in_flight.push_back(self.renew(id)),
                         None => is_open = false,
                     }
                 }
@@ -178,20 +183,27 @@ impl LeaseService {
         })
     }
 
-    /// Returns all keys of a lease. They may take several answers of the replica.
+    /// Returns all keys of a lease. If they take several answers, all come from one copy of the
+    /// state.
     async fn keys(&self, id: LeaseId, timeout: Duration) -> Result<Vec<Bytes>, Status> {
-        let mut keys: Vec<Bytes> = Vec::new();
-        loop {
-            let after = keys.last().cloned().unwrap_or_default();
-            let query = Query::Lease { id, keys: true, after };
-            let answer = self.kv.query(query, Consistency::Linearizable, timeout).await?;
-            let found = answer.leases.into_iter().flat_map(|lease| lease.keys);
-            let before = keys.len();
-            keys.extend(found);
-            if !answer.more || keys.len() == before {
-                return Ok(keys);
-            }
+        let page = move |after| Query::Lease { id, keys: true, after };
+        let keys_of = |answer: Answer| answer.leases.into_iter().flat_map(|lease| lease.keys);
+        let first = self.kv.query(page(Bytes::new()), Consistency::Linearizable, timeout).await?;
+        if !first.more {
+            return Ok(keys_of(first).collect());
         }
+        let read_all = move |state: StateMachine, should_continue: CancelCheck<'_>| {
+            let mut keys: Vec<Bytes> = Vec::new();
+            let mut has_more = true;
+            while has_more && should_continue() {
+                let after = keys.last().cloned().unwrap_or_default();
+                let answer = into_result(state.query(&page(after)))?;
+                has_more = answer.more;
+                keys.extend(keys_of(answer));
+            }
+            Ok(keys)
+        };
+        self.kv.begin_job(&page(Bytes::new()), timeout).await?.compute(read_all).await
     }
 
     async fn leases(

@@ -26,11 +26,13 @@
 //! have no such requirement; only the table of methods (`routes.rs`) is written by hand.
 
 mod admission;
+mod applied;
 mod auth;
 pub mod backend;
 mod byte_counter;
 pub(crate) mod call;
 mod call_metrics;
+mod client_socket;
 mod cluster;
 pub(crate) mod convert;
 mod election;
@@ -41,12 +43,14 @@ mod health;
 mod key_watcher;
 mod kv;
 mod lease;
+mod list_item;
 mod lock;
 mod maintenance;
 mod member;
 pub mod proxy;
 mod query_offload;
 mod reflection;
+mod request_body;
 mod response;
 mod routes;
 mod server;
@@ -57,7 +61,6 @@ pub(crate) mod status;
 #[cfg(test)]
 mod stub_backend;
 mod txn_size;
-mod unary;
 mod unvectored;
 mod waiter_queue;
 pub mod watch;
@@ -69,5 +72,5 @@ pub use call::TIMEOUT as CALL_TIMEOUT;
 pub use call_metrics::{CODES, CallMetrics, MethodMetrics};
 pub use gateway::MetricsPage;
 pub use maintenance::ETCD_VERSION;
-pub use server::{GrpcLimits, NativeServer, Server};
+pub use server::{GrpcLimits, NativeServer, Server, with_budget};
 pub use unvectored::Unvectored;

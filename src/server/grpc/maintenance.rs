@@ -1,23 +1,25 @@
 //! `etcdserverpb.Maintenance`: status of the member, alarms, hashes, snapshots and leader transfer.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tonic::Status;
 
+use super::admission::CallPermit;
 use super::backend::Backend;
 use super::call::Call;
 use super::header::{current_header, header};
 use super::kv::{Kv, unexpected_response};
-use super::response::GrpcResponse;
+use super::response::{Framed, GrpcResponse, Reply};
 use super::snapshot::{self, CLUSTER_VERSION};
 use super::status::{self, denied};
 use kvraft_access::Action;
 use kvraft_evidence::keys::split_key;
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::{
-    Alarm, AlarmKind, AlarmUpdate, CancelCheck, Operation, OperationResult, StateMachine,
+    Alarm, AlarmKind, AlarmUpdate, CancelCheck, Operation, OperationResult, Outcome, StateMachine,
 };
 use kvraft_protocol::etcd::{signed, unsigned};
 use kvraft_protocol::{AdminRequest, AdminResult};
@@ -48,7 +50,10 @@ impl Maintenance {
         let it = self;
         Some(match method {
             "Status" => call.unary(async move |message, _| it.status(message)).await,
-            "Alarm" => call.unary(async move |message, time| it.alarm(message, time).await).await,
+            "Alarm" => {
+                let permit = Arc::clone(&call.permit);
+                call.unary(async move |message, time| it.alarm(message, time, &permit).await).await
+            }
             "Defragment" => call.unary(async move |message, _| it.defragment(message).await).await,
             "Hash" => call.unary(async move |message, time| it.hash(message, time).await).await,
             "HashKV" => {
@@ -112,7 +117,8 @@ impl Maintenance {
         &self,
         request: pb::AlarmRequest,
         timeout: Duration,
-    ) -> Result<pb::AlarmResponse, Status> {
+        permit: &CallPermit,
+    ) -> Result<Framed, Status> {
         let kv = &self.kv;
         let kind = match pb::AlarmType::try_from(request.alarm) {
             Ok(pb::AlarmType::Nospace) => Some(AlarmKind::NoSpace),
@@ -128,11 +134,11 @@ impl Maintenance {
             (Some(is_on), Some(kind)) => {
                 let alarm = Alarm { member: NodeId(request.member_id), kind };
                 let operation = Operation::Alarm(AlarmUpdate { alarm, is_on });
-                let outcome = kv.write(operation, timeout).await?;
-                let OperationResult::Alarm { alarm } = outcome.effect else {
-                    return Err(unexpected_response());
+                let respond = |outcome: Outcome| match outcome.effect {
+                    OperationResult::Alarm { alarm } => Ok(self.alarm_response(alarm)),
+                    _ => Err(unexpected_response()),
                 };
-                alarm.into_iter().collect()
+                return kv.write(operation, timeout).await?.try_map(respond)?.into_response(permit);
             }
             // An alarm without a kind has no effect, whether it is switched on or off.
             (Some(_), None) => Vec::new(),
@@ -145,14 +151,18 @@ impl Maintenance {
                 self.state()?.cluster_info().alarms().filter(of_kind).collect()
             }
         };
+        self.alarm_response(alarms).framed()
+    }
+
+    fn alarm_response(&self, alarms: impl IntoIterator<Item = Alarm>) -> pb::AlarmResponse {
         let shown = |Alarm { member, kind }| pb::AlarmMember {
             member_id: member.0,
             alarm: alarm_type(kind).into(),
         };
-        Ok(pb::AlarmResponse {
+        pb::AlarmResponse {
             header: Some(current_header(&*self.backend)),
             alarms: alarms.into_iter().map(shown).collect(),
-        })
+        }
     }
 
     /// Takes a snapshot, which allows the log before it to be deleted. No other space can be

@@ -13,10 +13,10 @@ pub use crate::gateway::{
     ApiMethod, BoundaryScanner, MAX_VALUE_BYTES, descriptors, framed, http_status,
     is_upgrade_request, method_at, stream_json,
 };
-pub use crate::server::{CONNECTION_WINDOW, LocalExecutor, STREAM_WINDOW, speaks_http2};
+pub use crate::request_body::{MAX_MESSAGE_BYTES, PREFIX_BYTES, STREAM_WINDOW, decompress};
+pub use crate::server::{CONNECTION_WINDOW, LocalExecutor, speaks_http2};
 pub use crate::status::{no_leader, timed_out, too_many_requests};
 pub use crate::txn_size::check as check_transaction_size;
-pub use crate::unary::{MAX_MESSAGE_BYTES, PREFIX_BYTES, decompress};
 pub use crate::write_batcher::WriteBatcher;
 
 /// Returns the node's settings of HTTP/2, without pings. Those would close a connection that a

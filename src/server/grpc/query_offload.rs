@@ -10,17 +10,16 @@
 //! little data ([`StateMachine::query_small`](kvraft_kv::StateMachine::query_small)), which
 //! most do. It abandons any other query, which then waits for one of [`MAX_CONCURRENT`] permits.
 //! With a permit, the query gets a copy of the state, at a cost of O(1), and a thread of its own.
-//! That thread counts once, sorts once, and encodes the answer. It leaves a list of large values to
-//! the node's thread, which copies them [one chunk at a time](super::response).
+//! That thread counts once, sorts once, and finds the size of the answer. The node's thread then
+//! encodes it [one chunk at a time](super::response).
 //!
 //! The copy is taken after the read was confirmed, so it is recent enough. Later writes and
 //! compactions do not change it, so items and count belong to the same revision.
 //!
 //! # Memory
-//! Only the maximum size of a message limits an answer, as in etcd. While it is made, an answer
-//! takes a few hundred bytes per item, its message, and the replaced data that the copy keeps
-//! alive. Queries that wait for a permit take none of this. A finished answer releases its permit
-//! and counts as unread: see [`admission`](super::admission).
+//! Only the maximum size of a message limits an answer, as in etcd. While it is made, a range takes
+//! two words per item, and the replaced data that the copy keeps alive. Queries that wait for a
+//! permit take none of this. A finished answer counts against the [budget](super::admission).
 //!
 //! # Caveats
 //! A query that waits too long for a permit times out. When the client goes away, the scan stops at
@@ -34,7 +33,8 @@ use tonic::Status;
 
 use super::backend::Backend;
 use super::status;
-use kvraft_kv::{Answer, CancelCheck, Query, StateMachine};
+use kvraft_kv::store::{self, KeyVersion};
+use kvraft_kv::{Answer, CancelCheck, Query, RangeRequest, StateMachine};
 
 /// Number of answers made at the same time. More would only compete for the CPUs.
 pub const MAX_CONCURRENT: usize = 2;
@@ -69,25 +69,37 @@ impl QueryOffloader {
     }
 }
 
+/// Answer to a range, with handles to the stored versions instead of its items.
+pub struct StoredRange {
+    pub summary: Answer,
+    pub items: Vec<KeyVersion>,
+}
+
 impl Job {
-    /// Answers a valid query on another thread and passes the answer to `make` there.
-    ///
-    /// # Errors
-    /// A refusal by the state machine, or an error from `make`.
-    pub async fn answer<T: Send + 'static>(
+    /// Answers a valid query on another thread.
+    pub async fn answer(self, query: Query) -> Result<Answer, Status> {
+        self.compute(move |copy, should_continue| {
+            into_result(copy.query_whole(&query, should_continue))
+        })
+        .await
+    }
+
+    /// Reads a valid range on another thread, and passes it to `make` there.
+    pub async fn range<T: Send + 'static>(
         self,
-        query: Query,
-        make: impl FnOnce(Answer) -> Result<T, Status> + Send + 'static,
+        request: RangeRequest,
+        make: impl FnOnce(StoredRange) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
         self.compute(move |copy, should_continue| {
-            let answer = copy.query_whole(&query, should_continue);
-            // Dropped on this thread, because the copy may be the last owner of much replaced data.
-            drop(copy);
-            if should_continue() {
-                into_result(answer).and_then(make)
-            } else {
-                Err(status::timed_out())
+            let store = store::of(&copy);
+            let found = store.range_as(&request, usize::MAX, should_continue, KeyVersion::clone);
+            let found = found.map_err(status::from_refusal)?;
+            if !should_continue() {
+                return Err(status::timed_out());
             }
+            let (revision, more, count) = (copy.revision(), found.more, found.count);
+            let summary = Answer { revision, more, count, ..Answer::default() };
+            make(StoredRange { summary, items: found.items })
         })
         .await
     }

@@ -11,7 +11,7 @@ use std::sync::OnceLock;
 
 use prost::Message;
 use prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet};
-use tonic::{Code, Streaming};
+use tonic::Code;
 
 use super::call::{Call, reply};
 use super::response::GrpcResponse;
@@ -26,15 +26,14 @@ impl Reflection {
         if method != "ServerReflectionInfo" {
             return None;
         }
-        let served =
-            call.stream(async |mut requests: Streaming<pb::ServerReflectionRequest>, replies| {
-                while let Some(question) = requests.message().await? {
-                    if reply(&replies, answer(question)).await.is_err() {
-                        break;
-                    }
+        let served = call.stream(async |mut requests, replies| {
+            while let Some(question) = requests.message().await? {
+                if reply(&replies, answer(question)).await.is_err() {
+                    break;
                 }
-                Ok(())
-            });
+            }
+            Ok(())
+        });
         Some(served.await)
     }
 }

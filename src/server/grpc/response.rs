@@ -1,8 +1,8 @@
 //! Encoded responses, and the body that carries them to a client.
 //!
 //! A long list is encoded in small chunks, at the moment when the socket takes them. Until then it
-//! shares its values with the state machine. One buffer for the whole response would cost a page
-//! fault for every 4 KiB, and a client that stops reading would keep it alive.
+//! shares its keys and values with the state machine. One buffer for the whole response would cost
+//! a page fault for every 4 KiB, and each client that stops reading would keep its own copy.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -13,33 +13,50 @@ use http::{HeaderMap, HeaderValue, header};
 use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Frame;
 use prost::Message;
-use prost::encoding::message as field;
+use tokio::sync::oneshot;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::unary::PREFIX_BYTES;
+use super::admission::CallPermit;
+use super::list_item::{Chunks, ListItem, field_len};
+use super::request_body::PREFIX_BYTES;
+use kvraft_net::memory_budget::Reservation;
 
-/// Size from which a list is encoded in chunks, and no further message is appended.
-const LARGE_BYTES: usize = 32 << 10;
+/// Size from which no further message is appended.
+const FULL_BYTES: usize = 32 << 10;
 
 /// Size at which a chunk is complete. It stays in the CPU's cache until it is written.
 const CHUNK_BYTES: usize = 8 << 10;
 
-/// Size of the copies that the gateway takes.
+/// Size of the copies in a body of plain bytes.
 const COPY_BYTES: usize = 64 << 10;
 
 pub type GrpcResponse = http::Response<ResponseBody>;
 
 /// Response to a call, or one of a stream.
-pub trait Reply {
+pub trait Reply: Sized {
     fn framed(self) -> Result<Framed, Status>;
+
+    /// Returns the memory that [`Reply::framed`] is going to allocate.
+    fn copied_bytes(&self) -> usize;
+
+    /// Encodes the response to a unary call, and reserves room for it.
+    fn into_response(self, permit: &CallPermit) -> Result<Framed, Status> {
+        let response = self.framed()?;
+        permit.hold_response(response.remaining())?;
+        Ok(response)
+    }
 }
 
 impl<A: Message> Reply for A {
     fn framed(self) -> Result<Framed, Status> {
         let mut framed = Framed::default();
-        framed.begin_message(&self, 0)?;
+        framed.push_whole(&self)?;
         Ok(framed)
+    }
+
+    fn copied_bytes(&self) -> usize {
+        self.encoded_len()
     }
 }
 
@@ -47,67 +64,98 @@ impl Reply for Framed {
     fn framed(self) -> Result<Framed, Status> {
         Ok(self)
     }
+
+    fn copied_bytes(&self) -> usize {
+        0
+    }
 }
 
 /// Messages with their prefixes. Another thread may have made them.
 #[derive(Default)]
 pub struct Framed {
-    encoded: Vec<u8>,
-    /// Number of the encoded bytes that were taken.
-    taken: usize,
+    encoded: Chunks,
     rest: Option<ChunkEncoder>,
     remaining: usize,
+    /// Memory of the encoded bytes, unless the call holds it.
+    pub memory: Option<Reservation>,
+    /// Dropped with the messages, which tells their stream that they are sent.
+    pub unsent: Option<oneshot::Sender<()>>,
 }
 
-/// Writes the next chunk into an empty buffer.
-type ChunkEncoder = Box<dyn FnMut(&mut Vec<u8>) + Send>;
+/// Writes the next chunks into an empty buffer.
+type ChunkEncoder = Box<dyn FnMut(&mut Chunks) + Send>;
 
 /// Message that consists of the fields of `head`, a repeated field, and the fields of `tail`.
-pub struct ListMessage<H, I, T> {
+pub struct ListMessage<H, L, T> {
+    /// Number of the field that holds this message in an otherwise empty one, if there is one.
+    pub envelope: Option<u32>,
     pub head: H,
     /// Number of the repeated field.
     pub tag: u32,
-    pub items: Vec<I>,
+    pub items: L,
+    /// Size of the repeated field.
+    pub list_bytes: usize,
     pub tail: T,
+}
+
+/// Returns the size of `items` as a repeated field.
+pub fn list_bytes(items: &[impl ListItem]) -> usize {
+    items.iter().map(|item| field_len(item.encoded_len())).sum()
 }
 
 impl Framed {
     /// Returns true if another message may be appended.
     pub fn has_room(&self) -> bool {
-        self.remaining < LARGE_BYTES
+        self.rest.is_none() && self.remaining < FULL_BYTES
     }
 
-    /// Appends a message.
-    pub fn push<I: Message + 'static>(
+    /// Returns the memory that only these messages use.
+    pub fn own_bytes(&self) -> usize {
+        self.encoded.last.capacity() + if self.rest.is_some() { 2 * CHUNK_BYTES } else { 0 }
+    }
+
+    pub fn push_whole(&mut self, message: &impl Message) -> Result<(), Status> {
+        let length = message.encoded_len();
+        self.begin_message(length, length)?;
+        message.encode_raw(&mut self.encoded.last);
+        Ok(())
+    }
+
+    pub fn push_list<L>(
         &mut self,
-        ListMessage { head, tag, items, tail }: ListMessage<impl Message, I, impl Message>,
-    ) -> Result<(), Status> {
-        assert!(self.rest.is_none(), "a long list must be the last message");
-        let list_bytes = field::encoded_len_repeated(tag, &items);
-        let later_bytes = list_bytes + tail.encoded_len();
-        // Small items take less memory once they are encoded, and only that size is limited.
-        if list_bytes > LARGE_BYTES && list_bytes > 2 * size_of_val(&items[..]) {
-            self.begin_message(&head, later_bytes)?;
+        message: ListMessage<impl Message, L, impl Message>,
+    ) -> Result<(), Status>
+    where
+        L: Iterator<Item: ListItem> + Send + 'static,
+    {
+        let ListMessage { envelope, head, tag, items, list_bytes, tail } = message;
+        let length = head.encoded_len() + list_bytes + tail.encoded_len();
+        let outer_length = if envelope.is_some() { field_len(length) } else { length };
+        let is_long = list_bytes > CHUNK_BYTES;
+        self.begin_message(outer_length, outer_length - if is_long { list_bytes } else { 0 })?;
+        if let Some(envelope) = envelope {
+            self.encoded.begin_field(envelope, length);
+        }
+        head.encode_raw(&mut self.encoded.last);
+        if is_long {
             self.rest = Some(chunk_encoder(tag, items, tail.encode_to_vec()));
         } else {
-            self.encoded.reserve(PREFIX_BYTES + head.encoded_len() + later_bytes);
-            self.begin_message(&head, later_bytes)?;
-            field::encode_repeated(tag, &items, &mut self.encoded);
-            tail.encode_raw(&mut self.encoded);
+            items.for_each(|item| self.encoded.put_item(tag, &item));
+            tail.encode_raw(&mut self.encoded.last);
         }
         Ok(())
     }
 
-    /// Encodes the prefix and the first fields of a message, whose others have `later_bytes`.
-    fn begin_message(&mut self, head: &impl Message, later_bytes: usize) -> Result<(), Status> {
-        let head_bytes = head.encoded_len();
-        let length = u32::try_from(head_bytes + later_bytes)
+    /// Encodes the prefix of a message, of whose bytes `encoded_now` follow at once.
+    fn begin_message(&mut self, length: usize, encoded_now: usize) -> Result<(), Status> {
+        assert!(self.rest.is_none(), "a long list must be the last message");
+        let announced = u32::try_from(length)
             .map_err(|_| Status::resource_exhausted("grpc: message too large to be sent"))?;
-        self.remaining += PREFIX_BYTES + head_bytes + later_bytes;
-        self.encoded.reserve(PREFIX_BYTES + head_bytes);
-        self.encoded.put_u8(0);
-        self.encoded.put_u32(length);
-        head.encode_raw(&mut self.encoded);
+        self.remaining += PREFIX_BYTES + length;
+        let encoded = &mut self.encoded.last;
+        encoded.reserve(PREFIX_BYTES + encoded_now);
+        encoded.put_u8(0);
+        encoded.put_u32(announced);
         Ok(())
     }
 }
@@ -118,30 +166,36 @@ impl Buf for Framed {
     }
 
     fn chunk(&self) -> &[u8] {
-        &self.encoded[self.taken..]
+        self.encoded.front()
     }
 
-    fn advance(&mut self, count: usize) {
+    fn advance(&mut self, mut count: usize) {
         assert!(count <= self.remaining, "advanced beyond the end of a response");
         self.remaining -= count;
-        self.taken += count;
-        while self.taken >= self.encoded.len().max(1)
-            && let Some(encode_chunk) = &mut self.rest
-        {
-            self.taken -= self.encoded.len();
-            self.encoded.clear();
-            encode_chunk(&mut self.encoded);
+        while count > 0 {
+            let step = count.min(self.encoded.front().len());
+            assert!(step > 0, "a list is shorter than its announced size");
+            self.encoded.advance(step);
+            count -= step;
+            if self.encoded.front().is_empty()
+                && let Some(encode_chunks) = &mut self.rest
+            {
+                encode_chunks(&mut self.encoded);
+            }
         }
     }
 }
 
-fn chunk_encoder(tag: u32, items: Vec<impl Message + 'static>, mut tail: Vec<u8>) -> ChunkEncoder {
-    let mut items = items.into_iter();
-    Box::new(move |chunk| {
-        while chunk.len() < CHUNK_BYTES {
+fn chunk_encoder(
+    tag: u32,
+    mut items: impl Iterator<Item: ListItem> + Send + 'static,
+    mut tail: Vec<u8>,
+) -> ChunkEncoder {
+    Box::new(move |chunks| {
+        while chunks.last.len() < CHUNK_BYTES && !chunks.has_shared() {
             match items.next() {
-                Some(item) => field::encode(tag, &item, chunk),
-                None => return chunk.append(&mut tail),
+                Some(item) => chunks.put_item(tag, &item),
+                None => return chunks.last.append(&mut tail),
             }
         }
     })
@@ -153,10 +207,9 @@ pub fn unary(message: Framed) -> GrpcResponse {
 }
 
 /// Creates a response that ends with the first error of `messages`, or else with the status OK.
-pub fn streaming<A: Reply>(
-    messages: impl Stream<Item = Result<A, Status>> + Send + 'static,
+pub fn streaming(
+    messages: impl Stream<Item = Result<Framed, Status>> + Send + 'static,
 ) -> GrpcResponse {
-    let messages = messages.map(|message| message?.framed());
     let mut response = http::Response::new(ResponseBody(Some(messages.boxed())));
     let kind = HeaderValue::from_static("application/grpc");
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
@@ -168,6 +221,10 @@ pub fn streaming<A: Reply>(
 pub struct ResponseBody(Option<BoxStream<'static, Result<Framed, Status>>>);
 
 impl ResponseBody {
+    pub fn into_messages(self) -> BoxStream<'static, Result<Framed, Status>> {
+        self.0.unwrap_or_else(|| stream::empty().boxed())
+    }
+
     /// Converts this body to one of plain bytes, which copies a long list piece by piece.
     pub fn into_copies(self) -> Body {
         let copies = |frame: Result<Frame<Framed>, Status>| {
@@ -270,7 +327,7 @@ mod tests {
         let last = list.kvs[199].value.clone();
         let mut framed = framed_range(list).unwrap();
         framed.advance(300_000);
-        assert!(framed.encoded.capacity() < LARGE_BYTES && !last.is_unique());
+        assert!(framed.own_bytes() < 2 * FULL_BYTES && !last.is_unique());
         framed.advance(framed.remaining());
         assert!(last.is_unique());
     }
@@ -278,6 +335,7 @@ mod tests {
     #[test]
     fn a_response_has_its_messages_and_then_a_status() {
         let failing = [Ok(list(&[5])), Err(Status::unavailable("gone")), Ok(list(&[6]))];
+        let failing = failing.map(|message| message?.framed());
         let responses =
             [(unary(list(&[5]).framed().unwrap()), "0"), (streaming(stream::iter(failing)), "14")];
         for (response, code) in responses {

@@ -12,7 +12,7 @@ use tonic::body::Body;
 use super::admission::CallPermit;
 use super::auth::Auth;
 use super::backend::Backend;
-use super::call::Call;
+use super::call::{Call, CallHead};
 use super::call_metrics::CallMetrics;
 use super::cluster::Cluster;
 use super::election::Election;
@@ -24,6 +24,7 @@ use super::lock::Lock;
 use super::maintenance::Maintenance;
 use super::query_offload::QueryOffloader;
 use super::reflection::Reflection;
+use super::request_body::RequestBody;
 use super::response::GrpcResponse;
 use super::startup_grace::StartupGrace;
 use super::status::{self, denied};
@@ -53,27 +54,25 @@ impl Routes {
         let path = uri.path();
         let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
         let (backend, tracker) = (Rc::clone(&self.backend), self.call_metrics.begins(path));
-        let mut call = Call { request, backend, tracker, limit, permit, meter: None };
-        if call.is_for_another_cluster() {
-            return call.refuse(status::another_cluster());
-        }
-        if call.wants_leader() && self.backend.leader().is_none() {
-            if service == "etcdserverpb.KV" {
-                self.backend.count_refusal_without_leader(method == "Range");
+        let (head, body) = request.into_parts();
+        let body = match RequestBody::new(&head.headers, body, Arc::clone(&permit)) {
+            Ok(body) => body,
+            Err(status) => {
+                tracker.finish(status.code());
+                return status.into_http();
             }
-            return call.refuse(status::no_leader());
-        }
-        if self.backend.is_learner() && !is_allowed_on_learner(service, method) {
-            return call.refuse(status::not_supported_for_learner());
-        }
-        let version = || self.backend.state().map(|state| state.version());
-        self.startup_grace.wait_for_version((service, method), version).await;
-        if path == "/etcdserverpb.Cluster/MemberList" {
-            self.startup_grace.wait_for_member_names(&*self.backend).await;
-        }
-        let access = match self.admit(service, method, &call).await {
+        };
+        let head = CallHead(head);
+        let mut call = Call { head, body, backend, tracker, limit, permit, meter: None };
+        let admitted = tokio::select! {
+            biased;
+            admitted = self.admit(service, method, &call.head) => admitted,
+            // The library would keep the request of a waiting call outside the budget.
+            Err(status) = call.body.receive() => Err(status),
+        };
+        let access = match admitted {
             Ok(access) => access,
-            Err(error) => return call.refuse(denied(error)),
+            Err(status) => return call.refuse(status),
         };
         call.meter.clone_from(&access.meter);
         let (backend, offloader) = (Rc::clone(&self.backend), Rc::clone(&self.offloader));
@@ -89,10 +88,37 @@ impl Routes {
         answered.unwrap_or_else(|| status::unknown_method(service, method).into_http())
     }
 
+    /// Waits until this node can serve the call, and returns the access of its caller.
+    async fn admit(&self, service: &str, method: &str, call: &CallHead) -> Result<Access, Status> {
+        if call.is_for_another_cluster(&*self.backend) {
+            return Err(status::another_cluster());
+        }
+        if call.wants_leader() && self.backend.leader().is_none() {
+            if service == "etcdserverpb.KV" {
+                self.backend.count_refusal_without_leader(method == "Range");
+            }
+            return Err(status::no_leader());
+        }
+        if self.backend.is_learner() && !is_allowed_on_learner(service, method) {
+            return Err(status::not_supported_for_learner());
+        }
+        let version = || self.backend.state().map(|state| state.version());
+        self.startup_grace.wait_for_version((service, method), version).await;
+        if (service, method) == ("etcdserverpb.Cluster", "MemberList") {
+            self.startup_grace.wait_for_member_names(&*self.backend).await;
+        }
+        self.identify(service, method, call).await.map_err(denied)
+    }
+
     /// Identifies the caller and checks its limits, and the rights that do not depend on the
     /// message. The services check all others.
-    async fn admit(&self, service: &str, method: &str, call: &Call) -> Result<Access, AccessError> {
-        if call.request.extensions().get::<InternalCall>().is_some() {
+    async fn identify(
+        &self,
+        service: &str,
+        method: &str,
+        call: &CallHead,
+    ) -> Result<Access, AccessError> {
+        if call.0.extensions.get::<InternalCall>().is_some() {
             return Ok(self.access.as_system());
         }
         // A client that logs in again may still send its old token.

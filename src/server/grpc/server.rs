@@ -1,8 +1,8 @@
 //! Server socket: HTTP/2 for gRPC, and HTTP/1.1 for the gateway, on the node's own thread.
 //!
 //! The server limits everything that clients can make it hold: connections, calls per connection
-//! and in total, bytes of each message and of all unread answers (`admission.rs`), the duration of
-//! a call, the time an answer may stall, and the time a connection may stay silent. HTTP/2
+//! and in total, the bytes of each message, the memory of all (`admission.rs`), the duration of a
+//! call, the time an answer may stall, and the time a connection may stay silent. HTTP/2
 //! connections are checked with pings; HTTP/1.1 connections must send the next request in time.
 
 use std::convert::Infallible;
@@ -21,22 +21,24 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
-use tokio_io_timeout::TimeoutWriter;
 use tonic::body::Body;
 
 use super::admission::AdmissionControl;
 use super::backend::{BackendReplica, Backends};
 use super::byte_counter::CountedStream;
 use super::call_metrics::CallMetrics;
+use super::client_socket::ClientSocket;
 use super::frames::FrameFilter;
 use super::gateway::{Gateway, MetricsPage, UpgradeTask};
 use super::query_offload::QueryOffloader;
+use super::request_body::STREAM_WINDOW;
 use super::routes::Routes;
 use super::stall_detector::{StallDetector, TrackedBody};
 use super::startup_grace::StartupGrace;
 use super::write_batcher::WriteBatcher;
 use kvraft_access::{AccessControl, ConnectionAccess};
 use kvraft_net::connection_limit::{Connection, Connections};
+use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_net::tls::{
     AcceptError, Acceptor, MaybeTlsStream, Protocol, Remote, is_native, until_rejected,
 };
@@ -52,12 +54,11 @@ const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Bytes of a stream queued for the client before the library stops requesting more.
 const SEND_BUFFER: usize = 64 << 10;
 
-/// Bytes of requests that a stream and a connection may send before a call reads them.
+/// Bytes of requests that a connection may send before its calls read them.
 ///
-/// The window of the connection is that large for another reason: the library closes a connection
-/// when its unread small frames, counted at 256 bytes each, exceed half of the window. The smallest
-/// messages that fill a stream, such as lease keep-alives, stay below that.
-pub const STREAM_WINDOW: u32 = 512 << 10;
+/// It is that large because the library closes a connection when its unread small frames, counted
+/// at 256 bytes each, exceed half of the window. The smallest messages that fill a stream, such as
+/// lease keep-alives, stay below that.
 pub const CONNECTION_WINDOW: u32 = 64 << 20;
 
 /// Maximum number of streams reset before their call began: more than [`FrameFilter`] passes in one
@@ -84,9 +85,8 @@ pub struct GrpcLimits {
     pub streams: u32,
     /// Maximum number of calls in flight on all connections together.
     pub all_streams: usize,
-    /// Maximum bytes of finished, unread answers, over all connections. Answers of up to 16 KiB are
-    /// not counted, because their number is limited. Nor are streams other than `RangeStream`, each
-    /// of which has its own limit.
+    /// Maximum bytes of large messages, over all connections. Small ones may use a third more. A
+    /// node's server ignores this, and shares the budget of the node.
     pub unread: u32,
     /// Time limit for a call, from its first byte to its answer. Also ends calls whose message
     /// remains incomplete.
@@ -98,8 +98,8 @@ pub struct GrpcLimits {
     /// Time limit for the first bytes of a connection and, over HTTP/1.1, for the head of each
     /// request, counted from the previous answer.
     pub head: Duration,
-    /// Time limit for a client to take more of an answer. Over HTTP/2 it does not apply to streams,
-    /// and may take effect as late as after twice that time.
+    /// Time limit for a client to take more of an answer. Over HTTP/2 it does not apply to streams
+    /// while the socket has room, and may take effect as late as after twice that time.
     pub stall: Duration,
 }
 
@@ -139,6 +139,11 @@ pub struct Server {
     native: Option<NativeServer>,
 }
 
+/// Makes a server share `budget` with the other parts of its node.
+pub fn with_budget(server: Server, budget: Arc<MemoryBudget>) -> Server {
+    Server { admission: AdmissionControl::new(server.limits.all_streams, budget), ..server }
+}
+
 impl Server {
     pub fn new(
         limits: GrpcLimits,
@@ -146,7 +151,8 @@ impl Server {
         metrics: MetricsPage,
         call_metrics: Rc<CallMetrics>,
     ) -> Server {
-        let admission = Arc::new(AdmissionControl::new(limits.all_streams, limits.unread));
+        let budget = MemoryBudget::new(limits.unread as usize / 3 * 4);
+        let admission = AdmissionControl::new(limits.all_streams, budget);
         let (startup_grace, offloader) = (Rc::new(StartupGrace::start()), Rc::default());
         Server {
             limits,
@@ -269,14 +275,11 @@ impl Server {
         let remote = Remote { address: stream.remote_address(), certificate: stream.remote() };
         let (reader, writer) = tokio::io::split(stream);
         let reader = Cursor::new(preface).chain(reader);
+        let socket = tokio::io::join(reader, writer);
+        let socket = ClientSocket::new(socket, &self.admission, self.limits.stall);
         match is_http2 {
-            true => self.http2(tokio::io::join(reader, writer), remote, &connection).await,
-            false => {
-                let mut writer = TimeoutWriter::new(writer);
-                writer.set_timeout(Some(self.limits.stall));
-                self.http1(tokio::io::join(reader, Box::pin(writer)), scheme, remote, &connection)
-                    .await;
-            }
+            true => self.http2(socket, remote, &connection).await,
+            false => self.http1(socket, scheme, remote, &connection).await,
         }
     }
 
@@ -337,7 +340,7 @@ impl Server {
                 target: LOG_TARGET, ?ended,
                 "a gRPC connection ended"
             ),
-            () = stall_detector.stalled(self.limits.stall) => {
+            () = stall_detector.stalled(self.limits.stall, &self.admission.budget) => {
                 tracing::warn!(
                     target: LOG_TARGET,
                     "closing a gRPC connection: the client stopped reading responses"

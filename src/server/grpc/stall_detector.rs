@@ -11,7 +11,7 @@
 //! library has written the last byte to the socket, or discards the bytes because the client reset
 //! the stream. They also record when some of them were taken. If a client takes nothing of an
 //! answer for too long, its connection ends. A stream may stall for as long as its client likes,
-//! because its queue is bounded.
+//! unless the memory budget is tight.
 
 use std::cell::Cell;
 use std::pin::Pin;
@@ -21,70 +21,87 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Buf;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use hyper::body::{Body, Frame, SizeHint};
 
 use super::admission::CallPermit;
 use kvraft_net::connection_limit::RequestGuard;
+use kvraft_net::memory_budget::MemoryBudget;
+use kvraft_net::stall_timer::TIGHT_TIMEOUT;
 
 /// Progress of one connection's client in reading its answers.
-///
-/// Time is divided into periods. If an answer makes no progress for a whole period, the connection
-/// ends. Every waiting answer has therefore last moved in this period or in the previous one.
 #[derive(Default)]
 pub struct StallDetector {
-    /// Current period. Its two values alternate.
-    period: Cell<Period>,
-    /// Number of waiting answers, by the period in which they last moved.
-    waiting: [Cell<usize>; 2],
+    unary: Rc<Periods>,
+    /// Unary answers and the messages of streams.
+    all: Rc<Periods>,
 }
 
-type Period = bool;
-
 impl StallDetector {
-    /// Completes when an answer has made no progress for `stall`, at the latest after twice that
-    /// time.
-    pub async fn stalled(&self, stall: Duration) {
-        loop {
-            tokio::time::sleep(stall).await;
-            let before = !self.period.get();
-            if self.in_period(before).get() > 0 {
-                return;
+    /// Completes when a unary answer has made no progress for `stall`, or any answer for
+    /// [`TIGHT_TIMEOUT`] while the budget is tight. It may take twice that time.
+    pub async fn stalled(&self, stall: Duration, budget: &MemoryBudget) {
+        let in_any_case = async { while !self.unary.has_stalled_after(stall).await {} };
+        let under_pressure = async {
+            loop {
+                budget.until_tight().await;
+                if self.all.has_stalled_after(TIGHT_TIMEOUT).await && budget.is_tight() {
+                    return;
+                }
             }
-            self.period.set(before);
-        }
+        };
+        // Each is then polled only after its own wake-up, and not with every call.
+        let mut limits = FuturesUnordered::new();
+        limits.extend([in_any_case.left_future(), under_pressure.right_future()]);
+        limits.next().await;
     }
+}
 
-    fn in_period(&self, period: Period) -> &Cell<usize> {
-        let [even, odd] = &self.waiting;
-        if period { odd } else { even }
+/// Waiting answers, counted by whether they have moved in the current period.
+#[derive(Default)]
+struct Periods {
+    current: Cell<u64>,
+    waiting: Cell<usize>,
+    moved: Cell<usize>,
+}
+
+impl Periods {
+    /// Begins a period of this length. Returns true if an answer has waited through all of it.
+    async fn has_stalled_after(&self, period: Duration) -> bool {
+        self.current.update(|period| period + 1);
+        self.moved.set(0);
+        tokio::time::sleep(period).await;
+        self.moved.get() < self.waiting.get()
     }
 }
 
 /// Answer that waits for its client.
 struct UnreadResponse {
-    detector: Rc<StallDetector>,
-    last_progress: Period,
+    periods: Rc<Periods>,
+    last_progress: u64,
 }
 
 impl UnreadResponse {
-    fn begin(detector: &Rc<StallDetector>) -> UnreadResponse {
-        let last_progress = detector.period.get();
-        let count = detector.in_period(last_progress);
-        count.set(count.get() + 1);
-        UnreadResponse { detector: Rc::clone(detector), last_progress }
+    fn begin(periods: &Rc<Periods>) -> UnreadResponse {
+        periods.waiting.update(|count| count + 1);
+        periods.moved.update(|count| count + 1);
+        UnreadResponse { periods: Rc::clone(periods), last_progress: periods.current.get() }
     }
 
     fn record_progress(&mut self) {
-        if self.last_progress != self.detector.period.get() {
-            *self = UnreadResponse::begin(&self.detector);
+        let current = self.periods.current.get();
+        if std::mem::replace(&mut self.last_progress, current) != current {
+            self.periods.moved.update(|count| count + 1);
         }
     }
 }
 
 impl Drop for UnreadResponse {
     fn drop(&mut self) {
-        let count = self.detector.in_period(self.last_progress);
-        count.set(count.get() - 1);
+        self.record_progress();
+        self.periods.moved.update(|count| count - 1);
+        self.periods.waiting.update(|count| count - 1);
     }
 }
 
@@ -110,7 +127,8 @@ impl<B: Body> TrackedBody<B> {
 
     fn track(&self, bytes: B::Data) -> TrackedChunk<B::Data> {
         let is_whole = self.permit.as_ref().is_some_and(|permit| permit.is_unary());
-        let waiting = is_whole.then(|| UnreadResponse::begin(&self.detector));
+        let unary = is_whole.then(|| UnreadResponse::begin(&self.detector.unary));
+        let waiting = [unary, Some(UnreadResponse::begin(&self.detector.all))];
         let (_permit, _guard) = (self.permit.clone(), Rc::clone(&self.guard));
         TrackedChunk { bytes, waiting, _permit, _guard }
     }
@@ -141,7 +159,7 @@ impl<B: Body + Unpin> Body for TrackedBody<B> {
 /// Bytes of an answer that the client has not taken yet.
 pub struct TrackedChunk<D> {
     bytes: D,
-    waiting: Option<UnreadResponse>,
+    waiting: [Option<UnreadResponse>; 2],
     _permit: Option<Arc<CallPermit>>,
     _guard: Rc<RequestGuard>,
 }
@@ -157,16 +175,12 @@ impl<D: Buf> Buf for TrackedChunk<D> {
 
     fn advance(&mut self, count: usize) {
         self.bytes.advance(count);
-        if let Some(waiting) = &mut self.waiting {
-            waiting.record_progress();
-        }
+        self.waiting.iter_mut().flatten().for_each(UnreadResponse::record_progress);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt;
-
     use super::*;
 
     const STALL: Duration = Duration::from_secs(60);
@@ -174,8 +188,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_response_may_be_slow_but_must_not_stall() {
         let detector = Rc::new(StallDetector::default());
-        let mut stalls = Box::pin(detector.stalled(STALL));
-        let mut answers = [UnreadResponse::begin(&detector), UnreadResponse::begin(&detector)];
+        let budget = MemoryBudget::new(1 << 20);
+        let mut stalls = Box::pin(detector.stalled(STALL, &budget));
+        let mut answers = [0; 2].map(|_| UnreadResponse::begin(&detector.unary));
         for _ in 0..100 {
             tokio::time::advance(STALL * 9 / 10).await;
             assert!((&mut stalls).now_or_never().is_none());
@@ -191,5 +206,16 @@ mod tests {
         }
         drop(stalled);
         panic!("the stalled response was not detected");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_may_stall_until_the_budget_is_tight() {
+        let detector = StallDetector::default();
+        let budget = MemoryBudget::new(1 << 20);
+        let _unread = UnreadResponse::begin(&detector.all);
+        let mut stalls = Box::pin(detector.stalled(STALL, &budget));
+        assert!(tokio::time::timeout(10 * STALL, &mut stalls).await.is_err());
+        let _held = [0; 2].map(|_| budget.charge(400 << 10));
+        assert!(tokio::time::timeout(2 * TIGHT_TIMEOUT, stalls).await.is_ok());
     }
 }

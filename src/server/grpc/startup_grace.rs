@@ -68,14 +68,14 @@ impl StartupGrace {
         }
     }
 
-    /// Waits during the startup phase until all members have published their names. Only requests
-    /// for the list of members wait for this, because a member that was added but never started has
-    /// no name.
+    /// Waits during the startup phase until the members of a new cluster have published their
+    /// names. A member that was added later is a learner at first, and may never start.
     pub async fn wait_for_member_names(&self, backend: &dyn Backend) {
         while self.started_at.elapsed() < GRACE_PERIOD {
             let Some(state) = backend.state() else { return };
-            let members = backend.status().consensus.configuration.members();
-            if members.iter().all(|id| state.cluster_info().member(*id).is_some()) {
+            let voters = backend.status().consensus.configuration.voters;
+            let mut awaited = voters.into_iter().chain([backend.identity().node]);
+            if awaited.all(|id| state.cluster_info().member(id).is_some()) {
                 return;
             }
             sleep(POLL_INTERVAL).await;

@@ -35,6 +35,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tonic::{Code, Status};
 
+use super::applied::Applied;
 use super::backend::Backend;
 use super::call::TIMEOUT;
 use super::convert::lease_id;
@@ -43,7 +44,8 @@ use super::kv::{Kv, unexpected_response};
 use super::status;
 use kvraft_kv::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, PutRequest, Query,
-    RangeRequest, RequestOp, ResponseOp, SortOrder, SortTarget, Transaction, after,
+    RangeRequest, RequestOp, ResponseOp, SortOrder, SortTarget, Transaction, TransactionResult,
+    after,
 };
 use kvraft_net::trace;
 use kvraft_protocol::Consistency;
@@ -128,15 +130,15 @@ impl WaiterQueue {
     }
 
     /// Puts the key of a lease, even if it exists already.
-    pub async fn join(&self, lease: i64, value: Bytes) -> Result<Joined, Status> {
+    pub async fn join(&self, lease: i64, value: Bytes) -> Result<Applied<Joined>, Status> {
         let queue = self.clone();
         let joining = async move { queue.put(lease, value).await };
         let joining = trace::within(trace::current(), joining);
         let joined = tokio::task::spawn_local(joining).await;
-        joined.unwrap_or_else(|_| Err(Status::cancelled("etcdserver: server stopped")))
+        joined.unwrap_or_else(|_| Err(status::timed_out()))
     }
 
-    async fn put(self, lease: i64, value: Bytes) -> Result<Joined, Status> {
+    async fn put(self, lease: i64, value: Bytes) -> Result<Applied<Joined>, Status> {
         let key = self.key(lease);
         let put =
             PutRequest { key: key.clone(), value, lease: lease_id(lease), ..PutRequest::default() };
@@ -147,7 +149,17 @@ impl WaiterQueue {
             success: vec![RequestOp::Put(put.clone()), first()],
             failure: vec![RequestOp::Range(own), RequestOp::Put(put), first()],
         };
-        let (revision, result) = self.kv.transact(transaction, TIMEOUT).await?;
+        let applied = self.kv.transact(transaction, TIMEOUT).await?;
+        Ok(applied.try_map(|(revision, result)| self.joined(key, revision, &result))?)
+    }
+
+    /// Interprets the result of the transaction that has put `key`.
+    fn joined(
+        self,
+        key: Bytes,
+        revision: Revision,
+        result: &TransactionResult,
+    ) -> Result<Joined, Status> {
         let found = match result.responses.first() {
             Some(ResponseOp::Range { items, .. }) => items.first(),
             _ => None,

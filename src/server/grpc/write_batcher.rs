@@ -18,7 +18,8 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-const BUFFER_BYTES: usize = 256 << 10;
+/// Size of the buffer. A connection whose socket is full keeps one, outside the memory budget.
+const BUFFER_BYTES: usize = 64 << 10;
 
 thread_local! {
     /// Buffer that the connections use in turn. Only one whose socket is full keeps a buffer.

@@ -27,12 +27,14 @@ use kvraft_control::health::STATUS_PROVES_NOTHING;
 use kvraft_grpc::watch::Source;
 use kvraft_kv::Query;
 use kvraft_kv::auth::{AuthError, Requirement};
+use kvraft_net::memory_budget::Reservation;
 use kvraft_net::tls::Remote;
 use kvraft_net::trace::within;
 use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_replica::deception;
+use kvraft_rpc::ConnectionMemory;
 use kvraft_rpc::client_messages::{self, BATCH_PROTOCOL, Hello, ReceivedRequest};
-use kvraft_schema::client_capnp::{Denial, client as schema, hello, request};
+use kvraft_schema::client_capnp::{Denial, client as schema, hello, request, response};
 use local_replica::NodeReplica;
 
 pub use state_reader::StateReader;
@@ -82,6 +84,15 @@ pub struct ClientServer {
     access: Rc<ConnectionAccess>,
     /// Permit for the one call of `nextLeader` that may wait.
     leader_wait: Semaphore,
+    /// Holds the memory of answers until they are sent.
+    memory: Option<Rc<ConnectionMemory>>,
+}
+
+/// Response that is about to be returned.
+struct Reply {
+    response: Response,
+    denial: Denial,
+    memory: Option<Reservation>,
 }
 
 /// Request with its token, or the reason why it cannot be read.
@@ -97,9 +108,28 @@ impl ClientServer {
         services: Rc<ClientServices>,
         remote: Remote,
     ) -> capnp::capability::Client {
+        ClientServer::create(services, remote, None)
+    }
+
+    /// Returns the capability for one connection, and the memory that counts its messages.
+    pub(crate) fn within_budget(
+        services: Rc<ClientServices>,
+        remote: Remote,
+    ) -> (capnp::capability::Client, Option<Rc<ConnectionMemory>>) {
+        let InFlightRequests { budget, pacer, .. } = &*services.in_flight;
+        let memory = Some(ConnectionMemory::new(budget.clone(), pacer.clone()));
+        (ClientServer::create(services, remote, memory.clone()), memory)
+    }
+
+    fn create(
+        services: Rc<ClientServices>,
+        remote: Remote,
+        memory: Option<Rc<ConnectionMemory>>,
+    ) -> capnp::capability::Client {
         let share = Rc::default();
         let access = services.access_of("native", remote, Rc::clone(&share));
-        let server = ClientServer { services, share, access, leader_wait: Semaphore::new(1) };
+        let server =
+            ClientServer { services, share, access, leader_wait: Semaphore::new(1), memory };
         capnp_rpc::new_client::<schema::Client, _>(server).client
     }
 
@@ -109,8 +139,16 @@ impl ClientServer {
         hello.write(to);
     }
 
+    /// Writes a response into a return, and passes its memory to the connection.
+    fn write_reply(&self, reply: Reply, to: response::Builder<'_>) {
+        client_messages::write_response(&reply.response, to);
+        if let (Some(connection), Some(memory)) = (&self.memory, reply.memory) {
+            connection.hold_until_sent(memory);
+        }
+    }
+
     /// Returns the response to a call, and counts it.
-    async fn answer(&self, call: Call) -> (Response, Denial) {
+    async fn answer(&self, call: Call) -> Reply {
         let began = Instant::now();
         let (kind, result) = match call {
             Ok((ReceivedRequest { request, timeout, trace }, token)) => (
@@ -126,8 +164,9 @@ impl ClientServer {
         if self.services.faults.as_ref().is_some_and(|faults| faults.tells(Lie::DeceiveClients)) {
             response = deception::forge(response);
         }
+        let (response, memory) = self.services.in_flight.reserve_response(response);
         self.services.metrics.answered(kind, &response, began.elapsed());
-        (response, denial)
+        Reply { response, denial, memory }
     }
 
     /// Identifies the caller of a request, and serves it within the caller's limits.
@@ -178,8 +217,7 @@ impl ClientServer {
         }
     }
 
-    /// Answers a read from the state. While authentication is disabled, the replica answers cheap
-    /// reads itself, except gets that can share a confirmation.
+    /// Answers a read from the state. The replica finds the error of an invalid one.
     async fn read(
         &self,
         access: &Access,
@@ -188,26 +226,11 @@ impl ClientServer {
         timeout: Duration,
     ) -> Result<Response, AccessError> {
         let valid = Query::decode(&query).ok().filter(|query| query.validate().is_ok());
-        let ask_replica = async || {
-            let request = Request::Read { query, consistency };
-            Ok(self
-                .services
-                .in_flight
-                .submit(&self.share, request, timeout)
-                .map_err(AccessError::Replica)?
-                .await)
-        };
         let (Some(valid), Some(state_reader)) = (valid, &self.services.state_reader) else {
-            return ask_replica().await;
+            let request = Request::Read { query, consistency };
+            let asked = self.services.in_flight.submit(&self.share, request, timeout);
+            return Ok(asked.map_err(AccessError::Replica)?.await);
         };
-        let is_batched = matches!(valid, Query::Get { .. }) && StateReader::is_batched(consistency);
-        if !is_batched && !valid.may_take_long() && !self.access.is_enabled() {
-            match ask_replica().await? {
-                // Authentication was enabled in the meantime.
-                Response::Refused { why: RefusalReason::Invalid, .. } => {}
-                response => return Ok(response),
-            }
-        }
         state_reader.answer(access, &self.share, (valid, consistency), timeout).await
     }
 }
@@ -265,9 +288,9 @@ impl schema::Server for ClientServer {
         let call = params.get().map(|it| read_call(it.get_request(), it.get_token()))?;
         // The message is as large as the request, and the response may take long.
         drop(params);
-        let (response, denial) = self.answer(call).await;
-        results.get().set_denial(denial);
-        client_messages::write_response(&response, results.get().init_response());
+        let reply = self.answer(call).await;
+        results.get().set_denial(reply.denial);
+        self.write_reply(reply, results.get().init_response());
         Ok(())
     }
 

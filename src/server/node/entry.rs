@@ -20,7 +20,8 @@ use kvraft_types::NodeId;
 const EXPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// Options of a node that a program runs through the library.
-const LIBRARY: RunOptions = RunOptions { max_version: None, timeouts: TimeoutMode::Fixed };
+const LIBRARY: RunOptions =
+    RunOptions { max_version: None, timeouts: TimeoutMode::Fixed, client_memory: None };
 
 /// Runs the node that `config` describes, with fixed timeouts, until it is asked to stop or fails.
 pub fn run(config: NodeConfig) -> Result<(), NodeError> {

@@ -123,6 +123,7 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
             };
             #[cfg(feature = "otel")]
             let confirmed_at = SystemTime::now();
+            in_flight.pace(&query).await;
             let result = match confirmed.map(|may| may.and_then(|()| view.look(&query))) {
                 Ok(Some(answer)) => Ok(answer),
                 // There is no state here, or the node is stopping. A regular request returns the

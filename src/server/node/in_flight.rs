@@ -2,8 +2,9 @@
 //!
 //! This table passes each request to the replica under a unique ID, and keeps a slot for the
 //! response, which arrives some turns later. It also limits the requests in flight: their number
-//! per connection, their total number, and their size in bytes. Beyond these limits the client is
-//! told "busy, retry after …" at once, before anything is stored for it.
+//! per connection, their total number, and their memory, which counts against the node's budget.
+//! Beyond these limits the client is told "busy, retry after …" at once, before anything is stored
+//! for it.
 //!
 //! Within these limits, a write waits if the cluster cannot accept it yet. A large write waits for
 //! its turn (`write_gate`). Any write is submitted again if the replica reports that it is busy,
@@ -18,6 +19,7 @@
 use std::cell::{Cell, RefCell};
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -25,10 +27,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::inbox::{Arrival, Arrivals, Inbox};
+use kvraft_kv::{Query, is_one_key};
+use kvraft_net::memory_budget::{MemoryBudget, Reservation};
+use kvraft_net::pacer::Pacer;
 use kvraft_net::trace;
 use kvraft_peer::WireFormat;
 use kvraft_protocol::{RefusalReason, Request, Response};
-use kvraft_rpc::client_messages::request_size;
+use kvraft_rpc::client_messages::{request_size, response_size};
 use kvraft_types::{RequestId, Term, TraceContext};
 use own_sessions::OwnSessions;
 use write_gate::{LARGE_WRITE_BYTES, WriteGate, WritePermit};
@@ -53,6 +58,12 @@ impl Default for InFlightLimits {
 /// Retry delay returned when too many requests are in flight.
 const RETRY_AFTER_MILLIS: u32 = 20;
 
+/// Memory of a request besides its bytes, and the size up to which that covers its response.
+const REQUEST_BYTES: usize = 2 << 10;
+
+/// Cost of a query that may visit many keys, in the bytes that could be copied meanwhile.
+const RANGE_COST: usize = 16 << 10;
+
 /// Maximum delay before a write is submitted again. The replica determines the first delay, and
 /// each further one is twice as long.
 const MAX_BACKOFF: Duration = Duration::from_millis(200);
@@ -61,7 +72,7 @@ const MAX_BACKOFF: Duration = Duration::from_millis(200);
 enum Slot {
     Free,
     Waiting(Option<Waker>),
-    Answered(Response),
+    Answered { response: Response, _memory: Option<Reservation> },
 }
 
 /// Clients' requests in flight, and the limits for them.
@@ -73,6 +84,8 @@ pub struct InFlightRequests {
     free: RefCell<Vec<u32>>,
     waiting: Cell<usize>,
     bytes: Cell<usize>,
+    pub(crate) budget: Arc<MemoryBudget>,
+    pub(crate) pacer: Pacer,
     write_gate: Rc<WriteGate>,
     closed: Cell<bool>,
     pub(crate) own_sessions: OwnSessions,
@@ -84,6 +97,14 @@ pub struct InFlightRequests {
 #[derive(Debug, Default)]
 pub struct ConnectionShare {
     waiting: Cell<usize>,
+    /// True if the connection's server has reserved the memory of each request.
+    is_prepaid: bool,
+}
+
+impl ConnectionShare {
+    pub(crate) fn prepaid() -> ConnectionShare {
+        ConnectionShare { waiting: Cell::new(0), is_prepaid: true }
+    }
 }
 
 impl InFlightRequests {
@@ -96,11 +117,49 @@ impl InFlightRequests {
             free: RefCell::default(),
             waiting: Cell::new(0),
             bytes: Cell::new(0),
+            budget: MemoryBudget::new(usize::MAX),
+            pacer: Pacer::default(),
             write_gate: Rc::default(),
             closed: Cell::new(false),
             own_sessions: OwnSessions::default(),
             leader_term: watch::Sender::default(),
         }
+    }
+
+    pub(crate) fn with_budget(self, budget: Arc<MemoryBudget>) -> InFlightRequests {
+        InFlightRequests { budget, ..self }
+    }
+
+    /// Waits for the turn of a query. One confirmation can release thousands of them at once.
+    pub(crate) async fn pace(&self, query: &Query) {
+        if query.may_take_long()
+            || matches!(query, Query::Range(it) if !is_one_key(&it.start, &it.end))
+        {
+            self.pacer.turn(RANGE_COST).await;
+        }
+    }
+
+    /// Reserves the memory of a response. If there is none, returns the response that says so. That
+    /// of a write is never a refusal, because the write has been applied.
+    pub(crate) fn reserve_response(&self, response: Response) -> (Response, Option<Reservation>) {
+        let bytes = response_size(&response);
+        if bytes <= REQUEST_BYTES {
+            return (response, None);
+        }
+        let (memory, otherwise) = match response {
+            Response::Answer(_) => (
+                self.budget.try_reserve(bytes),
+                busy("this node has no memory left for the answer"),
+            ),
+            Response::Written(_) => (
+                self.budget.try_reserve_result(bytes),
+                Response::Unknown("this node had no memory left for the write's result".into()),
+            ),
+            Response::Member(_) | Response::Refused { .. } | Response::Unknown(_) => {
+                return (response, None);
+            }
+        };
+        (if memory.is_some() { response } else { otherwise }, memory)
     }
 
     pub(crate) fn report_leader(&self, term: Option<Term>) {
@@ -144,11 +203,16 @@ impl InFlightRequests {
         {
             return Err(busy("too many requests are in flight on this node"));
         }
+        let no_memory = || busy("this node has no memory left for the request");
+        let _memory = match share.is_prepaid {
+            true => None,
+            false => Some(self.budget.try_reserve(REQUEST_BYTES + size).ok_or_else(no_memory)?),
+        };
         share.waiting.set(share.waiting.get() + 1);
         self.waiting.set(self.waiting.get() + 1);
         self.bytes.set(self.bytes.get() + size);
         let (in_flight, share) = (self.clone(), share.clone());
-        Ok(ResponseFuture { in_flight, share, request_id: None, size, write: None })
+        Ok(ResponseFuture { in_flight, share, request_id: None, size, _memory, write: None })
     }
 
     /// Submits a request. The returned future resolves to the response. If it is dropped, the
@@ -186,11 +250,13 @@ impl InFlightRequests {
 
     /// Delivers a response. The client may have disconnected.
     pub fn answer(&self, request_id: RequestId, response: Response) {
+        let (response, _memory) = self.reserve_response(response);
         if let Some((_, slot)) =
             self.slots.borrow_mut().get_mut(index(request_id)).filter(|(generation, slot)| {
                 *generation == generation_of(request_id) && matches!(slot, Slot::Waiting(_))
             })
-            && let Slot::Waiting(Some(waker)) = std::mem::replace(slot, Slot::Answered(response))
+            && let Slot::Waiting(Some(waker)) =
+                std::mem::replace(slot, Slot::Answered { response, _memory })
         {
             waker.wake();
         }
@@ -213,7 +279,7 @@ impl InFlightRequests {
         let mut slots = self.slots.borrow_mut();
         let (_, slot) = &mut slots[index(request_id)];
         match std::mem::replace(slot, Slot::Free) {
-            Slot::Answered(response) => {
+            Slot::Answered { response, .. } => {
                 self.free.borrow_mut().push(index(request_id) as u32);
                 Poll::Ready(response)
             }
@@ -263,6 +329,7 @@ pub struct ResponseFuture {
     /// `None` while a write waits, and after the response was taken.
     request_id: Option<RequestId>,
     size: usize,
+    _memory: Option<Reservation>,
     write: Option<Box<RetryableWrite>>,
 }
 

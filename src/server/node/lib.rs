@@ -42,6 +42,7 @@ pub mod admin_requests;
 mod audit_files;
 mod audited_control;
 mod auth_metrics;
+mod client_memory;
 pub mod client_metrics;
 pub mod client_server;
 pub mod clock;
@@ -99,6 +100,7 @@ mod timeout_metrics;
 mod tls;
 pub mod watch_metrics;
 
+pub use client_memory::MIN_CLIENT_MEMORY;
 pub use directory_lock::{DirectoryLock, LockError};
 pub use entry::{run, run_in_sandbox, run_up_to_version, run_with};
 pub use error::{EXIT_CONFIGURATION, NodeError};

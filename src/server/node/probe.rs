@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use super::auth_metrics::AuthMetrics;
+use super::client_memory::MemoryMetrics;
 use super::condition::ConditionMonitor;
 use super::host_metrics::HostMetrics;
 use super::hosting::ReadinessCheck;
@@ -30,6 +31,7 @@ pub(crate) struct NodeProbe<C: WireFormat, D: Disk> {
     pub peer_server: Rc<PeerServer<C>>,
     pub hub: Rc<Hub>,
     pub watch_metrics: WatchMetrics,
+    pub memory_metrics: MemoryMetrics,
     pub tls_metrics: TlsMetrics,
     pub auth_metrics: AuthMetrics,
     pub host_metrics: HostMetrics,
@@ -53,6 +55,7 @@ impl<C: WireFormat, D: Disk> ProbeSource for NodeProbe<C, D> {
             sockets: &self.sockets,
         });
         self.watch_metrics.refresh(&self.hub.figures());
+        self.memory_metrics.refresh();
         self.condition.refresh_metrics();
         self.host_metrics.refresh();
         self.tls_metrics.refresh();

@@ -3,12 +3,14 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::admin_requests::InFlightAdminRequests;
 use super::audit_files::AuditFiles;
+use super::client_memory::{follow_memory_limit, new_budget};
 use super::clock::{Clock, monotonic_time};
 use super::event_loop::{DiskWaker, EventLoop, log_throttle};
 use super::faults::{Faults, read_table};
@@ -33,8 +35,9 @@ use kvraft_access::AccessControl;
 use kvraft_config::{NodeConfig, TimeoutMode};
 use kvraft_consensus::{Config, Lease, Lie, Signer};
 use kvraft_grpc::CallMetrics;
-use kvraft_grpc::watch::{Hub, HubOptions};
+use kvraft_grpc::watch::{self, Hub, HubOptions};
 use kvraft_kv::Announcement;
+use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_observe::log::LogContext;
 use kvraft_observe::{MetricsToken, Registry};
 use kvraft_peer::WireFormat;
@@ -60,6 +63,8 @@ pub struct RunOptions {
     /// Version above which the cluster's state machine must not rise.
     pub max_version: Option<u16>,
     pub timeouts: TimeoutMode,
+    /// Budget in bytes for all clients. By default it follows the memory limit.
+    pub client_memory: Option<usize>,
 }
 
 /// Circumstances of one run of a node.
@@ -100,8 +105,10 @@ pub(super) async fn run_node<C: WireFormat>(
     let inspect = parts.inspect.take();
     let inbox = Rc::new(Inbox::<C>::default());
     let disk_waker = DiskWaker::new(inbox.notifier().clone());
-    let (node, throttle) =
-        (open(config, parts, host.as_ref(), inbox, &disk_waker)?, log_throttle());
+    let budget = new_budget(options.client_memory);
+    let node = open(config, parts, host.as_ref(), inbox, &disk_waker, budget.clone())?;
+    let default_budget = options.client_memory.is_none().then_some(budget);
+    let _memory = spawn(follow_memory_limit(node.view.clone(), default_budget));
     if options.timeouts == TimeoutMode::Adaptive {
         kvraft_replica::adapt_timeouts(&mut node.view.replica.borrow_mut());
     }
@@ -132,7 +139,7 @@ pub(super) async fn run_node<C: WireFormat>(
         stop: node.stop.clone(),
         metrics: node.metrics.clone(),
         hub: node.hub.clone(),
-        complaint: throttle,
+        complaint: log_throttle(),
         chronicle: RefCell::new(StateChangeLog::new(context)),
         #[cfg(feature = "otel")]
         paths: RefCell::new(super::request_tracing::RequestTracer::new(node.config.node)),
@@ -181,6 +188,7 @@ fn open<C: WireFormat>(
     host: Option<&Hosting>,
     inbox: Rc<Inbox<C>>,
     disk_waker: &DiskWaker,
+    budget: Arc<MemoryBudget>,
 ) -> Result<NodeParts<C, FileDisk>, NodeError> {
     let security = NodeSecurity::load(&config, host.map(|it| &it.host))?;
     let audit = Rc::new(AuditFiles::new(&config));
@@ -257,9 +265,13 @@ fn open<C: WireFormat>(
     faults.on_lies(move |lies| signing.borrow_mut().set_signer(signer(&consensus, lies)));
     let view = Rc::new(NodeView { replica, clock, config: config.clone(), faults: faults.clone() });
     let changes = Rc::new(WatchSource { window: view.clone() });
+    // The budget takes the place of both limits on bytes.
+    let hub = Hub::new(changes, HubOptions { range_bytes: usize::MAX, ..HubOptions::default() });
+    let limits = InFlightLimits { bytes: usize::MAX, ..InFlightLimits::default() };
+    let in_flight = InFlightRequests::new(inbox.clone(), limits).with_budget(budget.clone());
     Ok(NodeParts {
         view,
-        hub: Rc::new(Hub::new(changes, HubOptions::default())),
+        hub: Rc::new(watch::with_budget(hub, budget)),
         faults,
         config,
         client_url,
@@ -267,7 +279,7 @@ fn open<C: WireFormat>(
         access: Rc::new(access),
         audit,
         metrics_token,
-        in_flight: Rc::new(InFlightRequests::new(inbox.clone(), InFlightLimits::default())),
+        in_flight: Rc::new(in_flight),
         operators: Rc::new(InFlightAdminRequests::new(inbox.clone())),
         peers,
         peer_server: Rc::new(peer_server),

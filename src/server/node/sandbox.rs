@@ -27,7 +27,7 @@ const VERSION: ABI = ABI::V6;
 /// Paths that the resolver, the process's metrics and backtraces read. All of `/etc` is needed,
 /// because a rule for `hosts` alone would not cover the file that replaces it. A static
 /// program reads its random numbers from the devices.
-const SYSTEM_PATHS: [&str; 14] = [
+const SYSTEM_PATHS: [&str; 15] = [
     "/dev/random",
     "/dev/urandom",
     "/etc",
@@ -41,6 +41,7 @@ const SYSTEM_PATHS: [&str; 14] = [
     "/run/resolvconf",
     "/run/systemd/resolve",
     "/sys/devices/system/cpu",
+    "/sys/fs/cgroup",
     "/usr",
 ];
 

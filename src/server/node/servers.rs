@@ -14,6 +14,7 @@ use super::admin_requests::InFlightAdminRequests;
 use super::audit_files::AuditFiles;
 use super::audited_control::{AuditedControl, ControlServices};
 use super::auth_metrics::AuthMetrics;
+use super::client_memory::MemoryMetrics;
 use super::client_metrics::ClientMetrics;
 use super::client_server::{ClientServer, ClientServices, StateReader};
 use super::condition::ConditionMonitor;
@@ -23,7 +24,7 @@ use super::faults::Faults;
 use super::grpc_backend::{GrpcBackend, ServedState};
 use super::host_metrics::HostMetrics;
 use super::hosting::{HostServices, NodeHandle, ReadinessCheck};
-use super::in_flight::InFlightRequests;
+use super::in_flight::{ConnectionShare, InFlightRequests};
 use super::inbox::Inbox;
 use super::metrics::NodeMetrics;
 use super::peer_server::PeerServer;
@@ -164,8 +165,8 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     kept.extend(KeptSocket::of(&mut client));
     sockets.push(("client", client.counters()));
     let shared = services.clone();
-    let for_connection = move |remote| ClientServer::for_connection(shared.clone(), remote);
-    servers.push(spawn(client.run_with_remotes(for_connection)));
+    let for_connection = move |remote| ClientServer::within_budget(shared.clone(), remote);
+    servers.push(spawn(rpc::run_server(client, for_connection)));
 
     let probe = NodeProbe {
         readiness,
@@ -176,6 +177,7 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         peer_server: node.peer_server.clone(),
         hub: node.hub.clone(),
         watch_metrics: WatchMetrics::new(&node.registry)?,
+        memory_metrics: MemoryMetrics::new(&node.registry, node.in_flight.budget.clone())?,
         tls_metrics: TlsMetrics::new(&node.registry, node.security.acceptors())?,
         auth_metrics: AuthMetrics::new(&node.registry, node.access.clone(), node.audit.clone())?,
         host_metrics: HostMetrics::new(
@@ -252,9 +254,10 @@ fn native_server(services: Rc<ClientServices>) -> NativeServer {
                 );
             };
             let remote = Remote { address: stream.remote_address(), certificate: stream.remote() };
-            let server = ClientServer::for_connection(services, remote);
+            let (server, memory) = ClientServer::within_budget(services, remote);
+            let socket = Socket::after(preface, stream);
             // An error concerns only this client.
-            let _ = rpc::serve(Socket::after(preface, stream), server, Limits::default()).await;
+            let _ = rpc::serve_within(socket, server, Limits::default(), memory).await;
         })
     })
 }
@@ -308,7 +311,7 @@ async fn serve_grpc<C: WireFormat, D: Disk + 'static>(
     let backends: Backends = Rc::new(move || {
         Rc::new(GrpcBackend {
             desk: in_flight.clone(),
-            share: Rc::default(),
+            share: Rc::new(ConnectionShare::prepaid()),
             reads: reads.clone(),
             window: view.clone(),
             operators: operators.clone(),
@@ -321,6 +324,7 @@ async fn serve_grpc<C: WireFormat, D: Disk + 'static>(
     let registry = node.registry.clone();
     let page: MetricsPage = Rc::new(move || observe::metrics(&registry, &*probe));
     let server = grpc::Server::new(GrpcLimits::default(), backends, page, node.calls.clone());
+    let server = grpc::with_budget(server, node.in_flight.budget.clone());
     let server = server.with_policy(node.security.origin_policy(&node.config)).with_native(native);
     let server =
         server.with_access(node.access.clone()).with_metrics_token(node.metrics_token.clone());

@@ -25,6 +25,7 @@ pub mod export;
 mod histogram_alias;
 mod http;
 pub mod log;
+mod memory;
 mod metrics_token;
 pub mod origin_policy;
 mod process;
@@ -36,8 +37,9 @@ pub use http::{
     ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer, ProbeSource, RequestScheme,
     RouteBody, from_headers, metrics,
 };
+pub use memory::{available_memory, memory_limit};
 pub use metrics_token::MetricsToken;
-pub use process::{ProcessStats, ProcessStatsError, available_memory};
+pub use process::{ProcessStats, ProcessStatsError};
 pub use registry::{LATENCY_BUCKETS, MetricError, Registry};
 pub use static_counters::{StaticCounters, StaticHistograms};
 pub use tls_metrics::TlsMetrics;

@@ -7,22 +7,7 @@ use std::io::ErrorKind::NotFound;
 use std::path::PathBuf;
 
 use procfs::process::{LimitValue, Process};
-use procfs::{Current, Meminfo, ProcError, ProcResult};
-
-/// Returns the bytes of memory that the machine has free, or the limit of this container or process
-/// if that is lower.
-pub fn available_memory() -> u64 {
-    let machine = Meminfo::current().ok().and_then(|it| Some(it.mem_available? + it.swap_free));
-    let container = std::fs::read_to_string("/sys/fs/cgroup/memory.max").ok();
-    let container = container.and_then(|limit| limit.trim().parse().ok());
-    let limits = Process::myself().and_then(|process| process.limits());
-    let limits = limits.into_iter().flat_map(|it| [it.max_address_space, it.max_data_size]);
-    let own = limits.filter_map(|limit| match limit.soft_limit {
-        LimitValue::Value(bytes) => Some(bytes),
-        LimitValue::Unlimited => None,
-    });
-    own.chain(machine).chain(container).min().unwrap_or(u64::MAX)
-}
+use procfs::{ProcError, ProcResult};
 
 /// Statistics of a process at one moment.
 #[derive(Clone, Copy, Debug, PartialEq)]

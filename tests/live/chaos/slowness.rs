@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::support::http::scrape;
+use crate::support::http::metric;
 use crate::support::{Kind, TestCluster, wait_for, wait_until};
 
 const ROUND_TRIP: &str = r#"kvraft_election_latency_seconds{part="round_trip"}"#;
@@ -13,13 +13,6 @@ fn wait_for_event(cluster: &TestCluster, detail: &str) {
         let is_wanted = |line: &str| line.contains("timeouts-changed") && line.contains(detail);
         events.lines().any(is_wanted).then_some(()).ok_or(events.clone())
     });
-}
-
-/// Returns the value of a series in the metrics of a node.
-fn metric(address: &str, series: &str) -> f64 {
-    let text = scrape(address);
-    let value = text.lines().find_map(|line| line.strip_prefix(series));
-    value.unwrap().trim().parse().unwrap()
 }
 
 #[test]

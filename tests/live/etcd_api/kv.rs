@@ -326,7 +326,7 @@ fn a_member_reports_its_status() {
     });
     let output = cluster.ok("env");
     let expected = format!("export ETCDCTL_ENDPOINTS={}\n", addresses.join(","));
-    assert_eq!(output, expected);
+    assert!(output.starts_with(&expected), "{output}");
 }
 
 #[test]

@@ -1,15 +1,16 @@
 //! Listing and changing the membership through any member.
 
 use std::process::Command;
+use std::time::Duration;
 
 use kvraft::grpc::pb::etcdserverpb as pb;
 use tonic::Code;
 
 use crate::etcd_members::client::{Client, leader_index, start_with_clients};
 use crate::support::cluster::hosts::free_address;
-use crate::support::etcd_client::{addresses, assert_error};
+use crate::support::etcd_client::{self, addresses, assert_error};
 use crate::support::programs::KVNODE;
-use crate::support::{Background, TestCluster, wait_until};
+use crate::support::{Background, TestCluster, block_on, wait_until};
 
 #[test]
 fn every_member_knows_where_the_others_serve() {
@@ -239,4 +240,18 @@ fn the_supervisor_follows_membership_changes_by_clients() {
     assert_eq!(cluster.ok("member add -o name").trim(), "5");
     assert_eq!(other.members(true).len(), 3);
     wait_until("it is known by name", || other.members(true)[2].name == "node-5");
+}
+
+/// A node that waited for the name would do so for five seconds, beyond the call's deadline.
+#[test]
+fn a_restarted_node_lists_a_member_that_has_never_started_at_once() {
+    let (cluster, clients) = start_with_clients(1);
+    wait_until("the cluster is unhealthy", || clients[0].add("http://127.0.0.1:1", true).is_ok());
+    cluster.ok("node restart 1");
+    let address = cluster.endpoint(1);
+    let members = block_on(async {
+        let client = etcd_client::Client::connect(&address).await;
+        client.with_timeout(Duration::from_secs(3)).members(false).await
+    });
+    assert_eq!(members.unwrap().len(), 2);
 }

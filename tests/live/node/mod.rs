@@ -5,4 +5,4 @@ mod failover;
 mod lifecycle;
 mod malformed_input;
 mod refusals;
-mod support;
+pub mod support;

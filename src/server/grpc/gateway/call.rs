@@ -4,26 +4,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures::stream::BoxStream;
 use futures::{Stream, TryStreamExt};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, TE};
-use http::{Method as Verb, Request, StatusCode, Uri};
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited, StreamBody};
-use hyper::body::Frame;
+use http::{Method as Verb, Request, Uri};
+use http_body_util::{BodyExt, Full, StreamBody};
+use hyper::body::{Body as _, Frame};
+use tonic::Status;
 use tonic::body::Body;
-use tonic::codec::{DecodeBuf, Decoder};
-use tonic::{Status, Streaming};
 
-use super::descriptors::{Method, descriptors};
+use super::descriptors::{MessageIndex, Method, descriptors};
 use super::json_encoder::JsonEncoder;
 use super::json_stream::{MAX_VALUE_BYTES, too_large};
 use super::{Gateway, HttpResponse, InternalCall, json_decoder, success};
 use crate::admission::CallPermit;
+use crate::request_body::PREFIX_BYTES;
+use crate::response::Framed;
 use crate::status;
-use crate::unary::PREFIX_BYTES;
 
-/// Bytes of JSON that are written at a time. Longer answers are sent in pieces of this size, and
-/// other tasks run in between.
-pub const CHUNK_BYTES: usize = 256 << 10;
+/// Bytes of JSON that are written at a time. Longer answers are sent in pieces of this size.
+pub const CHUNK_BYTES: usize = 32 << 10;
+
+/// Answers of a service.
+pub type Answers = BoxStream<'static, Result<Framed, Status>>;
 
 impl Gateway {
     pub async fn unary(
@@ -34,16 +37,9 @@ impl Gateway {
     ) -> Result<HttpResponse, Status> {
         let (parts, body) = request.into_parts();
         // Only the framed copy may stay in memory while the call waits.
-        let body = Body::new(Full::new(framed(&message(method, body, self.limit).await?)?));
+        let body = only_message(method, body, self.limit, &permit).await?;
         let answer = self.call(method, &parts.headers, body, Arc::clone(&permit)).await?;
-        let (output, is_long) = (method.output, answer.len() > CHUNK_BYTES);
-        let open = move || JsonEncoder::new(descriptors(), output, answer);
-        // Opening scans the whole message, so a long one is opened on another thread.
-        let writer = match is_long {
-            true => tokio::task::spawn_blocking(open).await.map_err(internal)?,
-            false => open(),
-        };
-        let mut writer = writer.map_err(internal)?;
+        let mut writer = first_message(method.output, answer)?;
         let mut text = String::new();
         Ok(success(match writer.write(&mut text, CHUNK_BYTES).map_err(internal)? {
             true => Body::new(Full::from(text)),
@@ -51,40 +47,26 @@ impl Gateway {
         }))
     }
 
-    /// Calls a method that has one answer. Returns the message.
+    /// Calls a method that has one answer.
     pub async fn call(
         &self,
         method: &Method,
         headers: &HeaderMap,
         body: Body,
         permit: Arc<CallPermit>,
-    ) -> Result<Bytes, Status> {
-        let answer = join_chunks(self.respond(method, headers, body, permit).await?).await?;
-        match answer.len() < PREFIX_BYTES {
-            true => Err(internal("the call returned no response")),
-            false => Ok(answer.slice(PREFIX_BYTES..)),
-        }
+    ) -> Result<Framed, Status> {
+        let answer = self.open(method, headers, body, permit).await?.try_next().await?;
+        answer.ok_or_else(|| internal("the call returned no response"))
     }
 
-    /// Calls a method and returns its answers as a stream.
+    /// Calls a method and returns its answers.
     pub async fn open(
         &self,
         method: &Method,
         headers: &HeaderMap,
         body: Body,
         permit: Arc<CallPermit>,
-    ) -> Result<Streaming<Bytes>, Status> {
-        let body = self.respond(method, headers, body, permit).await?;
-        Ok(Streaming::new_response(RawDecoder, body, StatusCode::OK, None, Some(usize::MAX)))
-    }
-
-    async fn respond(
-        &self,
-        method: &Method,
-        headers: &HeaderMap,
-        body: Body,
-        permit: Arc<CallPermit>,
-    ) -> Result<Body, Status> {
+    ) -> Result<Answers, Status> {
         let mut request = Request::new(body);
         *request.method_mut() = Verb::POST;
         *request.uri_mut() = Uri::try_from(&method.path).map_err(|e| internal(&e))?;
@@ -95,36 +77,55 @@ impl Gateway {
         let response = (self.calls)(request, self.limit, permit).await;
         match Status::from_header_map(response.headers()) {
             Some(status) if status.code() != tonic::Code::Ok => Err(status),
-            _ => Ok(response.into_body().into_copies()),
+            _ => Ok(response.into_body().into_messages()),
         }
     }
 }
 
-/// Returns the one message of a response, with its prefix. Other tasks run between its chunks.
-async fn join_chunks(body: Body) -> Result<Bytes, Status> {
-    let mut chunks = body.into_data_stream();
-    let mut message = BytesMut::from(chunks.try_next().await?.unwrap_or_default());
-    let length = message.get(1..PREFIX_BYTES).map_or(0, |mut it| it.get_u32() as usize);
-    message.reserve((PREFIX_BYTES + length).saturating_sub(message.len()));
-    while let Some(chunk) = chunks.try_next().await? {
-        message.extend_from_slice(&chunk);
-        tokio::task::yield_now().await;
-    }
-    Ok(message.freeze())
+/// Returns the encoder for the first of some messages.
+pub fn first_message(
+    kind: MessageIndex,
+    mut messages: Framed,
+) -> Result<JsonEncoder<Framed>, Status> {
+    messages.advance(1);
+    let length = messages.get_u32() as usize;
+    JsonEncoder::reading(descriptors(), kind, messages, length).map_err(internal)
 }
 
-/// Reads a request's body, which is a single message.
-pub async fn message(method: &Method, body: Body, limit: Duration) -> Result<Vec<u8>, Status> {
-    let whole = tokio::time::timeout(limit, Limited::new(body, MAX_VALUE_BYTES).collect()).await;
-    let whole = whole.map_err(|_| status::timed_out())?.map_err(|error| {
-        match error.is::<LengthLimitError>() {
-            true => too_large(),
-            // The client went away.
-            false => Status::invalid_argument("unexpected EOF"),
+/// Converts the body of a request, which is a single message, to that of a gRPC call.
+pub async fn only_message(
+    method: &Method,
+    body: Body,
+    limit: Duration,
+    permit: &CallPermit,
+) -> Result<Body, Status> {
+    let text = tokio::time::timeout(limit, read_body(body, permit)).await;
+    let text = text.map_err(|_| status::timed_out())??;
+    permit.pace(text.len()).await;
+    let message = json_decoder::read(descriptors(), method.input, &text);
+    Ok(Body::new(Full::new(framed(&message.map_err(Status::invalid_argument)?)?)))
+}
+
+/// Reads a body when there is room for it. Until then the kernel holds the client back.
+async fn read_body(mut body: Body, permit: &CallPermit) -> Result<Vec<u8>, Status> {
+    let announced = body.size_hint().lower().min(MAX_VALUE_BYTES as u64) as usize;
+    let mut room = permit.wait_for_request(announced, 0).await;
+    let mut text = Vec::with_capacity(if room.is_ok() { announced } else { 0 });
+    let mut length = 0;
+    // A refused body is read too, because most clients see no response before they have sent it.
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|_| Status::invalid_argument("unexpected EOF"))?;
+        let Ok(data) = frame.into_data() else { continue };
+        length += data.len();
+        if length > MAX_VALUE_BYTES {
+            return Err(too_large());
         }
-    })?;
-    let whole = whole.to_bytes();
-    json_decoder::read(descriptors(), method.input, &whole).map_err(Status::invalid_argument)
+        room = room.and_then(|()| permit.hold_request(length));
+        if room.is_ok() {
+            text.extend_from_slice(&data);
+        }
+    }
+    room.map(|()| text)
 }
 
 /// Encodes a message for gRPC: the flag "not compressed", its length, and the message.
@@ -169,38 +170,28 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
 /// requested.
 fn chunks(
     begun: String,
-    writer: JsonEncoder,
+    writer: JsonEncoder<Framed>,
     permit: Arc<CallPermit>,
 ) -> impl Stream<Item = Result<Frame<Bytes>, Status>> {
-    futures::stream::try_unfold((begun, Some(writer), permit), async |(piece, writer, permit)| {
-        if piece.is_empty() {
-            return Ok(None);
-        }
-        let (mut next, mut is_done) = (String::new(), true);
-        let mut writer = writer;
-        if let Some(writer) = &mut writer {
-            tokio::task::yield_now().await;
-            is_done = writer.write(&mut next, CHUNK_BYTES).map_err(internal)?;
-        }
-        let writer = writer.filter(|_| !is_done);
-        Ok(Some((Frame::data(Bytes::from(piece)), (next, writer, permit))))
+    let start = (Some(begun), Some(writer), permit);
+    futures::stream::try_unfold(start, async |(begun, mut writer, permit)| {
+        let piece = match (begun, &mut writer) {
+            (Some(begun), _) => begun,
+            (None, None) => return Ok(None),
+            (None, Some(unfinished)) => {
+                let mut piece = String::new();
+                if unfinished.write(&mut piece, CHUNK_BYTES).map_err(internal)? {
+                    writer = None;
+                }
+                piece
+            }
+        };
+        Ok(Some((Frame::data(Bytes::from(piece)), (None, writer, permit))))
     })
 }
 
 pub fn internal(error: impl std::fmt::Display) -> Status {
     Status::internal(format!("etcdserver: {error}"))
-}
-
-/// Decoder that leaves messages as they are.
-pub struct RawDecoder;
-
-impl Decoder for RawDecoder {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, message: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(message.copy_to_bytes(message.remaining())))
-    }
 }
 
 #[cfg(test)]

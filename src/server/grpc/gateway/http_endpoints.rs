@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use bytes::Buf;
 use bytes::Bytes;
 use http::{HeaderMap, Response, StatusCode};
 use http_body_util::Full;
@@ -14,6 +15,7 @@ use super::call::{framed, internal};
 use super::descriptors::descriptors;
 use super::{Gateway, HttpResponse, JSON, reply};
 use crate::maintenance::ETCD_VERSION;
+use crate::request_body::PREFIX_BYTES;
 use crate::snapshot::CLUSTER_VERSION;
 use kvraft_schema::pb::etcdserverpb as pb;
 
@@ -80,7 +82,9 @@ impl Gateway {
         let method = method.ok_or_else(|| internal(format!("no {path} in the schema")))?;
         let body = Body::new(Full::new(framed(&request.encode_to_vec())?));
         let gateway = Gateway { is_internal: true, ..self.clone() };
-        let answer = gateway.call(method, &HeaderMap::new(), body, self.admission.admit()?).await?;
+        let permit = self.admission.admit()?;
+        let mut answer = gateway.call(method, &HeaderMap::new(), body, permit).await?;
+        answer.advance(PREFIX_BYTES);
         A::decode(answer).map_err(internal)
     }
 }

@@ -3,18 +3,18 @@
 //! # Why in pieces
 //! A range may take gigabytes, and a node is single-threaded. The caller therefore specifies how
 //! much JSON it wants at a time, and an explicit stack holds the remaining work. Nothing is decoded
-//! early: only the positions of a message's fields are known.
+//! early. A long message is read field by field while it is written, and a long value piece by
+//! piece, so a client that stops reading holds no copy of either.
 //!
 //! # The rule
 //! As in etcd, fields on the wire are written and absent fields (mostly zeros) are omitted. Fields
-//! have the order of the schema's text.
+//! have the order of the schema's text; in a long message they keep the order of the wire.
 
 use std::fmt::Write as _;
-use std::ops::Range;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use prost::encoding::{WireType, decode_key, decode_varint};
 
 use super::descriptors::{Descriptors, Field, Kind, MessageIndex};
@@ -24,10 +24,16 @@ use super::descriptors::{Descriptors, Field, Kind, MessageIndex};
 #[error("the response does not match the schema")]
 pub struct Malformed;
 
+/// Maximum size of a message or value that is copied as a whole. Base64 needs no padding after it.
+const SHORT_BYTES: usize = 3 << 12;
+
 /// Encoder for one message.
-pub struct JsonEncoder {
+pub struct JsonEncoder<W = Bytes> {
     descriptors: &'static Descriptors,
-    wire: Bytes,
+    /// Unread bytes of a long message, and any that follow it.
+    wire: W,
+    /// Number of unread bytes of the long value that is being written.
+    unread_value: usize,
     /// Open messages, from the outermost to the one that is being written.
     open: Vec<OpenMessage>,
 }
@@ -35,11 +41,18 @@ pub struct JsonEncoder {
 /// Message that is being written.
 struct OpenMessage {
     message: MessageIndex,
-    /// Remaining values, in the order of writing.
-    values: std::vec::IntoIter<FieldValue>,
+    values: Values,
     /// Field whose list is open.
     list: Option<usize>,
     is_first: bool,
+}
+
+/// Remaining values of a message.
+enum Values {
+    /// Those of a short message, in the order of writing.
+    Read(std::vec::IntoIter<FieldValue>),
+    /// Those of a long message, which ends when this many bytes of the wire remain.
+    Unread { end: usize },
 }
 
 /// Value with the index of its field in the schema's text.
@@ -52,8 +65,9 @@ struct FieldValue {
 #[derive(Clone)]
 enum Value {
     Number(u64),
-    /// Position of the value on the wire.
-    Span(Range<usize>),
+    Short(Bytes),
+    /// Length of a value whose bytes come next on the wire.
+    Long(usize),
 }
 
 impl JsonEncoder {
@@ -62,8 +76,40 @@ impl JsonEncoder {
         message: MessageIndex,
         wire: Bytes,
     ) -> Result<JsonEncoder, Malformed> {
-        let whole = open(descriptors, message, &wire, 0..wire.len())?;
-        Ok(JsonEncoder { descriptors, wire, open: vec![whole] })
+        let open = vec![open(descriptors, message, wire)?];
+        Ok(JsonEncoder { descriptors, wire: Bytes::new(), unread_value: 0, open })
+    }
+}
+
+impl<W: Buf> JsonEncoder<W> {
+    /// Creates an encoder for the first `length` bytes of `wire`.
+    pub fn reading(
+        descriptors: &'static Descriptors,
+        message: MessageIndex,
+        wire: W,
+        length: usize,
+    ) -> Result<Self, Malformed> {
+        let mut encoder = JsonEncoder { descriptors, wire, unread_value: 0, open: Vec::new() };
+        let value = read_bytes(&mut encoder.wire, length, 0)?;
+        encoder.open_message(message, value)?;
+        Ok(encoder)
+    }
+
+    /// Returns the bytes after a message that is complete.
+    pub fn into_wire(self) -> W {
+        self.wire
+    }
+
+    fn open_message(&mut self, message: MessageIndex, value: Value) -> Result<(), Malformed> {
+        self.open.push(match value {
+            Value::Short(bytes) => open(self.descriptors, message, bytes)?,
+            Value::Long(length) => {
+                let values = Values::Unread { end: self.wire.remaining() - length };
+                OpenMessage { message, values, list: None, is_first: true }
+            }
+            Value::Number(_) => return Err(Malformed),
+        });
+        Ok(())
     }
 
     /// Continues to write until `out` has at least `enough` bytes, or the message is complete.
@@ -73,8 +119,20 @@ impl JsonEncoder {
             if out.len() >= enough {
                 return Ok(false);
             }
+            if self.unread_value > 0 {
+                let piece = self.wire.copy_to_bytes(self.unread_value.min(SHORT_BYTES));
+                self.unread_value -= piece.len();
+                STANDARD.encode_string(piece, out);
+                if self.unread_value == 0 {
+                    out.push('"');
+                }
+                continue;
+            }
             let fields = &self.descriptors.message(innermost.message).fields;
-            let next = innermost.values.next();
+            let next = match &mut innermost.values {
+                Values::Read(values) => values.next(),
+                Values::Unread { end } => read_field(fields, &mut self.wire, *end)?,
+            };
             if let Some(list) = innermost.list
                 && next.as_ref().is_none_or(|next| next.field != list)
             {
@@ -102,16 +160,14 @@ impl JsonEncoder {
                 }
             }
             match (&field.kind, value) {
-                (Kind::Message(message), Value::Span(span)) => {
-                    self.open.push(open(self.descriptors, *message, &self.wire, span)?);
-                }
+                (Kind::Message(message), value) => self.open_message(*message, value)?,
                 (_, value) => self.scalar(out, field, value)?,
             }
         }
         Ok(true)
     }
 
-    fn scalar(&self, out: &mut String, field: &Field, value: Value) -> Result<(), Malformed> {
+    fn scalar(&mut self, out: &mut String, field: &Field, value: Value) -> Result<(), Malformed> {
         match (&field.kind, value) {
             (Kind::Bool, Value::Number(bits)) => {
                 out.push_str(if bits == 0 { "false" } else { "true" });
@@ -132,14 +188,22 @@ impl JsonEncoder {
                     None => number(out, enum_number),
                 }
             }
-            (Kind::Bytes, Value::Span(span)) => {
+            (Kind::Bytes, Value::Short(bytes)) => {
                 out.push('"');
-                STANDARD.encode_string(&self.wire[span], out);
+                STANDARD.encode_string(bytes, out);
                 out.push('"');
             }
-            (Kind::Text, Value::Span(span)) => {
-                let text = std::str::from_utf8(&self.wire[span]).map_err(|_| Malformed)?;
+            (Kind::Bytes, Value::Long(length)) => {
+                out.push('"');
+                self.unread_value = length;
+            }
+            (Kind::Text, Value::Short(bytes)) => {
+                let text = std::str::from_utf8(&bytes).map_err(|_| Malformed)?;
                 out.push_str(&serde_json::to_string(text).map_err(|_| Malformed)?);
+            }
+            (Kind::Text, Value::Long(length)) => {
+                let whole = Value::Short(self.wire.copy_to_bytes(length));
+                self.scalar(out, field, whole)?;
             }
             _ => return Err(Malformed),
         }
@@ -156,46 +220,65 @@ fn number_as_text(out: &mut String, number: impl std::fmt::Display) {
     let _ = write!(out, "\"{number}\"");
 }
 
-/// Finds the fields of the message at `span`.
+/// Reads the next field of a message that ends when `end` bytes remain.
+fn read_field(
+    fields: &[Field],
+    wire: &mut impl Buf,
+    end: usize,
+) -> Result<Option<FieldValue>, Malformed> {
+    if wire.remaining() <= end {
+        return if wire.remaining() == end { Ok(None) } else { Err(Malformed) };
+    }
+    let (number, wire_type) = decode_key(wire).map_err(|_| Malformed)?;
+    let field = fields.iter().position(|it| it.number == number).ok_or(Malformed)?;
+    let first = decode_varint(wire).map_err(|_| Malformed)?;
+    let value = match wire_type {
+        WireType::Varint => Value::Number(first),
+        WireType::LengthDelimited => {
+            read_bytes(wire, usize::try_from(first).map_err(|_| Malformed)?, end)?
+        }
+        _ => return Err(Malformed),
+    };
+    Ok(Some(FieldValue { field, value }))
+}
+
+/// Reads a value unless it is long. At least `end` bytes must follow it.
+fn read_bytes(wire: &mut impl Buf, length: usize, end: usize) -> Result<Value, Malformed> {
+    match length {
+        _ if length > wire.remaining().saturating_sub(end) => Err(Malformed),
+        ..=SHORT_BYTES => Ok(Value::Short(wire.copy_to_bytes(length))),
+        _ => Ok(Value::Long(length)),
+    }
+}
+
+/// Reads all fields of a message.
 fn open(
     descriptors: &Descriptors,
     message: MessageIndex,
-    wire: &[u8],
-    span: Range<usize>,
+    mut wire: Bytes,
 ) -> Result<OpenMessage, Malformed> {
     let fields = &descriptors.message(message).fields;
     let mut values = Vec::new();
-    let whole = wire.get(span.clone()).ok_or(Malformed)?;
-    let mut rest = whole;
-    while !rest.is_empty() {
-        let (number, wire_type) = decode_key(&mut rest).map_err(|_| Malformed)?;
-        let field = fields.iter().position(|it| it.number == number).ok_or(Malformed)?;
-        match wire_type {
-            WireType::Varint => {
-                let value = Value::Number(decode_varint(&mut rest).map_err(|_| Malformed)?);
+    while let Some(FieldValue { field, value }) = read_field(fields, &mut wire, 0)? {
+        let mut content = match value {
+            Value::Number(_) => {
                 values.push(FieldValue { field, value });
+                continue;
             }
-            WireType::LengthDelimited => {
-                let length = decode_varint(&mut rest).map_err(|_| Malformed)?;
-                let length = usize::try_from(length).map_err(|_| Malformed)?;
-                let (mut content, after) = rest.split_at_checked(length).ok_or(Malformed)?;
-                let start = span.start + whole.len() - rest.len();
-                rest = after;
-                if matches!(fields[field].kind, Kind::Bytes | Kind::Text | Kind::Message(_)) {
-                    let value = Value::Span(start..start + length);
-                    values.push(FieldValue { field, value });
-                    continue;
-                }
-                // List of numbers in packed form.
-                if !fields[field].is_list {
-                    return Err(Malformed);
-                }
-                while !content.is_empty() {
-                    let value = Value::Number(decode_varint(&mut content).map_err(|_| Malformed)?);
-                    values.push(FieldValue { field, value });
-                }
-            }
-            _ => return Err(Malformed),
+            Value::Short(bytes) => bytes,
+            Value::Long(length) => wire.split_to(length),
+        };
+        if matches!(fields[field].kind, Kind::Bytes | Kind::Text | Kind::Message(_)) {
+            values.push(FieldValue { field, value: Value::Short(content) });
+            continue;
+        }
+        // List of numbers in packed form.
+        if !fields[field].is_list {
+            return Err(Malformed);
+        }
+        while !content.is_empty() {
+            let value = Value::Number(decode_varint(&mut content).map_err(|_| Malformed)?);
+            values.push(FieldValue { field, value });
         }
     }
     // The sort is stable, so the elements of a list keep their order.
@@ -205,7 +288,12 @@ fn open(
     if values.windows(2).any(twice) {
         return Err(Malformed);
     }
-    Ok(OpenMessage { message, values: values.into_iter(), list: None, is_first: true })
+    Ok(OpenMessage {
+        message,
+        values: Values::Read(values.into_iter()),
+        list: None,
+        is_first: true,
+    })
 }
 
 #[cfg(test)]
@@ -227,16 +315,20 @@ mod tests {
     fn json(method: &str, message: &impl Message) -> String {
         let mut whole = String::new();
         assert_eq!(writer(method, message).unwrap().write(&mut whole, usize::MAX), Ok(true));
-        let (mut pieces, mut writer) = (String::new(), writer(method, message).unwrap());
+        let output = descriptors().method(method).unwrap().output;
+        let wire = Bytes::from(message.encode_to_vec()).chain(&b"next"[..]);
+        let writer = JsonEncoder::reading(descriptors(), output, wire, message.encoded_len());
+        let (mut pieces, mut writer) = (String::new(), writer.unwrap());
         loop {
             let mut piece = String::new();
             let is_done = writer.write(&mut piece, 1).unwrap();
+            assert!(piece.len() < 2 * SHORT_BYTES);
             pieces.push_str(&piece);
             if is_done {
                 break;
             }
         }
-        assert_eq!(pieces, whole);
+        assert!(pieces == whole && writer.into_wire().chunk() == b"next");
         whole
     }
 
@@ -342,6 +434,22 @@ mod tests {
         };
         let role = json("/etcdserverpb.Auth/RoleGet", &role);
         assert_eq!(role, r#"{"perm":[{"permType":"READWRITE"}]}"#);
+    }
+
+    #[test]
+    fn long_values_are_written_in_pieces() {
+        let sizes = [0, 1, SHORT_BYTES - 4, SHORT_BYTES, SHORT_BYTES + 1, 2 * SHORT_BYTES, 100_001];
+        let event = |size| {
+            let value = (0..size).map(|at| at as u8).collect();
+            let kv = Some(mvccpb::KeyValue { key: "k".into(), value, ..Default::default() });
+            mvccpb::Event { r#type: 1, prev_kv: kv.clone(), kv }
+        };
+        let events = sizes.map(event).into();
+        let watch = pb::WatchResponse { header: header(), events, ..Default::default() };
+        let text = json("/etcdserverpb.Watch/Watch", &watch);
+        let parsed: serde_json::Value = serde_json::from_str(&text).unwrap();
+        let last = STANDARD.decode(parsed["events"][6]["prev_kv"]["value"].as_str().unwrap());
+        assert!(last.unwrap() == watch.events[6].kv.as_ref().unwrap().value);
     }
 
     #[test]

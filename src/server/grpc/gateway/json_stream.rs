@@ -3,10 +3,14 @@
 //! Quotes and brackets are enough to find the end of a value without parsing it. So each byte is
 //! examined once, wherever the network splits the text, and only whole values are parsed.
 
+use std::sync::Arc;
+
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use tonic::body::Body;
 use tonic::{Code, Status};
+
+use crate::admission::CallPermit;
 
 /// Maximum size of a value in bytes. A message of 2 MiB, the largest accepted, takes two thirds of
 /// this in base64.
@@ -23,18 +27,19 @@ pub struct JsonStream {
     body: Body,
     buffer: BytesMut,
     end: BoundaryScanner,
+    permit: Arc<CallPermit>,
 }
 
 impl JsonStream {
-    pub fn new(body: Body) -> JsonStream {
-        JsonStream { body, buffer: BytesMut::new(), end: BoundaryScanner::default() }
+    pub fn new(body: Body, permit: Arc<CallPermit>) -> JsonStream {
+        JsonStream { body, buffer: BytesMut::new(), end: BoundaryScanner::default(), permit }
     }
 
     /// Returns the next value, or `None` at the end of the body. An incomplete value at the end is
     /// returned too: the parser reports what is missing.
     ///
     /// # Errors
-    /// The value is too large, or the client went away.
+    /// The value is too large, there is no room for it, or the client went away.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             if let Some(end) = self.end.find(&self.buffer) {
@@ -44,6 +49,7 @@ impl JsonStream {
             if self.buffer.len() > MAX_VALUE_BYTES {
                 return Err(too_large());
             }
+            self.permit.hold_request(self.buffer.len())?;
             match self.body.frame().await {
                 Some(frame) => {
                     if let Ok(data) = frame?.into_data() {
@@ -121,13 +127,14 @@ mod tests {
     use hyper::body::Frame;
 
     use super::*;
+    use crate::admission::test_permit;
 
     /// Returns the values of a body that arrives in pieces of `size` bytes.
     fn values(text: &str, size: usize) -> Vec<String> {
         let pieces: Vec<Bytes> = text.as_bytes().chunks(size).map(Bytes::copy_from_slice).collect();
         let pieces =
             futures::stream::iter(pieces).map(|piece| Ok::<_, Infallible>(Frame::data(piece)));
-        let mut values = JsonStream::new(Body::new(StreamBody::new(pieces)));
+        let mut values = JsonStream::new(Body::new(StreamBody::new(pieces)), test_permit());
         let mut all = Vec::new();
         let read = async {
             while let Some(value) = values.next().await.unwrap() {
@@ -160,7 +167,8 @@ mod tests {
     #[test]
     fn an_oversized_value_is_refused() {
         let body = Body::new(http_body_util::Full::new(Bytes::from(vec![b'['; 5 << 20])));
-        let refused = JsonStream::new(body).next().now_or_never().unwrap().unwrap_err();
+        let refused =
+            JsonStream::new(body, test_permit()).next().now_or_never().unwrap().unwrap_err();
         assert_eq!(refused.code(), Code::ResourceExhausted);
     }
 }

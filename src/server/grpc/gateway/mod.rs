@@ -15,8 +15,8 @@
 //! # Limits
 //! Calls count against the same limits as gRPC calls, until the last piece of their JSON is handed
 //! on. A JSON value has a maximum size, and a request a time limit to arrive. Answers are encoded
-//! as the client takes them, so memory holds the message, which counts, and two pieces of JSON. The
-//! server limits the time that a connection may be silent or take nothing.
+//! as the client takes them, so a call holds only one piece of JSON beside its message. The server
+//! limits the time that a connection may be silent or take nothing.
 
 mod call;
 mod descriptors;

@@ -6,20 +6,21 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use futures::Stream;
+use bytes::{Buf, Bytes};
+use futures::{Stream, TryStreamExt};
 use http::Request;
 use http_body_util::{Full, StreamBody};
 use hyper::body::Frame;
+use tonic::Status;
 use tonic::body::Body;
-use tonic::{Status, Streaming};
 
-use super::call::{CHUNK_BYTES, framed, internal, message};
+use super::call::{Answers, CHUNK_BYTES, first_message, framed, internal, only_message};
 use super::descriptors::{MessageIndex, Method, descriptors};
 use super::json_encoder::JsonEncoder;
 use super::json_stream::JsonStream;
 use super::{Gateway, HttpResponse, JSON, errors, json_decoder, success, with_body};
 use crate::admission::CallPermit;
+use crate::response::Framed;
 use crate::status;
 
 impl Gateway {
@@ -35,7 +36,7 @@ impl Gateway {
         let (parts, body) = request.into_parts();
         let body = match method.client_streaming {
             true => {
-                let mut values = JsonStream::new(body);
+                let mut values = JsonStream::new(body, Arc::clone(&permit));
                 let first = tokio::time::timeout(self.limit, values.next()).await;
                 match first.map_err(|_| status::timed_out())?? {
                     Some(first) => {
@@ -46,17 +47,17 @@ impl Gateway {
                     None => Body::empty(),
                 }
             }
-            false => Body::new(Full::new(framed(&message(method, body, self.limit).await?)?)),
+            false => only_message(method, body, self.limit, &permit).await?,
         };
         let first = match self.open(method, &parts.headers, body, Arc::clone(&permit)).await {
-            Ok(mut answers) => answers.message().await.map(|first| (first, answers)),
+            Ok(mut answers) => answers.try_next().await.map(|first| (first, answers)),
             Err(status) => Err(status),
         };
         Ok(match first {
             Ok((first, answers)) => {
                 let lines = JsonLines {
                     is_finished: first.is_none(),
-                    first,
+                    unwritten: first,
                     answers,
                     output: method.output,
                     unfinished: None,
@@ -96,11 +97,12 @@ fn messages(
 }
 
 struct JsonLines {
-    first: Option<Bytes>,
-    answers: Streaming<Bytes>,
+    /// Answers that have arrived.
+    unwritten: Option<Framed>,
+    answers: Answers,
     output: MessageIndex,
     /// Answer of which only the beginning was sent.
-    unfinished: Option<JsonEncoder>,
+    unfinished: Option<JsonEncoder<Framed>>,
     is_finished: bool,
     _permit: Arc<CallPermit>,
 }
@@ -116,20 +118,17 @@ impl JsonLines {
     async fn next_chunk(&mut self) -> Result<Option<String>, Status> {
         let mut piece = String::new();
         let mut writer = match self.unfinished.take() {
-            Some(writer) => {
-                tokio::task::yield_now().await;
-                writer
-            }
+            Some(writer) => writer,
             None => {
-                let answer = match self.first.take() {
-                    Some(first) => Ok(Some(first)),
+                let answer = match self.unwritten.take() {
+                    Some(answers) => Ok(Some(answers)),
                     None if self.is_finished => Ok(None),
-                    None => self.answers.message().await,
+                    None => self.answers.try_next().await,
                 };
                 match answer {
                     Ok(Some(answer)) => {
                         piece.push_str("{\"result\":");
-                        JsonEncoder::new(descriptors(), self.output, answer).map_err(internal)?
+                        first_message(self.output, answer)?
                     }
                     Ok(None) => return Ok(None),
                     Err(status) => {
@@ -140,7 +139,10 @@ impl JsonLines {
             }
         };
         match writer.write(&mut piece, CHUNK_BYTES).map_err(internal)? {
-            true => piece.push_str("}\n"),
+            true => {
+                piece.push_str("}\n");
+                self.unwritten = Some(writer.into_wire()).filter(Framed::has_remaining);
+            }
             false => self.unfinished = Some(writer),
         }
         Ok(Some(piece))

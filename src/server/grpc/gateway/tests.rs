@@ -10,17 +10,18 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tonic::Streaming;
 
 use super::*;
-use crate::call::{Call, Replies, reply as send};
+use crate::call::{Call, CallHead, Replies, reply as send};
 use crate::call_metrics::{CallMetrics, CallTracker};
+use crate::request_body::RequestBody;
 use crate::server::{GrpcLimits, Server};
 use crate::stub_backend;
+use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_schema::pb::etcdserverpb as pb;
 
 const PERMITS: usize = 3;
-const BUDGET: u32 = 16 << 20;
+const BUDGET: usize = 16 << 20;
 
 /// Creates a gateway to a single service, which answers all calls.
 fn gateway<F>(limit: Duration, answer: impl Fn(Call) -> F + 'static) -> Gateway
@@ -28,11 +29,14 @@ where
     F: Future<Output = GrpcResponse> + 'static,
 {
     Gateway {
-        calls: Rc::new(move |request, limit, permit| {
+        calls: Rc::new(move |request: Request<Body>, limit, permit| {
             let (backend, tracker) = (stub_backend::node(None), CallTracker::untracked());
-            answer(Call { request, backend, tracker, limit, permit, meter: None }).boxed_local()
+            let (head, body) = request.into_parts();
+            let body = RequestBody::new(&head.headers, body, Arc::clone(&permit)).unwrap();
+            let head = CallHead(head);
+            answer(Call { head, body, backend, tracker, limit, permit, meter: None }).boxed_local()
         }),
-        admission: Arc::new(AdmissionControl::new(PERMITS, BUDGET)),
+        admission: AdmissionControl::new(PERMITS, MemoryBudget::new(BUDGET)),
         limit,
         is_internal: false,
         metrics: Rc::new(|| Response::new(Full::from("figures\n"))),
@@ -44,11 +48,11 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// Creates a service that numbers its watches. It fails when the client's messages end.
 fn watches() -> Gateway {
     async fn serve(
-        mut asked: Streaming<pb::WatchRequest>,
+        mut asked: RequestBody,
         replies: Replies<pb::WatchResponse>,
     ) -> Result<(), Status> {
         for watch_id in 1.. {
-            if asked.message().await?.is_none() {
+            if asked.message::<pb::WatchRequest>().await?.is_none() {
                 break;
             }
             let created = pb::WatchResponse { watch_id, created: true, ..Default::default() };
@@ -114,7 +118,7 @@ fn a_stream_answers_each_message_at_once_and_reports_its_final_status() {
         assert_eq!(next(&mut answer).await, line(1));
         client.unbounded_send("{}} ").unwrap();
         assert_eq!(next(&mut answer).await, line(2));
-        assert_eq!(gateway.admission.free().0, PERMITS - 1, "an open stream holds a permit");
+        assert_eq!(gateway.admission.usage().0, PERMITS - 1, "an open stream holds a permit");
         drop(client);
         assert_eq!(next(&mut answer).await, STOPPED);
         assert!(answer.body_mut().frame().await.is_none());
@@ -146,7 +150,7 @@ fn when_the_client_goes_away_its_stream_ends() {
         let mut answer = gateway.answer(post("/v3/watch", body)).await;
         next(&mut answer).await;
         drop(answer);
-        while gateway.admission.free().0 < PERMITS {
+        while gateway.admission.usage().0 < PERMITS {
             tokio::task::yield_now().await;
         }
         assert!(client.is_closed(), "the call and its body are gone");
@@ -187,15 +191,15 @@ fn a_large_response_arrives_complete_in_chunks() {
         let (mut all, mut pieces) = (String::new(), 0);
         while let Some(frame) = answer.body_mut().frame().await {
             let piece = frame.unwrap().into_data().unwrap();
-            assert!(piece.len() < 300 << 10, "{}", piece.len());
-            let (permits, bytes) = gateway.admission.free();
-            assert!(permits == PERMITS - 1 && bytes < BUDGET as usize - 2_000_000, "{bytes}");
+            assert!(piece.len() < 40 << 10, "{}", piece.len());
+            let (permits, bytes) = gateway.admission.usage();
+            assert!(permits == PERMITS - 1 && bytes > 2_000_000, "{bytes}");
             all.push_str(std::str::from_utf8(&piece).unwrap());
             pieces += 1;
         }
         assert!(pieces > 5, "{pieces}");
         drop(answer);
-        assert_eq!(gateway.admission.free(), (PERMITS, BUDGET as usize));
+        assert_eq!(gateway.admission.usage(), (PERMITS, 0));
         let all: serde_json::Value = serde_json::from_str(&all).unwrap();
         assert_eq!(all["count"], "2000");
         let kvs = all["kvs"].as_array().unwrap();
@@ -214,11 +218,11 @@ fn a_service_sees_an_ordinary_grpc_call() {
         let seen = Rc::new(Cell::new(None));
         let sees = Rc::clone(&seen);
         let gateway = gateway(TIMEOUT, move |call: Call| {
-            let header = |name| call.request.headers().get(name).cloned();
+            let header = |name| call.head.0.headers.get(name).cloned();
             sees.set(Some((
-                call.request.uri().path().to_owned(),
-                call.wants_leader(),
-                call.timeout(),
+                call.head.0.uri.path().to_owned(),
+                call.head.wants_leader(),
+                call.head.timeout(),
                 header("token"),
             )));
             call.unary(async |put: pb::PutRequest, _| {
@@ -257,7 +261,7 @@ fn an_incomplete_request_times_out() {
             client.unbounded_send(r#"{"key":"#).unwrap();
             let (status, why) = read_all(gateway.answer(post(path, body)).await).await;
             assert!(status == 503 && why.contains("request timed out"), "{path}: {why}");
-            assert_eq!(gateway.admission.free().0, PERMITS);
+            assert_eq!(gateway.admission.usage().0, PERMITS);
         }
         let large = Body::new(Full::from(vec![b' '; 5 << 20]));
         assert_eq!(gateway.answer(post("/v3/kv/put", large)).await.status(), 429);
@@ -304,7 +308,7 @@ fn health_checks_alarms_the_leader_and_a_read() {
     let gateway = gateway(TIMEOUT, move |call| {
         let (status, reads): (pb::StatusResponse, _) = (status.borrow().clone(), reads.get());
         async move {
-            if call.request.uri().path().ends_with("/Status") {
+            if call.head.0.uri.path().ends_with("/Status") {
                 return call.unary(async |_: pb::StatusRequest, _| Ok(status)).await;
             }
             call.unary(async move |asked: pb::RangeRequest, _| match asked.serializable || reads {
@@ -343,7 +347,7 @@ fn health_checks_alarms_the_leader_and_a_read() {
 fn livez_and_readyz_list_the_failed_checks() {
     locally(async {
         let gateway = gateway(TIMEOUT, |call| async {
-            if call.request.uri().path().ends_with("/Status") {
+            if call.head.0.uri.path().ends_with("/Status") {
                 let errors = vec!["memberID:1 alarm:CORRUPT ".to_owned()];
                 let status = pb::StatusResponse { is_learner: true, errors, ..Default::default() };
                 return call.unary(async |_: pb::StatusRequest, _| Ok(status)).await;

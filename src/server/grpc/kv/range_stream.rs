@@ -6,9 +6,8 @@
 //!
 //! # The rule
 //! The range is read once, so all messages show the same revision. The stream shares its keys and
-//! values with the state until they are sent, and they count against the limit on unread answers
-//! ([`admission`](crate::admission)). A client that takes nothing for [`STALL_TIMEOUT`] loses the
-//! stream, but not its connection.
+//! values with the state until they are sent, and they count against the
+//! [budget](crate::admission). A client that takes nothing for [`STALL_TIMEOUT`] loses the stream.
 //!
 //! As in etcd, only the last message has a header, `more` and `count`, and keys are always in
 //! ascending order.
@@ -21,15 +20,22 @@ use super::Kv;
 use crate::admission::CallPermit;
 use crate::call::Replies;
 use crate::header::header;
+use crate::query_offload::StoredRange;
+use crate::response::Framed;
 use crate::{convert, status};
 use kvraft_kv::limits::ITEM_OVERHEAD_BYTES;
-use kvraft_kv::{KeyValue, Query};
+use kvraft_kv::store::KeyVersion;
+use kvraft_kv::{Query, RangeRequest};
 use kvraft_protocol::Consistency;
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_schema::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
+use kvraft_types::Revision;
 
 /// Maximum bytes of keys and values in a message, unless a single item is larger.
 const MESSAGE_BYTES: usize = 512 << 10;
+
+/// Field of `RangeStreamResponse` that holds the `RangeResponse`.
+const ENVELOPE: Option<u32> = Some(1);
 
 /// Time limit for the client to take the next message.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -39,7 +45,7 @@ pub async fn serve(
     request: pb::RangeRequest,
     timeout: Duration,
     permit: &CallPermit,
-    replies: &Replies<pb::RangeStreamResponse>,
+    replies: &Replies<Framed>,
 ) -> Result<(), Status> {
     check(&request)?;
     let consistency = match request.serializable {
@@ -47,28 +53,49 @@ pub async fn serve(
         false => Consistency::Linearizable,
     };
     let request = pb::RangeRequest { sort_target: SortTarget::Key.into(), ..request };
-    let query = Query::Range(convert::range(request)?);
-    let mut answer = kv.query(query, consistency, timeout).await?;
-    let items = std::mem::take(&mut answer.items);
-    let bytes = items.iter().map(size).sum();
+    let range = convert::range(request)?;
+    let keys_only = range.keys_only;
+    let read = async || read_range(kv, &range, consistency, timeout).await;
+    let (found, bytes) = permit.read_with_room(timeout, |(_, bytes)| *bytes, read).await?;
     kv.access.count_bytes(|| bytes);
-    permit.reserve_stream(bytes, timeout).await?;
-    let mut items = items.into_iter().peekable();
+    let mut items = found.items.into_iter().peekable();
     loop {
-        let mut kvs = Vec::new();
+        let mut part = Vec::new();
         let mut bytes = 0;
         while let Some(item) =
-            items.next_if(|it| kvs.is_empty() || bytes + size(it) <= MESSAGE_BYTES)
+            items.next_if(|it| part.is_empty() || bytes + size(it, keys_only) <= MESSAGE_BYTES)
         {
-            bytes += size(&item);
-            kvs.push(convert::key_value(item));
+            bytes += size(&item, keys_only);
+            part.push(item);
         }
         if items.peek().is_none() {
-            let last = convert::range_response(header(&*kv.backend, answer.revision), answer);
-            return send(replies, pb::RangeResponse { kvs, ..last }).await;
+            let last = convert::range_response(header(&*kv.backend, Revision(0)), found.summary);
+            return send(replies, convert::stored_range(last, part, keys_only, ENVELOPE)?).await;
         }
-        send(replies, pb::RangeResponse { kvs, ..pb::RangeResponse::default() }).await?;
+        let response = pb::RangeResponse::default();
+        send(replies, convert::stored_range(response, part, keys_only, ENVELOPE)?).await?;
     }
+}
+
+/// Returns the range and the size of its items.
+async fn read_range(
+    kv: &Kv,
+    range: &RangeRequest,
+    consistency: Consistency,
+    timeout: Duration,
+) -> Result<(StoredRange, usize), Status> {
+    let keys_only = range.keys_only;
+    let with_size = move |found: StoredRange| {
+        let bytes = found.items.iter().map(|item| size(item, keys_only)).sum();
+        Ok((found, bytes))
+    };
+    let query = Query::Range(range.clone());
+    let Some(mut summary) = kv.query_small(&query, consistency, timeout).await? else {
+        return kv.begin_job(&query, timeout).await?.range(range.clone(), with_size).await;
+    };
+    // These versions are only sent, so they need no hash.
+    let items = summary.items.drain(..).map(|item| KeyVersion::with_hash(item, 0)).collect();
+    with_size(StoredRange { summary, items })
 }
 
 /// Rejects options that etcd does not support for streams.
@@ -90,15 +117,12 @@ fn check(request: &pb::RangeRequest) -> Result<(), Status> {
     }
 }
 
-fn size(item: &KeyValue) -> usize {
-    item.key.len() + item.value.len() + ITEM_OVERHEAD_BYTES
+fn size(item: &KeyVersion, keys_only: bool) -> usize {
+    let payload = if keys_only { item.key().len() } else { item.bytes() as usize };
+    payload + ITEM_OVERHEAD_BYTES
 }
 
-async fn send(
-    replies: &Replies<pb::RangeStreamResponse>,
-    response: pb::RangeResponse,
-) -> Result<(), Status> {
-    let message = pb::RangeStreamResponse { range_response: Some(response) };
+async fn send(replies: &Replies<Framed>, message: Framed) -> Result<(), Status> {
     match tokio::time::timeout(STALL_TIMEOUT, replies.send(Ok(message))).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(_)) => Err(Status::cancelled("the client has gone away")),

@@ -15,6 +15,7 @@ use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tonic::Code;
 
 use super::*;
+use crate::admission::test_permit;
 use crate::backend::{Identity, SnapshotBytes};
 use crate::kv::Kv;
 use crate::response;
@@ -151,9 +152,15 @@ impl Fixture {
 }
 
 async fn range(kv: &Kv, request: pb::RangeRequest) -> Result<pb::RangeResponse, Status> {
-    let answer = response::unary(kv.range(request, TIMEOUT).await?);
+    let answer = response::unary(kv.range(request, TIMEOUT, &test_permit()).await?);
     let bytes = answer.into_body().collect().await?.to_bytes();
     Ok(pb::RangeResponse::decode(&bytes[5..]).unwrap())
+}
+
+async fn txn(kv: &Kv, request: pb::TxnRequest) -> Result<pb::TxnResponse, Status> {
+    let answer = response::unary(kv.txn(request, TIMEOUT, &test_permit()).await?);
+    let bytes = answer.into_body().collect().await?.to_bytes();
+    Ok(pb::TxnResponse::decode(&bytes[5..]).unwrap())
 }
 
 fn key(number: usize) -> String {
@@ -337,8 +344,11 @@ fn long_values_make_a_large_range() {
         let fixture = Fixture::new(0);
         (0..5).for_each(|number| fixture.node.put(&key(number), &"x".repeat(1 << 20)));
         let (kv, blocker) = (Rc::clone(&fixture.kv), ThreadBlocker::new());
-        let asked =
-            fixture.copied(spawn_local(async move { kv.range(everything(), TIMEOUT).await })).await;
+        let asked = fixture
+            .copied(spawn_local(
+                async move { kv.range(everything(), TIMEOUT, &test_permit()).await },
+            ))
+            .await;
         assert!(!asked.is_finished());
         drop(blocker);
         let answer = response::unary(asked.await.unwrap().unwrap());
@@ -361,8 +371,7 @@ fn a_large_read_only_transaction_does_not_block_the_node() {
         });
         let request = pb::TxnRequest { success: success.into(), ..Default::default() };
         let (kv, blocker) = (Rc::clone(&fixture.kv), ThreadBlocker::new());
-        let asked =
-            fixture.copied(spawn_local(async move { kv.txn(request, TIMEOUT).await })).await;
+        let asked = fixture.copied(spawn_local(async move { txn(&kv, request).await })).await;
         assert!(!asked.is_finished());
         fixture.node.put("k9", "v9");
         drop(blocker);
@@ -432,7 +441,7 @@ fn a_query_is_abandoned_when_its_client_disconnects() {
                     made.store(true, Ordering::SeqCst);
                     Ok(())
                 };
-                kv.query_large(query, TIMEOUT, make).await
+                kv.begin_job(&query, TIMEOUT).await?.range(Default::default(), make).await
             });
             let asking = fixture.copied(asking).await;
             if !stays {

@@ -53,7 +53,7 @@ impl TestServer {
 
     async fn wait_until_idle(&self) {
         let limits = self.server.limits;
-        while self.server.admission.free() != (limits.all_streams, limits.unread as usize) {
+        while self.server.admission.usage() != (limits.all_streams, 0) {
             tokio::task::yield_now().await;
         }
     }

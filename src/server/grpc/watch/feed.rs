@@ -6,17 +6,26 @@
 //! owner of the feed asks for more, and only after everything that it has in the queue. It
 //! therefore loses, repeats and reorders nothing. When it has read the whole history, it is synced,
 //! and the hub delivers its next changes.
+//!
+//! If the budget has no room for the changes that a watch has read, it drops them, waits for twice
+//! as much room, and reads them again. Watches that kept their halves could wait for each other.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
-use tokio::sync::OwnedSemaphorePermit;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 
+use super::event::{Event, EventBuffer, EventList, bytes_of, replaced_by};
 use super::hub::{Hub, WatchRefusal};
 use super::range::{EventFilter, KeyRange};
-use super::watcher::{Changes, FeedQueue, SyncState, Watcher, bytes_of};
+use super::watcher::{FeedQueue, SyncState, Watcher};
+use kvraft_kv::StateMachine;
+use kvraft_kv::store::{self, Position};
 use kvraft_kv::version::HISTORY_VERSION;
-use kvraft_kv::{Change, StateMachine};
+use kvraft_net::memory_budget::Reservation;
+use kvraft_net::pacer::ROUND_BYTES;
 use kvraft_types::Revision;
 
 /// Number of changes that one step reads from the history.
@@ -41,15 +50,22 @@ pub struct Feed {
 
 #[derive(Default)]
 struct CatchUpBatch {
-    changes: Vec<Rc<Change>>,
+    events: EventBuffer,
+    /// Position of the first event.
+    start: Option<Position>,
     revisions: usize,
+    /// Memory of the changes, and of the versions that they replace.
     bytes: usize,
+    previous_bytes: usize,
+    memory: Option<Reservation>,
+    /// Room for the next attempt, after one has had none.
+    awaited_memory: Option<BoxFuture<'static, Reservation>>,
 }
 
 /// Next output of a feed.
 pub enum FeedOutput {
     /// Whole revisions for one watch.
-    Events { watch: u64, changes: Changes },
+    Events { watch: u64, events: Arc<EventList> },
     /// End of the watch, because its next change is compacted.
     Compacted { watch: u64, at: Revision },
     /// Nothing yet, but the next call makes progress. Other tasks should run before it.
@@ -144,13 +160,16 @@ impl Feed {
         self.reader().is_some()
     }
 
-    /// Waits until [`Feed::next`] may be called. Reading the history requires a permit, which the
-    /// caller keeps until other tasks have run.
-    pub async fn read_permit(&self) -> Option<OwnedSemaphorePermit> {
-        match self.reader() {
-            Some(_) => self.hub.read_permit().await,
-            None => None,
+    /// Waits until [`Feed::next`] may be called. Reading the history needs a turn, and memory.
+    pub async fn wait_for_turn(&mut self) {
+        if !self.reads_history_next() {
+            return;
         }
+        if let Some(memory) = &mut self.catch_up_batch.awaited_memory {
+            self.catch_up_batch.memory = Some(memory.await);
+            self.catch_up_batch.awaited_memory = None;
+        }
+        self.hub.pacer.turn(ROUND_BYTES).await;
     }
 
     /// Returns the next output. Takes a bounded time.
@@ -167,7 +186,7 @@ impl Feed {
         let Some(batch) = self.queue.pop() else { return FeedOutput::Nothing };
         match batch.watch.sync_state.get() {
             SyncState::Removed => FeedOutput::Later,
-            _ => FeedOutput::Events { watch: batch.watch.number, changes: batch.changes },
+            _ => FeedOutput::Events { watch: batch.watch.number, events: batch.events },
         }
     }
 
@@ -177,13 +196,16 @@ impl Feed {
         let Some(piece) = self.hub.peek(|machine| catch_up_batch.read(machine, watch)) else {
             return FeedOutput::Nothing;
         };
+        if !matches!(piece, HistoryRead::Compacted(_)) && !self.reserve_or_restart(watch) {
+            return FeedOutput::Later;
+        }
         match piece {
             HistoryRead::Compacted(at) => {
                 self.cancel(number);
                 return FeedOutput::Compacted { watch: number, at };
             }
             // The watches take turns, but a watch with an incomplete message continues.
-            HistoryRead::More if !self.catch_up_batch.changes.is_empty() => {
+            HistoryRead::More if self.catch_up_batch.start.is_some() => {
                 return FeedOutput::Later;
             }
             HistoryRead::More | HistoryRead::Full => self.queue.behind.borrow_mut().rotate_left(1),
@@ -192,11 +214,27 @@ impl Feed {
                 self.hub.mark_synced(watch, now);
             }
         }
-        let CatchUpBatch { changes, .. } = std::mem::take(&mut self.catch_up_batch);
-        match changes.is_empty() {
-            true => FeedOutput::Later,
-            false => FeedOutput::Events { watch: number, changes: changes.into() },
+        let batch = std::mem::take(&mut self.catch_up_batch);
+        let Some(mut memory) = batch.memory.filter(|_| batch.start.is_some()) else {
+            return FeedOutput::Later;
+        };
+        memory.shrink(batch.bytes + batch.previous_bytes);
+        FeedOutput::Events { watch: number, events: batch.events.finish(Arc::new(memory)) }
+    }
+
+    /// Reserves memory for the changes that `watch` has read. Returns false if it must read them
+    /// again.
+    fn reserve_or_restart(&mut self, watch: &Watcher) -> bool {
+        let batch = &mut self.catch_up_batch;
+        let Some(start) = batch.start else { return true };
+        let bytes = batch.bytes + batch.previous_bytes;
+        if batch.memory.get_or_insert_with(|| self.hub.budget.nothing()).try_grow(bytes) {
+            return true;
         }
+        watch.next.set(start);
+        let awaited_memory = Some(Arc::clone(&self.hub.budget).reserve(2 * bytes).boxed());
+        *batch = CatchUpBatch { awaited_memory, ..CatchUpBatch::default() };
+        false
     }
 
     /// Returns the revision up to which all watches have received everything, or `None` if a known
@@ -234,13 +272,12 @@ impl Drop for Feed {
 impl CatchUpBatch {
     /// Reads a piece of the history, from the position of the watch on.
     fn read(&mut self, machine: &StateMachine, watch: &Watcher) -> HistoryRead {
-        let (revision, sub) = watch.next.get();
-        let Ok(changes) = machine.changes_from(revision, sub) else {
+        let store = store::of(machine);
+        let Ok(changes) = store.versions(watch.next.get()) else {
             return HistoryRead::Compacted(machine.compacted_revision());
         };
-        let mut current = revision;
-        for (number, change) in changes.enumerate() {
-            let at = (change.item.mod_revision, change.sub);
+        let (mut current, _) = watch.next.get();
+        for (number, (at, version)) in changes.enumerate() {
             let is_boundary = at.0 > current || at.1 == 0;
             if is_boundary
                 && (self.revisions >= MAX_BATCH_REVISIONS || self.bytes >= MAX_BATCH_BYTES)
@@ -252,11 +289,15 @@ impl CatchUpBatch {
             }
             current = at.0;
             watch.next.set((at.0, at.1 + 1));
-            if watch.event_filter.accepts(&change) && watch.range.contains(&change.item.key) {
-                let last = self.changes.last().map(|last| last.item.mod_revision);
-                self.revisions += usize::from(last != Some(at.0));
-                self.bytes += bytes_of(&change);
-                self.changes.push(Rc::new(change));
+            let filter = watch.event_filter;
+            if filter.accepts(version.is_tombstone()) && watch.range.contains(version.key()) {
+                let previous = filter.previous.then(|| replaced_by(store, version)).flatten();
+                self.start.get_or_insert(at);
+                self.revisions +=
+                    usize::from(self.events.last().map(Event::revision) != Some(at.0));
+                self.bytes += bytes_of(version);
+                self.previous_bytes += previous.map_or(0, bytes_of);
+                self.events.push(Event::new(at, version, previous));
             }
         }
         HistoryRead::End(machine.watchable_revision())

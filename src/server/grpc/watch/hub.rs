@@ -6,17 +6,21 @@
 //! one step, however many distinct ranges contain its key.)
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Notify;
 
-use super::index::{Group, Index};
+use super::gathering::{Gathering, GroupEvents};
+use super::index::Index;
 use super::range::{EventFilter, KeyRange};
-use super::watcher::{Changes, FeedQueue, Position, SyncState, Watcher, bytes_of};
-use kvraft_kv::{Change, StateMachine};
+use super::watcher::{FULL_BYTES, FeedQueue, SyncState, TIGHT_FULL_BYTES, Watcher};
+use kvraft_kv::StateMachine;
+use kvraft_kv::store::{self, Position};
+use kvraft_net::memory_budget::MemoryBudget;
+use kvraft_net::pacer::Pacer;
 use kvraft_types::Revision;
 
 /// Maximum work of one step, in batches delivered.
@@ -25,6 +29,12 @@ const STEP_BUDGET: usize = 2_048;
 /// Work of examining a change, and of waking a stream. Further batches leave with the same write.
 const CHANGE_COST: usize = 8;
 const WAKE_COST: usize = 8;
+
+/// Memory of a watch in the index and in its stream, without its range.
+const WATCH_BYTES: usize = 512;
+
+/// Budget of a hub that belongs to no node.
+const OWN_BUDGET_BYTES: usize = 1 << 30;
 
 /// Source of the changes.
 pub trait Source {
@@ -87,8 +97,9 @@ pub struct Hub {
     /// Generation of the users and roles when it was last reported.
     last_rights: Cell<(u64, bool)>,
     rights_changed: Notify,
-    /// Permit to read the history.
-    readers: Arc<Semaphore>,
+    pub(super) budget: Arc<MemoryBudget>,
+    /// Turns to read the history.
+    pub(super) pacer: Pacer,
     feeds: Cell<u64>,
     behind: Cell<u64>,
     events: Cell<u64>,
@@ -105,22 +116,15 @@ struct HubState {
     at: Position,
     /// Revision up to which everything was delivered.
     done: Revision,
-    /// Changes of the revision that is being examined, by group.
-    gathered: BTreeMap<u64, GroupChanges>,
-    gathered_bytes: usize,
+    gathered: Gathering,
     delivery: Option<Delivery>,
-}
-
-struct GroupChanges {
-    group: Rc<Group<Watcher>>,
-    changes: Vec<Rc<Change>>,
 }
 
 /// Whole revision that is being delivered.
 struct Delivery {
     revision: Revision,
     bytes: usize,
-    groups: VecDeque<(Rc<Group<Watcher>>, Changes)>,
+    groups: VecDeque<GroupEvents>,
     /// Number of the last watch in the first group that received it.
     last_watch: Option<u64>,
 }
@@ -134,6 +138,11 @@ enum ScanResult {
     End,
 }
 
+/// Makes a hub without watches share `budget` with the other parts of its node.
+pub fn with_budget(hub: Hub, budget: Arc<MemoryBudget>) -> Hub {
+    Hub { budget, ..hub }
+}
+
 impl Hub {
     pub fn new(source: Rc<dyn Source>, options: HubOptions) -> Hub {
         Hub {
@@ -145,7 +154,8 @@ impl Hub {
             idle: Notify::new(),
             last_rights: Cell::default(),
             rights_changed: Notify::new(),
-            readers: Arc::new(Semaphore::new(1)),
+            budget: MemoryBudget::new(OWN_BUDGET_BYTES),
+            pacer: Pacer::default(),
             feeds: Cell::default(),
             behind: Cell::default(),
             events: Cell::default(),
@@ -222,34 +232,35 @@ impl Hub {
         budget: &mut usize,
     ) -> ScanResult {
         let now = machine.watchable_revision();
-        let (revision, sub) = state.at;
+        let store = store::of(machine);
         if state.index.is_empty() && state.gathered.is_empty() {
             state.advance_to(now);
             return ScanResult::End;
         }
-        let Ok(changes) = machine.changes_left(revision, sub) else {
+        let Ok(changes) = store.versions_left(state.at) else {
             self.handle_compacted(state, now);
             return ScanResult::End;
         };
-        for change in changes {
-            let at = (change.item.mod_revision, change.sub);
+        for (at, version) in changes {
             if at.0 > state.at.0 && !state.gathered.is_empty() {
-                state.complete();
+                state.complete(&self.budget);
                 return ScanResult::Revision;
             }
             if *budget == 0 {
+                state.gathered.reserve(&self.budget);
                 return ScanResult::OutOfBudget;
             }
             state.at = (at.0, at.1 + 1);
             state.done = Revision(at.0.0.saturating_sub(1)).max(state.done);
-            *budget = budget.saturating_sub((1 + state.gather(change)) * CHANGE_COST);
+            let concerned = state.gathered.add(store, &state.index, (at, version));
+            *budget = budget.saturating_sub((1 + concerned) * CHANGE_COST);
         }
         // A revision is applied as a whole, so the last one is complete.
         if state.gathered.is_empty() {
             state.advance_to(now);
             return ScanResult::End;
         }
-        state.complete();
+        state.complete(&self.budget);
         ScanResult::Revision
     }
 
@@ -258,8 +269,7 @@ impl Hub {
     /// checks by itself how much of its history is left. This is a single step for all watches, but
     /// it happens very rarely.
     fn handle_compacted(&self, state: &mut HubState, now: Revision) {
-        state.gathered.clear();
-        state.gathered_bytes = 0;
+        state.gathered = Gathering::default();
         for watch in state.index.take() {
             self.fall_behind(&watch, state.at.0);
         }
@@ -269,7 +279,8 @@ impl Hub {
     fn deliver(&self, state: &mut HubState, budget: &mut usize) {
         let HubState { delivery, index, done, .. } = state;
         let Some(Delivery { revision, bytes, groups, last_watch }) = delivery else { return };
-        while let Some((group, changes)) = groups.front() {
+        let full_bytes = if self.budget.is_tight() { TIGHT_FULL_BYTES } else { FULL_BYTES };
+        while let Some((group, events)) = groups.front() {
             if *budget == 0 {
                 return;
             }
@@ -280,7 +291,8 @@ impl Hub {
                 if watch.next.get() > (*revision, 0) {
                     continue;
                 }
-                if watch.queue.push(watch, *revision, Rc::clone(changes), *bytes) {
+                let push = |events| watch.queue.push(watch, *revision, events, *bytes, full_bytes);
+                if events.clone().is_some_and(push) {
                     watch.next.set((Revision(revision.0 + 1), 0));
                 } else {
                     index.remove(&watch.range, watch.event_filter, watch.number);
@@ -323,6 +335,8 @@ impl Hub {
         if state.watches >= self.options.watches || range_bytes > self.options.range_bytes {
             return Err(WatchRefusal::TooMany);
         }
+        let memory = self.budget.try_reserve(WATCH_BYTES + range.bytes());
+        let _memory = memory.ok_or(WatchRefusal::TooMany)?;
         state.watches += 1;
         state.range_bytes = range_bytes;
         state.last_number += 1;
@@ -335,6 +349,7 @@ impl Hub {
             sync_state: Cell::new(SyncState::Behind),
             next: Cell::new((from, 0)),
             queued: Cell::new(0),
+            _memory,
         });
         match from > now {
             true => state.sync(&watch, now),
@@ -374,13 +389,6 @@ impl Hub {
     /// Waits until the hub has delivered everything.
     pub async fn idle(&self) {
         self.idle.notified().await;
-    }
-
-    /// Waits for the permit to read a piece of the history. The caller keeps it until all other
-    /// tasks have had a turn. If thousands of watches catch up at once, each takes only a moment,
-    /// but all together would take as long as a leader may be silent.
-    pub(super) async fn read_permit(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.readers).acquire_owned().await.ok()
     }
 
     /// Calls `look` with the state machine. Returns `None` if there is none.
@@ -435,35 +443,11 @@ impl HubState {
         self.index.insert(&watch.range, watch.event_filter, watch.number, Rc::clone(watch));
     }
 
-    /// Adds a change to the groups that it concerns, and returns their number.
-    fn gather(&mut self, change: Change) -> usize {
-        let change = Rc::new(change);
-        let mut concerned = 0;
-        let HubState { index, gathered, .. } = self;
-        index.find(&change.item.key, |group| {
-            if group.event_filter.accepts(&change) {
-                let fresh = || GroupChanges { group: Rc::clone(group), changes: Vec::new() };
-                let its = gathered.entry(group.id).or_insert_with(fresh);
-                its.changes.push(Rc::clone(&change));
-                concerned += 1;
-            }
-        });
-        if concerned > 0 {
-            self.gathered_bytes += bytes_of(&change);
-        }
-        concerned
-    }
-
     /// Begins to deliver the revision that is complete.
-    fn complete(&mut self) {
+    fn complete(&mut self, budget: &Arc<MemoryBudget>) {
         let revision = self.at.0;
-        let groups = std::mem::take(&mut self.gathered).into_values();
-        self.delivery = Some(Delivery {
-            revision,
-            bytes: std::mem::take(&mut self.gathered_bytes),
-            groups: groups.map(|GroupChanges { group, changes }| (group, changes.into())).collect(),
-            last_watch: None,
-        });
+        let (groups, bytes) = std::mem::take(&mut self.gathered).finish(budget);
+        self.delivery = Some(Delivery { revision, bytes, groups, last_watch: None });
         self.at = (Revision(revision.0 + 1), 0);
     }
 }

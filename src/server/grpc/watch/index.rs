@@ -33,7 +33,7 @@ impl<W> Group<W> {
     }
 }
 
-/// Groups of one range: one for each combination of filters, so four at most.
+/// Groups of one range: one for each combination of filters, so eight at most.
 type Groups<W> = Vec<Rc<Group<W>>>;
 
 /// Index of watches. See the [module](self).
@@ -109,7 +109,7 @@ impl<W> Index<W> {
     }
 
     /// Calls `found` with every group whose range contains the key.
-    pub fn find(&self, key: &Bytes, mut found: impl FnMut(&Rc<Group<W>>)) {
+    pub fn find(&self, key: &[u8], mut found: impl FnMut(&Rc<Group<W>>)) {
         self.keys.get(key).into_iter().flatten().for_each(&mut found);
         self.ranges.find(key, |groups| groups.iter().for_each(&mut found));
     }
@@ -137,8 +137,8 @@ mod tests {
 
     const EACH: [EventFilter; 3] = [
         EventFilter::ALL,
-        EventFilter { puts: true, deletes: false },
-        EventFilter { puts: false, deletes: true },
+        EventFilter { puts: true, deletes: false, previous: false },
+        EventFilter { puts: false, deletes: true, previous: true },
     ];
 
     /// Short keys of few letters, so that ranges overlap.
@@ -171,7 +171,7 @@ mod tests {
             }
             for key in asked {
                 let mut found = Vec::new();
-                index.find(&Bytes::from(key.clone()), |group| {
+                index.find(&key, |group| {
                     for (_, watch) in group.members(None, usize::MAX) {
                         found.push((*watch, group.event_filter));
                     }

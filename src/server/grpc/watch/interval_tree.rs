@@ -8,8 +8,6 @@
 //! Existing crates are unsuitable: `interavl` visits every range that begins before the key, `iset`
 //! requires keys that are `Copy`, and others are not maintained.
 
-use bytes::Bytes;
-
 use super::range::{KeyRange, UpperBound};
 
 /// Map from key ranges to values. See the [module](self).
@@ -67,8 +65,8 @@ impl<V> IntervalTree<V> {
     }
 
     /// Calls `found` with the value of every range that contains the key.
-    pub fn find<'a>(&'a self, key: &Bytes, mut found: impl FnMut(&'a V)) {
-        find(&self.root, &UpperBound::Key(key.clone()), key, &mut found);
+    pub fn find<'a>(&'a self, key: &[u8], mut found: impl FnMut(&'a V)) {
+        find(&self.root, key, &mut found);
     }
 
     /// Calls `found` with every value.
@@ -140,22 +138,24 @@ fn remove<V>(tree: &mut Tree<V>, range: &KeyRange) -> Option<V> {
     removed
 }
 
-fn find<'a, V>(tree: &'a Tree<V>, at: &UpperBound, key: &Bytes, found: &mut impl FnMut(&'a V)) {
+fn find<'a, V>(tree: &'a Tree<V>, key: &[u8], found: &mut impl FnMut(&'a V)) {
     let Some(node) = tree else { return };
-    if node.max_end <= *at {
+    if matches!(&node.max_end, UpperBound::Key(end) if end <= key) {
         return;
     }
-    find(&node.left, at, key, found);
+    find(&node.left, key, found);
     if node.range.start() <= key {
         if node.range.contains(key) {
             found(&node.value);
         }
-        find(&node.right, at, key, found);
+        find(&node.right, key, found);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
 
     fn name(number: usize) -> Bytes {

@@ -1,18 +1,18 @@
 //! Messages of a watch stream.
 
-use std::rc::Rc;
+use std::ops::Range;
+use std::sync::Arc;
 
 use prost::Message;
+use tonic::Status;
 
-use super::hub::Hub;
-use super::watcher::Changes;
+use super::event::EventList;
 use crate::backend::Backend;
-use crate::convert::key_value;
 use crate::header::header;
-use crate::response::ListMessage;
-use kvraft_kv::{Change, StateMachine};
-use kvraft_protocol::etcd::signed;
-use kvraft_schema::pb::{etcdserverpb as pb, mvccpb};
+use crate::list_item::{ListItem, field_len};
+use crate::response::{Framed, ListMessage};
+use kvraft_kv::StateMachine;
+use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_types::Revision;
 
 /// Size from which a message is sent in fragments, if the client supports them. Same as in etcd:
@@ -47,90 +47,125 @@ pub fn refused(backend: &dyn Backend, why: &str) -> pb::WatchResponse {
     }
 }
 
-/// Converts changes to events, including the replaced values if the client wants them.
-pub fn events(hub: &Hub, changes: Changes, prev_kv: bool) -> Vec<mvccpb::Event> {
-    // Without the list, the changes of a watch that catches up have no other owner.
-    let handles = changes.to_vec();
-    drop(changes);
-    let owned = handles.into_iter().map(Rc::unwrap_or_clone);
-    hub.peek(|machine| owned.map(|it| event(machine, it, prev_kv)).collect()).unwrap_or_default()
+/// Message whose events are part of a shared list.
+pub struct WatchMessage {
+    /// All other fields.
+    head: pb::WatchResponse,
+    events: Option<ListPart>,
 }
 
-fn event(machine: &StateMachine, change: Change, prev_kv: bool) -> mvccpb::Event {
-    use mvccpb::event::EventType;
-    // A version that was replaced exactly at the compacted revision is unreadable, even if it was
-    // not deleted yet.
-    let is_kept = change.item.mod_revision > machine.compacted_revision();
-    // As in etcd, a put that creates its key replaces nothing, even if its transaction has deleted
-    // that key before.
-    let creates = !change.is_delete && change.item.create_revision == change.item.mod_revision;
-    let previous = (prev_kv && is_kept && !creates).then(|| machine.previous(&change)).flatten();
-    let (kind, kv) = match change.is_delete {
-        false => (EventType::Put, key_value(change.item)),
-        true => {
-            let mod_revision = signed(change.item.mod_revision.0);
-            let key = change.item.key;
-            (EventType::Delete, mvccpb::KeyValue { key, mod_revision, ..Default::default() })
+struct ListPart {
+    list: Arc<EventList>,
+    positions: Range<usize>,
+    encoded_bytes: usize,
+}
+
+impl From<pb::WatchResponse> for WatchMessage {
+    fn from(head: pb::WatchResponse) -> WatchMessage {
+        WatchMessage { head, events: None }
+    }
+}
+
+impl WatchMessage {
+    pub fn new(head: pb::WatchResponse, list: Arc<EventList>) -> WatchMessage {
+        let positions = 0..list.events.len();
+        let encoded_bytes = list.encoded_bytes;
+        WatchMessage { head, events: Some(ListPart { list, positions, encoded_bytes }) }
+    }
+
+    /// Makes this message a fragment if it is too large, and returns the rest. A fragment has as
+    /// many events as stay below `limit`, and at least one.
+    pub fn split_fragment(&mut self, limit: usize) -> Option<WatchMessage> {
+        let part = self.events.as_mut()?;
+        if self.head.encoded_len() + part.encoded_bytes < limit {
+            return None;
         }
-    };
-    mvccpb::Event { r#type: kind as i32, kv: Some(kv), prev_kv: previous.map(key_value) }
-}
-
-/// Separates the events of a message, so that they can be encoded in chunks.
-pub fn as_list(mut head: pb::WatchResponse) -> ListMessage<pb::WatchResponse, mvccpb::Event, ()> {
-    const EVENTS_TAG: u32 = 11;
-    ListMessage { items: std::mem::take(&mut head.events), head, tag: EVENTS_TAG, tail: () }
-}
-
-/// Splits a message that is too large. Each piece has as many events as stay below the limit, and
-/// at least one.
-pub fn fragments(whole: pb::WatchResponse, limit: usize) -> Vec<pb::WatchResponse> {
-    if whole.events.len() < 2 || whole.encoded_len() < limit {
-        return vec![whole];
-    }
-    let frame = pb::WatchResponse { events: Vec::new(), fragment: true, ..whole };
-    let frame_bytes = frame.encoded_len();
-    let mut pieces = vec![frame.clone()];
-    let mut bytes = frame_bytes;
-    for event in whole.events {
-        let length = event.encoded_len();
-        // The field's tag takes one byte.
-        let length = 1 + prost::length_delimiter_len(length) + length;
-        let is_full = bytes + length >= limit;
-        if let Some(last) = pieces.last_mut()
-            && (last.events.is_empty() || !is_full)
-        {
-            last.events.push(event);
-            bytes += length;
-        } else {
-            pieces.push(pb::WatchResponse { events: vec![event], ..frame.clone() });
-            bytes = frame_bytes + length;
+        let marked = pb::WatchResponse { fragment: true, ..self.head.clone() };
+        let room = limit.saturating_sub(marked.encoded_len());
+        let mut end = part.positions.start;
+        let mut bytes = 0;
+        for event in &part.list.events[part.positions.clone()] {
+            let with_event = bytes + field_len(event.encoded_len());
+            if with_event >= room && bytes > 0 {
+                break;
+            }
+            bytes = with_event;
+            end += 1;
         }
+        if end == part.positions.end {
+            return None;
+        }
+        let rest = ListPart {
+            list: Arc::clone(&part.list),
+            positions: end..part.positions.end,
+            encoded_bytes: part.encoded_bytes - bytes,
+        };
+        part.positions.end = end;
+        part.encoded_bytes = bytes;
+        Some(WatchMessage { head: std::mem::replace(&mut self.head, marked), events: Some(rest) })
     }
-    if let Some(last) = pieces.last_mut() {
-        last.fragment = false;
+
+    pub fn append_to(self, messages: &mut Framed) -> Result<(), Status> {
+        const EVENTS_TAG: u32 = 11;
+        let Some(ListPart { list, positions, encoded_bytes }) = self.events else {
+            return messages.push_whole(&self.head);
+        };
+        messages.push_list(ListMessage {
+            envelope: None,
+            head: self.head,
+            tag: EVENTS_TAG,
+            items: positions.map(move |at| list.events[at].clone()),
+            list_bytes: encoded_bytes,
+            tail: (),
+        })
     }
-    pieces
+
+    /// Returns the message as a client decodes it.
+    #[cfg(test)]
+    pub fn decoded(self) -> pb::WatchResponse {
+        let mut framed = Framed::default();
+        self.append_to(&mut framed).unwrap();
+        bytes::Buf::advance(&mut framed, crate::request_body::PREFIX_BYTES);
+        pb::WatchResponse::decode(framed).unwrap()
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use proptest::prelude::*;
 
     use super::*;
+    use crate::watch::event::{Event, EventBuffer};
+    use kvraft_kv::KeyValue;
+    use kvraft_kv::store::KeyVersion;
+    use kvraft_net::memory_budget::MemoryBudget;
+    use kvraft_types::LeaseId;
 
-    fn message(sizes: &[usize]) -> pb::WatchResponse {
-        let event = |(number, size): (usize, &usize)| mvccpb::Event {
-            kv: Some(mvccpb::KeyValue {
-                key: Bytes::from(number.to_string()),
-                value: Bytes::from(vec![7; *size]),
-                ..Default::default()
-            }),
-            ..Default::default()
+    fn message(sizes: &[usize]) -> WatchMessage {
+        let mut events = EventBuffer::default();
+        for (number, size) in sizes.iter().enumerate() {
+            let version = KeyVersion::new(KeyValue {
+                key: number.to_string().into(),
+                value: vec![7; *size].into(),
+                create_revision: Revision(2),
+                mod_revision: Revision(2),
+                version: 1,
+                lease: LeaseId(0),
+            });
+            events.push(Event::new((Revision(2), 0), &version, None));
+        }
+        let list = events.finish(Arc::new(MemoryBudget::new(0).nothing()));
+        WatchMessage::new(pb::WatchResponse { watch_id: 3, ..Default::default() }, list)
+    }
+
+    fn fragments(whole: WatchMessage, limit: usize) -> Vec<pb::WatchResponse> {
+        let mut rest = Some(whole);
+        let next = || {
+            let mut message = rest.take()?;
+            rest = message.split_fragment(limit);
+            Some(message.decoded())
         };
-        let events = sizes.iter().enumerate().map(event).collect();
-        pb::WatchResponse { watch_id: 3, events, ..Default::default() }
+        std::iter::from_fn(next).collect()
     }
 
     proptest! {
@@ -139,16 +174,15 @@ mod tests {
             sizes in proptest::collection::vec(0_usize..300, 0..40),
             limit in 20_usize..1000,
         ) {
-            let whole = message(&sizes);
-            let pieces = fragments(whole.clone(), limit);
+            let whole = message(&sizes).decoded();
+            let pieces = fragments(message(&sizes), limit);
             let events: Vec<_> = pieces.iter().flat_map(|it| it.events.clone()).collect();
             prop_assert_eq!(events, whole.events.clone());
             for (number, piece) in pieces.iter().enumerate() {
                 prop_assert_eq!(piece.fragment, number + 1 < pieces.len());
                 prop_assert_eq!(piece.watch_id, 3);
                 if pieces.len() > 1 && piece.events.len() > 1 {
-                    let marked = pb::WatchResponse { fragment: true, ..piece.clone() };
-                    prop_assert!(marked.encoded_len() < limit);
+                    prop_assert!(piece.encoded_len() < limit);
                 }
                 if let Some(next) = pieces.get(number + 1) {
                     let mut more = piece.clone();

@@ -25,9 +25,9 @@
 //! Every watch stores the position of its first unsent change. A *synced* watch gets new changes
 //! from the hub. A watch that is *behind* reads the history: its stream does so when the client has
 //! room, until the watch has caught up. This applies equally to a watch that begins in the past, a
-//! client that did not read for an hour, and a hub that was too slow (`feed.rs`). Only one watch at
-//! a time reads the history, one piece between two turns of everything else. If ten thousand
-//! watches catch up together, they take longer, but do not block the node.
+//! client that did not read for an hour, and a hub that was too slow (`feed.rs`). Reading the
+//! history is [paced](kvraft_net::pacer). If ten thousand watches catch up together, they take
+//! longer, but do not block the node.
 //!
 //! If compaction overtakes a watch that is behind, the watch is canceled and its client informed. A
 //! synced watch that is late by only a few thousand entries continues: compacted changes are
@@ -38,23 +38,26 @@
 //!
 //! # Memory limits
 //!
-//! - The node accepts at most 100,000 watches, and 64 MiB of their ranges. It refuses more and
-//!   states the reason.
+//! Watches and their events (`event.rs`) count against the node's
+//! [budget](kvraft_net::memory_budget). If it has no room for a revision, the watches that it
+//! concerns fall behind, and wait for room one by one.
+//!
+//! - The node accepts at most 100,000 watches. It refuses more and states the reason.
 //! - The queue of a stream holds 128 batches plus 4 for each of its watches. A batch is a handle of
-//!   some tens of bytes, for one watch and one revision. The queue holds 2 MiB of changes, or a
-//!   single revision that has more. A value counts once for all watches of a stream, and is shared
-//!   with the state machine until it is compacted there.
+//!   some tens of bytes, for one watch and one revision. The queue takes no further revision once
+//!   it holds 2 MiB, or 16 KiB while the budget is tight.
 //! - In addition, a stream holds three messages, 160 KiB of smaller ones, and the answers to 16
 //!   requests. A message has half a mebibyte of keys and values, plus one revision, plus the
-//!   replaced values if the client wants them. It shares large values with the state machine. If it
-//!   is sent in fragments, the stream holds the fragments of one such message.
+//!   replaced values if the client wants them.
 //!
 //! # Caveats
 //!
 //! If one of the client's watches begins at a future revision, a progress request gets no answer
 //! before that revision. Later releases of etcd 3.5 do not answer at all.
 
+mod event;
 mod feed;
+mod gathering;
 pub(crate) mod hub;
 mod index;
 mod interval_tree;
@@ -66,8 +69,8 @@ mod subscription;
 mod tests;
 mod watcher;
 
-pub use hub::{Hub, HubOptions, HubStats, Source, WatchRefusal};
+pub(crate) use event::EventList;
+pub use hub::{Hub, HubOptions, HubStats, Source, WatchRefusal, with_budget};
 pub use range::KeyRange;
 pub use stream::WatchService;
-pub use subscription::{Compacted, Subscription};
-pub use watcher::Changes;
+pub use subscription::{Changes, Compacted, Subscription};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use kvraft_kv::{Change, after, prefix_end};
+use kvraft_kv::{after, prefix_end};
 
 /// End of a range. Every key is before `End`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,13 +84,15 @@ impl KeyRange {
 pub struct EventFilter {
     pub puts: bool,
     pub deletes: bool,
+    /// True if its events include the versions that they replace.
+    pub previous: bool,
 }
 
 impl EventFilter {
-    pub const ALL: EventFilter = EventFilter { puts: true, deletes: true };
+    pub const ALL: EventFilter = EventFilter { puts: true, deletes: true, previous: false };
 
-    pub fn accepts(self, change: &Change) -> bool {
-        if change.is_delete { self.deletes } else { self.puts }
+    pub fn accepts(self, is_delete: bool) -> bool {
+        if is_delete { self.deletes } else { self.puts }
     }
 }
 

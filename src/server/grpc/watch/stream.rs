@@ -6,21 +6,22 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Buf;
-use futures::stream::{LocalBoxStream, SelectAll, StreamExt, repeat, select_all};
-use tokio::sync::OwnedSemaphorePermit;
+use futures::stream::{LocalBoxStream, SelectAll, StreamExt, repeat, select_all, try_unfold};
 use tokio::sync::mpsc::Permit;
 use tonic::body::Body;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
+use super::event::EventList;
 use super::feed::{Feed, FeedOutput};
 use super::hub::{Hub, WatchRefusal};
-use super::message::{self, FRAGMENT_BYTES, NO_ID};
+use super::message::{self, FRAGMENT_BYTES, NO_ID, WatchMessage};
 use super::range::{EventFilter, KeyRange};
-use super::watcher::Changes;
 use crate::backend::Backend;
 use crate::call::{Call, ClientGone, Replies, TIMEOUT};
+use crate::request_body::RequestBody;
 use crate::response::{Framed, GrpcResponse, ResponseBody};
 use crate::status::{self, denied};
 use kvraft_access::{Access, AccessError, Action, WatchPermit};
@@ -39,34 +40,31 @@ const MAX_PENDING_RESPONSES: usize = 16;
 pub async fn serve(
     backend: Rc<dyn Backend>,
     access: Access,
-    incoming: Streaming<pb::WatchRequest>,
+    incoming: RequestBody,
     replies: Replies<Framed>,
 ) -> Result<(), Status> {
     let mut inputs = inputs(incoming, &*backend);
     let mut stream = WatchStream::new(backend, access);
     let began_without_login = !stream.access.connection.is_enabled();
     loop {
-        let has_more = stream.has_more();
-        let waits_for_hub = stream.progress_target.is_some();
+        let has_room = stream.has_room();
         tokio::select! {
-            (permit, read_permit) = ready(&replies, &stream), if has_more => {
-                let Ok(permit) = permit else { return Ok(()) };
+            room = stream.ready(&replies) => {
+                let Ok(room) = room else { return Ok(()) };
                 // A client with a password has no token yet. After this error it connects again,
                 // logs in, and resumes its watches.
                 if began_without_login && stream.access.is_denied(Requirement::Login) {
                     return Err(Status::unavailable("authentication was enabled: log in"));
                 }
                 let messages = stream.next_messages()?;
-                let should_yield = !messages.has_remaining() || read_permit.is_some();
                 if messages.has_remaining() {
                     stream.access.count_bytes(|| messages.remaining());
-                    permit.send(Ok(messages));
-                }
-                if should_yield {
+                    room.send(Ok(messages));
+                } else {
                     tokio::task::yield_now().await;
                 }
             }
-            Some(input) = inputs.next(), if stream.has_room() => match input {
+            Some(input) = inputs.next(), if has_room => match input {
                 Input::Request(request) => {
                     let request = request.map_err(with_etcd_message)?;
                     stream.prepare(&request).await;
@@ -76,8 +74,6 @@ pub async fn serve(
                 // The next message begins with the check.
                 Input::RightsChanged => {}
             },
-            () = stream.feed.notified(), if !has_more => {}
-            () = stream.hub.idle(), if !has_more && waits_for_hub => {}
         }
     }
 }
@@ -93,33 +89,20 @@ enum Input {
 /// Merges the sources of inputs. Each is then polled only after its own wake-up, and not with every
 /// change.
 fn inputs(
-    requests: Streaming<pb::WatchRequest>,
+    requests: RequestBody,
     backend: &dyn Backend,
 ) -> SelectAll<LocalBoxStream<'static, Input>> {
     let period = backend.progress_interval().mul_f64(rand::random_range(1.0..1.1));
     let ticks = repeat(period).then(tokio::time::sleep);
     let rights = repeat(Rc::clone(backend.hub())).then(async |hub| hub.rights_changed().await);
+    let requests = try_unfold(requests, async |mut body| {
+        Ok(body.message().await?.map(|request| (request, body)))
+    });
     select_all([
         requests.map(Input::Request).boxed_local(),
         ticks.map(|()| Input::Tick).boxed_local(),
         rights.map(|()| Input::RightsChanged).boxed_local(),
     ])
-}
-
-/// Waits for room for a message, and for the permit to create it.
-async fn ready<'a>(
-    replies: &'a Replies<Framed>,
-    stream: &WatchStream,
-) -> (Result<SendPermit<'a>, ClientGone>, Option<OwnedSemaphorePermit>) {
-    // Messages may be large, so the stream waits until the whole queue is free.
-    let places = replies.reserve_many(replies.max_capacity()).await;
-    let Some(room) = places.ok().and_then(|mut places| places.next()) else {
-        return (Err(ClientGone), None);
-    };
-    if let Some(meter) = &stream.access.meter {
-        meter.wait_for_bytes().await;
-    }
-    (Ok(room), stream.read_permit().await)
 }
 
 type SendPermit<'a> = Permit<'a, Result<Framed, Status>>;
@@ -149,7 +132,9 @@ pub struct WatchStream {
     numbers: BTreeMap<i64, u64>,
     /// Next ID to try. All smaller ones from 0 on were used.
     next_id: i64,
-    /// Finished messages: answers, and the rest of a message in fragments.
+    /// Rest of a message that is being sent in fragments.
+    fragmented: Option<WatchMessage>,
+    /// Answers to requests.
     outbox: VecDeque<pb::WatchResponse>,
     /// Revision that all watches must reach before a progress request is answered.
     progress_target: Option<Revision>,
@@ -160,7 +145,6 @@ pub struct WatchStream {
 /// Options that the client chose for a watch.
 struct Watch {
     id: i64,
-    prev_kv: bool,
     fragment: bool,
     /// `None` if the client does not want progress notifications. True if the watch has sent
     /// nothing since the last one was due.
@@ -180,6 +164,7 @@ impl WatchStream {
             watches: BTreeMap::new(),
             numbers: BTreeMap::new(),
             next_id: 0,
+            fragmented: None,
             outbox: VecDeque::new(),
             progress_target: None,
             due: VecDeque::new(),
@@ -192,6 +177,7 @@ impl WatchStream {
 
     pub fn has_more(&self) -> bool {
         !self.outbox.is_empty()
+            || self.fragmented.is_some()
             || self.feed.has_more()
             || !self.due.is_empty()
             || self.progress().is_some()
@@ -280,6 +266,7 @@ impl WatchStream {
         let event_filter = EventFilter {
             puts: !leaves_out(FilterType::Noput),
             deletes: !leaves_out(FilterType::Nodelete),
+            previous: request.prev_kv,
         };
         let (number, now) = match self.feed.watch(range, event_filter, from) {
             Ok(watching) => watching,
@@ -295,9 +282,8 @@ impl WatchStream {
         let created = message::at_revision(&*self.backend, id, now);
         self.outbox.push_back(pb::WatchResponse { created: true, ..created });
         self.numbers.insert(id, number);
-        let pb::WatchCreateRequest { prev_kv, fragment, .. } = request;
         let is_silent = request.progress_notify.then_some(true);
-        self.watches.insert(number, Watch { id, prev_kv, fragment, is_silent, _permit });
+        self.watches.insert(number, Watch { id, fragment: request.fragment, is_silent, _permit });
         Ok(())
     }
 
@@ -338,18 +324,38 @@ impl WatchStream {
         pb::WatchResponse { canceled: true, compact_revision: at, ..message }
     }
 
-    /// Waits until the feed may be read. See [`Feed::read_permit`].
-    async fn read_permit(&self) -> Option<OwnedSemaphorePermit> {
-        let is_feeds_turn =
-            self.outbox.is_empty() && self.due.is_empty() && self.progress().is_none();
-        if is_feeds_turn { self.feed.read_permit().await } else { None }
+    /// Waits until there is something to send, the client has room, and it may be created.
+    async fn ready<'a>(
+        &mut self,
+        replies: &'a Replies<Framed>,
+    ) -> Result<SendPermit<'a>, ClientGone> {
+        while !self.has_more() {
+            tokio::select! {
+                () = self.feed.notified() => {}
+                () = self.hub.idle(), if self.progress_target.is_some() => {}
+            }
+        }
+        // Messages may be large, so the stream waits until the whole queue is free.
+        let places = replies.reserve_many(replies.max_capacity()).await;
+        let room = places.ok().and_then(|mut places| places.next()).ok_or(ClientGone)?;
+        if let Some(meter) = &self.access.meter {
+            meter.wait_for_bytes().await;
+        }
+        let has_other_message = self.fragmented.is_some()
+            || !self.outbox.is_empty()
+            || !self.due.is_empty()
+            || self.progress().is_some();
+        if !has_other_message {
+            self.feed.wait_for_turn().await;
+        }
+        Ok(room)
     }
 
     /// Returns the messages that are ready, as far as they fit. Only the first reads the history.
     fn next_messages(&mut self) -> Result<Framed, Status> {
         let mut messages = Framed::default();
         while let Some(next) = self.next() {
-            messages.push(message::as_list(next))?;
+            next.append_to(&mut messages)?;
             if !messages.has_room() || self.feed.reads_history_next() {
                 break;
             }
@@ -358,42 +364,44 @@ impl WatchStream {
     }
 
     /// Returns the next message, or `None` if it is not ready.
-    pub fn next(&mut self) -> Option<pb::WatchResponse> {
+    pub fn next(&mut self) -> Option<WatchMessage> {
         self.cancel_forbidden_watches();
+        if let Some(rest) = self.fragmented.take() {
+            return Some(self.first_fragment(rest));
+        }
         if let Some(message) = self.outbox.pop_front() {
-            return Some(message);
+            return Some(message.into());
         }
         if let Some(number) = self.due.pop_front() {
-            return self.progress_notification(number);
+            return self.progress_notification(number).map(WatchMessage::from);
         }
         if let Some(revision) = self.progress() {
             self.progress_target = None;
-            return Some(message::at_revision(&*self.backend, NO_ID, revision));
+            return Some(message::at_revision(&*self.backend, NO_ID, revision).into());
         }
         match self.feed.next() {
-            FeedOutput::Events { watch, changes } => self.events(watch, changes),
+            FeedOutput::Events { watch, events } => self.events(watch, events),
             FeedOutput::Compacted { watch, at } => {
                 let Watch { id, .. } = self.watches.remove(&watch)?;
                 self.numbers.remove(&id);
                 self.drop_progress_request_if_empty();
-                Some(self.compacted(id, signed(at.0)))
+                Some(self.compacted(id, signed(at.0)).into())
             }
             FeedOutput::Later | FeedOutput::Nothing => None,
         }
     }
 
-    fn events(&mut self, number: u64, changes: Changes) -> Option<pb::WatchResponse> {
+    fn events(&mut self, number: u64, list: Arc<EventList>) -> Option<WatchMessage> {
         let watch = self.watches.get_mut(&number)?;
         watch.is_silent = watch.is_silent.map(|_| false);
-        let events = message::events(&self.hub, changes, watch.prev_kv);
-        self.hub.count_events(events.len());
-        let message = message::empty(&*self.backend, watch.id);
-        let message = pb::WatchResponse { events, ..message };
-        if !watch.fragment {
-            return Some(message);
-        }
-        self.outbox.extend(message::fragments(message, FRAGMENT_BYTES));
-        self.outbox.pop_front()
+        self.hub.count_events(list.events.len());
+        let message = WatchMessage::new(message::empty(&*self.backend, watch.id), list);
+        Some(if watch.fragment { self.first_fragment(message) } else { message })
+    }
+
+    fn first_fragment(&mut self, mut message: WatchMessage) -> WatchMessage {
+        self.fragmented = message.split_fragment(FRAGMENT_BYTES);
+        message
     }
 
     /// Returns the revision that answers a progress request, once all watches have reached it. It

@@ -1,12 +1,17 @@
 //! Watches inside the node, for services that wait for a change.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
+use super::event::EventList;
 use super::feed::{Feed, FeedOutput};
 use super::hub::{Hub, WatchRefusal};
 use super::range::{EventFilter, KeyRange};
-use super::watcher::Changes;
+use kvraft_kv::Change;
 use kvraft_types::Revision;
+
+/// Changes of whole revisions.
+pub type Changes = Rc<[Rc<Change>]>;
 
 /// Error: the next changes are compacted. The watcher must read the current state again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,15 +45,16 @@ impl Subscription {
     /// # Errors
     /// Some changes are compacted. The subscription delivers nothing after that.
     pub async fn next(&mut self) -> Result<Changes, Compacted> {
+        let list = self.next_events().await?;
+        Ok(list.events.iter().map(|event| Rc::new(event.to_change())).collect())
+    }
+
+    /// Same as [`Subscription::next`], without a copy of the list.
+    pub(crate) async fn next_events(&mut self) -> Result<Arc<EventList>, Compacted> {
         loop {
-            let permit = self.feed.read_permit().await;
-            let next = self.feed.next();
-            if permit.is_some() {
-                tokio::task::yield_now().await;
-            }
-            drop(permit);
-            match next {
-                FeedOutput::Events { changes, .. } => return Ok(changes),
+            self.feed.wait_for_turn().await;
+            match self.feed.next() {
+                FeedOutput::Events { events, .. } => return Ok(events),
                 FeedOutput::Compacted { at, .. } => return Err(Compacted(at)),
                 FeedOutput::Later => tokio::task::yield_now().await,
                 FeedOutput::Nothing => self.feed.notified().await,

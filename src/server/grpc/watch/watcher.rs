@@ -3,25 +3,15 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use tokio::sync::Notify;
 
+use super::event::EventList;
 use super::range::{EventFilter, KeyRange};
-use kvraft_kv::Change;
+use kvraft_kv::store::Position;
+use kvraft_net::memory_budget::Reservation;
 use kvraft_types::Revision;
-
-/// Position of a change: its revision, and its number within the revision.
-pub type Position = (Revision, u32);
-
-/// Changes of one revision for a group of watches, which share the list.
-pub type Changes = Rc<[Rc<Change>]>;
-
-/// Memory that a queued change takes in addition to its key and value.
-pub const CHANGE_OVERHEAD_BYTES: usize = 128;
-
-pub fn bytes_of(change: &Change) -> usize {
-    change.item.key.len() + change.item.value.len() + CHANGE_OVERHEAD_BYTES
-}
 
 /// Source of a watch's changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,12 +36,13 @@ pub struct Watcher {
     pub next: Cell<Position>,
     /// Number of this watch's batches in the queue.
     pub queued: Cell<usize>,
+    pub _memory: Reservation,
 }
 
 /// Changes of one revision for one watch.
 pub struct Batch {
     pub watch: Rc<Watcher>,
-    pub changes: Changes,
+    pub events: Arc<EventList>,
     /// Bytes that the queue counts for this batch.
     bytes: usize,
 }
@@ -74,36 +65,38 @@ pub struct FeedQueue {
 const BASE_BATCHES: usize = 128;
 const BATCHES_PER_WATCH: usize = 4;
 
-/// Maximum bytes of changes in a queue, unless a single revision has more. A value counts once,
-/// however many watches it concerns.
-const MAX_BYTES: usize = 2 << 20;
+/// Bytes of changes from which a queue takes no further revision, and the same while the budget is
+/// tight. A value counts once, however many watches it concerns.
+pub const FULL_BYTES: usize = 2 << 20;
+pub const TIGHT_FULL_BYTES: usize = 16 << 10;
 
 impl FeedQueue {
     pub fn is_empty(&self) -> bool {
         self.queue.borrow().is_empty()
     }
 
-    /// Adds changes to the queue. Returns false if there is no room. `bytes` is the size of all
-    /// changes of that revision that concern any watch.
+    /// Adds changes to the queue. Returns false if it holds `full_bytes` of earlier revisions.
+    /// `bytes` is the size of all changes of this revision that concern any watch.
     pub fn push(
         &self,
         watch: &Rc<Watcher>,
         revision: Revision,
-        changes: Changes,
+        events: Arc<EventList>,
         bytes: usize,
+        full_bytes: usize,
     ) -> bool {
         let mut queue = self.queue.borrow_mut();
         let is_counted = !queue.is_empty() && self.newest.get() == revision;
         let bytes = if is_counted { 0 } else { bytes };
         let capacity = BASE_BATCHES + BATCHES_PER_WATCH * self.watches.get();
-        let is_too_much = self.bytes.get() + bytes > MAX_BYTES && !queue.is_empty();
+        let is_too_much = !is_counted && self.bytes.get() >= full_bytes;
         if queue.len() >= capacity || is_too_much {
             return false;
         }
         self.newest.set(revision);
         self.bytes.set(self.bytes.get() + bytes);
         watch.queued.set(watch.queued.get() + 1);
-        queue.push_back(Batch { watch: Rc::clone(watch), changes, bytes });
+        queue.push_back(Batch { watch: Rc::clone(watch), events, bytes });
         self.wakeup.notify_one();
         true
     }

@@ -16,10 +16,9 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::task::AbortHandle;
 
-use super::{Call, ClientServer, read_call};
+use super::{Call, ClientServer, Reply, read_call};
 use crate::in_flight::ResponseFuture;
-use kvraft_protocol::Response;
-use kvraft_rpc::client_messages::{request_size, response_size, write_response};
+use kvraft_rpc::client_messages::{request_size, response_size};
 use kvraft_schema::client_capnp::{Denial, batch as schema, call, progress};
 
 const MAX_CALLS: u32 = 4096;
@@ -38,7 +37,8 @@ const REST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Calls that have not been returned, each with its position.
 pub(super) struct Batch {
-    calls: FuturesUnordered<LocalBoxFuture<'static, (u32, (Response, Denial))>>,
+    calls: FuturesUnordered<LocalBoxFuture<'static, (u32, Reply)>>,
+    server: Rc<ClientServer>,
     reserved: Option<ResponseFuture>,
 }
 
@@ -63,18 +63,22 @@ impl Batch {
                 let server = Rc::clone(server);
                 async move { (position, server.answer(call).await) }.boxed_local()
             }
-            Err(refusal) => ready((position, (refusal.clone(), Denial::None))).boxed_local(),
+            Err(refusal) => {
+                let reply = Reply { response: refusal.clone(), denial: Denial::None, memory: None };
+                ready((position, reply)).boxed_local()
+            }
         };
-        Ok(Batch { calls: (0..).zip(calls).map(begin).collect(), reserved: reserved.ok() })
+        let calls = (0..).zip(calls).map(begin).collect();
+        Ok(Batch { calls, server: Rc::clone(server), reserved: reserved.ok() })
     }
 
     /// Waits until a call has ended. Writes all that have, and the rest.
     pub(super) async fn advance(mut self, mut to: progress::Builder<'_>) {
         let (mut ended, mut bytes) = (Vec::with_capacity(self.calls.len()), 0);
         let mut next = self.calls.next().await;
-        while let Some((position, (response, denial))) = next.take() {
-            bytes += RESULT_BYTES + response_size(&response);
-            ended.push((position, response, denial));
+        while let Some((position, reply)) = next.take() {
+            bytes += RESULT_BYTES + response_size(&reply.response);
+            ended.push((position, reply));
             // A refused batch is not counted, so the node must not keep a part of it.
             if (bytes < MAX_RETURN_BYTES || self.reserved.is_none())
                 && let Poll::Ready(call) = futures::poll!(self.calls.next())
@@ -83,11 +87,11 @@ impl Batch {
             }
         }
         let mut results = to.reborrow().init_results(ended.len() as u32);
-        for (at, (position, response, denial)) in (0..).zip(ended) {
+        for (at, (position, reply)) in (0..).zip(ended) {
             let mut result = results.reborrow().get(at);
             result.set_position(position);
-            result.set_denial(denial);
-            write_response(&response, result.init_response());
+            result.set_denial(reply.denial);
+            self.server.write_reply(reply, result.init_response());
         }
         if !self.calls.is_empty() {
             to.set_rest(capnp_rpc::new_client(Rest::of(self)));

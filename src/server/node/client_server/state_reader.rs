@@ -1,16 +1,16 @@
-//! Reads of the native API that the node answers from the state itself: expensive ones, those whose
-//! rights it must check, and linearizable reads of one key, which [share](ReadBatcher) their
-//! confirmation.
+//! Reads of the native API, which the node answers from the state. Linearizable ones
+//! [share](ReadBatcher) their confirmation.
 //!
 //! # The problem
 //! The size of an answer is limited, but not the work of finding it. For the newest ten of a
 //! million keys, the node must read and sort all of them. While the node's thread did this, it
-//! would send no heartbeats.
+//! would send no heartbeats. Thousands of cheap reads that are confirmed together take as long, and
+//! the replica would make all their answers before any is sent.
 //!
 //! # The rule
-//! The replica only confirms such a read, as if the client had asked for the revision. If the read
+//! The replica only confirms a read, as if the client had asked for the revision. If the read
 //! turns out to be [little work](kvraft_kv::StateMachine::query_small), it is then answered
-//! at once from the state. Otherwise a separate thread answers it from a copy. Only a few such
+//! from the state in its turn. Otherwise a separate thread answers it from a copy. Only a few such
 //! reads run at the same time. The others wait, but no longer than their clients do. A waiting read
 //! counts as a request in flight, and these are limited.
 
@@ -26,6 +26,7 @@ use crate::read_batcher::ReadBatcher;
 use kvraft_access::{Access, AccessError, Action};
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::{Query, StateMachine};
+use kvraft_net::memory_budget::SMALL_BYTES;
 use kvraft_net::trace;
 use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 
@@ -73,9 +74,17 @@ impl StateReader {
                 other => return Ok(other),
             }
         }
+        self.in_flight.pace(&query).await;
         access.check(Requirement::Query(&query), Action::Query(&query))?;
         match access.connection.inspect(|state| state.query_small(&query))? {
-            Some(answer) => Ok(Response::Answer(answer.encode())),
+            Some(answer) => {
+                // The answer shares its values with the state until it is encoded.
+                let bytes = answer.items.iter().map(|item| item.value.len()).sum();
+                if bytes > SMALL_BYTES {
+                    self.in_flight.pacer.turn(bytes).await;
+                }
+                Ok(Response::Answer(answer.encode()))
+            }
             // Boxed, because every request contains this future and few run it.
             None => Box::pin(self.answer_on_thread(access, query, deadline)).await,
         }

@@ -133,6 +133,7 @@ impl Host {
             advertised_client,
             config,
             run_options: RunOptions {
+                client_memory: None,
                 max_version: options.max_version,
                 timeouts: options.timeouts,
             },

@@ -5,11 +5,12 @@ use std::rc::Rc;
 use bytes::Bytes;
 
 use super::super::feed::Feed;
-use super::super::hub::{Hub, HubOptions, WatchRefusal};
+use super::super::hub::{Hub, HubOptions, WatchRefusal, with_budget};
 use super::super::range::{EventFilter, KeyRange};
 use super::model::Reader;
-use super::{TestStore, name};
+use super::{KEYS, TestStore, name};
 use kvraft_kv::{Operation, OperationResult, PutRequest, RequestOp};
+use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_types::Revision;
 
 /// Creates a hub with a state machine and a reader.
@@ -53,11 +54,49 @@ fn the_bytes_queued_for_a_slow_reader_are_limited() {
     while hub.step() {}
     assert_eq!(hub.figures().behind, 0);
     store.put(1, 1 << 20);
+    store.put(2, 1);
     while hub.step() {}
     assert_eq!(hub.figures().behind, 100);
     while reader.read(&store) {}
-    assert!(reader.watches.values().all(|watch| watch.received.len() == 2));
+    assert!(reader.watches.values().all(|watch| watch.received.len() == 3));
     assert_eq!(hub.figures().behind, 0);
+}
+
+#[test]
+fn watches_without_room_for_a_revision_read_it_once_there_is_some() {
+    let store = TestStore::new();
+    let budget = MemoryBudget::new(8 << 20);
+    let hub = Rc::new(with_budget(Hub::new(store.clone(), HubOptions::default()), budget.clone()));
+    let mut reader = Reader::new(&hub);
+    reader.watch(&store, everything(), EventFilter::ALL, None);
+    let others = [0; 2].map(|_| budget.charge(3 << 20));
+    store.put(0, 1 << 20);
+    store.put(1, 1);
+    while hub.step() {}
+    assert_eq!(hub.figures().behind, 1);
+    assert!((0..10).all(|_| reader.read(&store)));
+    assert!(reader.watches.values().all(|watch| watch.received.is_empty()));
+    drop(others);
+    while reader.read(&store) {}
+    assert!(reader.watches.values().all(|watch| watch.received.len() == 2));
+    drop(reader);
+    assert_eq!(budget.used(), 0);
+}
+
+#[test]
+fn the_events_of_a_large_deletion_are_made_once_and_in_steps() {
+    let (store, hub, _reader) = fresh();
+    (0..KEYS).for_each(|number| store.put(number, 1000));
+    let with_previous = EventFilter { previous: true, ..EventFilter::ALL };
+    let mut feeds = Vec::from_iter((0..50).map(|_| Feed::new(&hub)));
+    for feed in &mut feeds {
+        feed.watch(everything(), with_previous, None).unwrap();
+    }
+    store.delete_from(0);
+    let steps = std::iter::repeat_with(|| hub.step()).take_while(|more| *more).count();
+    assert!(steps >= KEYS / 256, "{steps} steps");
+    let used = hub.budget.used();
+    assert!((KEYS * 1000..KEYS * 2000).contains(&used), "{used} bytes for all watches");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use proptest::prelude::*;
 
+use super::super::event::Event;
 use super::super::feed::{Feed, FeedOutput};
 use super::super::hub::{Hub, HubOptions};
 use super::super::range::{EventFilter, KeyRange};
@@ -26,13 +27,13 @@ impl Expectation {
         let is_its = |change: &&Change| {
             change.item.mod_revision >= self.from
                 && self.range.contains(&change.item.key)
-                && self.event_filter.accepts(change)
+                && self.event_filter.accepts(change.is_delete)
         };
         changes.iter().filter(is_its).cloned().collect()
     }
 
-    fn receive(&mut self, store: &TestStore, changes: &[Rc<Change>]) {
-        self.received.extend(changes.iter().map(|change| (**change).clone()));
+    fn receive(&mut self, store: &TestStore, changes: &[Event]) {
+        self.received.extend(changes.iter().map(Event::to_change));
         let all = self.all(store);
         assert!(
             !changes.is_empty() && all.starts_with(&self.received),
@@ -72,9 +73,9 @@ impl Reader {
     /// Reads once. Returns false if there is nothing left to read.
     pub fn read(&mut self, store: &TestStore) -> bool {
         match self.feed.next() {
-            FeedOutput::Events { watch, changes } => {
+            FeedOutput::Events { watch, events } => {
                 let watch = self.watches.get_mut(&watch).expect("the watch is still active");
-                watch.receive(store, &changes);
+                watch.receive(store, &events.events);
             }
             FeedOutput::Compacted { watch, at } => {
                 let watch = self.watches.remove(&watch).expect("the watch is still active");
@@ -127,7 +128,7 @@ fn any_action() -> impl Strategy<Value = ModelAction> {
     let event_filter = prop_oneof![
         4 => Just(EventFilter::ALL),
         1 => (any::<bool>(), any::<bool>())
-            .prop_map(|(puts, deletes)| EventFilter { puts, deletes }),
+            .prop_map(|(puts, deletes)| EventFilter { puts, deletes, previous: deletes }),
     ];
     let bytes = prop_oneof![6 => Just(1_usize), 1 => Just(100 << 10)];
     prop_oneof![

@@ -50,12 +50,16 @@ impl TestClient {
         self.send(RequestUnion::ProgressRequest(pb::WatchProgressRequest {}));
     }
 
+    fn next(&mut self) -> Option<pb::WatchResponse> {
+        self.stream.next().map(|message| message.decoded())
+    }
+
     /// Returns all messages until there are no more.
     fn receive_all(&mut self) -> Vec<pb::WatchResponse> {
         while self.hub.step() {}
         let mut received = Vec::new();
         while self.stream.has_more() {
-            received.extend(self.stream.next());
+            received.extend(self.next());
         }
         received
     }
@@ -215,8 +219,8 @@ fn a_watch_that_catches_up_can_be_overtaken() {
     let mut client = TestClient::new();
     (0..5000).for_each(|number| client.store.put(number, 1));
     client.create(pb::WatchCreateRequest { start_revision: 2, ..all() });
-    assert!(client.stream.next().unwrap().created);
-    let first = std::iter::repeat_with(|| client.stream.next()).flatten().next().unwrap();
+    assert!(client.next().unwrap().created);
+    let first = std::iter::repeat_with(|| client.next()).flatten().next().unwrap();
     assert_eq!(first.events.len(), 1000, "the limit on revisions per message");
     client.compact(client.revision() - 10);
     let last = client.receive_one();
@@ -318,7 +322,7 @@ fn a_canceled_watch_receives_no_more_events() {
     client.create(pb::WatchCreateRequest { start_revision: 1, ..all() });
     client.create(key(1));
     client.cancel(77);
-    assert_eq!(std::iter::repeat_with(|| client.stream.next()).flatten().take(4).count(), 4);
+    assert_eq!(std::iter::repeat_with(|| client.next()).flatten().take(4).count(), 4);
     client.store.put(1, 1);
     while client.hub.step() {}
     // One watch has changes in the queue, the other is catching up.

@@ -1,8 +1,8 @@
-//! Requests of unary calls.
+//! Request messages of a call.
 //!
-//! The library treats every call as a stream: it copies incoming data into a buffer of 8 KiB and
-//! boxes each layer of body and codec. But most calls are one small message in a single frame. This
-//! module decodes such a message in place.
+//! The library copies incoming data into a buffer of 8 KiB and boxes each layer of body and codec.
+//! But most calls are one small message in a single frame. This module decodes such a message in
+//! place. A larger one needs [room](crate::admission) as soon as its length is known.
 //!
 //! Requests may be compressed with gzip; responses are not compressed. Invalid messages are
 //! rejected as by the library, with its error texts. Only a message that is too large gets etcd's
@@ -10,6 +10,7 @@
 
 use std::any::TypeId;
 use std::io::Read;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use flate2::read::GzDecoder;
@@ -17,23 +18,27 @@ use http::{HeaderMap, HeaderName};
 use http_body_util::BodyExt;
 use tonic::Status;
 use tonic::body::Body;
-use tonic::codec::CompressionEncoding;
 
+use super::admission::CallPermit;
 use super::{status, txn_size};
 use kvraft_schema::pb::etcdserverpb::TxnRequest;
 
 /// Maximum size of a request message. Same as etcd's: its limit on a request plus 512 KiB.
 pub const MAX_MESSAGE_BYTES: usize = 2 << 20;
 
+/// Bytes of requests that a stream may send before its call reads them. A call that waits for room
+/// holds this much.
+pub const STREAM_WINDOW: u32 = 256 << 10;
+
 /// Length of the prefix of a message: a compression flag and the message's length.
 pub const PREFIX_BYTES: usize = 5;
 
-/// Returns the compression that the client may use for the requests of a call.
-pub fn compression(headers: &HeaderMap) -> Result<Option<CompressionEncoding>, Status> {
+/// Returns true if the client may compress the requests of a call.
+fn may_be_compressed(headers: &HeaderMap) -> Result<bool, Status> {
     static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
     match headers.get(&ENCODING).map(|it| it.as_bytes()) {
-        None | Some(b"identity") => Ok(None),
-        Some(b"gzip") => Ok(Some(CompressionEncoding::Gzip)),
+        None | Some(b"identity") => Ok(false),
+        Some(b"gzip") => Ok(true),
         Some(name) => Err(Status::unimplemented(format!(
             "Content is compressed with `{}` which isn't supported",
             String::from_utf8_lossy(name)
@@ -41,47 +46,104 @@ pub fn compression(headers: &HeaderMap) -> Result<Option<CompressionEncoding>, S
     }
 }
 
-/// Receives the single message of a call.
-pub async fn receive<M>(headers: &HeaderMap, mut body: Body) -> Result<M, Status>
-where
-    M: prost::Message + Default + 'static,
-{
-    let may_be_compressed = compression(headers)?.is_some();
-    let mut arrived = ReceiveBuffer::Empty;
-    while let Some(frame) = body.frame().await {
-        let Ok(data) = frame?.into_data() else { continue };
-        arrived = match data.is_empty() {
-            true => arrived,
-            false => arrived.append(data),
+/// Reader of a call's messages. A method that is cancelled loses no message.
+pub struct RequestBody {
+    /// `None` after its end.
+    body: Option<Body>,
+    arrived: ReceiveBuffer,
+    may_be_compressed: bool,
+    permit: Arc<CallPermit>,
+}
+
+impl RequestBody {
+    pub fn new(headers: &HeaderMap, body: Body, permit: Arc<CallPermit>) -> Result<Self, Status> {
+        let may_be_compressed = may_be_compressed(headers)?;
+        let arrived = ReceiveBuffer::Empty;
+        Ok(RequestBody { body: Some(body), arrived, may_be_compressed, permit })
+    }
+
+    /// Returns the next message of a stream, or `None` at its end.
+    pub async fn message<M: prost::Message + Default + 'static>(
+        &mut self,
+    ) -> Result<Option<M>, Status> {
+        let Some(prefix) = self.receive().await? else { return Ok(None) };
+        let message = self.decode(prefix);
+        self.permit.release_request();
+        message.map(Some)
+    }
+
+    /// Returns the single message of a call. Its room stays reserved.
+    pub async fn only_message<M: prost::Message + Default + 'static>(
+        &mut self,
+    ) -> Result<M, Status> {
+        let missing = || Status::internal("Missing request message.");
+        let prefix = self.receive().await?.ok_or_else(missing)?;
+        while self.arrived.bytes().len() == PREFIX_BYTES + prefix.length {
+            if !self.read_frame().await? {
+                self.permit.pace(prefix.length).await;
+                return self.decode(prefix);
+            }
+        }
+        Err(Status::internal("received more than one message in a unary call"))
+    }
+
+    /// Reserves room for the next message, and waits until it has arrived. Returns `None` at the
+    /// end of the body.
+    pub async fn receive(&mut self) -> Result<Option<Prefix>, Status> {
+        loop {
+            if let Some(prefix) = Prefix::of(self.arrived.bytes(), self.may_be_compressed)? {
+                self.permit.wait_for_request(prefix.length, STREAM_WINDOW as usize).await?;
+                if self.arrived.bytes().len() >= PREFIX_BYTES + prefix.length {
+                    return Ok(Some(prefix));
+                }
+            }
+            if !self.read_frame().await? {
+                return match self.arrived.bytes() {
+                    [] => Ok(None),
+                    _ => Err(Status::internal("Unexpected EOF decoding stream.")),
+                };
+            }
+        }
+    }
+
+    /// Returns false at the end of the body.
+    async fn read_frame(&mut self) -> Result<bool, Status> {
+        let Some(body) = &mut self.body else { return Ok(false) };
+        let Some(frame) = body.frame().await else {
+            self.body = None;
+            return Ok(false);
         };
-        // Checked before more of the body is read.
-        if let Some(prefix) = Prefix::of(arrived.bytes(), may_be_compressed)?
-            && arrived.bytes().len() - PREFIX_BYTES > prefix.length
+        if let Ok(data) = frame?.into_data()
+            && !data.is_empty()
         {
-            return Err(Status::internal("received more than one message in a unary call"));
+            self.arrived = std::mem::take(&mut self.arrived).append(data);
         }
+        Ok(true)
     }
-    let mut bytes = match arrived {
-        ReceiveBuffer::Empty => return Err(Status::internal("Missing request message.")),
-        ReceiveBuffer::Frame(bytes) => bytes,
-        ReceiveBuffer::Frames(bytes) => bytes.into(),
-    };
-    let whole = match Prefix::of(&bytes, may_be_compressed)? {
-        Some(Prefix { is_compressed, length }) if bytes.len() - PREFIX_BYTES == length => {
-            let message = bytes.split_off(PREFIX_BYTES);
-            if is_compressed { decompress(&message)? } else { message }
+
+    fn decode<M: prost::Message + Default + 'static>(
+        &mut self,
+        prefix: Prefix,
+    ) -> Result<M, Status> {
+        let mut message = self.arrived.take(PREFIX_BYTES + prefix.length);
+        message.advance(PREFIX_BYTES);
+        if prefix.is_compressed {
+            message = decompress(&message)?;
+            self.permit.hold_request(message.len())?;
         }
-        _ => return Err(Status::internal("Unexpected EOF decoding stream.")),
-    };
-    if TypeId::of::<M>() == TypeId::of::<TxnRequest>() {
-        txn_size::check(&whole)?;
+        if TypeId::of::<M>() == TypeId::of::<TxnRequest>() {
+            txn_size::check(&message)?;
+        }
+        M::decode(message).map_err(|error| {
+            Status::internal(format!("grpc: error unmarshalling request: {error}"))
+        })
     }
-    let decoded = M::decode(whole);
-    decoded.map_err(|error| Status::internal(format!("grpc: error unmarshalling request: {error}")))
 }
 
 /// Part of a body that has arrived.
+#[derive(Default)]
 enum ReceiveBuffer {
+    #[default]
     Empty,
     /// Single frame, which is not copied.
     Frame(Bytes),
@@ -107,6 +169,19 @@ impl ReceiveBuffer {
         }
     }
 
+    /// Removes and returns the first `count` bytes.
+    fn take(&mut self, count: usize) -> Bytes {
+        let mut bytes = match std::mem::take(self) {
+            ReceiveBuffer::Empty => Bytes::new(),
+            ReceiveBuffer::Frame(bytes) => bytes,
+            ReceiveBuffer::Frames(bytes) => bytes.into(),
+        };
+        if count < bytes.len() {
+            *self = ReceiveBuffer::Frame(bytes.split_off(count));
+        }
+        bytes
+    }
+
     fn bytes(&self) -> &[u8] {
         match self {
             ReceiveBuffer::Empty => &[],
@@ -116,7 +191,8 @@ impl ReceiveBuffer {
     }
 }
 
-struct Prefix {
+#[derive(Clone, Copy)]
+pub struct Prefix {
     is_compressed: bool,
     /// Length of the message as sent, before decompression.
     length: usize,
@@ -187,9 +263,24 @@ mod tests {
     }
 
     fn received_with(headers: &HeaderMap, frames: Vec<Bytes>) -> Result<PutRequest, Status> {
+        body_of(headers, frames)?.only_message().now_or_never().unwrap()
+    }
+
+    fn body_of(headers: &HeaderMap, frames: Vec<Bytes>) -> Result<RequestBody, Status> {
         let frames = frames.into_iter().map(|it| Ok::<_, Status>(Frame::data(it)));
         let body = Body::new(StreamBody::new(futures::stream::iter(frames)));
-        receive(headers, body).now_or_never().unwrap()
+        RequestBody::new(headers, body, crate::admission::test_permit())
+    }
+
+    #[test]
+    fn the_messages_of_a_stream_may_share_frames() {
+        let three = framed(&put().encode_to_vec()).unwrap().repeat(3);
+        for size in [1, 7, 1010, 1500, 4000] {
+            let frames = three.chunks(size).map(Bytes::copy_from_slice).collect();
+            let mut body = body_of(&HeaderMap::new(), frames).unwrap();
+            let next = || body.message::<PutRequest>().now_or_never().unwrap().unwrap();
+            assert_eq!(Vec::from_iter(std::iter::from_fn(next)), [put(), put(), put()]);
+        }
     }
 
     fn compressed(message: &[u8]) -> Bytes {

@@ -1,0 +1,121 @@
+//! Socket of a client that may be very fast, or may stop reading.
+//!
+//! A connection that moves much data is [paced](kvraft_net::pacer) in each direction. Others never
+//! wait behind it. A write that stays blocked for [too long](kvraft_net::stall_timer) fails.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use futures::FutureExt;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::oneshot;
+
+use super::admission::AdmissionControl;
+use kvraft_net::pacer::Pacer;
+use kvraft_net::stall_timer::StallTimer;
+
+/// A connection needs a turn if it has moved this many bytes in less than [`BULK_TIME`].
+const BULK_BYTES: usize = 32 << 10;
+const BULK_TIME: Duration = Duration::from_millis(50);
+
+pub struct ClientSocket<S> {
+    socket: S,
+    pacer: Pacer,
+    reading: Direction,
+    writing: Direction,
+    stall_timer: StallTimer,
+}
+
+struct Direction {
+    /// Bytes that have moved since `since`.
+    moved: usize,
+    since: Instant,
+    turn: Option<oneshot::Receiver<()>>,
+}
+
+impl<S> ClientSocket<S> {
+    pub fn new(socket: S, admission: &AdmissionControl, stall: Duration) -> ClientSocket<S> {
+        let direction = || Direction { moved: 0, since: Instant::now(), turn: None };
+        ClientSocket {
+            socket,
+            pacer: admission.pacer.clone(),
+            reading: direction(),
+            writing: direction(),
+            stall_timer: StallTimer::new(Arc::clone(&admission.budget), stall),
+        }
+    }
+
+    fn unless_stalled<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        written: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        if written.is_ready() {
+            self.stall_timer.record_progress();
+            return written;
+        }
+        self.stall_timer.poll_stalled(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
+    }
+}
+
+impl Direction {
+    fn poll_turn(&mut self, cx: &mut Context<'_>, pacer: &Pacer) -> Poll<()> {
+        if self.moved < BULK_BYTES {
+            return Poll::Ready(());
+        }
+        if self.turn.is_none() && self.since.elapsed() < BULK_TIME {
+            self.turn = pacer.enqueue(self.moved);
+        }
+        if let Some(turn) = &mut self.turn {
+            let _ = ready!(turn.poll_unpin(cx));
+        }
+        *self = Direction { moved: 0, since: Instant::now(), turn: None };
+        Poll::Ready(())
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for ClientSocket<S> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        ready!(this.reading.poll_turn(cx, &this.pacer));
+        let before = into.filled().len();
+        ready!(Pin::new(&mut this.socket).poll_read(cx, into))?;
+        this.reading.moved += into.filled().len() - before;
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for ClientSocket<S> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        ready!(this.writing.poll_turn(cx, &this.pacer));
+        let written = Pin::new(&mut this.socket).poll_write(cx, bytes);
+        let count = ready!(this.unless_stalled(cx, written))?;
+        this.writing.moved += count;
+        Poll::Ready(Ok(count))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        match Pin::new(&mut this.socket).poll_flush(cx) {
+            // A plain socket is always flushed, which says nothing about its client.
+            Poll::Ready(flushed) => Poll::Ready(flushed),
+            Poll::Pending => this.unless_stalled(cx, Poll::Pending),
+        }
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(cx)
+    }
+}

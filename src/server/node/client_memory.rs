@@ -1,0 +1,104 @@
+//! Division of the node's memory limit between its data and the
+//! [budget](kvraft_net::memory_budget) of its clients.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prometheus::IntGauge;
+
+use super::status::NodeView;
+use kvraft_net::memory_budget::MemoryBudget;
+use kvraft_observe::{MetricError, Registry, memory_limit};
+use kvraft_peer::WireFormat;
+use kvraft_storage::Disk;
+
+const LOG_TARGET: &str = "kvraft::node::client_memory";
+
+/// The default budget is this fraction of the memory that the data leaves. The rest is for new
+/// data, the connections and the allocator's waste.
+const SHARE_OF_REST: u64 = 4;
+
+/// Percentage of the memory limit that the data may take.
+const DATA_PERCENT: u64 = 70;
+
+/// Smallest budget. Its share for large messages holds a few of the largest requests.
+pub const MIN_CLIENT_MEMORY: usize = 16 << 20;
+
+/// Largest default. Several nodes may share a machine, and more would only make queues longer.
+const MAX_DEFAULT: usize = 1 << 30;
+
+/// Interval between two readings of the memory limit, which can change while the node runs.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns the default budget of a node that has this much memory beside its data.
+fn default_for(rest: u64) -> usize {
+    let share = usize::try_from(rest / SHARE_OF_REST).unwrap_or(usize::MAX);
+    share.clamp(MIN_CLIENT_MEMORY, MAX_DEFAULT)
+}
+
+pub fn new_budget(configured: Option<usize>) -> Arc<MemoryBudget> {
+    MemoryBudget::new(configured.unwrap_or_else(|| default_for(memory_limit())))
+}
+
+/// Keeps the data and a `default_budget` within the memory limit. Never returns.
+pub async fn follow_memory_limit<C: WireFormat, D: Disk>(
+    view: Rc<NodeView<C, D>>,
+    default_budget: Option<Arc<MemoryBudget>>,
+) {
+    let mut was_nearly_full = false;
+    loop {
+        let limit = memory_limit();
+        let capacity = limit / 100 * DATA_PERCENT;
+        kvraft_replica::set_capacity(&mut view.replica.borrow_mut(), capacity);
+        let stored = view.replica.borrow().state().map_or(0, |state| state.size());
+        if let Some(budget) = &default_budget {
+            budget.set_limit(default_for(limit.saturating_sub(stored)));
+        }
+        let is_nearly_full = stored > capacity / 10 * 9;
+        if is_nearly_full && !was_nearly_full {
+            tracing::warn!(target: LOG_TARGET,
+                "this node stores {stored} bytes, and refuses writes from {capacity} on, because \
+                 its memory limit is {limit}: delete keys and compact, or raise the limit"
+            );
+        }
+        was_nearly_full = is_nearly_full;
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+pub struct MemoryMetrics {
+    budget: Arc<MemoryBudget>,
+    used: IntGauge,
+    limit: IntGauge,
+}
+
+impl MemoryMetrics {
+    pub fn new(registry: &Registry, budget: Arc<MemoryBudget>) -> Result<Self, MetricError> {
+        let used = registry.gauge(
+            "kvraft_client_memory_bytes",
+            "Memory reserved for the requests, responses and watches of clients.",
+        )?;
+        let limit = registry.gauge(
+            "kvraft_client_memory_limit_bytes",
+            "Budget of memory for the requests, responses and watches of clients.",
+        )?;
+        Ok(MemoryMetrics { budget, used, limit })
+    }
+
+    pub fn refresh(&self) {
+        self.used.set(self.budget.used() as i64);
+        self.limit.set(self.budget.limit() as i64);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_is_a_quarter_of_the_rest_within_bounds() {
+        let mebibytes = [1 << 20, 1 << 30, u64::MAX].map(|limit| default_for(limit) >> 20);
+        assert_eq!(mebibytes, [16, 256, 1024]);
+    }
+}

@@ -1,0 +1,78 @@
+//! Memory that this process may use.
+
+use std::path::Path;
+
+use procfs::process::{LimitValue, Process};
+use procfs::{Current, Meminfo};
+
+const CGROUP_ROOT: &str = "/sys/fs/cgroup";
+
+/// Returns the bytes of memory that the machine has free, or the limit of this process or its
+/// cgroup if that is lower.
+pub fn available_memory() -> u64 {
+    let machine = Meminfo::current().ok().and_then(|it| Some(it.mem_available? + it.swap_free));
+    machine.unwrap_or(u64::MAX).min(own_limit())
+}
+
+/// Returns the bytes of memory that the machine has, or the limit of this process or its cgroup if
+/// that is lower.
+pub fn memory_limit() -> u64 {
+    Meminfo::current().map_or(u64::MAX, |it| it.mem_total).min(own_limit())
+}
+
+fn own_limit() -> u64 {
+    let limits = Process::myself().and_then(|process| process.limits());
+    let limits = limits.into_iter().flat_map(|it| [it.max_address_space, it.max_data_size]);
+    let of_process = limits.filter_map(|limit| match limit.soft_limit {
+        LimitValue::Value(bytes) => Some(bytes),
+        LimitValue::Unlimited => None,
+    });
+    let membership = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    of_process.chain(cgroup_limit(Path::new(CGROUP_ROOT), &membership)).min().unwrap_or(u64::MAX)
+}
+
+/// Returns the lowest limit of a process's cgroups and their parents. `membership` is its list of
+/// cgroups, as cgroups(7) describes it. A container may see only the root, which is then its own.
+fn cgroup_limit(root: &Path, membership: &str) -> Option<u64> {
+    let limit_of = |line: &str| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        let (hierarchy, file) = match controllers {
+            "" => (root.to_owned(), "memory.max"),
+            "memory" => (root.join("memory"), "memory.limit_in_bytes"),
+            _ => return None,
+        };
+        let read = |group: &Path| {
+            std::fs::read_to_string(hierarchy.join(group).join(file)).ok()?.trim().parse().ok()
+        };
+        Path::new(path.trim_start_matches('/')).ancestors().filter_map(read).min()
+    };
+    membership.lines().filter_map(limit_of).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lowest_limit_of_a_cgroup_and_its_parents_applies() {
+        let root = tempfile::tempdir().unwrap();
+        for (file, limit) in [
+            ("system.slice/memory.max", "2000\n"),
+            ("system.slice/kvraft.service/memory.max", "max\n"),
+            ("system.slice/small.service/memory.max", "1000\n"),
+            ("memory/memory.limit_in_bytes", "3000\n"),
+        ] {
+            let file = root.path().join(file);
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, limit).unwrap();
+        }
+        for (membership, limit) in [
+            ("0::/system.slice/kvraft.service\n", Some(2000)),
+            ("0::/system.slice/small.service\n", Some(1000)),
+            ("0::/user.slice\n", None),
+            ("5:cpu,cpuacct:/docker/a\n4:memory:/docker/a\n", Some(3000)),
+        ] {
+            assert_eq!(cgroup_limit(root.path(), membership), limit, "{membership}");
+        }
+    }
+}
