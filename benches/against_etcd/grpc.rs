@@ -26,6 +26,7 @@ use crate::{network, users};
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const TRANSACTION: &str = "/etcdserverpb.KV/Txn";
+const DELETE_RANGE: &str = "/etcdserverpb.KV/DeleteRange";
 const COMPACT: &str = "/etcdserverpb.KV/Compact";
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
@@ -108,6 +109,17 @@ impl Connection {
         let request = pb::RangeRequest { key, serializable, ..Default::default() };
         let mut response: pb::RangeResponse = self.call(RANGE, request).await?;
         Ok(response.kvs.pop().map(|found| found.value))
+    }
+
+    /// Puts a key, and asks for its previous value.
+    pub async fn replace(&self, key: Bytes, value: Bytes) -> Result<(), String> {
+        let request = pb::PutRequest { key, value, prev_kv: true, ..Default::default() };
+        self.call::<_, pb::PutResponse>(PUT, request).await.map(drop)
+    }
+
+    pub async fn delete_range(&self, key: Bytes, range_end: Bytes) -> Result<(), String> {
+        let request = pb::DeleteRangeRequest { key, range_end, prev_kv: false };
+        self.call::<_, pb::DeleteRangeResponse>(DELETE_RANGE, request).await.map(drop)
     }
 
     /// Compacts the history before `revision`.

@@ -30,6 +30,7 @@ mod many_keys;
 mod network;
 mod noop_server;
 mod over_grpc;
+mod overload;
 mod peer_bytes;
 mod plot;
 mod prepared;
@@ -61,6 +62,7 @@ use crate::faults::{Case, Faults};
 use crate::kvraft_cluster::KvraftCluster;
 use crate::machine::Machine;
 use crate::over_grpc::OverGrpc;
+use crate::overload::Overload;
 use crate::report::{Report, Times};
 use crate::sick_nodes::Sickness;
 use crate::system::System;
@@ -141,7 +143,8 @@ pub struct Options {
     #[arg(long, value_delimiter = ',', value_enum)]
     #[arg(default_values_t = workloads::Workload::value_variants().to_vec())]
     workloads: Vec<workloads::Workload>,
-    /// Factor for the sizes of the workloads `watches`, `list`, `page` and `connections`.
+    /// Factor for the sizes of the workloads `watches`, `list`, `page` and `connections`, and for
+    /// the numbers of clients in the part `overload`.
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
     /// Cases of the part `sick-nodes`.
@@ -151,6 +154,16 @@ pub struct Options {
     /// Number of rounds in each of these cases.
     #[arg(long, default_value_t = 3)]
     sick_rounds: usize,
+    /// Cases of the part `overload`.
+    #[arg(long, value_delimiter = ',', value_enum)]
+    #[arg(default_values_t = Overload::value_variants().to_vec())]
+    overloads: Vec<Overload>,
+    /// Number of rounds in each of these cases.
+    #[arg(long, default_value_t = 3)]
+    overload_rounds: usize,
+    /// Put these overloads only on kvraft, because etcd would exhaust the memory at a large --scale.
+    #[arg(long)]
+    without_etcd: bool,
     /// Cases of the parts `faults`, `stability` and `recovery`.
     #[arg(
         long,
@@ -212,6 +225,8 @@ enum Part {
     Faults,
     /// Puts through a healthy follower of both stores, with each of --sicknesses.
     SickNodes,
+    /// The slowest read of one client during each of --overloads.
+    Overload,
     /// The p99 of kvraft's puts during a compaction.
     Compaction,
     /// Whether kvraft's leader keeps its term for a minute under each slowness.
@@ -367,6 +382,7 @@ async fn run_part(
         Part::PeerBytes => peer_bytes::run(options, directory.path(), report).await,
         Part::Faults => faults.compare_engines(report).await,
         Part::SickNodes => sick_nodes::run(options, directory.path(), report).await,
+        Part::Overload => overload::run(options, directory.path(), report).await,
         Part::Compaction => compaction::run(options, directory.path(), report).await,
         Part::Stability => faults.check_stability(report).await,
         Part::Recovery => faults.check_recovery(report).await,

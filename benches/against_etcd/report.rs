@@ -141,6 +141,7 @@ pub struct Report {
     pub stability: Value,
     pub recovery: Value,
     pub sick_nodes: Value,
+    pub overload: Value,
     pub peer_bytes: Value,
 }
 
@@ -163,6 +164,7 @@ impl Report {
             stability: Value::Null,
             recovery: Value::Null,
             sick_nodes: Value::Null,
+            overload: Value::Null,
             peer_bytes: Value::Null,
         }
     }
@@ -289,7 +291,7 @@ impl Report {
             "forgetting": self.forgetting, "many_keys": self.many_keys, "watchers": self.watchers,
             "third_party": self.third_party, "faults": self.faults, "compaction": self.compaction,
             "stability": self.stability, "recovery": self.recovery, "sick_nodes": self.sick_nodes,
-            "peer_bytes": self.peer_bytes,
+            "peer_bytes": self.peer_bytes, "overload": self.overload,
         });
         let text = serde_json::to_string_pretty(&all)? + "\n";
         std::fs::write(path, text).with_context(|| format!("writing {}", path.display()))?;

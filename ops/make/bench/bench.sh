@@ -27,8 +27,8 @@ if [ -n "${PROGRAMS:-}" ]; then
 fi
 if [ "$benchmark" = against_etcd ]; then
     # The figures of the README.
-    [ $# != 0 ] || set -- --parts basic,third-party,faults,sick-nodes,compaction --ops put,get \
-        --clients 64 --starts 0 --failovers 5
+    [ $# != 0 ] || set -- --parts basic,third-party,faults,sick-nodes,overload,compaction \
+        --ops put,get --clients 64 --starts 0 --failovers 5
     need_newest_etcd
     [[ ! $* =~ third-party|peer-bytes || -n ${ETCDLOAD:-} ]] || build_etcdload
     [[ $* != *peer-bytes* ]] || have ss || apt_install iproute2
