@@ -241,12 +241,29 @@ skip_optimising_unit_tests() {
     export RUSTC_WRAPPER=${RUSTC_WRAPPER:-$root/ops/make/test/rustc-for-tests.sh}
 }
 
+has_nextest() {
+    local installed=$target/nextest-program/bin
+    [ ! -d "$installed" ] || PATH=$PATH:$installed
+    cargo nextest --version >/dev/null 2>&1
+}
+
+# need_nextest: prefers a package, because a build takes several minutes.
+need_nextest() {
+    local place=$target/nextest-program version=0.9.132
+    has_nextest && return
+    say "installing cargo-nextest"
+    have micromamba &&
+        micromamba create --quiet --yes --prefix "$place" --channel conda-forge \
+            "cargo-nextest=$version" && return
+    cargo install --quiet --locked --debug --root "$place" "cargo-nextest@$version"
+}
+
 # run_tests CARGO_OPTION... -- TEST_OPTION...: most tests of real processes wait, so more run at
 # once than there are cores. cargo-nextest is optional: it overlaps the test binaries, and
 # ends a test that hangs.
 run_tests() {
     local threads=${THREADS:-$(($(nproc) + 6))}
-    if cargo nextest --version >/dev/null 2>&1; then
+    if has_nextest; then
         cargo nextest run --test-threads "$threads" --locked --no-fail-fast \
             "${without_jemalloc[@]}" "$@"
     else

@@ -24,10 +24,10 @@ packages_with_examples() {
 
 # programs_with WORD: prints Cargo's options for the test programs with a file of that name.
 programs_with() {
-    local name=${1%%::*} directory
+    local name=${1%%::*} directory files
     for directory in live deterministic scripts consensus; do
-        [ -n "$(find "tests/$directory" -name "$name" -o -name "$name.rs" -o -name "$name.txt")" ] ||
-            continue
+        files=$(find "tests/$directory" -name "$name" -o -name "$name.rs" -o -name "$name.txt")
+        [ -n "$files" ] || continue
         case $directory in
         consensus) printf '%s\n' --package=kvraft-consensus-tests --benches ;;
         *) echo "--test=$directory" ;;

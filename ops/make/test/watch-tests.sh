@@ -6,7 +6,7 @@
 need_build_tools
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-1}
 runner="test"
-cargo nextest --version >/dev/null 2>&1 && runner="nextest run"
+has_nextest && runner="nextest run"
 if have bacon; then
     job="test"
     [ "$runner" = test ] || job=nextest

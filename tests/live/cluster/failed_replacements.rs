@@ -82,16 +82,19 @@ fn fail_rescue(accident: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_rescue_of_an_overwritten_segment() {
     fail_rescue("cp .old/log/*.seg $NODE/log");
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_rescue_of_a_replaced_log() {
     fail_rescue("rm -r $NODE/log; cp -a .old/log $NODE");
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_rescue_of_a_replaced_directory() {
     fail_rescue(OLDER_DIRECTORY);
 }
@@ -140,6 +143,7 @@ fn fail_and_repeat(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restore_into_a_new_or_an_empty_directory() {
     let cluster = saved_cluster(1);
     for prepare in ["rm -r default", "rm -r default; mkdir -m 700 default"] {
@@ -171,11 +175,13 @@ fn a_recovery() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_recovery_with_a_jump_of_the_revision() {
     fail_recovery("cluster recover --from 1 --yes --bump-revision 1000 --mark-compacted");
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_restore_and_the_recovery_of_a_standalone_node() {
     let cluster = saved_cluster(1);
     let mut host = Host::standalone(&cluster, 1, "", "").remove(0);

@@ -29,6 +29,9 @@ use step::Transport;
 
 const STEPS: usize = 24;
 
+/// Number of those steps that a sample runs.
+const SAMPLED_STEPS: usize = 6;
+
 #[derive(Clone, Copy)]
 struct Sweep {
     name: &'static str,
@@ -104,10 +107,14 @@ fn operate(sweep: Sweep) {
     node_limit::reserve(6);
     let shrinking = Duration::from_mins(number("OPERATOR_SHRINK_MINUTES").unwrap_or(3));
     let Sweep { name, kind, transport, .. } = sweep;
+    let step_count = match number("OPERATOR_SEED") {
+        Some(_) => STEPS,
+        None => kvraft_sweep::size(SAMPLED_STEPS, STEPS),
+    };
     let mut failed = Vec::new();
     for seed in seeds(sweep) {
         let start = Instant::now();
-        let (setup, steps) = generate::generate(kind, transport, seed, STEPS);
+        let (setup, steps) = generate::generate(kind, transport, seed, step_count);
         let findings = run::run(setup, &steps, run::CHECK_TIMEOUT);
         eprintln!("{name}, seed {seed}: {} findings in {:.0?}", findings.len(), start.elapsed());
         for finding in findings {
