@@ -161,7 +161,7 @@ pub struct Options {
     /// Number of rounds in each of these cases.
     #[arg(long, default_value_t = 3)]
     overload_rounds: usize,
-    /// Put these overloads only on kvraft, because etcd would exhaust the memory at a large --scale.
+    /// Overload only kvraft, because etcd would exhaust the memory at a large --scale.
     #[arg(long)]
     without_etcd: bool,
     /// Cases of the parts `faults`, `stability` and `recovery`.
