@@ -70,7 +70,7 @@ use super::transfer::Transfer;
 use crate::speed::{PeerTiming, Speed};
 use crate::{
     Checkpoint, Config, Consensus, Effect, EntrySpan, GroupCommit, Input, MessageSummary, Persist,
-    PersistedState, Refusal, Role, Status, TermAndVote, Timeouts,
+    PersistedState, Refusal, Status, TermAndVote, Timeouts,
 };
 use kvraft_known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Term, WriteId};
@@ -351,16 +351,6 @@ impl Raft {
     /// Returns true if the known bug is enabled, which only happens in simulations and tests.
     pub(super) fn has_bug(&self, bug: Bug) -> bool {
         self.config.bugs.has(bug)
-    }
-
-    pub(super) fn role(&self) -> Role {
-        match &self.role {
-            RoleState::Leader(_) => Role::Leader,
-            RoleState::PreCandidate { .. } => Role::PreCandidate,
-            RoleState::Candidate { .. } => Role::Candidate,
-            RoleState::Follower { .. } if self.may_campaign() => Role::Follower,
-            RoleState::Follower { .. } => Role::Learner,
-        }
     }
 
     pub(super) fn leading(&self) -> Option<&Leader> {

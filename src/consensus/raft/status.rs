@@ -3,10 +3,20 @@
 use std::collections::BTreeMap;
 
 use super::state::{Leader, Raft, RoleState};
-use crate::{Consensus, GroupCommit, PeerStatus, Status};
+use crate::{Consensus, GroupCommit, PeerStatus, Role, Status};
 use kvraft_types::{Instant, LogIndex, NodeId};
 
 impl Raft {
+    pub(super) fn role(&self) -> Role {
+        match &self.role {
+            RoleState::Leader(_) => Role::Leader,
+            RoleState::PreCandidate { .. } => Role::PreCandidate,
+            RoleState::Candidate { .. } => Role::Candidate,
+            RoleState::Follower { .. } if self.may_campaign() => Role::Follower,
+            RoleState::Follower { .. } => Role::Learner,
+        }
+    }
+
     /// Returns the data of the current role, such as the election timer and the votes so far.
     pub fn role_state(&self) -> &RoleState {
         &self.role

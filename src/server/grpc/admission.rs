@@ -19,11 +19,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Buf;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
-use super::response::Framed;
 use super::status;
 use kvraft_net::memory_budget::{MemoryBudget, Reservation, SMALL_BYTES};
 use kvraft_net::pacer::Pacer;
@@ -125,9 +123,9 @@ impl CallPermit {
     }
 
     /// Reserves room for the result of a write.
-    pub fn hold_result(&self, response: &Framed) -> Result<(), Status> {
-        if self.hold_response(response.remaining()).is_err() {
-            let room = self.budget().try_reserve_result(response.remaining());
+    pub fn hold_result(&self, bytes: usize) -> Result<(), Status> {
+        if self.hold_response(bytes).is_err() {
+            let room = self.budget().try_reserve_result(bytes);
             *lock(&self.response) = Some(room.ok_or_else(status::too_many_requests)?);
         }
         Ok(())

@@ -9,6 +9,7 @@
 //! A write returns its result as [`Applied`]. Later steps get at the result only through its
 //! methods, which turn every error into an [`UnknownOutcome`].
 
+use bytes::Buf;
 use tonic::Status;
 
 use super::admission::CallPermit;
@@ -93,7 +94,7 @@ impl<A: Reply> Reply for Applied<A> {
 
     fn into_response(self, permit: &CallPermit) -> Result<Framed, Status> {
         let response = self.framed()?;
-        permit.hold_result(&response).map_err(UnknownOutcome::from)?;
+        permit.hold_result(response.remaining()).map_err(UnknownOutcome::from)?;
         Ok(response)
     }
 }

@@ -130,8 +130,9 @@ impl LeaseService {
         loop {
             tokio::select! {
                 request = requests.message(), if is_open && in_flight.len() < MAX_IN_FLIGHT => {
-                    match request? {
-                        Some(pb::LeaseKeepAliveRequest { id }) => in_flight.push_back(self.renew(id)),
+                    let request: Option<pb::LeaseKeepAliveRequest> = request?;
+                    match request {
+                        Some(request) => in_flight.push_back(self.renew(request.id)),
                         None => is_open = false,
                     }
                 }

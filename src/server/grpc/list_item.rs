@@ -180,7 +180,9 @@ mod tests {
     proptest! {
         #[test]
         fn items_are_encoded_as_prost_does(
-            lengths in prop::array::uniform2(prop_oneof![0..3_usize, 500..520_usize, 8190..8195_usize]),
+            lengths in prop::array::uniform2(
+                prop_oneof![0..3_usize, 500..520_usize, 8190..8195_usize]
+            ),
             numbers in prop::array::uniform3(prop_oneof![0..2_u64, 0..1_u64 << 63]),
             lease in prop_oneof![Just(0), any::<u64>()],
         ) {

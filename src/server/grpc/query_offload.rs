@@ -33,7 +33,7 @@ use tonic::Status;
 
 use super::backend::Backend;
 use super::status;
-use kvraft_kv::store::{self, KeyVersion};
+use kvraft_kv::store::KeyVersion;
 use kvraft_kv::{Answer, CancelCheck, Query, RangeRequest, StateMachine};
 
 /// Number of answers made at the same time. More would only compete for the CPUs.
@@ -91,7 +91,7 @@ impl Job {
         make: impl FnOnce(StoredRange) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
         self.compute(move |copy, should_continue| {
-            let store = store::of(&copy);
+            let store = copy.store();
             let found = store.range_as(&request, usize::MAX, should_continue, KeyVersion::clone);
             let found = found.map_err(status::from_refusal)?;
             if !should_continue() {

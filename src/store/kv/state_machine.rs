@@ -155,6 +155,13 @@ impl StateMachine {
         self.store.query(query, usize::MAX, keep_going)
     }
 
+    /// Returns the store. Its versions are handles that share the stored bytes, so a list of them
+    /// takes little memory.
+    #[doc(hidden)]
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
     /// Returns all changes from revision `from` on, in order, for watches. Refused if some of them
     /// were compacted.
     pub fn changes(&self, from: Revision) -> Result<impl Iterator<Item = Change> + '_, Refusal> {

@@ -148,7 +148,7 @@ fn every_known_bug_of_the_core_has_a_script() {
 fn scripts_named_in_the_chapters_exist() {
     let beginnings = ["a_", "all_", "an_", "figure_8", "museum_", "reads_", "the_", "two_", "who_"];
     let mut named = 0;
-    for chapter in std::fs::read_dir("src/consensus/raft").expect("the chapters exist") {
+    for chapter in std::fs::read_dir("../../src/consensus/raft").expect("the chapters exist") {
         let path = chapter.expect("readable").path();
         let Ok(text) = std::fs::read_to_string(&path) else { continue };
         for line in text.lines().filter(|line| line.starts_with("//!")) {

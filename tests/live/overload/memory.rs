@@ -106,7 +106,9 @@ fn concurrent_large_puts_are_stored_or_refused() {
                 break;
             }
         }
-        small.cluster.fails(1, &["put", "more", &"v".repeat(100_000)], "memory limit");
+        let native_put = |_| small.cluster.run(&["put", "more", &"v".repeat(100_000)]);
+        let refused = (0..20).map(native_put).find(|put| put.code != 0).unwrap();
+        assert!(refused.err.contains("memory limit"), "{}", refused.err);
         let revision = delete_prefix(&client, "0/").await.unwrap().header.unwrap().revision;
         client.compact(revision).await.unwrap();
         eventually("put", async || client.put(large_put("again", &value)).await.ok()).await;

@@ -36,7 +36,7 @@ const KEY_OVERHEAD: u64 = 256;
 
 /// Show which prefixes and keys fill the store, the largest first
 ///
-/// Works on a running kvraft or etcd, which it reads page by page, and on a backup of either. It
+/// Works on a running kvraft or etcd, which it reads at one revision, and on a backup of either. It
 /// prints no values. As with du, a prefix includes the longer ones below it.
 ///
 /// Only a backup shows the old revisions of each prefix. In a running store, a high number of

@@ -22,7 +22,7 @@ use super::hub::{Hub, WatchRefusal};
 use super::range::{EventFilter, KeyRange};
 use super::watcher::{FeedQueue, SyncState, Watcher};
 use kvraft_kv::StateMachine;
-use kvraft_kv::store::{self, Position};
+use kvraft_kv::store::Position;
 use kvraft_kv::version::HISTORY_VERSION;
 use kvraft_net::memory_budget::Reservation;
 use kvraft_net::pacer::ROUND_BYTES;
@@ -272,7 +272,7 @@ impl Drop for Feed {
 impl CatchUpBatch {
     /// Reads a piece of the history, from the position of the watch on.
     fn read(&mut self, machine: &StateMachine, watch: &Watcher) -> HistoryRead {
-        let store = store::of(machine);
+        let store = machine.store();
         let Ok(changes) = store.versions(watch.next.get()) else {
             return HistoryRead::Compacted(machine.compacted_revision());
         };

@@ -18,7 +18,7 @@ use super::index::Index;
 use super::range::{EventFilter, KeyRange};
 use super::watcher::{FULL_BYTES, FeedQueue, SyncState, TIGHT_FULL_BYTES, Watcher};
 use kvraft_kv::StateMachine;
-use kvraft_kv::store::{self, Position};
+use kvraft_kv::store::Position;
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_net::pacer::Pacer;
 use kvraft_types::Revision;
@@ -232,7 +232,7 @@ impl Hub {
         budget: &mut usize,
     ) -> ScanResult {
         let now = machine.watchable_revision();
-        let store = store::of(machine);
+        let store = machine.store();
         if state.index.is_empty() && state.gathered.is_empty() {
             state.advance_to(now);
             return ScanResult::End;

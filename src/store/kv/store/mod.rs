@@ -90,12 +90,6 @@ impl Default for Store {
     }
 }
 
-/// Returns the store of a machine. Its versions are handles that share the stored bytes, so a list
-/// of them takes little memory.
-pub fn of(machine: &crate::StateMachine) -> &Store {
-    &machine.store
-}
-
 impl Store {
     pub fn revision(&self) -> Revision {
         self.revision

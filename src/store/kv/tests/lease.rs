@@ -210,7 +210,7 @@ fn all_keys() -> RangeRequest {
 #[test]
 fn a_lease_with_many_scattered_keys_is_revoked_in_steps_with_the_same_result() {
     let mut stepped = AppliedState::new(StateMachineOptions::default(), FaultModel::Crash);
-    let raises = (2..=version::LATEST_VERSION).map(|to| Operation::RaiseVersion { to });
+    let raises = (2..=crate::version::LATEST_VERSION).map(|to| Operation::RaiseVersion { to });
     let puts = (0..21_000).map(|number| leased(&format!("k{number:05}"), number % 3));
     for operation in raises.chain([grant(1, 5), grant(2, 5)]).chain(puts) {
         assert_eq!(apply_in_steps(&mut stepped, &unstamped(operation)).1, 0);
