@@ -36,10 +36,10 @@ const PUTS_PER_TRANSACTION: usize = 128;
 
 const READ_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Members are idle if together they use less than a quarter of a core for this long.
+/// Members are idle if, for this long, they use less than a quarter of a core beside the readers.
 const IDLE_WINDOW: Duration = Duration::from_secs(1);
 const IDLE_CPU_SECONDS: f64 = 0.25;
-const MAX_WINDOWS: usize = 120;
+const MAX_WINDOWS: usize = 60;
 
 /// Kind of overload. `--scale` multiplies the numbers of its clients.
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum, Serialize)]
@@ -129,12 +129,13 @@ async fn round(overload: Overload, scale: f64, members: &Members) -> Result<Roun
     let client = Connection::open(leader).await?;
     client.put_one("probe".into(), "v".into()).await.map_err(|error| anyhow!(error))?;
     let mut suspended = prepare(overload, scaled, members, &client).await?;
-    wait_until_idle(members).await?;
+    wait_until_idle(members, 0.0).await?;
     let term = highest_term(members).await?;
     let is_over = Arc::new(AtomicBool::new(false));
     let readers = spawn_readers(members.addresses.clone(), Arc::clone(&is_over));
     let _stop = StopOnDrop(Arc::clone(&is_over));
-    wait_until_idle(members).await?;
+    // The cost of the readers varies between windows.
+    let for_readers = 1.5 * cpu_seconds_in_a_window(members).await?;
 
     let large_value = Bytes::from(vec![7; LARGE_VALUE_BYTES]);
     let results = match overload {
@@ -144,7 +145,7 @@ async fn round(overload: Overload, scale: f64, members: &Members) -> Result<Roun
             for _ in 0..scaled(32) {
                 suspended.push(suspended_client::range(leader, &list)?);
             }
-            wait_until_idle(members).await?;
+            wait_until_idle(members, for_readers).await?;
             vec![client.replace("counter".into(), "v".into()).await]
         }
         Overload::WatchedDeletion => vec![client.delete_range("k/".into(), "k0".into()).await],
@@ -157,7 +158,7 @@ async fn round(overload: Overload, scale: f64, members: &Members) -> Result<Roun
             join_all(writers.iter().enumerate().map(put)).await
         }
     };
-    wait_until_idle(members).await?;
+    wait_until_idle(members, for_readers).await?;
     is_over.store(true, Ordering::Relaxed);
     let slowest = readers.await??;
     let peaks: Result<Vec<f64>> = members.pids.iter().map(|pid| peak_mib(*pid)).collect();
@@ -239,15 +240,19 @@ fn spawn_readers(
     })
 }
 
-async fn wait_until_idle(members: &Members) -> Result<()> {
+async fn wait_until_idle(members: &Members, for_readers: f64) -> Result<()> {
     for _ in 0..MAX_WINDOWS {
-        let before = Machine::now(&members.pids)?;
-        tokio::time::sleep(IDLE_WINDOW).await;
-        if before.until(&Machine::now(&members.pids)?).cpu_seconds < IDLE_CPU_SECONDS {
+        if cpu_seconds_in_a_window(members).await? < for_readers + IDLE_CPU_SECONDS {
             break;
         }
     }
     Ok(())
+}
+
+async fn cpu_seconds_in_a_window(members: &Members) -> Result<f64> {
+    let before = Machine::now(&members.pids)?;
+    tokio::time::sleep(IDLE_WINDOW).await;
+    Ok(before.until(&Machine::now(&members.pids)?).cpu_seconds)
 }
 
 async fn highest_term(members: &Members) -> Result<u64> {

@@ -36,7 +36,7 @@ pub const MAX_CLOSING: usize = 64;
 /// Open connections of a listener. See the [module](self).
 #[derive(Debug)]
 pub struct Connections {
-    limit: usize,
+    limit: Cell<usize>,
     idle: Duration,
     /// Open connections in the order in which they were accepted.
     open: RefCell<BTreeMap<u64, Rc<LimitState>>>,
@@ -71,13 +71,14 @@ impl Connections {
     /// request for `idle`.
     pub fn new(limit: usize, idle: Duration) -> Rc<Connections> {
         let (open, begun) = (RefCell::default(), Cell::new(0));
-        Rc::new(Connections { limit, idle, open, next_number: begun })
+        Rc::new(Connections { limit: Cell::new(limit), idle, open, next_number: begun })
     }
 
     /// Registers a new connection; returns `None` if there is no room for it and none can be made.
     pub fn admit(self: &Rc<Self>) -> Option<Connection> {
+        let limit = self.limit();
         // Counting visits every connection.
-        let is_full = self.len() >= self.limit && self.len() - self.closing_count() >= self.limit;
+        let is_full = self.len() >= limit && self.len() - self.closing_count() >= limit;
         if is_full && !self.make_room() {
             return None;
         }
@@ -105,7 +106,13 @@ impl Connections {
     }
 
     pub fn limit(&self) -> usize {
-        self.limit
+        self.limit.get()
+    }
+
+    /// Changes the limit for new connections.
+    #[doc(hidden)]
+    pub fn set_limit(&self, limit: usize) {
+        self.limit.set(limit);
     }
 
     fn closing_count(&self) -> usize {

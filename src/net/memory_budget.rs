@@ -42,6 +42,8 @@ pub struct MemoryBudget {
 #[derive(Debug)]
 struct State {
     limit: usize,
+    /// Limit for small reservations. It is higher after a reduction, until the others have ended.
+    small_limit: usize,
     used: usize,
     /// Number of large reservations.
     large: usize,
@@ -84,7 +86,8 @@ struct Share {
 
 impl MemoryBudget {
     pub fn new(limit: usize) -> Arc<MemoryBudget> {
-        let state = State { limit, used: 0, large: 0, waiters: VecDeque::new() };
+        let state =
+            State { limit, small_limit: limit, used: 0, large: 0, waiters: VecDeque::new() };
         Arc::new(MemoryBudget { state: Mutex::new(state), became_tight: Notify::new() })
     }
 
@@ -98,7 +101,10 @@ impl MemoryBudget {
 
     /// Changes the limit. Existing reservations stay, even if they exceed it.
     pub fn set_limit(self: &Arc<Self>, limit: usize) {
-        self.state().limit = limit;
+        let mut state = self.state();
+        state.small_limit = state.small_limit.min(state.used + limit / 8).max(limit);
+        state.limit = limit;
+        drop(state);
         if self.is_tight() {
             self.became_tight.notify_waiters();
         }
@@ -231,7 +237,7 @@ impl State {
             _ if bytes <= old.bytes => true,
             Claim::Forced => true,
             Claim::WhileWaiting => fits(7),
-            _ if !is_large => used <= self.limit,
+            _ if !is_large => used <= self.small_limit,
             Claim::Ordinary => self.waiters.is_empty() && fits_large(6),
             Claim::FirstWaiter => fits_large(6),
             Claim::WriteResult => fits_large(7),
@@ -371,5 +377,18 @@ mod tests {
         assert!((&mut tight).now_or_never().is_none());
         budget.set_limit(4 * MIB);
         assert!(tight.now_or_never().is_some());
+    }
+
+    #[test]
+    fn a_lower_limit_leaves_room_for_small_reservations() {
+        let budget = MemoryBudget::new(16 * MIB);
+        let large = budget.try_reserve(8 * MIB);
+        budget.set_limit(4 * MIB);
+        let count_small =
+            || Vec::from_iter(std::iter::from_fn(|| budget.try_reserve(SMALL_BYTES))).len();
+        assert_eq!(count_small(), MIB / 2 / SMALL_BYTES);
+        drop(large);
+        budget.set_limit(4 * MIB);
+        assert_eq!(count_small(), 4 * MIB / SMALL_BYTES);
     }
 }

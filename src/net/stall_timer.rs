@@ -18,6 +18,12 @@ use crate::memory_budget::MemoryBudget;
 /// room, because a stall on HTTP/2 is noticed only in its second period.
 pub const TIGHT_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Completes when [`TIGHT_TIMEOUT`] has passed and the budget is tight.
+pub async fn tight_timeout(budget: &MemoryBudget) {
+    sleep(TIGHT_TIMEOUT).await;
+    budget.until_tight().await;
+}
+
 /// Timer that runs while one direction of a connection is blocked.
 pub struct StallTimer {
     budget: Arc<MemoryBudget>,
@@ -39,10 +45,7 @@ impl StallTimer {
     pub fn poll_stalled(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let expiry = self.expiry.get_or_insert_with(|| {
             let budget = Arc::clone(&self.budget);
-            let under_pressure = async move {
-                sleep(TIGHT_TIMEOUT).await;
-                budget.until_tight().await;
-            };
+            let under_pressure = async move { tight_timeout(&budget).await };
             timeout(self.timeout, under_pressure).map(drop).boxed()
         });
         let stalled = expiry.poll_unpin(cx);

@@ -25,6 +25,7 @@ use tonic::Status;
 use super::status;
 use kvraft_net::memory_budget::{MemoryBudget, Reservation, SMALL_BYTES};
 use kvraft_net::pacer::Pacer;
+use kvraft_net::stall_timer::tight_timeout;
 
 /// Memory of a call: its task, its state in the libraries, and messages of [`INCLUDED_BYTES`].
 const CALL_BYTES: usize = 12 << 10;
@@ -35,9 +36,16 @@ const INCLUDED_BYTES: usize = 2 << 10;
 /// Time for which a request waits for room. Same as the timeout of a call.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 
+/// Number of threads that work on requests. More would only compete for the CPUs.
+const THREADS: usize = 2;
+
+/// Memory of a connection outside the budget: its task, and the buffers of the libraries.
+const CONNECTION_BYTES: usize = 48 << 10;
+
 /// Limits shared by all sockets of the server.
 pub struct AdmissionControl {
     calls: Arc<Semaphore>,
+    threads: Arc<Semaphore>,
     pub budget: Arc<MemoryBudget>,
     pub pacer: Pacer,
 }
@@ -55,8 +63,13 @@ pub struct CallPermit {
 impl AdmissionControl {
     /// Sets a limit of `calls` concurrent calls.
     pub fn new(calls: usize, budget: Arc<MemoryBudget>) -> Arc<AdmissionControl> {
-        let calls = Arc::new(Semaphore::new(calls));
-        Arc::new(AdmissionControl { calls, budget, pacer: Pacer::default() })
+        let [calls, threads] = [calls, THREADS].map(|count| Arc::new(Semaphore::new(count)));
+        Arc::new(AdmissionControl { calls, threads, budget, pacer: Pacer::default() })
+    }
+
+    /// Returns the number of connections that together take twice the budget.
+    pub fn max_connections(&self) -> usize {
+        self.budget.limit() / CONNECTION_BYTES * 2
     }
 
     /// Admits a call if there is room for it.
@@ -91,6 +104,19 @@ impl CallPermit {
         }
     }
 
+    /// Runs a step that cannot be divided on another thread, as soon as one is free.
+    pub async fn offload<T: Send + 'static>(
+        &self,
+        step: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        let thread = Arc::clone(&self.admission.threads).acquire_owned().await;
+        let done = tokio::task::spawn_blocking(move || {
+            let _thread = thread;
+            step()
+        });
+        done.await.map_err(|error| Status::internal(error.to_string()))
+    }
+
     /// Reserves room for a request of this length, unless the call has it already.
     pub fn hold_request(&self, length: usize) -> Result<(), Status> {
         match length <= INCLUDED_BYTES || self.try_grow(&self.request, length) {
@@ -108,6 +134,23 @@ impl CallPermit {
         let arriving = self.budget().try_reserve_while_waiting(length.min(window));
         let _arriving = arriving.ok_or_else(status::too_many_requests)?;
         Box::pin(self.wait_for_room(&self.request, length, REQUEST_TIMEOUT)).await
+    }
+
+    /// Waits for the next `part` of a request of this length. Refuses a large request whose client
+    /// has stopped sending while others need its room.
+    pub async fn next_part<T>(
+        &self,
+        length: usize,
+        part: impl Future<Output = T>,
+    ) -> Result<T, Status> {
+        if length <= SMALL_BYTES {
+            return Ok(part.await);
+        }
+        tokio::select! {
+            biased;
+            part = part => Ok(part),
+            () = Box::pin(tight_timeout(self.budget())) => Err(status::too_many_requests()),
+        }
     }
 
     pub fn release_request(&self) {

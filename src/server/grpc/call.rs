@@ -28,7 +28,7 @@ use tonic::{Code, Status};
 use super::admission::CallPermit;
 use super::backend::Backend;
 use super::call_metrics::CallTracker;
-use super::request_body::RequestBody;
+use super::request_body::{PREFIX_BYTES, RequestBody};
 use super::response::{self, Framed, GrpcResponse, Reply};
 use super::status;
 use kvraft_access::Meter;
@@ -145,6 +145,24 @@ impl Call {
         A: Reply + 'static,
     {
         self.answer_one(answer, &Cell::new(0)).await
+    }
+
+    /// Same as [`Call::unary`] for a read, which is repeated if its answer must wait for room.
+    pub async fn read<M, A>(
+        self,
+        answer: impl AsyncFn(M, Duration) -> Result<A, Status> + 'static,
+    ) -> GrpcResponse
+    where
+        M: prost::Message + Clone + Default + 'static,
+        A: Reply + 'static,
+    {
+        let permit = Arc::clone(&self.permit);
+        self.unary(async move |message: M, timeout| {
+            let size = |answer: &A| PREFIX_BYTES + answer.copied_bytes();
+            let read = async || answer(message.clone(), timeout).await;
+            permit.read_with_room(timeout, size, read).await
+        })
+        .await
     }
 
     /// Stores the size of the request in `size` once it has arrived.

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
 use super::admission::AdmissionControl;
@@ -20,6 +20,10 @@ use kvraft_net::stall_timer::StallTimer;
 /// A connection needs a turn if it has moved this many bytes in less than [`BULK_TIME`].
 const BULK_BYTES: usize = 32 << 10;
 const BULK_TIME: Duration = Duration::from_millis(50);
+
+/// Maximum size of one read. The library of HTTP/1.1 doubles its buffer whenever a read fills it,
+/// and keeps it for the life of the connection.
+const MAX_READ_BYTES: usize = (16 << 10) - 1;
 
 pub struct ClientSocket<S> {
     socket: S,
@@ -86,7 +90,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for ClientSocket<S> {
         let this = self.get_mut();
         ready!(this.reading.poll_turn(cx, &this.pacer));
         let before = into.filled().len();
-        ready!(Pin::new(&mut this.socket).poll_read(cx, into))?;
+        let mut limited = (&mut this.socket).take(MAX_READ_BYTES as u64);
+        ready!(Pin::new(&mut limited).poll_read(cx, into))?;
         this.reading.moved += into.filled().len() - before;
         Poll::Ready(Ok(()))
     }

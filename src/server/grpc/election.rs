@@ -50,7 +50,7 @@ impl Election {
                 .await
             }
             "Leader" => {
-                call.unary(async move |message, _| {
+                call.read(async move |message, _| {
                     it.leader(message).await.map_err(with_unknown_code)
                 })
                 .await

@@ -373,7 +373,7 @@ impl Kv {
 
     /// Queries the local state machine. Returns `None` if the query is too expensive for the node's
     /// thread.
-    async fn query_small(
+    pub async fn query_small(
         &self,
         query: &Query,
         consistency: Consistency,

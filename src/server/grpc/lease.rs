@@ -4,6 +4,7 @@
 //! writes.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use tonic::{Code, Status};
 
+use super::admission::CallPermit;
 use super::applied::Applied;
 use super::call::{Call, Replies, TIMEOUT, reply};
 use super::convert::lease_id;
@@ -38,6 +40,9 @@ const MAX_ID_ATTEMPTS: u32 = 3;
 /// Maximum number of keep-alives in flight on one stream. The next is read when one is answered.
 const MAX_IN_FLIGHT: usize = 64;
 
+/// Number of copied bytes that cost as much as one lease in a list.
+const LISTED_LEASE_COST: usize = 256;
+
 /// Lease service of one call.
 pub struct LeaseService {
     pub kv: Rc<Kv>,
@@ -58,10 +63,11 @@ impl LeaseService {
                     .await
             }
             "LeaseTimeToLive" => {
-                call.unary(async move |message, time| it.time_to_live(message, time).await).await
+                call.read(async move |message, time| it.time_to_live(message, time).await).await
             }
             "LeaseLeases" => {
-                call.unary(async move |message, time| it.leases(message, time).await).await
+                let permit = Arc::clone(&call.permit);
+                call.read(async move |message, time| it.leases(message, time, &permit).await).await
             }
             _ => return None,
         })
@@ -189,9 +195,10 @@ impl LeaseService {
     async fn keys(&self, id: LeaseId, timeout: Duration) -> Result<Vec<Bytes>, Status> {
         let page = move |after| Query::Lease { id, keys: true, after };
         let keys_of = |answer: Answer| answer.leases.into_iter().flat_map(|lease| lease.keys);
-        let first = self.kv.query(page(Bytes::new()), Consistency::Linearizable, timeout).await?;
-        if !first.more {
-            return Ok(keys_of(first).collect());
+        let first = page(Bytes::new());
+        let small = self.kv.query_small(&first, Consistency::Linearizable, timeout).await?;
+        if let Some(whole) = small.filter(|answer| !answer.more) {
+            return Ok(keys_of(whole).collect());
         }
         let read_all = move |state: StateMachine, should_continue: CancelCheck<'_>| {
             let mut keys: Vec<Bytes> = Vec::new();
@@ -204,13 +211,14 @@ impl LeaseService {
             }
             Ok(keys)
         };
-        self.kv.begin_job(&page(Bytes::new()), timeout).await?.compute(read_all).await
+        self.kv.begin_job(&first, timeout).await?.compute(read_all).await
     }
 
     async fn leases(
         &self,
         _: pb::LeaseLeasesRequest,
         timeout: Duration,
+        permit: &CallPermit,
     ) -> Result<pb::LeaseLeasesResponse, Status> {
         let query = Query::Leases { after: LeaseId(0) };
         self.kv
@@ -218,6 +226,8 @@ impl LeaseService {
             .require(Requirement::Query(&query), Action::Query(&query), timeout)
             .await
             .map_err(denied)?;
+        let count = self.kv.access.connection.inspect(StateMachine::leases).unwrap_or(0);
+        permit.pace(count as usize * LISTED_LEASE_COST).await;
         let (revision, leases) = self.kv.backend.leases();
         Ok(pb::LeaseLeasesResponse {
             header: Some(header(&*self.kv.backend, revision)),

@@ -67,6 +67,7 @@ impl RequestBody {
         &mut self,
     ) -> Result<Option<M>, Status> {
         let Some(prefix) = self.receive().await? else { return Ok(None) };
+        self.permit.pace(prefix.length).await;
         let message = self.decode(prefix);
         self.permit.release_request();
         message.map(Some)
@@ -79,7 +80,7 @@ impl RequestBody {
         let missing = || Status::internal("Missing request message.");
         let prefix = self.receive().await?.ok_or_else(missing)?;
         while self.arrived.bytes().len() == PREFIX_BYTES + prefix.length {
-            if !self.read_frame().await? {
+            if !self.read_frame(prefix.length).await? {
                 self.permit.pace(prefix.length).await;
                 return self.decode(prefix);
             }
@@ -91,13 +92,14 @@ impl RequestBody {
     /// end of the body.
     pub async fn receive(&mut self) -> Result<Option<Prefix>, Status> {
         loop {
-            if let Some(prefix) = Prefix::of(self.arrived.bytes(), self.may_be_compressed)? {
+            let prefix = Prefix::of(self.arrived.bytes(), self.may_be_compressed)?;
+            if let Some(prefix) = prefix {
                 self.permit.wait_for_request(prefix.length, STREAM_WINDOW as usize).await?;
                 if self.arrived.bytes().len() >= PREFIX_BYTES + prefix.length {
                     return Ok(Some(prefix));
                 }
             }
-            if !self.read_frame().await? {
+            if !self.read_frame(prefix.map_or(0, |it| it.length)).await? {
                 return match self.arrived.bytes() {
                     [] => Ok(None),
                     _ => Err(Status::internal("Unexpected EOF decoding stream.")),
@@ -106,10 +108,10 @@ impl RequestBody {
         }
     }
 
-    /// Returns false at the end of the body.
-    async fn read_frame(&mut self) -> Result<bool, Status> {
+    /// Reads more of a message of this length. Returns false at the end of the body.
+    async fn read_frame(&mut self, length: usize) -> Result<bool, Status> {
         let Some(body) = &mut self.body else { return Ok(false) };
-        let Some(frame) = body.frame().await else {
+        let Some(frame) = self.permit.next_part(length, body.frame()).await? else {
             self.body = None;
             return Ok(false);
         };

@@ -205,6 +205,7 @@ impl Server {
                 _ = open.join_next(), if !open.is_empty() => continue,
                 accepted = listener.accept() => accepted,
             };
+            connections.set_limit(max.min(self.admission.max_connections()));
             match accepted {
                 Ok((stream, _)) => match connections.admit() {
                     Some(connection) => {
@@ -218,7 +219,8 @@ impl Server {
                         drop(stream);
                         tracing::warn!(target: LOG_TARGET,
                             "closed a client's connection: all {} allowed connections are in use; \
-                             raise `max_connections` in cluster.toml to allow more",
+                             raise `max_connections` in cluster.toml or the node's memory to allow \
+                             more",
                             connections.limit()
                         );
                     }

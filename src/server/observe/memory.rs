@@ -11,24 +11,31 @@ const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 /// cgroup if that is lower.
 pub fn available_memory() -> u64 {
     let machine = Meminfo::current().ok().and_then(|it| Some(it.mem_available? + it.swap_free));
-    machine.unwrap_or(u64::MAX).min(own_limit())
+    machine.unwrap_or(u64::MAX).min(resource_limit()).min(own_cgroup_limit())
 }
 
-/// Returns the bytes of memory that the machine has, or the limit of this process or its cgroup if
-/// that is lower.
+/// Returns the bytes that this process can fill: the memory of the machine, or less if the process
+/// or its cgroup has a limit.
 pub fn memory_limit() -> u64 {
-    Meminfo::current().map_or(u64::MAX, |it| it.mem_total).min(own_limit())
+    let machine = Meminfo::current().map_or(u64::MAX, |it| it.mem_total);
+    // A resource limit also counts untouched pages, and the allocator rounds a size up by as much
+    // as a quarter.
+    machine.min(resource_limit() / 4 * 3).min(own_cgroup_limit())
 }
 
-fn own_limit() -> u64 {
+fn resource_limit() -> u64 {
     let limits = Process::myself().and_then(|process| process.limits());
     let limits = limits.into_iter().flat_map(|it| [it.max_address_space, it.max_data_size]);
-    let of_process = limits.filter_map(|limit| match limit.soft_limit {
+    let in_bytes = limits.filter_map(|limit| match limit.soft_limit {
         LimitValue::Value(bytes) => Some(bytes),
         LimitValue::Unlimited => None,
     });
+    in_bytes.min().unwrap_or(u64::MAX)
+}
+
+fn own_cgroup_limit() -> u64 {
     let membership = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    of_process.chain(cgroup_limit(Path::new(CGROUP_ROOT), &membership)).min().unwrap_or(u64::MAX)
+    cgroup_limit(Path::new(CGROUP_ROOT), &membership).unwrap_or(u64::MAX)
 }
 
 /// Returns the lowest limit of a process's cgroups and their parents. `membership` is its list of

@@ -117,6 +117,53 @@ fn concurrent_large_puts_are_stored_or_refused() {
 }
 
 #[test]
+fn many_lists_of_the_keys_of_a_lease_are_answered_or_refused() {
+    const KEYS: usize = 2000;
+    let small = SmallCluster::start(1);
+    block_on(async {
+        let client = Client::connect(&small.addresses[0]).await;
+        let grant = pb::LeaseGrantRequest { ttl: 3600, id: 7 };
+        let _: pb::LeaseGrantResponse =
+            client.call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
+        put_many(&client, &"k".repeat(1000), KEYS, 7).await.unwrap();
+        let list = async |_| {
+            let request = pb::LeaseTimeToLiveRequest { id: 7, keys: true };
+            let listed = client.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await;
+            match listed.map(|lease: pb::LeaseTimeToLiveResponse| lease.keys.len()) {
+                Ok(keys) => assert_eq!(keys, KEYS),
+                Err(error) => assert!([TOO_MANY, TIMED_OUT].contains(&error.message()), "{error}"),
+            }
+        };
+        join_all((0..500).map(list)).await;
+    });
+    small.assert_no_exit_or_election();
+}
+
+#[test]
+fn an_upload_that_stops_takes_little_memory_outside_the_budget() {
+    const UPLOADS: usize = 500;
+    let small = SmallCluster::start(1);
+    let address = &small.addresses[0];
+    let request = json_request(address, "/v3/kv/put", &" ".repeat(MIB));
+    let before = small.resident_bytes();
+    let upload = |_| {
+        let mut socket = TcpStream::connect(address).unwrap();
+        socket.write_all(&request.as_bytes()[..MIB / 4]).unwrap();
+        socket
+    };
+    let uploads = Vec::from_iter((0..UPLOADS).map(upload));
+    block_on(async {
+        small.wait_for(USED, |bytes| bytes > BUDGET / 2).await;
+        let client = Client::connect(address).await;
+        let put = large_put("large", &Bytes::from(vec![7; MIB]));
+        eventually("put", async || client.put(put.clone()).await.ok()).await;
+    });
+    let outside = small.resident_bytes().saturating_sub(before + BUDGET) / uploads.len();
+    assert!(outside < 48 << 10, "each upload takes {outside} bytes");
+    small.assert_no_exit_or_election();
+}
+
+#[test]
 fn many_native_reads_of_a_large_value_are_answered_or_refused() {
     let small = SmallCluster::start(1);
     block_on(async {

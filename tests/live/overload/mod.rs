@@ -22,8 +22,9 @@ use crate::support::{Kind, TestCluster, node_limit};
 
 const MIB: usize = 1 << 20;
 
-/// Memory limit of each node, of which a quarter is its budget.
-const MEMORY_LIMIT: usize = 384 * MIB;
+/// Resource limit of each node, and the budget that follows from it while the store is empty.
+const MEMORY_LIMIT: usize = 512 * MIB;
+const BUDGET: usize = 96 * MIB;
 
 const USED: &str = "kvraft_client_memory_bytes";
 const LIMIT: &str = "kvraft_client_memory_limit_bytes";
@@ -50,7 +51,7 @@ impl SmallCluster {
         let nodes = cluster.status()["nodes"].as_array().unwrap().clone();
         let small = SmallCluster { cluster, addresses, nodes };
         crate::support::wait_until("the budgets do not follow the limit", || {
-            small.metrics(LIMIT).into_iter().all(|limit| limit <= MEMORY_LIMIT / 4)
+            small.metrics(LIMIT).into_iter().all(|limit| limit <= BUDGET)
         });
         small
     }
@@ -124,13 +125,13 @@ async fn delete_prefix(client: &Client, prefix: &str) -> Result<pb::DeleteRangeR
 /// Sends a request to the JSON gateway, and reads nothing.
 fn suspended_json(address: &str, path: &str, body: &str) -> TcpStream {
     let mut socket = TcpStream::connect(address).unwrap();
-    let length = body.len();
-    write!(
-        socket,
-        "POST {path} HTTP/1.1\r\nhost: {address}\r\ncontent-length: {length}\r\n\r\n{body}"
-    )
-    .unwrap();
+    socket.write_all(json_request(address, path, body).as_bytes()).unwrap();
     socket
+}
+
+fn json_request(address: &str, path: &str, body: &str) -> String {
+    let length = body.len();
+    format!("POST {path} HTTP/1.1\r\nhost: {address}\r\ncontent-length: {length}\r\n\r\n{body}")
 }
 
 /// Lists the keys below `list/` through the JSON gateway, and reads nothing.

@@ -21,9 +21,13 @@ use crate::admission::CallPermit;
 use crate::request_body::PREFIX_BYTES;
 use crate::response::Framed;
 use crate::status;
+use kvraft_net::pacer::ROUND_BYTES;
 
 /// Bytes of JSON that are written at a time. Longer answers are sent in pieces of this size.
 pub const CHUNK_BYTES: usize = 32 << 10;
+
+/// Number of copied bytes that cost as much as a byte of the most expensive JSON.
+const JSON_COST: usize = 64;
 
 /// Answers of a service.
 pub type Answers = BoxStream<'static, Result<Framed, Status>>;
@@ -101,9 +105,23 @@ pub async fn only_message(
 ) -> Result<Body, Status> {
     let text = tokio::time::timeout(limit, read_body(body, permit)).await;
     let text = text.map_err(|_| status::timed_out())??;
-    permit.pace(text.len()).await;
-    let message = json_decoder::read(descriptors(), method.input, &text);
+    let message = decode(method.input, text.into(), permit).await?;
     Ok(Body::new(Full::new(framed(&message.map_err(Status::invalid_argument)?)?)))
+}
+
+/// Converts JSON to a message, without delaying other work. The inner error is the parser's.
+pub async fn decode(
+    kind: MessageIndex,
+    text: Bytes,
+    permit: &CallPermit,
+) -> Result<Result<Vec<u8>, String>, Status> {
+    let cost = text.len() * JSON_COST;
+    let read = move || json_decoder::read(descriptors(), kind, &text);
+    if cost > ROUND_BYTES {
+        return permit.offload(read).await;
+    }
+    permit.pace(cost).await;
+    Ok(read())
 }
 
 /// Reads a body when there is room for it. Until then the kernel holds the client back.
@@ -113,7 +131,7 @@ async fn read_body(mut body: Body, permit: &CallPermit) -> Result<Vec<u8>, Statu
     let mut text = Vec::with_capacity(if room.is_ok() { announced } else { 0 });
     let mut length = 0;
     // A refused body is read too, because most clients see no response before they have sent it.
-    while let Some(frame) = body.frame().await {
+    while let Some(frame) = permit.next_part(announced.max(length), body.frame()).await? {
         let frame = frame.map_err(|_| Status::invalid_argument("unexpected EOF"))?;
         let Ok(data) = frame.into_data() else { continue };
         length += data.len();
@@ -197,6 +215,16 @@ pub fn internal(error: impl std::fmt::Display) -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_long_text_is_decoded_on_another_thread() {
+        let method = crate::gateway::paths::method("/v3/kv/txn").unwrap();
+        let permit = crate::admission::test_permit();
+        let text = format!(r#"{{"success":[{}]}}"#, ["{}"; 200_000].join(","));
+        let mut decoding = std::pin::pin!(decode(method.input, text.into(), &permit));
+        assert!(futures::poll!(&mut decoding).is_pending());
+        assert_eq!(decoding.await.unwrap().unwrap().len(), 400_000);
+    }
 
     #[test]
     fn metadata_comes_from_headers_and_cannot_pass_for_the_gateways_own() {

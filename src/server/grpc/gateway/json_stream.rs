@@ -27,7 +27,7 @@ pub struct JsonStream {
     body: Body,
     buffer: BytesMut,
     end: BoundaryScanner,
-    permit: Arc<CallPermit>,
+    pub permit: Arc<CallPermit>,
 }
 
 impl JsonStream {
@@ -50,7 +50,7 @@ impl JsonStream {
                 return Err(too_large());
             }
             self.permit.hold_request(self.buffer.len())?;
-            match self.body.frame().await {
+            match self.permit.next_part(self.buffer.len(), self.body.frame()).await? {
                 Some(frame) => {
                     if let Ok(data) = frame?.into_data() {
                         self.buffer.extend_from_slice(&data);

@@ -14,11 +14,11 @@ use hyper::body::Frame;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::call::{Answers, CHUNK_BYTES, first_message, framed, internal, only_message};
-use super::descriptors::{MessageIndex, Method, descriptors};
+use super::call::{Answers, CHUNK_BYTES, decode, first_message, framed, internal, only_message};
+use super::descriptors::{MessageIndex, Method};
 use super::json_encoder::JsonEncoder;
 use super::json_stream::JsonStream;
-use super::{Gateway, HttpResponse, JSON, errors, json_decoder, success, with_body};
+use super::{Gateway, HttpResponse, JSON, errors, success, with_body};
 use crate::admission::CallPermit;
 use crate::response::Framed;
 use crate::status;
@@ -40,7 +40,7 @@ impl Gateway {
                 let first = tokio::time::timeout(self.limit, values.next()).await;
                 match first.map_err(|_| status::timed_out())?? {
                     Some(first) => {
-                        let first = json_decoder::read(descriptors(), method.input, &first);
+                        let first = decode(method.input, first, &permit).await?;
                         let first = framed(&first.map_err(Status::unknown)?)?;
                         Body::new(StreamBody::new(messages(first, values, method.input)))
                     }
@@ -86,7 +86,7 @@ fn messages(
             Some(first) => first,
             None => {
                 let Some(value) = values.next().await? else { return Ok(None) };
-                match json_decoder::read(descriptors(), input, &value) {
+                match decode(input, value, &Arc::clone(&values.permit)).await? {
                     Ok(message) => framed(&message)?,
                     Err(_) => return Ok(None),
                 }
