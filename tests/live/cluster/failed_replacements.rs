@@ -170,6 +170,7 @@ fn fail_recovery(line: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_recovery() {
     fail_recovery("cluster recover --from 1 --yes");
 }

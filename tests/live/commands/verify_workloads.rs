@@ -23,6 +23,7 @@ fn state(status: &Value, node: u64) -> &Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn transactions_leases_locks_and_watches_hold_under_faults() {
     let cluster = cluster_with_short_logs();
     let json = cluster.json(

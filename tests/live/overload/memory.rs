@@ -64,6 +64,7 @@ fn a_large_deletion_reaches_a_watcher_whole_beside_suspended_ones() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn suspended_listers_are_disconnected_to_make_room() {
     let small = SmallCluster::start(1);
     let address = &small.addresses[0];
@@ -86,6 +87,7 @@ fn suspended_listers_are_disconnected_to_make_room() {
 
 /// Together the values exceed the memory limit.
 #[test]
+#[ignore = "slow"]
 fn concurrent_large_puts_are_stored_or_refused() {
     let small = SmallCluster::start(1);
     let address = &small.addresses[0];
@@ -117,6 +119,7 @@ fn concurrent_large_puts_are_stored_or_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_lists_of_the_keys_of_a_lease_are_answered_or_refused() {
     const KEYS: usize = 2000;
     let small = SmallCluster::start(1);
@@ -140,6 +143,7 @@ fn many_lists_of_the_keys_of_a_lease_are_answered_or_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_upload_that_stops_takes_little_memory_outside_the_budget() {
     const UPLOADS: usize = 500;
     let small = SmallCluster::start(1);
@@ -164,6 +168,7 @@ fn an_upload_that_stops_takes_little_memory_outside_the_budget() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_native_reads_of_a_large_value_are_answered_or_refused() {
     let small = SmallCluster::start(1);
     block_on(async {

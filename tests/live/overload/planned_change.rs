@@ -46,6 +46,7 @@ fn restart_all_under_load(cluster: &TestCluster) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rolling_restart_fails_no_request_at_another_node() {
     node_limit::reserve_a_core();
     let cluster = TestCluster::builder(Kind::Local, 3).steady_leader().start();

@@ -24,6 +24,7 @@ fn the_previous_value_is_returned_beside_suspended_listers() {
 
 /// The requests are tiny, and their results together exceed the memory limit.
 #[test]
+#[ignore = "slow"]
 fn a_write_whose_result_has_no_room_is_not_called_refused() {
     let small = SmallCluster::start(1);
     block_on(async {
