@@ -83,9 +83,14 @@ pub(crate) fn variables_for(endpoints: &[String], tls: Option<&TlsFiles>) -> Vec
 
 /// True if the `etcdctl` on the `PATH` prints a warning when `ETCDCTL_API` is set, as 3.6 does.
 fn etcdctl_warns_of_api() -> bool {
+    // That program may be a wrapper that runs `kvctl env` itself.
+    const IS_NESTED: &str = "KVRAFT_ASKS_ETCDCTL";
     static WARNS: LazyLock<bool> = LazyLock::new(|| {
+        if std::env::var_os(IS_NESTED).is_some() {
+            return false;
+        }
         let mut command = Command::new("etcdctl");
-        command.arg("version").env("ETCDCTL_API", "3").stdin(Stdio::null());
+        command.arg("version").env("ETCDCTL_API", "3").env(IS_NESTED, "1").stdin(Stdio::null());
         let Ok(output) = command.output() else { return false };
         let printed = [output.stdout, output.stderr].concat();
         output.status.success() && String::from_utf8_lossy(&printed).contains("ETCDCTL_API")
