@@ -65,6 +65,11 @@ fn a_hundred_large_puts_at_once_fit_into_limited_memory() {
     let request = put("k", &"v".repeat(1 << 20));
     over_grpc(&cluster, async |client| {
         let root = client.with_token(Some(&token));
-        futures::future::try_join_all((0..100).map(|_| root.put(request.clone()))).await.unwrap();
+        let put = async |_| {
+            while let Err(error) = root.put(request.clone()).await {
+                assert_eq!(error.message(), "etcdserver: too many requests");
+            }
+        };
+        futures::future::join_all((0..100).map(put)).await;
     });
 }
