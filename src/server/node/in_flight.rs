@@ -29,7 +29,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use super::inbox::{Arrival, Arrivals, Inbox};
 use kvraft_kv::{Query, is_one_key};
 use kvraft_net::memory_budget::{MemoryBudget, Reservation};
-use kvraft_net::pacer::Pacer;
+use kvraft_net::pacer::{Pacer, ROUND_BYTES};
 use kvraft_net::trace;
 use kvraft_peer::WireFormat;
 use kvraft_protocol::{RefusalReason, Request, Response};
@@ -61,8 +61,8 @@ const RETRY_AFTER_MILLIS: u32 = 20;
 /// Memory of a request besides its bytes, and the size up to which that covers its response.
 const REQUEST_BYTES: usize = 2 << 10;
 
-/// Cost of a query that may visit many keys, in the bytes that could be copied meanwhile.
-const RANGE_COST: usize = 16 << 10;
+/// Cost of a query that may visit many keys. It can take half a millisecond.
+const RANGE_COST: usize = ROUND_BYTES / 4;
 
 /// Maximum delay before a write is submitted again. The replica determines the first delay, and
 /// each further one is twice as long.
@@ -132,9 +132,13 @@ impl InFlightRequests {
 
     /// Waits for the turn of a query. One confirmation can release thousands of them at once.
     pub(crate) async fn pace(&self, query: &Query) {
-        if query.may_take_long()
-            || matches!(query, Query::Range(it) if !is_one_key(&it.start, &it.end))
-        {
+        let may_visit_many = match query {
+            Query::Range(range) => !is_one_key(&range.start, &range.end),
+            Query::Lease { keys, .. } => *keys,
+            Query::Leases { .. } | Query::Transaction(_) => true,
+            Query::Get { .. } | Query::Revision => false,
+        };
+        if may_visit_many {
             self.pacer.turn(RANGE_COST).await;
         }
     }
