@@ -17,8 +17,9 @@ use super::admission::AdmissionControl;
 use kvraft_net::pacer::Pacer;
 use kvraft_net::stall_timer::StallTimer;
 
-/// A connection needs a turn if it has moved this many bytes in less than [`BULK_TIME`].
-const BULK_BYTES: usize = 32 << 10;
+/// A connection needs a turn if it has moved this many bytes in less than [`BULK_TIME`]. It is
+/// small, because a thousand connections may all begin in the same turn.
+const BULK_BYTES: usize = 12 << 10;
 const BULK_TIME: Duration = Duration::from_millis(50);
 
 /// Maximum size of one read. The library of HTTP/1.1 doubles its buffer whenever a read fills it,
@@ -34,7 +35,7 @@ pub struct ClientSocket<S> {
 }
 
 struct Direction {
-    /// Bytes that have moved since `since`.
+    /// Bytes that have moved since the last turn, and the time of the first of them.
     moved: usize,
     since: Instant,
     turn: Option<oneshot::Receiver<()>>,
@@ -66,6 +67,13 @@ impl<S> ClientSocket<S> {
 }
 
 impl Direction {
+    fn record(&mut self, count: usize) {
+        if self.moved == 0 {
+            self.since = Instant::now();
+        }
+        self.moved += count;
+    }
+
     fn poll_turn(&mut self, cx: &mut Context<'_>, pacer: &Pacer) -> Poll<()> {
         if self.moved < BULK_BYTES {
             return Poll::Ready(());
@@ -76,7 +84,7 @@ impl Direction {
         if let Some(turn) = &mut self.turn {
             let _ = ready!(turn.poll_unpin(cx));
         }
-        *self = Direction { moved: 0, since: Instant::now(), turn: None };
+        (self.moved, self.turn) = (0, None);
         Poll::Ready(())
     }
 }
@@ -92,7 +100,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for ClientSocket<S> {
         let before = into.filled().len();
         let mut limited = (&mut this.socket).take(MAX_READ_BYTES as u64);
         ready!(Pin::new(&mut limited).poll_read(cx, into))?;
-        this.reading.moved += into.filled().len() - before;
+        this.reading.record(into.filled().len() - before);
         Poll::Ready(Ok(()))
     }
 }
@@ -107,7 +115,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientSocket<S> {
         ready!(this.writing.poll_turn(cx, &this.pacer));
         let written = Pin::new(&mut this.socket).poll_write(cx, bytes);
         let count = ready!(this.unless_stalled(cx, written))?;
-        this.writing.moved += count;
+        this.writing.record(count);
         Poll::Ready(Ok(count))
     }
 
