@@ -33,7 +33,7 @@ const MAX_SEGMENTS: usize = 512;
 
 const WORD_BYTES: usize = 8;
 
-/// See the [module](self).
+/// Requests and unsent answers of one connection, counted against a budget.
 pub struct ConnectionMemory {
     budget: Arc<MemoryBudget>,
     pacer: Pacer,
