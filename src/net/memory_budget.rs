@@ -6,7 +6,7 @@
 //! each new kind of memory starts without one.
 //!
 //! # The rule
-//! Whoever holds memory for a client holds a [`Reservation`] for it. The size decides how full the
+//! Each request, response and event needs a [`Reservation`]. The size decides how full the
 //! budget may be, so that bulk work cannot keep out a keep-alive:
 //!
 //! | reservation | may fill the budget to |
