@@ -13,7 +13,8 @@
 //! durable. A SIGKILL then loses them, as a power cut would. Reads still see them. Their amount is
 //! bounded by what the log writes between two syncs: a group and the zeros ahead of it.
 //!
-//! [`Durability::None`] skips every sync. It is for comparison only.
+//! [`Durability::None`] skips every sync. It is for comparison only. Under a fault that loses
+//! unsynced writes, it holds them back in the same way until the fault ends.
 //!
 //! # Fault injection
 //!
@@ -125,7 +126,7 @@ impl FileDisk {
             .name("log-disk".to_owned())
             .spawn(move || {
                 let mut worker = worker;
-                while let Ok(request) = inbox.recv() {
+                while let Some(request) = worker.receive(&inbox) {
                     if stop.load(Ordering::Relaxed) {
                         return;
                     }

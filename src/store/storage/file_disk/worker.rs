@@ -5,6 +5,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -30,6 +31,12 @@ const LARGE_WRITE_BYTES: u64 = 64 << 10;
 
 /// Bytes of the page cache that are released together.
 const RELEASE_BYTES: u64 = 1 << 20;
+
+/// Limits of the writes that a disk without syncs holds back. The kernel, too, writes some time.
+const MAX_HELD_WRITES: usize = 4_096;
+const MAX_HELD_BYTES: usize = 64 << 20;
+
+const FAULT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Failure of a sync or of any other system call.
 enum IoFailure {
@@ -67,11 +74,29 @@ pub(super) struct Worker {
 }
 
 impl Worker {
+    /// Waits for the next request. Meanwhile, the end of a fault releases the writes that no sync
+    /// will ever release.
+    pub(super) fn receive<T>(&mut self, requests: &Receiver<T>) -> Option<T> {
+        while self.holds_acknowledged_writes() {
+            let (holds_back, _) = self.injector.holds_back();
+            if !holds_back && self.write_back().is_ok() {
+                break;
+            }
+            match requests.recv_timeout(FAULT_POLL_INTERVAL) {
+                Err(RecvTimeoutError::Timeout) => {}
+                received => return received.ok(),
+            }
+        }
+        requests.recv().ok()
+    }
+
     /// Performs one operation.
     pub(super) fn perform(&mut self, id: OperationId, operation: Operation) -> Completion {
         let mut times = WriteTimings::default();
         let result = self.try_perform(&operation, &mut times);
-        self.ledger.record(&operation, result.is_ok());
+        let is_held =
+            matches!(&operation, Operation::Write { file, .. } if self.held.contains_key(file));
+        self.ledger.record(&operation, result.is_ok() && !is_held);
         let result = result.map_err(|failure| {
             let path = operation.file().map(|file| self.directory.join(file));
             let file = path.as_deref().unwrap_or(&self.directory).display().to_string();
@@ -101,6 +126,9 @@ impl Worker {
             self.injector.wait(&mut self.random);
         }
         self.injector.fails(operation, &mut self.random)?;
+        if self.durability == Durability::None && self.must_write_back_before(operation) {
+            self.write_back()?;
+        }
         match operation {
             Operation::List => {
                 let files = list_files(&self.directory)?;
@@ -164,6 +192,34 @@ impl Worker {
             }
         }
         Ok(Outcome::Done)
+    }
+
+    /// True if a disk without syncs must not hold its writes back any longer. It loses only the
+    /// latest writes to one file, so that the node can start again after a power cut.
+    fn must_write_back_before(&self, operation: &Operation) -> bool {
+        let Some((held_file, writes)) = self.held.first_key_value() else { return false };
+        match operation {
+            Operation::Write { file, .. } => {
+                let bytes: usize = writes.iter().map(|(_, bytes)| bytes.len()).sum();
+                file != held_file || writes.len() >= MAX_HELD_WRITES || bytes >= MAX_HELD_BYTES
+            }
+            Operation::Create { .. } | Operation::Rename { .. } | Operation::Delete { .. } => true,
+            _ => false,
+        }
+    }
+
+    /// True if the log believes in writes that only this process has.
+    fn holds_acknowledged_writes(&self) -> bool {
+        self.durability == Durability::None && !self.held.is_empty()
+    }
+
+    /// Passes all writes that were held back to the kernel.
+    fn write_back(&mut self) -> io::Result<()> {
+        for file in Vec::from_iter(self.held.keys().cloned()) {
+            self.flush_held(&file)?;
+            self.ledger.record(&Operation::Sync { file }, true);
+        }
+        Ok(())
     }
 
     /// Compares the files in `directory`, which should be the log's, with the ledger.
@@ -259,7 +315,8 @@ impl Worker {
 
     fn write(&mut self, name: &str, offset: u64, bytes: &Bytes) -> io::Result<()> {
         let (holds_back, torn) = self.injector.holds_back();
-        if torn {
+        // Without syncs, a tear in each of the many held writes would damage the log's middle.
+        if torn && !self.holds_acknowledged_writes() {
             self.file(name)?.write_all_at(&bytes[..bytes.len() / 2], offset)?;
         }
         if holds_back || self.durability == Durability::FsyncDropUnsynced {
@@ -293,10 +350,10 @@ impl Worker {
             let error = io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error());
             return Err(IoFailure::Sync(error));
         }
-        self.flush_held(name)?;
         if self.durability == Durability::None {
             return Ok(None);
         }
+        self.flush_held(name)?;
         let file = self.file(name)?;
         file.sync_data().map_err(IoFailure::Sync)?;
         Ok(Some(start.elapsed()))
@@ -358,6 +415,16 @@ impl Worker {
             // The file system does not support holes.
             Err(rustix::io::Errno::INVAL) => Ok(offset),
             Err(error) => Err(error.into()),
+        }
+    }
+}
+
+impl Drop for Worker {
+    /// An orderly stop is no power cut.
+    fn drop(&mut self) {
+        if self.holds_acknowledged_writes() {
+            // Nobody is left to learn of an error, as with the kernel's own writeback.
+            let _ = self.write_back();
         }
     }
 }
