@@ -1,10 +1,12 @@
-//! Handling of Ctrl-C and SIGTERM.
+//! Handling of Ctrl-C, SIGTERM and a closed terminal (SIGHUP).
 //!
 //! Commands that need cleanup wait for these signals beside their work. All other commands are
 //! killed by them as usual. A second Ctrl-C terminates the process at once.
 
 use std::time::Duration;
 
+use futures::future::OptionFuture;
+use procfs::process::Process;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::failure::Failure;
@@ -13,10 +15,12 @@ use crate::failure::Failure;
 /// whole process group.
 const ECHO_TIME: Duration = Duration::from_millis(200);
 
-/// Receiver of Ctrl-C and SIGTERM.
+/// Receiver of these signals.
 pub struct Interrupt {
     int: Signal,
     term: Signal,
+    /// `None` under `nohup`, and after the first SIGHUP: both the shell and the kernel send one.
+    hangup: Option<Signal>,
     seen: bool,
 }
 
@@ -27,8 +31,12 @@ impl Interrupt {
             signal(kind)
                 .map_err(|error| Failure::failed(format!("cannot listen for signals: {error}")))
         };
-        let (int, term) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
-        Ok(Interrupt { int, term, seen: false })
+        Ok(Interrupt {
+            int: listen(SignalKind::interrupt())?,
+            term: listen(SignalKind::terminate())?,
+            hangup: if ignores_hangup() { None } else { Some(listen(SignalKind::hangup())?) },
+            seen: false,
+        })
     }
 
     /// Returns when a signal arrives. The caller decides what further signals mean.
@@ -36,6 +44,9 @@ impl Interrupt {
         tokio::select! {
             _ = self.int.recv() => {}
             _ = self.term.recv() => {}
+            Some(_) = OptionFuture::from(self.hangup.as_mut().map(Signal::recv)) => {
+                self.hangup = None;
+            }
         }
     }
 
@@ -54,4 +65,9 @@ impl Interrupt {
             }
         });
     }
+}
+
+fn ignores_hangup() -> bool {
+    let mask = 1 << (SignalKind::hangup().as_raw_value() - 1);
+    Process::myself().and_then(|it| it.status()).is_ok_and(|status| status.sigign & mask != 0)
 }

@@ -162,7 +162,12 @@ pub fn note(text: impl AsRef<str>) {
 }
 
 fn to_standard_error(text: &str, indent: usize) {
-    PROGRESS_LINES.suspend(|| anstream::eprintln!("{}", wrapped_for(io::stderr(), text, indent)));
+    error_line(&wrapped_for(io::stderr(), text, indent));
+}
+
+/// Ignores a failure, because a command must still clean up after its terminal has closed.
+fn error_line(text: &str) {
+    let _ = PROGRESS_LINES.suspend(|| writeln!(anstream::stderr(), "{text}"));
 }
 
 /// Prints the command of another program that has run, to standard error.
@@ -300,7 +305,7 @@ impl Failure {
         // A mark that points at a column of the line above it must stay below that.
         let excerpt = message.find('\n').filter(|at| message[*at..].contains('^'));
         let (prose, rest) = message.split_at(excerpt.unwrap_or(message.len()));
-        anstream::eprintln!("{}{rest}", wrapped_for(io::stderr(), prose, "error: ".len()));
+        error_line(&(wrapped_for(io::stderr(), prose, "error: ".len()) + rest));
         self.log.lines().for_each(|line| note(format!("       | {line}")));
         self.hints.iter().for_each(hint);
     }
