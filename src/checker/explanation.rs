@@ -217,8 +217,17 @@ fn end_of_lease(history: &History, expiry: &Expiry) -> String {
             history.keys[*lease], from.line
         );
     }
+    let is_last_renewal = |it: &Operation| {
+        let end = it.called.time.map(|time| u128::from(time) + ttl.as_nanos());
+        it.key == *lease && end == from.time.map(u128::from)
+    };
+    let cause = if history.operations.iter().any(is_last_renewal) {
+        format!("{ttl:?} after it was last kept alive")
+    } else {
+        "because a clock was wrong".to_owned()
+    };
     format!(
-        "{} may have ended from {} on, {ttl:?} after it was last kept alive",
+        "{} may have ended from {} on, {cause}",
         history.keys[*lease],
         describe_position(*from).trim_start_matches("at ")
     )

@@ -22,7 +22,7 @@ pub struct Log {
     /// True if the log also has the requests behind the history's operations.
     pub(crate) covers_operations: bool,
     pub(crate) members: Vec<Id>,
-    pub(crate) wrong_clocks: Vec<Period>,
+    wrong_clocks: Vec<Period>,
     /// End of each calm period, by its beginning.
     calm: BTreeMap<u64, u64>,
     /// In the order of their requests.
@@ -260,10 +260,28 @@ impl Log {
                 let from = open.map_or(time, |period| *period.start());
                 self.wrong_clocks.push(from..=if is_wrong { u64::MAX } else { time });
             }
+            Note::ClockFault { from, to } => self.add_wrong_clock(from, to.max(from)),
             Note::Calm { from, to } => {
                 self.calm.insert(from, to);
             }
         }
+    }
+
+    /// Joins the period with those that it overlaps, so that all stay in order.
+    fn add_wrong_clock(&mut self, mut from: u64, mut to: u64) {
+        let first = self.wrong_clocks.partition_point(|it| *it.end() < from);
+        let count = self.wrong_clocks[first..].partition_point(|it| *it.start() <= to);
+        for overlapped in self.wrong_clocks.drain(first..first + count) {
+            from = from.min(*overlapped.start());
+            to = to.max(*overlapped.end());
+        }
+        self.wrong_clocks.insert(first, from..=to);
+    }
+
+    /// Returns the first time from `time` on at which a clock may have been wrong.
+    pub(crate) fn next_wrong_clock(&self, time: u64) -> Option<u64> {
+        let next = self.wrong_clocks.partition_point(|it| *it.end() < time);
+        self.wrong_clocks.get(next).map(|period| time.max(*period.start()))
     }
 
     pub(super) fn add_request(

@@ -59,6 +59,8 @@ pub enum Note {
     Begin { prefix: String, members: Vec<Id> },
     /// True if a node's clock may be wrong from now on.
     WrongClock(bool),
+    /// A node's clock may have been wrong between these times, which the run learned only later.
+    ClockFault { from: u64, to: u64 },
     /// No fault was active between these times, and the leader did not change.
     Calm { from: u64, to: u64 },
 }

@@ -27,6 +27,12 @@ pub fn is_lost(
     };
     let was_there =
         read.is_none() || writes.iter().any(|item| shows(&item.operation.action, read, true));
+    if !writes.iter().all(acknowledged) || !was_there {
+        return false;
+    }
+    if let Some(has_gone_back) = has_store_gone_back(history, lost.place, last.place) {
+        return has_gone_back;
+    }
     // If an operation sees the write later, it was never lost, and the read was stale.
     let seen_later = indexes.iter().map(|index| &history.operations[*index]).any(|operation| {
         let is_later = operation.ended.is_some_and(|ended| ended.line > *read_at);
@@ -42,7 +48,29 @@ pub fn is_lost(
     };
     let in_violation = |index: &usize| part.iter().any(|item| item.place == *index);
     let disturbed = indexes.iter().any(|index| meanwhile(index) && !in_violation(index));
-    writes.iter().all(acknowledged) && was_there && !seen_later && !disturbed
+    !seen_later && !disturbed
+}
+
+/// Tells a lost write from a stale read by the revisions of later writes: only a store that has
+/// lost the write uses its revision again. Returns `None` if the revisions do not tell.
+fn has_store_gone_back(history: &History, write: usize, read: usize) -> Option<bool> {
+    let later = history.operations.get(write..)?;
+    let write = later.first()?;
+    let read = history.operations.get(read)?;
+    let revision = write.outcome.rev()?;
+    let is_put = |it: &&Operation| {
+        matches!(it.call, Call::Write(_) | Call::Append(_) | Call::Cas { new: Some(_), .. })
+    };
+    for put in later.iter().filter(is_put).filter(|it| Some(it.called) > write.ended) {
+        match put.outcome.rev() {
+            Some(reused) if reused <= revision => return Some(true),
+            Some(_) if Some(put.called) > read.ended => {
+                return (read.outcome.rev()? < revision).then_some(false);
+            }
+            _ => {}
+        }
+    }
+    None
 }
 
 /// Returns the values that an operation read from a key.

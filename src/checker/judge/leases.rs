@@ -13,6 +13,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::history::log::Log;
 use crate::history::{Call, Found, History, HistoryPosition, Outcome};
 use crate::linearizable;
 use crate::multi_key::{ALIVE, CellStep, MultiKeyOperation};
@@ -54,10 +55,12 @@ struct LeaseLifetime {
     timeless: bool,
     /// Line of the first grant.
     granted: u64,
+    /// First time after that at which a wrong clock may have ended the lease.
+    wrong_clock: Option<u64>,
 }
 
 /// Returns the ends of all leases that may have ended within the history.
-pub fn expiries(history: &History) -> Vec<Expiry> {
+pub fn expiries(history: &History, log: &Log) -> Vec<Expiry> {
     let mut lifetimes: BTreeMap<usize, LeaseLifetime> = BTreeMap::new();
     for operation in &history.operations {
         let granted = match (&operation.call, &operation.outcome) {
@@ -70,6 +73,7 @@ pub fn expiries(history: &History) -> Vec<Expiry> {
         if let Some(lifetime) = granted {
             lease.ttl.get_or_insert_with(|| {
                 lease.granted = operation.called.line;
+                lease.wrong_clock = operation.called.time.and_then(|it| log.next_wrong_clock(it));
                 lifetime
             });
         }
@@ -93,6 +97,7 @@ pub fn expiries(history: &History) -> Vec<Expiry> {
         let from = match until {
             None => HistoryPosition { line: lifetime.granted, time: None },
             Some(until) => {
+                let until = until.min(lifetime.wrong_clock.unwrap_or(u64::MAX));
                 // Lines without a time that follow the last earlier one may already be later than
                 // `until`.
                 let before = positions.partition_point(|position| position.time < Some(until));

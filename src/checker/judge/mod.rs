@@ -33,6 +33,7 @@ use std::collections::BTreeMap;
 pub use self::leases::Expiry;
 use self::leases::expiries;
 use super::explanation::Explanation;
+use super::history::log::Log;
 use super::history::{History, KeyKind};
 pub use crate::property::Property;
 
@@ -101,7 +102,12 @@ const MAX_SHRUNK: usize = 10;
 /// Checks all keys of a history. Each key belongs to one subject, and the subjects are in the order
 /// of their first keys.
 pub fn check_history(history: &History, limits: Limits<'_>) -> Vec<Subject> {
-    let expiries = expiries(history);
+    check_with_clocks(history, &Log::default(), limits)
+}
+
+/// Same as [`check_history`], but leases may end early where `log` knows of a wrong clock.
+pub(crate) fn check_with_clocks(history: &History, log: &Log, limits: Limits<'_>) -> Vec<Subject> {
+    let expiries = expiries(history, log);
     let watches = watches::ChangeIndex::of(history);
     let Limits { steps, go_on } = limits;
     let (mut stopped, mut done, mut violated) = (false, 0, BTreeMap::new());

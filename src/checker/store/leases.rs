@@ -194,11 +194,9 @@ impl<'a> Life<'_, 'a> {
                 && !matches!(it.response(), Response::Refused { .. })
                 && it.to.called < end.reply.at
         };
-        let clocks = &self.health.log.wrong_clocks;
-        let next_wrong_clock = clocks.get(clocks.partition_point(|it| *it.end() < from));
         if end.ended() >= until
             || self.lease.outcomes.iter().any(may_revoke)
-            || next_wrong_clock.is_some_and(|it| *it.start() <= end.ended())
+            || self.health.log.next_wrong_clock(from).is_some_and(|time| time <= end.ended())
         {
             return Ok(());
         }

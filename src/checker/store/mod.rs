@@ -40,7 +40,7 @@ use self::schedule::Schedule;
 use crate::history::log::{Answer, Log};
 use crate::history::message::Response;
 use crate::history::{History, Key};
-use crate::judge::{Limits, Subject, SubjectVerdict, UnknownReason, check_history};
+use crate::judge::{Limits, Subject, SubjectVerdict, UnknownReason, check_with_clocks};
 
 /// Verdicts of the model and of the search.
 pub struct Verdicts {
@@ -49,8 +49,8 @@ pub struct Verdicts {
     pub details: BTreeMap<usize, Details>,
 }
 
-/// Same as [`check_history`], but also checks `log`, which must come from the same reader. Each
-/// rule that the log violates adds a subject with its first violation.
+/// Same as [`check_history`](crate::judge::check_history), but also checks `log`, which must come
+/// from the same reader. Each rule that the log violates adds a subject with its first violation.
 pub fn check(log: &Log, history: &History, Limits { steps, go_on }: Limits<'_>) -> Verdicts {
     let mut verdicts = Verdicts { subjects: Vec::new(), details: BTreeMap::new() };
     let mut others = Vec::new();
@@ -68,7 +68,7 @@ pub fn check(log: &Log, history: &History, Limits { steps, go_on }: Limits<'_>) 
         }
         others.extend(own_keys.map(|key| Subject { keys: vec![key], verdict: verdict.clone() }));
     }
-    others.extend(check_history(history, Limits { steps, go_on }));
+    others.extend(check_with_clocks(history, log, Limits { steps, go_on }));
     verdicts.subjects.extend(others);
     keep_worst_verdicts(&mut verdicts.subjects);
     verdicts

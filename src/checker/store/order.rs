@@ -98,8 +98,8 @@ impl<'a> Order<'a> {
             {
                 let verb = if stamp.is_change { "created" } else { "saw" };
                 let why = format!(
-                    "The second request began after the store had reached revision {reached}, but \
-                     it {verb} revision {}.",
+                    "A request {verb} revision {}, although the store had reached revision \
+                     {reached} before it began.",
                     stamp.rev
                 );
                 findings.add(Finding::new(Rule::RevisionOrder, [proof, stamp.source], why));
@@ -109,7 +109,7 @@ impl<'a> Order<'a> {
         stamps.retain(|stamp| stamp.is_change);
         stamps.sort_by_key(|stamp| stamp.rev);
         if let Some(pair) = stamps.windows(2).find(|pair| pair[0].rev == pair[1].rev) {
-            let why = "Both requests changed the store, but they received the same revision.";
+            let why = "Two requests changed the store, but they received the same revision.";
             findings.add(Finding::new(Rule::SharedRevision, pair.iter().map(|it| it.source), why));
         }
         order

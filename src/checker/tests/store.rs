@@ -62,6 +62,10 @@ fn a_lease_ends_early_only_by_a_revocation_or_a_wrong_clock() {
     for cause in [r#"20 {"wrong-clock":true}"#, r#"20 0 {"revoke":{"lease":"7"}}"#] {
         assert_eq!(violations(&[GRANT, ATTACH, cause, early]), []);
     }
+    let noticed_late =
+        |from| format!(r#"3000 {{"clock-fault":{{"from":{from},"to":2500000000}}}}"#);
+    assert_eq!(violations(&[GRANT, ATTACH, early, &noticed_late(1_900_000_000)]), []);
+    only_violation(&[GRANT, ATTACH, early, &noticed_late(2_000_000_000)], "had ended");
 }
 
 #[test]
