@@ -89,8 +89,8 @@ kubernetes: ## Run a real Kubernetes on kvraft, and the Helm chart on it (needs 
 clean-machines: ## Follow the README on minimal Debians (SUITES=trixie STEPS="readme test ci")
 	@bash ops/make/test/clean-machines.sh
 
-museum: ## Check that kvctl verify catches known bugs in real nodes (BUGS="…")
-	@bash ops/make/test/museum.sh
+museum: ## Measure how often kvctl verify catches known bugs in real nodes (BUGS="…")
+	@bash ops/make/test/museum.sh $(ARGS)
 
 otel: ## Test the export of traces to OpenTelemetry
 	@bash ops/make/test/otel.sh

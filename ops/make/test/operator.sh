@@ -3,6 +3,7 @@
 #   SEED=7            first seed; by default a new one
 #   MINUTES=10        time after which no further seed starts; with SEED, the default is 0
 #   TESTS=byzantine   only this kind of cluster; the others are unix, tcp, tls and etcd
+#                     with `during_verify::` before the kind, the steps disturb `kvctl verify`
 #   SHRINK_MINUTES=3  time limit for shrinking each failure to a script in target/tmp
 #   PROGRAMS=DIR      test the programs in this directory, such as those of a release
 # shellcheck source=ops/make/common.sh

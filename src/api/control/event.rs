@@ -113,6 +113,8 @@ pub enum Cause {
     Request,
     /// Someone healed the fault.
     Healed,
+    /// The node exited because of SIGKILL or SIGTERM, which it never sends to itself.
+    Signal,
     #[default]
     Other,
 }

@@ -84,8 +84,16 @@ fn each_planted_violation_is_explained() {
         ("4 unknown", "4 failed", "A failed transaction took effect"),
         ("[A7,C9]", r#"[["a","3",7,5,2],C9]"#, "A failed transaction took effect"),
         ("[A7,C9]", r#"[["a","8",7,5,2],C9]"#, "there was `p/a` = `4`"),
-        (r#""rev":6"#, r#""rev":4"#, "reached revision 5, but it created revision 4"),
-        (r#"listed "rev":8"#, r#"listed "rev":7"#, "reached revision 8, but it saw revision 7"),
+        (
+            r#""rev":6"#,
+            r#""rev":4"#,
+            "created revision 4, although the store had reached revision 5",
+        ),
+        (
+            r#"listed "rev":8"#,
+            r#"listed "rev":7"#,
+            "saw revision 7, although the store had reached revision 8",
+        ),
         (r#""rev":6"#, r#""rev":9"#, "the same revision"),
         (r#""a","expect":5"#, r#""a","expect":3"#, "took effect, but at revision 7"),
         (r#""expect":4"#, r#""expect":5"#, "all its conditions held"),

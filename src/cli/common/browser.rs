@@ -1,11 +1,14 @@
 //! Opening of a page in the user's browser.
 
 use std::env;
+use std::ffi::OsStr;
 use std::io::{self, IsTerminal};
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use tokio::process::Command;
+use tokio::time::timeout;
 
 use crate::common::interrupt::Interrupt;
 use crate::output::{self, Progress};
@@ -13,6 +16,8 @@ use kvraft_console::Redirect;
 
 /// Time for a browser to start and ask for the page.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time in which `xdg-open` fails if it finds no browser.
+const LAUNCH_TIME: Duration = Duration::from_secs(2);
 
 /// Returns true if the command runs in a terminal on a graphical desktop.
 pub fn has_display() -> bool {
@@ -24,6 +29,13 @@ pub fn has_display() -> bool {
 pub async fn open(url: &str) {
     if let Err(why) = redirect_browser(url).await {
         output::note(format!("cannot open a browser ({why}): open the address yourself"));
+    }
+}
+
+/// Opens a file, and does not wait for the user to close the browser.
+pub async fn open_file(path: &Path) {
+    if let Ok(Err(why)) = timeout(LAUNCH_TIME, launch_browser(path)).await {
+        output::note(format!("cannot open a browser (xdg-open: {why}): open the file yourself"));
     }
 }
 
@@ -52,7 +64,7 @@ async fn redirect_browser(url: &str) -> io::Result<()> {
 
 /// `xdg-open` exits at once if it hands the address to a running browser. Otherwise it may run as
 /// long as the browser that it starts.
-async fn launch_browser(url: String) -> io::Result<()> {
+async fn launch_browser(url: impl AsRef<OsStr>) -> io::Result<()> {
     let mut opener = Command::new("xdg-open");
     opener.arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     // Ctrl-C must end this command, and not the user's browser.

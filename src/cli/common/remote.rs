@@ -163,6 +163,7 @@ fn use_of(global: &Global, command: &Command) -> Use {
     match command {
         C::Cluster(Cluster::Wait(wait)) => Use::Supervisor(wait.timeout),
         C::Chaos(Chaos::Run(run)) if run.up => local,
+        C::Verify(verify) if verify.cluster.up => local,
         C::Chaos(Chaos::Lint(_) | Chaos::Drill(_) | Chaos::Test(_)) => local,
         C::Top(_) | C::Verify(_) | C::Console(_) | C::Chaos(Chaos::Run(_)) => Use::Session,
         C::Snapshot(Snapshot::Save(save)) if save.data.is_some() => local,

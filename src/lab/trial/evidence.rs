@@ -12,7 +12,7 @@ use kvraft_checker::judge::Property;
 use kvraft_checker::store::Counts;
 
 /// True if the call stores a value when it succeeds.
-fn stores_value(call: &Call) -> bool {
+pub(crate) fn stores_value(call: &Call) -> bool {
     match call {
         Call::Write(_) | Call::Append(_) | Call::Acquire(_) => true,
         Call::Cas { new, .. } => new.is_some(),
@@ -51,12 +51,13 @@ pub fn why_without_evidence(history: &History) -> Option<&'static str> {
 }
 
 /// Returns the number of observations that could have violated a property, and their name.
-pub(crate) fn count(
+pub(crate) fn count_where(
     property: Property,
     history: &History,
     messages: Counts,
+    counts: impl Fn(&Operation) -> bool,
 ) -> (u64, &'static str) {
-    let succeeded = || history.operations.iter().filter(|it| it.outcome.is_ok());
+    let succeeded = || history.operations.iter().filter(|it| it.outcome.is_ok() && counts(it));
     let count = |is: fn(&Operation) -> bool| succeeded().filter(|it| is(it)).count() as u64;
     let events = |it: &Operation| match &it.outcome {
         Outcome::Ok { found: Found::Changes { changes, .. }, .. } => changes.len() as u64,
@@ -65,7 +66,7 @@ pub(crate) fn count(
     match property {
         Property::Linearizability => (count(|it| !read_keys(it).is_empty()), "reads and swaps"),
         Property::Durability => {
-            (writes_before_a_read(history), "writes that were followed by a read")
+            (writes_before_a_read(history, &counts), "writes that were followed by a read")
         }
         Property::Revisions => (
             count(|it| it.outcome.rev().is_some()).max(messages.responses),
@@ -100,14 +101,14 @@ fn read_keys(operation: &Operation) -> Vec<usize> {
     }
 }
 
-fn writes_before_a_read(history: &History) -> u64 {
+fn writes_before_a_read(history: &History, counts: impl Fn(&Operation) -> bool) -> u64 {
     let succeeded = || history.operations.iter().filter(|it| it.outcome.is_ok());
     let mut last_reads = BTreeMap::new();
     for read in succeeded() {
         last_reads.extend(read_keys(read).into_iter().map(|key| (key, read.called)));
     }
     let was_read = |write: &&Operation| last_reads.get(&write.key).copied() > write.ended;
-    succeeded().filter(|it| stores_value(&it.call)).filter(was_read).count() as u64
+    succeeded().filter(|it| stores_value(&it.call) && counts(it)).filter(was_read).count() as u64
 }
 
 /// Outcomes of a trial's writes.

@@ -9,18 +9,21 @@ use tokio::time::{Instant, sleep};
 
 use super::check::{TrialCheck, Unmet};
 use super::connector::{Connector, FINAL_TIMEOUT};
+use super::disturbances::ActionKind;
+use super::exposure::Untested;
 use super::generator::{KeyPrefixes, lease_id_range};
 use super::history_handle::HistoryHandle;
 use super::history_writer::{Invocation, RecordedHistory};
 use super::leader_monitor::LeaderMonitor;
 use super::load_generator::{LoadGenerator, StoppedLoad};
 use super::node_endpoints::NodeEndpoints;
-use super::partial_recovery::check_partial_recovery;
+use super::obstacles::{self, Obstacle};
 use super::planned_operation::PlannedOperation;
 use super::recorder::Recorder;
-use super::recovery::check_recovery;
+use super::recovery::Recovery;
 use super::replicas::{compare, last_revision};
 use super::watchers::WatchObservations;
+use super::wording::node_list;
 use super::workload::{WorkloadKind, WorkloadReads};
 use kvraft_checker::history::{Call, Outcome};
 use kvraft_client::prefix_end;
@@ -30,8 +33,6 @@ use kvraft_etcd_client::pb;
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::engine::Feature;
 
-/// Time limit for a cluster without faults to become ready.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit for the recovered cluster to serve writes and every other kind of request.
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for leases to end without keep-alives. They live for up to four seconds, and a new
@@ -39,6 +40,8 @@ const SERVICE_TIMEOUT: Duration = Duration::from_secs(10);
 const LEASE_EXPIRY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+const NO_NODE: &str = "no node can be reached";
 
 /// Reports a history that lacks requests or responses. Returns `None` if it is complete.
 pub fn check_history_complete(recording: &RecordedHistory) -> Option<TrialCheck> {
@@ -66,6 +69,8 @@ pub struct FinalChecks {
 /// 6. The replicas are compared.
 /// 7. No term had more than one leader. In a Byzantine cluster: only liars are convicted.
 /// 8. No node has exited without a fault.
+///
+/// Also returns the nodes that a user keeps from being checked.
 pub async fn run_final_checks(
     supervisor: &Address,
     known: &[NodeEndpoints],
@@ -73,28 +78,39 @@ pub async fn run_final_checks(
     history_handle: &HistoryHandle,
     monitor: &LeaderMonitor,
     evidence_beside: Option<&Path>,
-) -> FinalChecks {
-    let began = history_handle.began_unix_millis();
-    let (recovery, cut_off) =
-        match check_partial_recovery(supervisor, began, RECOVERY_TIMEOUT).await {
-            Some(partial) => partial,
-            None => (check_recovery(supervisor, began, RECOVERY_TIMEOUT).await, Vec::new()),
-        };
-    let can_see = recovery.held != ExpectationResult::Unknown && cut_off.is_empty();
-    let may_lie = !load.connector.credentials.witnesses.is_empty();
-    let nodes = async {
-        let mut nodes = running(supervisor).await.unwrap_or_else(|| known.to_vec());
-        nodes.retain(|it| !cut_off.contains(&it.node));
-        nodes
+) -> (FinalChecks, Option<Untested>) {
+    let began = history_handle.now();
+    let Recovery { outcome, omitted, obstacles } = Recovery::wait(supervisor).await;
+    let untested = (!omitted.is_empty()).then(|| Untested {
+        name: format!("final checks of {}", node_list(&omitted)),
+        why: format!("left out because of {}", obstacles::describe(&obstacles)),
+    });
+    // Returns the obstacles that may have made a check time out. A node that was stopped all along
+    // hinders none, because clients skip it at once.
+    let interference = async || {
+        let mut seen = monitor.obstacles_in(began..history_handle.now()).await;
+        seen.retain(|it| {
+            !(matches!(it, Obstacle::Action(ActionKind::Stop, _)) && obstacles.contains(it))
+        });
+        seen
     };
+    let recovery = TrialCheck::new("recovery", outcome);
+    let can_see = recovery.held != ExpectationResult::Unknown;
+    let may_lie = !load.connector.credentials.witnesses.is_empty();
+    let mut nodes = running(supervisor).await.unwrap_or_else(|| known.to_vec());
+    nodes.retain(|it| !omitted.contains(&it.node));
     let objects = load.objects.clone();
     let connector = load.connector.clone();
     let mut checks = stop_and_read(load, nodes, history_handle, monitor, can_see).await;
     checks.expectations.insert(0, recovery);
-    let mut compared = compare(supervisor, &connector, &cut_off).await;
+    let seen = interference().await;
+    for check in checks.expectations.iter_mut().filter(|it| it.held == ExpectationResult::No) {
+        *check = TrialCheck::new(check.name, Err(obstacles::timeout(&check.detail, &seen)));
+    }
+    let mut compared = compare(supervisor, &connector, &omitted, &interference).await;
     // The transaction below would conceal an earlier difference, or race with another client.
     if let Some(objects) = objects.filter(|_| compared.as_ref().is_ok_and(|it| it.is_quiet)) {
-        let again = compare(supervisor, &connector, &cut_off);
+        let again = compare(supervisor, &connector, &omitted, &interference);
         compared = match objects.fail_on_compacted_read(again).await {
             Some(Err(Unmet::Broken(how))) => {
                 Err(Unmet::Broken(format!("{AFTER_FAILED_TRANSACTION}, {how}")))
@@ -112,29 +128,34 @@ pub async fn run_final_checks(
         ),
     });
     if !connector.credentials.is_on_other_machines() {
-        checks.expectations.push(monitor.check_exits(began));
+        checks.expectations.push(monitor.check_exits());
     }
-    checks
+    (checks, untested)
 }
 
 /// Performs steps 2 to 5 of [`run_final_checks`], which need no supervisor. `can_see` is true if
 /// the nodes are known to run.
 pub(super) async fn stop_and_read(
     load: LoadGenerator,
-    nodes: impl Future<Output = Vec<NodeEndpoints>>,
+    nodes: Vec<NodeEndpoints>,
     history_handle: &HistoryHandle,
     monitor: &LeaderMonitor,
     can_see: bool,
 ) -> FinalChecks {
-    let recorder = load.connector.recorder.as_deref();
-    wait_for_service(recorder, history_handle).await;
-    let service = recorder.map(|it| check_service(it, can_see && monitor.is_calm_now()));
+    load.use_only(&nodes);
+    if !nodes.is_empty() {
+        wait_for_service(&load, history_handle).await;
+    }
+    let recorder = load.connector.recorder.as_deref().filter(|_| !load.is_stopped());
+    let service = recorder.map(|it| match &nodes[..] {
+        [] => TrialCheck::new("service", Err(Unmet::Unseen(NO_NODE.to_owned()))),
+        _ => check_service(it, can_see && monitor.is_calm_now()),
+    });
     let worked = Duration::from_nanos(history_handle.now());
     let connector = &load.connector.clone();
     let prefixes = load.prefixes.clone();
     let objects = load.objects.clone();
     let StoppedLoad { prefix, has_leases, lane, watchers } = load.stop().await;
-    let nodes = nodes.await;
     let voters = without_learners(&nodes, connector).await;
     // A learner serves linearizable reads only through the native API.
     let nodes = if connector.engine.has_native_api() { nodes } else { voters.clone() };
@@ -150,9 +171,9 @@ pub(super) async fn stop_and_read(
     if let Some(watchers) = watchers {
         let last = match connector.unrecorded_client(&nodes) {
             Some(client) => last_revision(&client, (prefix + "\0").into()).await,
-            None => Err("no node serves etcd's API".to_owned()),
+            None => Err(NO_NODE.to_owned()),
         };
-        let watched = watchers.finish(last).await;
+        let watched = watchers.finish_on(&nodes, last).await;
         seen = Some(watched.0);
         expectations.push(watched.1);
     }
@@ -160,7 +181,7 @@ pub(super) async fn stop_and_read(
     expectations
         .push(read_everywhere(&keys, &nodes, connector, lane, history_handle, can_see).await);
     if let Some(objects) = objects {
-        expectations.push(objects.finish().await);
+        expectations.push(objects.finish(&nodes).await);
     }
     FinalChecks { worked, expectations, seen }
 }
@@ -178,14 +199,15 @@ async fn without_learners(nodes: &[NodeEndpoints], connector: &Connector) -> Vec
 
 /// Lets the clients continue until the cluster has shown that it serves them. A short run may have
 /// spent all its time in a fault, or on a busy machine.
-async fn wait_for_service(recorder: Option<&Recorder>, history_handle: &HistoryHandle) {
+async fn wait_for_service(load: &LoadGenerator, history_handle: &HistoryHandle) {
+    let recorder = load.connector.recorder.as_deref();
     let end = Instant::now() + SERVICE_TIMEOUT;
     recorder.iter().for_each(|it| it.service.borrow_mut().mark_recovery());
     let is_proven = || {
         history_handle.check_writes().held == ExpectationResult::Yes
             && recorder.is_none_or(|it| it.service.borrow().is_proven())
     };
-    while !is_proven() && Instant::now() < end {
+    while !is_proven() && !load.is_stopped() && Instant::now() < end {
         sleep(POLL_INTERVAL).await;
     }
 }
@@ -217,7 +239,7 @@ async fn check_leases_expire(
 ) -> Result<String, Unmet> {
     let began = Instant::now();
     let Some(client) = connector.unrecorded_client(nodes) else {
-        return Err(Unmet::Unseen("no node serves etcd's API".to_owned()));
+        return Err(Unmet::Unseen(NO_NODE.to_owned()));
     };
     let ours = lease_id_range(history_handle.began_unix_millis());
     loop {
@@ -282,8 +304,7 @@ async fn read_everywhere(
     let done = match missing.is_empty() && !nodes.is_empty() {
         true => Ok(format!("every value was read through each of {all} nodes")),
         false => {
-            let missing =
-                if nodes.is_empty() { "no node is running".into() } else { missing.join(", ") };
+            let missing = if nodes.is_empty() { NO_NODE.into() } else { missing.join(", ") };
             let why = format!("of {} reads through each node, {missing}", keys.len());
             Err(if seen { Unmet::Broken(why) } else { Unmet::Unseen(why) })
         }

@@ -21,6 +21,7 @@ use super::experiment::{ExperimentError, FaultLog, Faults};
 use super::generator::KeyPrefixes;
 use super::history_handle::HistoryHandle;
 use super::node_endpoints::NodeEndpoints;
+use super::quota::{NoRoom, QuotaGuard};
 use super::scenario_runner::TimedMessage;
 use super::verdict::ClusterDescription;
 use super::workload::WorkloadKind;
@@ -111,6 +112,11 @@ impl ForeignEtcd {
         };
         let members = survey.members.iter().map(|member| Id(member.listed.id)).collect();
         ForeignEtcd { voters, description, members, keys, credentials }
+    }
+
+    /// Fails if the store lacks the room for `rate` operations per second.
+    pub async fn guard_quota(&self, rate: u32) -> Result<QuotaGuard, NoRoom> {
+        QuotaGuard::measure(&self.nodes(), &self.connector(), rate).await
     }
 
     pub(crate) fn versions(&self) -> BTreeMap<NodeId, String> {

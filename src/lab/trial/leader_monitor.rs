@@ -20,8 +20,12 @@ use tokio::time::{sleep, timeout};
 use super::calm_periods::CalmPeriods;
 use super::check::{TrialCheck, Unmet};
 use super::disruptions::Disruptions;
+use super::disturbances::{ActionKind, Disturbances};
 use super::history_handle::HistoryHandle;
+use super::node_endpoints::NodeEndpoints;
 use super::node_exits::NodeExits;
+use super::obstacles::Obstacle;
+use super::wording::counted;
 use kvraft_config::Address;
 use kvraft_control::{ClusterStatus, ControlError, Event, Role, SupervisorClient, requests};
 use kvraft_etcd_client::survey::{Contact, leadership};
@@ -31,6 +35,8 @@ use kvraft_types::{NodeId, Term};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for which a silent member of etcd may delay a poll.
 const ETCD_STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time for which the final checks wait for one more poll.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of events per request.
 const MAX_EVENTS: u32 = 1_000;
 
@@ -51,6 +57,13 @@ struct LeaderObservations {
     disruptions: Disruptions,
     exits: NodeExits,
     calm: CalmPeriods,
+    disturbances: Disturbances,
+    /// Each obstacle, with the last time at which it was seen.
+    obstacles: Vec<(Obstacle, u64)>,
+    /// Members at the last poll, whether or not they ran.
+    members: Vec<NodeEndpoints>,
+    /// Time at which the last complete poll began.
+    last_poll: Option<u64>,
     /// Sequence number of the last event received from the supervisor.
     last_event: u64,
 }
@@ -58,23 +71,35 @@ struct LeaderObservations {
 /// Nodes that reported that they led a term.
 #[derive(Debug, Default)]
 struct LeaderClaims {
-    first: BTreeMap<Term, NodeId>,
-    /// First term that two nodes reported to lead, with both nodes.
-    broken: Option<(Term, [NodeId; 2])>,
+    /// First known leader of each term, with the time at which it was seen.
+    first: BTreeMap<Term, (NodeId, u64)>,
+    broken: Option<SharedTerm>,
+}
+
+/// First term that two nodes reported to lead.
+#[derive(Clone, Copy, Debug)]
+struct SharedTerm {
+    term: Term,
+    leaders: [NodeId; 2],
+    time: u64,
 }
 
 impl LeaderClaims {
-    fn record(&mut self, node: NodeId, term: Term) {
-        let first = *self.first.entry(term).or_insert(node);
-        if first != node && self.broken.is_none() {
-            self.broken = Some((term, [first, node]));
+    fn record(&mut self, node: NodeId, term: Term, time: u64) {
+        let (first, first_time) = *self.first.entry(term).or_insert((node, time));
+        let time = time.max(first_time);
+        if first != node && self.broken.is_none_or(|known| time < known.time) {
+            self.broken = Some(SharedTerm { term, leaders: [first, node], time });
         }
     }
 
     fn one_leader_a_term(&self) -> Result<String, Unmet> {
         match self.broken {
-            None => Ok(format!("leaders were seen in {} terms, one in each", self.first.len())),
-            Some((term, [one, other])) => {
+            None => {
+                let terms = counted(self.first.len() as u64, "term");
+                Ok(format!("no term had two leaders ({terms})"))
+            }
+            Some(SharedTerm { term, leaders: [one, other], .. }) => {
                 let both = format!("node {one} and node {other} both claimed to lead term {term}");
                 Err(Unmet::Broken(both))
             }
@@ -91,7 +116,12 @@ pub struct LeaderMonitor {
 impl LeaderMonitor {
     /// Starts the monitor. Must run on a `LocalSet`.
     pub fn start(supervisor: &Address, history_handle: &HistoryHandle) -> LeaderMonitor {
-        let seen = Rc::default();
+        let began_unix_millis = history_handle.began_unix_millis();
+        let seen = Rc::new(RefCell::new(LeaderObservations {
+            exits: NodeExits::from_now(),
+            disturbances: Disturbances { began_unix_millis, ..Disturbances::default() },
+            ..LeaderObservations::default()
+        }));
         let monitor = monitor_loop(supervisor.clone(), history_handle.clone(), Rc::clone(&seen));
         let task = tokio::task::spawn_local(monitor);
         LeaderMonitor { seen, task }
@@ -126,8 +156,47 @@ impl LeaderMonitor {
         self.seen.borrow().calm.is_calm_now()
     }
 
-    pub(crate) fn check_exits(&self, began_unix_millis: u64) -> TrialCheck {
-        self.seen.borrow().exits.check(began_unix_millis)
+    pub(crate) fn disturbances(&self) -> Disturbances {
+        self.seen.borrow().disturbances.clone()
+    }
+
+    pub(crate) fn members(&self) -> Vec<NodeEndpoints> {
+        self.seen.borrow().members.clone()
+    }
+
+    /// Returns the obstacles of a period that ends now, once a poll has covered all of it.
+    pub(crate) async fn obstacles_in(&self, period: Range<u64>) -> Vec<Obstacle> {
+        let catch_up = async {
+            while self.seen.borrow().last_poll < Some(period.end) {
+                sleep(POLL_INTERVAL / 4).await;
+            }
+        };
+        // The checks themselves notice a silent supervisor.
+        let _ = timeout(CATCH_UP_TIMEOUT, catch_up).await;
+        let seen = self.seen.borrow();
+        let recent = seen.obstacles.iter().filter(|(_, time)| *time >= period.start);
+        recent.map(|(obstacle, _)| obstacle.clone()).collect()
+    }
+
+    /// Adds leaders that somebody else has seen to the check for one leader a term.
+    pub(crate) fn add_claims(&self, leaders: &[Leadership]) {
+        for Leadership { since, leader, term } in leaders {
+            if let Some(leader) = leader {
+                self.seen.borrow_mut().claims.record(*leader, Term(*term), *since);
+            }
+        }
+    }
+
+    /// Returns the time of the first crash or second leader.
+    pub(crate) fn first_violation(&self) -> Option<u64> {
+        let seen = self.seen.borrow();
+        let crash = seen.exits.first_crash(&seen.disturbances);
+        seen.claims.broken.map(|it| it.time).into_iter().chain(crash).min()
+    }
+
+    pub(crate) fn check_exits(&self) -> TrialCheck {
+        let seen = self.seen.borrow();
+        seen.exits.check(&seen.disturbances)
     }
 
     /// Checks that each term seen so far had only one leader.
@@ -179,10 +248,17 @@ async fn poll_supervisor(
             && status.nodes.iter().all(|node| node.is_ready() || !node.state.is_alive());
         {
             let mut seen = seen.borrow_mut();
-            if last == 0 {
+            if seen.last_poll.replace(began).is_none() {
                 seen.exits.record_members(&status);
+                seen.disturbances.record_first_status(&status);
             }
-            seen.exits.record_active_faults(&faults);
+            for fault in &faults {
+                seen.disturbances.record_fault(fault);
+            }
+            for obstacle in Obstacle::all(&status, &faults) {
+                seen.record_obstacle(obstacle, began);
+            }
+            seen.members = NodeEndpoints::members(&status);
             seen.record_events(&events);
             seen.exits.record_members(&status);
             seen.record_poll(began..history_handle.now(), leaderships, is_quiet);
@@ -240,6 +316,18 @@ impl LeaderObservations {
         for event in events {
             self.disruptions.count(&event.kind);
             self.exits.record_event(event);
+            self.disturbances.record_event(event);
+            if let Some((kind, node)) = ActionKind::of(event).zip(event.node) {
+                let time = self.disturbances.trial_time(event.time_millis);
+                self.record_obstacle(Obstacle::Action(kind, node), time);
+            }
+        }
+    }
+
+    fn record_obstacle(&mut self, obstacle: Obstacle, time: u64) {
+        match self.obstacles.iter_mut().rfind(|(known, _)| *known == obstacle) {
+            Some((_, last)) => *last = time.max(*last),
+            None => self.obstacles.push((obstacle, time)),
         }
     }
 
@@ -260,7 +348,7 @@ impl LeaderObservations {
         self.record_leadership(Leadership { since, leader: status.leader, term: status.term.0 });
         let reports = status.nodes.iter().filter_map(|state| state.report.as_ref());
         for report in reports.filter(|report| report.role == Role::Leader) {
-            self.claims.record(report.node, report.term);
+            self.claims.record(report.node, report.term, since);
         }
     }
 }
@@ -290,14 +378,11 @@ mod tests {
     fn two_leaders_in_one_term_are_a_violation() {
         let mut claims = LeaderClaims::default();
         for (node, term) in [(1, 2), (2, 3), (2, 3), (1, 4)] {
-            claims.record(NodeId(node), Term(term));
+            claims.record(NodeId(node), Term(term), 0);
         }
-        assert_eq!(
-            claims.one_leader_a_term().unwrap(),
-            "leaders were seen in 3 terms, one in each"
-        );
+        assert_eq!(claims.one_leader_a_term().unwrap(), "no term had two leaders (3 terms)");
         for (node, term) in [(3, 3), (1, 5), (2, 5)] {
-            claims.record(NodeId(node), Term(term));
+            claims.record(NodeId(node), Term(term), 0);
         }
         let broken = claims.one_leader_a_term().unwrap_err();
         let words = "node 2 and node 3 both claimed to lead term 3";

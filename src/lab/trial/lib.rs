@@ -32,6 +32,9 @@
 //!   ready in time, every key must be readable through every node, and the replicas must be equal
 //!   ([`final_checks`]). It must serve every kind of request again ([`recorder`]). And each
 //!   property counts its [`evidence`].
+//! - *A fault that no request meets shows nothing.* Each node therefore keeps a reader, faults are
+//!   aimed at the moments that matter, and the verdict counts what met them ([`exposure`]).
+//! - *Users inject faults too.* A node that they silence is not broken ([`obstacles`]).
 //!
 //! # Structure
 //!
@@ -56,17 +59,20 @@ pub mod convictions;
 pub mod credentials;
 mod deprecated;
 pub mod disruptions;
+mod disturbances;
 pub mod drill;
 pub mod engine_fit;
 pub mod etcd;
 pub mod evidence;
 pub mod experiment;
+pub mod exposure;
 pub mod final_checks;
 pub mod foreign_etcd;
 pub mod generator;
 mod healing;
 pub mod history_handle;
 pub mod history_writer;
+mod injected_fault;
 pub mod known_bugs;
 pub mod kubernetes;
 pub mod leader_monitor;
@@ -78,12 +84,14 @@ pub mod memory_limit;
 pub mod nemesis;
 pub mod node_endpoints;
 mod node_exits;
-mod partial_recovery;
+pub mod obstacles;
 pub mod planned_operation;
 mod probes;
 pub mod program_link;
 pub mod properties;
+pub mod quota;
 pub mod rare_states;
+mod reader;
 pub mod recorder;
 mod recovery;
 mod replicas;
@@ -93,9 +101,11 @@ pub mod scenario_faults;
 mod scenario_observation;
 pub mod scenario_runner;
 pub mod statistics;
+pub mod summary;
 pub mod users;
 pub mod verdict;
 pub mod watchers;
+pub mod wording;
 pub mod workload;
 
 #[cfg(test)]
@@ -104,9 +114,10 @@ mod tests;
 pub use check::TrialCheck;
 pub use check::TrialError;
 pub use history_handle::HistoryHandle;
+pub use injected_fault::InjectedFault;
 pub use leader_monitor::{LeaderMonitor, Leadership};
 pub use load_generator::LoadGenerator;
-pub use nemesis::{InjectedFault, Nemesis};
+pub use nemesis::Nemesis;
 pub use node_endpoints::NodeEndpoints;
 pub use run::{Trial, TrialOptions};
 pub use scenario_runner::LiveScenarioRunner;

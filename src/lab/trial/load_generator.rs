@@ -8,13 +8,14 @@
 //! and the short ones produce unknown outcomes for the checker.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::sync::watch;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::{JoinHandle, JoinSet, spawn_local};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connector::{Connector, NodeClients};
@@ -24,6 +25,7 @@ use super::history_writer::{Invocation, OperationEnd};
 use super::kubernetes::{Compaction, Member, Objects};
 use super::node_endpoints::NodeEndpoints;
 use super::probes::Probes;
+use super::reader::Reader;
 use super::watchers::{Aim, Watchers};
 use super::workload::{Workload, WorkloadKind};
 use kvraft_checker::history::{Found, Outcome};
@@ -41,11 +43,18 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Share of the clients' turns for the workload `kubernetes`.
 const KUBERNETES_SHARE: f64 = 0.2;
+/// Share of the rate for the readers of all nodes.
+const READERS_SHARE: f64 = 0.25;
 
 /// Running clients. If this value is dropped, they are aborted.
 pub struct LoadGenerator {
     stop: watch::Sender<bool>,
     clients: Tasks,
+    /// Nodes among which the clients choose.
+    nodes: Rc<RefCell<Vec<NodeEndpoints>>>,
+    /// Reader of the newest node, if the nodes have readers.
+    last_reader: Option<Reader>,
+    known_nodes: BTreeSet<NodeId>,
     remainder: StoppedLoad,
     pub(super) connector: Connector,
     pub(super) prefixes: KeyPrefixes,
@@ -66,6 +75,8 @@ pub struct LoadOptions<'a> {
     pub connector: Connector,
     /// Whether the workload `kubernetes` may compact.
     pub compaction: Compaction,
+    /// True to give each node a reader, on the lane of its final reads.
+    pub has_readers: bool,
 }
 
 /// Remains of the load after the clients have ended.
@@ -85,7 +96,7 @@ impl LoadGenerator {
     pub fn start(options: LoadOptions<'_>, history_handle: &HistoryHandle) -> LoadGenerator {
         let mut side_tasks = JoinSet::new();
         let objects = start_kubernetes(&options, history_handle, &mut side_tasks);
-        let LoadOptions { workload, seed, prefixes, nodes, connector, .. } = options;
+        let LoadOptions { workload, seed, prefixes, nodes, connector, has_readers, .. } = options;
         let probes =
             Probes::start(workload, &prefixes, nodes, &connector, history_handle, &mut side_tasks);
         let prefix = &prefixes.keys;
@@ -98,6 +109,11 @@ impl LoadGenerator {
             let lane = u64::from(workload.clients);
             Watchers::start(seed, prefix, &aim, nodes, lane, history_handle, &connector)
         });
+        let shared_nodes = Rc::new(RefCell::new(nodes.to_vec()));
+        let interval = |clients: f64, share: f64| {
+            Duration::from_secs_f64(clients / (f64::from(workload.rate) * share))
+        };
+        let workers_share = if has_readers { 1.0 - READERS_SHARE } else { 1.0 };
         let worker = |number: u32| Worker {
             lane: number.into(),
             process: history_handle.process(number.into()),
@@ -106,14 +122,15 @@ impl LoadGenerator {
             random: Random::from_seed(seed ^ u64::from(number + 1).wrapping_mul(0x9e37_79b9)),
             keys: keys.clone(),
             objects: objects.clone(),
-            nodes: nodes.to_vec(),
+            nodes: shared_nodes.clone(),
+            interval: interval(workload.clients.into(), workers_share),
             connector: connector.clone(),
             workload: workload.clone(),
             history_handle: history_handle.clone(),
             stopped: stopped.clone(),
         };
         let clients = (0..workload.clients).map(worker);
-        let clients = clients.map(|worker| tokio::task::spawn_local(worker.run())).collect();
+        let mut clients = Vec::from_iter(clients.map(|worker| spawn_local(worker.run())));
         let (clients_lanes, watcher_lanes) = LoadGenerator::lanes(workload, nodes);
         let left = StoppedLoad {
             prefix: prefix.to_owned(),
@@ -121,8 +138,24 @@ impl LoadGenerator {
             lane: clients_lanes + watcher_lanes,
             watchers,
         };
+        let reader = |(lane, node): (u64, &NodeEndpoints)| Reader {
+            node: node.clone(),
+            lane,
+            interval: interval(nodes.len() as f64, READERS_SHARE),
+            keys: keys.clone(),
+            connector: connector.clone(),
+            workload: workload.clone(),
+            history_handle: history_handle.clone(),
+            stopped: stopped.clone(),
+        };
+        let readers = Vec::from_iter((left.lane..).zip(nodes).filter(|_| has_readers).map(reader));
+        let last_reader = readers.last().cloned();
+        clients.extend(readers.into_iter().map(|reader| spawn_local(reader.run())));
         LoadGenerator {
             stop,
+            nodes: shared_nodes,
+            last_reader,
+            known_nodes: nodes.iter().map(|it| it.node).collect(),
             clients: Tasks(clients),
             remainder: left,
             connector,
@@ -131,6 +164,39 @@ impl LoadGenerator {
             probes,
             _side_tasks: side_tasks,
         }
+    }
+
+    /// Lets the clients follow the members: a node that has joined or was started gets its share.
+    pub(crate) fn follow(&mut self, members: &[NodeEndpoints]) {
+        for node in members {
+            if !self.known_nodes.insert(node.node) {
+                continue;
+            }
+            if let Some(reader) = &mut self.last_reader {
+                reader.node = node.clone();
+                self.clients.0.push(spawn_local(reader.clone().run()));
+            }
+        }
+        self.use_only(members);
+    }
+
+    /// Sends the clients to these nodes when they next connect, unless there are none.
+    pub(crate) fn use_only(&self, nodes: &[NodeEndpoints]) {
+        if !nodes.is_empty() {
+            self.nodes.replace(nodes.to_vec());
+        }
+    }
+
+    /// Returns a function that stops the clients early.
+    pub(crate) fn stopper(&self) -> impl FnOnce() + use<> {
+        let stop = self.stop.clone();
+        move || {
+            stop.send_replace(true);
+        }
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        *self.stop.borrow()
     }
 
     /// Returns the number of lanes for the clients and for the watch clients.
@@ -155,7 +221,7 @@ fn start_kubernetes(
     history_handle: &HistoryHandle,
     watches: &mut JoinSet<()>,
 ) -> Option<Rc<Objects>> {
-    let LoadOptions { workload, seed, prefixes, nodes, connector, compaction } = options;
+    let LoadOptions { workload, seed, prefixes, nodes, connector, compaction, .. } = options;
     if !workload.kinds.contains(&WorkloadKind::Kubernetes) {
         return None;
     }
@@ -194,7 +260,9 @@ struct Worker {
     random: Random,
     keys: Rc<RefCell<KeyPool>>,
     objects: Option<Rc<Objects>>,
-    nodes: Vec<NodeEndpoints>,
+    nodes: Rc<RefCell<Vec<NodeEndpoints>>>,
+    /// Average time from one operation to the next.
+    interval: Duration,
     connector: Connector,
     workload: Workload,
     history_handle: HistoryHandle,
@@ -203,7 +271,7 @@ struct Worker {
 
 impl Worker {
     async fn run(mut self) {
-        let interval = Duration::from_secs(self.workload.clients.into()) / self.workload.rate;
+        let interval = self.interval;
         let mut turn = Instant::now() + self.random.duration(Duration::ZERO..interval);
         while let Some(node_clients) = self.connect_to_any().await {
             let stay = OPERATIONS_PER_NODE.start
@@ -237,8 +305,8 @@ impl Worker {
     /// Connects to a random node. Returns `None` when it is time to stop.
     async fn connect_to_any(&mut self) -> Option<NodeClients> {
         loop {
-            let index = self.random.below(self.nodes.len() as u64) as usize;
-            let node = self.nodes[index].clone();
+            let index = self.random.below(self.nodes.borrow().len() as u64) as usize;
+            let node = self.nodes.borrow()[index].clone();
             let connector = self.connector.clone();
             let most = self.workload.timeout();
             let timeout = self.random.duration(most / 4..most);

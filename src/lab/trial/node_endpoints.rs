@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use kvraft_config::Address;
-use kvraft_control::ClusterStatus;
+use kvraft_control::{ClusterStatus, MembershipIntent, NodeState};
 use kvraft_types::NodeId;
 
 /// Node with its addresses.
@@ -19,12 +19,16 @@ pub struct NodeEndpoints {
 impl NodeEndpoints {
     /// Returns the running nodes, without those that were stopped on purpose.
     pub fn running(status: &ClusterStatus) -> Vec<NodeEndpoints> {
-        let runs = status.nodes.iter().filter(|state| state.state.is_alive());
-        let endpoints = |state: &kvraft_control::NodeState| NodeEndpoints {
-            node: state.node,
-            client: state.client.clone(),
-            grpc: state.grpc,
-        };
-        runs.map(endpoints).collect()
+        status.nodes.iter().filter(|it| it.state.is_alive()).map(NodeEndpoints::of).collect()
+    }
+
+    /// Returns the nodes that neither join nor leave.
+    pub(crate) fn members(status: &ClusterStatus) -> Vec<NodeEndpoints> {
+        let members = status.nodes.iter().filter(|it| it.standing == MembershipIntent::Member);
+        members.map(NodeEndpoints::of).collect()
+    }
+
+    fn of(state: &NodeState) -> NodeEndpoints {
+        NodeEndpoints { node: state.node, client: state.client.clone(), grpc: state.grpc }
     }
 }

@@ -1,7 +1,7 @@
 //! Exits of nodes that no fault explains.
 //!
 //! The supervisor restarts a node that has panicked, and the other nodes hide the gap. The history
-//! is then valid, although the store has a bug.
+//! is then valid, although the store has a bug. A signal from a user is a fault like any other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -9,13 +9,14 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use super::check::{TrialCheck, Unmet};
-use kvraft_chaos::{Fault, FaultId, FaultSpec};
-use kvraft_control::{ClusterStatus, Event, EventKind, MembershipIntent};
+use super::disturbances::{Disturbances, TimedFault};
+use kvraft_chaos::{Fault, FaultSpec};
+use kvraft_control::{Cause, ClusterStatus, Event, EventKind, MembershipIntent};
 use kvraft_process::spawn::last_lines_of;
 use kvraft_types::NodeId;
 
-/// Milliseconds after a fault in which a node may still exit because of it.
-const AFTERMATH_MILLIS: u64 = 3_000;
+/// Nanoseconds after a fault in which a node may still exit because of it.
+const AFTERMATH: u64 = 3_000_000_000;
 const SHOWN_LINES: usize = 3;
 const TAIL_BYTES: u64 = 8 << 10;
 
@@ -29,8 +30,8 @@ struct Exit {
 #[derive(Debug, Default)]
 pub(crate) struct NodeExits {
     exits: Vec<Exit>,
-    /// Every fault, with the Unix time of its end.
-    faults: BTreeMap<FaultId, (Fault, u64)>,
+    /// Number of processes that the kernel had killed for lack of memory before the trial.
+    earlier_oom_kills: Option<i64>,
     /// Nodes that the supervisor has killed, and not started again yet.
     killed: BTreeSet<NodeId>,
     /// Log of each member, with its length at the last poll. The next process appends to it.
@@ -38,24 +39,21 @@ pub(crate) struct NodeExits {
 }
 
 impl NodeExits {
-    pub fn record_active_faults(&mut self, faults: &[Fault]) {
-        for fault in faults {
-            self.faults.entry(fault.id).or_insert_with(|| (fault.clone(), u64::MAX));
-        }
+    pub fn from_now() -> NodeExits {
+        NodeExits { earlier_oom_kills: oom_kills(), ..NodeExits::default() }
     }
 
     pub fn record_event(&mut self, event: &Event) {
-        match (&event.kind, event.node, &event.fault) {
-            (EventKind::FaultEnded, _, Some(fault)) => {
-                self.faults.insert(fault.id, (Fault::clone(fault), event.time_millis));
-            }
-            (EventKind::NodeKilled, Some(node), _) => {
+        match (&event.kind, event.node) {
+            (EventKind::NodeKilled, Some(node)) => {
                 self.killed.insert(node);
             }
-            (EventKind::NodeStarted, Some(node), _) => {
+            (EventKind::NodeStarted, Some(node)) => {
                 self.killed.remove(&node);
             }
-            (EventKind::NodeExited, Some(node), _) if !self.killed.contains(&node) => {
+            (EventKind::NodeExited, _)
+                if event.cause == Cause::Signal && oom_kills() == self.earlier_oom_kills => {}
+            (EventKind::NodeExited, Some(node)) if !self.killed.contains(&node) => {
                 let last_lines = self.last_lines(node).unwrap_or_default();
                 self.exits.push(Exit { node, event: event.clone(), last_lines });
             }
@@ -78,23 +76,30 @@ impl NodeExits {
         Some(last_lines_of(&tail, SHOWN_LINES))
     }
 
-    fn is_explained(&self, Exit { node, event, .. }: &Exit) -> bool {
-        let explains = |(fault, ended): &(Fault, u64)| {
-            let period = fault.since_millis..=ended.saturating_add(AFTERMATH_MILLIS);
-            period.contains(&event.time_millis) && may_end_process(fault, *node)
+    fn is_explained(&self, Exit { node, event, .. }: &Exit, seen: &Disturbances) -> bool {
+        let time = seen.trial_time(event.time_millis);
+        let explains = |TimedFault { fault, period }: &TimedFault| {
+            (period.start..=period.end.saturating_add(AFTERMATH)).contains(&time)
+                && may_end_process(fault, *node)
         };
         // A member of etcd exits when it is removed.
-        !self.logs.contains_key(node) || self.faults.values().any(explains)
+        !self.logs.contains_key(node) || seen.faults.values().any(explains)
     }
 
-    pub fn check(&self, began_unix_millis: u64) -> TrialCheck {
-        let mut unexplained = self.exits.iter().filter(|exit| !self.is_explained(exit));
+    /// Returns the time of the first exit that no fault explains.
+    pub fn first_crash(&self, seen: &Disturbances) -> Option<u64> {
+        let first = self.exits.iter().find(|exit| !self.is_explained(exit, seen))?;
+        Some(seen.trial_time(first.event.time_millis))
+    }
+
+    pub fn check(&self, seen: &Disturbances) -> TrialCheck {
+        let mut unexplained = self.exits.iter().filter(|exit| !self.is_explained(exit, seen));
         let Some(Exit { node, event, last_lines }) = unexplained.next() else {
             return TrialCheck::new("no crash", Ok("no node exited without a fault".to_owned()));
         };
-        let seconds = event.time_millis.saturating_sub(began_unix_millis) as f64 / 1e3;
+        let seconds = seen.trial_time(event.time_millis) as f64 / 1e9;
         let mut why = format!(
-            "node {node} exited at {seconds:.1} s, and no fault explains that: {}",
+            "node {node} exited at {seconds:.1} s, and no fault explains that:\n{}",
             event.detail
         );
         if !last_lines.is_empty() {
@@ -108,6 +113,10 @@ impl NodeExits {
         }
         TrialCheck::new("no crash", Err(Unmet::Broken(why)))
     }
+}
+
+fn oom_kills() -> Option<i64> {
+    procfs::vmstat().ok()?.get("oom_kill").copied()
 }
 
 /// A node rightly exits if it has no memory, or cannot trust its disk.

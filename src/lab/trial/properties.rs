@@ -117,7 +117,7 @@ fn verdict(
         let noun = if property == Property::Watches { "watched range" } else { "key" };
         format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
     };
-    let (evidence, unit) = evidence::count(property, history, messages);
+    let (evidence, unit) = evidence::count_where(property, history, messages, |_| true);
     let (status, detail) = if !violated.is_empty() {
         (PropertyStatus::Violated, format!("violated by {}", keys(&violated)))
     } else if evidence == 0 {
@@ -130,11 +130,11 @@ fn verdict(
     PropertyResult { property, name: property.name(), status, evidence, detail }
 }
 
-fn promise(property: Property) -> &'static str {
+pub(crate) fn promise(property: Property) -> &'static str {
     match property {
         Property::Linearizability => "no read was stale",
         Property::Durability => "no acknowledged write was lost",
-        Property::Revisions => "they agree with real time",
+        Property::Revisions => "they agreed with real time",
         Property::Transactions => "each took effect as a whole",
         Property::Leases => "keys lived as long as their lease",
         Property::Locks => "each had one holder at a time",

@@ -1,47 +1,93 @@
-//! Final check that a cluster without faults becomes ready in time.
+//! Final check that a cluster becomes ready in time, as far as its [`obstacles`] allow.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::check::{TrialCheck, Unmet};
+use super::check::Unmet;
+use super::obstacles::{self, Obstacle, prevents_quorum, serves_despite_obstacles, silenced_nodes};
+use super::wording::node_list;
 use kvraft_config::Address;
-use kvraft_control::{SupervisorClient, requests};
+use kvraft_control::SupervisorClient;
+use kvraft_control::health::{ClusterReport, cluster_report};
 use kvraft_health::{HealthReport, ProblemKind};
 use kvraft_supervisor::launch::{self, LaunchError};
+use kvraft_text::unix_millis;
+use kvraft_types::NodeId;
 
-/// Checks the recovery after a trial that began at `began_millis` (Unix time).
-pub async fn check_recovery(
-    supervisor: &Address,
-    began_millis: u64,
-    timeout: Duration,
-) -> TrialCheck {
-    TrialCheck::new("recovery", wait_for_recovery(supervisor, began_millis, timeout).await)
+/// Time limit for a cluster without faults to become ready.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(crate) struct Recovery {
+    pub outcome: Result<String, Unmet>,
+    /// Nodes that the other final checks must leave out.
+    pub omitted: Vec<NodeId>,
+    /// Causes of that.
+    pub obstacles: Vec<Obstacle>,
 }
 
-async fn wait_for_recovery(
-    supervisor: &Address,
-    began_millis: u64,
-    timeout: Duration,
-) -> Result<String, Unmet> {
-    let began = Instant::now();
-    let supervisor = SupervisorClient::connect(supervisor).await?;
-    let waited = launch::wait_for(&supervisor, timeout, |report| {
-        Ok(launch::has_started(report)? && is_final(&report.health))
-    });
-    let health = match waited.await {
-        Ok(report) => report.health,
-        Err(error) => return Err(blame(&supervisor, began_millis, error).await),
-    };
-    if health.has(ProblemKind::AlarmCorrupt) {
-        return Err(Unmet::Broken(health.describe_problems()));
+impl Recovery {
+    pub async fn wait(supervisor: &Address) -> Recovery {
+        let began = Instant::now();
+        let supervisor = match SupervisorClient::connect(supervisor).await {
+            Ok(supervisor) => supervisor,
+            Err(error) => return Recovery::of_all_nodes(Err(error.into())),
+        };
+        let deadline = unix_millis() + RECOVERY_TIMEOUT.as_millis() as u64;
+        let waited = launch::wait_for(&supervisor, RECOVERY_TIMEOUT, |report| {
+            if silenced_nodes(report).is_empty() && !prevents_quorum(report, deadline) {
+                return Ok(launch::has_started(report)? && is_final(&report.health));
+            }
+            Ok(serves_despite_obstacles(report) || prevents_quorum(report, deadline))
+        });
+        match waited.await {
+            Ok(report) if prevents_quorum(&report, deadline) => {
+                Recovery::prevented(&report, "the cluster has no quorum")
+            }
+            Ok(report) => Recovery::reached(&report, began.elapsed()),
+            Err(error) => Recovery::failed(&supervisor, error).await,
+        }
     }
-    // A full store is right to refuse writes, but its clients have then stopped testing it.
-    if health.has(ProblemKind::AlarmNospace) {
-        return Err(Unmet::Unseen(health.describe_problems()));
+
+    fn of_all_nodes(outcome: Result<String, Unmet>) -> Recovery {
+        Recovery { outcome, omitted: Vec::new(), obstacles: Vec::new() }
     }
-    let millis = began.elapsed().as_millis();
-    Ok(format!("every node was ready {millis} ms after the last fault had ended"))
+
+    fn reached(report: &ClusterReport, took: Duration) -> Recovery {
+        let health = &report.health;
+        let omitted = silenced_nodes(report);
+        let outcome = if health.has(ProblemKind::AlarmCorrupt) {
+            Err(Unmet::Broken(health.describe_problems()))
+        } else if health.has(ProblemKind::AlarmNospace) {
+            // A full store is right to refuse writes, but its clients have then stopped testing it.
+            Err(Unmet::Unseen(health.describe_problems()))
+        } else if omitted.is_empty() {
+            let millis = took.as_millis();
+            Ok(format!("every node was ready {millis} ms after the last fault had ended"))
+        } else {
+            Ok(format!("every node except {} was ready", node_list(&omitted)))
+        };
+        Recovery { outcome, omitted, obstacles: obstacles::silencing(report) }
+    }
+
+    fn prevented(report: &ClusterReport, symptom: &str) -> Recovery {
+        let obstacles = Obstacle::all(&report.status, &report.faults);
+        let why = format!("{symptom} under {}", obstacles::describe(&obstacles));
+        let omitted = report.status.nodes.iter().map(|it| it.node).collect();
+        Recovery { outcome: Err(Unmet::Unseen(why)), omitted, obstacles }
+    }
+
+    async fn failed(supervisor: &SupervisorClient, error: LaunchError) -> Recovery {
+        match cluster_report(supervisor).await {
+            Ok(report) if !Obstacle::all(&report.status, &report.faults).is_empty() => {
+                Recovery::prevented(&report, "the cluster did not become ready")
+            }
+            Ok(report) if report.health.has(ProblemKind::DiskFull) => {
+                Recovery::of_all_nodes(Err(Unmet::Unseen(error.to_string())))
+            }
+            _ => Recovery::of_all_nodes(Err(error.into())),
+        }
+    }
 }
 
 /// True if waiting changes nothing: the cluster is ready, or has a problem that only an operator
@@ -49,17 +95,4 @@ async fn wait_for_recovery(
 fn is_final(health: &HealthReport) -> bool {
     let lasting = [ProblemKind::AlarmCorrupt, ProblemKind::AlarmNospace, ProblemKind::StatesDiffer];
     health.is_ready || lasting.into_iter().any(|kind| health.has(kind))
-}
-
-/// A missing recovery is no violation if a fault from before the trial, or a full disk, explains
-/// it.
-async fn blame(supervisor: &SupervisorClient, began_millis: u64, error: LaunchError) -> Unmet {
-    let faults = requests::faults(supervisor).await.unwrap_or_default();
-    if let Some(fault) = faults.iter().find(|fault| fault.since_millis <= began_millis) {
-        return Unmet::Unseen(format!("{error}; `{fault}` is still active; use `chaos heal`"));
-    }
-    match supervisor.health().await {
-        Ok(health) if health.has(ProblemKind::DiskFull) => Unmet::Unseen(error.to_string()),
-        _ => error.into(),
-    }
 }

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::check::Unmet;
 use super::connector::Connector;
 use super::node_endpoints::NodeEndpoints;
+use super::obstacles::{self, Obstacle};
 use kvraft_config::Address;
 use kvraft_control::{ClusterStatus, NodeStatus, SupervisorClient};
 use kvraft_etcd_client::{Client, Error, Reason, pb};
@@ -32,6 +33,7 @@ pub(crate) async fn compare(
     supervisor: &Address,
     connector: &Connector,
     cut_off: &[NodeId],
+    interference: &impl AsyncFn() -> Vec<Obstacle>,
 ) -> Result<EqualReplicas, Unmet> {
     let began = Instant::now();
     let supervisor = SupervisorClient::connect(supervisor).await?;
@@ -63,9 +65,8 @@ pub(crate) async fn compare(
                 None => format!("node {} unknown", node.node),
             });
             let all = Vec::from_iter(applied).join(", ");
-            return Err(Unmet::Broken(format!(
-                "the replicas' applied indexes still differ: {all}"
-            )));
+            let what = format!("the replicas' applied indexes still differ: {all}");
+            return Err(obstacles::timeout(&what, &interference().await));
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -38,13 +38,22 @@ const sum = (of) => statistics.operations.reduce((total, row) => total + row[of]
 const injected = statistics.faults.reduce((total, row) => total + row.injected, 0);
 // A Byzantine cluster has no lasting leader.
 const hasLeaders = statistics.leaders.leaderships > 0;
-const sentence = {
-  valid: data.known_bugs.length > 0
-    ? "Every violation matches a known bug that was accepted, and the cluster recovered."
-    : "One order of all operations explains every response, and the cluster recovered.",
-  violation: "A guarantee was violated: see below.",
-  unknown: "No violation was found, but some checks could not be completed.",
-}[data.verdict];
+const { summary } = data;
+const asSentence = (clause) => `${clause[0].toUpperCase()}${clause.slice(1)}.`;
+const sentence = asSentence(summary.reason ?? (data.known_bugs.length > 0
+  ? "every violation matches a known bug that was accepted"
+  : "every guarantee that the run tested has held"));
+
+function story(it) {
+  return element("div", { class: "story" },
+    element("h3", null, `${it.property} of `, element("code", null, it.key), " is violated"),
+    element("ol", null, ...it.story.map((line) => element("li", null, line))),
+    element("p", { class: "why" }, it.why),
+    it.known_bug ? element("p", { class: "note" }, `This matches the ${it.known_bug.note}.`) : null,
+    it.span
+      ? element("button", { onclick: () => show(it.span) }, "show it in the timeline")
+      : null);
+}
 
 function head() {
   const when = new Date(data.began_unix_millis).toISOString().replace("T", " ").slice(0, 19);
@@ -55,20 +64,22 @@ function head() {
       element("span", null, `cluster ${data.cluster.name} · seed ${data.seed} · ${when} UTC`)),
     element("section", { class: `card ${data.verdict}` },
       element("div", { class: "verdict" }, element("span", { class: "badge" }, data.verdict),
-        element("p", null, `${about} ${sentence}`))),
+        element("p", null, element("b", null, sentence), element("br"), about)),
+      data.explains_first ? story(data.violations[0]) : null),
   ];
 }
 
 function guarantees() {
-  const looks = { yes: {}, no: { class: "broken" }, unknown: { class: "unseen" },
-    held: {}, violated: { class: "broken" }, "not-tested": { class: "untested" } };
-  const states = data.rare_states.map(({ name, reached, needs }) => (reached > 0
-    ? { name, status: "held", detail: `reached ${many(reached, "time")}` }
-    : { name, status: "not-tested", detail: `not tested: it needs ${needs}` }));
-  const checks = [...data.properties, ...data.expectations, ...states].map((it) =>
-    element("li", looks[it.status ?? it.held], element("b", null, it.name), `: ${it.detail}`));
-  const bugs = data.known_bugs.map((it) => element("li", looks[it.accepted ? "unknown" : "no"],
-    element("b", null, it.note), `: ${it.summary}`));
+  const looks = { held: {}, violated: { class: "broken" }, unknown: { class: "unseen" } };
+  const item = (look, name, text) => element("li", look, element("b", null, name), `: ${text}`);
+  const missed = (label) => (it) => item({ class: "untested" }, it.name, `${label}: ${it.why}`);
+  const checks = [
+    ...summary.guarantees.map((it) => item(looks[it.status], it.name, it.sentence)),
+    ...summary.not_tested.map(missed("not tested")),
+    ...summary.not_injected.map(missed("not injected")),
+  ];
+  const bugs = data.known_bugs.map((it) =>
+    item(it.accepted ? looks.unknown : looks.violated, it.note, it.summary));
   return card(element("h2", null, "Guarantees"),
     element("ul", { class: "checks" }, ...checks, ...bugs),
     element("p", { class: "note" }, "Each lease and each watched range counts as a key."));
@@ -84,26 +95,16 @@ function tiles() {
     tile(`${number(statistics.ops_per_second)}/s`, "operations answered"),
     tile(time(latency.p50), `median · p99 ${time(latency.p99)}`),
     tile(number(injected), "faults injected"),
-    hasLeaders ? tile(number(leaders.leaderships), `leaderships · terms ${leaders.first_term}–` +
-      `${leaders.last_term}`) : null,
+    hasLeaders ? tile(number(statistics.casualties.leader_changes),
+      `leader changes · terms ${leaders.first_term}–${leaders.last_term}`) : null,
     tile(time(gap.seconds), `longest without a write, at ${time(gap.began_seconds)}`));
 }
 
 function violations() {
-  if (data.violations.length === 0) return null;
-  const story = (it) => element("div", { class: "story" },
-    element("h3", null, `${it.property} of `, element("code", null, it.key), " is violated"),
-    element("ol", null, ...it.story.map((line) => element("li", null, line))),
-    element("p", { class: "why" }, it.why),
-    it.known_bug ? element("p", { class: "note" }, `This matches the ${it.known_bug.note}.`) : null,
-    it.span
-      ? element("button", { onclick: () => show(it.span) }, "show it in the timeline")
-      : null);
-  const [first, more] = [data.violations.slice(0, 2), data.violations.slice(2)];
-  const summary = element("summary", null, `${many(more.length, "more key")} with a contradiction`);
-  return card(element("h2", null, "Minimal counterexample"),
-    ...first.map(story),
-    more.length > 0 ? element("details", null, summary, ...more.map(story)) : null,
+  const others = data.violations.slice(data.explains_first ? 1 : 0);
+  if (others.length === 0) return null;
+  const title = element("summary", null, many(others.length, "other violation"));
+  return card(element("details", null, title, ...others.map(story)),
     element("p", { class: "note" }, "Check it again: ", element("code", null, data.check_again)));
 }
 
@@ -111,7 +112,7 @@ function figures() {
   const { watches, casualties: counts } = statistics;
   const spread = ({ median, max }) => [time(median), time(max)];
   const faults = statistics.faults.map((row) => [row.kind,
-    number(row.injected) + (row.refused ? ` (+${row.refused} refused)` : ""),
+    number(row.injected) + (row.refused ? ` (+${row.refused} without effect)` : ""),
     ...spread(row.silence_seconds), ...spread(row.recovery_seconds)]);
   const operations = statistics.operations.map((row) =>
     [row.f, ...["ok", "fail", "mismatch", "info"].map((of) => number(row[of]))]);
@@ -126,7 +127,7 @@ function figures() {
     ["timeouts", `${number(workload.timeout_millis / 4)} to ` +
       `${number(workload.timeout_millis)} ms`],
     ["faults", data.allowed_faults.join(", ") || "none"],
-    ["cluster", `${cluster.nodes} nodes, transport ${cluster.transport}, ` +
+    ["cluster", `${many(cluster.nodes, "node")}, transport ${cluster.transport}, ` +
       `durability ${cluster.durability}`],
     ["build", `nodes ${cluster.build}, kvctl ${data.build}`],
     ...Object.entries(data.versions).map(([node, version]) => [`node ${node}`, version]),
@@ -157,9 +158,9 @@ function figures() {
             `longest silence on a watch was ${time(watches.longest_silence_seconds)}.`)),
         card(element("h2", null, hasLeaders ? "Leaders" : "Nodes"),
           hasLeaders ? table(["node", "time as leader"], led) : null,
-          element("p", { class: "note" }, `${number(counts.leader_changes)} leader changes, ` +
-            `${number(counts.node_starts)} node starts; at least ` +
-            `${number(counts.snapshots_installed)} snapshots were installed, ` +
+          element("p", { class: "note" }, `${many(counts.leader_changes, "leader change")}, ` +
+            `${many(counts.node_starts, "node start")}; at least ` +
+            `${many(counts.snapshots_installed, "snapshot install")}, ` +
             `${number(counts.snapshots_installed_under_watches)} of them on a node with an open ` +
             "watch."))),
       card(element("h2", null, "Configuration"), list)),
@@ -586,8 +587,8 @@ function timeline() {
 }
 
 document.title = `${data.verdict}: kvctl verify, seed ${data.seed}`;
-document.getElementById("main").replaceChildren(...[...head(), timeline(), violations(),
-  guarantees(), tiles(), ...figures()].filter((it) => it !== null));
+document.getElementById("main").replaceChildren(...[...head(), timeline(), guarantees(),
+  violations(), tiles(), ...figures()].filter((it) => it !== null));
 draw();
 window.addEventListener("resize", draw);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", draw);

@@ -13,11 +13,10 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::check::TrialCheck;
 use super::known_bugs::{BugMatch, BugMatches};
-use super::properties::{FoundViolation, PropertyResult, distinct_violations, properties};
-use super::rare_states::RareState;
+use super::properties::{FoundViolation, all_violations, distinct_violations, properties};
 use super::statistics::{Curves, Statistics};
+use super::summary::Summary;
 use super::verdict::{ClusterDescription, TrialRecording, TrialResult, TrialVerdict};
 use super::workload::Workload;
 use kvraft_advice::Command;
@@ -47,9 +46,9 @@ struct ReportData<'a> {
     versions: &'a BTreeMap<NodeId, String>,
     workload: &'a Workload,
     allowed_faults: &'a [String],
-    properties: Vec<PropertyResult>,
-    rare_states: &'a [RareState],
-    expectations: &'a [TrialCheck],
+    summary: Summary,
+    /// True if the reason describes the first of the violations.
+    explains_first: bool,
     keys_judged: usize,
     statistics: &'a Statistics,
     curves: &'a Curves,
@@ -128,7 +127,13 @@ fn data<'a>(
     path: &str,
 ) -> ReportData<'a> {
     let history = record.history();
-    let violations = distinct_violations(&judgement.subjects, known);
+    let properties = properties(history, &record.recording.log, &judgement.subjects);
+    let summary = Summary::of(record, judgement, &properties, known);
+    // The page begins with the violation that the reason describes.
+    let is_main = |it: &FoundViolation<'_>| Some(it.index) == summary.subject;
+    let main = all_violations(&judgement.subjects, known).into_iter().filter(is_main);
+    let others = distinct_violations(&judgement.subjects, known).into_iter();
+    let violations = Vec::from_iter(main.chain(others.filter(|it| !is_main(it))));
     let part: BTreeSet<usize> =
         violations.iter().flat_map(|it| it.violation.part.iter().copied()).collect();
     let cited = |it: &FoundViolation<'_>| details.get(&it.index).map_or(&[][..], |it| &it.requests);
@@ -140,7 +145,8 @@ fn data<'a>(
     let injected_fault = |it: &super::InjectedFault| {
         let begun = seconds(it.begun);
         let ended = seconds(it.ended);
-        json!({ "kind": it.kind, "what": it.what, "begun": begun, "ended": ended,
+        let kind = if it.is_users { format!("yours: {}", it.kind) } else { it.kind.clone() };
+        json!({ "kind": kind, "what": it.what, "begun": begun, "ended": ended,
                 "refused": it.refused })
     };
     let leadership = |it: &super::Leadership| {
@@ -156,9 +162,8 @@ fn data<'a>(
         versions: &record.versions,
         workload: &record.workload,
         allowed_faults: &record.allowed_faults,
-        properties: properties(history, &record.recording.log, &judgement.subjects),
-        rare_states: &record.rare_states,
-        expectations: &record.checks,
+        explains_first: summary.subject.is_some(),
+        summary,
         keys_judged: BTreeSet::from_iter(judgement.subjects.iter().flat_map(|it| &it.keys)).len(),
         statistics,
         curves: &statistics.curves,
@@ -200,14 +205,14 @@ fn reported_violation<'a>(
     }
 }
 
-/// Returns the names of the lanes: the clients, the watch clients, and then the final reads.
+/// Returns the names of the lanes: the clients, the watch clients, and then the nodes' readers.
 fn lanes(record: &TrialRecording) -> Vec<String> {
     let clients = u64::from(record.workload.clients);
     let readers = clients + record.watcher_lanes;
     let lane = |lane| match lane {
         client if client < clients => format!("client {client}"),
         watcher if watcher < readers => format!("watcher {}", watcher - clients + 1),
-        reader => format!("final reads {}", reader - readers + 1),
+        reader => format!("reader {}", reader - readers + 1),
     };
     (0..record.lanes).map(lane).collect()
 }

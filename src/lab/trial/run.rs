@@ -5,10 +5,14 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use futures::FutureExt;
+use tokio::task::JoinSet;
+
 use super::check::{TrialCheck, TrialError};
 use super::connector::Connector;
 use super::experiment::cluster::RunningCluster;
 use super::experiment::{ExperimentError, FaultLog, Load, STAGE_LIMIT};
+use super::exposure::{self, Coverage, Exposure};
 use super::final_checks::{self, EQUAL_REPLICAS, FinalChecks};
 use super::foreign_etcd::ForeignEtcd;
 use super::generator::KeyPrefixes;
@@ -17,6 +21,7 @@ use super::kubernetes::Compaction;
 use super::leader_monitor::LeaderMonitor;
 use super::load_generator::{LoadGenerator, LoadOptions};
 use super::node_endpoints::NodeEndpoints;
+use super::quota::QuotaGuard;
 use super::rare_states::{SnapshotSource, rare_states};
 use super::recorder::Recorder;
 use super::verdict::{self, ClusterDescription, TrialRecording};
@@ -45,6 +50,10 @@ pub struct TrialOptions {
     pub compaction: Compaction,
     /// Report beside which the caller copies the evidence against liars. Checks name the copies.
     pub evidence_beside: Option<PathBuf>,
+    /// True to give each node a reader, and to use nodes that join.
+    pub covers_every_node: bool,
+    /// The default lets the clients fill the store.
+    pub quota: QuotaGuard,
 }
 
 impl TrialOptions {
@@ -59,6 +68,8 @@ impl TrialOptions {
             joins: 0,
             compaction,
             evidence_beside: None,
+            covers_every_node: false,
+            quota: QuotaGuard::default(),
         }
     }
 
@@ -66,6 +77,14 @@ impl TrialOptions {
         let (clients, watchers) = LoadGenerator::lanes(&self.workload, nodes);
         let readers = nodes.len() as u64 + self.joins;
         HistoryHandle::start(clients + watchers + readers, self.history.take())
+    }
+
+    fn start_quota_guard(&mut self, load: &LoadGenerator) -> JoinSet<TrialCheck> {
+        let guard = std::mem::take(&mut self.quota);
+        let stop_clients = load.stopper();
+        let mut task = JoinSet::new();
+        task.spawn_local(guard.watch().inspect(|_| stop_clients()));
+        task
     }
 
     fn for_load<'a>(
@@ -79,7 +98,17 @@ impl TrialOptions {
         let recorder = Some(Recorder::start(history_handle, prefixes.keys.clone(), members));
         let connector = Connector { recorder, ..connector };
         let TrialOptions { workload, seed, compaction, .. } = self;
-        LoadOptions { workload, seed: *seed, prefixes, nodes, connector, compaction: *compaction }
+        // A client of nodes that may lie asks them all, and so cannot stay with one.
+        let has_readers = self.covers_every_node && connector.credentials.witnesses.is_empty();
+        LoadOptions {
+            workload,
+            seed: *seed,
+            prefixes,
+            nodes,
+            connector,
+            compaction: *compaction,
+            has_readers,
+        }
     }
 }
 
@@ -94,6 +123,8 @@ pub struct Trial {
     load: LoadGenerator,
     monitor: LeaderMonitor,
     snapshots: SnapshotSource,
+    /// Task that ends if it has stopped the clients.
+    quota_guard: JoinSet<TrialCheck>,
 }
 
 /// Way to the cluster, for the final checks.
@@ -128,6 +159,7 @@ impl Trial {
             Vec::new(),
             &history_handle,
         );
+        let load = LoadGenerator::start(load_options, &history_handle);
         let description = ClusterDescription::of(status);
         Ok(Trial {
             snapshots: match description.etcd_versions().into_iter().min() {
@@ -136,7 +168,8 @@ impl Trial {
                 oldest => SnapshotSource::Etcd(oldest),
             },
             monitor: LeaderMonitor::start(supervisor, &history_handle),
-            load: LoadGenerator::start(load_options, &history_handle),
+            quota_guard: options.start_quota_guard(&load),
+            load,
             target: Target::Supervisor(supervisor.clone()),
             description,
             versions: verdict::versions(status),
@@ -157,9 +190,11 @@ impl Trial {
             etcd.members.clone(),
             &history_handle,
         );
+        let load = LoadGenerator::start(load_options, &history_handle);
         Trial {
             snapshots: SnapshotSource::Etcd(etcd.description.etcd_versions().into_iter().min()),
-            load: LoadGenerator::start(load_options, &history_handle),
+            quota_guard: options.start_quota_guard(&load),
+            load,
             monitor: LeaderMonitor::start_on_etcd(etcd.voters.clone(), &history_handle),
             description: etcd.description.clone(),
             versions: etcd.versions(),
@@ -176,7 +211,7 @@ impl Trial {
 
     /// Waits until the cluster has recovered, stops the clients, reads every key through every
     /// node, and compares the replicas. The faults must have ended.
-    pub async fn finish(self, faults: FaultLog) -> Result<TrialRecording, TrialError> {
+    pub async fn finish(self, mut faults: FaultLog) -> Result<TrialRecording, TrialError> {
         let Trial {
             options,
             target,
@@ -187,35 +222,46 @@ impl Trial {
             load,
             monitor,
             snapshots,
+            mut quota_guard,
         } = self;
+        monitor.add_claims(&faults.leaders);
         let probes = load.probes.clone();
-        let FinalChecks { worked, expectations: final_checks, seen } = match &target {
-            Target::Supervisor(supervisor) => {
-                let evidence_beside = options.evidence_beside.as_deref();
-                final_checks::run_final_checks(
-                    supervisor,
-                    &nodes,
-                    load,
-                    &history_handle,
-                    &monitor,
-                    evidence_beside,
-                )
-                .await
-            }
-            Target::Foreign(etcd) => {
-                // The operator may have stopped a member, so its silence is no violation.
-                let nodes = async { nodes.clone() };
-                let mut done =
-                    final_checks::stop_and_read(load, nodes, &history_handle, &monitor, false)
-                        .await;
-                let compared = etcd.compare_replicas().await;
-                done.expectations.push(TrialCheck::new(EQUAL_REPLICAS, compared));
-                done
-            }
-        };
+        let (FinalChecks { worked, expectations: final_checks, seen }, omitted_nodes) =
+            match &target {
+                Target::Supervisor(supervisor) => {
+                    let evidence_beside = options.evidence_beside.as_deref();
+                    final_checks::run_final_checks(
+                        supervisor,
+                        &nodes,
+                        load,
+                        &history_handle,
+                        &monitor,
+                        evidence_beside,
+                    )
+                    .await
+                }
+                Target::Foreign(etcd) => {
+                    // The operator may have stopped a member, so its silence is no violation.
+                    let nodes = nodes.clone();
+                    let mut done =
+                        final_checks::stop_and_read(load, nodes, &history_handle, &monitor, false)
+                            .await;
+                    let compared = etcd.compare_replicas().await;
+                    done.expectations.push(TrialCheck::new(EQUAL_REPLICAS, compared));
+                    (done, None)
+                }
+            };
         for period in monitor.calm_periods() {
             history_handle.tell_model(Note::Calm { from: period.start, to: period.end });
         }
+        let disturbances = monitor.disturbances();
+        for period in disturbances.wrong_clocks() {
+            let to = period.end.min(history_handle.now());
+            history_handle.tell_model(Note::ClockFault { from: period.start, to });
+        }
+        let users_faults =
+            disturbances.of_users(&faults.injected, &faults.operated, history_handle.now());
+        exposure::review(&mut faults.injected, &disturbances);
         let disruptions = monitor.disruptions();
         let installed = disruptions.totals(&[]).snapshots_installed;
         let has_ended = || TrialError::Recording("the recording has already ended".to_owned());
@@ -224,7 +270,16 @@ impl Trial {
         checks.extend(final_checks);
         checks.extend(final_checks::check_history_complete(&recording));
         checks.extend(faults.unfired);
+        checks.extend(quota_guard.try_join_next().and_then(Result::ok));
+        let ids = Vec::from_iter(nodes.iter().map(|it| it.node));
+        let coverage = Coverage {
+            exposure: Exposure::of(&recording.history, &disturbances, &ids),
+            missed_faults: exposure::missed_faults(&faults.requested, &faults.injected, ids.len()),
+            omitted_nodes,
+        };
         Ok(TrialRecording {
+            coverage,
+            first_broken_check: monitor.first_violation(),
             seed: options.seed,
             rare_states: rare_states(&options.workload, &probes, installed, snapshots),
             watcher_lanes: LoadGenerator::lanes(&options.workload, &nodes).1,
@@ -237,7 +292,7 @@ impl Trial {
             lanes: history_handle.lanes(),
             watches: seen,
             recording,
-            injected_faults: faults.injected,
+            injected_faults: [faults.injected, users_faults].concat(),
             leaderships: monitor.seen(),
             disruptions,
             checks,
@@ -251,9 +306,12 @@ impl Load for Trial {
     const POLL_INTERVAL: Duration = Duration::from_millis(50);
     const ENDS_WITH_FAULTS: bool = true;
 
-    /// Returns if the history is incomplete, because there is no use in continuing then.
+    /// Returns if the history is incomplete or the store is too full to continue.
     async fn run(&mut self) -> Result<(), ExperimentError> {
-        while self.history_handle.trouble().is_none() {
+        while self.history_handle.trouble().is_none() && !self.load.is_stopped() {
+            if self.options.covers_every_node {
+                self.load.follow(&self.monitor.members());
+            }
             tokio::time::sleep(Trial::POLL_INTERVAL).await;
         }
         Ok(())

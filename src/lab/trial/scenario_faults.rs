@@ -7,6 +7,7 @@ use super::experiment::judgement::Judgement;
 use super::experiment::{End, ExperimentError, FaultLog, Faults};
 use super::final_checks::EQUAL_REPLICAS;
 use super::history_handle::HistoryHandle;
+use super::injected_fault::InjectedFault;
 use super::known_bugs::BugMatches;
 use super::scenario_observation::fault_owner;
 use super::scenario_runner::{LiveScenarioRunner, TimedMessage};
@@ -16,6 +17,7 @@ use kvraft_checker::judge::SubjectVerdict;
 use kvraft_config::Address;
 use kvraft_control::ControlError;
 use kvraft_net::login::Login;
+use kvraft_scenario::expectation::Expectation;
 use kvraft_scenario::{ExpectationResult, Finding, Scenario, Timeline, evaluate};
 
 /// Scenario in progress.
@@ -57,6 +59,16 @@ impl ScenarioFaults {
                 finding.measured.push_str(", apart from accepted bugs");
             }
         }
+        if let Some(fault) = users_fault(&judgement) {
+            for (finding, (_, expected)) in findings.iter_mut().zip(self.scenario.expected()) {
+                let holds_under_any_fault =
+                    matches!(expected.what, Expectation::Verdict | Expectation::ReplicasEqual);
+                if finding.held == ExpectationResult::No && !holds_under_any_fault {
+                    finding.held = ExpectationResult::Unknown;
+                    finding.measured += &format!(", but your `{}` may explain that", fault.what);
+                }
+            }
+        }
         ScenarioResult {
             findings,
             scenario: self.scenario,
@@ -66,6 +78,11 @@ impl ScenarioFaults {
             messages: self.messages,
         }
     }
+}
+
+/// Returns a fault that the scenario's expectations do not allow for.
+fn users_fault(judgement: &Judgement) -> Option<&InjectedFault> {
+    judgement.record.injected_faults.iter().find(|it| it.is_users)
 }
 
 /// Adds the verdicts on the history and the replicas, without the bugs that `known` accepts.
@@ -123,6 +140,8 @@ impl Faults for ScenarioFaults {
             injected: self.runner.injected_faults(),
             healing: self.healing.clone(),
             unfired: self.runner.check_fired().await,
+            operated: self.runner.admin_tasks.periods(),
+            ..FaultLog::default()
         }
     }
 }
@@ -139,15 +158,32 @@ pub struct ScenarioResult {
 }
 
 impl ScenarioResult {
+    /// Returns one sentence on why the verdict is not valid.
+    pub fn reason(&self) -> Option<String> {
+        let (held, verb) = match self.verdict() {
+            same if same == self.judgement.result.verdict => {
+                return self.judgement.summary.reason.clone();
+            }
+            TrialVerdict::Violation => (ExpectationResult::No, "did not hold"),
+            _ => (ExpectationResult::Unknown, "could not be checked"),
+        };
+        match self.findings.iter().find(|finding| finding.held == held) {
+            Some(Finding { text, measured, .. }) => Some(format!("`{text}` {verb}: {measured}")),
+            None => self.never_began.as_ref().map(|(_, why)| format!("a step never began: {why}")),
+        }
+    }
+
     /// Combines all results. One broken expectation is a violation, and an unknown result is never
     /// valid.
     pub fn verdict(&self) -> TrialVerdict {
         let any = |held| self.findings.iter().any(|finding| finding.held == held);
         match self.judgement.result.verdict {
             TrialVerdict::Violation => TrialVerdict::Violation,
-            _ if any(ExpectationResult::No) || self.never_began.is_some() => {
-                TrialVerdict::Violation
-            }
+            _ if any(ExpectationResult::No) => TrialVerdict::Violation,
+            _ if self.never_began.is_some() => match users_fault(&self.judgement) {
+                Some(_) => TrialVerdict::Unknown,
+                None => TrialVerdict::Violation,
+            },
             TrialVerdict::Unknown => TrialVerdict::Unknown,
             TrialVerdict::Valid if any(ExpectationResult::Unknown) => TrialVerdict::Unknown,
             TrialVerdict::Valid => TrialVerdict::Valid,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::check::{TrialCheck, Unmet};
-use super::nemesis::InjectedFault;
+use super::injected_fault::InjectedFault;
 use kvraft_checker::history::{Call, History, Operation, Outcome};
 use kvraft_control::{ClusterStatus, NodeStatus, State, SupervisorClient, named_clients};
 use kvraft_scenario::expectation::OperationKind;

@@ -73,6 +73,8 @@ pub(crate) fn record(events: &[Event]) -> TrialRecording {
         injected_faults: Vec::new(),
         leaderships: Vec::new(),
         rare_states: Vec::new(),
+        first_broken_check: None,
+        coverage: Default::default(),
         disruptions: Disruptions::default(),
         checks: vec![TrialCheck::new("recovery", Ok("it was ready".into()))],
     }
@@ -87,6 +89,7 @@ fn injected_fault(begun: u64, ended: u64, refused: Option<&str>) -> InjectedFaul
         begun,
         ended,
         refused: refused.map(str::to_owned),
+        is_users: false,
     }
 }
 

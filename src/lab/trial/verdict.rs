@@ -8,9 +8,10 @@ use serde::Serialize;
 use super::check::TrialCheck;
 use super::disruptions::Disruptions;
 use super::evidence::has_acknowledged_write;
+use super::exposure::Coverage;
 use super::history_writer::RecordedHistory;
+use super::injected_fault::InjectedFault;
 use super::leader_monitor::Leadership;
-use super::nemesis::InjectedFault;
 use super::rare_states::RareState;
 use super::watchers::WatchObservations;
 use super::workload::Workload;
@@ -89,6 +90,9 @@ pub struct TrialRecording {
     pub disruptions: Disruptions,
     pub rare_states: Vec<RareState>,
     pub checks: Vec<TrialCheck>,
+    /// Time at which a check was broken before the end, in nanoseconds of the trial.
+    pub first_broken_check: Option<u64>,
+    pub coverage: Coverage,
 }
 
 impl TrialRecording {

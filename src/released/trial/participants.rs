@@ -70,6 +70,7 @@ impl LoadGenerator {
             nodes,
             connector: Connector::new(credentials),
             compaction: Compaction::Never,
+            has_readers: false,
         };
         LoadGenerator(kvraft_trial::LoadGenerator::start(options, &history_handle.0))
     }
@@ -231,6 +232,7 @@ pub async fn run_final_checks(
 ) -> FinalChecks {
     final_checks::run_final_checks(supervisor, known, load.0, &history_handle.0, &monitor.0, None)
         .await
+        .0
 }
 
 // The released types implement `Drop`. The values inside them do the work.

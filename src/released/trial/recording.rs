@@ -33,14 +33,23 @@ pub struct InjectedFault {
 
 impl InjectedFault {
     pub(super) fn from_current(fault: current::InjectedFault) -> InjectedFault {
-        let current::InjectedFault { kind, what, id, begun, ended, refused, kinds: _ } = fault;
+        let current::InjectedFault { kind, what, id, begun, ended, refused, .. } = fault;
         InjectedFault { kind, what, id, begun, ended, refused }
     }
 
     /// Only the search for known bugs of etcd reads the kinds, and it is not released.
     fn into_current(self) -> current::InjectedFault {
         let InjectedFault { kind, what, id, begun, ended, refused } = self;
-        current::InjectedFault { kind, what, id, begun, ended, refused, kinds: Vec::new() }
+        current::InjectedFault {
+            kind,
+            what,
+            id,
+            begun,
+            ended,
+            refused,
+            kinds: Vec::new(),
+            is_users: false,
+        }
     }
 }
 
@@ -116,6 +125,8 @@ impl TrialRecording {
             leaderships: self.leaderships,
             disruptions: self.casualties,
             rare_states: Vec::new(),
+            first_broken_check: None,
+            coverage: Default::default(),
             checks: self.expectations,
         }
     }

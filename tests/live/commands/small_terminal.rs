@@ -48,16 +48,16 @@ fn top_shows_every_link_of_seven_nodes_and_the_end_of_an_event() {
 
 #[test]
 #[ignore = "needs tmux"]
-fn the_verdict_and_the_timeline_come_first_and_stay_on_the_screen() {
+fn the_timeline_every_guarantee_and_the_verdict_stay_on_the_screen() {
     let cluster = TestCluster::local(3);
-    let verify = "verify --duration 1s --clients 2 --faults none --workloads register 2>/dev/null";
+    let verify = "verify --duration 3s --rate 100 --faults none 2>/dev/null";
     let screen = last_screen(&Terminal::run(&cluster, verify, ""));
-    assert!(screen.starts_with("valid: "), "{screen}");
+    assert!(lines_from(&screen, "valid: ")[1].contains("ended with"), "{screen}");
     let timeline = lines_from(&screen, "faults");
     assert_eq!(timeline[0], format!("faults  {}", "·".repeat(72)));
     assert!(timeline[1].ends_with(&cluster.leader().to_string()), "{screen}");
     assert!(timeline[2].contains('█') && screen.contains("report: "), "{screen}");
-    for text in ["held: linearizability (", "durability (", "not tested: transactions, leases"] {
+    for text in ["linearizability    no read was stale", "not tested         read at a cut-off"] {
         assert!(screen.contains(text), "{screen}");
     }
 }

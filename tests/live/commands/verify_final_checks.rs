@@ -1,11 +1,14 @@
 //! The checks at the end of `kvctl verify` fail on a live cluster that breaks them.
 
 use std::fs;
+use std::time::Duration;
 
+use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection, NodeSelector};
+use kvraft_control::{ClusterStatus, NodeClient};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::support::{Background, Caller, CommandOutput, Kind, TestCluster, wait_until};
+use crate::support::{Background, Caller, CommandOutput, Kind, TestCluster, block_on, wait_until};
 
 const VERIFY: &str = "verify --faults none --workloads register --rate 50 --duration 2m -o json";
 
@@ -56,10 +59,23 @@ fn assert_results(ended: &CommandOutput, code: i32, held: &str, checks: &[&str])
 
 #[test]
 #[ignore = "slow"]
-fn a_node_that_stays_cut_off() {
+fn a_node_that_stays_cut_off_without_a_known_fault() {
     let cluster = TestCluster::local(3);
     let verify = start(&cluster, "");
-    cluster.ok("chaos isolate 3");
+    // Only the nodes learn of this fault, as if their network had failed.
+    let status: ClusterStatus = serde_json::from_value(cluster.json("cluster status")).unwrap();
+    let node = &status.nodes[2];
+    let wish = FaultSpec::Isolate { nodes: vec![NodeSelector::Node(node.node)] };
+    let injection =
+        Injection { wish, flap: None, duration_millis: None, by: String::new(), blind: false };
+    let fault = injection.start(FaultId(1), &status.view(), status.fault_model(), 0).unwrap();
+    block_on(async {
+        for node in &status.nodes {
+            let table = Fault::table(1_000, std::slice::from_ref(&fault), node.node).to_json();
+            let client = NodeClient::connect(node.node, &node.control).await.unwrap();
+            client.set_faults(&table, Duration::from_secs(30)).await.unwrap();
+        }
+    });
     cluster.ok("put k v --timeout 30s");
     wait_until("node 3 stays ready", || {
         let status = cluster.json("cluster status");
@@ -92,22 +108,17 @@ fn a_lease_that_outlives_its_clients() {
 #[test]
 #[ignore = "slow"]
 fn a_store_that_acknowledges_no_write() {
-    let cluster = TestCluster::builder(Kind::Local, 1).quota(64 << 10).start();
-    // The values that still fit become smaller, until the first put of the run raises the alarm.
-    for size in (0..16).rev().map(|bits| 1 << bits) {
-        let put = cluster.run_with(&["put", &size.to_string(), "-"], &vec![b'x'; size]);
-        if put.code != 0 {
-            wait_until("no alarm is raised", || cluster.ok("alarm list").contains("nospace"));
-            cluster.ok("alarm disarm");
-        }
-    }
-    cluster.ok("cluster wait");
+    let cluster = TestCluster::local(1).with_users();
+    let root = cluster.as_user("root");
+    root.ok("role add reader");
+    root.ok("role grant-permission reader read verify/ --prefix");
+    root.ok("user grant-role alice reader");
     let history = cluster.file("history.jsonl");
     let line =
         format!("verify --faults none --workloads multi-key --duration 2s --history {history}");
-    let ended = cluster.run(&line);
+    let ended = cluster.as_user("alice").run(&line);
     assert_eq!(ended.code, 5, "{}{}", ended.out, ended.err);
-    assert!(ended.out.contains("writes was acknowledged") && ended.out.contains("NOSPACE"));
+    assert!(ended.out.contains("writes was acknowledged") && ended.out.contains("denied"));
     assert_eq!(cluster.run(&["check", &history]).code, 5);
 }
 
@@ -126,21 +137,6 @@ fn a_cluster_that_is_gone() {
     cluster.ok("cluster down");
     let ended = verify.wait_for_exit();
     assert_results(&ended, 5, "unknown", &["healing", "final lists", "users removed"]);
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_partition_from_before_the_run_is_no_violation() {
-    // A node counts as ready for ten heartbeats after the cut, and the run must begin meanwhile.
-    let cluster = TestCluster::builder(Kind::Local, 3)
-        .steady_leader()
-        .setting("timings.heartbeat_millis = 1000")
-        .start();
-    let follower = cluster.follower();
-    cluster.ok(&format!("chaos partition {follower}"));
-    let out = cluster.ok("verify --faults none --workloads register --duration 2s");
-    assert!(out.contains(&format!("node {follower} is not checked")), "{out}");
-    assert!(out.contains("held: 2 replicas"), "{out}");
 }
 
 #[test]

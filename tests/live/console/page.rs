@@ -281,11 +281,11 @@ fn the_report_begins_with_the_verdict_and_the_timeline_and_has_one_count_of_keys
 
 #[test]
 #[ignore = "needs Chromium"]
-fn the_report_of_a_byzantine_trial_names_no_leaderships() {
+fn the_report_of_a_byzantine_trial_names_no_leaders() {
     let cluster = TestCluster::start(Kind::Byzantine, 4);
     let run = cluster.json("verify --duration 1s --clients 2 --faults none");
     let mut page =
         Browser::open(&format!("file://{}", run["report"].as_str().unwrap()), (1400, 900));
     page.until("document.body.innerText.includes('faults injected')");
-    assert_eq!(page.evaluate("document.body.innerText.includes('leaderships')"), false);
+    assert_eq!(page.evaluate("document.body.innerText.includes('leader changes ·')"), false);
 }

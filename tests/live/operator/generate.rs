@@ -90,10 +90,7 @@ const FAMILIES: &[Family] = &[
 /// Returns a cluster and about `count` steps whose results the model can predict.
 pub fn generate(kind: Kind, transport: Transport, seed: u64, count: usize) -> (Setup, Vec<Step>) {
     let mut rng = StdRng::seed_from_u64(seed << 4 | (kind as u64) << 1 | transport as u64);
-    let nodes = match kind {
-        Kind::Byzantine => 4,
-        _ => *[3, 3, 5].choose(&mut rng).unwrap(),
-    };
+    let nodes = cluster_size(kind, &mut rng);
     let size = rng.random_range(4..=9);
     let families: Vec<Family> = FAMILIES.sample(&mut rng, size).copied().collect();
     let logs_in = families.contains(&Family::Users);
@@ -108,6 +105,44 @@ pub fn generate(kind: Kind, transport: Transport, seed: u64, count: usize) -> (S
         model = next;
     }
     (setup, steps)
+}
+
+/// Returns a cluster, and steps that disturb it without touching its files, settings or users.
+pub fn disturbances(
+    kind: Kind,
+    transport: Transport,
+    seed: u64,
+    count: usize,
+) -> (Setup, Vec<Step>) {
+    use Family::*;
+    let mut rng = StdRng::seed_from_u64(seed << 1 | transport as u64);
+    let nodes = cluster_size(kind, &mut rng);
+    let all = [
+        Cuts,
+        PartialCuts,
+        Noise,
+        Pauses,
+        Kills,
+        Limits,
+        Actions,
+        Members,
+        Maintenance,
+        Crashes,
+        Learners,
+    ];
+    let families = all.sample(&mut rng, 4).copied().collect();
+    let setup = Setup { kind, transport, nodes, is_protected: false, logs_in: false };
+    let (started, _) = Model::new(setup).after(&Step::Up).unwrap();
+    let (mut steps, _) = Draw { rng, families, members: Nodes::new() }.steps(&started, count);
+    steps.retain(|step| *step != Step::Up);
+    (setup, steps)
+}
+
+fn cluster_size(kind: Kind, rng: &mut StdRng) -> u64 {
+    match kind {
+        Kind::Byzantine => 4,
+        _ => *[3, 3, 5].choose(rng).unwrap(),
+    }
 }
 
 struct Draw {

@@ -11,6 +11,7 @@ mod checks;
 mod client;
 mod coverage;
 mod diagnosis;
+mod during_verify;
 mod features;
 mod generate;
 mod model;

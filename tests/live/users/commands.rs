@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::logins::{NO_USER, log_in};
+use super::logins::log_in;
 use crate::support::TestCluster;
 use crate::support::http::HttpClient;
 use crate::support::terminal::Terminal;
@@ -63,13 +63,5 @@ fn verify_checks_changing_rights_and_restores_the_cluster() {
     let expectations = result["expectations"].as_array().unwrap();
     let rights = expectations.iter().find(|it| it["name"] == "rights").unwrap();
     assert_eq!((&result["verdict"], &rights["held"]), (&json!("valid"), &json!("yes")), "{result}");
-    assert_eq!(cluster.ok("user list") + &cluster.ok("role list"), "");
-
-    // A killed run leaves authentication enabled, and the next one cleans up.
-    let running = cluster.spawn("verify --users --faults none --workloads register");
-    running.wait_for_output("verify-login.json");
-    drop(running);
-    cluster.fails(1, "get k", NO_USER);
-    cluster.run("verify --users --duration 1s --faults none --workloads register");
     assert_eq!(cluster.ok("user list") + &cluster.ok("role list"), "");
 }

@@ -52,9 +52,11 @@ pub async fn run(
     let directory = global.cluster().directory()?;
     let seed = rand::random::<u32>().into();
     let files = OutputFiles::choose(files, &runs_directory(&directory), seed)?;
-    let options = TrialOptions::new(seed, drill::workload(), Some(files.create_files()?));
+    let mut options = TrialOptions::new(seed, drill::workload(), Some(files.create_files()?));
     let supervisor = directory.supervisor_address();
     let cluster = RunningCluster::connect(&supervisor, global.login.get()?).await?;
+    let guarded = cluster.guard_quota(options.workload.rate).await;
+    options.quota = guarded.map_err(|full| Failure::from(full).next("or add --no-load"))?;
     let trial = Trial::start(&cluster, options).await?;
     let clock = trial.history_handle().clone();
     let faults = Restarts { rollout, clock, last: Instant::now(), records: Vec::new() };
@@ -98,6 +100,7 @@ impl Faults for Restarts<'_, '_> {
             begun,
             ended: self.clock.now(),
             refused: None,
+            is_users: false,
         });
         Ok(vec![(self.clock.elapsed(), describe(step))])
     }

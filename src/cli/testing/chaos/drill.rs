@@ -163,6 +163,8 @@ async fn start_clients<'a>(
     let mut options = TrialOptions::new(seed, drill::workload(), Some(history));
     if let Subject::Disaster(_) = subject {
         options.joins = cluster.nodes.len() as u64;
+    } else {
+        options.quota = cluster.guard_quota(options.workload.rate).await?;
     }
     let trial = Trial::start(cluster, options).await?;
     Ok(Session { global, seed, subject, trial, output_files, interrupt })

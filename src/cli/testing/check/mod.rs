@@ -184,12 +184,13 @@ pub async fn run(global: &Global, command: Check) -> CommandResult {
 }
 
 impl CheckResult<'_> {
-    pub fn of(Judgement { record, result, known_bugs, took, .. }: &Judgement) -> CheckResult<'_> {
+    pub fn of(judgement: &Judgement) -> CheckResult<'_> {
+        let Judgement { record, result, known_bugs, properties, took, .. } = judgement;
         CheckResult {
             history: record.history(),
             subjects: &result.subjects,
             known_bugs,
-            properties: properties(record.history(), &record.recording.log, &result.subjects),
+            properties: properties.clone(),
             elapsed: *took,
             is_read: true,
         }

@@ -16,15 +16,16 @@ use kvraft_trial::known_bugs::BugMatch;
 use kvraft_trial::properties::{
     FoundViolation, PropertyResult, PropertyStatus, all_violations, concerns, distinct_violations,
 };
+use kvraft_trial::wording::counted;
 
 #[derive(Serialize)]
 pub struct CheckJson<'a> {
     verdict: &'static str,
     operations: Vec<Count>,
     pub keys: usize,
-    pub keys_valid: usize,
-    pub keys_violated: usize,
-    pub keys_unknown: usize,
+    keys_valid: usize,
+    keys_violated: usize,
+    keys_unknown: usize,
     seconds: f64,
     properties: Vec<PropertyResult>,
     violations: Vec<ViolationJson<'a>>,
@@ -39,6 +40,8 @@ pub struct CheckJson<'a> {
 
 #[derive(Serialize)]
 pub struct ViolationJson<'a> {
+    #[serde(skip)]
+    subject: usize,
     key: String,
     property: &'static str,
     story: &'a [String],
@@ -103,7 +106,7 @@ pub fn to_json<'a>(checked: &CheckResult<'a>) -> CheckJson<'a> {
 
 fn violation_json<'a>(
     checked: &CheckResult<'a>,
-    &FoundViolation { subject, violation, known_bug, .. }: &FoundViolation<'a>,
+    &FoundViolation { index, subject, violation, known_bug }: &FoundViolation<'a>,
 ) -> ViolationJson<'a> {
     let part = violation.part.iter().map(|index| {
         let operation = &checked.history.operations[*index];
@@ -115,6 +118,7 @@ fn violation_json<'a>(
         }
     });
     ViolationJson {
+        subject: index,
         key: subject.name(checked.history),
         property: violation.property.name(),
         story: &violation.story.lines,
@@ -140,10 +144,10 @@ fn print_text(printed: &CheckJson<'_>, checked: &CheckResult<'_>) -> Result<(), 
     print_violations(printed)?;
     let took = short_duration(checked.elapsed);
     output::line(format!(
-        "\n{}: {} operations on {} keys in {took}; {} valid, {} violated, {} unknown",
+        "\n{}: {} on {} in {took}; {} valid, {} violated, {} unknown",
         printed.verdict,
-        checked.history.operations.len(),
-        printed.keys,
+        counted(checked.history.operations.len() as u64, "operation"),
+        counted(printed.keys as u64, "key"),
         printed.keys_valid,
         printed.keys_violated,
         printed.keys_unknown,
@@ -165,23 +169,37 @@ pub fn print_operations(counts: &[Count]) -> Result<(), Failure> {
     table.print()
 }
 
-pub fn print_properties(properties: &[PropertyResult]) -> Result<(), Failure> {
+fn print_properties(properties: &[PropertyResult]) -> Result<(), Failure> {
     properties.iter().try_for_each(|it| output::paragraph(format!("{}: {}", it.name, it.detail)))
 }
 
 /// Prints one contradiction of each kind, and the known bugs among them.
-pub fn print_violations(printed: &CheckJson<'_>) -> Result<(), Failure> {
-    for found in &printed.distinct {
-        output::line(format!("\n{} of `{}` is violated:", found.property, found.key))?;
-        found.story.iter().try_for_each(|line| output::paragraph(format!("  {line}")))?;
-        output::paragraph(format!("  {}", found.why))?;
-        if let Some(bug) = found.known_bug {
-            output::line(format!("  This matches the known bug {}.", bug.name))?;
-        }
-    }
+fn print_violations(printed: &CheckJson<'_>) -> Result<(), Failure> {
+    printed.distinct.iter().try_for_each(print_violation)?;
     if let more @ 1.. = printed.violations.len() - printed.distinct.len() {
         output::line(format!("\n… and {more} more, which `kvctl check -o json` lists"))?;
     }
+    print_known_bugs(printed)
+}
+
+/// Prints the contradiction of one subject, and the known bugs among all.
+pub fn print_violation_of(subject: Option<usize>, printed: &CheckJson<'_>) -> Result<(), Failure> {
+    let mut found = printed.violations.iter().filter(|it| Some(it.subject) == subject);
+    found.try_for_each(print_violation)?;
+    print_known_bugs(printed)
+}
+
+fn print_violation(found: &ViolationJson<'_>) -> Result<(), Failure> {
+    output::paragraph(format!("\n{} of `{}` is violated:", found.property, found.key))?;
+    found.story.iter().try_for_each(|line| output::paragraph(format!("  {line}")))?;
+    output::paragraph(format!("  {}", found.why))?;
+    match found.known_bug {
+        Some(bug) => output::line(format!("  This matches the known bug {}.", bug.name)),
+        None => Ok(()),
+    }
+}
+
+fn print_known_bugs(printed: &CheckJson<'_>) -> Result<(), Failure> {
     for bug in &printed.known_bugs {
         output::paragraph(format!("\n{}\n  {}", bug.note, bug.summary))?;
     }

@@ -2,6 +2,7 @@
 //! its files and its progress on the terminal.
 
 pub mod accept;
+pub mod guarantees;
 pub mod impact;
 pub mod output_files;
 pub mod start;
@@ -12,9 +13,11 @@ use std::time::Duration;
 use crate::common::interrupt::Interrupt;
 use crate::common::temporary_cluster::TemporaryCluster;
 use crate::failure::{Exit, Failure};
+use kvraft_advice::Command;
 use kvraft_config::ClusterConfig;
 use kvraft_control::ClusterStatus;
 use kvraft_supervisor::engine::EngineSettings;
+use kvraft_trial::quota::NoRoom;
 use kvraft_trial::{TrialError, TrialVerdict};
 
 pub use terminal::{Terminal, Wording};
@@ -47,6 +50,13 @@ pub fn exit_code(verdicts: &[TrialVerdict]) -> u8 {
         _ if verdicts.contains(&TrialVerdict::Violation) => Exit::Violated as u8,
         _ if verdicts.contains(&TrialVerdict::Unknown) => Exit::Undecided as u8,
         _ => 0,
+    }
+}
+
+impl From<NoRoom> for Failure {
+    fn from(error: NoRoom) -> Failure {
+        Failure::new(Exit::Undecided, error.to_string())
+            .suggest("make room", Command::runbook("quota"))
     }
 }
 

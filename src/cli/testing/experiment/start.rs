@@ -9,9 +9,10 @@ use crate::output::Progress;
 use kvraft_control::SupervisorClient;
 use kvraft_health::{Health, HealthReport, ProblemKind};
 use kvraft_supervisor::launch;
+use kvraft_trial::obstacles::serves_despite_obstacles;
 
-/// Waits until every node follows a leader, and the cluster accepts writes. Nodes whose states
-/// differ do not prevent a trial, which will show the consequences.
+/// Waits until the cluster accepts writes, and every node that no user has cut off follows a
+/// leader. Nodes whose states differ do not prevent a trial, which will show the consequences.
 pub async fn wait_until_writable(
     global: &Global,
     supervisor: &SupervisorClient,
@@ -20,7 +21,7 @@ pub async fn wait_until_writable(
     let _progress = Progress::spinner("waiting for every node to be ready");
     let waited = launch::wait_for(supervisor, timeout, |report| {
         let is_decided = report.health.health != Health::NotReady || is_refusing(&report.health);
-        Ok(launch::has_started(report)? && is_decided)
+        Ok(serves_despite_obstacles(report) || launch::has_started(report)? && is_decided)
     });
     let failure = match waited.await {
         Ok(report) if report.health.health != Health::NotReady => return Ok(()),

@@ -1,6 +1,7 @@
 //! Selects the kinds of fault that `--faults` names and the cluster can take.
 
 use crate::failure::Failure;
+use kvraft_chaos::FaultKind;
 use kvraft_chaos::catalog::{FaultSource, RandomFault, random_faults, random_liar};
 use kvraft_consensus::Algorithm;
 use kvraft_protocol::unsupported;
@@ -23,6 +24,8 @@ pub struct Target {
     pub is_protected: bool,
     /// True if the settings keep the whole history. Only a named `compact` then discards it.
     pub keeps_history: bool,
+    /// True if leaders serve reads by lease. Only a named `clock` then breaks their assumption.
+    pub trusts_clocks: bool,
     /// Access to the nodes, if they run on other machines.
     pub remote: Option<Remote>,
 }
@@ -36,6 +39,7 @@ impl Default for Target {
             has_liar: false,
             is_protected: false,
             keeps_history: false,
+            trusts_clocks: false,
             remote: None,
         }
     }
@@ -60,7 +64,7 @@ impl Target {
     pub fn select(self, names: &[String]) -> Result<Selection, Failure> {
         let liar = random_liar(self.algorithm);
         let tolerates_liar = self.algorithm.capabilities().signatures && !self.has_liar;
-        let mut selection = Selection::default();
+        let mut selection = Selection { is_aimed: true, ..Selection::default() };
         for name in names.iter().map(String::as_str) {
             let refuse = |why| Failure::usage(format!("cannot inject `{name}`: {why}"));
             match name {
@@ -70,6 +74,8 @@ impl Target {
                 }
                 "default" | "all" => {
                     let kinds = random_faults().chain(tolerates_liar.then_some(liar));
+                    let kinds = kinds
+                        .filter(|it| it.name != FaultKind::Clock.name() || !self.trusts_clocks);
                     selection.kinds.extend(kinds.flat_map(|kind| self.fit(kind)));
                     let kinds = AdminFaultKind::ALL.into_iter().filter(|_| name == "all");
                     let kinds =

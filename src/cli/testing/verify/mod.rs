@@ -4,8 +4,9 @@
 //! the results.
 
 mod faults;
+mod new_cluster;
 mod own_keys;
-pub mod render;
+mod render;
 mod timeline;
 
 use std::collections::BTreeMap;
@@ -16,20 +17,22 @@ use std::time::Duration;
 use futures::future::OptionFuture;
 
 use self::faults::{Remote, Target};
+use self::new_cluster::NewCluster;
 use crate::Global;
-use crate::common::health;
 use crate::common::interrupt::Interrupt;
+use crate::common::temporary_cluster::TemporaryCluster;
 use crate::common::units;
-use crate::failure::{CommandResult, Failure};
+use crate::common::{browser, health};
+use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Progress};
 use crate::testing::check::{CheckResult, render as checked};
 use crate::testing::experiment::accept::AcceptArgs;
 use crate::testing::experiment::output_files::{self, OutputFileArgs, OutputFiles};
-use crate::testing::experiment::{Terminal, Wording, exit_code, start};
+use crate::testing::experiment::{Terminal, Wording, exit_code, on_new_cluster, start};
 use kvraft_chaos::FaultKind;
 use kvraft_checker::judge;
-use kvraft_config::ClusterDirectory;
 use kvraft_config::retention::Retention;
+use kvraft_config::{ClusterDirectory, Home};
 use kvraft_consensus::Algorithm;
 use kvraft_control::{ClusterStatus, SupervisorClient, VerdictReport, requests};
 use kvraft_handle::TrialScope;
@@ -42,16 +45,18 @@ use kvraft_trial::experiment::judgement::Judgement;
 use kvraft_trial::experiment::watchdog::SupervisorWatchdog;
 use kvraft_trial::experiment::{End, Experiment};
 use kvraft_trial::nemesis::random_faults::{RandomFaultOptions, RandomFaults, Selection};
-use kvraft_trial::users::UserTrial;
+use kvraft_trial::users::{LOGIN_FILE, UserTrial};
 use kvraft_trial::workload::with_default;
-use kvraft_trial::{Trial, TrialOptions, Workload, WorkloadKind, WorkloadReads};
+use kvraft_trial::{Trial, TrialError, TrialOptions, Workload, WorkloadKind, WorkloadReads};
 
 /// Inject random faults while clients use the cluster, and verify its guarantees
 ///
 /// Concurrent clients read, write, swap and append through every node with the native protocol.
 /// They use transactions, leases and locks through etcd's API, and watches observe all of that.
 /// Each client records its requests and their responses. Meanwhile, faults derived from the seed
-/// begin and end. Each fault ends by itself, even if this command is killed.
+/// begin and end. Many are aimed at the moment after an acknowledgement, an election or a snapshot.
+/// Each fault ends by itself, even if this command is killed. You may inject faults of your own
+/// during the run: they become part of it, and it does not heal them.
 ///
 /// At the end, the cluster must recover and serve every kind of request, leases must expire, and
 /// every watch must reach the last revision. The command then reads every key through every node,
@@ -70,6 +75,8 @@ Examples:
   kvctl verify --faults all                     also compact, defragment and change the members
   kvctl verify --faults all --accept all        on an etcd: fail only for what is not a known bug
   kvctl verify --faults none --rate 5000 -o json
+  kvctl verify --faults none                    judge the faults that you inject meanwhile
+  kvctl verify --up --durability none --open    on a temporary cluster that loses writes
   kvctl verify --users                          also check the rights of users while roles change
   kvctl verify --duration 10s --faults liar     breaks Raft, but not --consensus bft
   kvctl verify --duration 10s --reads stale     stale reads are not linearizable: see the violation
@@ -98,14 +105,16 @@ version says so. With --accept, it is still reported, but the verdict ignores it
 With Raft, default and all exclude the fault liar, which damages the data for good. With --consensus
 bft, they include liar unless a node lies already, and the workloads with leases are excluded.
 
-Without --history and --report, both files are written to the cluster's directory (verify/…), where
-the files of the last five runs are kept. `kvctl check HISTORY` checks a history again.
+Without --history and --report, both files are written to the cluster's directory (verify/…), or
+with --up to .verify/… next to the clusters. The files of the last five runs are kept.
+`kvctl check HISTORY` checks a history again, and explains one violation of each kind.
 
 Exit codes: 0 valid; 4 a contradiction, or a failed expectation (no recovery, a lease that survives
 without keep-alives, a watch that does not reach the last revision, an unanswered final read,
 replicas that differ, two leaders in one term, a convicted honest node, a wrong decision about a
 right, a node that exits without a fault, requests that stop working); 5 unknown (no acknowledged
-write, a kind of request that keeps failing, out of time or steps, or the cluster is gone).
+write, a kind of request that keeps failing, out of time or steps, too little room in the quota, no
+quorum because of your own fault, or the cluster is gone).
 
 JSON fields: schema_version, verdict (valid, violation, unknown), interrupted, seed, workload:
 clients, kinds, rate, keys, operations_per_key, timeout_millis, reads, read_percent;
@@ -114,13 +123,17 @@ by node), build (of kvctl), began_unix_millis, seconds,
 operations: f, ok, fail, mismatch, info; final_reads, ops_per_second, latency_seconds: p50 p99 max;
 longest_gap (without an acknowledged write): seconds, began_seconds; watches (null without any):
 watches, events, interruptions, compactions, longest_silence_seconds; faults: kind, injected,
-refused, silence_seconds, recovery_seconds: median max; leaders: leaderships, first_term, last_term,
+refused (or without effect), silence_seconds, recovery_seconds: median max;
+leaders: leaderships, first_term, last_term,
 leaderless_seconds, nodes: node, seconds; casualties: leader_changes, node_starts,
 snapshots_installed (a lower bound: an install right before a crash may be missed),
 snapshots_installed_under_watches (on a node with an open watch); expectations: name,
 held (yes, no, unknown), detail; check: as in kvctl check, and known_bug in a violation that matches
 one; known_bugs: name, summary, issue, fixed_in, accepted, note; history: path, lines, xxh3; report,
-check_again; rare_states: name, reached (how often), needs")]
+check_again; rare_states: name, reached (how often), needs; reason (null if valid),
+first_violation_seconds; guarantees: name, status (held, violated, unknown), sentence; not_tested
+and not_injected: name, why; exposure: cut_off_reads, power_cuts, during_faults (by property);
+users_faults: what, began_seconds, ended_seconds")]
 pub struct Verify {
     /// Time for which clients and faults are active
     #[arg(long, default_value = "60s", value_name = "TIME",
@@ -154,6 +167,9 @@ pub struct Verify {
     pub accept: AcceptArgs,
     #[command(flatten)]
     pub files: OutputFileArgs,
+    /// Open the report in a browser
+    #[arg(long)]
+    pub open: bool,
     /// File for the verdict as JUnit XML
     #[arg(long, value_name = "FILE")]
     pub junit: Option<PathBuf>,
@@ -164,6 +180,8 @@ pub struct Verify {
     /// Proceed even on a protected cluster: from time to time, faults take away its majority
     #[arg(long)]
     pub yes: bool,
+    #[command(flatten)]
+    pub cluster: NewCluster,
 }
 
 /// Consistency of the clients' reads.
@@ -177,6 +195,8 @@ pub enum ReadConsistencyArg {
 
 /// Time allowed for the cluster to become ready before the trial.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
+
+const USE_TEMPORARY_CLUSTER: &str = "or add --up, which starts a temporary cluster for the run";
 
 impl Verify {
     /// Chooses the seed and creates the files of the run. Also returns the history's writer.
@@ -221,15 +241,15 @@ impl Verify {
         }
     }
 
-    /// Prints the verdict, and writes it as JUnit XML if that was asked for.
-    fn print(
+    /// Prints the verdict, writes it as JUnit XML and opens its report on request.
+    async fn show(
         &self,
         global: &Global,
         judgement: &Judgement,
         output_files: &OutputFiles,
         end: End,
     ) -> Result<(), Failure> {
-        let Judgement { record, result, statistics, .. } = judgement;
+        let Judgement { record, result, statistics, summary, .. } = judgement;
         let checked = CheckResult::of(judgement);
         if let Some(path) = &self.junit {
             checked::write_junit(&render::junit(&checked, record, statistics), path)?;
@@ -237,12 +257,17 @@ impl Verify {
         let summary = render::TrialSummary {
             record,
             verdict: result.verdict,
+            summary,
             statistics,
             checked,
             output_files,
             interrupted: end == End::Interrupted,
         };
-        summary.print(global)
+        summary.print(global)?;
+        if self.open {
+            browser::open_file(&output_files.report).await;
+        }
+        Ok(())
     }
 
     async fn select_faults(
@@ -261,6 +286,8 @@ impl Verify {
             is_protected: !self.yes && cluster_config(status).is_some_and(|it| it.protected),
             keeps_history: cluster_config(status)
                 .is_some_and(|it| it.storage.history == Retention::All),
+            trusts_clocks: cluster_config(status)
+                .is_some_and(|it| it.timings.lease_clock_error_millis.is_some()),
             remote: global.cluster().hosts().map(|it| Remote { can_inject: it.accept_faults() }),
         };
         let selection = target.select(&self.faults)?;
@@ -279,13 +306,41 @@ impl Verify {
 }
 
 pub async fn run(global: &Global, command: Verify) -> CommandResult {
+    // A misspelt name is reported even if there is no cluster.
+    Target::default().select(&command.faults).and(command.workload(Algorithm::default()))?;
+    if let Some(mut config) = command.cluster.config(global)? {
+        let engine = command.cluster.engine.resolve(&mut config).await?;
+        let runs = output_files::temporary_runs_directory(&Home::from_environment()?);
+        let work = async |cluster: &TemporaryCluster, _, interrupt: &mut Interrupt| {
+            let start_options = TemporaryCluster::start_options();
+            let watchdog = SupervisorWatchdog { directory: &cluster.directory, start_options };
+            verify(global, &command, watchdog, &runs, interrupt).await
+        };
+        return on_new_cluster(&config, &engine, &mut Interrupt::new()?, work).await;
+    }
     if let TrialScope::OwnKeys(access) = global.cluster().trial_scope().await? {
         return own_keys::run(global, &access, command).await;
     }
-    // A misspelt name is reported even if there is no cluster.
-    Target::default().select(&command.faults).and(command.workload(Algorithm::default()))?;
     let directory = global.cluster().directory()?;
-    let supervisor = global.cluster().supervisor().await?;
+    let running = global.cluster().supervisor().await;
+    running.map_err(|error| Failure::from(error).next(USE_TEMPORARY_CLUSTER))?;
+    let watchdog =
+        SupervisorWatchdog { directory: &directory, start_options: StartOptions::default() };
+    let runs = output_files::runs_directory(&directory);
+    verify(global, &command, watchdog, &runs, &mut Interrupt::new()?).await
+}
+
+/// Runs the experiment on the watchdog's cluster. `runs` is the directory for the files of runs.
+async fn verify(
+    global: &Global,
+    command: &Verify,
+    watchdog: SupervisorWatchdog<'_>,
+    runs: &Path,
+    interrupt: &mut Interrupt,
+) -> CommandResult {
+    let directory = watchdog.directory;
+    let address = directory.supervisor_address();
+    let supervisor = SupervisorClient::connect(&address).await?;
     let status = supervisor.status().await?;
     let algorithm = status.consensus();
     let workload = command.workload(algorithm)?;
@@ -296,11 +351,13 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     if command.users && !algorithm.capabilities().users {
         return Err(Failure::usage(unsupported("users")));
     }
-    start::wait_until_writable(global, &supervisor, READY_TIMEOUT).await?;
-    let mut interrupt = Interrupt::new()?;
-    let (seed, files, history) = command.create_files(&output_files::runs_directory(&directory))?;
+    tokio::select! {
+        ready = start::wait_until_writable(global, &supervisor, READY_TIMEOUT) => ready?,
+        () = interrupt.signalled() => return Err(Failure::new(Exit::Interrupted, "interrupted")),
+    }
+    let (seed, files, history) = command.create_files(runs)?;
     let users = match command.users {
-        true => Some(start_users(global, &directory, &supervisor.status().await?, seed).await?),
+        true => Some(start_users(global, directory, &supervisor.status().await?, seed).await?),
         false => None,
     };
     let login =
@@ -308,33 +365,34 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     let options = TrialOptions {
         joins: selection.joins(),
         compaction: selection.compaction(),
+        covers_every_node: true,
         ..TrialOptions::new(seed, workload, Some(history))
     };
     let fault_options =
         RandomFaultOptions { seed, selection, duration: command.duration, yes: command.yes };
     let observed = async {
-        let started = async {
-            let cluster = RunningCluster::connect(&directory.supervisor_address(), login).await?;
-            Trial::start(&cluster, options).await.map(|trial| (cluster, trial))
+        let explain =
+            async |error: TrialError| health::explain(global, &supervisor, error.into()).await;
+        let cluster = match RunningCluster::connect(&address, login).await {
+            Ok(cluster) => cluster,
+            Err(error) => return Err(explain(error).await),
         };
-        let (cluster, trial) = match started.await {
-            Ok(started) => started,
-            Err(error) => {
-                return Err(health::explain(global, &supervisor, error.into()).await);
-            }
+        let guarded = cluster.guard_quota(command.rate).await;
+        let quota = guarded.map_err(|full| Failure::from(full).next(USE_TEMPORARY_CLUSTER))?;
+        let trial = match Trial::start(&cluster, TrialOptions { quota, ..options }).await {
+            Ok(trial) => trial,
+            Err(error) => return Err(explain(error).await),
         };
         let wording = Wording {
             ending: Some("healing the faults and reading every key through every node"),
             has_faults: true,
             ..render::progress(trial.history_handle(), command.duration)
         };
-        let watchdog =
-            SupervisorWatchdog { directory: &directory, start_options: StartOptions::default() };
         let faults = RandomFaults::start(&cluster, fault_options, trial.history_handle());
         let experiment = Experiment { load: trial, faults, watchdog: Some(watchdog) };
         let terminal =
             Terminal::new(global, wording, Some(&files)).accepting(command.accept.bugs());
-        terminal.run(experiment, &mut interrupt).await.map(|observed| (terminal, observed))
+        terminal.run(experiment, interrupt).await.map(|observed| (terminal, observed))
     };
     let observed = observed.await;
     // Even after an error, because the users' setup may lock out other clients.
@@ -342,14 +400,14 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     let (terminal, observed) = observed?;
     let mut record = observed.observations;
     record.checks.extend(user_checks.into_iter().flatten());
-    let judgement = terminal.judge(record, command.check_timeout, &mut interrupt).await?;
-    command.print(global, &judgement, &files, observed.end)?;
+    let judgement = terminal.judge(record, command.check_timeout, interrupt).await?;
     // Add the verdict to the cluster's history and metrics. A cluster that is gone has neither.
-    if let Ok(supervisor) = global.cluster().supervisor().await
+    if let Ok(supervisor) = SupervisorClient::connect(&address).await
         && let Err(error) = supervisor.judged(&verdict_report(&judgement)).await
     {
         output::warn(format!("cannot add the verdict to the cluster's history: {error}"));
     }
+    command.show(global, &judgement, &files, observed.end).await?;
     Ok(exit_code(&[judgement.result.verdict]))
 }
 
@@ -360,7 +418,7 @@ async fn start_users(
     seed: u64,
 ) -> Result<UserTrial, Failure> {
     let operator = global.login.get()?;
-    let recovery = directory.path().join("verify-login.json");
+    let recovery = directory.path().join(LOGIN_FILE);
     let progress = Progress::spinner("setting up users");
     let users = UserTrial::start(status, operator, &recovery, seed).await?;
     drop(progress);

@@ -1,6 +1,6 @@
 //! `kvctl verify` on a cluster that somebody else runs: no faults, and only keys of its own.
 
-use super::faults::{SETS, Target};
+use super::faults::SETS;
 use super::{Verify, render};
 use crate::Global;
 use crate::common::interrupt::Interrupt;
@@ -20,7 +20,6 @@ use kvraft_trial::foreign_etcd::{ForeignEtcd, NoFaults, OwnKeys, danger, numbere
 use kvraft_trial::{Trial, TrialCheck, TrialOptions, Workload};
 
 pub async fn run(global: &Global, access: &KeyAccess<'_>, command: Verify) -> CommandResult {
-    Target::default().select(&command.faults)?;
     if let Some(name) = command.faults.iter().find(|name| !SETS.contains(&name.as_str())) {
         global.cluster().require_supervisor(&format!("the fault `{name}`"))?;
     }
@@ -39,14 +38,20 @@ pub async fn run(global: &Global, access: &KeyAccess<'_>, command: Verify) -> Co
     let voters = survey.voters().map(|it| it.client.endpoint());
     let client = credentials.etcd_client(voters, Options::default()).map_err(Failure::usage)?;
     let keys = OwnKeys::new(client);
+    let cluster = ForeignEtcd::new(&survey, keys.clone(), credentials);
+    let quota = cluster.guard_quota(workload.rate).await?;
     let runs = temporary_runs_directory(&Home::from_environment()?);
     let (seed, files, history) = command.create_files(&runs)?;
     let unusable = |error| Failure::from(error).with_context(format!("the keys {}…", keys.prefix));
     keys.test().await.map_err(unusable)?;
     announce(&survey, &keys);
 
-    let cluster = ForeignEtcd::new(&survey, keys.clone(), credentials);
-    let trial = Trial::start_on_foreign(cluster, TrialOptions::new(seed, workload, Some(history)));
+    let options = TrialOptions {
+        covers_every_node: true,
+        quota,
+        ..TrialOptions::new(seed, workload, Some(history))
+    };
+    let trial = Trial::start_on_foreign(cluster, options);
     let wording = Wording {
         ending: Some("reading every key through every node"),
         ..render::progress(trial.history_handle(), command.duration)
@@ -60,7 +65,7 @@ pub async fn run(global: &Global, access: &KeyAccess<'_>, command: Verify) -> Co
     let mut record = observed.observations;
     record.checks.push(TrialCheck::new("clean-up", cleaned));
     let judgement = terminal.judge(record, command.check_timeout, &mut interrupt).await?;
-    command.print(global, &judgement, &files, observed.end)?;
+    command.show(global, &judgement, &files, observed.end).await?;
     Ok(exit_code(&[judgement.result.verdict]))
 }
 

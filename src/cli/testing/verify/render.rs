@@ -13,17 +13,22 @@ use crate::failure::Failure;
 use crate::output::{self, Format, Table};
 use crate::testing::check::{CheckResult, render};
 use crate::testing::experiment::Wording;
+use crate::testing::experiment::guarantees::{
+    describe_accepted, print_guarantees, print_untested, print_untested_briefly,
+};
 use kvraft_advice::Command;
 use kvraft_checker::history::Count;
 use kvraft_observe::VERSION;
 use kvraft_scenario::ExpectationResult;
 use kvraft_trial::disruptions::DisruptionTotals;
+use kvraft_trial::exposure::Exposure;
 use kvraft_trial::history_writer::TrialProgress;
-use kvraft_trial::known_bugs::{BugMatch, BugMatches};
-use kvraft_trial::properties::PropertyStatus;
+use kvraft_trial::known_bugs::BugMatch;
 use kvraft_trial::rare_states::RareState;
 use kvraft_trial::statistics::{FaultKindStatistics, Spread};
+use kvraft_trial::summary::Summary;
 use kvraft_trial::verdict::ClusterDescription;
+use kvraft_trial::wording::counted;
 use kvraft_trial::workload::listed;
 use kvraft_trial::{HistoryHandle, Statistics, TrialCheck, TrialRecording, TrialVerdict, Workload};
 use kvraft_types::NodeId;
@@ -35,6 +40,7 @@ const ROWS_FOR_STATISTICS: u16 = 50;
 pub struct TrialSummary<'a> {
     pub record: &'a TrialRecording,
     pub verdict: TrialVerdict,
+    pub summary: &'a Summary,
     pub statistics: &'a Statistics,
     pub checked: CheckResult<'a>,
     pub output_files: &'a OutputFiles,
@@ -46,6 +52,10 @@ pub struct TrialSummary<'a> {
 struct VerifyJson<'a> {
     verdict: TrialVerdict,
     interrupted: bool,
+    #[serde(flatten)]
+    summary: &'a Summary,
+    exposure: &'a Exposure,
+    users_faults: Vec<UsersFault<'a>>,
     seed: u64,
     workload: &'a Workload,
     allowed_faults: &'a [String],
@@ -62,6 +72,13 @@ struct VerifyJson<'a> {
     history: HistoryFile<'a>,
     report: String,
     check_again: String,
+}
+
+#[derive(Serialize)]
+struct UsersFault<'a> {
+    what: &'a str,
+    began_seconds: f64,
+    ended_seconds: f64,
 }
 
 #[derive(Serialize)]
@@ -102,10 +119,7 @@ impl TrialSummary<'_> {
         match global.output {
             Format::Json => output::json(&self.to_json()),
             Format::Name => output::line(self.verdict.name()),
-            Format::Table => match output::terminal_size() {
-                Some((columns, rows)) => self.print_screen(columns, rows),
-                None => self.print_text(),
-            },
+            Format::Table => self.print_text(),
         }
     }
 
@@ -115,9 +129,18 @@ impl TrialSummary<'_> {
 
     fn to_json(&self) -> VerifyJson<'_> {
         let recording = &self.record.recording;
+        let users_faults = self.record.injected_faults.iter().filter(|it| it.is_users);
+        let users_faults = users_faults.map(|it| UsersFault {
+            what: &it.what,
+            began_seconds: Duration::from_nanos(it.begun).as_secs_f64(),
+            ended_seconds: Duration::from_nanos(it.ended).as_secs_f64(),
+        });
         VerifyJson {
             verdict: self.verdict,
             interrupted: self.interrupted,
+            summary: self.summary,
+            exposure: &self.record.coverage.exposure,
+            users_faults: users_faults.collect(),
             seed: self.record.seed,
             workload: &self.record.workload,
             allowed_faults: &self.record.allowed_faults,
@@ -140,75 +163,33 @@ impl TrialSummary<'_> {
         }
     }
 
-    /// Prints everything, with the verdict at the end, where a script finds it.
+    /// Ends with the verdict, where both a script and the user's eye find it.
     fn print_text(&self) -> Result<(), Failure> {
         let check = render::to_json(&self.checked);
-        self.print_statistics()?;
-        self.print_guarantees()?;
-        render::print_violations(&check)?;
-        self.print_setup()?;
-        self.print_files()?;
-        output::line(self.verdict_line(&check))?;
-        self.print_next_steps(&check)
-    }
-
-    /// Prints the verdict and the timeline first, and then what the terminal has room for.
-    fn print_screen(&self, columns: u16, rows: u16) -> Result<(), Failure> {
-        let check = render::to_json(&self.checked);
-        output::paragraph(self.verdict_line(&check))?;
-        let timeline = timeline::lines(self.record, self.statistics, columns.into());
-        output::line(format!("\n{}\n", timeline.join("\n")))?;
-        if rows >= ROWS_FOR_STATISTICS {
+        let terminal = output::terminal_size();
+        let has_room = terminal.is_none_or(|(_, rows)| rows >= ROWS_FOR_STATISTICS);
+        if has_room {
             self.print_statistics()?;
-            self.print_guarantees()?;
             self.print_setup()?;
-        } else {
-            self.print_checks_briefly()?;
+            output::line("")?;
         }
-        render::print_violations(&check)?;
-        output::line("")?;
-        self.print_files()?;
-        if self.verdict != TrialVerdict::Valid {
-            // The violations may have moved the first line off the screen.
-            output::paragraph(self.verdict_line(&check))?;
+        if let Some((columns, _)) = terminal {
+            output::line(timeline::lines(self.record, self.statistics, columns.into()).join("\n"))?;
         }
-        self.print_next_steps(&check)
-    }
-
-    fn print_guarantees(&self) -> Result<(), Failure> {
-        render::print_properties(&self.checked.properties)?;
-        print_checks(&self.record.checks, self.checked.known_bugs)?;
-        for state in &self.record.rare_states {
-            output::paragraph(format!("{}: {}", state.name, describe_state(state)))?;
+        print_guarantees(self.summary)?;
+        let print_missed = if has_room { print_untested } else { print_untested_briefly };
+        print_missed("not tested", &self.summary.not_tested)?;
+        print_missed("not injected", &self.summary.not_injected)?;
+        render::print_violation_of(self.summary.subject, &check)?;
+        if has_room {
+            self.print_history_file()?;
         }
-        Ok(())
-    }
-
-    /// Prints only the names of what held, with the amount of evidence, and of what was not tested.
-    fn print_checks_briefly(&self) -> Result<(), Failure> {
-        let checks = &self.record.checks;
-        let with = |status| self.checked.properties.iter().filter(move |it| it.status == status);
-        let names = |status| with(status).map(|it| it.name.to_owned());
-        let held = with(PropertyStatus::Held).map(|it| format!("{} ({})", it.name, it.evidence));
-        let passed = checks.iter().filter(|check| check.held == ExpectationResult::Yes);
-        let missed = self.record.rare_states.iter().filter(|state| state.reached == 0);
-        let missed = missed.map(|state| state.name.to_owned());
-        for (label, names) in [
-            ("held", Vec::from_iter(held.chain(passed.map(|check| check.name.to_owned())))),
-            ("not tested", names(PropertyStatus::NotTested).chain(missed).collect()),
-            ("not decided", names(PropertyStatus::Unknown).collect()),
-            ("violated", names(PropertyStatus::Violated).collect()),
-        ] {
-            if !names.is_empty() {
-                output::paragraph(format!("{label}: {}", names.join(", ")))?;
-            }
+        if self.summary.subject.is_some() {
+            output::line(format!("check it again: {}", self.check_again()))?;
         }
-        for (index, check) in checks.iter().enumerate() {
-            if check.held != ExpectationResult::Yes {
-                print_check(check, self.checked.known_bugs.of_checks.get(&index))?;
-            }
-        }
-        Ok(())
+        render::print_hints(&check, &self.check_again());
+        output::line(format!("report: {}", self.output_files.report.display()))?;
+        output::line(self.verdict_line(&check))
     }
 
     fn print_statistics(&self) -> Result<(), Failure> {
@@ -231,11 +212,11 @@ impl TrialSummary<'_> {
         ))?;
         if let Some(watches) = &self.statistics.watches {
             output::paragraph(format!(
-                "{} watches received {} events despite {} interruptions; {} restarted after a \
+                "{} watches received {} despite {}; {} restarted after a \
                  compaction; longest silence on a watch: {}",
                 watches.watches,
-                watches.events,
-                watches.interruptions,
+                counted(watches.events, "event"),
+                counted(watches.interruptions, "interruption"),
                 watches.compactions,
                 time(watches.longest_silence_seconds),
             ))?;
@@ -245,10 +226,7 @@ impl TrialSummary<'_> {
         // A Byzantine cluster has no leaders to observe.
         if !self.record.leaderships.is_empty() {
             output::paragraph(format!(
-                "{} leaderships in terms {} to {}: {}; no leader {}",
-                leaders.leaderships,
-                leaders.first_term,
-                leaders.last_term,
+                "time as leader: {}; no leader {}",
                 led.collect::<Vec<_>>().join(", "),
                 time(leaders.leaderless_seconds),
             ))?;
@@ -268,7 +246,7 @@ impl TrialSummary<'_> {
         {
             let refused = match refused {
                 0 => String::new(),
-                refused => format!(" ({refused} refused)"),
+                refused => format!(" ({refused} without effect)"),
             };
             let [Spread { median: silence, max: longest }, Spread { median, max }] =
                 [*silence_seconds, *recovery_seconds];
@@ -282,15 +260,21 @@ impl TrialSummary<'_> {
                 time(max),
             ]);
         }
-        table.print()
+        table.print()?;
+        for fault in self.record.injected_faults.iter().filter(|it| it.is_users) {
+            let [from, to] =
+                [fault.begun, fault.ended].map(|it| short_duration(Duration::from_nanos(it)));
+            output::paragraph(format!("yours: {}, from {from} to {to}", fault.what))?;
+        }
+        Ok(())
     }
 
     fn print_setup(&self) -> Result<(), Failure> {
         let TrialRecording { workload, cluster, .. } = self.record;
         let kinds: Vec<_> = listed(&workload.kinds).map(|kind| kind.name()).collect();
         output::paragraph(format!(
-            "\n{} clients ({}), {}, transport {}, durability {}, build {}, {}",
-            workload.clients,
+            "\n{} ({}), {}, transport {}, durability {}, build {}, {}",
+            counted(workload.clients.into(), "client"),
             kinds.join(", "),
             output::nodes(cluster.nodes),
             cluster.transport,
@@ -306,38 +290,28 @@ impl TrialSummary<'_> {
         Ok(())
     }
 
-    fn print_files(&self) -> Result<(), Failure> {
+    fn print_history_file(&self) -> Result<(), Failure> {
         let recording = &self.record.recording;
         let lines = recording.lines;
         let history = self.output_files.history.display();
-        output::paragraph(format!("history: {history} ({lines} lines, XXH3 {})", recording.hash))?;
-        output::line(format!("report: {}", self.output_files.report.display()))
+        output::paragraph(format!("\nhistory: {history} ({lines} lines, XXH3 {})", recording.hash))
     }
 
     fn verdict_line(&self, check: &render::CheckJson<'_>) -> String {
-        let seed = self.record.seed;
-        let cut = if self.interrupted { ", interrupted" } else { "" };
+        let verdict = self.verdict.name();
+        if let Some(reason) = &self.summary.reason {
+            return format!("{verdict}: {reason}");
+        }
         format!(
-            "{}: {} operations on {} keys, {} faults in {}{cut}, seed {seed}; \
-             {} keys valid, {} violated, {} unknown{}",
-            self.verdict.name(),
-            self.record.history().operations.len(),
-            check.keys,
-            self.statistics.injected(),
+            "{verdict}: {} on {}, {} in {}{}, seed {}{}",
+            counted(self.record.history().operations.len() as u64, "operation"),
+            counted(check.keys as u64, "key"),
+            counted(self.statistics.injected() as u64, "fault"),
             time(self.statistics.seconds),
-            check.keys_valid,
-            check.keys_violated,
-            check.keys_unknown,
+            if self.interrupted { ", interrupted" } else { "" },
+            self.record.seed,
             describe_accepted(self.checked.known_bugs),
         )
-    }
-
-    fn print_next_steps(&self, check: &render::CheckJson<'_>) -> Result<(), Failure> {
-        if self.verdict != TrialVerdict::Valid {
-            output::line(format!("check it again: {}", self.check_again()))?;
-        }
-        render::print_hints(check, &self.check_again());
-        Ok(())
     }
 }
 
@@ -356,43 +330,12 @@ fn describe_state(state: &RareState) -> String {
 /// Describes the effects of the trial on the nodes.
 fn describe_disruptions(disruptions: &DisruptionTotals) -> String {
     format!(
-        "{} leader changes, {} node starts; at least {} snapshots were installed, {} of them on a \
-         node with an open watch",
-        disruptions.leader_changes,
-        disruptions.node_starts,
-        disruptions.snapshots_installed,
+        "{}, {}; at least {}, {} of them on a node with an open watch",
+        counted(disruptions.leader_changes, "leader change"),
+        counted(disruptions.node_starts, "node start"),
+        counted(disruptions.snapshots_installed, "snapshot install"),
         disruptions.snapshots_installed_under_watches,
     )
-}
-
-/// Prints the results of the final checks.
-pub fn print_checks(checks: &[TrialCheck], known_bugs: &BugMatches) -> Result<(), Failure> {
-    for (index, check) in checks.iter().enumerate() {
-        print_check(check, known_bugs.of_checks.get(&index))?;
-    }
-    Ok(())
-}
-
-fn print_check(check: &TrialCheck, bug: Option<&BugMatch>) -> Result<(), Failure> {
-    let TrialCheck { name, held, detail } = check;
-    let bug = bug.map(|bug| format!(" (known bug {})", bug.name)).unwrap_or_default();
-    output::paragraph(format!("{name}: {}: {detail}{bug}", result_label(*held)))
-}
-
-/// Returns the end of a verdict's line, which names the bugs that the verdict ignores.
-pub fn describe_accepted(known_bugs: &BugMatches) -> String {
-    let accepted = known_bugs.bugs().into_iter().filter(|bug| bug.accepted);
-    let names: Vec<_> = accepted.map(|bug| bug.name).collect();
-    if names.is_empty() { String::new() } else { format!("; accepted: {}", names.join(", ")) }
-}
-
-/// Returns a word for the result of an expectation.
-pub fn result_label(held: ExpectationResult) -> &'static str {
-    match held {
-        ExpectationResult::Yes => "held",
-        ExpectationResult::No => "BROKEN",
-        ExpectationResult::Unknown => "not checked",
-    }
 }
 
 /// Returns the report of `kvctl check`, with a test case for each expectation and the statistics as

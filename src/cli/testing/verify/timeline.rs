@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::common::sparkline;
 use crate::common::units::short_duration;
-use kvraft_trial::{Statistics, TrialRecording};
+use kvraft_trial::{InjectedFault, Statistics, TrialRecording};
 
 /// Width of the rows' names.
 const NAME_WIDTH: usize = 8;
@@ -21,10 +21,17 @@ pub fn lines(record: &TrialRecording, statistics: &Statistics, width: usize) -> 
 
     let end = short_duration(record.worked);
     let mut lines = vec![format!("{:NAME_WIDTH$}0s{end:>1$}", "", cells.saturating_sub(2))];
-    lines.push(row("faults", &|start, end| {
-        let mut injected = record.injected_faults.iter().filter(|it| it.refused.is_none());
-        if injected.any(|it| it.begun < end && it.ended >= start) { '█' } else { '·' }
-    }));
+    let (of_users, own): (Vec<_>, Vec<_>) =
+        record.injected_faults.iter().filter(|it| it.refused.is_none()).partition(|it| it.is_users);
+    let mark = |faults: &[&InjectedFault], start, end| {
+        if faults.iter().any(|it| it.begun < end && it.ended >= start) { '█' } else { '·' }
+    };
+    if !own.is_empty() || of_users.is_empty() {
+        lines.push(row("faults", &|start, end| mark(&own, start, end)));
+    }
+    if !of_users.is_empty() {
+        lines.push(row("yours", &|start, end| mark(&of_users, start, end)));
+    }
     // A Byzantine cluster has no leaders to observe.
     if !record.leaderships.is_empty() {
         lines.push(row("leader", &|_, end| {

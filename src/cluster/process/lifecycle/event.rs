@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use nix::libc::{SIGKILL, SIGTERM};
+
 use super::StartReason;
 use crate::Exit;
 use kvraft_control::{Cause, EventKind};
@@ -98,6 +100,10 @@ impl NodeEvent {
             | NodeEvent::Paused { by: Actor::Supervisor }
             | NodeEvent::Resumed { by: Actor::Supervisor }
             | NodeEvent::Killed => Cause::Request,
+            // A node answers SIGTERM with an orderly stop.
+            NodeEvent::Exited { exit: Exit::Code(0) | Exit::Signal(SIGKILL | SIGTERM), .. } => {
+                Cause::Signal
+            }
             _ => Cause::Other,
         }
     }

@@ -35,7 +35,8 @@ use super::check::TrialError;
 use super::experiment::{End, ExperimentError, FaultLog, Faults};
 use super::healing::check_healing;
 use super::history_handle::HistoryHandle;
-use super::nemesis::{InjectedFault, heal_all_of};
+use super::injected_fault::InjectedFault;
+use super::nemesis::heal_all_of;
 use super::scenario_runner::TimedMessage;
 use super::workload::Workload;
 use kvraft_config::Address;
@@ -195,6 +196,7 @@ impl Drill {
             begun: begun_nanos,
             ended: begun_nanos + took.as_nanos() as u64,
             refused: None,
+            is_users: false,
         };
         Some((score, injected_fault))
     }
@@ -234,9 +236,8 @@ impl Faults for Drill {
     }
 
     async fn log(&mut self) -> FaultLog {
-        let (healing, mut injected) =
-            check_healing(Ok(()), &self.options.supervisor, &self.clock).await;
-        injected.extend(self.results().map(|(_, fault)| fault));
+        let healing = check_healing(Ok(()), &self.options.supervisor).await;
+        let injected = Vec::from_iter(self.results().map(|(_, fault)| fault));
         FaultLog { injected, healing: Some(healing), ..FaultLog::default() }
     }
 }

@@ -1,8 +1,10 @@
 //! The cluster of an experiment, as it is at the start.
 
 use crate::check::TrialError;
+use crate::connector::Connector;
 use crate::credentials::ClientCredentials;
 use crate::node_endpoints::NodeEndpoints;
+use crate::quota::{NoRoom, QuotaGuard};
 use kvraft_config::{Address, ClusterConfig, ClusterDirectory};
 use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_net::login::Login;
@@ -27,6 +29,17 @@ impl RunningCluster {
         }
         let credentials = ClientCredentials::of(&status, login)?;
         Ok(RunningCluster { supervisor: supervisor.clone(), status, nodes, credentials })
+    }
+
+    /// Fails if the store lacks the room for `rate` operations per second.
+    pub async fn guard_quota(&self, rate: u32) -> Result<QuotaGuard, NoRoom> {
+        QuotaGuard::measure(&self.nodes, &Connector::new(self.credentials.clone()), rate).await
+    }
+
+    /// True if the nodes run on this machine, and elect a leader.
+    pub(crate) fn can_aim_faults(&self) -> bool {
+        !self.credentials.is_on_other_machines()
+            && self.status.consensus().capabilities().stable_leader
     }
 
     /// True if the nodes run on this machine, and take snapshots on request.

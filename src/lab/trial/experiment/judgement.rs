@@ -7,8 +7,10 @@ use std::time::{Duration, Instant};
 
 use super::parts::{Event, ExperimentError, Frontend};
 use crate::known_bugs::{self, AcceptedBugs, BugMatches};
+use crate::properties::{PropertyResult, properties};
 use crate::report;
 use crate::statistics::Statistics;
+use crate::summary::Summary;
 use crate::verdict::{TrialRecording, TrialResult};
 use kvraft_checker::DEFAULT_MAX_STEPS;
 use kvraft_checker::judge::Limits;
@@ -24,6 +26,8 @@ pub struct Judgement {
     /// By the index of their subject.
     details: BTreeMap<usize, Details>,
     pub statistics: Statistics,
+    pub properties: Vec<PropertyResult>,
+    pub summary: Summary,
     /// Time that the check took.
     pub took: Duration,
 }
@@ -87,5 +91,8 @@ fn judge(
     let Verdicts { subjects, details } = verdicts;
     let result = TrialResult { subjects, verdict };
     let took = began.elapsed();
-    Judgement { statistics: Statistics::of(&record), record, result, known_bugs, details, took }
+    let statistics = Statistics::of(&record);
+    let properties = properties(record.history(), &record.recording.log, &result.subjects);
+    let summary = Summary::of(&record, &result, &properties, &known_bugs);
+    Judgement { record, result, known_bugs, details, statistics, properties, summary, took }
 }

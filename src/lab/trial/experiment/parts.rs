@@ -1,10 +1,13 @@
 //! The parts of which an experiment consists.
 
+use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::check::{TrialCheck, TrialError};
-use crate::nemesis::InjectedFault;
+use crate::injected_fault::InjectedFault;
+use crate::leader_monitor::Leadership;
 use crate::scenario_runner::TimedMessage;
 use kvraft_control::ControlError;
 use kvraft_supervisor::launch::LaunchError;
@@ -104,7 +107,13 @@ pub trait Faults {
 pub struct FaultLog {
     /// Names of the kinds that were allowed.
     pub allowed: Vec<String>,
+    /// Kinds that should have occurred, each with the number of nodes that it needs.
+    pub requested: BTreeMap<&'static str, usize>,
     pub injected: Vec<InjectedFault>,
+    /// Further periods in which the run has acted on nodes or members as an operator would.
+    pub operated: Vec<Range<u64>>,
+    /// Leaders that the source of the faults has seen.
+    pub leaders: Vec<Leadership>,
     /// Whether they were healed, if the results are to say so.
     pub healing: Option<TrialCheck>,
     /// Set if a fault never met its target.

@@ -33,6 +33,8 @@ pub struct KeyPool {
     operations_per_key: u32,
     slots: Vec<KeySlot>,
     leases: Range<u64>,
+    /// Key of the latest acknowledged write, with the kind that selects its API.
+    latest_write: Option<(WorkloadKind, String)>,
 }
 
 /// Slot for successive groups of keys of one kind. Most groups have only one key.
@@ -101,6 +103,7 @@ impl KeyPool {
             operations_per_key: workload.operations_per_key,
             slots: Vec::new(),
             leases,
+            latest_write: None,
         };
         for kind in workload.kinds.iter().filter(|kind| kind.is_generated()) {
             for _ in 0..workload.keys {
@@ -189,8 +192,16 @@ impl KeyPool {
         }
     }
 
+    pub(crate) fn read_of_latest_write(&self) -> Option<PlannedOperation> {
+        let (kind, key) = self.latest_write.as_ref()?;
+        Some(PlannedOperation::of(*kind, key, Call::Read))
+    }
+
     /// Processes the outcome of an operation.
     pub fn ended(&mut self, planned: &PlannedOperation, ended: &OperationEnd) {
+        if let Some(key) = written_key(planned).filter(|_| ended.outcome.is_ok()) {
+            self.latest_write = Some((planned.kind, key.to_owned()));
+        }
         let Some(slot) =
             self.slots.iter_mut().find(|slot| slot.keys.iter().any(|it| it == planned.key()))
         else {
@@ -225,6 +236,22 @@ impl KeySlot {
             _ => false,
         };
         self.live_lease = Some(live_lease).filter(|_| !is_gone);
+    }
+}
+
+/// Returns a key that the operation changes if it succeeds.
+fn written_key(planned: &PlannedOperation) -> Option<&str> {
+    match &planned.call {
+        // The name of such a lock is not a key.
+        _ if planned.kind == WorkloadKind::LockService => None,
+        Call::Txn(steps) => {
+            let is_write = |action: &_| !matches!(action, TxnAction::Read | TxnAction::Check(_));
+            Some(&planned.keys[steps.iter().rfind(|step| is_write(&step.deed))?.key])
+        }
+        Call::Write(_) | Call::Append(_) | Call::Cas { .. } | Call::Acquire(_) => {
+            Some(planned.key())
+        }
+        _ => None,
     }
 }
 

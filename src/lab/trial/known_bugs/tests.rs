@@ -69,6 +69,7 @@ fn a_lease_matches_only_after_its_fault_and_only_if_nothing_else_is_wrong() {
             begun: begun * SECOND,
             ended: (begun + 2) * SECOND,
             refused: None,
+            is_users: false,
         }];
         let leadership = |term| Leadership { since: term * SECOND, leader: None, term };
         record.leaderships = vec![leadership(0), leadership(new_leader)];

@@ -21,6 +21,7 @@ use self::requests::{Flaw, Write};
 use super::check::{TrialCheck, Unmet};
 use super::generator::lease_id_range;
 use super::history_handle::HistoryHandle;
+use crate::node_endpoints::NodeEndpoints;
 use kvraft_etcd_client::tap::tapped;
 use kvraft_etcd_client::{Client, Options, pb};
 use kvraft_types::{LeaseId, NodeId, Random};
@@ -163,9 +164,10 @@ impl Objects {
         newest - random.below(newest.clamp(1, MAX_DISTANCE))
     }
 
-    /// Lists the keys through every node and ends the watches, after all other clients have ended.
-    pub async fn finish(&self) -> TrialCheck {
-        let answering = self.list_everywhere(ALL).await;
+    /// Lists the keys through `nodes` and ends the watches, after all other clients have ended.
+    pub async fn finish(&self, nodes: &[NodeEndpoints]) -> TrialCheck {
+        let members = self.members.iter().filter(|it| nodes.iter().any(|to| to.node == it.node));
+        let answering = self.list_at(members, ALL).await;
         let checked = self.check_watches(&answering).await;
         self.followers.take();
         if let Some(member) = answering.first() {
@@ -208,9 +210,13 @@ impl Objects {
     }
 
     /// Returns the nodes that answer.
-    async fn list_everywhere(&self, range: [&str; 2]) -> Vec<Member> {
+    async fn list_at(
+        &self,
+        members: impl Iterator<Item = &Member>,
+        range: [&str; 2],
+    ) -> Vec<Member> {
         let list = async |member| self.list(&member, self.range(range, 0)).await.then_some(member);
-        let members = self.members.iter().map(Member::with_default_timeout);
+        let members = members.map(Member::with_default_timeout);
         join_all(members.map(list)).await.into_iter().flatten().collect()
     }
 
@@ -231,7 +237,7 @@ impl Objects {
             let repair = self.next_txn(&put, None);
             // The history has the outcome.
             let _ = self.transact(member, &put, Some(Flaw::CompactedRead)).await;
-            self.list_everywhere([LAST_KEY, ALL[1]]).await;
+            self.list_at(self.members.iter(), [LAST_KEY, ALL[1]]).await;
             let compared = compare.await;
             // If this fails, the members differ as `compare` has reported.
             let _ = tapped(&member.client, None).txn(repair).await;

@@ -71,6 +71,7 @@ impl Shared {
             begun,
             ended: u64::MAX,
             refused: None,
+            is_users: false,
         });
         let result = self.perform(planned).await;
         let record = &mut self.injected.borrow_mut()[index];
@@ -92,7 +93,7 @@ impl Shared {
         }
     }
 
-    async fn status(&self) -> Result<ClusterStatus, String> {
+    pub(super) async fn status(&self) -> Result<ClusterStatus, String> {
         let status = async { SupervisorClient::connect(&self.supervisor).await?.status().await };
         status.await.map_err(|error| error.to_string())
     }

@@ -28,23 +28,27 @@ pub(super) async fn run(supervisor: Address) {
         let status = async { SupervisorClient::connect(&supervisor).await?.status().await };
         let Ok(status) = status.await else { continue };
         let Some(leader) = leader(&status) else { continue };
-        if leader.snapshot_bytes > MAX_SNAPSHOT_BYTES {
-            return;
-        }
         let earlier = std::mem::replace(&mut committed, leader.commit_index);
         if !leader.peers.iter().any(|peer| peer.match_index < earlier) {
             continue;
         }
-        // Any of the nodes may lead when the follower returns. Those that fail do no harm.
-        let requests = status.nodes.iter().map(|node| {
-            timeout(SNAPSHOT_TIMEOUT, async {
-                let client = NodeClient::connect(node.node, &node.control).await?;
-                discard_log(&client, SNAPSHOT_TIMEOUT).await
-            })
-        });
-        join_all(requests).await;
+        discard_logs(&status).await;
         sleep(PAUSE).await;
     }
+}
+
+/// Asks all nodes, because any of them may lead when a follower returns. A failure does no harm.
+pub(super) async fn discard_logs(status: &ClusterStatus) {
+    if leader(status).is_none_or(|leader| leader.snapshot_bytes > MAX_SNAPSHOT_BYTES) {
+        return;
+    }
+    let requests = status.nodes.iter().map(|node| {
+        timeout(SNAPSHOT_TIMEOUT, async {
+            let client = NodeClient::connect(node.node, &node.control).await?;
+            discard_log(&client, SNAPSHOT_TIMEOUT).await
+        })
+    });
+    join_all(requests).await;
 }
 
 fn leader(status: &ClusterStatus) -> Option<&NodeStatus> {

@@ -6,19 +6,20 @@
 //! not leave by itself.
 
 pub mod admin_faults;
+mod aim;
 mod extra_voter;
 pub mod fault_kinds;
 mod forced_snapshots;
 mod pace;
 pub mod plan;
 pub mod random_faults;
+mod sequences;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use serde::Serialize;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -28,8 +29,10 @@ use self::pace::Pace;
 use self::plan::{NemesisPlan, PlannedFault};
 use super::credentials::ClientCredentials;
 use super::history_handle::{ClockFaultGuard, HistoryHandle};
+use super::injected_fault::InjectedFault;
+use super::leader_monitor::Leadership;
 use kvraft_chaos::catalog::Symptom;
-use kvraft_chaos::{Fault, FaultId, FaultKind, Injection};
+use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::Address;
 use kvraft_control::{ControlError, SupervisorClient, requests};
 
@@ -38,26 +41,8 @@ use kvraft_control::{ControlError, SupervisorClient, requests};
 const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay between two attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-
-/// Fault of a trial.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct InjectedFault {
-    /// Name under which the report counts it.
-    pub kind: String,
-    /// Empty for an operator's request, and for a fault of only clients or services.
-    #[serde(skip)]
-    pub kinds: Vec<FaultKind>,
-    /// Description of the fault.
-    pub what: String,
-    /// Id that the supervisor assigned. `None` for a refused fault or an operator's request.
-    pub id: Option<FaultId>,
-    /// Start in nanoseconds of the trial. For a refused fault, the time of the refusal.
-    pub begun: u64,
-    /// Actual or planned end.
-    pub ended: u64,
-    /// Reason of the refusal.
-    pub refused: Option<String>,
-}
+/// Number of sequences before the first random round.
+const OPENING_SEQUENCES: usize = 2;
 
 /// Injects faults until it is stopped. If it is dropped, it begins no more faults.
 pub struct Nemesis {
@@ -78,6 +63,8 @@ struct Shared {
     history_handle: HistoryHandle,
     stopped: watch::Receiver<bool>,
     injected: RefCell<Vec<InjectedFault>>,
+    /// Leaders that sequences have waited for. Some lead too briefly for the monitor to see them.
+    leaders: RefCell<Vec<Leadership>>,
     /// Clock faults that are still active when the nemesis stops.
     clock_faults: RefCell<Vec<ClockFaultGuard>>,
 }
@@ -105,6 +92,7 @@ impl Nemesis {
             history_handle: history_handle.clone(),
             stopped,
             injected: RefCell::default(),
+            leaders: RefCell::default(),
             clock_faults: RefCell::default(),
         });
         let task = Some(tokio::task::spawn_local(shared.clone().run(plan)));
@@ -133,12 +121,8 @@ impl Nemesis {
         if let Some(task) = self.task.take() {
             let _ = task.await;
         }
-        heal_all_of(&self.shared.supervisor, &self.shared.by).await?;
+        self.shared.heal_except(None).await?;
         self.shared.clock_faults.borrow_mut().clear();
-        let now = self.shared.history_handle.now();
-        for injected_fault in &mut *self.shared.injected.borrow_mut() {
-            injected_fault.ended = injected_fault.ended.min(now.max(injected_fault.begun));
-        }
         self.shared.remove_extra_voter(|| false).await
     }
 }
@@ -153,7 +137,16 @@ impl Drop for Nemesis {
 
 impl Shared {
     async fn run(self: Rc<Self>, mut plan: NemesisPlan) {
+        let mut sequences = plan.sequences().peekable();
+        let mut due_sequences = OPENING_SEQUENCES;
         while let Some((round, admin_faults)) = plan.next_with_admin() {
+            for _ in 0..std::mem::replace(&mut due_sequences, 1) {
+                if let Some(sequence) = sequences.peek()
+                    && self.run_sequence(sequence).await
+                {
+                    sequences.next();
+                }
+            }
             if !self.sleep(round.calm).await {
                 return;
             }
@@ -162,6 +155,17 @@ impl Shared {
                 join_all(admin_faults.iter().map(|planned| self.run_admin_fault(planned))),
             );
         }
+    }
+
+    async fn heal_except(&self, kept: Option<FaultId>) -> Result<(), ControlError> {
+        heal(&self.supervisor, |fault| fault.by == self.by && Some(fault.id) != kept).await?;
+        let now = self.history_handle.now();
+        for record in &mut *self.injected.borrow_mut() {
+            if kept.is_none() || record.id != kept {
+                record.ended = record.ended.min(now.max(record.begun));
+            }
+        }
+        Ok(())
     }
 
     /// Returns false if it is time to stop.
@@ -216,6 +220,7 @@ impl Shared {
             begun: trial_nanos(fault.since_millis),
             ended: trial_nanos(fault.until_millis.unwrap_or(ends)),
             refused: None,
+            is_users: false,
         }
     }
 
@@ -229,6 +234,7 @@ impl Shared {
             begun: now,
             ended: now,
             refused: Some(error.to_string()),
+            is_users: false,
         }
     }
 
@@ -248,14 +254,23 @@ impl Shared {
 
 /// Ends all active faults of this owner, including those whose response was lost.
 pub async fn heal_all_of(supervisor: &Address, by: &str) -> Result<(), ControlError> {
+    heal(supervisor, |fault| fault.by == by).await
+}
+
+/// Ends the faults at once, so that no node starts under one of them.
+async fn heal(supervisor: &Address, is_meant: impl Fn(&Fault) -> bool) -> Result<(), ControlError> {
     let supervisor = SupervisorClient::connect(supervisor).await?;
-    let faults = requests::faults(&supervisor).await?;
-    for fault in faults.iter().filter(|fault| fault.by == by) {
-        match supervisor.heal(&[fault.id]).await {
-            // The fault has ended by itself meanwhile.
-            Ok(_) | Err(ControlError::Refused(_)) => {}
-            Err(error) => return Err(error),
+    let mut refused = Vec::new();
+    loop {
+        let faults = requests::faults(&supervisor).await?;
+        let ids = Vec::from_iter(faults.iter().filter(|it| is_meant(it)).map(|it| it.id));
+        if ids.is_empty() {
+            return Ok(());
+        }
+        match supervisor.heal(&ids).await {
+            // One of the faults has ended by itself meanwhile.
+            Err(ControlError::Refused(_)) if ids != refused => refused = ids,
+            healed => return healed.map(drop),
         }
     }
-    Ok(())
 }

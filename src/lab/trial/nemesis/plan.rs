@@ -3,11 +3,14 @@
 //! A round has one fault, or two that overlap, and some faults have two parts. A short pause
 //! precedes each round, so that the effects of the previous one can be seen. Most faults are short,
 //! because failures occur when faults begin or end. One in ten is long enough for leases to expire.
+//! Every kind has its turn before any has another. Aimed sequences alternate with
+//! these rounds.
 
 use std::time::Duration;
 
 use super::admin_faults::{AdminFaultKind, PlannedAdminFault};
 use super::pace::Pace;
+use super::sequences::{SEQUENCES, Sequence};
 use kvraft_chaos::FaultSpec;
 use kvraft_chaos::catalog::FaultSource;
 use kvraft_config::Timings;
@@ -31,11 +34,22 @@ pub struct Round {
     pub faults: Vec<PlannedFault>,
 }
 
+#[derive(Clone, Debug)]
+pub(super) struct PlannedSequence {
+    pub sequence: &'static Sequence,
+    pub seed: u64,
+    /// Names of the kinds that it may inject.
+    pub allowed: Vec<&'static str>,
+}
+
 /// Endless sequence of rounds.
 #[derive(Clone, Debug)]
 pub struct NemesisPlan {
     random: Random,
     kinds: Vec<&'static dyn FaultSource>,
+    /// Kinds that have not had their turn yet, the next one last.
+    due_kinds: Vec<&'static dyn FaultSource>,
+    sequences: Vec<&'static Sequence>,
     admin_kinds: Vec<AdminFaultKind>,
     nodes: Vec<NodeId>,
     pub(super) pace: Pace,
@@ -67,8 +81,45 @@ impl NemesisPlan {
             .filter(|fault_kind| fault_kind.min_nodes() <= nodes.len())
             .collect();
         let random = Random::from_seed(seed ^ u64::from_le_bytes(*b"nemesis!"));
-        let (admin_kinds, pace) = Default::default();
-        NemesisPlan { random, kinds: fault_kinds, admin_kinds, nodes: nodes.to_vec(), pace }
+        NemesisPlan {
+            random,
+            kinds: fault_kinds,
+            due_kinds: Vec::new(),
+            sequences: Vec::new(),
+            admin_kinds: Vec::new(),
+            nodes: nodes.to_vec(),
+            pace: Pace::default(),
+        }
+    }
+
+    /// Adds the sequences that the kinds and the number of nodes allow.
+    pub(crate) fn with_sequences(self) -> NemesisPlan {
+        let is_allowed = |name: &&str| self.kinds.iter().any(|kind| kind.name() == *name);
+        let fits =
+            |it: &&Sequence| it.min_nodes <= self.nodes.len() && it.needs.iter().all(is_allowed);
+        NemesisPlan { sequences: SEQUENCES.iter().filter(fits).collect(), ..self }
+    }
+
+    /// Returns the sequences in turn, without end. Their number does not change the rounds.
+    pub(super) fn sequences(&self) -> impl Iterator<Item = PlannedSequence> + use<> {
+        let mut random = Random::from_seed(self.random.clone().bits());
+        let allowed = Vec::from_iter(self.kinds.iter().map(|kind| kind.name()));
+        self.sequences.clone().into_iter().cycle().map(move |sequence| PlannedSequence {
+            sequence,
+            seed: random.bits(),
+            allowed: allowed.clone(),
+        })
+    }
+
+    fn next_kind(&mut self) -> &'static dyn FaultSource {
+        if self.due_kinds.is_empty() {
+            self.due_kinds = self.kinds.clone();
+            shuffle(&mut self.due_kinds, &mut self.random);
+            // The kinds that sequences inject anyway can wait.
+            let is_in_sequence = |name| self.sequences.iter().any(|it| it.needs.contains(&name));
+            self.due_kinds.sort_by_key(|kind| !is_in_sequence(kind.name()));
+        }
+        self.due_kinds.pop().expect("a plan without kinds has no rounds")
     }
 
     pub(crate) fn with_timings(self, timings: &Timings) -> NemesisPlan {
@@ -107,7 +158,7 @@ impl NemesisPlan {
 
     /// Draws a fault, preceded by the other fault that its kind requires, if any.
     fn fault(&mut self, after: Duration) -> Vec<PlannedFault> {
-        let fault_kind = self.kinds[self.random.below(self.kinds.len() as u64) as usize];
+        let fault_kind = self.next_kind();
         let spec = fault_kind.draw(&mut self.random, &self.nodes);
         let lasts =
             if self.random.chance(LONG_PROBABILITY) { self.pace.long() } else { self.pace.short() };
@@ -142,6 +193,12 @@ impl Iterator for NemesisPlan {
     }
 }
 
+pub(super) fn shuffle<T>(items: &mut [T], random: &mut Random) {
+    for last in (1..items.len()).rev() {
+        items.swap(last, random.below(last as u64 + 1) as usize);
+    }
+}
+
 fn whole_millis(time: Duration) -> Duration {
     Duration::from_millis(time.as_millis() as u64)
 }
@@ -163,9 +220,12 @@ mod tests {
         let rounds = |seed| plan(seed, 5).take(200).collect::<Vec<_>>();
         assert_eq!(rounds(7), rounds(7));
         assert_ne!(rounds(7), rounds(8));
-        let seen: BTreeSet<&str> =
-            rounds(7).iter().flat_map(|round| &round.faults).map(|fault| fault.kind).collect();
-        assert_eq!(seen.len(), random_faults().count(), "every kind occurs");
+        let seen: BTreeSet<&str> = plan(7, 5)
+            .take(random_faults().count())
+            .flat_map(|it| it.faults)
+            .map(|it| it.kind)
+            .collect();
+        assert_eq!(seen.len(), random_faults().count(), "every kind has its turn");
     }
 
     #[test]

@@ -13,6 +13,7 @@ use crate::healing::check_healing;
 use crate::history_handle::HistoryHandle;
 use crate::kubernetes::Compaction;
 use crate::scenario_runner::TimedMessage;
+use crate::wording::counted;
 use kvraft_chaos::catalog::FaultSource;
 use kvraft_config::Address;
 
@@ -21,6 +22,8 @@ use kvraft_config::Address;
 pub struct Selection {
     pub kinds: Vec<&'static dyn FaultSource>,
     pub admin_kinds: Vec<AdminFaultKind>,
+    /// True to add aimed sequences. These know only the kinds of the catalog.
+    pub is_aimed: bool,
 }
 
 impl Selection {
@@ -76,9 +79,12 @@ impl RandomFaults {
         if is_allowed && !selection.kinds.is_empty() && cluster.can_force_snapshots() {
             forced_snapshots.spawn_local(forced_snapshots::run(cluster.supervisor.clone()));
         }
-        let plan = NemesisPlan::new(seed, &selection.kinds, &members)
+        let mut plan = NemesisPlan::new(seed, &selection.kinds, &members)
             .with_timings(&config.map(|config| config.timings).unwrap_or_default())
             .with_admin_kinds(&selection.admin_kinds);
+        if is_allowed && selection.is_aimed && cluster.can_aim_faults() {
+            plan = plan.with_sequences();
+        }
         let supervisor = cluster.supervisor.clone();
         let owner = format!("verify, seed {seed}");
         let credentials = cluster.credentials.clone();
@@ -100,7 +106,7 @@ impl Faults for RandomFaults {
     fn summary(&self) -> Option<String> {
         let (count, active) = self.nemesis.in_force();
         let separator = if active.is_empty() { "" } else { ", now " };
-        Some(format!("{count} faults{separator}{}", active.join(" and ")))
+        Some(format!("{}{separator}{}", counted(count as u64, "fault"), active.join(" and ")))
     }
 
     async fn heal(&mut self) {
@@ -111,12 +117,15 @@ impl Faults for RandomFaults {
 
     async fn log(&mut self) -> FaultLog {
         let healed = self.nemesis.stop().await;
-        let (healing, of_others) = check_healing(healed, &self.supervisor, &self.clock).await;
+        let Selection { kinds, admin_kinds, .. } = &self.options.selection;
+        let kinds = kinds.iter().map(|kind| (kind.name(), kind.min_nodes()));
         FaultLog {
             allowed: self.options.selection.names(),
-            injected: [self.nemesis.injected_faults(), of_others].concat(),
-            healing: Some(healing),
-            unfired: None,
+            requested: kinds.chain(admin_kinds.iter().map(|kind| (kind.name(), 1))).collect(),
+            injected: self.nemesis.injected_faults(),
+            leaders: self.nemesis.shared.leaders.take(),
+            healing: Some(check_healing(healed, &self.supervisor).await),
+            ..FaultLog::default()
         }
     }
 }

@@ -8,6 +8,7 @@
 //! - *An operator's request takes long*, for example because a new member has to catch up. It runs
 //!   in the background, and its result is reported as soon as it is known.
 
+mod admin_tasks;
 mod program;
 
 use std::collections::BTreeSet;
@@ -15,15 +16,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use self::admin_tasks::AdminTasks;
 use super::admin_action::{AdminTask, ResolvedAdminAction, execute, resolve, with_follower};
 use super::check::TrialCheck;
 use super::history_handle::HistoryHandle;
+use super::injected_fault::InjectedFault;
 use super::maintenance;
-use super::nemesis::InjectedFault;
 use super::program_link::ProgramLink;
 use super::scenario_observation::{answered, check_fired, fault_owner, is_ready, leader_of};
 use kvraft_chaos::client::ClientInjection;
@@ -77,8 +77,7 @@ pub struct LiveScenarioRunner {
     /// All faults so far, for the report.
     injected_faults: Vec<InjectedFault>,
     stopped: BTreeSet<NodeId>,
-    admin_tasks: Vec<JoinHandle<()>>,
-    messages: (mpsc::UnboundedSender<String>, mpsc::UnboundedReceiver<String>),
+    pub(crate) admin_tasks: AdminTasks,
     program: Option<Rc<ProgramLink>>,
     /// Calls for which the next step waits that were made before the previous step began.
     earlier_calls: u64,
@@ -125,8 +124,7 @@ impl LiveScenarioRunner {
             faults: Vec::new(),
             injected_faults: Vec::new(),
             stopped: BTreeSet::new(),
-            admin_tasks: Vec::new(),
-            messages: mpsc::unbounded_channel(),
+            admin_tasks: AdminTasks::default(),
             program: None,
             earlier_calls: 0,
             last_poll: Duration::ZERO,
@@ -158,7 +156,7 @@ impl LiveScenarioRunner {
         } else if std::mem::take(&mut self.is_silent) {
             messages.push((self.elapsed(), "the supervisor answers again".to_owned()));
         }
-        while let Ok(message) = self.messages.1.try_recv() {
+        while let Some(message) = self.admin_tasks.next_result() {
             messages.push((self.elapsed(), message));
         }
         messages
@@ -269,7 +267,11 @@ impl LiveScenarioRunner {
                     AdminTask::Supervisor(action) => self.begin_admin_action(action, &step.text),
                     AdminTask::Maintenance(task) => {
                         let work = task.prepare(status, self.login.clone(), self.scenario.lasts);
-                        self.spawn(work.map_err(refused)?, &step.text);
+                        self.admin_tasks.spawn(
+                            work.map_err(refused)?,
+                            &step.text,
+                            &self.history_handle,
+                        );
                     }
                 }
                 messages.push((self.elapsed(), step.text.clone()));
@@ -381,6 +383,7 @@ impl LiveScenarioRunner {
             begun: self.history_handle.now(),
             ended: self.history_handle.now() + left * 1_000_000,
             refused: None,
+            is_users: false,
         });
         self.faults.push(ActiveStepFault { step: index, id, ends, what });
     }
@@ -413,17 +416,8 @@ impl LiveScenarioRunner {
             _ => {}
         }
         let end = self.began + self.scenario.lasts;
-        self.spawn(execute(admin_action, self.supervisor.clone(), end), text);
-    }
-
-    /// Runs an operator's request in the background, and reports its result.
-    fn spawn(&mut self, work: impl Future<Output = String> + 'static, text: &str) {
-        let sender = self.messages.0.clone();
-        let text = text.to_owned();
-        self.admin_tasks.push(tokio::task::spawn_local(async move {
-            // Sending fails only if the scenario has ended.
-            let _ = sender.send(format!("{text}: {}", work.await));
-        }));
+        let work = execute(admin_action, self.supervisor.clone(), end);
+        self.admin_tasks.spawn(work, text, &self.history_handle);
     }
 
     async fn heal(&mut self) -> Result<(), ControlError> {
@@ -457,7 +451,7 @@ impl LiveScenarioRunner {
     /// could not be started.
     pub async fn end(&mut self) -> Result<Vec<String>, ControlError> {
         self.timeline.lasted = self.elapsed().min(self.scenario.lasts);
-        self.admin_tasks.drain(..).for_each(|admin_action| admin_action.abort());
+        self.admin_tasks.abort_all();
         self.client = Some(SupervisorClient::connect(&self.supervisor).await?);
         self.heal().await?;
         let mut refused = Vec::new();

@@ -97,6 +97,8 @@ pub struct Watchers {
     last: watch::Sender<Option<(Revision, Instant)>>,
     tasks: Vec<JoinHandle<Result<(), String>>>,
     seen: Rc<RefCell<WatchObservations>>,
+    /// Nodes on which a watch must reach the last revision.
+    checked: Rc<RefCell<Vec<NodeId>>>,
 }
 
 impl Watchers {
@@ -118,6 +120,7 @@ impl Watchers {
     ) -> Watchers {
         let (last, end) = watch::channel(None);
         let seen = Rc::new(RefCell::new(WatchObservations::default()));
+        let checked = Rc::new(RefCell::new(nodes.iter().map(|it| it.node).collect()));
         let watch_client = |number: u64| WatchClient {
             home: (number / WATCHERS_PER_NODE) as usize,
             is_steady: number.is_multiple_of(WATCHERS_PER_NODE),
@@ -129,12 +132,23 @@ impl Watchers {
             connector: connector.clone(),
             history_handle: history_handle.clone(),
             seen: seen.clone(),
+            checked: checked.clone(),
             end: end.clone(),
             last_response: Instant::now(),
         };
         let tasks = (0..Watchers::lanes(nodes)).map(watch_client);
         let tasks = tasks.map(|it| tokio::task::spawn_local(it.run())).collect();
-        Watchers { last, tasks, seen }
+        Watchers { last, tasks, seen, checked }
+    }
+
+    /// Same as [`Watchers::finish`], but does not wait for watches on other nodes than these.
+    pub(crate) async fn finish_on(
+        self,
+        nodes: &[NodeEndpoints],
+        last: Result<Revision, String>,
+    ) -> (WatchObservations, TrialCheck) {
+        self.checked.replace(nodes.iter().map(|it| it.node).collect());
+        self.finish(last).await
     }
 
     /// Waits until all watch clients have received everything up to `last`, the store's last

@@ -15,7 +15,7 @@ use crate::history_handle::HistoryHandle;
 use crate::node_endpoints::NodeEndpoints;
 use kvraft_client::prefix_end;
 use kvraft_etcd_client::{Options, WatchError, WatchOptions, WatchResponse, Watcher, unfiltered};
-use kvraft_types::{Random, Revision};
+use kvraft_types::{NodeId, Random, Revision};
 
 /// Time for which a roaming watch client watches the same range.
 const WATCH_DURATION: std::ops::Range<Duration> = Duration::from_secs(2)..Duration::from_secs(12);
@@ -40,6 +40,8 @@ pub struct WatchClient {
     pub connector: Connector,
     pub history_handle: HistoryHandle,
     pub seen: Rc<RefCell<WatchObservations>>,
+    /// Nodes on which a watch must reach the last revision.
+    pub checked: Rc<RefCell<Vec<NodeId>>>,
     /// Last revision to reach, and the time limit for it.
     pub end: watch::Receiver<Option<(Revision, Instant)>>,
     /// Time at which the watch client last received something.
@@ -64,6 +66,8 @@ enum WatchEndReason {
     SwitchRange,
     /// The last revision has been reached.
     Reached,
+    /// The trial ends without the node of this watch.
+    NodeOmitted,
     /// The time limit for the last revision has been reached first.
     TimedOut,
 }
@@ -80,7 +84,7 @@ impl WatchClient {
             self.seen.borrow_mut().end_period(active.period.take(), self.history_handle.now());
             match over {
                 Ok(WatchEndReason::SwitchRange) => compacted = false,
-                Ok(WatchEndReason::Reached) => return Ok(()),
+                Ok(WatchEndReason::Reached | WatchEndReason::NodeOmitted) => return Ok(()),
                 Ok(WatchEndReason::TimedOut) => {
                     let at = active.watcher.position().map_or(0, |next| next.0.saturating_sub(1));
                     let node = self.nodes[self.home].node;
@@ -154,6 +158,7 @@ impl WatchClient {
             let is_late = |(_, until): (_, Instant)| Instant::now() >= until;
             match end {
                 Some(end) if is_over(end) => return Ok(WatchEndReason::Reached),
+                Some(_) if self.is_omitted(active) => return Ok(WatchEndReason::NodeOmitted),
                 Some(end) if is_late(end) => return Ok(WatchEndReason::TimedOut),
                 None if !self.is_steady
                     && active.is_established
@@ -164,6 +169,11 @@ impl WatchClient {
                 _ => {}
             }
         }
+    }
+
+    fn is_omitted(&self, active: &OpenWatch) -> bool {
+        let current = active.period.map(|period| self.seen.borrow().stands[period].node);
+        !self.checked.borrow().contains(&current.unwrap_or(self.nodes[self.home].node))
     }
 
     fn on_response(&mut self, active: &mut OpenWatch, response: WatchResponse) {

@@ -69,8 +69,8 @@ cluster.
 JSON fields: schema_version, scenario, seed, verdict (valid, violation, unknown), steps: line, text,
 began_seconds, ended_seconds; never_began: line, why; expectations: line, text, held (yes, no,
 unknown), measured; checks: name, held, detail, and known_bugs (as in kvctl verify); told: seconds,
-what; history: path, lines, xxh3; report. With two algorithms: schema_version, runs: consensus and
-these fields; the exit code is that of the worse verdict.")]
+what; history: path, lines, xxh3; report; reason. With two algorithms: schema_version, runs:
+consensus and these fields; the exit code is that of the worse verdict.")]
 pub struct Run {
     /// Scenario to run
     #[arg(value_name = "FILE")]
@@ -239,9 +239,17 @@ async fn run_scenario(
     let login = global.login.get()?;
     let supervisor = watchdog.directory.supervisor_address();
     let cluster = RunningCluster::connect(&supervisor, login.clone()).await?;
+    let workload = scenario_faults::workload(&scenario);
     let options = TrialOptions {
         seed,
-        workload: scenario_faults::workload(&scenario),
+        // A scenario may fill a cluster of its own on purpose.
+        quota: if command.up {
+            Default::default()
+        } else {
+            cluster.guard_quota(workload.rate).await?
+        },
+        workload,
+        covers_every_node: false,
         history: Some(output_files.create_files()?),
         prefix: "scenario/",
         joins: scenario.joins(),

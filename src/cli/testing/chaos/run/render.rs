@@ -8,11 +8,12 @@ use crate::common::units::short_duration;
 use crate::failure::Failure;
 use crate::output::{self, Format, Table};
 use crate::testing::check::{CheckResult, render};
-use crate::testing::verify::render::{describe_accepted, print_checks};
+use crate::testing::experiment::guarantees::{describe_accepted, print_guarantees, print_untested};
 use kvraft_scenario::Finding;
 use kvraft_trial::experiment::judgement::Judgement;
 use kvraft_trial::known_bugs::BugMatch;
 use kvraft_trial::scenario_faults::ScenarioResult;
+use kvraft_trial::wording::counted;
 use kvraft_trial::{TrialCheck, TrialVerdict};
 
 #[derive(Serialize)]
@@ -20,6 +21,7 @@ pub struct ScenarioRunJson<'a> {
     scenario: &'a str,
     seed: u64,
     verdict: TrialVerdict,
+    reason: Option<String>,
     steps: Vec<StepJson<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     never_began: Option<NeverBegan<'a>>,
@@ -79,6 +81,7 @@ pub fn to_json(result: &ScenarioRunResult) -> ScenarioRunJson<'_> {
         scenario: &scenario.name,
         seed: record.seed,
         verdict: result.verdict(),
+        reason: result.reason(),
         steps: steps.collect(),
         never_began,
         expectations: findings,
@@ -100,14 +103,15 @@ pub fn to_json(result: &ScenarioRunResult) -> ScenarioRunJson<'_> {
 pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
     let ScenarioRunResult { result, output_files } = result;
     let ScenarioResult { scenario, judgement, findings, never_began, .. } = result;
-    let Judgement { record, known_bugs, took, .. } = judgement;
+    let Judgement { record, known_bugs, summary, took, .. } = judgement;
     output::line("")?;
     let mut table = Table::new(&["line", "expectation", "held", "measured"]);
     for Finding { line, text, held, measured } in findings {
         table.add_row([line.to_string(), text.clone(), held.to_string(), measured.clone()]);
     }
     table.print()?;
-    print_checks(&record.checks, known_bugs)?;
+    print_guarantees(summary)?;
+    print_untested("not tested", record.coverage.omitted_nodes.as_slice())?;
     if let Some((step, why)) = never_began {
         let line = scenario.steps.get(*step).map_or(0, |step| step.line);
         output::line(format!("{}:{line}: this step never began: {why}", scenario.file))?;
@@ -115,15 +119,18 @@ pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
     let history = record.history();
     let checked = CheckResult::of(judgement);
     let check = render::to_json(&checked);
-    render::print_violations(&check)?;
+    render::print_violation_of(summary.subject, &check)?;
     output::line(format!("history: {}", output_files.history.display()))?;
     output::line(format!("report: {}", output_files.report.display()))?;
+    if let Some(reason) = result.reason() {
+        return output::line(format!("{}: {reason}", result.verdict().name()));
+    }
     output::paragraph(format!(
-        "{}: {} operations on {} keys, {} elections, checked in {}; seed {}{}",
+        "{}: {} operations on {} keys, {}, checked in {}; seed {}{}",
         result.verdict().name(),
         history.operations.len(),
         check.keys,
-        result.timeline.elections.len(),
+        counted(result.timeline.elections.len() as u64, "election"),
         short_duration(*took),
         record.seed,
         describe_accepted(known_bugs),

@@ -24,7 +24,7 @@ use crate::experiment::cluster::{RunningCluster, cluster_config};
 use crate::experiment::{End, ExperimentError, FaultLog, Faults, STAGE_LIMIT};
 use crate::healing::check_healing;
 use crate::history_handle::HistoryHandle;
-use crate::nemesis::InjectedFault;
+use crate::injected_fault::InjectedFault;
 use crate::scenario_runner::TimedMessage;
 use kvraft_advice::Command;
 use kvraft_config::ClusterDirectory;
@@ -221,6 +221,7 @@ impl DisasterDrill {
             begun: nanos(*begun),
             ended: nanos(self.ended?),
             refused: None,
+            is_users: false,
         })
     }
 }
@@ -289,8 +290,8 @@ impl Faults for DisasterDrill {
 
     async fn log(&mut self) -> FaultLog {
         let supervisor = self.options.directory.supervisor_address();
-        let (healing, mut injected) = check_healing(Ok(()), &supervisor, &self.clock).await;
-        injected.extend(self.record());
+        let healing = check_healing(Ok(()), &supervisor).await;
+        let injected = Vec::from_iter(self.record());
         FaultLog { injected, healing: Some(healing), ..FaultLog::default() }
     }
 }

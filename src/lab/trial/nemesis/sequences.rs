@@ -1,0 +1,295 @@
+//! Sequences of faults that are aimed at the moments in which a store makes a promise.
+//!
+//! A random fault rarely falls between an acknowledgement and its sync, or between a vote and the
+//! first entry of the new term. A sequence first widens such a gap with slow disks or links, then
+//! waits for the [`Moment`], and only then injects the fault that tests the promise. A correct
+//! store survives every sequence, whatever its timing. [`aim`](super::aim) performs the steps.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use self::Step::{Await, Heal, HealEarlier, Inject, Snapshot, Wait};
+use kvraft_chaos::catalog::Corruption;
+use kvraft_chaos::link::Policy;
+use kvraft_chaos::{ClockFault, FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
+use kvraft_config::DiskFaultPolicy;
+use kvraft_types::{NodeId, Random};
+
+/// Time in which the reader of each node sends a few reads, even at a low rate.
+const READING_TIME: Duration = Duration::from_millis(600);
+const RESPONSE_TIME: Duration = Duration::from_millis(200);
+/// Delays of a disk that outlast the injection of the next fault, even on a busy machine.
+const LONG_SYNC_MILLIS: Range<u64> = 600..800;
+const STALLED_SYNC_MILLIS: Range<u64> = 5_000..6_000;
+/// Delays of a disk or a link with which most writes still meet their clients' timeouts.
+const SHORT_DELAY_MILLIS: Range<u64> = 40..100;
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Event for which a sequence waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Moment {
+    /// Clients have had writes acknowledged since the previous step.
+    Acknowledgement,
+    /// A node has voted for another one, in a later term than the sequence began in.
+    Vote,
+    /// A node leads such a term.
+    NewLeader,
+    /// A node has installed a snapshot since the sequence began.
+    SnapshotInstall,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Step {
+    /// Injects a fault if `--faults` has this name. In a fault of nodes, `leader` is the last
+    /// leader that the sequence has seen.
+    Inject(&'static str, FaultSpec),
+    Await(Moment),
+    Wait(Duration),
+    /// Makes all nodes take a snapshot, and waits at most this long for them.
+    Snapshot(Duration),
+    /// Ends all faults except the last one.
+    HealEarlier,
+    /// Ends all faults, as the end of the sequence does.
+    Heal,
+}
+
+/// Running voters at the start of a sequence.
+pub(super) struct Voters {
+    pub leader: NodeId,
+    /// In random order.
+    pub followers: Vec<NodeId>,
+}
+
+impl Voters {
+    fn all(&self) -> Vec<NodeId> {
+        [&[self.leader], &self.followers[..]].concat()
+    }
+
+    /// Returns as many followers as the leader can do without, and the other followers.
+    fn split_followers(&self) -> (&[NodeId], &[NodeId]) {
+        self.followers.split_at(self.followers.len() / 2)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Sequence {
+    /// Names in `--faults` without which the sequence tests nothing.
+    pub needs: &'static [&'static str],
+    pub min_nodes: usize,
+    pub steps: fn(&Voters, &mut Random) -> Vec<Step>,
+}
+
+/// A run begins with these in this order, so that even a short one tests reads and durability.
+pub(super) static SEQUENCES: &[Sequence] = &[
+    Sequence { needs: &["isolate"], min_nodes: 3, steps: isolate_leader },
+    Sequence { needs: &["power-cut"], min_nodes: 1, steps: cut_power_after_acknowledgement },
+    Sequence { needs: &["kill"], min_nodes: 3, steps: kill_leader_after_acknowledgement },
+    Sequence { needs: &["power-cut"], min_nodes: 3, steps: cut_power_after_election },
+    Sequence { needs: &["isolate", "kill"], min_nodes: 3, steps: kill_after_snapshot },
+    Sequence { needs: &["partition"], min_nodes: 3, steps: change_majority },
+    Sequence { needs: &["power-cut", "disk"], min_nodes: 1, steps: cut_power_after_failed_sync },
+    Sequence { needs: &["partition"], min_nodes: 3, steps: leave_leader_in_minority },
+    Sequence { needs: &["power-cut"], min_nodes: 1, steps: cut_power_during_snapshot },
+    Sequence { needs: &["power-cut"], min_nodes: 3, steps: cut_power_after_vote },
+];
+
+fn isolate_leader(voters: &Voters, _: &mut Random) -> Vec<Step> {
+    let isolate = FaultSpec::Isolate { nodes: select(&[voters.leader]) };
+    depose(voters.leader, Inject("isolate", isolate))
+}
+
+/// The minority collects entries that it must never apply, and must replace afterwards.
+fn leave_leader_in_minority(voters: &Voters, _: &mut Random) -> Vec<Step> {
+    let (dispensable, _) = voters.split_followers();
+    depose(voters.leader, partition(&[&[voters.leader], &dispensable[1..]].concat()))
+}
+
+/// A deposed leader must not answer. With a stopped clock, it does not even step down.
+fn depose(leader: NodeId, cut: Step) -> Vec<Step> {
+    vec![
+        Inject("clock", on(&[leader], NodeFault::Clock(ClockFault::Stop))),
+        cut,
+        Await(Moment::NewLeader),
+        Await(Moment::Acknowledgement),
+        Wait(READING_TIME),
+    ]
+}
+
+/// An acknowledged write must be on a majority of disks, so the followers alone must have it.
+fn cut_power_after_acknowledgement(voters: &Voters, random: &mut Random) -> Vec<Step> {
+    let mut steps = vec![
+        forgetful_disks(SHORT_DELAY_MILLIS, random),
+        Await(Moment::Acknowledgement),
+        Await(Moment::Acknowledgement),
+        // A premature acknowledgement now reaches its client long before the sync ends.
+        forgetful_disks(STALLED_SYNC_MILLIS, random),
+        Wait(RESPONSE_TIME),
+        cut_power(&voters.all()),
+    ];
+    if voters.followers.len() > 1 {
+        steps.extend([cut_power(&[voters.leader]), HealEarlier, Await(Moment::NewLeader)]);
+    }
+    steps
+}
+
+/// The next leader has writes of which it does not know that they were acknowledged. It must
+/// neither hide them from reads, nor apply them again when their clients retry.
+fn kill_leader_after_acknowledgement(voters: &Voters, random: &mut Random) -> Vec<Step> {
+    let delay_millis = between(SHORT_DELAY_MILLIS, random);
+    let slow_disk = DiskFaultPolicy { delay_millis, ..DiskFaultPolicy::default() };
+    let from = NodeSelector::Node(voters.leader);
+    let links = Links::These(vec![LinkSelector { from, to: NodeSelector::All, both: false }]);
+    let policy = Policy { delay: Duration::from_millis(2 * delay_millis), ..Policy::default() };
+    vec![
+        Inject("disk", on(&voters.followers, NodeFault::Disk(slow_disk))),
+        Inject("delay", FaultSpec::Link { links, policy }),
+        Await(Moment::Acknowledgement),
+        Await(Moment::Acknowledgement),
+        Inject("kill", on(&[voters.leader], NodeFault::Kill)),
+        Await(Moment::NewLeader),
+        Await(Moment::Acknowledgement),
+    ]
+}
+
+/// The voters return without the leader that they had just elected, and without its first entry.
+/// They must not use its term again.
+fn cut_power_after_election(voters: &Voters, random: &mut Random) -> Vec<Step> {
+    let new_leader = FaultSpec::Node { nodes: vec![NodeSelector::Leader], fault: NodeFault::Kill };
+    vec![
+        forgetful_disks(LONG_SYNC_MILLIS, random),
+        cut_power(&[voters.leader]),
+        Await(Moment::NewLeader),
+        cut_power(&voters.followers),
+        Inject("power-cut", new_leader),
+        HealEarlier,
+        Await(Moment::NewLeader),
+    ]
+}
+
+/// The nodes must recover from a term and a vote that were only partly written.
+fn cut_power_after_vote(voters: &Voters, random: &mut Random) -> Vec<Step> {
+    vec![
+        forgetful_disks(SHORT_DELAY_MILLIS, random),
+        cut_power(&[voters.leader]),
+        Await(Moment::Vote),
+        cut_power(&voters.followers),
+    ]
+}
+
+/// A snapshot must hold the whole state, both for its receiver and for the node that took it.
+fn kill_after_snapshot(voters: &Voters, _: &mut Random) -> Vec<Step> {
+    let (lagging, others) = voters.split_followers();
+    vec![
+        Inject("isolate", FaultSpec::Isolate { nodes: select(lagging) }),
+        Await(Moment::Acknowledgement),
+        Snapshot(SNAPSHOT_TIMEOUT),
+        Heal,
+        Await(Moment::SnapshotInstall),
+        Inject("kill", on(&[voters.leader, lagging[0], others[0]], NodeFault::Kill)),
+    ]
+}
+
+/// The log must keep its entries until the snapshot that replaces them is on disk.
+fn cut_power_during_snapshot(voters: &Voters, random: &mut Random) -> Vec<Step> {
+    vec![
+        forgetful_disks(SHORT_DELAY_MILLIS, random),
+        Snapshot(random.duration(Duration::ZERO..SNAPSHOT_TIMEOUT / 2)),
+        cut_power(&voters.all()),
+    ]
+}
+
+/// Two majorities have only one node in common. It must pass the writes of the first on to the
+/// second, even after a restart, and must not vote if damage has made it lose them.
+fn change_majority(voters: &Voters, random: &mut Random) -> Vec<Step> {
+    let (lagging, others) = voters.split_followers();
+    let (common, left_behind) = others.split_at(1);
+    let restart = if random.chance(0.5) {
+        Inject("corrupt", on(common, NodeFault::Corrupt(Corruption { segment: None })))
+    } else {
+        Inject("kill", on(common, NodeFault::Kill))
+    };
+    vec![
+        partition(lagging),
+        Await(Moment::Acknowledgement),
+        restart,
+        partition(&[&[voters.leader], left_behind].concat()),
+        HealEarlier,
+        Await(Moment::Acknowledgement),
+    ]
+}
+
+/// A sync that has failed has lost its data, although the next one succeeds.
+fn cut_power_after_failed_sync(voters: &Voters, random: &mut Random) -> Vec<Step> {
+    let failing = DiskFaultPolicy { sync_error: true, ..DiskFaultPolicy::default() };
+    vec![
+        forgetful_disks(SHORT_DELAY_MILLIS, random),
+        Await(Moment::Acknowledgement),
+        Inject("disk", on(&voters.all(), NodeFault::Disk(failing))),
+        Await(Moment::Acknowledgement),
+        cut_power(&voters.all()),
+    ]
+}
+
+fn forgetful_disks(delay_millis: Range<u64>, random: &mut Random) -> Step {
+    let fault = NodeFault::Disk(DiskFaultPolicy {
+        lose_unsynced: true,
+        torn: random.chance(0.5),
+        delay_millis: between(delay_millis, random),
+        ..DiskFaultPolicy::default()
+    });
+    Inject("power-cut", FaultSpec::Node { nodes: vec![NodeSelector::All], fault })
+}
+
+fn cut_power(nodes: &[NodeId]) -> Step {
+    Inject("power-cut", on(nodes, NodeFault::Kill))
+}
+
+fn partition(side: &[NodeId]) -> Step {
+    Inject("partition", FaultSpec::Partition { groups: vec![select(side)] })
+}
+
+fn on(nodes: &[NodeId], fault: NodeFault) -> FaultSpec {
+    FaultSpec::Node { nodes: select(nodes), fault }
+}
+
+fn select(nodes: &[NodeId]) -> Vec<NodeSelector> {
+    let mut selectors = Vec::from_iter(nodes.iter().copied().map(NodeSelector::Node));
+    selectors.sort();
+    selectors
+}
+
+fn between(range: Range<u64>, random: &mut Random) -> u64 {
+    range.start + random.below(range.end - range.start)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kvraft_chaos::catalog::random_faults;
+    use kvraft_chaos::{ClusterView, FaultId, Injection};
+    use kvraft_consensus::FaultModel;
+
+    #[test]
+    fn every_fault_has_a_known_name_and_fits_every_size_of_cluster() {
+        let mut random = Random::from_seed(1);
+        for sequence in SEQUENCES {
+            for size in sequence.min_nodes as u64..=9 {
+                let leader = NodeId(1);
+                let voters = Voters { leader, followers: (2..=size).map(NodeId).collect() };
+                let all = voters.all().into_iter().collect();
+                let view = ClusterView { all, leader: Some(leader), ..ClusterView::default() };
+                let mut names = Vec::new();
+                for step in (sequence.steps)(&voters, &mut random) {
+                    let Inject(name, wish) = step else { continue };
+                    assert!(random_faults().any(|it| it.name == name), "{name}");
+                    names.push(name);
+                    let by = String::new();
+                    let injection =
+                        Injection { wish, flap: None, duration_millis: None, by, blind: false };
+                    injection.start(FaultId(1), &view, FaultModel::Crash, 0).unwrap();
+                }
+                assert!(sequence.needs.iter().all(|name| names.contains(name)), "{names:?}");
+            }
+        }
+    }
+}

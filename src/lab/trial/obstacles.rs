@@ -1,0 +1,128 @@
+//! Faults and actions of users that keep nodes from serving.
+//!
+//! A node that a user has cut off is right to stay silent. A trial therefore starts and ends
+//! without such nodes, and a check that times out beside an obstacle is undecided. No obstacle
+//! excuses a wrong answer.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use super::check::Unmet;
+use super::disturbances::ActionKind;
+use kvraft_chaos::{DirectedLink, Fault};
+use kvraft_control::health::ClusterReport;
+use kvraft_control::{ClusterStatus, MembershipIntent, NodeState, State};
+use kvraft_health::Health;
+use kvraft_types::NodeId;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Obstacle {
+    Fault(Box<Fault>),
+    Action(ActionKind, NodeId),
+}
+
+impl Obstacle {
+    /// Returns the present ones. The run's own faults must have ended.
+    pub fn all(status: &ClusterStatus, faults: &[Fault]) -> Vec<Obstacle> {
+        let mut all = Vec::from_iter(faults.iter().map(|it| Obstacle::Fault(it.clone().into())));
+        for node in &status.nodes {
+            if faults.iter().all(|fault| !fault.taken_away().contains(&node.node)) {
+                all.extend(action_on(node).map(|kind| Obstacle::Action(kind, node.node)));
+            }
+        }
+        all
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Obstacle::Fault(fault) => write!(f, "`{fault}`"),
+            Obstacle::Action(kind, node) => write!(f, "`{} {node}`", kind.command()),
+        }
+    }
+}
+
+/// Names the obstacles, in words that continue "because of".
+pub(crate) fn describe(obstacles: &[Obstacle]) -> String {
+    let names = BTreeSet::from_iter(obstacles.iter().map(Obstacle::to_string));
+    format!("your {}", Vec::from_iter(names).join(" and "))
+}
+
+/// Returns the result of a check that has waited in vain.
+pub(crate) fn timeout(what: &str, obstacles: &[Obstacle]) -> Unmet {
+    match obstacles {
+        [] => Unmet::Broken(what.to_owned()),
+        _ => Unmet::Unseen(format!("{what}, but {} may explain that", describe(obstacles))),
+    }
+}
+
+fn action_on(node: &NodeState) -> Option<ActionKind> {
+    ActionKind::of_state(node.state).or(match node.standing {
+        MembershipIntent::Member => None,
+        MembershipIntent::Joining => Some(ActionKind::AddMember),
+        _ => Some(ActionKind::RemoveMember),
+    })
+}
+
+/// Returns the links on which a fault lets no message through.
+pub(crate) fn cut_links(fault: &Fault) -> impl Iterator<Item = DirectedLink> {
+    let cuts = fault.policy.cut || fault.policy.stall || fault.policy.loss >= 1.0;
+    fault.links.iter().copied().filter(move |_| cuts)
+}
+
+/// Returns the nodes that obstacles keep from following the leader.
+pub(crate) fn silenced_nodes(ClusterReport { status, faults, .. }: &ClusterReport) -> Vec<NodeId> {
+    let is_silenced = |node: &&NodeState| {
+        action_on(node).is_some() || faults.iter().any(|fault| silences(fault, node, status))
+    };
+    status.nodes.iter().filter(is_silenced).map(|it| it.node).collect()
+}
+
+/// Returns the obstacles that silence a node.
+pub(crate) fn silencing(ClusterReport { status, faults, .. }: &ClusterReport) -> Vec<Obstacle> {
+    let mut faults = faults.clone();
+    faults.retain(|fault| status.nodes.iter().any(|node| silences(fault, node, status)));
+    Obstacle::all(status, &faults)
+}
+
+fn silences(fault: &Fault, node: &NodeState, status: &ClusterStatus) -> bool {
+    let effects = fault.effects_on(node.node);
+    let is_link_to_leader = |link| {
+        status
+            .leader
+            .is_some_and(|leader| link == (node.node, leader) || link == (leader, node.node))
+    };
+    cut_links(fault).any(is_link_to_leader)
+        || effects.takes_away()
+        || effects.kill_interval_millis.is_some()
+        || effects.disk.is_some_and(|disk| disk.full)
+        || (fault.nodes.contains(&node.node) && node.state != State::Running)
+}
+
+/// True if obstacles silence some nodes, and all others are ready and form a quorum.
+pub fn serves_despite_obstacles(report: &ClusterReport) -> bool {
+    let status = &report.status;
+    let silenced = silenced_nodes(report);
+    let others = || status.nodes.iter().filter(|it| !silenced.contains(&it.node));
+    let voters = status.view().voters;
+    let serving = others().filter(|it| voters.contains(&it.node)).count();
+    !silenced.is_empty()
+        && report.health.health != Health::NotReady
+        && others().all(NodeState::is_ready)
+        && status.fault_model().is_quorum(serving, voters.len())
+}
+
+/// True if obstacles that outlast the Unix time `deadline_millis` leave no quorum.
+pub(crate) fn prevents_quorum(report: &ClusterReport, deadline_millis: u64) -> bool {
+    let ClusterReport { status, faults, .. } = report;
+    let is_lasting = |fault: &&Fault| fault.flap.is_none() && !fault.is_over(deadline_millis);
+    let (lasting, passing): (Vec<_>, Vec<_>) = faults.iter().partition(is_lasting);
+    let can_run = |node: &&NodeState| {
+        !matches!(node.state, State::Stopped | State::Paused)
+            || passing.iter().any(|fault| fault.nodes.contains(&node.node))
+    };
+    let running = status.nodes.iter().filter(can_run).map(|it| it.node).collect();
+    let cut = lasting.into_iter().flat_map(cut_links).collect();
+    !status.view().reaches_quorum(&running, &cut, status.fault_model())
+}
