@@ -291,7 +291,8 @@ pub fn violation_reason(
 fn are_two_holders(history: &History, part: &[IndexedOperation]) -> bool {
     let operations = part.iter().filter_map(|item| history.operations.get(item.place));
     let holds = |it: &&Operation| matches!(it.call, Call::Acquire(_)) && it.outcome.is_ok();
-    operations.filter(holds).count() >= 2
+    // A stale read of the lock's key also needs two holders, but one after the other.
+    operations.clone().all(|it| it.call != Call::Read) && operations.filter(holds).count() >= 2
 }
 
 /// Returns the reason why a single operation is a contradiction.

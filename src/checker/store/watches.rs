@@ -80,7 +80,9 @@ impl<'s, 'a> Stream<'s, 'a> {
                 self.start = answer.rev().saturating_add(1);
             }
         }
-        if message.is_progress() {
+        // A notification for the whole stream covers only the watches that the client knows of.
+        let precedes_watch = self.created.is_none() && message.watch_id == -1;
+        if message.is_progress() && !precedes_watch {
             findings.add_if_wrong(self.check_progress(answer));
             if self.promise(answer.rev()).is_none() {
                 self.progress.push(answer);

@@ -119,6 +119,18 @@ fn only_an_open_write_in_a_gap_explains_a_skipped_version() {
 }
 
 #[test]
+fn a_notification_before_the_creation_of_a_watch_promises_nothing() {
+    let created = r#"{"watch":{"created":true}}"#;
+    let progress = r#"{"watch":{"watch_id":-1}}"#;
+    let watch = |first, second| {
+        let event = r#"{"watch":{"events":[["put",["k","a",2,2,1,"7"],null]]}}"#;
+        format!(r#"20 2 {{"watch":{{"key":"k","start":2}}}} {first} {second} {event}"#)
+    };
+    assert_eq!(violations(&[GRANT, ATTACH, &watch(progress, created)]), []);
+    only_violation(&[GRANT, ATTACH, &watch(created, progress)], "covers revision 2");
+}
+
+#[test]
 fn a_waiter_whose_lease_has_expired_does_not_get_the_lock() {
     let wait = r#"10 0 {"lock":{"key":"l/7","lease":"7"}}"#;
     let of_waiter = |read: &str| read.replace("\"k\"", "\"l/7\"").replace("\"a\"", "\"\"");
