@@ -113,8 +113,10 @@ pub enum Cause {
     Request,
     /// Someone healed the fault.
     Healed,
-    /// The node exited because of SIGKILL or SIGTERM, which it never sends to itself.
+    /// The node exited because another process sent SIGKILL or SIGTERM to it or to its sidecar.
     Signal,
+    /// The node exited without a message, and its supervisor could not learn the exit status.
+    Unobserved,
     #[default]
     Other,
 }

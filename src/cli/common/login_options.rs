@@ -124,16 +124,19 @@ fn first_line(input: impl Read) -> Result<String, String> {
 }
 
 /// Adds the remedy to a failure that concerns the caller.
-pub fn add_hints(global: &Global, failure: Failure) -> Failure {
+pub fn add_hints(global: &Global, mut failure: Failure) -> Failure {
     let cause = refusal_text::auth_error(&failure.message);
     let is = |error| cause == Some(error);
     let name = global.login.known.get().map_or("NAME", |it| without_password(it.user(), true));
     let has_trial_users =
         || global.cluster().directory().is_ok_and(|it| it.path().join(LOGIN_FILE).exists());
-    let hint = if is(AuthError::NoUser) && has_trial_users() {
-        let again = global.command("verify --users --duration 1s --faults none");
-        format!("a run of verify has added users; if it was killed, another removes them: {again}")
-    } else if is(AuthError::NoUser) {
+    if is(AuthError::NoUser) && has_trial_users() {
+        failure = failure.suggest(
+            "a run of verify has added users; if it was killed, another removes them",
+            global.command("verify --users --duration 1s --faults none"),
+        );
+    }
+    let hint = if is(AuthError::NoUser) {
         format!("authentication is enabled: add --user NAME, or set {USER_VARIABLE}")
     } else if is(AuthError::LoginFailed) || is(AuthError::InvalidToken) {
         let passwd = global.kvctl().as_user("root").command("user passwd").arg(name);

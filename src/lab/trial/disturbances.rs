@@ -3,7 +3,7 @@
 //! The supervisor's events do not say who has stopped or paused a node. Such an action is a user's
 //! if no fault of that node, and no request of the run, was in progress at its time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::injected_fault::InjectedFault;
@@ -164,9 +164,12 @@ impl Disturbances {
             refused: None,
             is_users: true,
         };
+        // The run does not know the id of a fault whose response was lost.
+        let own_faults = own.iter().filter_map(|it| self.faults.get(&it.id?));
+        let own_names = BTreeSet::from_iter(own_faults.map(|it| &it.fault.by));
         let mut records = Vec::new();
         for TimedFault { fault, period } in self.faults.values() {
-            if own.iter().all(|it| it.id != Some(fault.id)) {
+            if !own_names.contains(&fault.by) {
                 let kinds = fault.wish.kinds();
                 let name = Vec::from_iter(kinds.iter().map(|kind| kind.name())).join(", ");
                 let id = Some(fault.id);

@@ -1,5 +1,6 @@
 //! Final checks after the last fault: the cluster must recover, and all data must be there.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -32,6 +33,7 @@ use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::pb;
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::engine::Feature;
+use kvraft_types::NodeId;
 
 /// Time limit for the recovered cluster to serve writes and every other kind of request.
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -155,7 +157,8 @@ pub(super) async fn stop_and_read(
     let connector = &load.connector.clone();
     let prefixes = load.prefixes.clone();
     let objects = load.objects.clone();
-    let StoppedLoad { prefix, has_leases, lane, watchers } = load.stop().await;
+    let lanes = load.reader_lanes.clone();
+    let StoppedLoad { prefix, has_leases, watchers, .. } = load.stop().await;
     let voters = without_learners(&nodes, connector).await;
     // A learner serves linearizable reads only through the native API.
     let nodes = if connector.engine.has_native_api() { nodes } else { voters.clone() };
@@ -179,7 +182,7 @@ pub(super) async fn stop_and_read(
     }
     let keys = history_handle.keys();
     expectations
-        .push(read_everywhere(&keys, &nodes, connector, lane, history_handle, can_see).await);
+        .push(read_everywhere(&keys, &nodes, connector, &lanes, history_handle, can_see).await);
     if let Some(objects) = objects {
         expectations.push(objects.finish(&nodes).await);
     }
@@ -284,18 +287,18 @@ async fn check_leases_expire(
     }
 }
 
-/// Reads each key once through each node, with all nodes in parallel. The readers use the lanes of
-/// `history_handle` from `lane` on. A node that does not respond is a violation only if it was
-/// known to run: `seen` is true if the supervisor responded.
+/// Reads each key once through each node, with all nodes in parallel. A node that does not respond
+/// is a violation only if it was known to run: `seen` is true if the supervisor responded.
 async fn read_everywhere(
     keys: &[String],
     nodes: &[NodeEndpoints],
     connector: &Connector,
-    lane: u64,
+    lanes: &BTreeMap<NodeId, u64>,
     history_handle: &HistoryHandle,
     seen: bool,
 ) -> TrialCheck {
-    let readers = (lane..).zip(nodes).map(|(lane, node)| async move {
+    let readers = nodes.iter().map(|node| async move {
+        let lane = lanes.get(&node.node).copied().unwrap_or(history_handle.lanes() - 1);
         let missing = read_at(keys, node, connector, lane, history_handle).await;
         (missing > 0).then(|| format!("node {} left {missing} unanswered", node.node))
     });

@@ -8,7 +8,7 @@
 //! and the short ones produce unknown outcomes for the checker.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
@@ -54,7 +54,8 @@ pub struct LoadGenerator {
     nodes: Rc<RefCell<Vec<NodeEndpoints>>>,
     /// Reader of the newest node, if the nodes have readers.
     last_reader: Option<Reader>,
-    known_nodes: BTreeSet<NodeId>,
+    /// Lane of each node's reader and final reads. Nodes that join share the last lane.
+    pub(super) reader_lanes: BTreeMap<NodeId, u64>,
     remainder: StoppedLoad,
     pub(super) connector: Connector,
     pub(super) prefixes: KeyPrefixes,
@@ -155,7 +156,7 @@ impl LoadGenerator {
             stop,
             nodes: shared_nodes,
             last_reader,
-            known_nodes: nodes.iter().map(|it| it.node).collect(),
+            reader_lanes: nodes.iter().map(|it| it.node).zip(left.lane..).collect(),
             clients: Tasks(clients),
             remainder: left,
             connector,
@@ -166,14 +167,15 @@ impl LoadGenerator {
         }
     }
 
-    /// Lets the clients follow the members: a node that has joined or was started gets its share.
+    /// Lets the clients follow the members: a node that has joined gets a reader too.
     pub(crate) fn follow(&mut self, members: &[NodeEndpoints]) {
         for node in members {
-            if !self.known_nodes.insert(node.node) {
-                continue;
-            }
-            if let Some(reader) = &mut self.last_reader {
+            if let Some(reader) = &mut self.last_reader
+                && !self.reader_lanes.contains_key(&node.node)
+            {
                 reader.node = node.clone();
+                reader.lane = reader.history_handle.lanes() - 1;
+                self.reader_lanes.insert(node.node, reader.lane);
                 self.clients.0.push(spawn_local(reader.clone().run()));
             }
         }

@@ -27,6 +27,13 @@ struct Exit {
     last_lines: String,
 }
 
+impl Exit {
+    /// False if a user may just as well have killed the node.
+    fn is_crash(&self) -> bool {
+        self.event.cause != Cause::Unobserved
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct NodeExits {
     exits: Vec<Exit>,
@@ -86,16 +93,26 @@ impl NodeExits {
         !self.logs.contains_key(node) || seen.faults.values().any(explains)
     }
 
+    fn unexplained(&self, seen: &Disturbances) -> impl Iterator<Item = &Exit> {
+        self.exits.iter().filter(|exit| !self.is_explained(exit, seen))
+    }
+
     /// Returns the time of the first exit that no fault explains.
     pub fn first_crash(&self, seen: &Disturbances) -> Option<u64> {
-        let first = self.exits.iter().find(|exit| !self.is_explained(exit, seen))?;
+        let first = self.unexplained(seen).find(|exit| exit.is_crash())?;
         Some(seen.trial_time(first.event.time_millis))
     }
 
     pub fn check(&self, seen: &Disturbances) -> TrialCheck {
-        let mut unexplained = self.exits.iter().filter(|exit| !self.is_explained(exit, seen));
+        let mut unexplained = self.unexplained(seen).filter(|exit| exit.is_crash());
         let Some(Exit { node, event, last_lines }) = unexplained.next() else {
-            return TrialCheck::new("no crash", Ok("no node exited without a fault".to_owned()));
+            let outcome = match self.unexplained(seen).next() {
+                None => Ok("no node exited without a fault".to_owned()),
+                Some(Exit { node, .. }) => Err(Unmet::Unseen(format!(
+                    "node {node} exited, and the supervisor that had adopted it cannot tell why"
+                ))),
+            };
+            return TrialCheck::new("no crash", outcome);
         };
         let seconds = seen.trial_time(event.time_millis) as f64 / 1e9;
         let mut why = format!(

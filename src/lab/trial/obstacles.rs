@@ -9,11 +9,15 @@ use std::fmt;
 
 use super::check::Unmet;
 use super::disturbances::ActionKind;
+use super::wording::{counted, list};
 use kvraft_chaos::{DirectedLink, Fault};
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, MembershipIntent, NodeState, State};
 use kvraft_health::Health;
 use kvraft_types::NodeId;
+
+/// Number of obstacles that one sentence names.
+const MAX_NAMED: usize = 3;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Obstacle {
@@ -46,7 +50,9 @@ impl fmt::Display for Obstacle {
 /// Names the obstacles, in words that continue "because of".
 pub(crate) fn describe(obstacles: &[Obstacle]) -> String {
     let names = BTreeSet::from_iter(obstacles.iter().map(Obstacle::to_string));
-    format!("your {}", Vec::from_iter(names).join(" and "))
+    let unnamed = names.len().saturating_sub(MAX_NAMED);
+    let others = (unnamed > 0).then(|| counted(unnamed as u64, "other fault"));
+    format!("your {}", list(names.into_iter().take(MAX_NAMED).chain(others)))
 }
 
 /// Returns the result of a check that has waited in vain.
@@ -79,10 +85,13 @@ pub(crate) fn silenced_nodes(ClusterReport { status, faults, .. }: &ClusterRepor
     status.nodes.iter().filter(is_silenced).map(|it| it.node).collect()
 }
 
-/// Returns the obstacles that silence a node.
+/// Returns the obstacles that cut a link or silence a node.
 pub(crate) fn silencing(ClusterReport { status, faults, .. }: &ClusterReport) -> Vec<Obstacle> {
     let mut faults = faults.clone();
-    faults.retain(|fault| status.nodes.iter().any(|node| silences(fault, node, status)));
+    faults.retain(|fault| {
+        cut_links(fault).next().is_some()
+            || status.nodes.iter().any(|node| silences(fault, node, status))
+    });
     Obstacle::all(status, &faults)
 }
 
@@ -108,6 +117,8 @@ pub fn serves_despite_obstacles(report: &ClusterReport) -> bool {
     let voters = status.view().voters;
     let serving = others().filter(|it| voters.contains(&it.node)).count();
     !silenced.is_empty()
+        // Such a node may only be restarting, after a fault of the run itself.
+        && status.nodes.iter().all(|it| it.state != State::Stopping)
         && report.health.health != Health::NotReady
         && others().all(NodeState::is_ready)
         && status.fault_model().is_quorum(serving, voters.len())

@@ -41,9 +41,11 @@ impl Recovery {
             Ok(serves_despite_obstacles(report) || prevents_quorum(report, deadline))
         });
         match waited.await {
-            Ok(report) if prevents_quorum(&report, deadline) => {
-                Recovery::prevented(&report, "the cluster has no quorum")
-            }
+            Ok(report) if prevents_quorum(&report, deadline) => Recovery::prevented(
+                &report,
+                obstacles::silencing(&report),
+                "the cluster has no quorum",
+            ),
             Ok(report) => Recovery::reached(&report, began.elapsed()),
             Err(error) => Recovery::failed(&supervisor, error).await,
         }
@@ -70,22 +72,24 @@ impl Recovery {
         Recovery { outcome, omitted, obstacles: obstacles::silencing(report) }
     }
 
-    fn prevented(report: &ClusterReport, symptom: &str) -> Recovery {
-        let obstacles = Obstacle::all(&report.status, &report.faults);
+    fn prevented(report: &ClusterReport, obstacles: Vec<Obstacle>, symptom: &str) -> Recovery {
         let why = format!("{symptom} under {}", obstacles::describe(&obstacles));
         let omitted = report.status.nodes.iter().map(|it| it.node).collect();
         Recovery { outcome: Err(Unmet::Unseen(why)), omitted, obstacles }
     }
 
     async fn failed(supervisor: &SupervisorClient, error: LaunchError) -> Recovery {
-        match cluster_report(supervisor).await {
-            Ok(report) if !Obstacle::all(&report.status, &report.faults).is_empty() => {
-                Recovery::prevented(&report, "the cluster did not become ready")
-            }
-            Ok(report) if report.health.has(ProblemKind::DiskFull) => {
-                Recovery::of_all_nodes(Err(Unmet::Unseen(error.to_string())))
-            }
-            _ => Recovery::of_all_nodes(Err(error.into())),
+        let report = match cluster_report(supervisor).await {
+            Ok(report) => report,
+            Err(silent) => return Recovery::of_all_nodes(Err(silent.into())),
+        };
+        let obstacles = Obstacle::all(&report.status, &report.faults);
+        if !obstacles.is_empty() {
+            Recovery::prevented(&report, obstacles, "the cluster did not become ready")
+        } else if report.health.has(ProblemKind::DiskFull) {
+            Recovery::of_all_nodes(Err(Unmet::Unseen(error.to_string())))
+        } else {
+            Recovery::of_all_nodes(Err(error.into()))
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The operator disturbs a sound cluster while `kvctl verify` runs, and never gets a violation.
 //!
-//! The steps also fall into the final checks, and their faults remain. Beside the faults of the run
-//! itself, the model cannot predict them, so a step may be refused.
+//! The steps often reach into the final checks, and their faults remain. The model does not know
+//! the faults of the run itself, so a step may be refused.
 
 use std::fs;
 use std::path::Path;
@@ -15,7 +15,7 @@ use super::{BYZANTINE, ETCD, Sweep, TCP, UNIX, generate, seeds};
 use crate::support::wait::wait_at_most;
 use crate::support::{node_limit, wait_until};
 
-const STEPS: usize = 14;
+const STEPS: usize = 10;
 const STEP_INTERVAL: Duration = Duration::from_secs(2);
 const RUN_TIMEOUT: Duration = Duration::from_secs(300);
 

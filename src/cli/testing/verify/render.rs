@@ -330,7 +330,7 @@ fn describe_state(state: &RareState) -> String {
 /// Describes the effects of the trial on the nodes.
 fn describe_disruptions(disruptions: &DisruptionTotals) -> String {
     format!(
-        "{}, {}; at least {}, {} of them on a node with an open watch",
+        "{}, {}; {} seen, {} on a node with an open watch",
         counted(disruptions.leader_changes, "leader change"),
         counted(disruptions.node_starts, "node start"),
         counted(disruptions.snapshots_installed, "snapshot install"),

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use nix::libc::{SIGKILL, SIGTERM};
+use nix::libc::{SIGKILL, SIGPIPE, SIGTERM};
 
 use super::StartReason;
 use crate::Exit;
@@ -104,6 +104,12 @@ impl NodeEvent {
             NodeEvent::Exited { exit: Exit::Code(0) | Exit::Signal(SIGKILL | SIGTERM), .. } => {
                 Cause::Signal
             }
+            NodeEvent::Exited { exit, output } if output.is_empty() => match exit {
+                // etcd writes its log to its sidecar.
+                Exit::Signal(SIGPIPE) => Cause::Signal,
+                Exit::Unknown => Cause::Unobserved,
+                _ => Cause::Other,
+            },
             _ => Cause::Other,
         }
     }

@@ -56,7 +56,7 @@ pub(super) fn sort_clearest_first(violations: &mut [FoundViolation<'_>], history
         (
             known_bug.map(|bug| bug.accepted),
             missed.is_none(),
-            missed.as_ref().map(|it| it.symptom),
+            missed.as_ref().map(|it| (it.symptom, violation.property)),
             violation.story.lines.len().max(SHORT_STORY),
             missed.map(|it| Reverse(it.age)),
             violation.story.why.len(),
