@@ -16,12 +16,13 @@
 //! 4. [`judge`]: the verdict on all keys.
 //! 5. [`shrink`]: the smallest contradictory part of a history. [`explanation`]: the explanation of
 //!    that part for readers.
-//! 6. `store`: the model for whole responses with revisions, which needs no search. Its public
-//!    entry is [`kubernetes::Log`].
+//! 6. `store`: the model for whole responses with revisions, which needs no search.
 //!
-//! [`generate`] creates correct histories, to test the checker.
+//! [`check`] does all of this. [`generate`] creates correct histories, to test the checker.
 
 pub mod access;
+#[doc(hidden)]
+pub mod evidence;
 pub mod explanation;
 pub mod generate;
 pub mod history;
@@ -40,7 +41,7 @@ mod verdict;
 
 pub use history::{BadLine, History};
 pub use judge::{Limits, Property, UnknownReason, Violation};
-pub use verdict::{DEFAULT_MAX_STEPS, HistoryVerdict};
+pub use verdict::{DEFAULT_MAX_STEPS, HistoryVerdict, check};
 
 #[cfg(test)]
 mod tests;

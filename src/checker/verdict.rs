@@ -2,8 +2,12 @@
 
 use std::fmt;
 
+use crate::evidence::why_without_evidence;
 use crate::history::{BadLine, History, Reader};
-use crate::judge::{Limits, SubjectVerdict, UnknownReason, Violation, check_history};
+use crate::judge::{
+    Limits, Subject, SubjectVerdict, UnknownReason, Violation, check_history, omitted,
+};
+use crate::store;
 
 /// Default limit on the search steps for each key: about 640 MB of memory.
 pub const DEFAULT_MAX_STEPS: u64 = 10_000_000;
@@ -18,19 +22,63 @@ pub enum HistoryVerdict {
     Violated(Vec<Violation>),
     /// The search found no violation, but did not finish for some key.
     Unknown(UnknownReason),
-    /// The history has no operations, so it proves nothing.
+    /// The history proves nothing: no operation has succeeded, or all its writes have failed.
     Empty,
+}
+
+/// Returns the verdict of `kvctl check` on a history in one of the [supported
+/// formats](crate::history). It covers the operations, and the whole requests and responses.
+pub fn check(text: &str) -> Result<HistoryVerdict, BadLine> {
+    let (history, log) = read(text)?.finish_with_log();
+    let limits = Limits { steps: DEFAULT_MAX_STEPS, go_on: &mut |_| true };
+    Ok(combine(&history, store::check(&log, &history, limits).subjects))
+}
+
+fn read(text: &str) -> Result<Reader, BadLine> {
+    let mut reader = Reader::default();
+    for line in text.trim_start_matches('\u{feff}').lines() {
+        reader.line(line.as_bytes())?;
+    }
+    Ok(reader)
+}
+
+fn combine(history: &History, subjects: Vec<Subject>) -> HistoryVerdict {
+    let mut violations = Vec::new();
+    let mut unknown = None;
+    for subject in subjects {
+        match subject.verdict {
+            SubjectVerdict::Valid => {}
+            SubjectVerdict::Violated(violation) => violations.push(*violation),
+            SubjectVerdict::Unknown(reason) => unknown = Some(reason),
+        }
+    }
+    match unknown {
+        _ if !violations.is_empty() => HistoryVerdict::Violated(violations),
+        Some(reason) => HistoryVerdict::Unknown(reason),
+        None if why_without_evidence(history).is_some() => HistoryVerdict::Empty,
+        None => HistoryVerdict::Valid,
+    }
+}
+
+impl Reader {
+    /// Returns the history. The outcome of operations in progress stays unknown.
+    ///
+    /// A history cannot hold whole requests and responses, so they are checked here. Each property
+    /// that they violate adds a key, which any check of the history reports as violated.
+    pub fn finish(self) -> History {
+        let (mut history, log) = self.into_parts();
+        let violated = store::violated_properties(&log, &history);
+        history.keys.extend(violated.into_iter().map(omitted::key));
+        history
+    }
 }
 
 impl History {
     /// Parses a history in one of the [supported formats](crate::history), one event per line.
-    /// It omits whole requests and responses: see [`Reader::finish_with_log`].
+    /// Of whole requests and responses, it [keeps only the verdict](Reader::finish). [`check`] also
+    /// explains their violations.
     pub fn parse(text: &str) -> Result<History, BadLine> {
-        let mut reader = Reader::default();
-        for line in text.trim_start_matches('\u{feff}').lines() {
-            reader.line(line.as_bytes())?;
-        }
-        Ok(reader.finish())
+        Ok(read(text)?.finish())
     }
 
     /// Checks the history with [`DEFAULT_MAX_STEPS`].
@@ -40,21 +88,7 @@ impl History {
 
     /// Checks the history within `limits`. [`check_history`] returns a verdict for each key.
     pub fn check_within(&self, limits: Limits<'_>) -> HistoryVerdict {
-        if self.operations.is_empty() {
-            return HistoryVerdict::Empty;
-        }
-        let (mut violations, mut unknown) = (Vec::new(), None);
-        for subject in check_history(self, limits) {
-            match subject.verdict {
-                SubjectVerdict::Valid => {}
-                SubjectVerdict::Violated(violation) => violations.push(*violation),
-                SubjectVerdict::Unknown(reason) => unknown = Some(reason),
-            }
-        }
-        match violations.is_empty() {
-            true => unknown.map_or(HistoryVerdict::Valid, HistoryVerdict::Unknown),
-            false => HistoryVerdict::Violated(violations),
-        }
+        combine(self, check_history(self, limits))
     }
 }
 
@@ -62,7 +96,9 @@ impl fmt::Display for HistoryVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             HistoryVerdict::Valid => f.write_str("valid"),
-            HistoryVerdict::Empty => f.write_str("unknown: the history has no operations"),
+            HistoryVerdict::Empty => {
+                f.write_str("unknown: the history has no operations that prove anything")
+            }
             HistoryVerdict::Unknown(_) => f.write_str("unknown: the search did not finish"),
             HistoryVerdict::Violated(violations) => {
                 f.write_str("violated")?;
@@ -127,6 +163,37 @@ mod tests {
         });
         let verdict = History::parse(&lines.concat().join("\n")).unwrap().check().to_string();
         assert!(verdict.contains("lease l had to live until 3.000 s"), "{verdict}");
+    }
+
+    #[test]
+    fn a_history_in_which_everything_failed_proves_nothing() {
+        let text = "{:process 0, :type :invoke, :f :read}\n{:process 0, :type :fail, :f :read}";
+        assert_eq!(check(text), Ok(HistoryVerdict::Empty));
+        assert_eq!(History::parse(text).unwrap().check(), HistoryVerdict::Empty);
+    }
+
+    #[test]
+    fn a_watch_sees_the_end_of_a_lease_only_after_its_time_or_a_revocation() {
+        let is_valid = |other: &str, seconds: u64| {
+            let calls = [
+                r#""lease","key":"l","value":["grant",60000]"#,
+                r#""write","key":"k","value":"a","lease":"l","rev":2"#,
+                other,
+                r#""watch","key":"k","value":{"from":4,"events":[[4,"k",null]],"upto":4}"#,
+            ];
+            let lines =
+                calls.iter().zip([0, 0, 0, seconds * 1_000_000_000]).flat_map(|(call, time)| {
+                    ["invoke", "ok"].map(|it| {
+                        format!(r#"{{"process":1,"type":"{it}","time":{time},"f":{call}}}"#)
+                    })
+                });
+            check(&Vec::from_iter(lines).join("\n")) == Ok(HistoryVerdict::Valid)
+        };
+        let renew = r#""lease","key":"l","value":["keep-alive"]"#;
+        assert!(!is_valid(renew, 59));
+        assert!(is_valid(renew, 60));
+        assert!(is_valid(r#""lease","key":"l","value":["revoke"]"#, 1));
+        assert!(!is_valid(r#""write","key":"k","value":"detached","rev":3"#, 60));
     }
 
     #[test]

@@ -113,7 +113,7 @@ const PRE_PROPOSAL_ERRORS: [&str; 8] = [
 /// Beginnings of the texts with code UNKNOWN that leave the outcome open: the time ran out, or the
 /// server stopped, after the request was passed to Raft. Other errors with this code are refusals.
 /// The services for locks and elections use this code for every error.
-const IN_DOUBT_ERRORS: [&str; 7] = [
+const IN_DOUBT_ERRORS: [&str; 8] = [
     "context deadline exceeded",
     "context canceled",
     "etcdserver: request timed out",
@@ -121,6 +121,7 @@ const IN_DOUBT_ERRORS: [&str; 7] = [
     "etcdserver: leader changed",
     "etcdserver: server stopped",
     "raft: stopped",
+    "etcdserver: keys deleted, but",
 ];
 
 /// Returns the result of an attempt that ended with this status.

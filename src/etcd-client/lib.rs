@@ -43,7 +43,8 @@ mod lease;
 mod lock;
 mod maintenance;
 mod pool;
-mod raw_watch;
+#[doc(hidden)]
+pub mod raw;
 mod reason;
 pub mod scrape;
 pub mod survey;
@@ -65,7 +66,6 @@ pub use error::{ConnectError, Error, Kind};
 pub use identify::is_etcd;
 pub use keep_alive::{KeepAlive, LeaseLost};
 pub use lease::{GrantedLease, TimeToLive};
-pub use raw_watch::RawWatch;
 pub use reason::Reason;
 pub use watch::{
     Event, WatchError, WatchOptions, WatchResponse, Watcher, event_revision, is_delete, unfiltered,

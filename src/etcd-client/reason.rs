@@ -17,6 +17,12 @@ pub enum Reason {
     LeaseNotFound,
     /// The lease of a lock ended while its owner waited.
     SessionExpired,
+    /// The key of an election's leader is gone.
+    NotElected,
+    /// An election has no leader.
+    NoCandidate,
+    /// The server is older than etcd 3.7.
+    NoRangeStream,
     NoLeader,
     /// The cluster's version lacks the feature.
     NotCapable,
@@ -28,7 +34,7 @@ pub enum Reason {
 }
 
 /// The ends of the texts.
-const ENDINGS: [(&str, Reason); 11] = [
+const ENDINGS: [(&str, Reason); 14] = [
     ("has been compacted", Reason::Compacted),
     ("future revision", Reason::FutureRevision),
     ("database space exceeded", Reason::NoSpace),
@@ -36,6 +42,9 @@ const ENDINGS: [(&str, Reason); 11] = [
     ("lease already exists", Reason::LeaseExists),
     ("requested lease not found", Reason::LeaseNotFound),
     ("session is expired", Reason::SessionExpired),
+    ("election: not leader", Reason::NotElected),
+    ("election: no leader", Reason::NoCandidate),
+    ("unknown method RangeStream for service etcdserverpb.KV", Reason::NoRangeStream),
     ("etcdserver: no leader", Reason::NoLeader),
     ("etcdserver: not capable", Reason::NotCapable),
     ("rpc not supported for learner", Reason::Learner),

@@ -1,5 +1,6 @@
 //! Shows a checker every message of a client, before the client interprets it.
 
+use std::cell::RefCell;
 use std::fmt::Debug;
 use std::rc::Rc;
 
@@ -10,15 +11,23 @@ use super::Client;
 use super::error::{AttemptFailure, classify, describe};
 use super::pool::{EndpointChannel, Pool};
 
-/// Receiver of encoded messages. `method` is a path such as `/etcdserverpb.KV/Range`.
+/// Observer of a client's calls.
 pub trait Tap: Debug {
-    /// Receives a request before each attempt to send it. Returns a number for its responses, or
-    /// `None` to ignore them.
-    fn request(&self, endpoint: &str, method: &str, message: &[u8]) -> Option<u64>;
+    /// Returns the receiver for one attempt. `method` is a path such as `/etcdserverpb.KV/Range`.
+    fn begin(&self, endpoint: &str, method: &'static str) -> Box<dyn CallTap>;
+}
 
-    fn response(&self, id: u64, method: &str, message: &[u8]);
+/// Receiver of the encoded messages of one attempt.
+pub trait CallTap: Debug {
+    /// Receives a request before it is sent.
+    fn request(&mut self, message: &[u8]);
 
-    fn failure(&self, id: u64, text: String, may_take_effect: bool);
+    fn response(&mut self, message: &[u8]);
+
+    /// Tells that a stream has ended without an error.
+    fn end(&mut self);
+
+    fn failure(&mut self, text: String, may_take_effect: bool);
 }
 
 /// Returns a client with the same connections, whose calls, watches and single keep-alives pass
@@ -36,42 +45,54 @@ pub fn with_window(client: &Client, bytes: u32) -> Client {
 
 /// Attempt whose responses go to a tap, if there is one.
 #[derive(Debug)]
-pub(super) struct TappedCall {
-    method: &'static str,
-    receiver: Option<(Rc<dyn Tap>, u64)>,
-}
+pub(super) struct TappedCall(Option<RefCell<Box<dyn CallTap>>>);
 
 impl TappedCall {
+    pub fn new(client: &Client, target: &EndpointChannel, method: &'static str) -> TappedCall {
+        TappedCall(client.tap.as_ref().map(|tap| RefCell::new(tap.begin(&target.name, method))))
+    }
+
+    /// Same as [`TappedCall::new`], followed by the first request.
     pub fn begin(
         client: &Client,
         target: &EndpointChannel,
         method: &'static str,
         request: &impl Message,
     ) -> TappedCall {
-        let receiver = client.tap.clone().and_then(|tap| {
-            let id = tap.request(&target.name, method, &request.encode_to_vec())?;
-            Some((tap, id))
-        });
-        TappedCall { method, receiver }
+        let call = TappedCall::new(client, target, method);
+        call.request(request);
+        call
+    }
+
+    fn tell(&self, event: impl FnOnce(&mut dyn CallTap)) {
+        if let Some(tap) = &self.0 {
+            event(&mut **tap.borrow_mut());
+        }
+    }
+
+    pub fn request(&self, message: &impl Message) {
+        self.tell(|tap| tap.request(&message.encode_to_vec()));
     }
 
     pub fn response(&self, message: &impl Message) {
-        if let Some((tap, id)) = &self.receiver {
-            tap.response(*id, self.method, &message.encode_to_vec());
-        }
+        self.tell(|tap| tap.response(&message.encode_to_vec()));
     }
 
     pub fn failure(&self, status: &Status) {
-        if let Some((tap, id)) = &self.receiver {
-            tap.failure(*id, describe(status), classify(status) == AttemptFailure::InDoubt);
-        }
+        self.tell(|tap| tap.failure(describe(status), may_take_effect(status)));
     }
 
     /// Passes on the result of reading a stream.
     pub fn streamed(&self, read: &Result<Option<impl Message>, Status>) {
         match read {
-            Ok(message) => message.iter().for_each(|it| self.response(it)),
+            Ok(Some(message)) => self.response(message),
+            Ok(None) => self.tell(|tap| tap.end()),
             Err(status) => self.failure(status),
         }
     }
+}
+
+/// True if a call that has failed with `status` may still have an effect.
+pub fn may_take_effect(status: &Status) -> bool {
+    classify(status) == AttemptFailure::InDoubt
 }

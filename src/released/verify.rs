@@ -1,7 +1,8 @@
 pub use self::explanation as story;
 pub use self::multi_key as cells;
 pub use kvraft_checker::{
-    BadLine, DEFAULT_MAX_STEPS, History, HistoryVerdict, Limits, Property, UnknownReason, Violation,
+    BadLine, DEFAULT_MAX_STEPS, History, HistoryVerdict, Limits, Property, UnknownReason,
+    Violation, check,
 };
 
 pub mod access {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kvraft::known_bugs::{AccessBug, Bug, ByzantineBug, EnabledBug, PeerBug, RepairBug};
+use kvraft::known_bugs::{AccessBug, Bug, ByzantineBug, EnabledBug, PeerBug, RepairBug, StoreBug};
 use kvraft::sim::bug_search::{search_for, search_for_access};
 use kvraft::sim::saved_run::SavedRun;
 use kvraft::sim::swarm::FaultCategory;
@@ -63,6 +63,10 @@ fn runs_with_random_faults_violate_no_property() {
     let never: Vec<_> =
         coverage.iter().filter(|(seen, count)| *count == 0 && !is_exempt(seen)).collect();
     assert!(never.is_empty(), "the runs did not cover {never:?}");
+    for subject in ["etcd's API", "leases", "watch", "progress"] {
+        let rows = kvraft_sim::coverage::rows(&coverage).filter(|(it, _)| it.contains(subject));
+        assert!(rows.map(|(_, count)| count).min() > Some(20), "too few of {subject}");
+    }
 }
 
 /// A follower drops an entry for which it has no room, and receives it again only after an election
@@ -191,6 +195,19 @@ fn each_wrong_choice_of_peers_is_detected() {
         let search = kvraft_sim::bug_search::search_for_peer(*bug);
         let catches = |seed| sim::run(seed, &search.plan).broken.is_some();
         let seed = catching_seed(&format!("sim/{bug:?}"), 0..search.seeds, catches);
+        let honest = SimulationOptions { bugs: EnabledBug::none(), ..search.plan };
+        assert_no_violation(&sim::run(seed, &honest));
+    }
+}
+
+#[test]
+fn the_model_catches_each_bug_of_watches_and_leases() {
+    for bug in StoreBug::ALL {
+        let property = if *bug == StoreBug::OldLeaderRevokesLease { "leases" } else { "watches" };
+        let search = kvraft_sim::bug_search::search_for_store(*bug);
+        let seed = catching_seed(&format!("sim/{bug:?}"), 0..search.seeds, |seed| {
+            sim::run(seed, &search.plan).broken.is_some_and(|(it, _)| it.rule.name == property)
+        });
         let honest = SimulationOptions { bugs: EnabledBug::none(), ..search.plan };
         assert_no_violation(&sim::run(seed, &honest));
     }

@@ -21,6 +21,7 @@ mod descriptions;
 mod hosts;
 mod peers;
 mod repair;
+mod store;
 
 use std::fmt;
 use std::str::FromStr;
@@ -32,6 +33,7 @@ pub use hosts::HostBug;
 pub use peers::PeerBug;
 pub use repair::RepairBug;
 use serde::{Deserialize, Serialize};
+pub use store::StoreBug;
 
 /// Declares the known bugs.
 macro_rules! exhibits {
@@ -152,6 +154,8 @@ pub struct EnabledBug {
     repair_bug: Option<RepairBug>,
     #[serde(skip)]
     peer_bug: Option<PeerBug>,
+    #[serde(skip)]
+    store_bug: Option<StoreBug>,
 }
 
 impl EnabledBug {
@@ -164,6 +168,7 @@ impl EnabledBug {
             host_bug: None,
             repair_bug: None,
             peer_bug: None,
+            store_bug: None,
         }
     }
 
@@ -200,6 +205,16 @@ impl EnabledBug {
     /// Returns true if `bug` is enabled.
     pub fn has_peer(self, bug: PeerBug) -> bool {
         self.peer_bug == Some(bug)
+    }
+
+    /// Returns a value with one enabled bug of watches or leases.
+    pub const fn only_store(bug: StoreBug) -> EnabledBug {
+        EnabledBug { store_bug: Some(bug), ..EnabledBug::none() }
+    }
+
+    /// Returns true if `bug` is enabled.
+    pub fn has_store(self, bug: StoreBug) -> bool {
+        self.store_bug == Some(bug)
     }
 
     /// Returns a value with one enabled bug of access control.

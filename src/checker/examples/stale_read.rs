@@ -1,4 +1,4 @@
-use kvraft_checker::{BadLine, History, HistoryVerdict};
+use kvraft_checker::{BadLine, HistoryVerdict, check};
 
 /// Client 2 reads "old" after the store has acknowledged "new".
 const HISTORY: &str = r#"
@@ -11,7 +11,7 @@ const HISTORY: &str = r#"
 "#;
 
 fn main() -> Result<(), BadLine> {
-    let verdict = History::parse(HISTORY)?.check();
+    let verdict = check(HISTORY)?;
     println!("{verdict}");
     assert!(matches!(verdict, HistoryVerdict::Violated(_)));
     Ok(())

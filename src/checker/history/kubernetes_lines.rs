@@ -94,11 +94,11 @@ fn request(line: RequestLine, id: u64, prefix: &str) -> Request {
     let change = |write: &Write| {
         let key = key(&write.key);
         match write.delete {
-            true => Request::Delete { key, previous: false },
-            false => Request::Put { key, value: id.to_string(), lease: Id::NONE, previous: false },
+            true => Request::delete(key),
+            false => Request::put(key, id.to_string()),
         }
     };
-    let read = |write: &Write| Request::Range(Range { key: key(&write.key), ..Range::default() });
+    let read = |write: &Write| Request::get(key(&write.key));
     match line {
         RequestLine::Txn { writes } => Request::Txn {
             compare: writes.iter().map(compare).collect(),

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeInclusive};
 
-use super::message::{Header, Id, Line, Note, Range, Request, Response, Watch};
+use super::message::{
+    Delete, Expected, Header, Id, Line, Note, Put, Range, Request, Response, Watch,
+};
 use super::{HistoryPosition, Key, KeyKind, MAX_OPERATIONS};
 use kvraft_types::LeaseId;
 
@@ -31,7 +33,7 @@ pub struct Log {
     indexes: BTreeMap<u64, usize>,
 }
 
-/// Request with its responses. Only a watch has more than one.
+/// Request with its responses. Only a watch or an observer has more than one.
 #[derive(Debug)]
 pub(crate) struct Exchange {
     pub node: Option<u64>,
@@ -95,20 +97,24 @@ impl<'a> Answer<'a> {
         use Request::*;
         match &self.to.request {
             Range(range) => !range.stale,
-            Watch(_) | KeepAlive { .. } | TimeToLive { .. } | Leases => false,
+            Txn { success, failure, .. } => {
+                let is_stale = |step: &Request| matches!(step, Range(range) if range.stale);
+                let mut steps = success.iter().chain(failure).peekable();
+                steps.peek().is_none() || !steps.all(is_stale)
+            }
+            Watch(_) | Observe { .. } | KeepAlive { .. } | TimeToLive { .. } | Leases => false,
             _ => true,
         }
     }
 
     /// True if the response says that the request created its revision.
     pub fn is_change(self) -> bool {
-        let changes = |response: &Response| {
-            matches!(response, Response::Put { .. } | Response::Delete { deleted: 1.., .. })
-        };
-        match self.response() {
-            Response::Txn { responses, .. } => responses.iter().any(|(_, it)| changes(it)),
-            other => changes(other),
-        }
+        self.response().is_change()
+    }
+
+    /// Returns the steps that have run, each with its own response.
+    pub fn executed(self) -> impl Iterator<Item = (&'a Request, &'a Response)> {
+        self.to.request.executed(self.response()).filter(move |_| !self.is_error())
     }
 }
 
@@ -127,7 +133,7 @@ impl Exchange {
         let fits = match response {
             Response::Refused { .. } | Response::Unknown { .. } => true,
             Response::Range { .. } => matches!(self.request, Range(_)),
-            Response::Put { .. } => matches!(self.request, Put { .. }),
+            Response::Put { .. } => matches!(self.request, Put(_) | Proclaim { .. }),
             Response::Delete { .. } => matches!(self.request, Delete { .. }),
             Response::Txn { .. } => matches!(self.request, Txn { .. }),
             Response::Watch(_) => matches!(self.request, Watch(_)),
@@ -135,11 +141,16 @@ impl Exchange {
             Response::TimeToLive { .. } => matches!(self.request, TimeToLive { .. }),
             Response::Leases(_) => matches!(self.request, Leases),
             Response::Lock { .. } => matches!(self.request, Lock { .. }),
+            Response::Elected { .. } => matches!(self.request, Campaign { .. }),
+            Response::Leader(_) => matches!(self.request, Leader { .. } | Observe { .. }),
             Response::Done => {
-                matches!(self.request, Compact { .. } | Revoke { .. } | Unlock { .. })
+                matches!(
+                    self.request,
+                    Compact { .. } | Revoke { .. } | Unlock { .. } | Resign { .. }
+                )
             }
         };
-        fits && (self.replies.is_empty() || matches!(self.request, Watch(_)))
+        fits && (self.replies.is_empty() || matches!(self.request, Watch(_) | Observe { .. }))
     }
 }
 
@@ -151,6 +162,14 @@ pub(crate) struct Keys<'a> {
 }
 
 impl<'a> Keys<'a> {
+    /// Returns the keys that a condition of a transaction concerns.
+    pub fn compared(key: &'a str, expected: &'a Expected) -> Keys<'a> {
+        match expected {
+            Expected::Compared { end, .. } => Keys { key, end },
+            _ => Keys { key, end: "" },
+        }
+    }
+
     pub fn bounds(self) -> (Bound<&'a str>, Bound<&'a str>) {
         match self.end {
             "" => (Bound::Included(self.key), Bound::Included(self.key)),
@@ -181,6 +200,12 @@ impl Range {
     }
 }
 
+impl Delete {
+    pub(crate) fn keys(&self) -> Keys<'_> {
+        Keys { key: &self.key, end: &self.end }
+    }
+}
+
 impl Watch {
     pub(crate) fn keys(&self) -> Keys<'_> {
         Keys { key: &self.key, end: &self.end }
@@ -202,11 +227,17 @@ impl<'a> Topic<'a> {
 
     /// Returns the objects of the request's steps.
     pub fn all_of(request: &'a Request) -> impl Iterator<Item = Topic<'a>> {
-        request.steps().iter().filter_map(|step| match step {
+        request.steps().filter_map(|step| match step {
             Request::Range(range) => Some(Topic::Data(range.keys())),
             Request::Watch(watch) => Some(Topic::Watched(watch.keys())),
-            Request::Put { key, .. } | Request::Delete { key, .. } => Some(Topic::key(key)),
-            Request::Lock { key, .. } | Request::Unlock { key } => Some(Topic::key(lock_name(key))),
+            Request::Put(Put { key, .. }) => Some(Topic::key(key)),
+            Request::Delete(delete) => Some(Topic::Data(delete.keys())),
+            Request::Lock { key, .. }
+            | Request::Unlock { key }
+            | Request::Campaign { key, .. }
+            | Request::Proclaim { key, .. }
+            | Request::Resign { key } => Some(Topic::key(lock_name(key))),
+            Request::Leader { name } | Request::Observe { name } => Some(Topic::key(name)),
             other => other.lease().map(Topic::Lease),
         })
     }
@@ -225,13 +256,13 @@ impl<'a> Topic<'a> {
     }
 }
 
-/// Returns the name of the lock for which `key` waits.
+/// Returns the name of the lock or election for which `key` waits.
 pub(crate) fn lock_name(key: &str) -> &str {
     key.rsplit_once('/').map_or(key, |(name, _)| name)
 }
 
 impl Log {
-    pub(super) fn add(&mut self, number: u64, line: Line) -> Result<(), String> {
+    pub(crate) fn add(&mut self, number: u64, line: Line) -> Result<(), String> {
         let Line { id, time, node, native, request, header, response, note } = line;
         let at = HistoryPosition { line: number, time: Some(time) };
         if self.prefix.is_none() != matches!(note, Some(Note::Begin { .. })) {

@@ -93,20 +93,8 @@ impl<'de> Deserialize<'de> for Id {
 #[serde(rename_all = "kebab-case")]
 pub enum Request {
     Range(Range),
-    Put {
-        key: String,
-        value: String,
-        #[serde(default, skip_serializing_if = "is_default")]
-        lease: Id,
-        #[serde(default, skip_serializing_if = "is_default")]
-        previous: bool,
-    },
-    Delete {
-        key: String,
-        #[serde(default, skip_serializing_if = "is_default")]
-        previous: bool,
-    },
-    /// Only `success` may write.
+    Put(Put),
+    Delete(Delete),
     Txn {
         compare: Vec<(String, Expected)>,
         success: Vec<Request>,
@@ -139,16 +127,100 @@ pub enum Request {
     Unlock {
         key: String,
     },
+    /// `key` is built like that of a lock. No two campaigns have the same one.
+    Campaign {
+        key: String,
+        value: String,
+        lease: Id,
+    },
+    Proclaim {
+        key: String,
+        value: String,
+        lease: Id,
+    },
+    Resign {
+        key: String,
+    },
+    Leader {
+        name: String,
+    },
+    Observe {
+        name: String,
+    },
 }
 
-/// Condition of a transaction. Its value or revision comes from an earlier response.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Put {
+    pub key: String,
+    pub value: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lease: Id,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub previous: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keeps_value: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keeps_lease: bool,
+}
+
+/// Deletion of `key`, or of all keys from there to before `end`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Delete {
+    pub key: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub end: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub previous: bool,
+}
+
+/// Condition of a transaction on a key.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Expected {
     Absent,
     Value(String),
     Modified(i64),
+    /// Any other condition. With an `end`, all keys from there to before it must meet it.
+    Compared {
+        end: String,
+        relation: Relation,
+        operand: Operand,
+    },
 }
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Relation {
+    Equal,
+    NotEqual,
+    Less,
+    Greater,
+}
+
+/// Field of a key, with the value to which it is compared.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Operand {
+    Version(i64),
+    Created(i64),
+    Modified(i64),
+    Value(String),
+    Lease(Id),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SortField {
+    #[default]
+    Key,
+    Version,
+    Created,
+    Modified,
+    Value,
+}
+
+/// Lowest and highest revision, each 0 for no limit.
+pub type Bounds = [i64; 2];
 
 /// Read of `key`, or of all keys from there to before `end`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -170,9 +242,18 @@ pub struct Range {
     pub keys_only: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub count_only: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub sort_by: SortField,
+    #[serde(skip_serializing_if = "is_default")]
+    pub modified: Bounds,
+    #[serde(skip_serializing_if = "is_default")]
+    pub created: Bounds,
+    /// True for RangeStream, whose messages are joined into one response.
+    #[serde(skip_serializing_if = "is_default")]
+    pub streamed: bool,
 }
 
-/// One stream with one watch.
+/// One watch. Its responses include the notifications for its whole stream.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Watch {
@@ -184,6 +265,13 @@ pub struct Watch {
     pub fragments: bool,
     /// True if the client stops reading for seconds.
     pub slow: bool,
+    /// ID that the client has chosen, or 0.
+    #[serde(skip_serializing_if = "is_default")]
+    pub id: i64,
+    #[serde(skip_serializing_if = "is_default")]
+    pub omits_puts: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub omits_deletes: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -230,6 +318,15 @@ pub enum Response {
     Lock {
         key: String,
     },
+    /// Response to a campaign.
+    Elected {
+        name: String,
+        key: String,
+        created: i64,
+        lease: Id,
+    },
+    /// Key of an election's leader.
+    Leader(Box<Item>),
     /// Response that has only a header.
     Done,
     /// The request certainly had no effect.
@@ -254,6 +351,12 @@ pub enum Refusal {
     KeyNotFound,
     /// The key of a client that waited for a lock is gone.
     SessionExpired,
+    /// The key of a candidate is gone.
+    NotLeader,
+    /// An election has no candidate.
+    NoLeader,
+    /// The server is older than the method.
+    UnknownMethod,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -273,6 +376,9 @@ pub struct WatchMessage {
     pub compacted: i64,
     #[serde(skip_serializing_if = "is_default")]
     pub reason: String,
+    /// True if the client had asked to cancel the watch.
+    #[serde(skip_serializing_if = "is_default")]
+    pub requested: bool,
 }
 
 impl WatchMessage {
@@ -344,28 +450,4 @@ pub enum EventKind {
     Delete,
     /// The store sent a number that the API does not define.
     Invalid,
-}
-
-impl Request {
-    /// Returns the steps of a transaction that succeeds. Any other request is its own step.
-    pub fn steps(&self) -> &[Request] {
-        match self {
-            Request::Txn { success, .. } => success,
-            other => std::slice::from_ref(other),
-        }
-    }
-
-    /// Returns the lease that the request concerns, or attaches a key to.
-    pub fn lease(&self) -> Option<Id> {
-        match self {
-            Request::Put { lease, .. }
-            | Request::Grant { lease, .. }
-            | Request::KeepAlive { lease }
-            | Request::Revoke { lease }
-            | Request::TimeToLive { lease, .. }
-            | Request::Lock { lease, .. } => Some(*lease).filter(|it| *it != Id::NONE),
-            Request::Txn { success, .. } => success.iter().find_map(Request::lease),
-            _ => None,
-        }
-    }
 }

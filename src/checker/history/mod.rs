@@ -95,6 +95,7 @@ pub(crate) mod log;
 #[doc(hidden)]
 pub mod message;
 mod reader;
+mod steps;
 mod types;
 
 pub use count::Count;

@@ -53,9 +53,8 @@ impl Reader {
         self.parse_line(text).map_err(|why| BadLine { line: self.line, why })
     }
 
-    /// Returns the history. The outcome of operations in progress stays unknown.
-    pub fn finish(self) -> History {
-        self.history
+    pub(crate) fn into_parts(self) -> (History, Log) {
+        (self.history, self.log)
     }
 
     /// Same as [`Reader::finish`], but also returns the whole requests and responses.

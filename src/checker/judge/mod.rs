@@ -20,9 +20,11 @@
 //!   from holder to holder;
 //! - *watches*: a watch receives every change, once and in order, and nothing that never happened.
 
+mod attachments;
 mod durability;
 mod fencing_tokens;
 pub(crate) mod leases;
+pub(crate) mod omitted;
 mod partition;
 mod revisions;
 mod steps;
@@ -30,6 +32,7 @@ mod watches;
 
 use std::collections::BTreeMap;
 
+use self::attachments::Attachments;
 pub use self::leases::Expiry;
 use self::leases::expiries;
 use super::explanation::Explanation;
@@ -108,7 +111,7 @@ pub fn check_history(history: &History, limits: Limits<'_>) -> Vec<Subject> {
 /// Same as [`check_history`], but leases may end early where `log` knows of a wrong clock.
 pub(crate) fn check_with_clocks(history: &History, log: &Log, limits: Limits<'_>) -> Vec<Subject> {
     let expiries = expiries(history, log);
-    let watches = watches::ChangeIndex::of(history);
+    let watches = watches::ChangeIndex::of(history, Attachments::of(history, log, &expiries));
     let Limits { steps, go_on } = limits;
     let (mut stopped, mut done, mut violated) = (false, 0, BTreeMap::new());
     let mut results = Vec::new();
@@ -124,7 +127,11 @@ pub(crate) fn check_with_clocks(history: &History, log: &Log, limits: Limits<'_>
             !stopped
         };
         let mut verdict = SubjectVerdict::Unknown(UnknownReason::Stopped);
-        if ask(0) {
+        if indexes.is_empty()
+            && let Some(violation) = omitted::violation(&history.keys[keys[0]])
+        {
+            verdict = SubjectVerdict::Violated(Box::new(violation));
+        } else if ask(0) {
             verdict = match history.keys[keys[0]].kind {
                 KeyKind::Watched { .. } => {
                     watches::check_watches(history, &watches, &indexes, &mut ask)

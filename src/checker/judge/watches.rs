@@ -24,6 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::attachments::Attachments;
 use super::{Property, SubjectVerdict, UnknownReason, Violation};
 use crate::explanation::{self, format_value};
 use crate::history::{Call, Change, Found, History, KeyKind, Operation, Outcome, TxnAction};
@@ -53,12 +54,11 @@ pub struct ChangeIndex {
     writers: BTreeMap<(usize, Option<Bytes>), Vec<usize>>,
     /// Appended values by key, with the operations that appended them.
     appended: BTreeMap<usize, Vec<(Bytes, usize)>>,
-    /// Keys that were attached to a lease at any time.
-    attached: BTreeSet<usize>,
+    attachments: Attachments,
 }
 
 impl ChangeIndex {
-    pub fn of(history: &History) -> ChangeIndex {
+    pub fn of(history: &History, attachments: Attachments) -> ChangeIndex {
         let mut known = ChangeIndex {
             made: BTreeMap::new(),
             seen: BTreeMap::new(),
@@ -66,7 +66,7 @@ impl ChangeIndex {
             unclaimed: BTreeMap::new(),
             writers: BTreeMap::new(),
             appended: BTreeMap::new(),
-            attached: Default::default(),
+            attachments,
         };
         let is_watch = |it: &Operation| matches!(it.call, Call::Watch { .. });
         if !history.operations.iter().any(is_watch) {
@@ -104,9 +104,6 @@ impl ChangeIndex {
                 ResultingValue::EndsWith(more) => {
                     self.appended.entry(key).or_default().push((more.clone(), index));
                 }
-            }
-            if operation.lease.is_some() {
-                self.attached.insert(key);
             }
             // The last step of a transaction on a key determines the result.
             if let Some(rev) = operation.outcome.rev() {
@@ -353,8 +350,15 @@ impl<'a> WatchCheck<'a> {
             return self.too_often(change, could);
         }
         // The end of a lease deletes keys without an operation.
-        if value.is_none() && self.known.attached.contains(key) {
-            return None;
+        if value.is_none()
+            && let Some(attachment) = self.known.attachments.before(*key, *revision)
+        {
+            let why = format!(
+                "No client deleted `{name}` at revision {revision} or revoked its lease, and that \
+                 lease still had time left."
+            );
+            return (self.ended() < attachment.earliest_end)
+                .then_some((Some(attachment.write), why));
         }
         let why = match early {
             Some(_) => self.too_early(change),

@@ -1,6 +1,6 @@
 //! The first violation of each rule, with its explanation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::explanation::{Explanation, describe_operation};
 use crate::history::log::{Answer, Topic};
@@ -106,7 +106,11 @@ impl Evidence<'_> {
     /// Returns the place in a story. A stream may be much older than its message.
     fn position(self) -> HistoryPosition {
         match self {
-            Evidence::Answer(it) if matches!(it.to.request, Request::Watch(_)) => it.reply.at,
+            Evidence::Answer(it)
+                if matches!(it.to.request, Request::Watch(_) | Request::Observe { .. }) =>
+            {
+                it.reply.at
+            }
             Evidence::Answer(it) => it.to.called,
             Evidence::Operation(it) => it.called,
         }
@@ -207,6 +211,10 @@ impl<'a> Findings<'a> {
         if let Err(finding) = checked {
             self.add(finding);
         }
+    }
+
+    pub fn properties(&self) -> BTreeSet<Property> {
+        self.0.keys().map(|(rule, _)| rule.property()).collect()
     }
 
     /// `all_keys` names the violation of a request without keys.

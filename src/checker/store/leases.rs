@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 
 use super::findings::{Checked, Finding, Findings, Form, Rule};
-use super::schedule::puts;
 use super::story::{key_name, lease_name};
 use crate::explanation::format_time;
 use crate::history::log::{Answer, Log, Topic};
@@ -114,7 +113,7 @@ impl<'a> Lease<'a> {
     fn signs_of_life(&self) -> impl Iterator<Item = Answer<'a>> {
         let shows_life = |answer: &&Answer<'a>| match answer.response() {
             Response::Lease { ttl, .. } | Response::TimeToLive { granted: ttl, .. } => *ttl > 0,
-            Response::Txn { succeeded, .. } => *succeeded,
+            Response::Txn { .. } => answer.executed().any(|(step, _)| step.lease().is_some()),
             _ => !answer.is_error(),
         };
         let reads = self.keys.iter().map(|(_, read)| read);
@@ -295,7 +294,7 @@ impl<'a> Life<'_, 'a> {
     }
 
     fn check_keys(&self, answer: Answer<'a>, are_wanted: bool, keys: &[String]) -> Checked<'a> {
-        let attached = || self.lease.outcomes.iter().flat_map(|it| puts(&it.to.request));
+        let attached = || self.lease.outcomes.iter().flat_map(|it| it.to.request.puts());
         for (index, key) in keys.iter().enumerate() {
             if !are_wanted || keys[..index].contains(key) || attached().all(|(it, _)| it != key) {
                 return Err(self.wrong(answer, format!("has a key too many: {}", key_name(key))));

@@ -10,7 +10,7 @@
 //! 1. `order`: the revisions agree with real time. `headers`: so do the other fields of a header.
 //! 2. `schedule`: each request gets its place among the revisions.
 //! 3. `replay`: the requests run in that order on the model (`state`), and must get the recorded
-//!    responses.
+//!    responses: see `reads`, `conditions` and `queues`.
 //! 4. `watches`: each stream has delivered exactly the model's changes.
 //! 5. `leases`, `refusals`: all claims that a lease lives or has ended agree with each other, and
 //!    so do the claims about compaction.
@@ -18,11 +18,24 @@
 //! # Caveats
 //! Other clients may write other keys, and may compact. Some claims are not linearizable in etcd,
 //! such as the time that a lease has left. They are checked only in calm periods.
+//!
+//! # Rules for the clients
+//! One value of a write without a response must reveal all that the write did. Therefore:
+//!
+//! - No value is written to a key twice, and no ID is given to two leases.
+//! - A request names at most one lease and one past revision.
+//! - A nested transaction that has conditions and writes contains all puts of its outer branch.
+//! - A put that keeps a value or a lease is alone in a transaction that requires a known version.
+//!   Otherwise its key never exists.
 
+mod comparison;
+mod conditions;
 mod findings;
 mod headers;
 mod leases;
 mod order;
+mod queues;
+mod reads;
 mod refusals;
 mod replay;
 mod schedule;
@@ -37,10 +50,11 @@ use self::findings::Findings;
 pub use self::findings::{CitedRequest, Details, Form};
 use self::order::Order;
 use self::schedule::Schedule;
+pub use self::story::describe_response;
 use crate::history::log::{Answer, Log};
-use crate::history::message::Response;
+use crate::history::message::{Line, Response};
 use crate::history::{History, Key};
-use crate::judge::{Limits, Subject, SubjectVerdict, UnknownReason, check_with_clocks};
+use crate::judge::{Limits, Property, Subject, SubjectVerdict, UnknownReason, check_with_clocks};
 
 /// Verdicts of the model and of the search.
 pub struct Verdicts {
@@ -74,6 +88,24 @@ pub fn check(log: &Log, history: &History, Limits { steps, go_on }: Limits<'_>) 
     verdicts
 }
 
+/// Checks lines that were never text. Fails if they do not form a history.
+pub fn check_lines(lines: impl IntoIterator<Item = Line>) -> Result<Verdicts, String> {
+    let mut log = Log::default();
+    (1..).zip(lines).try_for_each(|(number, line)| log.add(number, line))?;
+    let history =
+        History { keys: log.own_keys().into_iter().flatten().collect(), operations: Vec::new() };
+    Ok(check(&log, &history, Limits { steps: 1, go_on: &mut |_| true }))
+}
+
+/// Returns the properties that `log` violates, without explanations.
+pub(crate) fn violated_properties(log: &Log, history: &History) -> BTreeSet<Property> {
+    let mut findings = Findings::default();
+    if log.prefix.is_some() {
+        check_log(log, history, &mut findings, &mut || true);
+    }
+    findings.properties()
+}
+
 /// Returns `None` if `go_on` has stopped the check.
 fn check_log<'a>(
     log: &'a Log,
@@ -89,10 +121,11 @@ fn check_log<'a>(
     let order = Order::check(&answers, operations, findings);
     headers::check(log, &answers, findings);
     go_on().then_some(())?;
-    let effects = replay::run(Schedule::of(log, &answers, &order), findings, go_on)?;
+    let effects = replay::run(log, Schedule::of(log, &answers, &order), findings, go_on)?;
     let compactions = refusals::check(log, &answers, &order, findings);
     leases::check(log, &answers, &effects.ended_leases, findings);
     for exchange in &log.exchanges {
+        findings.add_if_wrong(queues::check_observer(exchange));
         watches::check(exchange, &effects, &compactions, findings, go_on)?;
     }
     Some(())

@@ -60,7 +60,7 @@ pub(super) fn check<'a>(
 
 /// Returns the revision that a read or a compaction names.
 fn named_revision(request: &Request) -> Option<i64> {
-    request.steps().iter().find_map(|step| match step {
+    request.steps().find_map(|step| match step {
         Request::Range(range) if range.at != 0 => Some(range.at),
         Request::Compact { at } => Some(*at),
         _ => None,
@@ -69,11 +69,10 @@ fn named_revision(request: &Request) -> Option<i64> {
 
 /// Returns the oldest revision that a linearizable response proves the store to have.
 fn read_revision(answer: Answer<'_>) -> Option<i64> {
-    match answer.response() {
-        _ if answer.is_error() || !answer.is_linearizable() => None,
-        Response::Txn { succeeded: false, .. } => Some(answer.rev()),
-        _ => named_revision(&answer.to.request).or(Some(answer.rev())),
+    if answer.is_error() || !answer.is_linearizable() {
+        return None;
     }
+    answer.executed().find_map(|(step, _)| named_revision(step)).or(Some(answer.rev()))
 }
 
 /// Returns the revision before which, according to this response, everything is compacted.
@@ -150,15 +149,24 @@ fn check_reason<'a>(answer: Answer<'a>, reason: Refusal, order: &Order<'a>) -> C
     let is_lock = matches!(request, Request::Lock { .. });
     let named = named_revision(request);
     let fits = match reason {
-        // The lock service waits with a watch.
-        Refusal::Compacted => named.is_some() || is_lock,
+        // Locks and campaigns wait with a watch.
+        Refusal::Compacted => named.is_some() || request.waits(),
         Refusal::FutureRevision => named.is_some(),
         Refusal::LeaseNotFound => {
             request.lease().is_some() && !matches!(request, Request::Grant { .. })
         }
         Refusal::SessionExpired => is_lock,
-        // Each lease is requested once, and no put keeps an old value.
-        Refusal::LeaseExists | Refusal::KeyNotFound => false,
+        Refusal::NotLeader => {
+            matches!(request, Request::Campaign { .. } | Request::Proclaim { .. })
+        }
+        Refusal::NoLeader => matches!(request, Request::Leader { .. }),
+        Refusal::UnknownMethod => matches!(request, Request::Range(range) if range.streamed),
+        // In a transaction, such a put has a condition that only an existing key meets.
+        Refusal::KeyNotFound => {
+            matches!(request, Request::Put(put) if put.keeps_value || put.keeps_lease)
+        }
+        // Each lease is requested once.
+        Refusal::LeaseExists => false,
     };
     if !fits {
         let why = "The reason of the refusal cannot apply to this request.";

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 
 use super::findings::{Finding, Findings, Form, Rule};
 use super::order::Order;
-use super::version::{Version, each_item};
+use super::version::{Version, each_item, satisfies};
 use crate::history::log::{Answer, Log, Topic};
-use crate::history::message::{Item, Refusal, Request, Response};
+use crate::history::message::{Item, Range, Refusal, Request, Response};
 
 /// First response that shows a version of a key, or its deletion.
 #[derive(Clone, Copy)]
@@ -37,7 +37,12 @@ pub(super) enum Step<'a> {
     /// Request with its response, which changed the store or did not.
     Answered(Answer<'a>),
     /// Write whose revision only another response shows.
-    Placed { outcome: Answer<'a>, proof: Answer<'a> },
+    Placed { outcome: Answer<'a>, proof: Sighting<'a> },
+    /// Step of a request that read a past revision.
+    PastRead { answer: Answer<'a>, range: &'a Range, response: &'a Response },
+    /// Response of an election, at a revision by which the keys that it rules out must be gone.
+    /// `after` is a revision that the store had reached before the request.
+    Election { answer: Answer<'a>, after: i64 },
     /// Deletion that a watch received, at a revision without a known write.
     Deletion(Sighting<'a>),
 }
@@ -49,15 +54,6 @@ pub(super) struct Schedule<'a> {
     pub written: Vec<i64>,
     pub sightings: BTreeMap<(i64, &'a str), Sighting<'a>>,
     pub open: Vec<OpenWrite<'a>>,
-}
-
-/// Returns the keys and values that a request puts if it succeeds.
-pub(super) fn puts(request: &Request) -> impl Iterator<Item = (&str, &str)> {
-    request.steps().iter().filter_map(|step| match step {
-        Request::Put { key, value, .. } => Some((key.as_str(), value.as_str())),
-        Request::Lock { key, .. } => Some((key.as_str(), "")),
-        _ => None,
-    })
 }
 
 fn acknowledged_revisions(answers: &[Answer<'_>]) -> Vec<i64> {
@@ -78,22 +74,20 @@ pub(super) fn remove_effects_of_failures<'a>(
     // The last attempt counts, because a client repeats only a write that has failed.
     let mut failures = BTreeMap::new();
     for outcome in log.exchanges.iter().map(|it| it.outcome()) {
-        let has_failed = !matches!(outcome.to.request, Request::Lock { .. })
-            && matches!(
-                outcome.response(),
-                Response::Refused { .. } | Response::Txn { succeeded: false, .. }
-            );
-        for (key, value) in puts(&outcome.to.request) {
-            match has_failed {
-                true => failures.insert((value, key), outcome),
-                false => failures.remove(&(value, key)),
+        let request = &outcome.to.request;
+        let is_open = request.waits() || matches!(outcome.response(), Response::Unknown { .. });
+        for (key, value) in request.puts().filter(|(_, value)| !value.is_empty()) {
+            let is_done = outcome.executed().any(|(it, _)| it.written() == Some((key, value)));
+            match is_open || is_done {
+                true => failures.remove(&(value, key)),
+                false => failures.insert((value, key), outcome),
             };
         }
     }
     let acknowledged = acknowledged_revisions(answers);
     answers.retain(|answer| {
         let mut is_sound = true;
-        each_item(answer.response(), &mut |item| {
+        each_item(*answer, |item| {
             if acknowledged.binary_search(&item.modified).is_err()
                 && let Some(failure) = failures.get(&(&*item.value, &*item.key))
             {
@@ -129,6 +123,7 @@ impl<'a> Schedule<'a> {
         for &answer in answers.iter().filter(|it| !it.is_error()) {
             schedule.add(answer);
         }
+        schedule.add_elections(log, answers, order);
         schedule.place_open_writes();
         for (&(rev, _), sighting) in &schedule.sightings {
             if Version::of(sighting.item).is_deletion()
@@ -137,37 +132,71 @@ impl<'a> Schedule<'a> {
                 schedule.steps.push((rev, Step::Deletion(*sighting)));
             }
         }
-        let only_reads = |step: &Step<'_>| matches!(step, Step::Answered(it) if !it.is_change());
+        let only_reads = |step: &Step<'_>| match step {
+            Step::Answered(answer) => !answer.is_change(),
+            Step::Placed { .. } | Step::Deletion(_) => false,
+            Step::PastRead { .. } | Step::Election { .. } => true,
+        };
         schedule.steps.sort_by_cached_key(|(rev, step)| (*rev, only_reads(step)));
         schedule
     }
 
     fn add(&mut self, answer: Answer<'a>) {
-        let request = &answer.to.request;
-        match request {
-            Request::Range(range) if range.at != 0 => {
-                self.steps.push((range.at, Step::Answered(answer)));
+        match (&answer.to.request, answer.response()) {
+            (Request::Watch(_), _) => {}
+            // The header of an observer's message may be newer than the value.
+            (Request::Observe { .. }, Response::Leader(item)) => {
+                self.steps.push((item.modified, Step::Answered(answer)));
             }
-            Request::Watch(_) => {}
             _ => self.steps.push((answer.rev(), Step::Answered(answer))),
         }
-        if !matches!(request, Request::Range(range) if range.keys_only) {
-            each_item(answer.response(), &mut |item| {
-                let sighting = Sighting { item, by: answer };
-                self.sightings.entry((item.modified, &item.key)).or_insert(sighting);
-            });
+        for (step, response) in answer.executed() {
+            if let Request::Range(range) = step
+                && range.at != 0
+            {
+                self.steps.push((range.at, Step::PastRead { answer, range, response }));
+            }
+        }
+        each_item(answer, |item| {
+            let sighting = Sighting { item, by: answer };
+            self.sightings.entry((item.modified, &item.key)).or_insert(sighting);
+        });
+    }
+
+    /// A campaign names the revision at which it began to wait, and a refusal names none. So the
+    /// next linearizable request tells how far the store had come.
+    fn add_elections(&mut self, log: &'a Log, answers: &[Answer<'a>], order: &Order<'a>) {
+        let outcomes = log.exchanges.iter().map(|it| it.outcome());
+        let stamped = Vec::from_iter(outcomes.filter(|it| it.is_linearizable() && !it.is_error()));
+        for &answer in answers {
+            let rev = match answer.response() {
+                Response::Leader(_) => Some(answer.rev()),
+                Response::Elected { .. }
+                | Response::Refused {
+                    reason: Some(Refusal::NotLeader | Refusal::NoLeader), ..
+                } => {
+                    let next = stamped.partition_point(|it| it.to.called < answer.reply.at);
+                    stamped.get(next).map(|it| it.rev())
+                }
+                _ => continue,
+            };
+            let after = order.before(answer.to.called.line).map_or(0, |(rev, _)| rev);
+            self.steps.extend(rev.map(|rev| (rev, Step::Election { answer, after })));
         }
     }
 
     fn place_open_writes(&mut self) {
         let mut writers: BTreeMap<(&str, &str), Vec<usize>> = BTreeMap::new();
         for (index, write) in self.open.iter().enumerate() {
-            for put in puts(&write.outcome.to.request) {
+            for put in write.outcome.to.request.puts() {
                 writers.entry(put).or_default().push(index);
             }
         }
         let mut placed = Vec::new();
-        for (&(rev, key), Sighting { item, by }) in &self.sightings {
+        let mut newest = BTreeMap::new();
+        for (&(rev, key), &proof) in &self.sightings {
+            let item = proof.item;
+            let before = newest.insert(key, item);
             let is_taken = self.written.binary_search(&rev).is_ok() || placed.last() == Some(&rev);
             if is_taken || Version::of(item).is_deletion() {
                 continue;
@@ -178,11 +207,17 @@ impl<'a> Schedule<'a> {
             };
             // A client may request one lock several times with one lease. The request that ends
             // first leaves the most for later revisions.
-            let candidates = writers.get(&(key, &*item.value)).into_iter().flatten().filter(fits);
+            let of_value = |value| writers.get(&(key, value)).into_iter().flatten().filter(fits);
+            let keepers = of_value("").filter(|index| {
+                before.is_some_and(|it| {
+                    repeats_value(&self.open[**index].outcome.to.request, it, item)
+                })
+            });
+            let candidates = of_value(&*item.value).chain(keepers);
             if let Some(index) = candidates.min_by_key(|index| self.open[**index].until) {
                 let write = &mut self.open[*index];
                 write.is_placed = true;
-                self.steps.push((rev, Step::Placed { outcome: write.outcome, proof: *by }));
+                self.steps.push((rev, Step::Placed { outcome: write.outcome, proof }));
                 placed.push(rev);
             }
         }
@@ -191,12 +226,20 @@ impl<'a> Schedule<'a> {
     }
 }
 
+/// True if `request` keeps the value of the version `before`, and so would make `item`.
+fn repeats_value(request: &Request, before: &Item, item: &Item) -> bool {
+    let Request::Txn { compare, success, .. } = request else { return false };
+    let ([(_, guard)], [Request::Put(put)]) = (&compare[..], &success[..]) else { return false };
+    let lease = if put.keeps_lease { before.lease } else { put.lease };
+    satisfies(Some(Version::of(before)), guard) && item.value == before.value && item.lease == lease
+}
+
 fn open_write<'a>(outcome: Answer<'a>, order: &Order<'a>) -> Option<OpenWrite<'a>> {
     let until = match (&outcome.to.request, outcome.response()) {
-        (Request::Lock { .. }, Response::Refused { .. }) | (_, Response::Unknown { .. }) => {
-            i64::MAX
-        }
-        (Request::Lock { .. }, _) | (Request::Unlock { .. }, Response::Done) => outcome.rev(),
+        (_, Response::Unknown { .. }) => i64::MAX,
+        (request, Response::Refused { .. }) if request.waits() => i64::MAX,
+        (Request::Lock { .. }, _)
+        | (Request::Unlock { .. } | Request::Resign { .. }, Response::Done) => outcome.rev(),
         _ => return None,
     };
     let after = order.before(outcome.to.called.line).map_or(0, |(rev, _)| rev);

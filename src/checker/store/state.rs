@@ -13,8 +13,8 @@ use super::findings::{Checked, Finding, Rule};
 use super::schedule::{OpenWrite, Sighting};
 use super::story::{key_name, lease_name};
 use super::version::{Version, satisfies};
-use crate::history::log::{Answer, Keys, Topic};
-use crate::history::message::{Id, Request};
+use crate::history::log::{Answer, Keys, Log, Topic};
+use crate::history::message::{Expected, Id, Request};
 
 /// Event that a watch of its key must receive.
 pub(super) struct Change<'a> {
@@ -88,27 +88,41 @@ pub(super) struct State<'a> {
 
 impl<'a> State<'a> {
     pub fn new(
+        log: &'a Log,
         written: Vec<i64>,
         sightings: BTreeMap<(i64, &'a str), Sighting<'a>>,
         open: &[OpenWrite<'a>],
     ) -> State<'a> {
         let mut state = State { written, sightings, ..State::default() };
+        // The open deletion of a range also concerns keys that are first written after it.
+        for (key, _) in log.exchanges.iter().flat_map(|it| it.request.puts()) {
+            state.key(key);
+        }
         for write in open {
-            for step in write.outcome.to.request.steps() {
-                let is_open = !write.is_placed;
-                let (key, puts, deletes) = match step {
-                    Request::Put { key, .. } => (key, is_open, false),
-                    Request::Delete { key, .. } | Request::Unlock { key } => (key, false, is_open),
-                    // The service removes the key of a client that stops waiting.
-                    Request::Lock { key, .. } => (key, is_open, write.outcome.is_error()),
-                    _ => continue,
-                };
-                let index = state.key(key).index;
-                state.slots[index].open_puts.extend(puts.then_some(write));
-                state.slots[index].open_deletes.extend(deletes.then_some(write));
-            }
+            write.outcome.to.request.steps().for_each(|step| state.add_open_step(step, write));
         }
         state
+    }
+
+    fn add_open_step(&mut self, step: &'a Request, write: &OpenWrite<'a>) {
+        if let Some((key, _)) = step.written().filter(|_| !write.is_placed) {
+            let index = self.key(key).index;
+            self.slots[index].open_puts.push(*write);
+        }
+        let deleted = match step {
+            Request::Delete(delete) if !write.is_placed => delete.keys(),
+            Request::Unlock { key } | Request::Resign { key } => Keys { key, end: "" },
+            // The service removes the key of a client that stops waiting.
+            Request::Lock { key, .. } | Request::Campaign { key, .. }
+                if write.outcome.is_error() =>
+            {
+                Keys { key, end: "" }
+            }
+            _ => return,
+        };
+        for key in self.keys(deleted) {
+            self.slots[key.index].open_deletes.push(*write);
+        }
     }
 
     pub fn key(&mut self, name: &'a str) -> KeyRef<'a> {
@@ -119,7 +133,7 @@ impl<'a> State<'a> {
         KeyRef { index, name }
     }
 
-    /// Returns the keys of a range that were ever used.
+    /// Returns the keys of a range that the history uses.
     pub fn keys(&self, keys: Keys<'_>) -> Vec<KeyRef<'a>> {
         let found = self.indexes.range::<str, _>(keys.bounds());
         found.map(|(name, index)| KeyRef { index: *index, name }).collect()
@@ -129,7 +143,7 @@ impl<'a> State<'a> {
         self.slots[key.index].current
     }
 
-    pub fn is_exact(&self, key: KeyRef<'a>) -> bool {
+    fn is_exact(&self, key: KeyRef<'a>) -> bool {
         !self.slots[key.index].is_inexact
     }
 
@@ -150,23 +164,37 @@ impl<'a> State<'a> {
         if !may_change || !self.has_gap(slot.confirmed, self.rev) {
             return Doubt::default();
         }
-        let may_happen = |write: &OpenWrite<'a>, on: Option<Version<'a>>| {
-            let compare = match &write.outcome.to.request {
-                Request::Txn { compare, .. } => &compare[..],
-                _ => &[],
-            };
-            compare.iter().all(|(name, expected)| satisfies(on, expected) || name != key.name)
-                && self.has_gap(slot.confirmed.max(write.after), self.rev.min(write.until))
+        let is_in_time = |write: &&OpenWrite<'a>| {
+            self.has_gap(slot.confirmed.max(write.after), self.rev.min(write.until))
         };
-        let delete = slot.open_deletes.iter().any(|it| may_happen(it, slot.current));
-        let mut doubt = Doubt { put: false, delete, expiry: has_lease };
-        for write in &slot.open_puts {
-            if may_happen(write, slot.current) || (doubt.exists() && may_happen(write, None)) {
-                doubt.put = true;
-                doubt.expiry |= write.outcome.to.request.lease().is_some();
-            }
+        let puts = || slot.open_puts.iter().filter(is_in_time);
+        let deletes = || slot.open_deletes.iter().filter(is_in_time);
+        let allows = |write: &OpenWrite<'a>, on| may_write(&write.outcome.to.request, key.name, on);
+        let delete = deletes().any(|it| allows(it, slot.current));
+        let may_be_absent = delete || has_lease;
+        if !puts().any(|it| allows(it, slot.current) || (may_be_absent && allows(it, None))) {
+            return Doubt { put: false, delete, expiry: has_lease };
         }
-        doubt
+        // After an unknown put, any condition may hold.
+        Doubt {
+            put: true,
+            delete: deletes().next().is_some(),
+            expiry: has_lease || puts().any(|it| it.outcome.to.request.lease().is_some()),
+        }
+    }
+
+    /// Returns whether a key exists, or `None` if that is in doubt.
+    pub fn exists(&self, key: KeyRef<'a>) -> Option<bool> {
+        let doubt = self.doubt(key);
+        match self.get(key) {
+            Some(_) => (!doubt.delete && !doubt.expiry).then_some(true),
+            None => (!doubt.put).then_some(false),
+        }
+    }
+
+    /// True if a key is either absent or exactly as in the model.
+    pub fn knows_fields(&self, key: KeyRef<'a>) -> bool {
+        self.is_exact(key) && !self.doubt(key).put
     }
 
     pub fn confirm(&mut self, key: KeyRef<'a>) {
@@ -332,4 +360,15 @@ impl<'a> State<'a> {
         }
         Ok(())
     }
+}
+
+/// False if the conditions of a request keep it from writing while `key` has this version.
+fn may_write(request: &Request, key: &str, version: Option<Version<'_>>) -> bool {
+    let Request::Txn { compare, failure, .. } = request else { return true };
+    let is_unmet = |(name, expected): &(String, Expected)| {
+        name == key
+            && !matches!(expected, Expected::Compared { .. })
+            && !satisfies(version, expected)
+    };
+    !compare.iter().any(is_unmet) || failure.iter().any(|it| !matches!(it, Request::Range(_)))
 }

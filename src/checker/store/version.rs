@@ -1,9 +1,13 @@
 //! Version of a key in the model.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use crate::explanation::quote;
-use crate::history::message::{EventKind, Expected, Id, Item, Response};
+use crate::history::log::Answer;
+use crate::history::message::{
+    EventKind, Expected, Id, Item, Operand, Relation, Request, Response,
+};
 use kvraft_types::LeaseId;
 
 /// Same as an [`Item`], but borrows its texts from the log.
@@ -64,25 +68,45 @@ pub(super) fn satisfies(version: Option<Version<'_>>, expected: &Expected) -> bo
         Expected::Absent => version.is_none(),
         Expected::Value(value) => version.is_some_and(|it| it.value == value),
         Expected::Modified(rev) => version.is_some_and(|it| it.modified == *rev),
+        Expected::Compared { relation, operand, .. } => {
+            compare(version, operand).is_some_and(|order| match relation {
+                Relation::Equal => order.is_eq(),
+                Relation::NotEqual => order.is_ne(),
+                Relation::Less => order.is_lt(),
+                Relation::Greater => order.is_gt(),
+            })
+        }
     }
 }
 
-/// Visits all versions and deletions that a response shows.
-pub(super) fn each_item<'a>(response: &'a Response, visit: &mut impl FnMut(&'a Item)) {
-    match response {
-        Response::Range { items, .. } | Response::Delete { previous: items, .. } => {
-            items.iter().for_each(visit);
-        }
-        Response::Put { previous: Some(item), .. } => visit(item),
-        Response::Txn { responses, .. } => {
-            responses.iter().for_each(|(_, step)| each_item(step, visit));
-        }
-        Response::Watch(message) => {
-            for event in &message.events {
-                event.previous.iter().for_each(|item| visit(item));
-                visit(&event.item);
+/// An absent key has no value, and all its numbers are 0.
+fn compare(version: Option<Version<'_>>, operand: &Operand) -> Option<Ordering> {
+    let numbers = version.unwrap_or_default();
+    Some(match operand {
+        Operand::Version(number) => numbers.version.cmp(number),
+        Operand::Created(rev) => numbers.created.cmp(rev),
+        Operand::Modified(rev) => numbers.modified.cmp(rev),
+        Operand::Lease(id) => numbers.lease.cmp(id),
+        Operand::Value(value) => version?.value.cmp(value),
+    })
+}
+
+/// Visits all deletions that a response shows, and all versions that it shows with their values.
+pub(super) fn each_item<'a>(answer: Answer<'a>, mut visit: impl FnMut(&'a Item)) {
+    for (step, response) in answer.executed() {
+        match response {
+            _ if matches!(step, Request::Range(range) if range.keys_only) => {}
+            Response::Range { items, .. } | Response::Delete { previous: items, .. } => {
+                items.iter().for_each(&mut visit);
             }
+            Response::Put { previous: Some(item), .. } | Response::Leader(item) => visit(item),
+            Response::Watch(message) => {
+                for event in &message.events {
+                    event.previous.iter().for_each(|item| visit(item));
+                    visit(&event.item);
+                }
+            }
+            _ => {}
         }
-        _ => {}
     }
 }

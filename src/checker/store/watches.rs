@@ -100,8 +100,16 @@ impl<'s, 'a> Stream<'s, 'a> {
 
     /// Describes what is wrong with the fields around a message's events.
     fn flaw(&self, answer: Answer<'a>, message: &WatchMessage) -> Option<&'static str> {
-        let WatchMessage { events, watch_id, created, canceled, fragment, compacted, reason } =
-            message;
+        let WatchMessage {
+            events,
+            watch_id,
+            created,
+            canceled,
+            fragment,
+            compacted,
+            reason,
+            requested,
+        } = message;
         let own_id = self.created.map(|(_, it)| it.watch_id);
         let concerns_all = message.is_progress() && *watch_id == -1;
         let has_cause = *compacted != 0 || !reason.is_empty();
@@ -111,9 +119,11 @@ impl<'s, 'a> Stream<'s, 'a> {
             "follows the end of the watch"
         } else if *created && own_id.is_some() {
             "creates the watch again"
+        } else if *created && !canceled && ![0, *watch_id].contains(&self.watch.id) {
+            "gives the watch another ID than the requested one"
         } else if !created && !concerns_all && own_id != Some(*watch_id) {
             "names a watch that was not created"
-        } else if *canceled && !has_cause {
+        } else if *canceled && !has_cause && !requested {
             "cancels the watch without a reason"
         } else if !canceled && has_cause {
             "has a reason to cancel the watch, but does not"
@@ -129,9 +139,15 @@ impl<'s, 'a> Stream<'s, 'a> {
             "has an event that is newer than its header"
         } else if !self.watch.previous && events.iter().any(|it| it.previous.is_some()) {
             "has a previous value, which the watch did not ask for"
+        } else if events.iter().any(|it| self.is_filtered(Version::of(&it.item))) {
+            "has an event that the watch's filter excludes"
         } else {
             return None;
         })
+    }
+
+    fn is_filtered(&self, change: Version<'_>) -> bool {
+        if change.is_deletion() { self.watch.omits_deletes } else { self.watch.omits_puts }
     }
 
     /// Returns the form of a message from before the start, if the start was in the future.
@@ -266,11 +282,16 @@ impl<'s, 'a> Stream<'s, 'a> {
             if new.modified > end {
                 break;
             }
-            if keys.contains(new.key) && self.delivery_of(new.modified, new.key).is_none() {
+            let is_wanted = keys.contains(new.key) && !self.is_filtered(*new);
+            if is_wanted && self.delivery_of(new.modified, new.key).is_none() {
                 let is_first_deletion = new.modified == self.start && new.is_deletion();
                 let why = format!("The watch skipped {new}.");
                 findings.add(self.missing(new.modified, is_first_deletion, *proof, why));
             }
+        }
+        // A change that nobody saw may be of the kind that a filter excludes.
+        if self.watch.omits_puts || self.watch.omits_deletes {
+            return;
         }
         let unseen = &self.effects.unseen;
         let later = &unseen[unseen.partition_point(|it| it.until < self.start)..];

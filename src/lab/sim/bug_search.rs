@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use super::swarm::{Bias, FaultCategory, SimulationOptions};
-use kvraft_known_bugs::{AccessBug, EnabledBug, PeerBug, RepairBug};
+use kvraft_known_bugs::{AccessBug, EnabledBug, PeerBug, RepairBug, StoreBug};
 
 /// Sizes of the clusters that can continue without one of their nodes. Most bugs need one.
 pub const WITH_MINORITY: (u64, u64) = (3, 7);
@@ -72,6 +72,17 @@ pub fn search_for_peer(bug: PeerBug) -> BugSearch {
     let nodes = WITH_MINORITY;
     let plan = SimulationOptions { nodes, duration, bugs, bias, ..SimulationOptions::default() };
     BugSearch { plan, seeds, bias: description }
+}
+
+/// Returns the search plan for a bug of watches or leases. None of them needs a bias.
+pub fn search_for_store(bug: StoreBug) -> BugSearch {
+    let plan = SimulationOptions {
+        nodes: WITH_MINORITY,
+        duration: Duration::from_secs(10),
+        bugs: EnabledBug::only_store(bug),
+        ..SimulationOptions::default()
+    };
+    BugSearch { plan, seeds: 1_000, bias: "" }
 }
 
 /// Returns the search plan for a bug of repair.

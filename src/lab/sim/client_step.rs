@@ -18,6 +18,9 @@ const TIMEOUT_MARGIN: Duration = Duration::from_millis(100);
 impl<C: SimulatedCore> Simulation<C> {
     /// Sends a client's next request, if it has one.
     pub fn client_acts(&mut self, client: usize) -> PropertyResult {
+        if self.etcd.clients.contains_key(&client) {
+            return self.etcd_client_acts(client);
+        }
         let (now, setting) = (self.now, &self.schedule.setting);
         let values = (setting.keys, setting.value_bytes);
         self.leave_removed_node(client);
@@ -79,7 +82,9 @@ impl<C: SimulatedCore> Simulation<C> {
             return;
         }
         // A broken connection does not show whether the request took effect.
-        let _ = self.client_hears(ticket, Response::Unknown("the connection broke".into()));
+        let response = Response::Unknown("the connection broke".into());
+        self.etcd_call_hears(ticket, &response);
+        let _ = self.client_hears(ticket, response);
     }
 
     /// Delivers a response to a client.

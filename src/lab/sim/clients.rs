@@ -1,4 +1,4 @@
-//! Simulated clients. Each client performs one operation at a time through any node, records the
+//! Clients of the native API. Each performs one operation at a time through any node, records the
 //! response, and retries where that is safe.
 //!
 //! A client with a session retries a write under the same sequence number until the outcome is
@@ -6,6 +6,7 @@
 //! write whose outcome is unknown, and the history records it as unknown. Values are unique, so a
 //! history shows which write a read observed.
 
+mod messages;
 mod responses;
 mod witnessed;
 
@@ -14,10 +15,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::properties::PropertyResult;
 use super::properties::linearizability::history_is_linearizable;
+use super::properties::{PropertyResult, store_model};
 use super::schedule::{ClientPlan, Schedule};
+use super::transcript::Transcript;
 use super::users;
+use kvraft_checker::history::message;
 use kvraft_checker::linearizable;
 use kvraft_checker::register::{Action, History, RegisterResponse};
 use kvraft_kv::{
@@ -26,6 +29,7 @@ use kvraft_kv::{
 };
 use kvraft_protocol::witnesses::ResultTally;
 use kvraft_protocol::{Consistency, Request};
+use kvraft_requests::messages::native;
 use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Revision};
 
 /// All clients and the histories of their operations.
@@ -33,6 +37,7 @@ use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Revision};
 pub struct Clients {
     pub(crate) clients: Vec<SimClient>,
     histories: BTreeMap<u64, History>,
+    pub(crate) transcript: Transcript,
     /// Newest revision returned to any client.
     newest: Revision,
     requests: u64,
@@ -61,6 +66,8 @@ pub(crate) struct SimClient {
     sequence: u64,
     begun: u64,
     pub(crate) pending: Option<PendingOperation>,
+    /// ID of that operation in the transcript.
+    recorded: Option<u64>,
     /// Last value that the client observed for each key.
     last_seen: BTreeMap<u64, Option<Bytes>>,
 }
@@ -95,6 +102,7 @@ impl Clients {
                 sequence: 0,
                 begun: 0,
                 pending: None,
+                recorded: None,
                 last_seen: BTreeMap::new(),
                 random,
             }
@@ -102,6 +110,7 @@ impl Clients {
         Clients {
             clients: schedule.clients.iter().enumerate().map(client).collect(),
             histories: BTreeMap::new(),
+            transcript: Transcript::default(),
             newest: Revision(0),
             requests: 0,
             has_users: users::has_users(schedule),
@@ -149,6 +158,7 @@ impl Clients {
             sequence: 0,
             begun: 0,
             pending: None,
+            recorded: None,
             last_seen: saw,
         });
         index
@@ -166,7 +176,7 @@ impl Clients {
         client.begun > 0 && client.pending.is_none()
     }
 
-    fn next_request_id(&mut self, client: usize) -> RequestId {
+    pub(crate) fn next_request_id(&mut self, client: usize) -> RequestId {
         self.requests += 1;
         RequestId((self.requests << 8) | client as u64)
     }
@@ -193,9 +203,14 @@ impl Clients {
             if closing && !client.is_prober || client.begun >= client.plan.operations {
                 return None;
             }
-            match self.has_users {
-                true => client.begin_as_user(index, now),
-                false => client.begin(index, now, newest, keys_and_size),
+            if self.has_users {
+                client.begin_as_user(index, now);
+            } else {
+                let request = client.begin(index, now, newest, keys_and_size);
+                // A stale read has no witnesses, so a liar may answer it with anything.
+                let is_stale = matches!(&request, Some(message::Request::Range(it)) if it.stale);
+                let request = request.filter(|_| !is_stale || self.deceivers.is_empty());
+                client.recorded = request.map(|it| self.transcript.request(now, None, it));
             }
         }
         let node = client.node;
@@ -208,7 +223,7 @@ impl Clients {
         Some((ticket, node, pending.request.clone()))
     }
 
-    /// Checks every history for linearizability.
+    /// Checks every history for linearizability, and all responses with the model of the store.
     pub fn judge(&mut self) -> PropertyResult {
         let now = u64::MAX;
         for client in &mut self.clients {
@@ -221,7 +236,7 @@ impl Clients {
                 self.undecided += 1;
             }
         }
-        Ok(())
+        store_model::check(std::mem::take(&mut self.transcript))
     }
 }
 
@@ -247,14 +262,23 @@ fn record(
 }
 
 impl SimClient {
-    fn begin(&mut self, index: usize, now: Instant, seen: Revision, (keys, size): (u64, usize)) {
+    /// Returns the new request for the transcript.
+    fn begin(
+        &mut self,
+        index: usize,
+        now: Instant,
+        seen: Revision,
+        (keys, size): (u64, usize),
+    ) -> Option<message::Request> {
         self.begun += 1;
         let key = self.random.below(keys);
         let name = Bytes::from(format!("k{key}"));
         let reads = self.random.chance(self.plan.reads);
+        let message;
         let (action, request) = if reads {
             let stale = self.random.chance(self.plan.stale);
             let consistency = if stale { Consistency::Stale } else { Consistency::Linearizable };
+            message = Some(native::get(&name, stale));
             let query = Query::Get { key: name }.encode();
             (Action::Get, Request::Read { query, consistency })
         } else {
@@ -269,6 +293,7 @@ impl SimClient {
                 15 => (Action::Get, Operation::Compact { revision: seen }),
                 _ => (action, operation),
             };
+            message = messages::write(&operation);
             (action, Request::Write { command: self.command(operation) })
         };
         self.pending = Some(PendingOperation {
@@ -281,6 +306,7 @@ impl SimClient {
             tries: 0,
             tally: None,
         });
+        message
     }
 
     fn begin_as_user(&mut self, index: usize, called: Instant) {

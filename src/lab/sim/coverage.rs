@@ -98,9 +98,16 @@ pub(crate) enum FurtherEvent {
     SnapshotRejected,
     ExitNoticed,
     ConnectionReset,
+    RangeRead,
+    Transaction,
+    LeaseRenewed,
+    LeaseExpired,
+    WatchEvents,
+    WatchProgress,
+    WatchCompacted,
 }
 
-const FURTHER_EVENTS: [(FurtherEvent, &str); 9] = [
+const FURTHER_EVENTS: [(FurtherEvent, &str); 16] = [
     (FurtherEvent::SnapshotDamaged, "snapshots damaged, cut short or deleted"),
     (FurtherEvent::SnapshotFoundDamaged, "nodes that find their snapshot damaged"),
     (FurtherEvent::SnapshotRewritten, "damaged snapshots replaced by a running node"),
@@ -110,6 +117,13 @@ const FURTHER_EVENTS: [(FurtherEvent, &str); 9] = [
     (FurtherEvent::SnapshotRejected, "received snapshots rejected"),
     (FurtherEvent::ExitNoticed, "connections closed by a leader's exit"),
     (FurtherEvent::ConnectionReset, "connections to a running leader broken"),
+    (FurtherEvent::RangeRead, "reads through etcd's API"),
+    (FurtherEvent::Transaction, "transactions through etcd's API"),
+    (FurtherEvent::LeaseRenewed, "leases kept alive"),
+    (FurtherEvent::LeaseExpired, "leases expired"),
+    (FurtherEvent::WatchEvents, "messages with events of a watch"),
+    (FurtherEvent::WatchProgress, "progress notifications"),
+    (FurtherEvent::WatchCompacted, "watches canceled by a compaction"),
 ];
 
 const KINDS: usize = CoverageEvent::ALL.len() + FURTHER_EVENTS.len();
@@ -169,6 +183,8 @@ impl Coverage {
         self.add(CoverageEvent::Relayed, counters.relayed);
         self.add(CoverageEvent::Waited, counters.retries_waiting);
         self.add(CoverageEvent::Dropped, counters.dropped_for_space);
+        self.0[FurtherEvent::LeaseRenewed.slot()] += counters.leases_renewed;
+        self.0[FurtherEvent::LeaseExpired.slot()] += counters.leases_expired;
     }
 }
 

@@ -1,18 +1,17 @@
-//! Starts and ends faults. The end of a fault reverts its whole effect.
+//! Starts and ends the random faults of a schedule. The end of a fault reverts its whole effect.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use super::coverage::CoverageEvent;
+use super::effects::Effect;
 use super::liveness::limit_jitter;
 use super::properties::{PropertyResult, PropertyViolation};
-use super::schedule::{CrashLoss, Fault, FaultTrigger, Schedule, SimFault, SimFaultKind, Target};
+use super::schedule::{Fault, FaultTrigger, Schedule, SimFault, SimFaultKind, Target};
 use super::script::Script;
 use super::simulation::{ActiveFault, ScheduledEvent, Simulation};
 use super::{SimulatedCore, format};
 use kvraft_chaos::link::Policy;
-use kvraft_kv::version::LATEST_VERSION;
-use kvraft_replica::Event;
 use kvraft_storage::DiskFaultPolicy;
 
 /// Start and end of faults.
@@ -57,70 +56,38 @@ impl<C: SimulatedCore> Simulation<C> {
         self.in_force
             .insert(fault, ActiveFault { what: what.clone().into(), nodes: nodes.clone() });
         self.enqueue(self.now + lasts, ScheduledEvent::FaultEnds { fault });
-        self.begin(&what, &nodes)
-    }
-
-    fn begin(&mut self, what: &SimFault, nodes: &[usize]) -> PropertyResult {
+        let effects = Effect::of_random_fault(&what);
+        nodes.iter().try_for_each(|index| self.begin_effects(*index, &effects))?;
+        self.update_links_or_disks(&what);
         match what {
-            SimFault::Crash { loss, .. } | SimFault::PowerCut { loss } => {
-                for index in nodes {
-                    self.nodes[*index].held_down += 1;
-                    self.crash(*index, *loss);
-                }
-            }
-            SimFault::Pause { .. } => {
-                nodes.iter().for_each(|index| self.nodes[*index].paused += 1);
-            }
-            SimFault::SlowDisk { .. } | SimFault::FullDisk { .. } | SimFault::FailedSync { .. } => {
-                self.apply_disks();
-            }
-            SimFault::Drift { rate, .. } => self.set_clocks(nodes, *rate),
-            SimFault::Jump { by, .. } => {
-                for index in nodes {
-                    self.nodes[*index].clock.jump(self.now, *by);
-                    self.clock_changed(*index);
-                }
-            }
-            SimFault::Campaign { .. } => {
-                for index in nodes {
-                    if self.nodes[*index].paused == 0 {
-                        self.turn(*index, Event::Campaign)?;
-                    }
-                }
-            }
-            SimFault::Upgrade { .. } => {
-                for index in nodes {
-                    self.nodes[*index].held_down += 1;
-                    self.crash(*index, CrashLoss::Nothing);
-                    self.nodes[*index].supports = LATEST_VERSION;
-                }
-            }
-            SimFault::CorruptLog { position, .. } => {
-                for index in nodes {
-                    self.nodes[*index].held_down += 1;
-                    self.damage(*index, Some(*position));
-                }
-            }
-            SimFault::DamageSnapshot { fault, .. } => {
-                for index in nodes {
-                    self.nodes[*index].held_down += u32::from(fault.crashes);
-                    self.damage_snapshot(*index, *fault);
-                }
-            }
-            SimFault::Wipe { .. } => {
-                for index in nodes {
-                    self.nodes[*index].held_down += 1;
-                    self.damage(*index, None);
-                }
-            }
-            SimFault::Operator(errand) => self.send_admin_request(*errand)?,
+            SimFault::Operator(request) => self.send_admin_request(request)?,
             SimFault::Cut { .. } | SimFault::Noise { .. } if self.script.is_none() => {
-                self.apply_policies();
-                self.reset_connections();
+                self.reset_connections()
             }
-            _ => self.apply_policies(),
+            SimFault::Jump { .. } => self.clients.transcript.clock_gains(self.now, self.now),
+            SimFault::Drift { rate, .. } if rate > 1.0 => {
+                self.clients.transcript.clock_gains(self.now, self.now + lasts);
+            }
+            _ => {}
         }
         Ok(())
+    }
+
+    /// Must follow the start and the end of a fault.
+    fn update_links_or_disks(&mut self, what: &SimFault) {
+        use SimFault::*;
+        match what {
+            SlowDisk { .. } | FullDisk { .. } | FailedSync { .. } => self.apply_disks(),
+            Split { .. }
+            | Isolate { .. }
+            | Ring
+            | Deafen { .. }
+            | Mute { .. }
+            | Cut { .. }
+            | Noise { .. }
+            | NoiseAround { .. } => self.apply_policies(),
+            _ => {}
+        }
     }
 
     /// Ends a fault, unless it has already ended.
@@ -131,32 +98,9 @@ impl<C: SimulatedCore> Simulation<C> {
             return Ok(());
         }
         self.story.record(self.now, || format!("— fault ends: {what}"));
-        match what {
-            SimFault::Crash { .. }
-            | SimFault::PowerCut { .. }
-            | SimFault::Upgrade { .. }
-            | SimFault::CorruptLog { .. }
-            | SimFault::DamageSnapshot { .. }
-            | SimFault::Wipe { .. } => {
-                for index in nodes {
-                    self.nodes[index].held_down -= 1;
-                    self.start(index)?;
-                }
-            }
-            SimFault::Pause { .. } => {
-                for index in nodes {
-                    self.nodes[index].paused -= 1;
-                    self.nodes[index].superseded = None;
-                    self.resume(index)?;
-                }
-            }
-            SimFault::SlowDisk { .. } | SimFault::FullDisk { .. } | SimFault::FailedSync { .. } => {
-                self.apply_disks();
-            }
-            SimFault::Drift { .. } => self.set_clocks(&nodes, 1.0),
-            _ => self.apply_policies(),
-        }
-        Ok(())
+        self.update_links_or_disks(&what);
+        let effects = Effect::of_random_fault(&what);
+        nodes.into_iter().try_for_each(|index| self.end_effects(index, &effects))
     }
 
     /// Resumes a node and delivers the events that arrived during its pause.
@@ -328,13 +272,6 @@ impl<C: SimulatedCore> Simulation<C> {
         });
         full || sync_error || by_chance
     }
-
-    fn set_clocks(&mut self, nodes: &[usize], rate: f64) {
-        for index in nodes {
-            self.nodes[*index].clock.set_rate(self.now, rate);
-            self.clock_changed(*index);
-        }
-    }
 }
 
 /// Applies the effect of one fault to a link's policy.
@@ -415,6 +352,7 @@ impl<C: SimulatedCore> Simulation<C> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::schedule::CrashLoss;
 
     #[test]
     fn rings_and_splits_cut_the_expected_links() {

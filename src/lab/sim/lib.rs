@@ -10,7 +10,8 @@
 //! that a disk loses. A run is therefore a function of its seed. It runs as fast as the machine can
 //! compute, and it can be repeated, traced and shrunk. The simulator runs the *same* code as a
 //! node: [`Replica`](kvraft_replica::Replica) with its core, log and state machine, and the
-//! links' own policies. Only the disk is [in memory](kvraft_storage::MemoryDisk).
+//! links' own policies. Some clients use etcd's API, through a node's own services (`etcd_api`).
+//! Only the disk is [in memory](kvraft_storage::MemoryDisk).
 //!
 //! ```text
 //!   seed ───► swarm ───► Schedule ───► run ───┬──► properties, after every step
@@ -41,6 +42,9 @@ mod core_choice;
 pub mod coverage;
 mod deprecated;
 mod disk_damage;
+mod effects;
+mod etcd_api;
+mod etcd_step;
 mod exit_hints;
 pub mod fault_combinations;
 pub mod fault_patterns;
@@ -69,6 +73,7 @@ mod snapshot_fault;
 pub mod swarm;
 pub mod trace;
 pub mod trace_logs;
+mod transcript;
 pub mod users;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -86,7 +86,8 @@ pub struct RunSettings {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClientPlan {
-    /// Seed of the client's random choices.
+    /// Seed of the client's random choices. One from 5,000,000,000 to 5,999,999,999 makes it a
+    /// client of etcd's API, for which `session`, `reads` and `stale` mean nothing.
     pub seed: u64,
     /// Retries writes with an unknown outcome, under a session.
     pub session: bool,
@@ -103,6 +104,10 @@ pub struct ClientPlan {
     /// Number of operations after which the client stops.
     pub operations: u64,
 }
+
+/// Seeds of the clients of etcd's API. The released [`ClientPlan`] has no field for its API, and
+/// the random 64 bits of a saved native client are all but certain to lie outside.
+pub(crate) const ETCD_CLIENT_SEEDS: Range<u64> = 5_000_000_000..6_000_000_000;
 
 /// Fault with its start and duration.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

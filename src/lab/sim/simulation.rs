@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
 use super::clients::Clients;
 use super::coverage::{Coverage, CoverageEvent};
+use super::etcd_api::EtcdApi;
 use super::node::Node;
 use super::properties::soundness::unsound;
 use super::properties::{Properties, PropertyResult, PropertyViolation, progress};
@@ -82,6 +83,7 @@ pub struct Simulation<C: SimulatedCore> {
     arrivals: Vec<Option<Instant>>,
     pub at_once: VecDeque<(usize, usize, InFlightMessage<C>)>,
     pub clients: Clients,
+    pub(crate) etcd: EtcdApi,
     pub in_force: BTreeMap<usize, ActiveFault>,
     /// Scenario in progress, if there is one.
     pub stage: Option<SimScenarioRunner>,
@@ -148,6 +150,7 @@ impl<C: SimulatedCore> Simulation<C> {
             arrivals: vec![None; size * size],
             at_once: VecDeque::new(),
             clients: Clients::new(&schedule),
+            etcd: EtcdApi::new(&schedule, C::HAS_LEADER),
             in_force: BTreeMap::new(),
             stage: schedule.scenario.clone().map(SimScenarioRunner::new),
             injected: Vec::new(),

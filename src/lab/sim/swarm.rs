@@ -19,8 +19,10 @@ use super::fault_combinations::{combine, corrupt_during_power_cuts, damage_snaps
 use super::fault_patterns::FaultPattern;
 use super::released_scenario::{Scenario, to_released};
 use super::schedule::{
-    ClientPlan, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule, SimFault, Target,
+    ClientPlan, ETCD_CLIENT_SEEDS, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule,
+    SimFault, Target,
 };
+use super::users;
 use kvraft_chaos::link::{Distribution, Policy};
 use kvraft_known_bugs::EnabledBug;
 use kvraft_types::{NodeId, Random};
@@ -165,7 +167,27 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
     } else if options.bias.kinds == [FaultCategory::PowerCut, FaultCategory::Rot] {
         corrupt_during_power_cuts(random, &mut schedule);
     }
+    // A sequence of faults needs a certain load, and runs with users have a model of their own.
+    if options.bias.script.is_none() && options.bias.idle == 0.0 && !users::has_users(&schedule) {
+        schedule.clients.extend([(); ETCD_CLIENTS].map(|()| etcd_client(random)));
+    }
     schedule
+}
+
+/// Number of clients of etcd's API in a run.
+const ETCD_CLIENTS: usize = 2;
+
+fn etcd_client(random: &mut Random) -> ClientPlan {
+    ClientPlan {
+        seed: ETCD_CLIENT_SEEDS.start
+            + random.below(ETCD_CLIENT_SEEDS.end - ETCD_CLIENT_SEEDS.start),
+        session: false,
+        pause: ms(0)..ms([50, 200, 400][random.below(3) as usize]),
+        timeout: ms([200, 500, 2_000][random.below(3) as usize]),
+        reads: 0.0,
+        stale: 0.0,
+        operations: 200,
+    }
 }
 
 /// Draws the schedule of a scenario: its steps and clients, with random settings.

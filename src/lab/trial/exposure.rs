@@ -10,11 +10,12 @@ use std::ops::Range;
 use serde::Serialize;
 
 use super::disturbances::{ActionKind, Disturbances, TimedFault};
-use super::evidence::{self, stores_value};
+use super::evidence;
 use super::injected_fault::InjectedFault;
 use super::obstacles::cut_links;
 use kvraft_chaos::catalog::Stop;
 use kvraft_chaos::{Fault, FaultKind};
+use kvraft_checker::evidence::stores_value;
 use kvraft_checker::history::{Call, History, Operation};
 use kvraft_checker::judge::Property;
 use kvraft_checker::store::Counts;

@@ -22,7 +22,7 @@ use super::connector::{Connector, NodeClients};
 use super::generator::{Generator, KeyPool, KeyPrefixes, lease_id_range};
 use super::history_handle::HistoryHandle;
 use super::history_writer::{Invocation, OperationEnd};
-use super::kubernetes::{Compaction, Member, Objects};
+use super::kubernetes::{Compaction, GENERATED, Member, Objects};
 use super::node_endpoints::NodeEndpoints;
 use super::probes::Probes;
 use super::reader::Reader;
@@ -30,6 +30,7 @@ use super::watchers::{Aim, Watchers};
 use super::workload::{Workload, WorkloadKind};
 use kvraft_checker::history::{Found, Outcome};
 use kvraft_etcd_client::Options;
+use kvraft_requests::GeneratorOptions;
 use kvraft_types::{NodeId, Random};
 
 /// Number of operations that a client performs on one node before it switches to another.
@@ -43,6 +44,16 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Share of the clients' turns for the workload `kubernetes`.
 const KUBERNETES_SHARE: f64 = 0.2;
+/// Average number of its requests between two compactions. They leave watches a past to start from.
+const COMPACTION_INTERVAL: u64 = 1_000;
+
+/// Total size of its large values: this part of the room in the quota, up to a maximum.
+const LARGE_VALUES_DIVISOR: u64 = 32;
+const MAX_LARGE_BYTES: u64 = 6 << 20;
+
+/// Length up to which it pads some of its other values.
+const PADDING: usize = 1_000;
+
 /// Share of the rate for the readers of all nodes.
 const READERS_SHARE: f64 = 0.25;
 
@@ -78,6 +89,8 @@ pub struct LoadOptions<'a> {
     pub compaction: Compaction,
     /// True to give each node a reader, on the lane of its final reads.
     pub has_readers: bool,
+    /// Free bytes of the fullest node, if it has a quota.
+    pub room: Option<u64>,
 }
 
 /// Remains of the load after the clients have ended.
@@ -235,8 +248,33 @@ fn start_kubernetes(
     let members: Vec<_> = nodes.iter().filter_map(member).collect();
     // The watches of the other workloads must not cover these keys.
     let prefix = format!("{}-objects/", prefixes.keys.trim_end_matches('/'));
-    (!members.is_empty())
-        .then(|| Objects::start(prefix, members, *compaction, *seed, history_handle, watches))
+    let recorder = connector.recorder.as_ref().filter(|_| !members.is_empty())?;
+    let generated = generator_options(options, format!("{prefix}{GENERATED}"), history_handle);
+    let generator = Rc::new(RefCell::new(kvraft_requests::Generator::new(generated)));
+    let generator = recorder.generator.get_or_init(|| generator).clone();
+    Some(Objects::start(prefix, members, *compaction, *seed, generator, watches))
+}
+
+fn generator_options(
+    options: &LoadOptions<'_>,
+    prefix: String,
+    history_handle: &HistoryHandle,
+) -> GeneratorOptions {
+    // The other workloads take their leases from the start of the range, and the probes from its end.
+    let ids = lease_id_range(history_handle.began_unix_millis());
+    let middle = ids.start.midpoint(ids.end);
+    let workload = options.workload;
+    GeneratorOptions {
+        seed: options.seed,
+        prefix,
+        leases: if workload.has_leases() { middle..middle.midpoint(ids.end) } else { 0..0 },
+        queues: workload.kinds.contains(&WorkloadKind::LockService),
+        range_stream: true,
+        compaction_interval: (options.compaction == Compaction::Allowed)
+            .then_some(COMPACTION_INTERVAL),
+        padding: PADDING,
+        large_bytes: MAX_LARGE_BYTES.min(options.room.unwrap_or(u64::MAX) / LARGE_VALUES_DIVISOR),
+    }
 }
 
 /// Tasks that are aborted when this value is dropped.
@@ -330,7 +368,7 @@ impl Worker {
     /// Gives this turn to the workload `kubernetes`, or returns `None`.
     async fn run_kubernetes_request(&mut self, node: NodeId) -> Option<Outcome> {
         let objects = self.objects.as_ref().filter(|_| self.random.chance(KUBERNETES_SHARE))?;
-        Some(match objects.perform(node, &mut self.random).await {
+        Some(match objects.perform(node).await {
             true => Outcome::Ok { found: Found::Nothing, rev: None },
             false => Outcome::Failed,
         })

@@ -61,6 +61,11 @@ impl QuotaGuard {
         }
     }
 
+    /// Returns the free bytes of the fullest node.
+    pub(crate) fn room(&self) -> Option<u64> {
+        self.0.iter().map(|room| room.free).min()
+    }
+
     /// Returns when the clients must stop, with the check that says so.
     pub(crate) async fn watch(self) -> TrialCheck {
         if self.0.is_empty() {

@@ -108,6 +108,7 @@ impl TrialOptions {
             connector,
             compaction: *compaction,
             has_readers,
+            room: self.quota.room(),
         }
     }
 }

@@ -7,7 +7,6 @@ use serde::Serialize;
 
 use super::check::TrialCheck;
 use super::disruptions::Disruptions;
-use super::evidence::has_acknowledged_write;
 use super::exposure::Coverage;
 use super::history_writer::RecordedHistory;
 use super::injected_fault::InjectedFault;
@@ -15,6 +14,7 @@ use super::leader_monitor::Leadership;
 use super::rare_states::RareState;
 use super::watchers::WatchObservations;
 use super::workload::Workload;
+use kvraft_checker::evidence::has_acknowledged_write;
 use kvraft_checker::history::History;
 use kvraft_checker::judge::{Limits, Subject, SubjectVerdict};
 use kvraft_config::etcd::Version;

@@ -71,6 +71,7 @@ impl LoadGenerator {
             connector: Connector::new(credentials),
             compaction: Compaction::Never,
             has_readers: false,
+            room: None,
         };
         LoadGenerator(kvraft_trial::LoadGenerator::start(options, &history_handle.0))
     }

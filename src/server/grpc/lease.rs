@@ -73,7 +73,7 @@ impl LeaseService {
         })
     }
 
-    async fn grant(
+    pub async fn grant(
         &self,
         request: pb::LeaseGrantRequest,
         timeout: Duration,
@@ -113,7 +113,7 @@ impl LeaseService {
         }
     }
 
-    async fn revoke(
+    pub async fn revoke(
         &self,
         request: pb::LeaseRevokeRequest,
         timeout: Duration,
@@ -152,7 +152,7 @@ impl LeaseService {
         }
     }
 
-    async fn renew(&self, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
+    pub async fn renew(&self, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
         if let Some(meter) = &self.kv.access.meter {
             meter.wait_for_admission().await;
         }
@@ -164,7 +164,7 @@ impl LeaseService {
         })
     }
 
-    async fn time_to_live(
+    pub async fn time_to_live(
         &self,
         request: pb::LeaseTimeToLiveRequest,
         timeout: Duration,
@@ -214,7 +214,7 @@ impl LeaseService {
         self.kv.begin_job(&first, timeout).await?.compute(read_all).await
     }
 
-    async fn leases(
+    pub async fn leases(
         &self,
         _: pb::LeaseLeasesRequest,
         timeout: Duration,

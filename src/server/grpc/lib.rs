@@ -35,6 +35,7 @@ mod call_metrics;
 mod client_socket;
 mod cluster;
 pub(crate) mod convert;
+pub mod direct;
 mod election;
 mod frames;
 mod gateway;

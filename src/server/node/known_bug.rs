@@ -4,7 +4,7 @@
 //! variable names the bug, and a supervisor passes it on to its nodes: `KVRAFT_BUG=ack-before-disk
 //! kvctl cluster up`.
 
-use kvraft_known_bugs::{Bug, EnabledBug};
+use kvraft_known_bugs::{EnabledBug, StoreBug};
 
 const LOG_TARGET: &str = "kvraft::node::museum";
 
@@ -17,10 +17,14 @@ pub const VARIABLE: &str = "KVRAFT_BUG";
 /// Fails if there is no bug of that name.
 pub fn from_environment() -> Result<EnabledBug, String> {
     let Some(name) = std::env::var_os(VARIABLE) else { return Ok(EnabledBug::none()) };
-    let bug: Bug = name.to_string_lossy().parse()?;
+    let name = name.to_string_lossy();
+    let bug = match StoreBug::ALL.iter().find(|bug| bug.slug() == name) {
+        Some(bug) => EnabledBug::only_store(*bug),
+        None => EnabledBug::only(name.parse()?),
+    };
     tracing::warn!(
         target: LOG_TARGET,
-        "the known bug `{bug}` is deliberately enabled on this node"
+        "the known bug `{name}` is deliberately enabled on this node"
     );
-    Ok(EnabledBug::only(bug))
+    Ok(bug)
 }

@@ -78,5 +78,5 @@ pub use prefix::prefix_end;
 pub use query::*;
 pub use restore::Restore;
 pub use snapshot::{MachineSnapshot, SnapshotError};
-pub use state_machine::{StateMachine, StateMachineOptions};
+pub use state_machine::{StateMachine, StateMachineOptions, enabled_bug};
 pub use transaction::*;

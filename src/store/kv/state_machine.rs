@@ -36,6 +36,11 @@ pub struct StateMachine {
     pub(super) options: StateMachineOptions,
 }
 
+/// Returns the known bug of a machine's node, for the code that reads the machine.
+pub fn enabled_bug(machine: &StateMachine) -> EnabledBug {
+    machine.options.bugs
+}
+
 /// Settings that come from the program; none of them is replicated state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateMachineOptions {

@@ -207,6 +207,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         self.compactor.maintain(cx, &mut router.quota.waits_for_sweep);
         router.quota.maintain_alarm(cx);
         self.publisher.publish(cx).into_iter().for_each(|write| router.accept(cx, write));
+        router.lessor.revoke_outdated(cx).into_iter().for_each(|write| router.accept(cx, write));
         router.admin.enlisting.retain(|id, _| cx.pending.get(*id).is_some());
         if let Some(deferred) = router.membership.take_due(cx) {
             deferred.into_iter().for_each(|id| self.dispatch(id));

@@ -63,8 +63,11 @@ use bytes::Bytes;
 
 use super::context::Context;
 use super::lease_deadlines::LeaseDeadlines;
+use super::pending::{Origin, PendingRequest};
 use kvraft_consensus::{Consensus, Input};
+use kvraft_known_bugs::StoreBug;
 use kvraft_kv::{AlarmKind, LeaseCheckpoint, Operation, OperationResult, Outcome};
+use kvraft_protocol::Request;
 use kvraft_types::{Instant, LeaseId, LogIndex, RequestId, Term};
 
 /// Number of leases that may end at once, and the pause before the next ones.
@@ -117,6 +120,8 @@ pub struct Lessor {
     pub(super) waiting: BTreeMap<LeaseId, Vec<RequestId>>,
     /// Leases about which a decision has been made.
     decided: BTreeSet<LeaseId>,
+    /// Deadlines of an earlier term, which only a known bug keeps.
+    outdated: Option<LeaseDeadlines>,
 }
 
 /// Progress of ending expired leases.
@@ -250,8 +255,11 @@ impl Lessor {
         let leads = cx.leads();
         let term = leads.then_some(cx.term);
         if self.term != term {
-            let Lessor { waiting, .. } =
+            let Lessor { waiting, deadlines, .. } =
                 std::mem::replace(self, Lessor { term, ..Lessor::default() });
+            if cx.options.consensus.bugs.has_store(StoreBug::OldLeaderRevokesLease) {
+                self.outdated = deadlines;
+            }
             for request_id in waiting.into_values().flatten() {
                 cx.retry_with_next_leader(request_id, cx.leader);
             }
@@ -262,6 +270,20 @@ impl Lessor {
         let Some(deadlines) = &mut self.deadlines else { return false };
         deadlines.pass(cx.now);
         true
+    }
+
+    /// Returns the revocation of a lease whose outdated deadline has passed.
+    pub(super) fn revoke_outdated(
+        &mut self,
+        cx: &Context<impl Consensus>,
+    ) -> Option<PendingRequest> {
+        let deadlines = self.outdated.as_mut()?;
+        deadlines.pass(cx.now);
+        let id = deadlines.expired().next()?;
+        deadlines.forget(id);
+        let request =
+            Request::Write { command: cx.state.encode_write(Operation::LeaseRevoke { id }) };
+        Some(PendingRequest::new(cx.now, Origin::Itself, request, RETRY_DELAY, None))
     }
 
     /// Loads the deadlines of more leases, if this replica leads and has applied everything that

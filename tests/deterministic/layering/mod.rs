@@ -42,6 +42,7 @@ const DETERMINISTIC: &[&str] = &[
     "src/store/replica/",
     "src/store/storage/",
     "src/lab/printer/",
+    "src/lab/requests/",
     "src/lab/scenario/",
     "src/lab/sim/",
     "src/store/simplex/",
@@ -129,6 +130,7 @@ const ONLY_WITH_MUSEUM: &str = "src/server/node/known_bug.rs";
 
 /// Code that may test whether a bug is enabled.
 const HONOUR_BUGS: &[&str] = &[
+    "src/server/grpc/watch/",
     "src/consensus/",
     "src/store/storage/",
     "src/store/replica/",
@@ -184,6 +186,7 @@ fn bugs(name: &str, text: &str) -> Vec<String> {
         let code = code.replace("has_host(HostBug::", "has(Bug::");
         let code = code.replace("has_repair(RepairBug::", "has(Bug::");
         let code = code.replace("has_peer(PeerBug::", "has(Bug::");
+        let code = code.replace("has_store(StoreBug::", "has(Bug::");
         let asked =
             if honours { code.replace("has_bug(", "has(").matches("has(Bug::").count() } else { 0 };
         let named = code.matches("Bug::").count() - code.matches("EnabledBug::").count();

@@ -9,7 +9,6 @@ mod traffic;
 
 use std::collections::BTreeSet;
 
-use kvraft_checker::judge::Limits;
 use kvraft_checker::store;
 use kvraft_trial::known_bugs::bug_with;
 use regex::Regex;
@@ -30,8 +29,7 @@ enum Verdict {
 }
 
 fn judge(traffic: &Traffic, edit: &Edit) -> Verdict {
-    let (history, log) = traffic.record(edit).finish_with_log();
-    let verdicts = store::check(&log, &history, Limits { steps: 1, go_on: &mut |_| true });
+    let verdicts = store::check_lines(traffic.record(edit)).unwrap();
     let bugs = verdicts.details.values().map(|details| bug_with(details.form?));
     match bugs.collect::<Option<Vec<_>>>().as_deref() {
         None => Verdict::Caught,

@@ -11,13 +11,15 @@ use super::traffic::{Content, Traffic};
 /// Contents that replace packets, by the index of the packet.
 pub type Edit = BTreeMap<usize, Vec<Content>>;
 
-const REFUSALS: [(&str, &str); 7] = [
+const REFUSALS: [(&str, &str); 9] = [
     ("compacted", "etcdserver: mvcc: required revision has been compacted"),
     ("future", "etcdserver: mvcc: required revision is a future revision"),
     ("no-lease", "etcdserver: requested lease not found"),
     ("lease-exists", "etcdserver: lease already exists"),
     ("no-key", "etcdserver: key not found"),
     ("expired", "mutex: session is expired"),
+    ("not-leader", "election: not leader"),
+    ("no-candidate", "election: no leader"),
     ("busy", "etcdserver: too many requests"),
 ];
 
@@ -26,6 +28,7 @@ pub fn of(traffic: &Traffic, places: usize) -> BTreeMap<String, Vec<Edit>> {
     let schema = DescriptorPool::decode(kvraft_schema::DESCRIPTORS).unwrap();
     let mut random = Random::from_seed(1);
     let mut packets = Vec::from_iter(traffic.packets.iter().enumerate());
+    packets.retain(|(index, _)| traffic.is_recorded(*index));
     packets.sort_by_cached_key(|_| random.bits());
     let mut mutants: BTreeMap<String, Vec<Edit>> = BTreeMap::new();
     for (index, packet) in packets {
@@ -33,7 +36,7 @@ pub fn of(traffic: &Traffic, places: usize) -> BTreeMap<String, Vec<Edit>> {
         let service = schema.get_service_by_name(service).unwrap();
         let output = service.methods().find(|it| it.name() == method).unwrap().output();
         let message = match &packet.content {
-            Content::Request(_) => continue,
+            Content::Request(_) | Content::End => continue,
             Content::Response(bytes) => Some(DynamicMessage::decode(output, &bytes[..]).unwrap()),
             Content::Refusal(_) => None,
         };
@@ -44,7 +47,9 @@ pub fn of(traffic: &Traffic, places: usize) -> BTreeMap<String, Vec<Edit>> {
                 edits.push(edit());
             }
         };
-        for (name, edit) in of_whole_response(traffic, index, method == "Watch") {
+        for (name, edit) in
+            of_whole_response(traffic, index, ["Watch", "Observe"].contains(&method))
+        {
             add(format!(": {name}"), &|| edit.clone());
         }
         for (name, changed) in message.iter().flat_map(of_fields) {

@@ -1,12 +1,11 @@
 //! The captured messages, and their way through the recorder's conversion into a history.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};
 
 use flate2::read::GzDecoder;
-use kvraft_checker::history::Reader;
-use kvraft_checker::history::message::{Header, Line, Note};
-use kvraft_trial::recorder::etcd_messages;
+use kvraft_checker::history::message::{Header, Line, Note, Request, Response};
+use kvraft_requests::{CallRecorder, Sink};
 use serde::Deserialize;
 
 use super::mutants::Edit;
@@ -28,65 +27,88 @@ pub enum Content {
     Request(Vec<u8>),
     Response(Vec<u8>),
     Refusal(String),
+    /// End of a RangeStream.
+    End,
 }
 
 pub struct Traffic {
     pub packets: Vec<Packet>,
     /// Lines of each packet without a mutation.
-    lines: Vec<String>,
+    lines: Vec<Vec<Line>>,
 }
 
-impl Packet {
-    fn to_lines(&self, content: &Content) -> String {
-        let line = Line { id: self.call, time: self.time, ..Line::default() };
-        let responses = match content {
-            Content::Request(bytes) => {
-                let request = etcd_messages::request(&self.method, bytes);
-                return Line { node: Some(1), request, ..line }.to_text();
-            }
-            Content::Response(bytes) => etcd_messages::responses(&self.method, bytes),
-            Content::Refusal(text) => {
-                vec![(Header::default(), etcd_messages::failure(text.clone(), false))]
-            }
-        };
-        let line = |(header, response)| Line { header, response: Some(response), ..line.clone() };
-        responses.into_iter().map(|it| line(it).to_text()).collect()
+/// Lines of one packet, whose index is the ID of its request.
+struct PacketLines {
+    index: usize,
+    time: u64,
+    lines: Vec<Line>,
+}
+
+impl Sink for PacketLines {
+    fn request(&mut self, request: Request) -> u64 {
+        let id = self.index as u64;
+        let request = Some(request);
+        self.lines.push(Line { id, time: self.time, node: Some(1), request, ..Line::default() });
+        id
     }
+
+    fn response(&mut self, id: u64, header: Header, response: Response) {
+        let response = Some(response);
+        self.lines.push(Line { id, time: self.time, header, response, ..Line::default() });
+    }
+}
+
+/// Returns the lines of each packet, or `None` if `is_wanted` is false for its call.
+fn convert(
+    packets: &[Packet],
+    edit: &Edit,
+    is_wanted: impl Fn(u64) -> bool,
+) -> Vec<Option<Vec<Line>>> {
+    let mut calls = BTreeMap::new();
+    let mut lines = vec![None; packets.len()];
+    for (index, packet) in packets.iter().enumerate().filter(|(_, it)| is_wanted(it.call)) {
+        let call = calls.entry(packet.call).or_insert_with(|| CallRecorder::new(&packet.method));
+        let mut sink = PacketLines { index, time: packet.time, lines: Vec::new() };
+        for content in edit.get(&index).map_or(std::slice::from_ref(&packet.content), Vec::as_slice)
+        {
+            match content {
+                Content::Request(bytes) => call.request(bytes, &mut sink),
+                Content::Response(bytes) => call.response(bytes, &mut sink),
+                Content::Refusal(text) => call.failure(text.clone(), false, &mut sink),
+                Content::End => call.end(&mut sink),
+            }
+        }
+        lines[index] = Some(sink.lines);
+    }
+    lines
 }
 
 impl Traffic {
-    /// Omits the calls that the recorder ignores, such as those for a status, and the lists with
-    /// which a run waits for the end of its last lease.
+    /// Omits the lists with which a run waits for the end of its last lease.
     pub fn load() -> Traffic {
         let lines = BufReader::new(GzDecoder::new(CAPTURE)).lines();
-        let packets = lines.map(|line| serde_json::from_str::<Packet>(&line.unwrap()).unwrap());
-        let mut calls = BTreeSet::new();
-        let mut packets = Vec::from_iter(packets.filter(|packet| match &packet.content {
-            Content::Request(bytes) => {
-                etcd_messages::request(&packet.method, bytes).is_some() && calls.insert(packet.call)
-            }
-            _ => calls.contains(&packet.call),
-        }));
+        let mut packets: Vec<Packet> =
+            lines.map(|line| serde_json::from_str(&line.unwrap()).unwrap()).collect();
         let last_grant =
             packets.iter().rfind(|it| it.method.ends_with("/LeaseGrant")).unwrap().call;
         packets.retain(|it| it.call < last_grant || !it.method.ends_with("/LeaseLeases"));
-        Traffic { lines: packets.iter().map(|it| it.to_lines(&it.content)).collect(), packets }
+        let lines = convert(&packets, &Edit::new(), |_| true).into_iter().flatten().collect();
+        Traffic { lines, packets }
     }
 
-    pub fn record(&self, edit: &Edit) -> Reader {
-        let mut reader = Reader::default();
-        let mut read =
-            |lines: &str| lines.lines().for_each(|it| reader.line(it.as_bytes()).unwrap());
+    /// False for a packet that the recorder ignores, such as a status.
+    pub fn is_recorded(&self, index: usize) -> bool {
+        !self.lines[index].is_empty() || self.packets[index].method.ends_with("/RangeStream")
+    }
+
+    pub fn record(&self, edit: &Edit) -> impl Iterator<Item = Line> {
         let begin = Note::Begin { prefix: "verify/".to_owned(), members: Vec::new() };
-        for note in [begin, Note::Calm { from: 0, to: u64::MAX }] {
-            read(&Line { note: Some(note), ..Line::default() }.to_text());
-        }
-        for (index, packet) in self.packets.iter().enumerate() {
-            match edit.get(&index) {
-                Some(contents) => contents.iter().for_each(|it| read(&packet.to_lines(it))),
-                None => read(&self.lines[index]),
-            }
-        }
-        reader
+        let notes = [begin, Note::Calm { from: 0, to: u64::MAX }];
+        let notes = notes.map(|note| Line { note: Some(note), ..Line::default() });
+        let calls = BTreeSet::from_iter(edit.keys().map(|index| self.packets[*index].call));
+        let edited = convert(&self.packets, edit, |call| calls.contains(&call)).into_iter();
+        let lines =
+            edited.zip(&self.lines).flat_map(|(new, old)| new.unwrap_or_else(|| old.clone()));
+        notes.into_iter().chain(lines)
     }
 }

@@ -1,229 +1,16 @@
-//! Leases: none ends too early, whatever leaders and their clocks do, and all of them end.
+//! Scripted cases of leases. The simulator's clients of etcd's API test them under random faults.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::replica::clients::TIMEOUT;
-use crate::replica::world::{FOREVER, MILLI, TEST_TICKETS, TestResult, World};
-use kvraft::kv::{
-    Answer, Command, Operation, OperationResult, Outcome, PutRequest, RequestOp, SessionId,
-    SessionStamp, Transaction,
-};
-use kvraft::link::Policy;
-use kvraft::replica::{AdminRequest, LeaseRequest, RefusalReason, Request, Response};
+use crate::replica::world::{FOREVER, MILLI, TestResult, World};
+use kvraft::kv::{Answer, Command, Operation, PutRequest, RequestOp, Transaction};
+use kvraft::replica::{AdminRequest, LeaseRequest, Request, Response};
 use kvraft::sim::schedule::{SimFaultKind, Target};
-use kvraft::types::{Instant, LeaseId, LogIndex, NodeId, Random, RequestId};
-use kvraft_kv::auth::Envelope;
-
-/// Maximum drift of a node's clock from the simulated time.
-const DRIFT: f64 = 0.05;
-
-/// Maximum part of a clock jump that a leader believes.
-const BELIEVED: Duration = Duration::from_millis(500);
-
-/// First request id of the clients with leases.
-const FIRST: u64 = 1 << 40;
-
-pub fn is_about_a_lease(ticket: RequestId) -> bool {
-    (FIRST..TEST_TICKETS).contains(&ticket.0)
-}
-
-/// Record of leases, and of what their clients were told.
-#[derive(Default)]
-pub struct Book {
-    lives: Vec<Life>,
-    under_way: BTreeMap<RequestId, Asked>,
-    asked: u64,
-    /// Newest entry that any replica has applied.
-    newest: LogIndex,
-    /// Times at which a clock jumped ahead.
-    jumps: Vec<Instant>,
-    pub kept_alive: u64,
-    pub ended: u64,
-    pub told_gone: u64,
-}
-
-/// Lease, from its grant to its end. Others with the same id have a different time to live.
-struct Life {
-    id: LeaseId,
-    ttl: u64,
-    is_granted: bool,
-    has_begun: bool,
-    /// Times at which the client sent its acknowledged grant and keep-alives.
-    kept: Vec<Instant>,
-    /// True if its client has requested to revoke it.
-    is_given_up: bool,
-    ended: Option<Instant>,
-}
-
-struct Asked {
-    life: usize,
-    called: Instant,
-    what: What,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum What {
-    Grant,
-    KeepAlive,
-    TimeToLive,
-    Revoke,
-}
-
-impl Life {
-    /// Returns the earliest time at which it may end without another keep-alive.
-    fn until(&self) -> Option<Instant> {
-        Some(*self.kept.iter().max()? + Duration::from_secs(self.ttl))
-    }
-}
-
-impl Book {
-    /// Records that some replica applied the entry at `index`.
-    pub fn applied(&mut self, now: Instant, index: LogIndex, command: &[u8], outcome: &Outcome) {
-        if index <= self.newest {
-            return;
-        }
-        self.newest = index;
-        let command = Envelope::open(command).command;
-        let Ok(Command { session, operation }) = Command::decode(command) else { return };
-        match (operation, &outcome.effect) {
-            (Operation::LeaseGrant { id, ttl }, OperationResult::LeaseGranted) => {
-                let mut lives = self.lives.iter_mut();
-                let life = lives.find(|life| life.id == id && life.ttl == ttl);
-                life.into_iter().for_each(|life| life.has_begun = true);
-            }
-            (Operation::LeaseRevoke { id }, OperationResult::LeaseRevoked { .. }) => {
-                let mut lives = self.lives.iter_mut();
-                let is_it = |life: &&mut Life| life.has_begun && life.ended.is_none();
-                if let Some(life) = lives.find(|life| life.id == id && is_it(life)) {
-                    life.ended = Some(now);
-                    // Only clients revoke within a session.
-                    life.is_given_up |= session.is_some();
-                    self.ended += 1;
-                }
-            }
-            _ => {}
-        }
-    }
-
-    fn ask(&mut self, now: Instant, life: usize, what: What) -> (RequestId, Request) {
-        let ticket = RequestId(FIRST + self.asked);
-        self.asked += 1;
-        self.under_way.insert(ticket, Asked { life, called: now, what });
-        let Life { id, ttl, .. } = self.lives[life];
-        let request = match what {
-            What::Grant => write(Operation::LeaseGrant { id, ttl }),
-            What::KeepAlive => Request::Lease { id, ask: LeaseRequest::KeepAlive },
-            What::TimeToLive => Request::Lease { id, ask: LeaseRequest::TimeToLive },
-            What::Revoke => revoke(id, self.asked),
-        };
-        (ticket, request)
-    }
-
-    /// Grants a lease with a new id, or with that of a lease that is being revoked.
-    fn grant(&mut self, now: Instant, name: Option<LeaseId>) -> (RequestId, Request) {
-        let id = name.unwrap_or(LeaseId(1 + self.lives.len() as u64));
-        let before = self.lives.iter().filter(|life| life.id == id).count() as u64;
-        self.lives.push(Life {
-            id,
-            ttl: 1 + before,
-            is_granted: false,
-            has_begun: false,
-            kept: Vec::new(),
-            is_given_up: false,
-            ended: None,
-        });
-        self.ask(now, self.lives.len() - 1, What::Grant)
-    }
-
-    /// Returns the requests of a random client. It mostly renews a lease, often at the last moment.
-    fn act(&mut self, now: Instant, random: &mut Random) -> Vec<(RequestId, Request)> {
-        let mine = |life: &Life| life.is_granted && !life.is_given_up && life.ended.is_none();
-        let living: Vec<_> = (0..self.lives.len()).filter(|at| mine(&self.lives[*at])).collect();
-        if living.len() < 3 || random.chance(0.05) {
-            return vec![self.grant(now, None)];
-        }
-        let at = living[random.below(living.len() as u64) as usize];
-        let until = self.lives[at].until().unwrap_or_default();
-        let is_late = until.since(now) < 100 * MILLI;
-        match random.below(20) {
-            0 if is_late => {
-                self.lives[at].is_given_up = true;
-                let name = Some(self.lives[at].id);
-                vec![self.ask(now, at, What::Revoke), self.grant(now, name)]
-            }
-            1 => vec![self.ask(now, at, What::TimeToLive)],
-            _ if is_late || random.chance(0.05) => vec![self.ask(now, at, What::KeepAlive)],
-            _ => Vec::new(),
-        }
-    }
-
-    pub fn answered(&mut self, ticket: RequestId, response: &Response) -> TestResult {
-        let asked = self.under_way.remove(&ticket);
-        let Asked { life, called, what } = asked.ok_or("a ticket is answered twice")?;
-        let life = &mut self.lives[life];
-        match (what, response) {
-            (What::Grant, Response::Written(outcome)) => {
-                let outcome = Outcome::decode(outcome).map_err(|error| error.to_string())?;
-                if outcome.effect == OperationResult::LeaseGranted {
-                    life.is_granted = true;
-                    life.kept.push(called);
-                }
-            }
-            (What::KeepAlive | What::TimeToLive, Response::Answer(answer)) => {
-                let answer = Answer::decode(answer).map_err(|error| error.to_string())?;
-                match answer.leases.first() {
-                    Some(lease) if lease.granted != life.ttl => {}
-                    Some(lease) if lease.remaining > lease.granted => {
-                        return Err(format!("lease {lease:?} has more left than it was given"));
-                    }
-                    Some(_) if what == What::KeepAlive => {
-                        life.kept.push(called);
-                        self.kept_alive += 1;
-                    }
-                    Some(_) => {}
-                    None if life.ended.is_none() => {
-                        return Err(format!("lease {} was said to be gone, and is not", life.id));
-                    }
-                    None => self.told_gone += 1,
-                }
-            }
-            (_, Response::Refused { why: RefusalReason::Invalid, message }) => {
-                return Err(message.clone());
-            }
-            _ => {}
-        }
-        Ok(())
-    }
-
-    /// Checks that no lease has ended before its time.
-    fn check(&self) -> TestResult {
-        for life in self.lives.iter().filter(|life| life.is_granted && !life.is_given_up) {
-            let (Some(ended), Some(until)) = (life.ended, life.until()) else { continue };
-            let called = until - Duration::from_secs(life.ttl);
-            let jumps = self.jumps.iter().filter(|at| (called..=ended).contains(at)).count();
-            let short = Duration::from_secs(life.ttl).mul_f64(DRIFT) + BELIEVED * jumps as u32;
-            if ended + short < until {
-                return Err(format!(
-                    "lease {} of {} s was kept alive at {called} and ended at {ended}",
-                    life.id, life.ttl
-                ));
-            }
-        }
-        Ok(())
-    }
-}
+use kvraft::types::{LeaseId, NodeId};
 
 fn write(operation: Operation) -> Request {
     Request::Write { command: Command { session: None, operation }.encode() }
-}
-
-/// Returns a client's revocation. Its session distinguishes it from the leader's own ones.
-fn revoke(id: LeaseId, number: u64) -> Request {
-    let session = SessionId(u128::from(number) << 64);
-    let stamp = SessionStamp { id: session, sequence: 1, acknowledged: 0, opened_at: LogIndex(0) };
-    let operation = Operation::LeaseRevoke { id };
-    Request::Write { command: Command { session: Some(stamp), operation }.encode() }
 }
 
 fn keep_alive(id: u64) -> Request {
@@ -240,97 +27,43 @@ fn leased(keys: &[&'static str], lease: u64) -> Request {
     write(Operation::Transaction(Transaction { success, ..Transaction::default() }))
 }
 
-impl World {
-    fn lease_step(&mut self, id: NodeId) -> TestResult {
-        if !self.node(id).is_up() {
-            return Ok(());
-        }
-        let requests = self.leases.act(self.sim.now, &mut self.random);
-        requests.into_iter().try_for_each(|request| self.submit(id, request))
-    }
-
-    /// Performs a random step with many changes of leaders, pauses of nodes and clock errors.
-    fn restless_step(&mut self) -> TestResult {
-        let id = self.random_node();
-        let target = Target::Node(id);
-        match self.random.below(380) {
-            0..100 => self.lease_step(id)?,
-            100..103 => self.random_crash(1_500 * MILLI)?,
-            103..106 => self.brief_fault(SimFaultKind::Pause { target }, 1_500 * MILLI)?,
-            106 => {
-                let rate = 1.0 + DRIFT * (self.random.below(200) as f64 / 100.0 - 1.0);
-                self.fault(SimFaultKind::Drift { target, rate }, FOREVER)?;
-            }
-            107 if self.random.chance(0.3) => {
-                self.leases.jumps.push(self.sim.now);
-                let by = Duration::from_millis(self.random.below(5000));
-                self.fault(SimFaultKind::Jump { target, by }, Duration::ZERO)?;
-            }
-            108 => self.random_split(500 * MILLI)?,
-            109 => drop(self.order(id, AdminRequest::Transfer { to: None })?),
-            _ => {}
-        }
-        let pause = self.random.duration(MILLI..12 * MILLI);
-        self.idle(pause)
-    }
+fn leases(world: &World, id: NodeId) -> Option<u64> {
+    world.status(id).map(|status| status.leases)
 }
 
-/// Numbers of events that make the guarantee hard to keep.
-#[derive(Default)]
-struct Totals {
-    kept_alive: u64,
-    ended: u64,
-    told_gone: u64,
-    leaderships: u64,
-}
-
-fn live(seed: u64) -> Result<Totals, String> {
-    let mut world = World::at_latest_version(3, seed)?;
-    world.degrade(0.01)?;
-    if seed % 3 == 1 {
-        // The timeouts grow, so a leader that is cut off steps down later.
-        let policy = Policy { delay: 100 * MILLI, ..Policy::default() };
-        world.fault(SimFaultKind::Noise { policy }, FOREVER)?;
-    }
-    for _ in 0..2_300 {
-        world.restless_step()?;
-    }
-    world.leases.check()?;
-    world.heal()?;
-    // No client renews the leases.
-    world.idle(Duration::from_millis(6500))?;
-    world.leases.check()?;
-    for id in world.ids() {
-        let status = world.status(id).ok_or("it is up")?;
-        if status.leases > 0 {
-            return Err(format!("node {id} has {} leases that do not end", status.leases));
-        }
-    }
-    let Book { kept_alive, ended, told_gone, .. } = world.leases;
-    let leaderships = world.status(NodeId(1)).map_or(0, |status| status.consensus.term.0);
-    Ok(Totals { kept_alive, ended, told_gone, leaderships })
-}
-
-/// `LEASE_SEED=7` replays one run; `1000..3000` runs a range of seeds.
+/// 1. A client revokes lease 7 just before its end, and at once grants a new lease 7.
+/// 2. The old lease expires while slow disks hold up both entries.
+/// 3. A revocation by the leader would follow the grant, and end the new lease.
 #[test]
-fn no_lease_expires_early_under_random_faults() {
-    let seeds = crate::replica::seeds("LEASE_SEED").unwrap_or(0..40);
-    let few = seeds.end - seeds.start < 40;
-    let mut sums = Totals::default();
-    for seed in seeds {
-        let Totals { kept_alive, ended, told_gone, leaderships } =
-            live(seed).unwrap_or_else(|error| panic!("LEASE_SEED={seed}: {error}"));
-        sums.kept_alive += kept_alive;
-        sums.ended += ended;
-        sums.told_gone += told_gone;
-        sums.leaderships += leaderships;
+fn the_expiry_of_a_lease_spares_a_new_one_with_its_id() -> TestResult {
+    let mut world = World::at_latest_version(3, 26)?;
+    let leader = world.leader()?;
+    let id = LeaseId(7);
+    world.ask(leader, write(Operation::LeaseGrant { id, ttl: 1 }))?;
+    world.idle(960 * MILLI)?;
+    for target in world.ids().into_iter().map(Target::Node) {
+        world.fault(SimFaultKind::SlowDisk { target, latency: 50 * MILLI..51 * MILLI }, FOREVER)?;
     }
-    let Totals { kept_alive, ended, told_gone, leaderships } = sums;
-    let all = [kept_alive, ended, told_gone, leaderships];
-    assert!(
-        few || all.iter().all(|sum| *sum > 50),
-        "too few renewals, expiries, reported losses or leaderships: {all:?}"
-    );
+    world.send(leader, write(Operation::LeaseRevoke { id }), TIMEOUT)?;
+    world.send(leader, write(Operation::LeaseGrant { id, ttl: 60 }), TIMEOUT)?;
+    world.idle(Duration::from_secs(2))?;
+    assert_eq!(world.total(|counters| counters.leases_expired), 0);
+    assert_eq!(leases(&world, leader), Some(1));
+    Ok(())
+}
+
+/// The model excuses every lease that a wrong clock may have ended, but a leader believes only half
+/// a second of a jump.
+#[test]
+fn a_jump_of_the_clock_ends_no_lease() -> TestResult {
+    let mut world = World::at_latest_version(1, 27)?;
+    let leader = world.leader()?;
+    world.ask(leader, write(Operation::LeaseGrant { id: LeaseId(7), ttl: 2 }))?;
+    let by = Duration::from_secs(5);
+    world.fault(SimFaultKind::Jump { target: Target::Leader, by }, Duration::ZERO)?;
+    world.idle(1400 * MILLI)?;
+    assert_eq!(leases(&world, leader), Some(1));
+    Ok(())
 }
 
 /// A lease that is renewed through a follower stays. It ends when its time has passed since the
@@ -368,19 +101,16 @@ fn a_lease_lasts_as_long_as_it_is_renewed() -> TestResult {
 fn keep_alives_share_a_round() -> TestResult {
     let mut world = World::at_latest_version(3, 25)?;
     let leader = world.leader()?;
-    let grant = world.leases.grant(world.now(), None);
-    world.submit(leader, grant)?;
-    world.run_until(100, |world| world.leases.lives[0].is_granted)?;
+    world.ask(leader, write(Operation::LeaseGrant { id: LeaseId(7), ttl: 2 }))?;
     world.idle(20 * MILLI)?;
     let before = world.sim.at_once.len();
     for _ in 0..1000 {
-        let keep_alive = world.leases.ask(world.now(), 0, What::KeepAlive);
-        world.submit(leader, keep_alive)?;
+        world.send(leader, keep_alive(7), TIMEOUT)?;
     }
     let sent = world.sim.at_once.len() - before;
     assert!(sent <= 4, "{sent} messages");
     world.idle(50 * MILLI)?;
-    assert_eq!(world.leases.kept_alive, 1000);
+    assert_eq!(world.total(|counters| counters.leases_renewed), 1000);
     Ok(())
 }
 
@@ -479,7 +209,6 @@ fn a_resumed_leader_renews_no_lease_before_it_is_confirmed() -> TestResult {
     // The other nodes gave the lease its whole time again, and no client renewed it there.
     world.idle(Duration::from_secs(1))?;
     world.end_fault(partition)?;
-    let leases = |world: &World| world.status(others).map(|status| status.leases);
-    world.run_until(200, |world| leases(world) == Some(0))?;
+    world.run_until(200, |world| leases(world, others) == Some(0))?;
     world.heal()
 }

@@ -31,7 +31,7 @@ impl World {
 
     /// Slows all disks and links. The links also reorder messages, and lose and duplicate them with
     /// the probability `loss`.
-    pub fn degrade(&mut self, loss: f64) -> TestResult {
+    fn degrade(&mut self, loss: f64) -> TestResult {
         for target in self.ids().into_iter().map(Target::Node) {
             self.fault(SimFaultKind::SlowDisk { target, latency: MILLI..20 * MILLI }, FOREVER)?;
         }
@@ -48,17 +48,17 @@ impl World {
     }
 
     /// Starts a fault that lasts for a random time below `limit`.
-    pub fn brief_fault(&mut self, kind: SimFaultKind, limit: Duration) -> TestResult {
+    fn brief_fault(&mut self, kind: SimFaultKind, limit: Duration) -> TestResult {
         let lasts = self.random.duration(Duration::ZERO..limit);
         self.fault(kind, lasts).map(drop)
     }
 
-    pub fn random_crash(&mut self, limit: Duration) -> TestResult {
+    fn random_crash(&mut self, limit: Duration) -> TestResult {
         let (target, loss) = (Target::Node(self.random_node()), self.random_loss());
         self.brief_fault(SimFaultKind::Crash { target, loss }, limit)
     }
 
-    pub fn random_split(&mut self, limit: Duration) -> TestResult {
+    fn random_split(&mut self, limit: Duration) -> TestResult {
         let group = (1..self.random_node().0).map(NodeId).collect();
         self.brief_fault(SimFaultKind::Split { group }, limit)
     }

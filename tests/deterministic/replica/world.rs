@@ -4,14 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kvraft::consensus::Payload;
 use kvraft::consensus::raft::{Message, Raft};
 use kvraft::known_bugs::EnabledBug;
 use kvraft::kv::{Answer, Query};
 use kvraft::link::Policy;
 use kvraft::replica::{
-    AdminRequest, AdminResult, Consistency, Counters, Event, Observation, Replica, ReplicaStatus,
-    Request, Response,
+    AdminRequest, AdminResult, Consistency, Counters, Event, Replica, ReplicaStatus, Request,
+    Response,
 };
 use kvraft::retention::Retention;
 use kvraft::sim::node::Node;
@@ -23,7 +22,6 @@ use kvraft::storage::MemoryDisk;
 use kvraft::types::{Instant, NodeId, Random, RequestId};
 
 use crate::replica::clients::{Clients, TIMEOUT};
-use crate::replica::leases::{Book, is_about_a_lease};
 use crate::replica::relays::is_applied_here;
 
 pub type TestResult<T = ()> = Result<T, String>;
@@ -34,14 +32,12 @@ pub const MILLI: Duration = Duration::from_millis(1);
 pub const FOREVER: Duration = Duration::from_secs(86_400);
 
 /// Request ids above this one belong to the test itself, not to its clients.
-pub const TEST_TICKETS: u64 = 1 << 50;
+const TEST_TICKETS: u64 = 1 << 50;
 
 pub struct World {
     pub sim: Simulation,
     pub random: Random,
     pub clients: Clients,
-    /// Record of what clients were told about leases.
-    pub leases: Book,
     /// Response to the latest [`World::send`].
     pub response: Option<Response>,
     /// Results of all answered admin requests.
@@ -106,7 +102,6 @@ impl World {
             sim: Simulation::scripted(schedule, script).map_err(describe)?,
             random: Random::from_seed(seed),
             clients: Clients::new(4),
-            leases: Book::default(),
             response: None,
             orders: BTreeMap::new(),
             pending_orders: BTreeMap::new(),
@@ -181,8 +176,6 @@ impl World {
                 if let Some(sent) = self.sent_at.remove(&ticket) {
                     is_applied_here(id, revision, &response, self.local_time(id).since(sent))?;
                     self.clients.answered(ticket, response)?;
-                } else if is_about_a_lease(ticket) {
-                    self.leases.answered(ticket, &response)?;
                 } else if ticket.0 == self.last_request {
                     self.response = Some(response);
                 }
@@ -191,11 +184,6 @@ impl World {
                 self.pending_orders.remove(&ticket);
                 if self.orders.insert(ticket, result).is_some() {
                     return Err(format!("admin request {ticket} is answered twice"));
-                }
-            }
-            ScriptEvent::Observed(Observation::Applied { index, payload, outcome, .. }) => {
-                if let (Payload::Command(command), Some(outcome)) = (payload, outcome) {
-                    self.leases.applied(self.sim.now, index, &command, &outcome);
                 }
             }
             ScriptEvent::Observed(_) => {}

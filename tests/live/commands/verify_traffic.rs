@@ -24,6 +24,7 @@ struct Capture {
 }
 
 fn filter(capture: Arc<Capture>, call: u64, method: String, direction: &'static str) -> Filter {
+    let needs_end = method.ends_with("/RangeStream");
     let write = move |content: Value| {
         let time = capture.began.elapsed().as_nanos() as u64;
         let packet = json!({ "call": call, "method": method, "time": time, "content": content });
@@ -39,8 +40,10 @@ fn filter(capture: Arc<Capture>, call: u64, method: String, direction: &'static 
             received.drain(..5 + message.len());
         }
         let status = frame.trailers_ref().and_then(tonic::Status::from_header_map);
-        if let Some(status) = status.filter(|it| it.code() != tonic::Code::Ok) {
-            write(json!({ "refusal": status.message() }));
+        match status {
+            Some(it) if it.code() != tonic::Code::Ok => write(json!({ "refusal": it.message() })),
+            Some(_) if needs_end => write(json!("end")),
+            _ => {}
         }
         frame
     })

@@ -9,14 +9,16 @@ use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
 use kvraft_consensus::raft::Raft;
 use kvraft_known_bugs::{
-    AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug, PeerBug, RepairBug,
+    AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug, PeerBug, RepairBug, StoreBug,
 };
-use kvraft_sim::bug_search::{BugSearch, search_for_access, search_for_peer, search_for_repair};
+use kvraft_sim::bug_search::{
+    BugSearch, search_for_access, search_for_peer, search_for_repair, search_for_store,
+};
 use kvraft_sim::{Algorithm, Simulate, SimulatedCore, SimulationOptions, hosts, users};
 use kvraft_simplex::Simplex;
 
 /// Known bug of Raft and storage, of access control, of Byzantine consensus, of hosts, of
-/// repair, or in what nodes know of their peers.
+/// repair, in what nodes know of their peers, or of watches and leases.
 #[derive(Clone, Copy, Debug)]
 pub enum KnownBug {
     Raft(Bug),
@@ -25,6 +27,7 @@ pub enum KnownBug {
     Host(HostBug),
     Repair(RepairBug),
     Peer(PeerBug),
+    Store(StoreBug),
 }
 
 /// Number of the first bug of access control.
@@ -42,6 +45,9 @@ const FIRST_REPAIR_NUMBER: u32 = 401;
 /// Number of the first bug in what nodes know of their peers.
 const FIRST_PEER_NUMBER: u32 = 501;
 
+/// Number of the first bug of watches and leases.
+const FIRST_STORE_NUMBER: u32 = 601;
+
 impl KnownBug {
     pub fn all() -> impl Iterator<Item = KnownBug> {
         let access = AccessBug::ALL.iter().copied().map(KnownBug::Access);
@@ -49,8 +55,9 @@ impl KnownBug {
         let hosts = HostBug::ALL.iter().copied().map(KnownBug::Host);
         let repair = RepairBug::ALL.iter().copied().map(KnownBug::Repair);
         let peers = PeerBug::ALL.iter().copied().map(KnownBug::Peer);
+        let store = StoreBug::ALL.iter().copied().map(KnownBug::Store);
         let raft = Bug::ALL.iter().copied().map(KnownBug::Raft);
-        raft.chain(access).chain(byzantine).chain(hosts).chain(repair).chain(peers)
+        raft.chain(access).chain(byzantine).chain(hosts).chain(repair).chain(peers).chain(store)
     }
 
     /// Returns the algorithm with which the bug is searched.
@@ -63,7 +70,8 @@ impl KnownBug {
             | KnownBug::Access(_)
             | KnownBug::Host(_)
             | KnownBug::Repair(_)
-            | KnownBug::Peer(_) => Algorithm::Raft,
+            | KnownBug::Peer(_)
+            | KnownBug::Store(_) => Algorithm::Raft,
         }
     }
 
@@ -75,6 +83,7 @@ impl KnownBug {
             KnownBug::Host(bug) => bug.slug(),
             KnownBug::Repair(bug) => bug.slug(),
             KnownBug::Peer(bug) => bug.slug(),
+            KnownBug::Store(bug) => bug.slug(),
         }
     }
 
@@ -86,6 +95,7 @@ impl KnownBug {
             KnownBug::Host(bug) => FIRST_HOST_NUMBER + bug as u32,
             KnownBug::Repair(bug) => FIRST_REPAIR_NUMBER + bug as u32,
             KnownBug::Peer(bug) => FIRST_PEER_NUMBER + bug as u32,
+            KnownBug::Store(bug) => FIRST_STORE_NUMBER + bug as u32,
         }
     }
 
@@ -97,6 +107,7 @@ impl KnownBug {
             KnownBug::Host(bug) => bug.describe(),
             KnownBug::Repair(bug) => bug.describe(),
             KnownBug::Peer(bug) => bug.describe(),
+            KnownBug::Store(bug) => bug.describe(),
         }
     }
 
@@ -108,6 +119,7 @@ impl KnownBug {
             KnownBug::Host(bug) => hosts::search_for(bug),
             KnownBug::Repair(bug) => search_for_repair(bug),
             KnownBug::Peer(bug) => search_for_peer(bug),
+            KnownBug::Store(bug) => search_for_store(bug),
         }
     }
 
@@ -117,7 +129,8 @@ impl KnownBug {
             KnownBug::Raft(_)
             | KnownBug::Byzantine(_)
             | KnownBug::Repair(_)
-            | KnownBug::Peer(_) => command.from,
+            | KnownBug::Peer(_)
+            | KnownBug::Store(_) => command.from,
             KnownBug::Access(_) => super::seed_in(users::SEEDS, command.from),
             KnownBug::Host(_) => super::seed_in(hosts::SEEDS, command.from),
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Clients, PendingOperation, SimClient, record};
+use super::{Clients, PendingOperation, SimClient, messages, record};
 use crate::coverage::{Coverage, CoverageEvent};
 use crate::properties::PropertyViolation;
 use crate::properties::linearizability::answer_is_fresh;
@@ -38,6 +38,12 @@ impl Clients {
             true => users::interpret(response),
             false => interpret(&pending.request, response)?,
         };
+        let is_retried = session && matches!(outcome, ClientOutcome::NoEffect);
+        if let Some(id) = client.recorded.filter(|_| !is_retried)
+            && let Some((header, response)) = messages::response(response)
+        {
+            self.transcript.response(now, id, header, response);
+        }
         match outcome {
             ClientOutcome::Decided => {
                 coverage.count(CoverageEvent::Write);

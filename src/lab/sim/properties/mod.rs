@@ -33,6 +33,7 @@ pub mod replica_equality;
 mod rule;
 pub mod soundness;
 pub mod state_machine_safety;
+pub(crate) mod store_model;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;

@@ -1,5 +1,5 @@
 //! Faults of a scenario. Links, clocks and disks use the same fault tables as real nodes. Process
-//! faults are applied directly.
+//! faults have the same effects as the random ones.
 //!
 //! # Caveats
 //! A simulated process has no memory that could be limited. A simulated disk can fail its syncs,
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use super::{RESTART_DELAY, millis};
 use crate::SimulatedCore;
+use crate::effects::Effect;
 use crate::properties::{PropertyResult, PropertyViolation};
 use crate::scenario_state::SimScenarioRunner;
 use crate::schedule::CrashLoss;
@@ -142,31 +143,17 @@ impl<C: SimulatedCore> Simulation<C> {
         self.story.record(self.now, || format!("— {fault}"));
         self.mix(runner.faults);
         self.add_injected(index, &fault);
-        self.begin_on_nodes(&fault);
+        for id in &fault.nodes {
+            self.begin_effects(index_of(*id), &self.effects_on(&fault, *id))?;
+        }
         self.apply_injected(runner);
         Ok(None)
     }
 
-    fn begin_on_nodes(&mut self, fault: &Fault) {
-        for index in fault.nodes.iter().map(|id| index_of(*id)) {
-            let loss = self.loss(index);
-            let effects = fault.effects_on(self.nodes[index].id);
-            if effects.pauses {
-                self.nodes[index].paused += 1;
-            }
-            if effects.keeps_down() {
-                self.nodes[index].held_down += 1;
-                if effects.corruption.is_some() {
-                    // The seed determines the position of the flipped bit.
-                    let share = (self.digest % 1000) as f64 / 1000.0;
-                    self.damage(index, Some(share));
-                }
-                self.crash(index, loss);
-            }
-            if effects.disk.is_some_and(|disk| disk.sync_error) {
-                self.nodes[index].disk.fail_one_sync_after(0);
-            }
-        }
+    fn effects_on(&self, fault: &Fault, id: NodeId) -> Vec<Effect> {
+        // The seed determines the position of a flipped bit.
+        let position = (self.digest % 1000) as f64 / 1000.0;
+        Effect::of_scenario(&fault.effects_on(id), self.loss(index_of(id)), position)
     }
 
     /// Applies the faults in their current state to links, clocks and disks.
@@ -263,25 +250,12 @@ impl<C: SimulatedCore> Simulation<C> {
         self.story.record(self.now, || format!("— fault ends: {fault}"));
         runner.kills.remove(&fault.id);
         for index in runner.throttled.remove(&fault.id).unwrap_or_default() {
-            self.unpause(index)?;
+            self.end_effects(index, &[Effect::Pause])?;
         }
-        for index in fault.nodes.iter().map(|id| index_of(*id)) {
-            let effects = fault.effects_on(self.nodes[index].id);
-            if effects.pauses {
-                self.unpause(index)?;
-            }
-            if effects.keeps_down() {
-                self.nodes[index].held_down -= 1;
-                self.start(index)?;
-            }
+        for id in &fault.nodes {
+            self.end_effects(index_of(*id), &self.effects_on(fault, *id))?;
         }
         Ok(())
-    }
-
-    fn unpause(&mut self, index: usize) -> PropertyResult {
-        self.nodes[index].paused -= 1;
-        self.nodes[index].superseded = None;
-        self.resume(index)
     }
 
     /// Continues the faults that act repeatedly: crash loops and CPU limits.
@@ -330,8 +304,8 @@ impl<C: SimulatedCore> Simulation<C> {
             *starved = if pause { indexes.clone() } else { BTreeSet::new() };
             for index in indexes {
                 match pause {
-                    true => self.nodes[index].paused += 1,
-                    false => self.unpause(index)?,
+                    true => self.begin_effects(index, &[Effect::Pause])?,
+                    false => self.end_effects(index, &[Effect::Pause])?,
                 }
             }
         }

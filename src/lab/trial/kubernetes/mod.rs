@@ -1,7 +1,7 @@
-//! The workload `kubernetes`, which uses the store as Kubernetes's API server does.
+//! The workload `kubernetes`: the requests of Kubernetes's API server, and all others of etcd's
+//! data API.
 //!
-//! The clients of a trial spend some of their turns on a few shared keys. They write them in
-//! transactions that compare `mod_revision`, and list them with limits and at past revisions.
+//! The clients of a trial spend some of their turns on the requests of one shared [`Generator`].
 //! Its watches are raw streams, which do not reconnect. The history has no operations for this
 //! workload, only the messages that the [recorder](crate::recorder) takes.
 
@@ -9,33 +9,36 @@ mod requests;
 mod watches;
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-use self::requests::{Flaw, Write};
 use super::check::{TrialCheck, Unmet};
-use super::generator::lease_id_range;
-use super::history_handle::HistoryHandle;
 use crate::node_endpoints::NodeEndpoints;
 use kvraft_etcd_client::tap::tapped;
-use kvraft_etcd_client::{Client, Options, pb};
-use kvraft_types::{LeaseId, NodeId, Random};
-use pb::range_request::SortOrder;
+use kvraft_etcd_client::{Client, Kind, Options, pb, raw};
+use kvraft_requests::{Call, CallKind, Generator};
+use kvraft_types::{NodeId, Random};
 
-const KEYS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
-/// Key that only transactions with a flaw write.
+/// Beginning of the generator's keys, after the prefix.
+pub const GENERATED: &str = "data/";
+
+/// Key of the transaction that must fail.
 const LAST_KEY: &str = "x";
+
 /// Key of the last write, which every watch must receive.
 const FINAL_KEY: &str = "w";
 /// Range of all keys.
 const ALL: [&str; 2] = ["a", "z"];
-/// Maximum distance of a past or future revision from the newest one.
-const MAX_DISTANCE: u64 = 200;
+/// Time after which a client stops waiting for a lock, an election or the end of a stream.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Number of such calls at one time.
+const MAX_WAITING: usize = 64;
+
 /// Time limit for the watches to reach the last write.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -51,26 +54,17 @@ pub enum Compaction {
 /// Keys of the workload, and the clients' shared knowledge of them.
 pub(crate) struct Objects {
     prefix: String,
-    unused_lease: LeaseId,
+    generator: Rc<RefCell<Generator>>,
     compaction: Compaction,
     members: Vec<Member>,
     /// One watch on each member, which outlasts the clients.
     followers: RefCell<JoinSet<()>>,
+    /// Calls that no client waits for.
+    waiting: RefCell<JoinSet<()>>,
     /// First revision in a response.
-    first: OnceCell<u64>,
-    /// Newest revision in a response, or 0 before the first one.
-    newest: Cell<u64>,
-    /// Last known `mod_revision` of each key. An absent key has 0.
-    revisions: RefCell<BTreeMap<&'static str, u64>>,
-    counts: RefCell<RequestCounts>,
-}
-
-#[derive(Clone, Copy, Default)]
-struct RequestCounts {
-    transactions: u64,
-    ranges: u64,
-    watches: u64,
-    compactions: u64,
+    first: OnceCell<i64>,
+    requests: Cell<u64>,
+    streams: Cell<u64>,
 }
 
 /// Node with a client that uses no other one.
@@ -79,7 +73,7 @@ pub(crate) struct Member {
     node: NodeId,
     client: Client,
     /// Revision that the watch on this member has reached.
-    watched: Rc<Cell<u64>>,
+    watched: Rc<Cell<i64>>,
 }
 
 impl Member {
@@ -100,19 +94,19 @@ impl Objects {
         members: Vec<Member>,
         compaction: Compaction,
         seed: u64,
-        history_handle: &HistoryHandle,
+        generator: Rc<RefCell<Generator>>,
         tasks: &mut JoinSet<()>,
     ) -> Rc<Objects> {
         let objects = Rc::new(Objects {
             prefix,
-            unused_lease: LeaseId(lease_id_range(history_handle.began_unix_millis()).start - 1),
+            generator,
             compaction,
             members,
             followers: RefCell::default(),
             first: OnceCell::new(),
-            newest: Cell::default(),
-            revisions: RefCell::default(),
-            counts: RefCell::default(),
+            waiting: RefCell::default(),
+            requests: Cell::default(),
+            streams: Cell::default(),
         });
         for member in &objects.members {
             let follow = watches::follow(Rc::downgrade(&objects), member.clone());
@@ -122,65 +116,53 @@ impl Objects {
         objects
     }
 
-    /// Sends one random request to a node. Returns false if the node did not serve it.
-    pub async fn perform(&self, node: NodeId, random: &mut Random) -> bool {
+    /// Sends the next request to a node. Returns false if the node did not serve it.
+    pub async fn perform(&self, node: NodeId) -> bool {
         let Some(member) = self.members.iter().find(|it| it.node == node) else { return false };
-        if random.chance(0.4) {
-            let request = self.random_list(random);
-            let may_be_refused = request.revision > 0;
-            return self.list(member, request).await || may_be_refused;
+        if self.newest() > 0 {
+            self.first.get_or_init(|| self.newest());
         }
-        let first = random.below(KEYS.len() as u64) as usize;
-        let count = if random.chance(0.25) { 3 } else { 1 };
-        let write = |key: &&'static str| {
-            let known = self.revisions.borrow().get(key).copied().unwrap_or(0);
-            let expect = if random.chance(0.1) { 0 } else { known };
-            Write { key, expect, delete: expect > 0 && random.chance(0.3) }
-        };
-        let writes: Vec<Write> = KEYS[first..].iter().take(count).map(write).collect();
-        let flaw = random.chance(0.05).then_some(Flaw::MissingLease);
-        self.transact(member, &writes, flaw).await.is_ok() || flaw.is_some()
+        self.requests.update(|count| count + 1);
+        let Call { method, kind, message } = self.generator.borrow_mut().next_call();
+        if let CallKind::Unary | CallKind::Local = kind {
+            let result = raw::call(&member.client, method, kind == CallKind::Unary, message).await;
+            return result.err().is_none_or(|error| error.kind == Kind::Refused);
+        }
+        let mut waiting = self.waiting.borrow_mut();
+        while waiting.try_join_next().is_some() {}
+        let client = member.client.clone();
+        if waiting.len() < MAX_WAITING {
+            waiting.spawn_local(async move {
+                // The history has the outcome.
+                let _ = timeout(WAIT_TIMEOUT, raw::read_stream(&client, method, message)).await;
+            });
+        }
+        true
     }
 
-    fn random_list(&self, random: &mut Random) -> pb::RangeRequest {
-        let at = match random.below(100) {
-            0..45 => self.past_revision(random),
-            45..50 => self.newest.get() + random.below(MAX_DISTANCE),
-            _ => 0,
-        };
-        let order = if random.chance(0.1) { SortOrder::Descend } else { SortOrder::None };
-        pb::RangeRequest {
-            limit: random.below(4) as i64,
-            sort_order: order.into(),
-            serializable: random.chance(0.1),
-            keys_only: random.chance(0.1),
-            count_only: random.chance(0.1),
-            ..self.range(random_range(random), at)
-        }
-    }
-
-    fn past_revision(&self, random: &mut Random) -> u64 {
-        let newest = self.newest.get();
-        newest - random.below(newest.clamp(1, MAX_DISTANCE))
+    /// Returns the newest revision in a response, or 0 before the first one.
+    fn newest(&self) -> i64 {
+        self.generator.borrow().newest_revision()
     }
 
     /// Lists the keys through `nodes` and ends the watches, after all other clients have ended.
     pub async fn finish(&self, nodes: &[NodeEndpoints]) -> TrialCheck {
+        self.waiting.take();
         let members = self.members.iter().filter(|it| nodes.iter().any(|to| to.node == it.node));
         let answering = self.list_at(members, ALL).await;
         let checked = self.check_watches(&answering).await;
         self.followers.take();
         if let Some(member) = answering.first() {
             // These reads refute any false claim of a compaction.
-            for at in [self.first.get().copied().unwrap_or_default(), self.newest.get(), 0] {
+            for at in [self.first.get().copied().unwrap_or_default(), self.newest(), 0] {
                 self.list(member, self.range(ALL, at)).await;
             }
         }
-        let RequestCounts { transactions, ranges, watches, compactions } = *self.counts.borrow();
         let seen = format!(
-            "{} nodes list the keys after {transactions} transactions, {ranges} ranges, {watches} \
-             watches and {compactions} compactions",
-            answering.len()
+            "{} nodes list the keys after {} requests and {} streams of watches",
+            answering.len(),
+            self.requests.get(),
+            self.streams.get()
         );
         TrialCheck::new("final lists", checked.map(|()| seen))
     }
@@ -188,12 +170,10 @@ impl Objects {
     /// Checks that the watch on each of these members receives one more write.
     async fn check_watches(&self, members: &[Member]) -> Result<(), Unmet> {
         let nobody = || Unmet::Unseen(format!("no node lists the keys {}…", self.prefix));
-        let put = [Write { key: FINAL_KEY, expect: 0, delete: false }];
+        let writer = members.first().ok_or_else(nobody)?;
         // Another check reports a cluster that takes no writes.
-        let Ok(Some(last)) = self.transact(members.first().ok_or_else(nobody)?, &put, None).await
-        else {
-            return Ok(());
-        };
+        let Ok(written) = writer.client.txn(self.creation(FINAL_KEY)).await else { return Ok(()) };
+        let last = written.header.unwrap_or_default().revision;
         let end = Instant::now() + CATCH_UP_TIMEOUT;
         while let Some(Member { node, watched, .. }) =
             members.iter().find(|it| it.watched.get() < last)
@@ -232,25 +212,16 @@ impl Objects {
             if !self.list(member, self.range(ALL, 0)).await {
                 continue;
             }
-            self.compact(member, self.newest.get()).await;
-            let put = [Write { key: LAST_KEY, expect: 0, delete: false }];
-            let repair = self.next_txn(&put, None);
-            // The history has the outcome.
-            let _ = self.transact(member, &put, Some(Flaw::CompactedRead)).await;
+            // The history has the outcomes.
+            let revision = self.newest();
+            let _ = member.client.compact(pb::CompactionRequest { revision, physical: true }).await;
+            let _ = member.client.txn(self.creation_with_compacted_read(LAST_KEY)).await;
             self.list_at(self.members.iter(), [LAST_KEY, ALL[1]]).await;
             let compared = compare.await;
             // If this fails, the members differ as `compare` has reported.
-            let _ = tapped(&member.client, None).txn(repair).await;
+            let _ = tapped(&member.client, None).txn(self.creation(LAST_KEY)).await;
             return Some(compared);
         }
         None
-    }
-}
-
-fn random_range(random: &mut Random) -> [&'static str; 2] {
-    let first = random.below(KEYS.len() as u64) as usize;
-    match random.chance(0.5) {
-        true => ALL,
-        false => [KEYS[first], KEYS.get(first + 4).unwrap_or(&ALL[1])],
     }
 }

@@ -3,11 +3,10 @@
 //! A workload records only what its author has thought of. This recorder sits below all workloads,
 //! in the clients, and so gets every field of every message.
 
-pub mod etcd_messages;
 pub(crate) mod native;
 mod service;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
@@ -16,13 +15,16 @@ use self::service::Service;
 use crate::generator::lease_id_range;
 use crate::history_handle::HistoryHandle;
 use kvraft_checker::history::message::{Header, Id, Line, Note, Request, Response};
-use kvraft_etcd_client::tap::Tap;
+use kvraft_etcd_client::tap::{CallTap, Tap};
+use kvraft_requests::{CallRecorder, Generator, Sink};
 use kvraft_types::NodeId;
 
 pub(crate) struct Recorder {
     history_handle: HistoryHandle,
     last_id: Cell<u64>,
     pub service: RefCell<Service>,
+    /// Learns from every response, if the trial has one.
+    pub generator: OnceCell<Rc<RefCell<Generator>>>,
 }
 
 impl fmt::Debug for Recorder {
@@ -36,7 +38,12 @@ impl Recorder {
     pub fn start(history_handle: &HistoryHandle, prefix: String, members: Vec<Id>) -> Rc<Recorder> {
         history_handle.begin_messages(Note::Begin { prefix, members });
         let history_handle = history_handle.clone();
-        Rc::new(Recorder { history_handle, last_id: Cell::new(0), service: RefCell::default() })
+        Rc::new(Recorder {
+            history_handle,
+            last_id: Cell::new(0),
+            service: RefCell::default(),
+            generator: OnceCell::new(),
+        })
     }
 
     /// Must be called right before the request is sent. Returns its ID.
@@ -56,6 +63,9 @@ impl Recorder {
             leases.retain(|lease| own.contains(&lease.0));
         }
         self.service.borrow_mut().response(id, &response);
+        if let Some(generator) = self.generator.get() {
+            generator.borrow_mut().learn(header, &response);
+        }
         self.history_handle.message(Line {
             id,
             header,
@@ -75,25 +85,55 @@ pub(crate) struct EtcdTap {
 }
 
 impl Tap for EtcdTap {
-    fn request(&self, endpoint: &str, method: &str, message: &[u8]) -> Option<u64> {
-        let mut request = etcd_messages::request(method, message)?;
+    fn begin(&self, endpoint: &str, method: &'static str) -> Box<dyn CallTap> {
+        let recorder = self.recorder.clone();
+        let sink =
+            NodeSink { recorder, node: self.nodes[endpoint], reads_slowly: self.reads_slowly };
+        Box::new(RecordedCall { call: CallRecorder::new(method), sink })
+    }
+}
+
+/// Recorder of the messages between one client and one node.
+#[derive(Debug)]
+struct NodeSink {
+    recorder: Rc<Recorder>,
+    node: NodeId,
+    reads_slowly: bool,
+}
+
+impl Sink for NodeSink {
+    fn request(&mut self, mut request: Request) -> u64 {
         if let Request::Watch(watch) = &mut request {
             watch.slow = self.reads_slowly;
         }
-        Some(self.recorder.request(self.nodes[endpoint], false, request))
+        self.recorder.request(self.node, false, request)
     }
 
-    fn response(&self, id: u64, method: &str, message: &[u8]) {
-        for (header, response) in etcd_messages::responses(method, message) {
-            self.recorder.response(id, header, response);
-        }
+    fn response(&mut self, id: u64, header: Header, response: Response) {
+        self.recorder.response(id, header, response);
+    }
+}
+
+#[derive(Debug)]
+struct RecordedCall {
+    call: CallRecorder<'static>,
+    sink: NodeSink,
+}
+
+impl CallTap for RecordedCall {
+    fn request(&mut self, message: &[u8]) {
+        self.call.request(message, &mut self.sink);
     }
 
-    fn failure(&self, id: u64, text: String, may_take_effect: bool) {
-        self.recorder.response(
-            id,
-            Header::default(),
-            etcd_messages::failure(text, may_take_effect),
-        );
+    fn response(&mut self, message: &[u8]) {
+        self.call.response(message, &mut self.sink);
+    }
+
+    fn end(&mut self) {
+        self.call.end(&mut self.sink);
+    }
+
+    fn failure(&mut self, text: String, may_take_effect: bool) {
+        self.call.failure(text, may_take_effect, &mut self.sink);
     }
 }

@@ -24,14 +24,16 @@ struct Kind {
 impl Kind {
     fn of(request: &Request, is_native: bool) -> Kind {
         use Request::*;
-        let writes = request.steps().iter().any(|it| matches!(it, Put { .. } | Lock { .. }));
+        let writes = request.puts().next().is_some() && !matches!(request, Campaign { .. });
         let name = match request {
+            Range(range) if range.streamed => "streamed lists",
             Range(range) if range.at != 0 => "reads of the past",
             Range(range) if range.end.is_empty() => "reads",
             Range(range) if range.limit != 0 => "lists with a limit",
             Range(_) => "lists",
             Put { .. } if request.lease().is_some() => "puts with a lease",
             Put { .. } => "puts",
+            Delete(delete) if !delete.end.is_empty() => "deletes of a range",
             Delete { .. } => "deletes",
             Txn { .. } if request.lease().is_some() => "transactions with a lease",
             Txn { .. } if writes => "transactions",
@@ -46,6 +48,10 @@ impl Kind {
             Leases => "lists of leases",
             Lock { .. } => "locks",
             Unlock { .. } => "unlocks",
+            // A campaign or an observer may rightly wait until its client gives up.
+            Campaign { .. } | Observe { .. } | Leader { .. } => "elections",
+            Proclaim { .. } => "proclamations",
+            Resign { .. } => "resignations",
         };
         let needs_leader = writes || matches!(request, Range(range) if !range.stale);
         Kind { name, is_native, writes, needs_leader }
@@ -181,12 +187,7 @@ mod tests {
                 continue;
             };
             let request = match name {
-                b'p' => Request::Put {
-                    key: "k".into(),
-                    value: "v".into(),
-                    lease: Id::NONE,
-                    previous: false,
-                },
+                b'p' => Request::put("k".into(), "v".into()),
                 b'r' => Request::Range(Range::default()),
                 _ => Request::Grant { lease: Id(1), ttl: 2 },
             };

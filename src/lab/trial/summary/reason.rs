@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use crate::evidence::stores_value;
 use crate::properties::FoundViolation;
+use kvraft_checker::evidence::stores_value;
 use kvraft_checker::history::{Call, Found, History, Operation, Outcome, TxnAction};
 use kvraft_checker::judge::{Property, Violation};
 

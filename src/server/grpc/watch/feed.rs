@@ -21,9 +21,10 @@ use super::event::{Event, EventBuffer, EventList, bytes_of, replaced_by};
 use super::hub::{Hub, WatchRefusal};
 use super::range::{EventFilter, KeyRange};
 use super::watcher::{FeedQueue, SyncState, Watcher};
-use kvraft_kv::StateMachine;
+use kvraft_known_bugs::StoreBug;
 use kvraft_kv::store::Position;
 use kvraft_kv::version::HISTORY_VERSION;
+use kvraft_kv::{StateMachine, enabled_bug};
 use kvraft_net::memory_budget::Reservation;
 use kvraft_net::pacer::ROUND_BYTES;
 use kvraft_types::Revision;
@@ -276,6 +277,7 @@ impl CatchUpBatch {
         let Ok(changes) = store.versions(watch.next.get()) else {
             return HistoryRead::Compacted(machine.compacted_revision());
         };
+        let loses_deletions = enabled_bug(machine).has_store(StoreBug::EventLostAtCompaction);
         let (mut current, _) = watch.next.get();
         for (number, (at, version)) in changes.enumerate() {
             let is_boundary = at.0 > current || at.1 == 0;
@@ -289,6 +291,9 @@ impl CatchUpBatch {
             }
             current = at.0;
             watch.next.set((at.0, at.1 + 1));
+            if loses_deletions && version.is_tombstone() && at.0 == machine.compacted_revision() {
+                continue;
+            }
             let filter = watch.event_filter;
             if filter.accepts(version.is_tombstone()) && watch.range.contains(version.key()) {
                 let previous = filter.previous.then(|| replaced_by(store, version)).flatten();

@@ -17,8 +17,9 @@ use super::gathering::{Gathering, GroupEvents};
 use super::index::Index;
 use super::range::{EventFilter, KeyRange};
 use super::watcher::{FULL_BYTES, FeedQueue, SyncState, TIGHT_FULL_BYTES, Watcher};
-use kvraft_kv::StateMachine;
+use kvraft_known_bugs::StoreBug;
 use kvraft_kv::store::Position;
+use kvraft_kv::{StateMachine, enabled_bug};
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_net::pacer::Pacer;
 use kvraft_types::Revision;
@@ -238,7 +239,10 @@ impl Hub {
             return ScanResult::End;
         }
         let Ok(changes) = store.versions_left(state.at) else {
-            self.handle_compacted(state, now);
+            match enabled_bug(machine).has_store(StoreBug::WatchSkipsSnapshot) {
+                true => state.advance_to(now),
+                false => self.handle_compacted(state, now),
+            }
             return ScanResult::End;
         };
         for (at, version) in changes {

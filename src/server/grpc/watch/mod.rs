@@ -63,7 +63,8 @@ mod index;
 mod interval_tree;
 mod message;
 mod range;
-mod stream;
+mod service;
+pub(crate) mod stream;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -72,5 +73,5 @@ mod watcher;
 pub(crate) use event::EventList;
 pub use hub::{Hub, HubOptions, HubStats, Source, WatchRefusal, with_budget};
 pub use range::KeyRange;
-pub use stream::WatchService;
+pub use service::WatchService;
 pub use subscription::{Changes, Compacted, Subscription};

@@ -3,16 +3,15 @@
 //! A message is created when the client is ready to take it. Until then the stream holds a few
 //! earlier messages, the answers to a few requests ([`MAX_PENDING_RESPONSES`]; it does not read
 //! more), and its [`Feed`].
+//!
+//! A stream has neither a socket nor a timer. `service.rs` gives it those of a node, and the
+//! simulator drives it [directly](crate::direct).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::Buf;
-use futures::stream::{LocalBoxStream, SelectAll, StreamExt, repeat, select_all, try_unfold};
-use tokio::sync::mpsc::Permit;
-use tonic::body::Body;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::event::EventList;
 use super::feed::{Feed, FeedOutput};
@@ -20,13 +19,12 @@ use super::hub::{Hub, WatchRefusal};
 use super::message::{self, FRAGMENT_BYTES, NO_ID, WatchMessage};
 use super::range::{EventFilter, KeyRange};
 use crate::backend::Backend;
-use crate::call::{Call, ClientGone, Replies, TIMEOUT};
-use crate::request_body::RequestBody;
-use crate::response::{Framed, GrpcResponse, ResponseBody};
+use crate::response::Framed;
 use crate::status::{self, denied};
 use kvraft_access::{Access, AccessError, Action, WatchPermit};
+use kvraft_known_bugs::StoreBug;
 use kvraft_kv::auth::Requirement;
-use kvraft_kv::{Refusal, StateMachine};
+use kvraft_kv::{Refusal, StateMachine, enabled_bug};
 use kvraft_protocol::etcd::signed;
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_schema::pb::etcdserverpb::watch_create_request::FilterType;
@@ -35,85 +33,6 @@ use kvraft_types::Revision;
 
 /// Number of waiting answers at which the stream stops reading requests.
 const MAX_PENDING_RESPONSES: usize = 16;
-
-/// Serves a stream until the client leaves.
-pub async fn serve(
-    backend: Rc<dyn Backend>,
-    access: Access,
-    incoming: RequestBody,
-    replies: Replies<Framed>,
-) -> Result<(), Status> {
-    let mut inputs = inputs(incoming, &*backend);
-    let mut stream = WatchStream::new(backend, access);
-    let began_without_login = !stream.access.connection.is_enabled();
-    loop {
-        let has_room = stream.has_room();
-        tokio::select! {
-            room = stream.ready(&replies) => {
-                let Ok(room) = room else { return Ok(()) };
-                // A client with a password has no token yet. After this error it connects again,
-                // logs in, and resumes its watches.
-                if began_without_login && stream.access.is_denied(Requirement::Login) {
-                    return Err(Status::unavailable("authentication was enabled: log in"));
-                }
-                let messages = stream.next_messages()?;
-                if messages.has_remaining() {
-                    stream.access.count_bytes(|| messages.remaining());
-                    room.send(Ok(messages));
-                } else {
-                    tokio::task::yield_now().await;
-                }
-            }
-            Some(input) = inputs.next(), if has_room => match input {
-                Input::Request(request) => {
-                    let request = request.map_err(with_etcd_message)?;
-                    stream.prepare(&request).await;
-                    stream.handle_request(request)?;
-                }
-                Input::Tick => stream.tick(),
-                // The next message begins with the check.
-                Input::RightsChanged => {}
-            },
-        }
-    }
-}
-
-/// Input of a stream, other than the changes that it watches.
-enum Input {
-    Request(Result<pb::WatchRequest, Status>),
-    /// Progress notifications are due.
-    Tick,
-    RightsChanged,
-}
-
-/// Merges the sources of inputs. Each is then polled only after its own wake-up, and not with every
-/// change.
-fn inputs(
-    requests: RequestBody,
-    backend: &dyn Backend,
-) -> SelectAll<LocalBoxStream<'static, Input>> {
-    let period = backend.progress_interval().mul_f64(rand::random_range(1.0..1.1));
-    let ticks = repeat(period).then(tokio::time::sleep);
-    let rights = repeat(Rc::clone(backend.hub())).then(async |hub| hub.rights_changed().await);
-    let requests = try_unfold(requests, async |mut body| {
-        Ok(body.message().await?.map(|request| (request, body)))
-    });
-    select_all([
-        requests.map(Input::Request).boxed_local(),
-        ticks.map(|()| Input::Tick).boxed_local(),
-        rights.map(|()| Input::RightsChanged).boxed_local(),
-    ])
-}
-
-type SendPermit<'a> = Permit<'a, Result<Framed, Status>>;
-
-/// Gives the error of a cancelled stream etcd's text, in case the client still reads it.
-fn with_etcd_message(status: Status) -> Status {
-    match status.code() {
-        Code::Cancelled => Status::cancelled("etcdserver: watch canceled"),
-        _ => status,
-    }
-}
 
 fn current_rights(hub: &Hub) -> Option<(u64, bool)> {
     hub.peek(|machine| machine.auth().generation())
@@ -171,7 +90,7 @@ impl WatchStream {
         }
     }
 
-    fn has_room(&self) -> bool {
+    pub fn has_room(&self) -> bool {
         self.outbox.len() < MAX_PENDING_RESPONSES
     }
 
@@ -182,21 +101,6 @@ impl WatchStream {
             || !self.due.is_empty()
             || self.progress().is_some()
             || self.checked_rights != current_rights(&self.hub)
-    }
-
-    /// Waits until the caller's limits allow a request. If a new watch would be denied, also waits
-    /// until this node has caught up, because it may lack the grant.
-    async fn prepare(&self, request: &pb::WatchRequest) {
-        let Some(RequestUnion::CreateRequest(create)) = &request.request_union else { return };
-        if let Some(meter) = &self.access.meter {
-            meter.wait_for_admission().await;
-        }
-        let Some(range) = KeyRange::of(&create.key, &create.range_end) else { return };
-        let (start, end) = range.bounds();
-        if self.access.is_denied(Requirement::Read { start, end }) {
-            // Without a quorum, the local state decides.
-            let _ = self.access.connection.catch_up(TIMEOUT).await;
-        }
     }
 
     /// Cancels the watches that the caller has lost the right to.
@@ -324,23 +228,18 @@ impl WatchStream {
         pb::WatchResponse { canceled: true, compact_revision: at, ..message }
     }
 
-    /// Waits until there is something to send, the client has room, and it may be created.
-    async fn ready<'a>(
-        &mut self,
-        replies: &'a Replies<Framed>,
-    ) -> Result<SendPermit<'a>, ClientGone> {
+    /// Waits until there is something to send.
+    pub async fn wait_for_more(&self) {
         while !self.has_more() {
             tokio::select! {
                 () = self.feed.notified() => {}
                 () = self.hub.idle(), if self.progress_target.is_some() => {}
             }
         }
-        // Messages may be large, so the stream waits until the whole queue is free.
-        let places = replies.reserve_many(replies.max_capacity()).await;
-        let room = places.ok().and_then(|mut places| places.next()).ok_or(ClientGone)?;
-        if let Some(meter) = &self.access.meter {
-            meter.wait_for_bytes().await;
-        }
+    }
+
+    /// Waits until the next message may be created.
+    pub async fn wait_for_turn(&mut self) {
         let has_other_message = self.fragmented.is_some()
             || !self.outbox.is_empty()
             || !self.due.is_empty()
@@ -348,11 +247,10 @@ impl WatchStream {
         if !has_other_message {
             self.feed.wait_for_turn().await;
         }
-        Ok(room)
     }
 
     /// Returns the messages that are ready, as far as they fit. Only the first reads the history.
-    fn next_messages(&mut self) -> Result<Framed, Status> {
+    pub fn next_messages(&mut self) -> Result<Framed, Status> {
         let mut messages = Framed::default();
         while let Some(next) = self.next() {
             next.append_to(&mut messages)?;
@@ -408,6 +306,10 @@ impl WatchStream {
     /// is not older than the request.
     fn progress(&self) -> Option<Revision> {
         let wanted = self.progress_target?;
+        if self.hub.peek(enabled_bug).is_some_and(|it| it.has_store(StoreBug::ProgressBeforeEvents))
+        {
+            return Some(wanted);
+        }
         self.feed.caught_up().filter(|revision| *revision >= wanted)
     }
 
@@ -428,30 +330,5 @@ impl WatchStream {
         // A watch that is behind will send events anyway.
         let revision = self.feed.has_caught_up(number)?;
         Some(message::at_revision(&*self.backend, watch.id, revision))
-    }
-}
-
-/// Watch service of one call.
-pub struct WatchService {
-    pub backend: Rc<dyn Backend>,
-    pub access: Access,
-}
-
-impl WatchService {
-    /// Answers a call with tonic's type of body, which copies the events once more.
-    pub async fn route(self, method: &str, call: Call) -> Option<http::Response<Body>> {
-        Some(self.answer(method, call).await?.map(ResponseBody::into_copies))
-    }
-
-    pub(crate) async fn answer(self, method: &str, call: Call) -> Option<GrpcResponse> {
-        Some(match method {
-            "Watch" => {
-                call.stream(async move |incoming, replies| {
-                    serve(self.backend, self.access, incoming, replies).await
-                })
-                .await
-            }
-            _ => return None,
-        })
     }
 }

@@ -1,142 +1,25 @@
-//! Converts the messages of etcd's API for the history.
-//!
-//! Each response is taken apart without `..`, so a new field of the schema cannot be forgotten.
+//! Responses of etcd's API.
 
 use prost::Message;
 
+use super::{decode, id, text};
 use kvraft_checker::history::MAX_LINE;
 use kvraft_checker::history::message::{
-    EventKind, Expected, Header, Id, Item, Range, Refusal, Request, Response, Watch, WatchEvent,
-    WatchMessage,
+    EventKind, Header, Id, Item, Refusal, Response, WatchEvent, WatchMessage,
 };
 use kvraft_etcd_client::{Event, KeyValue, Reason, event_revision, pb};
 use kvraft_schema::pb::mvccpb::event::EventType;
-use kvraft_schema::pb::v3lockpb;
-use pb::compare::{CompareResult, TargetUnion};
-use pb::range_request::SortOrder;
-use pb::watch_request::RequestUnion;
+use kvraft_schema::pb::{v3electionpb as election, v3lockpb};
 
 /// Encoded size of the events after which a message continues on another line.
 const MAX_EVENT_BYTES: usize = MAX_LINE / 8;
 
-pub(super) fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
-fn id(number: i64) -> Id {
-    Id(number.cast_unsigned())
-}
-
-fn decode<M: Message + Default>(message: &[u8]) -> Option<M> {
-    M::decode(message).ok()
-}
-
-fn name(method: &str) -> &str {
-    method.rsplit_once('/').map_or(method, |(_, name)| name)
-}
-
-/// Returns `None` for a request that the model does not know.
-pub fn request(method: &str, message: &[u8]) -> Option<Request> {
-    Some(match name(method) {
-        "Range" => range_request(&decode(message)?),
-        "Put" => put_request(&decode(message)?),
-        "DeleteRange" => delete_request(&decode(message)?)?,
-        "Txn" => txn_request(&decode(message)?)?,
-        "Compact" => Request::Compact { at: decode::<pb::CompactionRequest>(message)?.revision },
-        "Watch" => watch_request(decode(message)?)?,
-        "LeaseGrant" => {
-            let request: pb::LeaseGrantRequest = decode(message)?;
-            Request::Grant { lease: id(request.id), ttl: request.ttl }
-        }
-        "LeaseKeepAlive" => {
-            Request::KeepAlive { lease: id(decode::<pb::LeaseKeepAliveRequest>(message)?.id) }
-        }
-        "LeaseRevoke" => {
-            Request::Revoke { lease: id(decode::<pb::LeaseRevokeRequest>(message)?.id) }
-        }
-        "LeaseTimeToLive" => {
-            let request: pb::LeaseTimeToLiveRequest = decode(message)?;
-            Request::TimeToLive { lease: id(request.id), keys: request.keys }
-        }
-        "LeaseLeases" => Request::Leases,
-        "Lock" => {
-            let v3lockpb::LockRequest { name, lease } = decode(message)?;
-            Request::Lock { key: format!("{}/{lease:x}", text(&name)), lease: id(lease) }
-        }
-        "Unlock" => Request::Unlock { key: text(&decode::<v3lockpb::UnlockRequest>(message)?.key) },
-        _ => return None,
-    })
-}
-
-fn range_request(request: &pb::RangeRequest) -> Request {
-    Request::Range(Range {
-        key: text(&request.key),
-        end: text(&request.range_end),
-        at: request.revision,
-        limit: request.limit as usize,
-        stale: request.serializable,
-        descending: request.sort_order() == SortOrder::Descend,
-        keys_only: request.keys_only,
-        count_only: request.count_only,
-    })
-}
-
-fn put_request(request: &pb::PutRequest) -> Request {
-    let pb::PutRequest { key, value, lease, prev_kv, .. } = request;
-    Request::Put { key: text(key), value: text(value), lease: id(*lease), previous: *prev_kv }
-}
-
-fn delete_request(request: &pb::DeleteRangeRequest) -> Option<Request> {
-    let pb::DeleteRangeRequest { key, range_end, prev_kv } = request;
-    range_end.is_empty().then(|| Request::Delete { key: text(key), previous: *prev_kv })
-}
-
-fn txn_request(request: &pb::TxnRequest) -> Option<Request> {
-    use pb::request_op::Request::*;
-    let condition = |compare: &pb::Compare| {
-        let expected = match compare.target_union.as_ref()? {
-            TargetUnion::CreateRevision(0) | TargetUnion::ModRevision(0) => Expected::Absent,
-            TargetUnion::ModRevision(rev) => Expected::Modified(*rev),
-            TargetUnion::Value(value) => Expected::Value(text(value)),
-            _ => return None,
-        };
-        (compare.result() == CompareResult::Equal).then(|| (text(&compare.key), expected))
-    };
-    let step = |step: &pb::RequestOp| match step.request.as_ref()? {
-        RequestRange(range) => Some(range_request(range)),
-        RequestPut(put) => Some(put_request(put)),
-        RequestDeleteRange(delete) => delete_request(delete),
-        RequestTxn(_) => None,
-    };
-    Some(Request::Txn {
-        compare: request.compare.iter().map(condition).collect::<Option<_>>()?,
-        success: request.success.iter().map(step).collect::<Option<_>>()?,
-        failure: request.failure.iter().map(step).collect::<Option<_>>()?,
-    })
-}
-
-fn watch_request(request: pb::WatchRequest) -> Option<Request> {
-    let RequestUnion::CreateRequest(create) = request.request_union? else { return None };
-    Some(Request::Watch(Watch {
-        key: text(&create.key),
-        end: text(&create.range_end),
-        start: create.start_revision,
-        previous: create.prev_kv,
-        fragments: create.fragment,
-        slow: false,
-    }))
-}
-
 /// Response with the header that it came with.
 type Reply = (Option<pb::ResponseHeader>, Response);
 
-/// Returns the contents of the lines for one response. Only many events need more than one.
-pub fn responses(method: &str, message: &[u8]) -> Vec<(Header, Response)> {
-    let replies = match name(method) {
-        "Watch" => decode(message).map(watch_responses).unwrap_or_default(),
-        unary => Vec::from_iter(unary_response(unary, message)),
-    };
-    replies.into_iter().map(with_header).collect()
+/// `name` is that of the method.
+pub fn convert(name: &str, message: &[u8]) -> Option<(Header, Response)> {
+    unary_response(name, message).map(with_header)
 }
 
 fn with_header((header, response): Reply) -> (Header, Response) {
@@ -150,6 +33,10 @@ fn with_header((header, response): Reply) -> (Header, Response) {
 fn unary_response(name: &str, message: &[u8]) -> Option<Reply> {
     Some(match name {
         "Range" => range_response(decode(message)?),
+        "RangeStream" => {
+            let pb::RangeStreamResponse { range_response: joined } = decode(message)?;
+            range_response(joined.unwrap_or_default())
+        }
         "Put" => put_response(decode(message)?),
         "DeleteRange" => delete_response(decode(message)?),
         "Txn" => txn_response(decode(message)?),
@@ -180,6 +67,12 @@ fn unary_response(name: &str, message: &[u8]) -> Option<Reply> {
             let leases = leases.into_iter().map(|pb::LeaseStatus { id: lease }| id(lease));
             (header, Response::Leases(leases.collect()))
         }
+        _ => return queue_response(name, message),
+    })
+}
+
+fn queue_response(name: &str, message: &[u8]) -> Option<Reply> {
+    Some(match name {
         "Lock" => {
             let v3lockpb::LockResponse { header, key } = decode(message)?;
             (header, Response::Lock { key: text(&key) })
@@ -188,6 +81,24 @@ fn unary_response(name: &str, message: &[u8]) -> Option<Reply> {
             let v3lockpb::UnlockResponse { header } = decode(message)?;
             (header, Response::Done)
         }
+        "Campaign" => {
+            let election::CampaignResponse { header, leader } = decode(message)?;
+            let election::LeaderKey { name, key, rev, lease } = leader.unwrap_or_default();
+            let [name, key] = [text(&name), text(&key)];
+            (header, Response::Elected { name, key, created: rev, lease: id(lease) })
+        }
+        "Proclaim" => {
+            let election::ProclaimResponse { header } = decode(message)?;
+            (header, Response::Put { previous: None, existed: None })
+        }
+        "Resign" => {
+            let election::ResignResponse { header } = decode(message)?;
+            (header, Response::Done)
+        }
+        "Leader" | "Observe" => {
+            let election::LeaderResponse { header, kv } = decode(message)?;
+            (header, Response::Leader(Box::new(item(&kv.unwrap_or_default()))))
+        }
         _ => return None,
     })
 }
@@ -195,7 +106,7 @@ fn unary_response(name: &str, message: &[u8]) -> Option<Reply> {
 fn item(KeyValue { key, create_revision, mod_revision, version, value, lease }: &KeyValue) -> Item {
     Item {
         key: text(key),
-        value: text(value),
+        value: super::value(value),
         modified: *mod_revision,
         created: *create_revision,
         version: *version,
@@ -240,7 +151,9 @@ fn event(Event { r#type, kv, prev_kv }: &Event) -> WatchEvent {
     }
 }
 
-fn watch_responses(response: pb::WatchResponse) -> Vec<Reply> {
+/// Returns the contents of the lines for one message. Only many events need more than one.
+/// `requested` is true if the client has asked to cancel the watch.
+pub fn of_watch(response: pb::WatchResponse, requested: bool) -> Vec<(Header, Response)> {
     let pb::WatchResponse {
         header,
         watch_id,
@@ -260,8 +173,9 @@ fn watch_responses(response: pb::WatchResponse) -> Vec<Reply> {
             fragment,
             compacted: compact_revision,
             reason: cancel_reason.clone(),
+            requested,
         };
-        (header, Response::Watch(message))
+        with_header((header, Response::Watch(message)))
     };
     if events.is_empty() {
         return vec![reply(&[])];
@@ -289,6 +203,9 @@ pub fn failure(error: String, may_take_effect: bool) -> Response {
         Some(Reason::LeaseExists) => Some(Refusal::LeaseExists),
         Some(Reason::KeyNotFound) => Some(Refusal::KeyNotFound),
         Some(Reason::SessionExpired) => Some(Refusal::SessionExpired),
+        Some(Reason::NotElected) => Some(Refusal::NotLeader),
+        Some(Reason::NoCandidate) => Some(Refusal::NoLeader),
+        Some(Reason::NoRangeStream) => Some(Refusal::UnknownMethod),
         _ => None,
     };
     Response::Refused { reason, error }
@@ -308,8 +225,8 @@ mod tests {
             }
         };
         let events = [2, 3, 3, 3, 4, 5, 6].map(event).to_vec();
-        let message = pb::WatchResponse { events, ..Default::default() }.encode_to_vec();
-        let revisions = responses("Watch", &message).into_iter().map(|(_, line)| match line {
+        let message = pb::WatchResponse { events, ..Default::default() };
+        let revisions = of_watch(message, false).into_iter().map(|(_, line)| match line {
             Response::Watch(line) => Vec::from_iter(line.events.iter().map(|it| it.item.modified)),
             other => panic!("{other:?}"),
         });

@@ -1,0 +1,156 @@
+//! Connects a stream of watches to its client's socket, and to the node's timers.
+
+use std::rc::Rc;
+
+use bytes::Buf;
+use futures::stream::{LocalBoxStream, SelectAll, StreamExt, repeat, select_all, try_unfold};
+use tokio::sync::mpsc::Permit;
+use tonic::body::Body;
+use tonic::{Code, Status};
+
+use super::range::KeyRange;
+use super::stream::WatchStream;
+use crate::backend::Backend;
+use crate::call::{Call, ClientGone, Replies, TIMEOUT};
+use crate::request_body::RequestBody;
+use crate::response::{Framed, GrpcResponse, ResponseBody};
+use kvraft_access::Access;
+use kvraft_kv::auth::Requirement;
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::watch_request::RequestUnion;
+
+/// Watch service of one call.
+pub struct WatchService {
+    pub backend: Rc<dyn Backend>,
+    pub access: Access,
+}
+
+impl WatchService {
+    /// Answers a call with tonic's type of body, which copies the events once more.
+    pub async fn route(self, method: &str, call: Call) -> Option<http::Response<Body>> {
+        Some(self.answer(method, call).await?.map(ResponseBody::into_copies))
+    }
+
+    pub(crate) async fn answer(self, method: &str, call: Call) -> Option<GrpcResponse> {
+        Some(match method {
+            "Watch" => {
+                call.stream(async move |incoming, replies| {
+                    serve(self.backend, self.access, incoming, replies).await
+                })
+                .await
+            }
+            _ => return None,
+        })
+    }
+}
+
+/// Serves a stream until the client leaves.
+async fn serve(
+    backend: Rc<dyn Backend>,
+    access: Access,
+    incoming: RequestBody,
+    replies: Replies<Framed>,
+) -> Result<(), Status> {
+    let mut inputs = inputs(incoming, &*backend);
+    let mut stream = WatchStream::new(backend, access.clone());
+    let began_without_login = !access.connection.is_enabled();
+    loop {
+        let has_room = stream.has_room();
+        tokio::select! {
+            room = ready(&mut stream, &access, &replies) => {
+                let Ok(room) = room else { return Ok(()) };
+                // A client with a password has no token yet. After this error it connects again,
+                // logs in, and resumes its watches.
+                if began_without_login && access.is_denied(Requirement::Login) {
+                    return Err(Status::unavailable("authentication was enabled: log in"));
+                }
+                let messages = stream.next_messages()?;
+                if messages.has_remaining() {
+                    access.count_bytes(|| messages.remaining());
+                    room.send(Ok(messages));
+                } else {
+                    tokio::task::yield_now().await;
+                }
+            }
+            Some(input) = inputs.next(), if has_room => match input {
+                Input::Request(request) => {
+                    let request = request.map_err(with_etcd_message)?;
+                    prepare(&access, &request).await;
+                    stream.handle_request(request)?;
+                }
+                Input::Tick => stream.tick(),
+                // The next message begins with the check.
+                Input::RightsChanged => {}
+            },
+        }
+    }
+}
+
+/// Input of a stream, other than the changes that it watches.
+enum Input {
+    Request(Result<pb::WatchRequest, Status>),
+    /// Progress notifications are due.
+    Tick,
+    RightsChanged,
+}
+
+/// Merges the sources of inputs. Each is then polled only after its own wake-up, and not with every
+/// change.
+fn inputs(
+    requests: RequestBody,
+    backend: &dyn Backend,
+) -> SelectAll<LocalBoxStream<'static, Input>> {
+    let period = backend.progress_interval().mul_f64(rand::random_range(1.0..1.1));
+    let ticks = repeat(period).then(tokio::time::sleep);
+    let rights = repeat(Rc::clone(backend.hub())).then(async |hub| hub.rights_changed().await);
+    let requests = try_unfold(requests, async |mut body| {
+        Ok(body.message().await?.map(|request| (request, body)))
+    });
+    select_all([
+        requests.map(Input::Request).boxed_local(),
+        ticks.map(|()| Input::Tick).boxed_local(),
+        rights.map(|()| Input::RightsChanged).boxed_local(),
+    ])
+}
+
+type SendPermit<'a> = Permit<'a, Result<Framed, Status>>;
+
+/// Gives the error of a cancelled stream etcd's text, in case the client still reads it.
+fn with_etcd_message(status: Status) -> Status {
+    match status.code() {
+        Code::Cancelled => Status::cancelled("etcdserver: watch canceled"),
+        _ => status,
+    }
+}
+
+/// Waits until the caller's limits allow a request. If a new watch would be denied, also waits
+/// until this node has caught up, because it may lack the grant.
+async fn prepare(access: &Access, request: &pb::WatchRequest) {
+    let Some(RequestUnion::CreateRequest(create)) = &request.request_union else { return };
+    if let Some(meter) = &access.meter {
+        meter.wait_for_admission().await;
+    }
+    let Some(range) = KeyRange::of(&create.key, &create.range_end) else { return };
+    let (start, end) = range.bounds();
+    if access.is_denied(Requirement::Read { start, end }) {
+        // Without a quorum, the local state decides.
+        let _ = access.connection.catch_up(TIMEOUT).await;
+    }
+}
+
+/// Waits until there is something to send, the client has room, and it may be created.
+async fn ready<'a>(
+    stream: &mut WatchStream,
+    access: &Access,
+    replies: &'a Replies<Framed>,
+) -> Result<SendPermit<'a>, ClientGone> {
+    stream.wait_for_more().await;
+    // Messages may be large, so the stream waits until the whole queue is free.
+    let places = replies.reserve_many(replies.max_capacity()).await;
+    let room = places.ok().and_then(|mut places| places.next()).ok_or(ClientGone)?;
+    if let Some(meter) = &access.meter {
+        meter.wait_for_bytes().await;
+    }
+    stream.wait_for_turn().await;
+    Ok(room)
+}
