@@ -29,14 +29,18 @@
 mod auth;
 mod call;
 mod cluster;
+#[doc(hidden)]
 pub mod condition;
+#[doc(hidden)]
 pub mod defragmentation;
 mod election;
 mod endpoint_probe;
 mod error;
+#[doc(hidden)]
 pub mod health;
 mod identify;
 mod keep_alive;
+#[doc(hidden)]
 pub mod known_bugs;
 mod kv;
 mod lease;
@@ -46,7 +50,9 @@ mod pool;
 #[doc(hidden)]
 pub mod raw;
 mod reason;
+#[doc(hidden)]
 pub mod scrape;
+#[doc(hidden)]
 pub mod survey;
 #[doc(hidden)]
 pub mod tap;
@@ -63,13 +69,15 @@ use pool::{EndpointChannel, MAX_ENDPOINTS, Pool};
 
 pub use election::{ElectionEvent, Leadership, Observer};
 pub use error::{ConnectError, Error, Kind};
-pub use identify::is_etcd;
 pub use keep_alive::{KeepAlive, LeaseLost};
 pub use lease::{GrantedLease, TimeToLive};
-pub use reason::Reason;
 pub use watch::{
-    Event, WatchError, WatchOptions, WatchResponse, Watcher, event_revision, is_delete, unfiltered,
+    Event, WatchError, WatchOptions, WatchResponse, Watcher, event_revision, is_delete,
 };
+
+// For kvraft's own crates.
+#[doc(hidden)]
+pub use {identify::is_etcd, kvraft_kv::auth::AuthError, reason::Reason, watch::unfiltered};
 
 pub use tonic::Code;
 
@@ -80,7 +88,6 @@ pub use kvraft_schema::pb::etcdserverpb as pb;
 pub use kvraft_schema::pb::mvccpb::KeyValue;
 
 pub use bytes::Bytes;
-pub use kvraft_kv::auth::AuthError;
 pub use kvraft_protocol::Consistency;
 pub(crate) use kvraft_protocol::etcd::revision;
 pub use kvraft_types::{LeaseId, Revision};

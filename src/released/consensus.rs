@@ -1,15 +1,15 @@
 pub use kvraft_consensus::{
-    Algorithm, Checkpoint, CommandCheck, Config, Configuration, Consensus, Effect, Entry,
-    FINGERPRINT, FaultModel, GroupCommit, Input, Lease, Lie, MembershipChange as Change,
-    MembershipChange, MessageSummary, Payload, PeerStatus, Persist, PersistedState as Saved,
-    PersistedState, Proposal, Refusal, Role, SignedCommand, Signer, SnapshotChunk as Chunk,
-    SnapshotChunk, SnapshotMetadata as SnapshotMark, SnapshotMetadata, Status, TermAndVote,
-    Timeouts, ToBytes,
+    Algorithm, Capabilities, Checkpoint, CommandCheck, Config, Configuration, Consensus, Effect,
+    Entry, EntrySpan, FINGERPRINT, FaultModel, GroupCommit, Input, Lease, Lie,
+    MembershipChange as Change, MembershipChange, MessageSummary, Payload, PeerStatus, Persist,
+    PersistedState as Saved, PersistedState, Proposal, Refusal, Role, SignedCommand, Signer,
+    SnapshotChunk as Chunk, SnapshotChunk, SnapshotMetadata as SnapshotMark, SnapshotMetadata,
+    SnapshotTransfer, Status, TermAndVote, Timeouts, ToBytes,
 };
 
 pub mod known_bugs {
     pub use kvraft_known_bugs::{
-        AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, describe,
+        AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug, describe,
     };
 }
 
@@ -39,6 +39,8 @@ pub mod raft {
 
     pub mod election {}
 
+    pub mod handover {}
+
     pub mod log {
         pub use kvraft_consensus::raft::log::{Log, take_within};
     }
@@ -49,6 +51,10 @@ pub mod raft {
         pub use kvraft_consensus::raft::message::{
             AppendResult, Message, ReadContext, SnapshotResult,
         };
+    }
+
+    pub mod probe {
+        pub use kvraft_consensus::raft::probe::Probe;
     }
 
     pub mod progress {
@@ -79,6 +85,10 @@ pub mod raft {
 
     pub mod state {
         pub use kvraft_consensus::raft::state::{HardState, Leader, Raft, RoleState};
+    }
+
+    pub mod timeouts {
+        pub use kvraft_consensus::raft::timeouts::MAX_FACTOR;
     }
 
     pub mod transfer {

@@ -60,6 +60,10 @@ STORES = [
     Store("old-snapshot-installed", 0),
     Store("figure-8", 0),
     Store("step-down-clears-vote", 0),
+    Store("event-lost-at-compaction", 0),
+    Store("progress-before-events", 0),
+    Store("watch-skips-snapshot", 0),
+    Store("old-leader-revokes-lease", 0),
     Store("no-pre-vote", 0.2, HALF_DEAD_LEADER),
 ]
 

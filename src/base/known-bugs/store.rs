@@ -52,7 +52,7 @@ impl StoreBug {
             ),
             StoreBug::OldLeaderRevokesLease => (
                 "A deposed leader keeps the deadlines of its leases, and asks the new leader to \
-                 revoke them. It knows nothing of the keep-alives that the new leader has accepted.",
+                 revoke them. It does not know which keep-alives the new leader has accepted.",
                 "only a confirmed leader ends a lease",
                 "etcd (etcd-io/etcd#15247)",
             ),

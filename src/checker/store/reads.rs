@@ -10,7 +10,7 @@ use super::state::{KeyRef, State};
 use super::story::key_name;
 use super::version::Version;
 use crate::history::log::Keys;
-use crate::history::message::{Bounds, Item, Range, SortField};
+use crate::history::message::{Bounds, Id, Item, Range, SortField};
 
 pub(super) fn check<'a>(
     model: &mut Comparison<'_, 'a>,
@@ -104,7 +104,12 @@ fn check_item<'a>(model: &mut Comparison<'_, 'a>, item: &'a Item, keys_only: boo
         if !found.value.is_empty() {
             return Err(model.wrong(Rule::Value, format!("The read returned a value: {found}.")));
         }
-        found.value = model.state.get(key).map_or("", |it| it.value);
+        let actual = model.state.get(key).unwrap_or_default();
+        found.value = actual.value;
+        // etcd 3.7 answers such a read from its index, which has no leases.
+        if found.lease == Id::NONE {
+            found.lease = actual.lease;
+        }
         // Without its value, a version does not reveal the open write that made it.
         if model.state.get(key) != Some(found) && !model.state.knows_fields(key) {
             return Ok(());

@@ -69,6 +69,19 @@ fn a_lease_ends_early_only_by_a_revocation_or_a_wrong_clock() {
 }
 
 #[test]
+fn only_a_read_without_values_may_omit_a_lease() {
+    let read = |keys_only, value, lease| {
+        let request = format!(r#"{{"range":{{"key":"k","keys_only":{keys_only}}}}}"#);
+        let item = format!(r#"["k","{value}",2,2,1,"{lease}"]"#);
+        format!(r#"20 2 {request} {{"range":{{"items":[{item}],"count":1}}}}"#)
+    };
+    assert_eq!(violations(&[GRANT, ATTACH, &read(true, "", 0)]), []);
+    assert_eq!(violations(&[GRANT, ATTACH, &read(true, "", 7)]), []);
+    only_violation(&[GRANT, ATTACH, &read(true, "", 8)], "lease 8");
+    only_violation(&[GRANT, ATTACH, &read(false, "a", 0)], "lease 7");
+}
+
+#[test]
 fn a_lease_is_late_only_in_a_calm_store_that_keeps_writing() {
     let write =
         |n| format!(r#"{} {n} {{"put":{{"key":"x","value":"{n}"}}}} {{"put":{{}}}}"#, n * 300);

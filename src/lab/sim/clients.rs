@@ -113,7 +113,7 @@ impl Clients {
             transcript: Transcript::default(),
             newest: Revision(0),
             requests: 0,
-            has_users: users::has_users(schedule),
+            has_users: schedule.has_users(),
             deceivers: BTreeSet::new(),
             closing: false,
             acknowledged: 0,

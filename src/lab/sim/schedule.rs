@@ -23,6 +23,8 @@ use kvraft_chaos::link::Policy;
 use kvraft_known_bugs::EnabledBug;
 use kvraft_types::NodeId;
 
+pub(crate) const SEEDS_WITH_USERS: Range<u64> = 7_000_000_000_000_000..8_000_000_000_000_000;
+
 /// Complete description of a run. The same schedule always produces exactly the same run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -178,6 +180,10 @@ pub enum OperatorRequest {
 }
 
 impl Schedule {
+    pub(crate) fn has_users(&self) -> bool {
+        SEEDS_WITH_USERS.contains(&self.seed) && self.scenario.is_none()
+    }
+
     /// Checks that the schedule can be run, because one [read from a file](super::saved_run) may
     /// contain anything.
     pub fn validate(&self) -> Result<(), String> {

@@ -22,7 +22,6 @@ use super::schedule::{
     ClientPlan, ETCD_CLIENT_SEEDS, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule,
     SimFault, Target,
 };
-use super::users;
 use kvraft_chaos::link::{Distribution, Policy};
 use kvraft_known_bugs::EnabledBug;
 use kvraft_types::{NodeId, Random};
@@ -168,7 +167,7 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
         corrupt_during_power_cuts(random, &mut schedule);
     }
     // A sequence of faults needs a certain load, and runs with users have a model of their own.
-    if options.bias.script.is_none() && options.bias.idle == 0.0 && !users::has_users(&schedule) {
+    if options.bias.script.is_none() && options.bias.idle == 0.0 && !schedule.has_users() {
         schedule.clients.extend([(); ETCD_CLIENTS].map(|()| etcd_client(random)));
     }
     schedule

@@ -9,7 +9,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::response::ClientOutcome;
-use super::schedule::Schedule;
+use super::schedule::SEEDS_WITH_USERS;
 use kvraft_kv::auth::{
     AuthError, AuthOperation, Caller, Envelope, Permission, PermissionKind, ROOT, Receipt,
 };
@@ -20,17 +20,13 @@ use kvraft_protocol::{RefusalReason, Request, Response};
 use kvraft_types::{NodeId, Random};
 
 /// Seeds whose runs have users.
-pub const SEEDS: Range<u64> = 7_000_000_000_000_000..8_000_000_000_000_000;
+pub const SEEDS: Range<u64> = SEEDS_WITH_USERS;
 
 /// Users other than root. A role of the same name exists for each.
 const TENANTS: [&str; 2] = ["alice", "bob"];
 const KEYS: u64 = 3;
 /// Number of changes that create the users and roles, and enable authentication.
 const SETUP_STEPS: u64 = 7;
-
-pub(super) fn has_users(schedule: &Schedule) -> bool {
-    SEEDS.contains(&schedule.seed) && schedule.scenario.is_none()
-}
 
 /// Returns the log entry for operation number `count` of a client. `command` encodes an operation
 /// in the client's session.

@@ -260,7 +260,7 @@ fn generator_options(
     prefix: String,
     history_handle: &HistoryHandle,
 ) -> GeneratorOptions {
-    // The other workloads take their leases from the start of the range, and the probes from its end.
+    // The other workloads take their leases from the start of the range, the probes from its end.
     let ids = lease_id_range(history_handle.began_unix_millis());
     let middle = ids.start.midpoint(ids.end);
     let workload = options.workload;

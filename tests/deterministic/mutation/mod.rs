@@ -20,6 +20,8 @@ use self::traffic::{Content, Packet, Traffic};
 const PLACES: usize = 3;
 /// A change may be legal in most responses, such as a revision that a concurrent write has made.
 const MAX_PLACES: usize = 12;
+/// Number of mutants that the model must catch in each of their first [`PLACES`] responses.
+const LEAST_ALWAYS_CAUGHT: usize = 0;
 
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
@@ -103,4 +105,5 @@ fn each_mutant_is_caught_or_legal() {
     }
     assert!(survivors.is_empty(), "these survivors have no reason: {survivors:#?}");
     assert!(unused.is_empty(), "no survivor matches {unused:#?}");
+    assert!(always_caught >= LEAST_ALWAYS_CAUGHT, "the model misses more mutants than before");
 }

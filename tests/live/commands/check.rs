@@ -1,7 +1,12 @@
 //! `kvctl check` on generated histories, and on text in other encodings.
 
+use std::io::read_to_string;
+
 use crate::support::Home;
+use flate2::read::GzDecoder;
 use kvraft::verify::generate::{GeneratorOptions, generate};
+use kvraft::verify::{History, HistoryVerdict, check};
+use regex::Regex;
 use serde_json::Value;
 
 /// Process 2 reads a value that was already overwritten.
@@ -28,6 +33,27 @@ fn a_valid_history_exits_with_0() {
     assert!(checked.out.starts_with("OPERATION  OK"), "{}", checked.out);
     assert!(checked.out.contains("\nvalid: 1000 operations on 3 keys in "), "{}", checked.out);
     assert_eq!(checked.err, "");
+}
+
+#[test]
+fn the_library_gives_the_verdict_of_the_command() {
+    let recorded = include_bytes!("../../released/dcd5daf/history.jsonl.gz");
+    let sound = read_to_string(GzDecoder::new(&recorded[..])).unwrap();
+    // Only the whole messages have versions. An item lists it after its two revisions.
+    let version = Regex::new(r#"("items":\[\["[^"]+","[^"]+",\d+,\d+,)1,"#).unwrap();
+    let wrong_version = version.replace(&sound, "${1}71,");
+    let all_failed = "{:process 0, :type :invoke, :f :read}\n{:process 0, :type :fail, :f :read}";
+    let exit_code = |verdict| match verdict {
+        HistoryVerdict::Valid => 0,
+        HistoryVerdict::Violated(_) => 4,
+        _ => 5,
+    };
+    let home = Home::new();
+    for (text, code) in [(&*sound, 0), (&wrong_version, 4), (STALE, 4), (all_failed, 5), ("", 5)] {
+        assert_eq!(home.run_with("check -", text.as_bytes()).code, code);
+        assert_eq!(exit_code(check(text).unwrap()), code);
+        assert_eq!(exit_code(History::parse(text).unwrap().check()), code);
+    }
 }
 
 /// Editors may add a byte-order mark, use UTF-16 or CRLF, and omit the final newline.

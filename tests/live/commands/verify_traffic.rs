@@ -62,7 +62,7 @@ async fn compact(endpoint: &str) {
 }
 
 #[test]
-#[ignore = "on request: after a change of the workloads, on an idle machine"]
+#[ignore = "on request: after a change of the workloads, with etcd 3.7 as NEWEST_ETCD"]
 fn capture() {
     let mut cluster = TestCluster::builder(Kind::ExternalEtcd, 1).newest_etcd().without_starting();
     let file = Mutex::new(GzEncoder::new(File::create(FILE).unwrap(), Compression::best()));
@@ -75,11 +75,13 @@ fn capture() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let front = listener.local_addr().unwrap().to_string();
         cluster.host(1).options += &format!(" --advertise-client-urls http://{front}");
+        // The large values take a part of the quota.
+        cluster.host(1).options += " --quota-backend-bytes 8000000";
         cluster.start_missing_nodes();
         cluster.wait_for_reads();
         tokio::spawn(grpc_relay::serve(listener, cluster.endpoint(1), filters));
         let line =
-            format!("verify --endpoints {front} --duration 7s --rate 100 --clients 4 --seed 1");
+            format!("verify --endpoints {front} --duration 20s --rate 200 --clients 4 --seed 1");
         let mut verify = tokio::process::Command::from(cluster.command(&line));
         let (output, ()) = tokio::join!(verify.output(), compact(&front));
         assert!(output.as_ref().unwrap().status.success(), "{output:?}");

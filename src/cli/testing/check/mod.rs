@@ -73,9 +73,9 @@ with a model of the store. The story of a violation names their lines.
 Jepsen's histories of registers are accepted too (history.edn, or as JSON), with numeric values,
 operations without keys, and nemesis lines. The whole format: cargo doc, kvraft::verify::history.
 
-Exit codes: 0 valid, 4 violation, 5 unknown (out of time or steps, no operations, or no write that
-took effect), 2 the history is malformed, of another model, or too large (over 10 million
-operations, or a fifth of the available memory).
+Exit codes: 0 valid, 4 violation, 5 unknown (out of time or steps, no operation that succeeded, or
+no write that took effect), 2 the history is malformed, of another model, or too large (over 10
+million operations, or a fifth of the available memory).
 
 JSON fields: schema_version, verdict (valid, violation, unknown), operations: f, ok, fail, mismatch,
 info; keys, keys_valid, keys_violated, keys_unknown, seconds, unknown: key, why (steps, stopped);

@@ -26,8 +26,9 @@ use kvraft_sim::{Algorithm, Report, Schedule, Simulate, SimulationOptions};
 /// Each seed is one run of a cluster. It executes the same code as a real node, but time, network
 /// and disks are simulated, and all randomness comes from the seed. Nodes crash, disks lose data,
 /// links drop messages and clocks drift. The simulator checks Raft's safety properties after every
-/// step. Once the faults end, the cluster must make progress. A seed that fails can be repeated,
-/// described step by step and reduced to a small failure.
+/// step. Once the faults end, the cluster must make progress. The model of `kvctl verify` then
+/// checks every response, also those of transactions, leases and watches. A seed that fails can be
+/// repeated, described step by step and reduced to a small failure.
 ///
 /// With `--consensus bft`, the nodes run Simplex instead of Raft, and some of them lie.
 #[derive(Debug, clap::Args)]

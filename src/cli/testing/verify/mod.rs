@@ -87,9 +87,9 @@ native protocol. txn (transactions on several keys), lease (keys attached to lea
 alive, revoked or left to expire), lock (locks built from leases and transactions; some holders
 crash) and lock-service (the same with etcd's lock service, where clients wait for their turn) use
 etcd's API. watch observes the other workloads with two watches on each node. kubernetes
-(compares of revisions, ranges, past revisions, raw watch streams) runs beside the others, or beside
-register. With the fault compact, it also compacts, and ends with a transaction that makes etcd's
-members diverge: see `kvctl help docs verification`. all selects every workload.
+(the requests of its API server, and all others of etcd's data API) runs beside the others, or
+beside register. With the fault compact, it also compacts, and ends with a transaction that makes
+etcd's members diverge: see `kvctl help docs verification`. all selects every workload.
 
 Faults: partition, isolate, one-way, rings, bridge, cut, stall, delay, loss, dup, reorder, rate,
 pause, kill, terminate, crash-loop, slow-cpu, memory, clock, disk, corrupt (see kvctl chaos --help),
