@@ -14,7 +14,7 @@ use kvraft_trial::known_bugs::bug_with;
 use regex::Regex;
 
 use self::mutants::Edit;
-use self::traffic::{Content, Packet, Traffic};
+use self::traffic::{Content, PART, Packet, Traffic};
 
 /// Number of responses to which each mutant is applied, one at a time.
 const PLACES: usize = 3;
@@ -30,8 +30,17 @@ enum Verdict {
     ExcusedBy(&'static str),
 }
 
+/// Most edits contradict the packets near them, and checking only those saves most of the time.
 fn judge(traffic: &Traffic, edit: &Edit) -> Verdict {
-    let verdicts = store::check_lines(traffic.record(edit)).unwrap();
+    let last_edited = edit.keys().last().copied().unwrap_or_default();
+    match judge_beginning(traffic, edit, (last_edited + 1).next_multiple_of(PART)) {
+        Verdict::Caught => Verdict::Caught,
+        _ => judge_beginning(traffic, edit, usize::MAX),
+    }
+}
+
+fn judge_beginning(traffic: &Traffic, edit: &Edit, packets: usize) -> Verdict {
+    let verdicts = store::check_lines(traffic.record(edit, packets)).unwrap();
     let bugs = verdicts.details.values().map(|details| bug_with(details.form?));
     match bugs.collect::<Option<Vec<_>>>().as_deref() {
         None => Verdict::Caught,
@@ -42,7 +51,11 @@ fn judge(traffic: &Traffic, edit: &Edit) -> Verdict {
 
 #[test]
 fn the_traffic_of_a_real_etcd_is_valid() {
-    assert_eq!(judge(&Traffic::load(), &Edit::new()), Verdict::Valid);
+    let traffic = Traffic::load();
+    for parts in 1..=traffic.packets.len().div_ceil(PART) {
+        let verdict = judge_beginning(&traffic, &Edit::new(), parts * PART);
+        assert_eq!(verdict, Verdict::Valid, "{parts} parts");
+    }
 }
 
 #[test]

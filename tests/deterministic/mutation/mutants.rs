@@ -6,7 +6,7 @@ use kvraft_types::Random;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, ReflectMessage, Value};
 
-use super::traffic::{Content, Traffic};
+use super::traffic::{Content, PART, Traffic};
 
 /// Contents that replace packets, by the index of the packet.
 pub type Edit = BTreeMap<usize, Vec<Content>>;
@@ -29,7 +29,8 @@ pub fn of(traffic: &Traffic, places: usize) -> BTreeMap<String, Vec<Edit>> {
     let mut random = Random::from_seed(1);
     let mut packets = Vec::from_iter(traffic.packets.iter().enumerate());
     packets.retain(|(index, _)| traffic.is_recorded(*index));
-    packets.sort_by_cached_key(|_| random.bits());
+    // An edit of an early part is quicker to check.
+    packets.sort_by_cached_key(|(index, _)| (index / PART, random.bits()));
     let mut mutants: BTreeMap<String, Vec<Edit>> = BTreeMap::new();
     for (index, packet) in packets {
         let (service, method) = packet.method[1..].split_once('/').unwrap();

@@ -13,6 +13,9 @@ use super::mutants::Edit;
 /// `tests/live/commands/verify_traffic.rs` writes this file.
 const CAPTURE: &[u8] = include_bytes!("../../data/verify-traffic.jsonl.gz");
 
+/// Number of packets in each of the parts into which the tests divide the traffic.
+pub const PART: usize = 500;
+
 #[derive(Deserialize)]
 pub struct Packet {
     pub call: u64,
@@ -101,14 +104,17 @@ impl Traffic {
         !self.lines[index].is_empty() || self.packets[index].method.ends_with("/RangeStream")
     }
 
-    pub fn record(&self, edit: &Edit) -> impl Iterator<Item = Line> {
+    /// Returns the lines of the first `count` packets.
+    pub fn record(&self, edit: &Edit, count: usize) -> impl Iterator<Item = Line> {
         let begin = Note::Begin { prefix: "verify/".to_owned(), members: Vec::new() };
         let notes = [begin, Note::Calm { from: 0, to: u64::MAX }];
         let notes = notes.map(|note| Line { note: Some(note), ..Line::default() });
         let calls = BTreeSet::from_iter(edit.keys().map(|index| self.packets[*index].call));
         let edited = convert(&self.packets, edit, |call| calls.contains(&call)).into_iter();
-        let lines =
-            edited.zip(&self.lines).flat_map(|(new, old)| new.unwrap_or_else(|| old.clone()));
+        let lines = edited
+            .zip(&self.lines)
+            .take(count)
+            .flat_map(|(new, old)| new.unwrap_or_else(|| old.clone()));
         notes.into_iter().chain(lines)
     }
 }
