@@ -10,6 +10,7 @@
 //! when the last one has left.
 
 use std::cell::Cell;
+use std::panic::AssertUnwindSafe;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Buf;
-use futures::Stream;
+use futures::{FutureExt, Stream};
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName};
@@ -203,8 +204,11 @@ impl Call {
         let budget = Arc::clone(permit.budget());
         let (replies, outgoing) = mpsc::channel(REPLY_QUEUE_CAPACITY);
         tokio::task::spawn_local(async move {
+            // A stream ends with OK when its senders are gone, so after a panic the client would
+            // take a partial list for the whole. Tokio panics if a memory limit denies it a thread.
+            let serving = AssertUnwindSafe(serve(incoming, replies.clone())).catch_unwind();
             let served = tokio::select! {
-                served = serve(incoming, replies.clone()) => served,
+                served = serving => served.unwrap_or_else(|_| Err(status::panicked())),
                 () = leaderless(&*backend), if wants_leader => Err(status::no_leader()),
                 () = replies.closed() => Err(Status::cancelled("the client has gone away")),
             };
@@ -303,9 +307,38 @@ fn timeout(headers: &HeaderMap) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
+    use futures::StreamExt;
     use http::HeaderValue;
+    use tokio::task::LocalSet;
 
     use super::*;
+    use crate::admission::AdmissionControl;
+    use crate::stub_backend;
+    use kvraft_schema::pb::etcdserverpb::RangeResponse;
+
+    #[tokio::test]
+    async fn a_stream_whose_service_panics_ends_with_an_error() {
+        let (head, body) = http::Request::new(tonic::body::Body::empty()).into_parts();
+        let permit = AdmissionControl::new(1, MemoryBudget::new(1 << 20)).admit().unwrap();
+        let call = Call {
+            body: RequestBody::new(&head.headers, body, Arc::clone(&permit)).unwrap(),
+            head: CallHead(head),
+            backend: stub_backend::node(None),
+            tracker: CallTracker::untracked(),
+            limit: TIMEOUT,
+            permit,
+            meter: None,
+        };
+        let serve = async |_, replies: Replies<RangeResponse>| {
+            let _ = reply(&replies, RangeResponse::default()).await;
+            panic!("there is no thread for the rest");
+        };
+        let read = async {
+            let messages = call.stream(serve).await.into_body().into_messages();
+            messages.map(|it| it.map(drop).map_err(|it| it.code())).collect::<Vec<_>>().await
+        };
+        assert_eq!(LocalSet::new().run_until(read).await, [Ok(()), Err(Code::Internal)]);
+    }
 
     #[test]
     fn the_grpc_timeout_header_is_parsed() {

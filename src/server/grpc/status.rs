@@ -61,6 +61,10 @@ pub fn unknown_method(service: &str, method: &str) -> Status {
     Status::new(Code::Unimplemented, format!("unknown method {method} for service {service}"))
 }
 
+pub fn panicked() -> Status {
+    Status::internal("kvraft: the stream failed unexpectedly; the node's log has the cause")
+}
+
 pub fn unknown_service(service: &str) -> Status {
     Status::new(Code::Unimplemented, format!("unknown service {service}"))
 }

@@ -21,7 +21,7 @@ const PLACES: usize = 3;
 /// A change may be legal in most responses, such as a revision that a concurrent write has made.
 const MAX_PLACES: usize = 12;
 /// Number of mutants that the model must catch in each of their first [`PLACES`] responses.
-const LEAST_ALWAYS_CAUGHT: usize = 0;
+const LEAST_ALWAYS_CAUGHT: usize = 1_015;
 
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
