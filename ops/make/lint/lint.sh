@@ -24,10 +24,11 @@ import_documented_paths() {
     local built=$target/lint/rust library
     library=$(lint_cargo check --quiet --all-targets --message-format json |
         grep -o '[^"]*/libkvraft-[0-9a-f]*\.rmeta')
-    (cd "$built/doc" && grep -rL --include='*.html' --exclude=all.html 'http-equiv="refresh"' kvraft) |
+    (cd "$built/doc" && grep -rL --include='*.html' --exclude=all.html http-equiv kvraft) |
         sed -E 's#/index\.html##; s#/[a-z]+\.(\w+)\.html#/\1#; s#/#::#g; s#.*#use & as _;#' |
         rustc - --crate-type lib --edition "$(manifest_value edition)" --cap-lints allow \
-            --emit "metadata=$built/reference.rmeta" -L "$built/debug/deps" --extern "kvraft=$library" ||
+            --emit "metadata=$built/reference.rmeta" \
+            -L "$built/debug/deps" --extern "kvraft=$library" ||
         die "the API reference shows paths that a user cannot import
 next: list each in src/released, or mark it #[doc(hidden)]"
 }

@@ -127,11 +127,7 @@ pub(crate) fn check_with_clocks(history: &History, log: &Log, limits: Limits<'_>
             !stopped
         };
         let mut verdict = SubjectVerdict::Unknown(UnknownReason::Stopped);
-        if indexes.is_empty()
-            && let Some(violation) = omitted::violation(&history.keys[keys[0]])
-        {
-            verdict = SubjectVerdict::Violated(Box::new(violation));
-        } else if ask(0) {
+        if ask(0) {
             verdict = match history.keys[keys[0]].kind {
                 KeyKind::Watched { .. } => {
                     watches::check_watches(history, &watches, &indexes, &mut ask)
@@ -153,6 +149,7 @@ pub(crate) fn check_with_clocks(history: &History, log: &Log, limits: Limits<'_>
         *violated += usize::from(matches!(verdict, SubjectVerdict::Violated(_)));
         results.push(Subject { keys, verdict });
     }
+    results.extend(omitted::subjects(history));
     results.sort_by_key(|subject| subject.keys[0]);
     results
 }

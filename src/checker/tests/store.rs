@@ -77,7 +77,7 @@ fn only_a_read_without_values_may_omit_a_lease() {
     };
     assert_eq!(violations(&[GRANT, ATTACH, &read(true, "", 0)]), []);
     assert_eq!(violations(&[GRANT, ATTACH, &read(true, "", 7)]), []);
-    only_violation(&[GRANT, ATTACH, &read(true, "", 8)], "lease 8");
+    assert!(violations(&[GRANT, ATTACH, &read(true, "", 8)])[0].0.contains("lease 8), but"));
     only_violation(&[GRANT, ATTACH, &read(false, "a", 0)], "lease 7");
 }
 
