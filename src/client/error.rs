@@ -13,6 +13,7 @@ use kvraft_types::NodeId;
 
 /// Reason for an endpoint that closed its connection. The released [`EndpointState`] holds only
 /// text.
+#[doc(hidden)]
 pub const CONNECTION_LOST: &str = "the connection was lost";
 
 /// Reason why a call failed.

@@ -65,9 +65,7 @@ use session::Session;
 
 pub use bytes::Bytes;
 
-#[doc(hidden)]
-pub use error::CONNECTION_LOST;
-pub use error::{ClientError, EndpointState, EndpointStatus, FailureDetails};
+pub use error::{CONNECTION_LOST, ClientError, EndpointState, EndpointStatus, FailureDetails};
 pub use kvraft_kv::prefix_end;
 
 pub use kvraft_config::{Address, PeerEndpoint};

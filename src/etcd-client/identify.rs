@@ -20,6 +20,7 @@ const REFLECTION: Method =
 const GRACE: Duration = Duration::from_millis(250);
 
 /// Asks each endpoint once. Returns true if an etcd answers and no kvraft node does.
+#[doc(hidden)]
 pub async fn is_etcd(client: &Client) -> bool {
     let limit = client.options.timeout;
     let ask = |it| unary::<(), ()>(it, REFLECTION, request(REFLECTION, (), &Bytes::new()), limit);

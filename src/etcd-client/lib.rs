@@ -69,15 +69,13 @@ use pool::{EndpointChannel, MAX_ENDPOINTS, Pool};
 
 pub use election::{ElectionEvent, Leadership, Observer};
 pub use error::{ConnectError, Error, Kind};
+pub use identify::is_etcd;
 pub use keep_alive::{KeepAlive, LeaseLost};
 pub use lease::{GrantedLease, TimeToLive};
+pub use reason::Reason;
 pub use watch::{
-    Event, WatchError, WatchOptions, WatchResponse, Watcher, event_revision, is_delete,
+    Event, WatchError, WatchOptions, WatchResponse, Watcher, event_revision, is_delete, unfiltered,
 };
-
-// For kvraft's own crates.
-#[doc(hidden)]
-pub use {identify::is_etcd, kvraft_kv::auth::AuthError, reason::Reason, watch::unfiltered};
 
 pub use tonic::Code;
 
@@ -88,6 +86,7 @@ pub use kvraft_schema::pb::etcdserverpb as pb;
 pub use kvraft_schema::pb::mvccpb::KeyValue;
 
 pub use bytes::Bytes;
+pub use kvraft_kv::auth::AuthError;
 pub use kvraft_protocol::Consistency;
 pub(crate) use kvraft_protocol::etcd::revision;
 pub use kvraft_types::{LeaseId, Revision};

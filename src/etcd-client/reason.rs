@@ -8,6 +8,7 @@ use kvraft_kv::auth::AuthError;
 use kvraft_kv::refusal_text::auth_error;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum Reason {
     Compacted,
     FutureRevision,

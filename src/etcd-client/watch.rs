@@ -150,6 +150,7 @@ impl Client {
 }
 
 /// Makes a watcher pass on events that a correct server would not have sent, for a checker.
+#[doc(hidden)]
 pub fn unfiltered(mut watcher: Watcher) -> Watcher {
     watcher.cursor.keeps_repeats = true;
     watcher

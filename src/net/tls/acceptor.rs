@@ -166,6 +166,7 @@ impl Acceptor {
 }
 
 /// Returns an acceptor that chooses HTTP/2 if a client offers both versions, as most servers do.
+#[doc(hidden)]
 pub fn preferring_http2(tls: ServerTls) -> Acceptor {
     Acceptor { alpn: &[b"h2", b"http/1.1"], ..Acceptor::new(Protocol::Grpc, Some(tls)) }
 }

@@ -196,12 +196,14 @@ impl Credentials {
 }
 
 /// Makes these the credentials of the standalone node at `host`.
+#[doc(hidden)]
 pub fn use_for_host(credentials: &Credentials, host: &HostPort) {
     credentials.name_peers_by_host();
     credentials.lock().own_host = Some(host.clone());
 }
 
 /// Checks that a node can both serve and connect. The error completes "the certificate …".
+#[doc(hidden)]
 pub fn check_usages(credentials: &Credentials) -> Result<(), String> {
     credentials.snapshot().identity.map_or(Ok(()), |identity| identity.check_usages())
 }

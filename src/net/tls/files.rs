@@ -119,6 +119,7 @@ fn read_items<T: PemObject>(
 }
 
 /// Reads a small text file that contains a `what`.
+#[doc(hidden)]
 pub fn read_text(path: &Path, what: &str) -> Result<String, TlsError> {
     let unreadable = |error| TlsError::new(path, format!("cannot read the {what}: {error}"));
     kvraft_text::decode(&read(path).map_err(unreadable)?).map_err(|why| TlsError::new(path, why))

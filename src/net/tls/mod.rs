@@ -30,21 +30,14 @@ mod remote;
 mod stream;
 mod trust;
 
-pub use acceptor::{AcceptError, Acceptor, ClientAuth, ServerTls};
+pub use acceptor::{AcceptError, Acceptor, ClientAuth, ServerTls, preferring_http2};
 pub use certificate::CertificateInfo;
 pub use cluster::{ADMIN, cluster_credentials, cluster_mode};
-pub use credentials::Credentials;
+pub use credentials::{Credentials, check_usages, use_for_host};
+pub use files::read_text;
 pub use files::{TlsError, TlsFiles, read_certificates, read_keys};
 pub use peer_name::PeerName;
-pub use remote::{RemoteCertificate, until_rejected};
-pub use stream::{MaybeTlsStream, Protocol};
-
-// For kvraft's own crates.
-#[doc(hidden)]
-pub use {
-    acceptor::preferring_http2,
-    credentials::{check_usages, use_for_host},
-    files::read_text,
-    remote::Remote,
-    stream::is_native,
-};
+pub use remote::{Remote, RemoteCertificate, until_rejected};
+pub use stream::MaybeTlsStream;
+pub use stream::Protocol;
+pub use stream::is_native;

@@ -183,6 +183,7 @@ impl Protocol {
 
 /// True if a connection with these first bytes uses Cap'n Proto. Its first message has one segment,
 /// which is encoded as zero. HTTP begins with a letter.
+#[doc(hidden)]
 pub fn is_native(first_bytes: &[u8]) -> bool {
     first_bytes.first() == Some(&0)
 }
