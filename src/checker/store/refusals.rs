@@ -3,6 +3,8 @@
 //! Anybody may compact, so "compacted" is never wrong by itself. But a compaction is final, and
 //! does not exceed the current revision: no later read may show anything older.
 
+use std::collections::BTreeSet;
+
 use super::findings::{Checked, Finding, Findings, Rule};
 use super::leases::MAX_LAG;
 use super::order::{Highest, Order};
@@ -39,8 +41,14 @@ pub(super) fn check<'a>(
     findings: &mut Findings<'a>,
 ) -> Compactions<'a> {
     let mut compactions = Compactions { log, claims: Highest::default(), reads: Vec::new() };
+    let mut requested = BTreeSet::new();
     for &answer in answers {
-        if let Some(oldest) = claimed_compaction(answer) {
+        if let Request::Compact { at } = answer.to.request
+            && !answer.is_error()
+        {
+            requested.insert(at);
+        }
+        if let Some(oldest) = claimed_compaction(answer, &requested) {
             compactions.claims.see(answer.line(), oldest, answer);
         }
         findings.add_if_wrong(match answer.response() {
@@ -76,13 +84,23 @@ fn read_revision(answer: Answer<'_>) -> Option<i64> {
 }
 
 /// Returns the revision before which, according to this response, everything is compacted.
-fn claimed_compaction(answer: Answer<'_>) -> Option<i64> {
+/// `requested` holds the revisions at which clients have compacted.
+fn claimed_compaction(answer: Answer<'_>, requested: &BTreeSet<i64>) -> Option<i64> {
     let is_refused =
         matches!(answer.response(), Response::Refused { reason: Some(Refusal::Compacted), .. });
     let lacks_previous = |it: &&WatchEvent| it.previous.is_none() && it.item.version != 1;
     match (&answer.to.request, answer.response()) {
         (Request::Compact { at }, _) if is_refused || !answer.is_error() => Some(*at),
         (request, _) if is_refused => named_revision(request).map(|at| at.saturating_add(1)),
+        // A history that no compaction began may have the keys of its first revision, but not the
+        // changes.
+        (Request::Watch(watch), Response::Watch(message))
+            if watch.start > 0
+                && message.compacted.checked_sub(1) == Some(watch.start)
+                && !requested.contains(&watch.start) =>
+        {
+            Some(watch.start)
+        }
         (_, Response::Watch(message)) if message.compacted != 0 => Some(message.compacted),
         (Request::Watch(watch), Response::Watch(message)) if watch.previous => {
             message.events.iter().rfind(lacks_previous).map(|it| it.item.modified)

@@ -233,6 +233,16 @@ impl StateMachine {
         self.store.history().map_or(Revision(0), RevisionLog::compacted)
     }
 
+    /// True if a watch cannot begin at `revision`, because its changes may have been made before
+    /// the machine kept a history.
+    #[doc(hidden)]
+    pub fn lacks_changes_at(&self, revision: Revision) -> bool {
+        // Before there was a history, an entry made at most one revision. So a higher revision
+        // comes from a bump, and has no changes.
+        let may_have_changes = (2..=self.applied.0 + 1).contains(&revision.0);
+        may_have_changes && self.store.history().is_some_and(|it| it.begins_after(revision))
+    }
+
     /// Returns the revision of the last compaction, or else the one at which history begins. `None`
     /// if there is neither; zero if a client compacted at revision zero.
     pub fn last_compaction(&self) -> Option<Revision> {

@@ -279,6 +279,9 @@ impl CatchUpBatch {
         };
         let loses_deletions = enabled_bug(machine).has_store(StoreBug::EventLostAtCompaction);
         let (mut current, _) = watch.next.get();
+        if machine.lacks_changes_at(current) {
+            return HistoryRead::Compacted(Revision(current.0 + 1));
+        }
         for (number, (at, version)) in changes.enumerate() {
             let is_boundary = at.0 > current || at.1 == 0;
             if is_boundary

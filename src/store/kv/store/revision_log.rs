@@ -50,9 +50,8 @@
 //! # Caveats
 //!
 //! Changes before version 3 are unknown. In a cluster that was raised to it, history begins as if
-//! it had been compacted at the revision of the raise. The last change before that, be it a put or
-//! a deletion, is the only one at the mark that no watch can see, because it is not in the log.
-//! (The value of a put is still readable.)
+//! it had been compacted at the revision of the raise. That revision can be read, but its changes
+//! are not in the log. So a watch that begins there is canceled like one that begins earlier.
 
 use imbl::Vector;
 
@@ -288,6 +287,13 @@ impl RevisionLog {
     /// Returns the position of the first change that has not been swept.
     pub fn first_change(&self) -> Option<Position> {
         self.log.front().map(|(at, _)| *at)
+    }
+
+    /// True if `revision` is the mark, and the log has none of its changes.
+    pub fn begins_after(&self, revision: Revision) -> bool {
+        let is_logged = || self.log_from((revision, 0)).next().is_some_and(|it| it.0.0 == revision);
+        let is_unfinished = self.unfinished().is_some_and(|it| it <= revision);
+        self.compacted == Some(revision) && !is_unfinished && !is_logged()
     }
 
     /// True if a sweep has reached the end of the mark's changes. All changes since are later ones,
