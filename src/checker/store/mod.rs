@@ -48,7 +48,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::findings::Findings;
 pub use self::findings::{CitedRequest, Details, Form};
-use self::order::Order;
+use self::order::{Highest, Order};
 use self::schedule::Schedule;
 pub use self::story::describe_response;
 use crate::history::log::{Answer, Log};
@@ -124,9 +124,22 @@ fn check_log<'a>(
     let effects = replay::run(log, Schedule::of(log, &answers, &order), findings, go_on)?;
     let compactions = refusals::check(log, &answers, &order, findings);
     leases::check(log, &answers, &effects.ended_leases, findings);
+    let mut shown_by_node: BTreeMap<_, Highest<()>> = BTreeMap::new();
+    for answer in &answers {
+        shown_by_node.entry(answer.to.node).or_default().see(answer.line(), answer.rev(), ());
+    }
     for exchange in &log.exchanges {
         findings.add_if_wrong(queues::check_observer(exchange));
-        watches::check(exchange, &effects, &compactions, findings, go_on)?;
+        let shown =
+            shown_by_node.get(&exchange.node).and_then(|it| it.before(exchange.called.line));
+        watches::check(
+            exchange,
+            shown.map_or(0, |(rev, ())| rev),
+            &effects,
+            &compactions,
+            findings,
+            go_on,
+        )?;
     }
     Some(())
 }

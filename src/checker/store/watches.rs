@@ -11,9 +11,11 @@ use crate::history::message::{Request, Response, Watch, WatchEvent, WatchMessage
 /// Nanoseconds after which an event that a notification has overtaken counts as lost.
 const MAX_EVENT_DELAY: u64 = 2_000_000_000;
 
-/// Returns `None` if `go_on` has stopped the check.
+/// Returns `None` if `go_on` has stopped the check. `shown` is the highest revision that the node
+/// had named before the request.
 pub(super) fn check<'a>(
     exchange: &'a Exchange,
+    shown: i64,
     effects: &Effects<'a>,
     compactions: &Compactions<'a>,
     findings: &mut Findings<'a>,
@@ -26,6 +28,7 @@ pub(super) fn check<'a>(
         effects,
         compactions,
         start: watch.start,
+        shown,
         created: None,
         last: None,
         received: Vec::new(),
@@ -52,6 +55,7 @@ struct Stream<'s, 'a> {
     effects: &'s Effects<'a>,
     compactions: &'s Compactions<'a>,
     start: i64,
+    shown: i64,
     created: Option<(Answer<'a>, &'a WatchMessage)>,
     last: Option<(Answer<'a>, &'a WatchMessage)>,
     /// Events in the order of their revisions.
@@ -90,6 +94,11 @@ impl<'s, 'a> Stream<'s, 'a> {
         }
         for event in &message.events {
             let delivery = Delivery { rev: event.item.modified, key: &event.item.key, by: answer };
+            // etcd reads the revision for `created` only after the watch has begun. So a watch
+            // from now on may have begun at any revision since its request.
+            if self.watch.start == 0 && self.received.is_empty() && delivery.rev > self.shown {
+                self.start = self.start.min(delivery.rev);
+            }
             findings.add_if_wrong(self.check_position(delivery));
             findings.add_if_wrong(self.check_content(answer, event));
             let place = self.received.partition_point(|it| it.rev <= delivery.rev);

@@ -169,6 +169,28 @@ fn a_watch_refutes_a_compaction_that_its_node_has_claimed() {
 }
 
 #[test]
+fn a_watch_from_now_on_begins_between_its_request_and_its_creation() {
+    let created = r#"{"watch":{"created":true}}"#;
+    let event = r#"{"watch":{"events":[["put",["k","a",2,2,1,"7"],null]]}}"#;
+    let request = r#"5 0 {"watch":{"key":"k"}}"#;
+    assert_eq!(violations(&[GRANT, request, ATTACH, &format!("20 2 2 {created} {event}")]), []);
+    let later = format!(r#"20 2 {{"watch":{{"key":"k"}}}} {created} {event}"#);
+    only_violation(&[GRANT, ATTACH, &later], "did not ask for revision 2");
+}
+
+#[test]
+fn a_watch_can_begin_where_a_client_has_compacted() {
+    let compact = r#"20 2 {"compact":{"at":2}} "done""#;
+    let watch = concat!(
+        r#"30 2 {"watch":{"key":"k","start":2}} {"watch":{"created":true}} "#,
+        r#"{"watch":{"canceled":true,"compacted":3}}"#
+    );
+    let read = format!("40 2 {PRESENT}");
+    assert_eq!(violations(&[GRANT, ATTACH, watch, &read]), []);
+    only_violation(&[GRANT, ATTACH, compact, watch, &read], "all revisions before 3 compacted");
+}
+
+#[test]
 fn a_member_or_a_cluster_is_replaced_only_outside_calm_periods() {
     let first = &format!(r#"0 1,2,"5","9" {ABSENT}"#);
     for (ids, what) in [(r#""6","9""#, "members: 5 and 6"), (r#""5","8""#, "clusters: 9 and 8")] {
