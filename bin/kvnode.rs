@@ -9,6 +9,7 @@ use clap::{Args, Parser, Subcommand, value_parser};
 
 use kvraft::config::{ConfigError, Members, NodeConfig};
 use kvraft::node::{self, EXIT_CONFIGURATION, NodeError};
+use kvraft_config::gateway_errors::{self, GatewayErrors};
 use kvraft_config::{TimeoutMode, timeout_mode};
 use kvraft_node::RunOptions;
 use kvraft_node::standalone::{self, DataDirectory, HostError, HostOptions, PeerSource, Security};
@@ -103,6 +104,9 @@ struct Run {
     /// Memory for all clients [default: a quarter of what the data leaves, at most 1GiB].
     #[arg(long, value_name = "SIZE", env = "KVRAFT_CLIENT_MEMORY", value_parser = client_memory)]
     client_memory: Option<usize>,
+    /// Version of etcd whose errors the JSON gateway sends.
+    #[arg(long, value_name = "3.5|3.6", env = gateway_errors::VARIABLE, default_value_t)]
+    gateway_errors: GatewayErrors,
     #[command(flatten)]
     host: HostArguments,
 }
@@ -252,9 +256,12 @@ fn execute(command: Command) -> Result<(), Failure> {
     }
 }
 
-fn run(Run { config, max_version, timeouts, client_memory, host }: Run) -> Result<(), Failure> {
-    let options = RunOptions { max_version, timeouts, client_memory };
-    let Some(file) = config else { return Ok(standalone::run(host.into_options(options)?)?) };
+fn run(arguments: Run) -> Result<(), Failure> {
+    let Run { config, max_version, timeouts, client_memory, gateway_errors, host } = arguments;
+    let options = RunOptions { max_version, timeouts, client_memory, gateway_errors };
+    let Some(file) = config else {
+        return Ok(standalone::run_with(host.into_options(options)?, options)?);
+    };
     let config = NodeConfig::read(&file)?;
     if let Err(error) = StartRecord::of(&config, &file).save() {
         eprintln!("warning: {error}; `kvnode init` cannot tell that this node has run");

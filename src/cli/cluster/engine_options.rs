@@ -1,10 +1,11 @@
-//! Options that make a new cluster run a real etcd.
+//! Options that choose the store of a new cluster: kvraft, or a real etcd.
 
 use std::path::PathBuf;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use crate::failure::Failure;
+use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_handle::{EngineChoice, EngineName};
 use kvraft_supervisor::engine::{Engine, EngineSettings, Feature};
@@ -22,6 +23,10 @@ pub struct EngineOptions {
     /// Flag to pass on to etcd, such as --snapshot-count=100; can be repeated
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true, help_heading = HEADING)]
     pub etcd_flag: Vec<String>,
+    /// Version of etcd whose errors kvraft's JSON gateway sends; 3.6 has dropped fields that older
+    /// clients read [default: 3.5]
+    #[arg(long, value_name = "3.5|3.6", help_heading = HEADING)]
+    pub gateway_errors: Option<GatewayErrors>,
 }
 
 fn name_parser() -> impl TypedValueParser<Value = EngineName> {
@@ -38,7 +43,8 @@ impl EngineOptions {
 
     /// Returns the option that selects the engine in a suggested command, if it needs one.
     pub fn flag(&self) -> Option<String> {
-        self.choice().name_unless_default().map(|name| format!(" --engine {name}"))
+        let engine = self.choice().name_unless_default().map(|name| format!(" --engine {name}"));
+        engine.or_else(|| self.gateway_errors.map(|it| format!(" --gateway-errors {it}")))
     }
 
     /// Puts a scenario's flags for etcd before those on the command line. Returns false if the
@@ -62,6 +68,11 @@ impl EngineOptions {
     }
 
     fn choice(&self) -> EngineChoice<'_> {
-        EngineChoice { name: self.engine, binary: self.binary.as_deref(), flags: &self.etcd_flag }
+        EngineChoice {
+            name: self.engine,
+            binary: self.binary.as_deref(),
+            flags: &self.etcd_flag,
+            gateway_errors: self.gateway_errors,
+        }
     }
 }

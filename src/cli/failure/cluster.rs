@@ -81,11 +81,14 @@ impl From<EngineError> for Failure {
         let message = error.to_string();
         match error {
             EngineError::SettingsWithoutEtcd
+            | EngineError::GatewayErrorsOfEtcd
             | EngineError::InvalidSettings(_)
             | EngineError::Config(_)
             | EngineError::RefusesFlags { .. } => Failure::usage(message),
-            EngineError::OtherEngine(_) => Failure::usage(message)
-                .next("choose another --name, or remove this cluster with `cluster down --purge`"),
+            EngineError::OtherEngine(_) | EngineError::OtherGatewayErrors(_) => Failure::usage(
+                message,
+            )
+            .next("choose another --name, or remove this cluster with `cluster down --purge`"),
             EngineError::OtherSettings => Failure::usage(message)
                 .next("start it without them, and change them with `cluster upgrade`"),
             EngineError::Save { .. } => Failure::failed(message),

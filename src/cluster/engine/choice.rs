@@ -7,6 +7,7 @@ use super::etcd::Etcd;
 use super::kvraft::Kvraft;
 use super::{Driver, Engine};
 use kvraft_config::etcd::{EtcdSettings, PROCESS_NAME, data_directory, settings_file};
+use kvraft_config::gateway_errors::{self, GatewayErrors};
 use kvraft_config::{NodeDirectory, ignore_not_found, replace_file};
 use kvraft_control::ClusterStatus;
 use kvraft_process::{Identity, ProcessList};
@@ -38,17 +39,28 @@ pub fn node_processes(processes: &ProcessList, node: &NodeDirectory) -> io::Resu
 #[derive(Clone, Debug, Default)]
 pub struct EngineSettings {
     etcd: Option<EtcdSettings>,
+    gateway_errors: GatewayErrors,
 }
 
 impl From<EtcdSettings> for EngineSettings {
     fn from(settings: EtcdSettings) -> EngineSettings {
-        EngineSettings { etcd: Some(settings) }
+        EngineSettings { etcd: Some(settings), ..EngineSettings::default() }
     }
 }
 
 /// Returns the settings of an etcd. As a method, this would reach every user of the type.
 pub fn etcd_settings(settings: &EngineSettings) -> Option<&EtcdSettings> {
     settings.etcd.as_ref()
+}
+
+/// Returns the settings of kvraft's own nodes.
+pub fn kvraft_settings(gateway_errors: GatewayErrors) -> EngineSettings {
+    EngineSettings { etcd: None, gateway_errors }
+}
+
+/// True if [`EngineSettings::save`] writes a file.
+pub fn needs_files(settings: &EngineSettings) -> bool {
+    settings.etcd.is_some() || settings.gateway_errors != GatewayErrors::default()
 }
 
 impl EngineSettings {
@@ -59,6 +71,7 @@ impl EngineSettings {
     /// Records the engine in an existing directory. This must precede the cluster's
     /// `cluster.toml`, from which on other commands may start it.
     pub fn save(&self, cluster_directory: &Path) -> io::Result<()> {
+        gateway_errors::save(cluster_directory, self.gateway_errors)?;
         let path = settings_file(cluster_directory);
         match &self.etcd {
             // An earlier attempt to create the cluster may have left the file.

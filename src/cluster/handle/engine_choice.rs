@@ -6,8 +6,9 @@ use super::HandleError;
 use super::error::EngineError;
 use super::etcd_program::{check_program, find_program};
 use kvraft_config::etcd::{EtcdSettings, settings_file};
+use kvraft_config::gateway_errors::{self, GatewayErrors};
 use kvraft_config::{ClusterConfig, ClusterDirectory};
-use kvraft_engine::{Engine, EngineSettings, Etcd, Kvraft, etcd_settings};
+use kvraft_engine::{Engine, EngineSettings, Etcd, Kvraft, kvraft_settings, needs_files};
 
 /// One of the engines.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +43,7 @@ pub struct EngineChoice<'a> {
     pub binary: Option<&'a Path>,
     /// Flags to pass on to that program.
     pub flags: &'a [String],
+    pub gateway_errors: Option<GatewayErrors>,
 }
 
 impl EngineChoice<'_> {
@@ -60,7 +62,10 @@ impl EngineChoice<'_> {
             if self.has_settings() {
                 return Err(EngineError::SettingsWithoutEtcd.into());
             }
-            return Ok(EngineSettings::default());
+            return Ok(kvraft_settings(self.gateway_errors.unwrap_or_default()));
+        }
+        if self.gateway_errors.is_some() {
+            return Err(EngineError::GatewayErrorsOfEtcd.into());
         }
         let settings = EtcdSettings::new(find_program(self.binary)?, self.flags.to_vec());
         settings.check_flags().map_err(EngineError::InvalidSettings)?;
@@ -79,6 +84,15 @@ impl EngineChoice<'_> {
             || (self.has_settings() && existing != Etcd.name())
         {
             return Err(EngineError::OtherEngine(existing).into());
+        }
+        match (self.gateway_errors, gateway_errors::of_cluster(path)) {
+            (Some(_), _) if existing == Etcd.name() => {
+                return Err(EngineError::GatewayErrorsOfEtcd.into());
+            }
+            (Some(wanted), current) if wanted != current => {
+                return Err(EngineError::OtherGatewayErrors(current).into());
+            }
+            _ => {}
         }
         if self.has_settings() {
             let EtcdSettings { binary, flags, .. } = EtcdSettings::read(path)?;
@@ -110,7 +124,7 @@ pub fn save_engine(
     directory: &ClusterDirectory,
     settings: &EngineSettings,
 ) -> Result<(), HandleError> {
-    if etcd_settings(settings).is_some() {
+    if needs_files(settings) {
         directory.create()?;
     }
     let path = settings_file(directory.path());

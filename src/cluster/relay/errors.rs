@@ -16,6 +16,7 @@ use crate::upstream::Target;
 use crate::wire::{Codec, Format};
 use kvraft_chaos::client::{Method, TransientError};
 use kvraft_config::etcd::Version;
+use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_grpc::proxy::{http_status, no_leader, stream_json, timed_out, too_many_requests};
 
 /// Error of Go that etcd passes on when no leader takes a proposal in time.
@@ -152,9 +153,9 @@ pub async fn json_response(
             .replace(&fields["message"].to_string(), &message)
     } else if fields.get("error").is_some() {
         // Only version 1 of the library has this field.
-        stream_json(status)
+        stream_json(status, GatewayErrors::Etcd35)
     } else {
-        format!("{{\"error\":{{\"code\":{code},\"message\":{message}}}}}\n")
+        stream_json(status, GatewayErrors::Etcd36)
     };
     sample.head.status = http_status(status.code());
     sample.head.headers.remove(CONTENT_LENGTH);

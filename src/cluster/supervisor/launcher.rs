@@ -35,7 +35,7 @@ use super::node_actions::{LOG_TARGET as ACTION_LOG_TARGET, remove_sockets};
 use super::nodes::{Nodes, Start};
 use super::process_faults::ProcessFaults;
 use super::tls::ClusterTls;
-use kvraft_config::{rescue_directory, rescued_files, timeout_mode};
+use kvraft_config::{gateway_errors, rescue_directory, rescued_files, timeout_mode};
 use kvraft_control::{Action, MembershipIntent};
 use kvraft_process::lifecycle::{EXIT_REFUSED, LifecycleAction, StartReason};
 use kvraft_process::program::Program;
@@ -96,12 +96,14 @@ impl Launcher {
         let stderr_offset =
             open_stderr_file(&node_directory.stderr()).and_then(|file| Ok(file.metadata()?.len()));
         let timeouts = timeout_mode::of_cluster(self.cluster.directory.path());
+        let errors = gateway_errors::of_cluster(self.cluster.directory.path());
         let spawn = |mut command: Command| {
             command
                 .arg(self.cluster.engine.run_command())
                 .arg("--config")
                 .arg(node_directory.node_toml())
                 .env(timeout_mode::VARIABLE, timeouts.to_string())
+                .env(gateway_errors::VARIABLE, errors.to_string())
                 .current_dir(node_directory.path());
             if self.cluster.state().chaos.memory_limit(id).is_some() {
                 // A backtrace without memory deadlocks, and the node cannot prevent one before

@@ -64,13 +64,17 @@ pub fn write(machine: &StateMachine, file: &mut File) -> io::Result<u64> {
         ..RangeRequest::default()
     };
     let answer = machine.query_whole(&Query::Range(by_revision), &|| true);
+    // etcd's tools take the revision from the last record. If the last change has left none, a
+    // record without a key stands in, as after `etcdutl snapshot restore --bump-revision`.
+    let newest = answer.items.last().map_or(Revision(1), |item| item.mod_revision);
+    let end = (newest < answer.revision).then(|| (revision_key(answer.revision, 0), Vec::new()));
     // A transaction can change several keys at one revision.
     let mut last = (Revision(0), 0);
     let records = answer.items.into_iter().map(|item| {
         last = (item.mod_revision, if item.mod_revision == last.0 { last.1 + 1 } else { 0 });
         (revision_key(last.0, last.1), key_value(item).encode_to_vec())
     });
-    database.add_bucket("key", records)?;
+    database.add_bucket("key", records.chain(end))?;
     let leases = machine.all_leases().map(|lease| {
         let (id, ttl, remaining_ttl) = (lease.id.0, lease.granted, lease.remaining);
         let [id, ttl, remaining_ttl] = [id, ttl, remaining_ttl].map(|it| it as i64);

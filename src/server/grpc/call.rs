@@ -38,6 +38,7 @@ use kvraft_protocol::etcd::CLUSTER_METADATA;
 use kvraft_replica::transport::write_allowance;
 
 // A name that is given as text would be validated in every call.
+pub static API_VERSION: HeaderName = HeaderName::from_static("client-api-version");
 static CLUSTER: HeaderName = HeaderName::from_static(CLUSTER_METADATA);
 static GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 static HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
@@ -100,6 +101,13 @@ impl CallHead {
         id.is_some_and(|id| id != Some(backend.identity().cluster.0))
     }
 
+    /// Returns `status` with the code by which the caller's library recognises it.
+    fn adapt(&self, status: Status) -> Status {
+        let version = self.0.headers.get(&API_VERSION).and_then(|it| it.to_str().ok());
+        let minor = version.and_then(|it| it.strip_prefix("3.")?.parse::<u32>().ok());
+        if minor.is_some_and(|minor| minor >= 6) { status::since_3_6(status) } else { status }
+    }
+
     /// Returns the caller's token, which is empty if there is none.
     pub fn token(&self) -> &[u8] {
         let headers = &self.0.headers;
@@ -112,6 +120,7 @@ impl CallHead {
 impl Call {
     /// Answers the call with an error, without reading it.
     pub fn refuse(self, status: Status) -> GrpcResponse {
+        let status = self.head.adapt(status);
         self.tracker.finish(status.code());
         status.into_http()
     }
@@ -189,7 +198,7 @@ impl Call {
             self.meter.iter().for_each(|meter| meter.count_bytes(answer.remaining()));
             Ok(response::unary(answer))
         };
-        let answered = answered.await;
+        let answered = answered.await.map_err(|status| self.head.adapt(status));
         self.tracker.finish(answered.as_ref().map_or_else(Status::code, |_| Code::Ok));
         answered.unwrap_or_else(Status::into_http)
     }
@@ -200,7 +209,7 @@ impl Call {
         serve: impl AsyncFnOnce(RequestBody, Replies<A>) -> Result<(), Status> + 'static,
     ) -> GrpcResponse {
         let wants_leader = self.head.wants_leader();
-        let Call { body: incoming, backend, tracker, permit, .. } = self;
+        let Call { head, body: incoming, backend, tracker, permit, .. } = self;
         let budget = Arc::clone(permit.budget());
         let (replies, outgoing) = mpsc::channel(REPLY_QUEUE_CAPACITY);
         tokio::task::spawn_local(async move {
@@ -212,6 +221,7 @@ impl Call {
                 () = leaderless(&*backend), if wants_leader => Err(status::no_leader()),
                 () = replies.closed() => Err(Status::cancelled("the client has gone away")),
             };
+            let served = served.map_err(|status| head.adapt(status));
             tracker.finish(served.as_ref().map_or_else(Status::code, |()| Code::Ok));
             if let Err(status) = served {
                 let _ = replies.send(Err(status)).await;

@@ -73,5 +73,5 @@ pub use call::TIMEOUT as CALL_TIMEOUT;
 pub use call_metrics::{CODES, CallMetrics, MethodMetrics};
 pub use gateway::MetricsPage;
 pub use maintenance::ETCD_VERSION;
-pub use server::{GrpcLimits, NativeServer, Server, with_budget};
+pub use server::{GrpcLimits, NativeServer, Server, with_budget, with_gateway_errors};
 pub use unvectored::Unvectored;

@@ -30,7 +30,7 @@ use kvraft_types::{NodeId, Revision};
 
 /// Version of etcd that this server reports. With `RejectOldCluster`, Go's client refuses a server
 /// that is more than one minor version older than itself.
-pub const ETCD_VERSION: &str = "3.6.14";
+pub const ETCD_VERSION: &str = "3.6.17";
 
 /// Timeout for taking a snapshot. A large state takes long, but the server's time limit for calls
 /// still applies.

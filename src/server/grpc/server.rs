@@ -37,6 +37,7 @@ use super::stall_detector::{StallDetector, TrackedBody};
 use super::startup_grace::StartupGrace;
 use super::write_batcher::WriteBatcher;
 use kvraft_access::{AccessControl, ConnectionAccess};
+use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_net::connection_limit::{Connection, Connections};
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_net::tls::{
@@ -137,6 +138,12 @@ pub struct Server {
     acceptor: Rc<Acceptor>,
     access: Rc<AccessControl>,
     native: Option<NativeServer>,
+    gateway_errors: GatewayErrors,
+}
+
+/// Chooses the form of the errors that a server's gateway sends.
+pub fn with_gateway_errors(server: Server, gateway_errors: GatewayErrors) -> Server {
+    Server { gateway_errors, ..server }
 }
 
 /// Makes a server share `budget` with the other parts of its node.
@@ -167,6 +174,7 @@ impl Server {
             acceptor: Rc::new(Acceptor::new(Protocol::Grpc, None)),
             access: Rc::default(),
             native: None,
+            gateway_errors: GatewayErrors::default(),
         }
     }
 
@@ -418,6 +426,7 @@ impl Server {
             admission: Arc::clone(&self.admission),
             limit: self.limits.call,
             metrics: Rc::clone(&self.metrics),
+            errors: self.gateway_errors,
             is_internal: false,
         }
     }

@@ -48,6 +48,16 @@ errors! {
     too_many_requests: Unknown, "too many requests";
 }
 
+/// Changes the two errors whose code has changed in etcd 3.6. Go's client compares code and text
+/// with those of its own version, and tries another member only if a learner's refusal matches.
+pub fn since_3_6(status: Status) -> Status {
+    let changed = [not_capable(), not_supported_for_learner()];
+    match changed.iter().any(|it| it.message() == status.message()) {
+        true => Status::failed_precondition(status.message()),
+        false => status,
+    }
+}
+
 pub fn another_cluster() -> Status {
     Status::new(Code::Unavailable, ANOTHER_CLUSTER)
 }

@@ -9,6 +9,7 @@ use tracing_subscriber::fmt::MakeWriter;
 use crate::file_watch::Rescue;
 use crate::run::{LOG_TARGET, Launch, RunEnd, RunOptions};
 use crate::{DirectoryLock, LogFile, NodeError, core_choice, sandbox};
+use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_config::{LogFormat, NodeConfig, TimeoutMode};
 use kvraft_observe::VERSION;
 use kvraft_observe::log::{self, LogContext};
@@ -20,8 +21,12 @@ use kvraft_types::NodeId;
 const EXPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// Options of a node that a program runs through the library.
-const LIBRARY: RunOptions =
-    RunOptions { max_version: None, timeouts: TimeoutMode::Fixed, client_memory: None };
+pub(super) const LIBRARY: RunOptions = RunOptions {
+    max_version: None,
+    timeouts: TimeoutMode::Fixed,
+    client_memory: None,
+    gateway_errors: GatewayErrors::Etcd35,
+};
 
 /// Runs the node that `config` describes, with fixed timeouts, until it is asked to stop or fails.
 pub fn run(config: NodeConfig) -> Result<(), NodeError> {

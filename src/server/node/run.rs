@@ -32,6 +32,7 @@ use super::status::NodeView;
 use super::tls::{NodeSecurity, unusable_file};
 use super::{LogFile, NodeError};
 use kvraft_access::AccessControl;
+use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_config::{NodeConfig, TimeoutMode};
 use kvraft_consensus::{Config, Lease, Lie, Signer};
 use kvraft_grpc::CallMetrics;
@@ -65,6 +66,7 @@ pub struct RunOptions {
     pub timeouts: TimeoutMode,
     /// Budget in bytes for all clients. By default it follows the memory limit.
     pub client_memory: Option<usize>,
+    pub gateway_errors: GatewayErrors,
 }
 
 /// Circumstances of one run of a node.
@@ -120,7 +122,8 @@ pub(super) async fn run_node<C: WireFormat>(
     let services = host.map(|host| (host.start)(node.handle()));
     let (replica, directory) = (&node.view.replica, &node.config.directory);
     let mut files = FileWatch::new(replica.clone(), directory, rescue, log_file, &node.registry)?;
-    let (servers, http) = serve(&node, services.as_ref(), &mut files.sockets).await?;
+    let (servers, http) =
+        serve(&node, services.as_ref(), &mut files.sockets, options.gateway_errors).await?;
     let _faults = spawn(node.faults.clone().run());
     let _monitor = node.security.credentials.clone().map(|it| spawn(it.monitor()));
     let _inspection = inspect.map(|it| spawn(inspect_core(node.view.clone(), it)));

@@ -39,6 +39,7 @@ use super::tls::NodeSecurity;
 use super::watch_metrics::WatchMetrics;
 use super::{NodeError, hold};
 use kvraft_access::AccessControl;
+use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_config::{Address, NodeConfig};
 use kvraft_control::ServedRequests;
 use kvraft_grpc::watch::Hub;
@@ -114,6 +115,7 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     node: &NodeParts<C, D>,
     host: Option<&HostServices>,
     kept: &mut Vec<KeptSocket>,
+    gateway_errors: GatewayErrors,
 ) -> Result<(Vec<AbortOnDrop>, HttpServer), NodeError> {
     let mut servers = Vec::new();
     let mut sockets = Vec::new();
@@ -191,7 +193,8 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     if let Some(address) = node.config.grpc {
         let native = native_server(services.clone());
         let (server, task) =
-            serve_grpc(node, address, native, reads, metrics, probe.clone()).await?;
+            serve_grpc(node, address, native, reads, metrics, probe.clone(), gateway_errors)
+                .await?;
         servers.push(task);
         routes = Some(server);
     }
@@ -296,6 +299,7 @@ async fn serve_grpc<C: WireFormat, D: Disk + 'static>(
     reads: Rc<ReadBatcher>,
     metrics: Rc<ClientMetrics>,
     probe: Rc<dyn ProbeSource>,
+    gateway_errors: GatewayErrors,
 ) -> Result<(Rc<grpc::Server>, AbortOnDrop), NodeError> {
     let listener = listen_within(&Address::Tcp(address), LISTEN_TIMEOUT).await?;
     let no_tcp = || std::io::Error::other(format!("{address} is not a TCP address"));
@@ -325,6 +329,7 @@ async fn serve_grpc<C: WireFormat, D: Disk + 'static>(
     let page: MetricsPage = Rc::new(move || observe::metrics(&registry, &*probe));
     let server = grpc::Server::new(GrpcLimits::default(), backends, page, node.calls.clone());
     let server = grpc::with_budget(server, node.in_flight.budget.clone());
+    let server = grpc::with_gateway_errors(server, gateway_errors);
     let server = server.with_policy(node.security.origin_policy(&node.config)).with_native(native);
     let server =
         server.with_access(node.access.clone()).with_metrics_token(node.metrics_token.clone());

@@ -11,6 +11,7 @@ mod disk_fault;
 mod endpoint;
 pub mod etcd;
 mod file;
+pub mod gateway_errors;
 pub mod in_use;
 pub mod json_file;
 mod layout;

@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn an_etcd_gets_only_the_kinds_that_it_can_take() {
         let name = EngineName::ALL.into_iter().find(|name| name.as_str() == "etcd");
-        let engine = EngineChoice { name, binary: None, flags: &[] }.engine();
+        let engine = EngineChoice { name, binary: None, flags: &[], gateway_errors: None }.engine();
         let etcd = Target { engine, ..Target::default() };
         let all: Vec<_> = select(etcd, "all").unwrap().kinds.iter().map(|it| it.name()).collect();
         assert!(all.contains(&"pause") && all.contains(&"disk"), "{all:?}");

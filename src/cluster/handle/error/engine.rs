@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_engine::Unsupported;
 
 #[derive(Debug, thiserror::Error)]
@@ -17,6 +18,10 @@ pub enum EngineError {
     OtherEngine(&'static str),
     #[error("this cluster exists with another etcd or other flags")]
     OtherSettings,
+    #[error("--gateway-errors does not apply to etcd, which has the errors of its own version")]
+    GatewayErrorsOfEtcd,
+    #[error("this cluster exists with --gateway-errors {0}")]
+    OtherGatewayErrors(GatewayErrors),
     #[error("cannot write {}: {source}", path.display())]
     Save { path: PathBuf, source: io::Error },
     #[error("cannot find the program {}", .0.display())]

@@ -18,9 +18,11 @@ use super::json_encoder::JsonEncoder;
 use super::json_stream::{MAX_VALUE_BYTES, too_large};
 use super::{Gateway, HttpResponse, InternalCall, json_decoder, success};
 use crate::admission::CallPermit;
+use crate::call::API_VERSION;
 use crate::request_body::PREFIX_BYTES;
 use crate::response::Framed;
 use crate::status;
+use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_net::pacer::ROUND_BYTES;
 
 /// Bytes of JSON that are written at a time. Longer answers are sent in pieces of this size.
@@ -75,6 +77,9 @@ impl Gateway {
         *request.method_mut() = Verb::POST;
         *request.uri_mut() = Uri::try_from(&method.path).map_err(|e| internal(&e))?;
         *request.headers_mut() = metadata(headers);
+        if self.errors == GatewayErrors::Etcd36 {
+            request.headers_mut().insert(&API_VERSION, HeaderValue::from_static("3.6"));
+        }
         if self.is_internal {
             request.extensions_mut().insert(InternalCall);
         }

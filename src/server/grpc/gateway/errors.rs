@@ -4,6 +4,8 @@ use http::StatusCode;
 use serde::Serialize;
 use tonic::{Code, Status};
 
+use kvraft_config::gateway_errors::GatewayErrors;
+
 /// Returns the HTTP status for a gRPC code.
 pub fn http_status(code: Code) -> StatusCode {
     match code {
@@ -24,20 +26,38 @@ pub fn http_status(code: Code) -> StatusCode {
     }
 }
 
+/// Error of etcd 3.6.
+#[derive(Serialize)]
+struct CurrentError<'a> {
+    code: i32,
+    message: &'a str,
+}
+
 /// Returns the JSON for a call that fails.
-pub fn unary_json(status: &Status) -> String {
+pub fn unary_json(status: &Status, form: GatewayErrors) -> String {
     #[derive(Serialize)]
     struct Refusal<'a> {
         error: &'a str,
         message: &'a str,
         code: i32,
     }
-    let text = status.message();
-    json(&Refusal { error: text, message: text, code: status.code() as i32 })
+    let code = status.code() as i32;
+    let message = status.message();
+    match form {
+        GatewayErrors::Etcd35 => json(&Refusal { error: message, message, code }),
+        GatewayErrors::Etcd36 => json(&CurrentError { code, message }),
+    }
 }
 
 /// Returns the JSON that ends a stream after an error.
-pub fn stream_json(status: &Status) -> String {
+pub fn stream_json(status: &Status, form: GatewayErrors) -> String {
+    match form {
+        GatewayErrors::Etcd35 => old_stream_json(status),
+        GatewayErrors::Etcd36 => format!("{{\"error\":{}}}\n", unary_json(status, form)),
+    }
+}
+
+fn old_stream_json(status: &Status) -> String {
     #[derive(Serialize)]
     struct Last<'a> {
         error: Error<'a>,
@@ -73,14 +93,14 @@ mod tests {
     fn call_and_stream_errors_match_etcds_formats() {
         let text = "etcdserver: key is not provided";
         assert_eq!(
-            unary_json(&Status::invalid_argument(text)),
+            unary_json(&Status::invalid_argument(text), GatewayErrors::Etcd35),
             format!(r#"{{"error":"{text}","message":"{text}","code":3}}"#)
         );
         let text = "etcdserver: no leader";
         let numbers = r#""grpc_code":14,"http_code":503"#;
         let http = r#""http_status":"Service Unavailable""#;
         assert_eq!(
-            stream_json(&Status::unavailable(text)),
+            stream_json(&Status::unavailable(text), GatewayErrors::Etcd35),
             format!(r#"{{"error":{{{numbers},"message":"{text}",{http}}}}}"#)
         );
     }

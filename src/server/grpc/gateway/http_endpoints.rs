@@ -23,7 +23,8 @@ use kvraft_schema::pb::etcdserverpb as pb;
 pub type MetricsPage = Rc<dyn Fn() -> Response<Full<Bytes>>>;
 
 pub fn version() -> HttpResponse {
-    let text = format!(r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"{CLUSTER_VERSION}"}}"#);
+    let data = format!(r#""etcdcluster":"{CLUSTER_VERSION}","storage":"{CLUSTER_VERSION}""#);
+    let text = format!(r#"{{"etcdserver":"{ETCD_VERSION}",{data}}}"#);
     reply(StatusCode::OK, JSON, text)
 }
 
@@ -47,7 +48,7 @@ impl Gateway {
         };
         match serde_json::to_string(&Health { health, reason: &reason }) {
             Ok(text) => reply(status, JSON, text),
-            Err(error) => super::refused(&internal(error)),
+            Err(error) => self.refused(&internal(error)),
         }
     }
 

@@ -1,9 +1,9 @@
 //! Conversion of messages from JSON to the wire format.
 //!
 //! # The rule
-//! Input that etcd's parser accepts or rejects is accepted or rejected here too, mostly with the
-//! same error text. `schema/etcd/gateway.md` contains the table. etcd uses Go's parser, so the
-//! texts name Go's types.
+//! Input that the parser of etcd 3.5 or 3.6 understands is accepted here too.
+//! `schema/etcd/gateway.md` contains the table. The error texts are those of 3.5, which name Go's
+//! types.
 //!
 //! # Why straight to bytes
 //! A message that takes three bytes of JSON can take hundreds of bytes in memory, and a request may
@@ -24,12 +24,15 @@ use serde_json::error::Category;
 
 use super::descriptors::{Descriptors, Enumeration, Field, Kind, MessageIndex};
 
-/// Requires correct padding, but ignores unused bits of the last digit.
+/// Largest whole number that a float represents without a gap before it.
+const MAX_EXACT_FLOAT: f64 = (1u64 << f64::MANTISSA_DIGITS) as f64;
+
+/// Needs no padding, and ignores unused bits of the last digit.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
     GeneralPurposeConfig::new()
         .with_decode_allow_trailing_bits(true)
-        .with_decode_padding_mode(DecodePaddingMode::RequireCanonical),
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
 /// Converts the first JSON value of `text` to a message on the wire. Empty text is an empty
@@ -117,6 +120,7 @@ impl Slot<'_> {
 
     fn number<E: Error>(&self, number: &Number) -> Result<Option<Vec<u8>>, E> {
         let Some(field) = self.field() else { return Err(self.mismatch("number")) };
+        let number = &as_whole(number).unwrap_or_else(|| number.clone());
         let signed = number.as_i64();
         let bits = match field.kind {
             Kind::Int64 => signed.map(i64::cast_unsigned),
@@ -242,6 +246,12 @@ impl<'de> Visitor<'de> for Slot<'_> {
     }
 }
 
+/// Converts a float such as `1.0` or `1e3`, which some languages write for an integer.
+fn as_whole(number: &Number) -> Option<Number> {
+    let float = number.as_f64().filter(|_| number.is_f64())?;
+    (float.fract() == 0.0 && float.abs() < MAX_EXACT_FLOAT).then(|| Number::from(float as i64))
+}
+
 fn varint(field: &Field, bits: u64) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(8);
     encode_key(field.number, WireType::Varint, &mut bytes);
@@ -258,9 +268,10 @@ fn delimited(field: &Field, content: &[u8]) -> Vec<u8> {
 }
 
 fn base64(text: &str) -> Result<Vec<u8>, String> {
-    let broken_lines = text.contains(['\r', '\n']);
-    let joined = broken_lines.then(|| text.replace(['\r', '\n'], ""));
-    let text = joined.as_deref().unwrap_or(text);
+    // Line breaks count for nothing, and the alphabet for URLs has two other digits.
+    let to_standard = || text.replace(['\r', '\n'], "").replace('-', "+").replace('_', "/");
+    let standard = text.contains(['\r', '\n', '-', '_']).then(to_standard);
+    let text = standard.as_deref().unwrap_or(text);
     BASE64.decode(text).map_err(|error| {
         use base64::DecodeError as E;
         let position = match error {
@@ -329,6 +340,11 @@ mod tests {
             let read = range(text).unwrap();
             assert_eq!((read.limit, read.revision, read.sort_order), (5, i64::MIN, 2), "{text}");
         }
+        let lenient = range(r#"{"key":"-_8","limit":5.0,"revision":"1e3"}"#).unwrap();
+        assert_eq!(
+            (&lenient.key[..], lenient.limit, lenient.revision),
+            (&b"\xfb\xff"[..], 5, 1000)
+        );
         assert_eq!(range(r#"{"sort_order":77}"#).unwrap().sort_order, 77);
         let id = "18446744073709551615";
         for text in [format!("{{\"ID\":{id}}}"), format!("{{\"ID\":\"{id}\"}}")] {
@@ -370,10 +386,8 @@ mod tests {
         for (text, expected) in [
             (r#"{"key":"Zm9"#, "unexpected EOF".to_owned()),
             ("{", "unexpected EOF".to_owned()),
-            (r#"{"key":"Zm9"}"#, "illegal base64 data at input byte 0".to_owned()),
             (r#"{"key":"Zm9vY"}"#, "illegal base64 data at input byte 4".to_owned()),
             (r#"{"key":"Zm9v$mFy"}"#, "illegal base64 data at input byte 4".to_owned()),
-            (r#"{"key":"-_-_"}"#, "illegal base64 data at input byte 0".to_owned()),
             (
                 r#"{"sort_order":"NOPE"}"#,
                 r#"unknown value "NOPE" for enum etcdserverpb.RangeRequest_SortOrder"#.to_owned(),

@@ -44,6 +44,7 @@ use tonic::body::Body;
 use super::admission::{AdmissionControl, CallPermit};
 use super::response::GrpcResponse;
 use health_checks::HealthCheck;
+use kvraft_config::gateway_errors::GatewayErrors;
 
 pub use call::{framed, internal};
 pub use descriptors::{MessageIndex, Method as ApiMethod, descriptors};
@@ -81,6 +82,7 @@ pub struct Gateway {
     /// Time limit for a request to arrive.
     pub limit: Duration,
     pub metrics: MetricsPage,
+    pub errors: GatewayErrors,
     /// True only in the copy that makes the calls of a health check.
     pub is_internal: bool,
 }
@@ -142,26 +144,36 @@ impl Gateway {
 
     async fn method(&self, request: Request<Body>) -> HttpResponse {
         let Some(method) = paths::method(request.uri().path()) else {
-            return reply(StatusCode::NOT_FOUND, TEXT, "Not Found\n");
+            return self.not_found();
         };
         if request.method() != Method::POST {
-            return not_allowed();
+            return match self.errors {
+                GatewayErrors::Etcd35 => not_allowed(),
+                GatewayErrors::Etcd36 => self.refused(&Status::unimplemented("Method Not Allowed")),
+            };
         }
         let answered = match self.admission.admit() {
             Ok(permit) if method.server_streaming => self.stream(method, request, permit).await,
             Ok(permit) => self.unary(method, request, permit).await,
             Err(refusal) => Err(refusal),
         };
-        answered.unwrap_or_else(|status| refused(&status))
+        answered.unwrap_or_else(|status| self.refused(&status))
+    }
+
+    fn not_found(&self) -> HttpResponse {
+        match self.errors {
+            GatewayErrors::Etcd35 => reply(StatusCode::NOT_FOUND, TEXT, "Not Found\n"),
+            GatewayErrors::Etcd36 => self.refused(&Status::not_found("Not Found")),
+        }
+    }
+
+    fn refused(&self, status: &Status) -> HttpResponse {
+        reply(errors::http_status(status.code()), JSON, errors::unary_json(status, self.errors))
     }
 }
 
 fn not_allowed() -> HttpResponse {
     reply(StatusCode::METHOD_NOT_ALLOWED, TEXT, "Method Not Allowed\n")
-}
-
-fn refused(status: &Status) -> HttpResponse {
-    reply(errors::http_status(status.code()), JSON, errors::unary_json(status))
 }
 
 fn reply(status: StatusCode, kind: &'static str, text: impl Into<String>) -> HttpResponse {

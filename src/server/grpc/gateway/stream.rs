@@ -22,6 +22,7 @@ use super::{Gateway, HttpResponse, JSON, errors, success, with_body};
 use crate::admission::CallPermit;
 use crate::response::Framed;
 use crate::status;
+use kvraft_config::gateway_errors::GatewayErrors;
 
 impl Gateway {
     /// Answers a request with a stream, which begins with the service's first message. An error
@@ -61,12 +62,13 @@ impl Gateway {
                     answers,
                     output: method.output,
                     unfinished: None,
+                    errors: self.errors,
                     _permit: permit,
                 };
                 success(Body::new(StreamBody::new(lines.stream())))
             }
             Err(status) => {
-                let text = errors::stream_json(&status);
+                let text = errors::stream_json(&status, self.errors);
                 let status = errors::http_status(status.code());
                 with_body(status, JSON, Body::new(Full::from(text)))
             }
@@ -104,6 +106,7 @@ struct JsonLines {
     /// Answer of which only the beginning was sent.
     unfinished: Option<JsonEncoder<Framed>>,
     is_finished: bool,
+    errors: GatewayErrors,
     _permit: Arc<CallPermit>,
 }
 
@@ -133,7 +136,7 @@ impl JsonLines {
                     Ok(None) => return Ok(None),
                     Err(status) => {
                         self.is_finished = true;
-                        return Ok(Some(errors::stream_json(&status)));
+                        return Ok(Some(errors::stream_json(&status, self.errors)));
                     }
                 }
             }

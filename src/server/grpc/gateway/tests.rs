@@ -38,6 +38,7 @@ where
         }),
         admission: AdmissionControl::new(PERMITS, MemoryBudget::new(BUDGET)),
         limit,
+        errors: GatewayErrors::default(),
         is_internal: false,
         metrics: Rc::new(|| Response::new(Full::from("figures\n"))),
     }
@@ -291,7 +292,7 @@ fn http_endpoints_and_errors_match_etcd() {
         assert_eq!(ask("POST", "/health").await, is(405, "Method Not Allowed\n"));
         assert_eq!(ask("POST", "/readyz").await, is(405, "Method Not Allowed\n"));
         assert_eq!(ask("GET", "/metrics").await, is(200, "figures\n"));
-        let version = r#"{"etcdserver":"3.6.14","etcdcluster":"3.6.0"}"#;
+        let version = r#"{"etcdserver":"3.6.17","etcdcluster":"3.6.0","storage":"3.6.0"}"#;
         assert_eq!(ask("GET", "/version").await, is(200, version));
     });
 }

@@ -58,7 +58,7 @@ impl Gateway {
     /// Accepts a WebSocket, and stores the task that serves it in `upgrade_task`.
     pub fn web_socket(&self, request: Request<Body>, upgrade_task: &UpgradeTask) -> HttpResponse {
         if paths::method(request.uri().path()).is_none() {
-            return reply(StatusCode::NOT_FOUND, TEXT, "Not Found\n");
+            return self.not_found();
         }
         let headers = request.headers();
         let is_known = headers.get(header::SEC_WEBSOCKET_VERSION).is_some_and(|it| it == "13");

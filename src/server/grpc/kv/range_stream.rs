@@ -9,8 +9,8 @@
 //! values with the state until they are sent, and they count against the
 //! [budget](crate::admission). A client that takes nothing for [`STALL_TIMEOUT`] loses the stream.
 //!
-//! As in etcd, only the last message has a header, `more` and `count`, and keys are always in
-//! ascending order.
+//! As in etcd, only the last message has a header, `more` and `count`. The first message has few
+//! keys, and each next one twice as many, so a client that reads only one fails in a small test.
 
 use std::time::Duration;
 
@@ -34,6 +34,9 @@ use kvraft_types::Revision;
 /// Maximum bytes of keys and values in a message, unless a single item is larger.
 const MESSAGE_BYTES: usize = 512 << 10;
 
+/// Maximum number of keys in the first message.
+const FIRST_MESSAGE_ITEMS: usize = 10;
+
 /// Field of `RangeStreamResponse` that holds the `RangeResponse`.
 const ENVELOPE: Option<u32> = Some(1);
 
@@ -47,23 +50,24 @@ pub async fn serve(
     permit: &CallPermit,
     replies: &Replies<Framed>,
 ) -> Result<(), Status> {
+    let range = convert::range(request.clone())?;
     check(&request)?;
     let consistency = match request.serializable {
         true => Consistency::Stale,
         false => Consistency::Linearizable,
     };
-    let request = pb::RangeRequest { sort_target: SortTarget::Key.into(), ..request };
-    let range = convert::range(request)?;
     let keys_only = range.keys_only;
     let read = async || read_range(kv, &range, consistency, timeout).await;
     let (found, bytes) = permit.read_with_room(timeout, |(_, bytes)| *bytes, read).await?;
     kv.access.count_bytes(|| bytes);
     let mut items = found.items.into_iter().peekable();
+    let mut max_items = FIRST_MESSAGE_ITEMS;
     loop {
         let mut part = Vec::new();
         let mut bytes = 0;
-        while let Some(item) =
-            items.next_if(|it| part.is_empty() || bytes + size(it, keys_only) <= MESSAGE_BYTES)
+        while part.len() < max_items
+            && let Some(item) =
+                items.next_if(|it| part.is_empty() || bytes + size(it, keys_only) <= MESSAGE_BYTES)
         {
             bytes += size(&item, keys_only);
             part.push(item);
@@ -72,6 +76,7 @@ pub async fn serve(
             let last = convert::range_response(header(&*kv.backend, Revision(0)), found.summary);
             return send(replies, convert::stored_range(last, part, keys_only, ENVELOPE)?).await;
         }
+        max_items = max_items.saturating_mul(2);
         let response = pb::RangeResponse::default();
         send(replies, convert::stored_range(response, part, keys_only, ENVELOPE)?).await?;
     }

@@ -138,6 +138,11 @@ impl WatchStream {
     }
 
     fn create(&mut self, request: pb::WatchCreateRequest) -> Result<(), Status> {
+        let from = match u64::try_from(request.start_revision) {
+            Ok(0) => None,
+            Ok(from) => Some(Revision(from)),
+            Err(_) => return self.refuse(status::compacted().message()),
+        };
         let Some(range) = KeyRange::of(&request.key, &request.range_end) else {
             return self.refuse("mvcc: watcher range is empty");
         };
@@ -152,20 +157,6 @@ impl WatchStream {
         if request.watch_id != 0 && self.numbers.contains_key(&request.watch_id) {
             return self.refuse("mvcc: duplicate watch ID provided on the WatchStream");
         }
-        // etcd reports -1 for a store that was never compacted.
-        let compacted = self.hub.peek(StateMachine::last_compaction).flatten();
-        let compacted = compacted.map_or(-1, |revision| signed(revision.0));
-        if request.start_revision < 0 && request.start_revision < compacted {
-            let id = self.id(request.watch_id);
-            let created = message::empty(&*self.backend, id);
-            self.outbox.push_back(pb::WatchResponse { created: true, ..created });
-            self.outbox.push_back(self.compacted(id, compacted));
-            return Ok(());
-        }
-        let from = match request.start_revision {
-            0 => None,
-            from => Some(Revision(u64::try_from(from).unwrap_or(0))),
-        };
         let leaves_out = |kind: FilterType| request.filters.contains(&(kind as i32));
         let event_filter = EventFilter {
             puts: !leaves_out(FilterType::Noput),

@@ -13,7 +13,6 @@ use super::systemd::Systemd;
 use super::{DataDirectory, HostError, HostOptions, LOG_TARGET, PeerSource, Security, peer_list};
 use crate::NodeError;
 use crate::hosting::KnownHosts;
-use crate::run::RunOptions;
 use kvraft_config::{
     Address, CLIENT_PORT, HostPort, NodeConfig, NodeTls, PEER_PORT, TlsMode, read_toml,
 };
@@ -62,7 +61,6 @@ pub struct Host {
     pub advertised_client: HostPort,
     /// Settings of the node, without its identity.
     pub config: NodeConfig,
-    pub run_options: RunOptions,
     pub data: DataDirectory,
     pub cluster_file: ClusterFile,
     pub known: Rc<KnownHosts>,
@@ -132,11 +130,6 @@ impl Host {
             own,
             advertised_client,
             config,
-            run_options: RunOptions {
-                client_memory: None,
-                max_version: options.max_version,
-                timeouts: options.timeouts,
-            },
             data,
             cluster_file,
             known: Rc::new(KnownHosts { listed: peers.into(), ..KnownHosts::default() }),

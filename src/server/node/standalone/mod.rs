@@ -23,8 +23,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::LocalSet;
 
-use super::entry::install_log;
-use super::run::{Launch, RunEnd};
+use super::entry::{LIBRARY, install_log};
+use super::run::{Launch, RunEnd, RunOptions};
 use super::{NodeError, core_choice, sandbox};
 use host::Host;
 use kvraft_config::in_use;
@@ -46,6 +46,12 @@ const LOG_TARGET: &str = "kvraft::node::standalone";
 
 /// Runs the node until it is asked to stop or fails. Restricts the calling thread for good.
 pub fn run(options: HostOptions) -> Result<(), HostError> {
+    let HostOptions { max_version, timeouts, .. } = options;
+    run_with(options, RunOptions { max_version, timeouts, ..LIBRARY })
+}
+
+/// Same as [`run`], with all options of `kvnode run`.
+pub fn run_with(options: HostOptions, run_options: RunOptions) -> Result<(), HostError> {
     let host = Rc::new(Host::prepare(options)?);
     let context = install_log(host.config.log_format, NodeId(0), std::io::stderr);
     tracing::info!(target: LOG_TARGET,
@@ -61,7 +67,7 @@ pub fn run(options: HostOptions) -> Result<(), HostError> {
     let result = loop {
         let launch = Launch {
             context: context.clone(),
-            options: host.run_options,
+            options: run_options,
             host: None,
             rescue: None,
             log_file: None,

@@ -8,6 +8,7 @@ use super::super::hub::{Hub, HubOptions};
 use super::super::stream::WatchStream;
 use super::{TestStore, name};
 use crate::stub_backend;
+use kvraft_kv::revision_bump::bump_revision;
 use kvraft_kv::{Operation, OperationResult, PutRequest, RequestOp};
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_schema::pb::etcdserverpb::watch_create_request::FilterType;
@@ -199,19 +200,41 @@ fn compacted_revisions_cannot_be_watched() {
         assert_ne!(last.header.unwrap().member_id, 0);
     };
     (0..9).for_each(|number| client.store.put(number, 1));
-    // A store that was never compacted behaves as if it had been compacted at -1.
-    client.create(from(-2));
-    over(&mut client, -1);
     client.create(from(-1));
-    assert_eq!(events(&client.receive_all()[1]).len(), 9);
+    let refusal = client.receive_one();
+    assert!(refusal.created && refusal.canceled && refusal.cancel_reason.ends_with("compacted"));
     client.compact(5);
-    for start in [4, 1, -1, -100] {
+    for start in [4, 1] {
         client.create(from(start));
         over(&mut client, 5);
     }
     client.create(from(5));
     assert_eq!(events(&client.receive_all()[1])[0].1, 5);
-    assert_eq!(client.hub.figures().watches, 2, "only active watches count");
+    assert_eq!(client.hub.figures().watches, 1, "only active watches count");
+}
+
+#[test]
+fn a_watch_does_not_skip_the_last_change_before_the_history() {
+    let mut client = TestClient::new();
+    client.store.machine.take();
+    client.store.put(0, 1);
+    (2..=3).for_each(|to| drop(client.store.apply(Operation::RaiseVersion { to })));
+    client.store.put(1, 1);
+    client.create(pb::WatchCreateRequest { start_revision: 2, ..all() });
+    let last = client.receive_all().remove(1);
+    assert_eq!((last.canceled, last.compact_revision), (true, 3));
+    client.create(pb::WatchCreateRequest { start_revision: 3, ..all() });
+    assert_eq!(events(&client.receive_all()[1]).len(), 1);
+}
+
+#[test]
+fn a_watch_can_begin_at_a_bumped_revision() {
+    let mut client = TestClient::new();
+    bump_revision(&mut client.store.machine.borrow_mut(), 1000).unwrap();
+    let start_revision = client.revision();
+    client.store.put(0, 1);
+    client.create(pb::WatchCreateRequest { start_revision, ..all() });
+    assert_eq!(events(&client.receive_all()[1]).len(), 1);
 }
 
 #[test]
