@@ -98,8 +98,8 @@ const CANNOT_CONNECT: &str = "cannot connect: ";
 /// The first five come from checks before the request is handled. Raft drops a proposal (the sixth)
 /// while there is no leader, during a transfer of leadership, and when too much is uncommitted. It
 /// reports this only for proposals that it has not appended. The others concern a change of
-/// members, the lease of a leader that is behind, and a downgrade.
-const PRE_PROPOSAL_ERRORS: [&str; 8] = [
+/// members, the leases of a leader that is behind or deposed, and a downgrade.
+const PRE_PROPOSAL_ERRORS: [&str; 9] = [
     "etcdserver: no leader",
     "etcdserver: not capable",
     "etcdserver: too many requests",
@@ -107,6 +107,7 @@ const PRE_PROPOSAL_ERRORS: [&str; 8] = [
     "etcdserver: request timed out, waiting for the applied index took too long",
     "raft proposal dropped",
     "etcdserver: unhealthy cluster",
+    "not a primary lessor",
     "etcdserver: cluster version not found during downgrade",
 ];
 
@@ -189,6 +190,7 @@ mod tests {
             (Unknown, "etcdserver: too many requests", AttemptFailure::NotApplied),
             (ResourceExhausted, "etcdserver: too many requests", AttemptFailure::NotApplied),
             (Unknown, "raft proposal dropped", AttemptFailure::NotApplied),
+            (Unknown, "not a primary lessor", AttemptFailure::NotApplied),
             (Unavailable, "etcdserver: unhealthy cluster", AttemptFailure::NotApplied),
             (
                 Unavailable,

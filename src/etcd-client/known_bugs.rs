@@ -23,7 +23,8 @@ pub struct KnownBug {
     /// Number of its report in etcd-io/etcd, if it has one.
     pub issue: Option<u32>,
     pub summary: &'static str,
-    /// First version with the bug, and then that of each later series that began without it.
+    /// First version with the bug, and then that of each later series that began without it, or
+    /// that lacks the fix of an earlier series.
     since: &'static [Version],
     /// First fixed version of each series, in ascending order. Later series never had the bug.
     pub fixed_in: &'static [Version],
@@ -33,7 +34,9 @@ impl KnownBug {
     pub fn affects(&self, version: Version) -> bool {
         let version = version.max(OLDEST);
         let since = self.since.iter().rfind(|since| since.series() <= version.series());
-        since.is_some_and(|since| *since <= version) && !has_fix(version, self.fixed_in)
+        let Some(since) = since.filter(|since| **since <= version) else { return false };
+        let later_fixes = &self.fixed_in[self.fixed_in.partition_point(|fix| fix < since)..];
+        !has_fix(version, later_fixes)
     }
 
     /// Returns the patch release that fixes the bug in the series of `version`.
@@ -226,7 +229,7 @@ pub const ALL: [&KnownBug; 25] = [
         name: "removed-leader-read",
         issue: Some(22652),
         summary: "A leader that has removed itself can serve a stale read.",
-        since: &[v3(5, 0)],
+        since: &[v3(5, 0), v3(6, 0)],
         fixed_in: &[v3(5, 36)],
     },
     &KnownBug {
@@ -283,6 +286,7 @@ mod tests {
         assert!(affected("failed-transaction").ends_with(" 3.6.2"));
         assert!(affected("paused-lessor").ends_with(" 4.0.0"));
         assert_eq!(affected("forced-past-log"), "3.5.22 3.6.2 3.7.0");
+        assert!(affected("removed-leader-read").ends_with(" 3.6.2 3.7.0 4.0.0"));
     }
 
     #[test]

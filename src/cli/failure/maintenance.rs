@@ -66,13 +66,16 @@ impl From<UpgradeError> for Failure {
                     .next("start or remove that node first")
             }
             UpgradeError::Stopped(_) => Failure::failed(message),
-            UpgradeError::NotBack { cluster, node, cause, rollback } => {
+            UpgradeError::NotBack { cluster, node, cause, explanation, rollback } => {
                 let outcome = match rollback {
                     Ok(()) => format!("node {node} runs again, with its old program and flags"),
                     Err(again) => format!("its old program and flags fail too: {again}"),
                 };
                 let log = cluster.kvctl.command("cluster logs").option("--node", node);
-                Failure { exit: Exit::Failed, message, ..(*cause).into() }
+                let failure = Failure { exit: Exit::Failed, message, ..(*cause).into() };
+                explanation
+                    .into_iter()
+                    .fold(failure, Failure::next)
                     .next(outcome)
                     .suggest("check its log", log)
             }

@@ -9,8 +9,17 @@ use serde_json::Value;
 /// Columns of Grafana's grid.
 const GRID_WIDTH: u64 = 24;
 
-/// Beginnings of selectors, each with its replacement.
-const EQUIVALENTS: [(&str, &str); 11] = [
+/// Parts of queries, each with its replacement.
+const EQUIVALENTS: [(&str, &str); 12] = [
+    // etcd also times the writes that it refuses at once, which would look like fast commits.
+    (
+        r#"rate(kvraft_commit_duration_seconds_bucket{cluster="$cluster"}[$__rate_interval])"#,
+        concat!(
+            r#"(rate(kvraft_commit_duration_seconds_bucket{cluster="$cluster"}[$__rate_interval]) "#,
+            r#"and on (instance) rate(kvraft_client_requests_total{cluster="$cluster", "#,
+            r#"kind="write", outcome="ok"}[$__rate_interval]) > 0)"#,
+        ),
+    ),
     // etcd compares the quota with the size of the file.
     ("etcd_mvcc_db_total_size_in_use_in_bytes{", "etcd_mvcc_db_total_size_in_bytes{"),
     (

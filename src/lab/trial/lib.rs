@@ -119,6 +119,7 @@ pub use leader_monitor::{LeaderMonitor, Leadership};
 pub use load_generator::LoadGenerator;
 pub use nemesis::Nemesis;
 pub use node_endpoints::NodeEndpoints;
+pub use node_exits::NO_CRASH;
 pub use run::{Trial, TrialOptions};
 pub use scenario_runner::LiveScenarioRunner;
 pub use statistics::Statistics;

@@ -15,6 +15,9 @@ use kvraft_control::{Cause, ClusterStatus, Event, EventKind, MembershipIntent};
 use kvraft_process::spawn::last_lines_of;
 use kvraft_types::NodeId;
 
+/// Name of the check that no node has exited without a fault.
+pub const NO_CRASH: &str = "no crash";
+
 /// Nanoseconds after a fault in which a node may still exit because of it.
 const AFTERMATH: u64 = 3_000_000_000;
 const SHOWN_LINES: usize = 3;
@@ -112,7 +115,7 @@ impl NodeExits {
                     "node {node} exited, and the supervisor that had adopted it cannot tell why"
                 ))),
             };
-            return TrialCheck::new("no crash", outcome);
+            return TrialCheck::new(NO_CRASH, outcome);
         };
         let seconds = seen.trial_time(event.time_millis) as f64 / 1e9;
         let mut why = format!(
@@ -128,7 +131,7 @@ impl NodeExits {
         if let more @ 1.. = unexplained.count() {
             why += &format!("\nfurther exits without a fault: {more}");
         }
-        TrialCheck::new("no crash", Err(Unmet::Broken(why)))
+        TrialCheck::new(NO_CRASH, Err(Unmet::Broken(why)))
     }
 }
 

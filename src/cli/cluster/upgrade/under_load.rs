@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::{describe, summarize};
 use crate::common::interrupt::Interrupt;
 use crate::failure::Failure;
-use crate::testing::experiment::impact::ClientImpact;
+use crate::testing::experiment::impact::{ClientImpact, other_violations};
 use crate::testing::experiment::output_files::{OutputFileArgs, OutputFiles, runs_directory};
 use crate::testing::experiment::{Terminal, Wording};
 use crate::{Global, output};
@@ -31,12 +31,15 @@ pub struct LoadResult {
     report: PathBuf,
     #[serde(skip)]
     loss: String,
+    #[serde(skip)]
+    violations: Vec<String>,
 }
 
 impl LoadResult {
     pub fn print(&self) -> Result<(), Failure> {
         output::line(format!("writes: {}", self.impact.describe_writes()))?;
         output::line(format!("lost: {}", self.loss))?;
+        self.violations.iter().try_for_each(|it| output::line(format!("violated: {it}")))?;
         output::line(format!("history: {}", self.history.display()))?;
         output::line(format!("report: {}", self.report.display()))
     }
@@ -72,7 +75,9 @@ pub async fn run(
     let judgement = terminal.judge(observed.observations, Duration::MAX, interrupt).await?;
     let impact = ClientImpact::of(&judgement);
     let loss = impact.describe_loss(&judgement.record);
-    Ok(LoadResult { impact, history: files.history.clone(), report: files.report.clone(), loss })
+    let violations = other_violations(&judgement.record);
+    let OutputFiles { history, report, .. } = &files;
+    Ok(LoadResult { impact, history: history.clone(), report: report.clone(), loss, violations })
 }
 
 struct Restarts<'a, 'g> {

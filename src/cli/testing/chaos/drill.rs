@@ -11,7 +11,7 @@ use crate::common::interrupt::Interrupt;
 use crate::common::units::{self, short_duration};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
-use crate::testing::experiment::impact::ClientImpact;
+use crate::testing::experiment::impact::{ClientImpact, other_violations};
 use crate::testing::experiment::output_files::{self, OutputFileArgs, OutputFiles};
 use crate::testing::experiment::{Terminal, Wording};
 use kvraft_chaos::released::NodeSelector;
@@ -263,6 +263,7 @@ fn print_score(
         ("writes", cost.describe_writes()),
         ("lost", cost.describe_loss(record)),
     ];
+    rows.extend(other_violations(record).into_iter().map(|it| ("violated", it)));
     rows.extend(sees_actions.then(|| ("needless", describe_needless(score))));
     rows.push(("remedy", score.lesson.to_owned()));
     let wide = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0);

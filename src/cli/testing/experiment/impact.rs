@@ -9,7 +9,7 @@ use kvraft_checker::judge::SubjectVerdict;
 use kvraft_scenario::ExpectationResult;
 use kvraft_trial::experiment::judgement::Judgement;
 use kvraft_trial::statistics::Gap;
-use kvraft_trial::{TrialRecording, TrialVerdict};
+use kvraft_trial::{NO_CRASH, TrialCheck, TrialRecording, TrialVerdict};
 
 #[derive(Serialize)]
 pub struct ClientImpact {
@@ -20,6 +20,8 @@ pub struct ClientImpact {
     pub verdict: TrialVerdict,
     /// Number of keys with contradictory histories: an acknowledged write is gone, or worse.
     violated_keys: usize,
+    #[serde(skip)]
+    are_keys_valid: bool,
 }
 
 impl ClientImpact {
@@ -34,6 +36,7 @@ impl ClientImpact {
             longest_gap: statistics.longest_gap,
             verdict: result.verdict,
             violated_keys: violated.count(),
+            are_keys_valid: result.subjects.iter().all(|it| it.verdict == SubjectVerdict::Valid),
         }
     }
 
@@ -49,12 +52,29 @@ impl ClientImpact {
 
     /// Says what was lost, in words that continue "lost:".
     pub fn describe_loss(&self, record: &TrialRecording) -> String {
-        let broken = record.checks.iter().find(|it| it.held == ExpectationResult::No);
-        match (self.verdict, self.violated_keys, broken) {
-            (TrialVerdict::Valid, ..) => "no acknowledged writes".to_owned(),
-            (_, 0, Some(check)) => format!("{}: {}", check.name, check.detail),
-            (_, 0, None) => "could not be checked".to_owned(),
-            (_, keys, _) => format!("{keys} keys contradict the responses that clients received"),
+        let mut checks = record.checks.iter().filter(|it| concerns_data(it));
+        let unmet = checks.find(|it| it.held != ExpectationResult::Yes);
+        match (self.violated_keys, unmet) {
+            (0, None) if self.are_keys_valid && self.acknowledged_writes > 0 => {
+                "no acknowledged writes".to_owned()
+            }
+            (0, Some(check)) if check.held == ExpectationResult::No => {
+                format!("{}: {}", check.name, check.detail)
+            }
+            (0, _) => "could not be checked".to_owned(),
+            (keys, _) => format!("{keys} keys contradict the responses that clients received"),
         }
     }
+}
+
+/// True unless the data can be complete although the check has failed.
+fn concerns_data(check: &TrialCheck) -> bool {
+    check.name != NO_CRASH
+}
+
+/// Describes the violated checks that say nothing about the data.
+pub fn other_violations(record: &TrialRecording) -> Vec<String> {
+    let violated = record.checks.iter().filter(|it| it.held == ExpectationResult::No);
+    let others = violated.filter(|it| !concerns_data(it));
+    others.map(|it| format!("{}: {}", it.name, it.detail)).collect()
 }

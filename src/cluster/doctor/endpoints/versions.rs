@@ -21,7 +21,19 @@ pub fn check(examination: &Examination<'_>) -> Vec<DoctorCheck> {
     let members = &examination.members;
     let versions: BTreeSet<&str> = members.iter().filter_map(version).collect();
     let unknown = members.iter().find(|member| version(member).is_none());
+    let statuses = members.iter().flat_map(|it| &it.status);
+    let downgrade = statuses.flat_map(|it| &it.downgrade_info).find(|it| it.enabled);
     let mixed = match unknown {
+        _ if let Some(downgrade) = downgrade => DoctorCheck::warn(
+            VERSIONS,
+            format!(
+                "a downgrade to {} is enabled, and keeps the cluster at that version; the members \
+                 run {}",
+                downgrade.target_version,
+                Vec::from_iter(versions.iter().copied()).join(" and ")
+            ),
+            "restart each member with the older program, or run `etcdctl downgrade cancel`",
+        ),
         _ if versions.len() > 1 => {
             let each =
                 members.iter().filter_map(|it| Some(format!("{}: {}", it.name, version(it)?)));
@@ -102,7 +114,7 @@ mod tests {
             ("3.6.1", "future-watch (#20221)", "3.6.17"),
             ("3.6.9", "fixes for CVE-2026-44283", "3.6.17"),
             ("3.7.0", "fixes for GHSA-xg4h-6gfc-h4m8;", "3.7.4"),
-            ("3.7.3", "3.7.3 has double-snapshot (#18055), forced-past-log", "3.7.4"),
+            ("3.7.3", "3.7.3 has double-snapshot (#18055), removed-leader-read", "3.7.4"),
         ] {
             let check = check_bugs(version);
             assert_eq!(check.verdict, CheckStatus::Warn, "{check:?}");

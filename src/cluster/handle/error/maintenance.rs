@@ -57,6 +57,8 @@ pub enum UpgradeError {
         cluster: Arc<Selection>,
         node: NodeId,
         cause: Box<HandleError>,
+        /// Precondition of etcd that the change has probably missed, with its remedy.
+        explanation: Option<String>,
         rollback: Result<(), Box<HandleError>>,
     },
 }

@@ -12,6 +12,9 @@ use kvraft_etcd_client::known_bugs::releases::Series;
 /// First series that `etcdctl downgrade` can leave.
 const FIRST_WITH_DOWNGRADE: (u32, u32) = (3, 6);
 
+/// First 3.7 that skips the entries of the API v2 in its log, instead of panicking.
+const FIRST_TO_SKIP_V2: Version = Version::new(3, 7, 4);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Precondition {
     /// The change skips a minor version.
@@ -22,6 +25,10 @@ pub enum Precondition {
     NoAuthentication,
     /// 3.6 refuses data of the API v2, and trusts other records of the members than 3.5.
     NoOldData,
+    /// Early releases of 3.7 cannot replay the entries that 3.5 writes at each start.
+    NoOldEntries { to: Version },
+    /// A series refuses to start with flags that it has dropped.
+    NoOldFlags { series: &'static str, flags: &'static str },
     /// A finished upgrade cannot be taken back with the old program alone.
     Backup { from: Version, to: Version },
     /// A change to an older series.
@@ -52,6 +59,11 @@ impl Precondition {
         }
         if reaches((3, 6)) {
             all.push(Precondition::NoOldData);
+            all.push(Precondition::NoOldFlags { series: "3.6", flags: "--enable-v2" });
+        }
+        if reaches((3, 7)) {
+            all.extend((to < FIRST_TO_SKIP_V2).then_some(Precondition::NoOldEntries { to }));
+            all.push(Precondition::NoOldFlags { series: "3.7", flags: "--experimental-…" });
         }
         all.push(Precondition::Backup { from, to });
         all
@@ -60,6 +72,12 @@ impl Precondition {
     /// True if the versions alone show that the change does not meet it.
     pub fn is_violated(self) -> bool {
         matches!(self, Precondition::OneMinorVersion { .. } | Precondition::Patch { .. })
+    }
+
+    /// True if it is the likely reason why a rehearsed member does not start.
+    pub fn may_explain_a_crash(self) -> bool {
+        self.is_violated()
+            || matches!(self, Precondition::NoOldEntries { .. } | Precondition::Downgrade { .. })
     }
 }
 
@@ -82,6 +100,15 @@ impl fmt::Display for Precondition {
                 "a rehearsal lacks the v2 data and the old records of members that can stop 3.6: \
                  in production, first run `etcdutl check v2store` of 3.5 on each member's data",
             ),
+            Precondition::NoOldEntries { to } => write!(
+                f,
+                "etcd {to} panics on the v2 entries that 3.5 has left in a log: use \
+                 {FIRST_TO_SKIP_V2} or later, or first restart 3.6 with --snapshot-count=1, so that \
+                 a snapshot covers them"
+            ),
+            Precondition::NoOldFlags { series, flags } => {
+                write!(f, "etcd {series} does not start with {flags}: check your production flags")
+            }
             Precondition::Backup { from, to } => write!(
                 f,
                 "in production, first save a snapshot: once all members run {}, the way back is {}",
@@ -107,7 +134,11 @@ fn series(version: Version) -> String {
 fn way_back(newer: Version, older: Version) -> String {
     let is_previous = older.series().1 + 1 == newer.series().1;
     if is_previous && newer.series() >= FIRST_WITH_DOWNGRADE {
-        format!("`etcdctl downgrade enable {}` before the old program, or a restore", series(older))
+        let older = series(older);
+        format!(
+            "a restore, or `etcdctl downgrade enable {older}`, and the old program once `etcdctl \
+             endpoint status` shows the storage version {older} for every member"
+        )
     } else {
         "a restore".to_owned()
     }
@@ -149,5 +180,11 @@ mod tests {
         assert!(to_3_6.contains("v2store") && to_3_6.contains("downgrade enable 3.5"), "{to_3_6}");
         let [_, back] = texts("3.7.4", "3.6.17");
         assert!(back.contains("downgrade enable 3.6") && !back.contains("v2store"), "{back}");
+    }
+
+    #[test]
+    fn only_early_releases_of_3_7_need_a_snapshot_first() {
+        assert!(texts("3.6.17", "3.7.3")[1].contains("--snapshot-count=1"));
+        assert!(!texts("3.6.17", "3.7.4")[1].contains("--snapshot-count=1"));
     }
 }

@@ -115,6 +115,11 @@ impl<'a> Rollout<'a> {
                 cluster: self.cluster.selection.clone(),
                 node,
                 cause: Box::new(cause),
+                explanation: self
+                    .preconditions()
+                    .into_iter()
+                    .find(|it| it.may_explain_a_crash())
+                    .map(|it| it.to_string()),
                 rollback: self.restart_with(node, &old).await.map_err(Box::new),
             }));
         }

@@ -7,6 +7,7 @@ use crate::check::TrialCheck;
 use crate::exposure::Exposure;
 use crate::final_checks::EQUAL_REPLICAS;
 use crate::known_bugs::{BugMatch, BugMatches};
+use crate::node_exits::NO_CRASH;
 use crate::properties::{FoundViolation, PropertyResult, PropertyStatus, promise};
 use crate::verdict::TrialRecording;
 use crate::wording::counted;
@@ -15,7 +16,6 @@ use kvraft_scenario::ExpectationResult;
 
 const RECOVERY: &str = "recovery";
 const ONE_LEADER: &str = "one leader a term";
-const NO_CRASH: &str = "no crash";
 
 /// Checks of the run itself. They are shown only if they have failed.
 const OF_THE_RUN: [&str; 4] = ["healing", "writes", "users removed", "clean-up"];
