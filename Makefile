@@ -11,7 +11,7 @@ export PREFIX NAME N ETCD FEATURES
 .PHONY: bench-links bench-engine instructions recipes grafana
 .PHONY: clients bench otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
 .PHONY: clean-machines controllers lessons ci stress test-full publish pictures
-.PHONY: test-share which-share
+.PHONY: test-share which-share storage-suite porcupine etcd-3.6
 .DEFAULT_GOAL := install
 
 ifeq ($(shell command -v bash;),)
@@ -43,7 +43,7 @@ install: ## Install the full build (FEATURES=otel) under PREFIX (~/.local)
 ci: ## Run what continuous integration runs: test, lint and test-share
 	@bash .ci/run
 
-test-share: ## Run the fifth of the slower tests that CI will run, or another (SHARE=3)
+test-share: ## Run the sixth of the slower tests that CI will run, or another (SHARE=3)
 	@bash ops/make/test/test-share.sh
 
 which-share: ## Print the number of the share that CI runs for this commit
@@ -74,6 +74,15 @@ upgrade: ## Upgrade a running cluster under load (RELEASE=dcd5daf, or an older o
 
 dashboards: ## Check the dashboards against Grafana's published types
 	@bash ops/make/test/dashboards.sh
+
+storage-suite: ## Run the storage tests of Kubernetes (ARGS="-run /=true/Watch -v")
+	@bash ops/make/test/storage-suite.sh $(ARGS)
+
+porcupine: ## Compare the checker's verdicts with those of Porcupine
+	@bash ops/make/test/porcupine.sh
+
+etcd-3.6: ## Run the tests of a real etcd again, with 3.6 instead of 3.7
+	@ETCD_SERIES=3.6 TESTS="etcd" bash ops/make/test/test-system.sh
 
 clients: ## Run other languages' etcd clients, from their registries, against a cluster
 	@bash ops/make/test/clients.sh

@@ -70,6 +70,8 @@ apt_install() {
 
 # shellcheck source=ops/make/unpack.sh
 . "$root/ops/make/unpack.sh"
+# shellcheck source=ops/make/go.sh
+. "$root/ops/make/go.sh"
 
 # manifest_value KEY: a value of the workspace's package, such as its version.
 manifest_value() { sed -n "s/^$1 = \"\(.*\)\"$/\1/p" Cargo.toml; }

@@ -95,7 +95,7 @@ next: install $2, or set $1 to its path"
     export "$1=$(command -v "$name")"
 }
 
-# need_etcd: exports ETCD and ETCDCTL, the reference for tests and benchmarks.
+# need_etcd: exports ETCD and ETCDCTL, the system's own, which are those of 3.4 on Debian 12.
 need_etcd() {
     PATH="$PATH:$target/etcd/usr/bin"
     if ! have "${ETCD:-etcd}" || ! have "${ETCDCTL:-etcdctl}"; then
@@ -104,9 +104,6 @@ need_etcd() {
     export_program ETCD etcd
     export_program ETCDCTL etcdctl
 }
-
-# need_newest_etcd: exports ETCD for benchmarks, which compare with the newest one that Debian has.
-need_newest_etcd() { need_from sid ETCD etcd-server usr/bin/etcd; }
 
 # need_prometheus: exports PROMETHEUS.
 need_prometheus() {

@@ -13,13 +13,15 @@ pub fn tool(name: &str) -> String {
     env::var(name.to_uppercase()).unwrap_or_else(|_| name.to_owned())
 }
 
-/// Returns the system's etcd, which is usually older than [`newest_etcd`].
-pub fn etcd() -> String {
-    tool("etcd")
+/// Returns the etcd of a series such as `3.6`. That of 3.4 is the system's.
+pub fn etcd_of(series: &str) -> String {
+    let variable = format!("ETCD_{}", series.replace('.', "_"));
+    env::var(variable).unwrap_or_else(|_| tool("etcd"))
 }
 
-pub fn newest_etcd() -> String {
-    env::var("NEWEST_ETCD").unwrap_or_else(|_| etcd())
+/// Returns the etcd of the tests that need no particular series.
+pub fn etcd() -> String {
+    etcd_of(env::var("ETCD_SERIES").as_deref().unwrap_or("3.7"))
 }
 
 /// Returns a command of etcd's own client.

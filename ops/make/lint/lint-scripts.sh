@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Part of make lint: ruff, mypy, ShellCheck, ESLint and tsc, on all files that exempt.txt
+# Part of make lint: ruff, mypy, ShellCheck, ESLint, tsc and Go's tools, on all files that exempt.txt
 # does not list. That list holds the files of the release 808c060, and never grows.
 # The fixtures in tests/released are skipped too, because they must stay as they are.
 # shellcheck source=ops/make/common.sh
@@ -41,3 +41,9 @@ for file in "${javascript[@]}"; do
     grep -qx '// @ts-check' "$file" || die "$file must begin with // @ts-check"
 done
 tsc --project ops/make/lint/tsconfig.json
+
+need_go_modules
+unformatted=$("$(go -C tests/go env GOROOT)/bin/gofmt" -l tests/go)
+[ -z "$unformatted" ] || die "run gofmt -w on: $unformatted"
+# Kubernetes takes minutes to compile, so `make storage-suite` vets that package.
+go vet -C tests/go ./client ./porcupine

@@ -8,6 +8,16 @@ place=$target/clients
 examples=tests/clients
 pip_install "$place/python" "$examples/python/requirements.txt"
 npm_install "$place/node" "$examples/node"
+need_go_modules
+go test -C tests/go -c -o "$place/go/examples" ./client
+have mvn || apt_install maven
+have javac || apt_install default-jdk-headless
+if ! cmp -s "$examples/java/pom.xml" "$place/java/installed"; then
+    rm -rf "$place/java"
+    mvn --quiet --batch-mode --file "$examples/java/pom.xml" -DoutputDirectory="$place/java" \
+        org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies
+    cp "$examples/java/pom.xml" "$place/java/installed"
+fi
 build_quick
 
 KVRAFT_HOME=$(mktemp -d)
@@ -21,6 +31,8 @@ say "the clients' examples"
 run "$place/python/bin/python" "$examples/python/grpc_examples.py"
 run "$place/python/bin/python" "$examples/python/json_examples.py"
 run node "$examples/node/examples.js"
+run "$place/go/examples" -test.v
+run java -enableassertions --class-path "$place/java/*" "$examples/java/Examples.java"
 
 say "gRPC's C core with several endpoints: at the nodes and through the relay"
 for tls in "" --tls; do

@@ -10,7 +10,7 @@
 . "$(dirname "$0")/../common.sh"
 
 need_build_tools
-[[ ${TESTS:-etcd} != *etcd* ]] || need_from sid NEWEST_ETCD etcd-server usr/bin/etcd
+[[ ${TESTS:-etcd} != *etcd* ]] || need_etcd_series "${ETCD_SERIES:-3.7}"
 if [ -n "${SEED:-}" ]; then
     export OPERATOR_SEED=$SEED OPERATOR_MINUTES=${MINUTES:-0}
 else

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Divides the tests that `make test` omits or samples into five shares, of which CI runs one.
+# Divides the tests that `make test` omits or samples into six shares, of which CI runs one.
 
 # The targets that each share runs after its Rust tests.
 share_targets=(
@@ -8,23 +8,24 @@ share_targets=(
     [3]="controllers"
     [4]="upgrade"
     [5]="dashboards clients"
+    [6]="storage-suite porcupine etcd-3.6"
 )
 
 # The hash of a Rust test's name selects one of these digits, so a new test moves no other. A share
 # with slow targets has fewer digits.
-share_of_hash=1111222214355555
+share_of_hash=1111222264355555
 
 # current_share: SHARE, or a number that follows from the committed files. It is the same in a
 # shallow clone, and after commits have been squashed.
 current_share() {
     local tree
     if [ -n "${SHARE:-}" ]; then
-        [[ $SHARE =~ ^[1-5]$ ]] || die "SHARE must be a number from 1 to 5, not \`$SHARE\`"
+        [[ $SHARE =~ ^[1-6]$ ]] || die "SHARE must be a number from 1 to 6, not \`$SHARE\`"
         echo "$SHARE"
         return
     fi
     tree=$(git rev-parse 'HEAD^{tree}') || die "only a clone has a share of its own: set SHARE"
-    echo $((0x${tree:0:8} % 5 + 1))
+    echo $((0x${tree:0:8} % 6 + 1))
 }
 
 # in_share NUMBER: keeps the names of that share's Rust tests.

@@ -36,8 +36,7 @@ provide_tools() {
     # This download takes as long as the others together.
     need_grafana_library &
     local library=$!
-    # Some tests need etcd 3.5.30, and Debian 13 has 3.5.16.
-    need_from sid NEWEST_ETCD etcd-server usr/bin/etcd
+    need_etcd_series 3.5 3.6 3.7
     need_etcd
     need_promtool
     need_compose

@@ -112,15 +112,15 @@ fn of_standalone_nodes() {
 #[ignore = "needs etcd"]
 fn of_an_etcd_of_which_one_member_is_named() {
     // Small batches stand for a long history, whose compaction takes a while.
-    let flags = "--experimental-compaction-batch-limit=2";
+    let flags = "--compaction-batch-limit=2";
     let cluster = external_etcd(3).quota(ETCD_QUOTA).etcd_flags(flags).start();
     fill_and_cure(&cluster.at(2), &[Source::Put, Source::Status]);
 }
 
 #[test]
 #[ignore = "needs etcd"]
-fn of_the_newest_etcd_with_tls_and_a_user() {
-    let cluster = start_with_tls(external_etcd(3).newest_etcd().quota(ETCD_QUOTA), "365d");
+fn of_etcd_with_tls_and_a_user() {
+    let cluster = start_with_tls(external_etcd(3).quota(ETCD_QUOTA), "365d");
     fs::copy(cluster.file(&format!("{ETCD_TLS}/ca.crt")), cluster.file("my ca.crt")).unwrap();
     let anonymous = cluster.at(1).in_directory(cluster.path()).with_options("--cacert 'my ca.crt'");
     anonymous.ok("cluster wait --timeout 60s");
@@ -130,7 +130,7 @@ fn of_the_newest_etcd_with_tls_and_a_user() {
 #[test]
 #[ignore = "needs etcd"]
 fn of_an_etcd_whose_current_keys_fill_it() {
-    let cluster = external_etcd(1).quota(ETCD_QUOTA).start();
+    let cluster = external_etcd(1).etcd("3.4").quota(ETCD_QUOTA).start();
     let user = cluster.at(1);
     let put = |number| user.run_with(&format!("put old/{number} -"), &[0; 300_000]);
     let refusal = (0..100).map(put).find(|ended| ended.code != 0).unwrap().err;
@@ -144,7 +144,7 @@ fn of_an_etcd_whose_current_keys_fill_it() {
 #[test]
 #[ignore = "needs etcd"]
 fn a_defragmentation_waits_for_a_compaction_by_another_client() {
-    let flags = "--experimental-compaction-batch-limit=1";
+    let flags = "--compaction-batch-limit=1";
     let cluster = external_etcd(3).quota(ETCD_QUOTA).etcd_flags(flags).start();
     let user = cluster.at(1);
     // etcd pauses after each batch, and comes to the large revisions only after these small ones.
@@ -184,9 +184,9 @@ fn members_behind_a_tunnel_get_commands_for_their_hosts() {
 #[test]
 #[ignore = "needs etcd"]
 fn through_a_proxy_the_remedy_asks_for_a_member() {
-    let cluster = external_etcd(3).newest_etcd().quota(ETCD_QUOTA).start();
+    let cluster = external_etcd(3).quota(ETCD_QUOTA).start();
     let address = free_address();
-    let mut proxy = cluster.prepare(programs::in_own_session(programs::newest_etcd()));
+    let mut proxy = cluster.prepare(programs::in_own_session(programs::etcd()));
     proxy.args(["grpc-proxy", "start", "--endpoints", &cluster.endpoints().join(",")]);
     proxy.args(["--listen-addr", &address, "--advertise-client-url", &address]);
     let _proxy = Background::start(proxy);

@@ -5,7 +5,7 @@ use kvraft::etcd_client::{Client, Options, pb};
 
 use super::clusters::{ETCD_TLS, external_etcd, start_with_tls, through_shell, with_only};
 use super::following::{assert_accepts_puts, doctor, fill, finding, follow_check, put_large};
-use crate::support::etcd_client::divergence::diverge;
+use crate::support::etcd_client::divergence::{CAN_DIVERGE, diverge};
 use crate::support::{Kind, TestCluster, block_on, programs, wait_until};
 
 #[test]
@@ -45,7 +45,7 @@ fn raise_corrupt(endpoint: &str) {
 #[test]
 #[ignore = "needs etcd"]
 fn lag_syncs_and_voters_of_etcd() {
-    let cluster = TestCluster::builder(Kind::Etcd, 3).newest_etcd().in_memory().start();
+    let cluster = TestCluster::builder(Kind::Etcd, 3).in_memory().start();
     let user = cluster.at(1);
     cluster.ok("chaos isolate 3 --for 10m");
     cluster.eventually_ok("put key value --node 1");
@@ -104,7 +104,7 @@ fn a_nearly_full_and_a_fragmented_etcd() {
 #[test]
 #[ignore = "needs etcd"]
 fn the_alarm_corrupt_stays_until_the_member_that_differs_is_replaced() {
-    let cluster = TestCluster::builder(Kind::Etcd, 3).newest_etcd().in_memory().start();
+    let cluster = TestCluster::builder(Kind::Etcd, 3).etcd(CAN_DIVERGE).in_memory().start();
     let user = cluster.at(1);
     let endpoint = &cluster.endpoint(1);
     diverge(endpoint, "diverged");
@@ -129,14 +129,14 @@ fn the_alarm_corrupt_stays_until_the_member_that_differs_is_replaced() {
 #[test]
 #[ignore = "needs etcd"]
 fn versions_and_certificates_of_etcd() {
-    let mut cluster = start_with_tls(external_etcd(2), "5d");
+    let mut cluster = start_with_tls(external_etcd(2).etcd("3.5"), "5d");
     let user = cluster.at(1).with_options(&format!("--cacert {}/ca.crt", cluster.file(ETCD_TLS)));
     user.ok("cluster wait --timeout 60s");
     finding(&user, "certificates", "warn");
     with_only(&cluster, "").ok("certs --dir pki rotate");
     finding(&user, "certificates", "ok");
 
-    cluster.hosts.iter_mut().for_each(|host| host.program = programs::newest_etcd());
+    cluster.hosts.iter_mut().for_each(|host| host.program = programs::etcd_of("3.6"));
     cluster.host(2).start();
     finding(&user, "versions", "warn");
     cluster.host(1).start();

@@ -86,7 +86,7 @@ fn at_a_learner_the_doctor_asks_for_a_voter() {
 #[test]
 #[ignore = "needs etcd"]
 fn without_a_login_the_doctor_still_finds_a_lost_quorum() {
-    for etcd in [external_etcd(2), external_etcd(2).newest_etcd()] {
+    for etcd in [external_etcd(2).etcd("3.4"), external_etcd(2)] {
         let mut cluster = etcd.start().with_users();
         let program = cluster.host(1).program.clone();
         let user = cluster.at(1);

@@ -105,8 +105,8 @@ fn promtool_may_be_a_package_of_its_own() {
 fn another_system_gets_debians_packages_from_a_mirror_of_debian() {
     let ended = run_with_stand_ins("need_from trixie A a usr/bin/a; cat $target/apt/trixie.list");
     assert!(ended.out.ends_with(" file:///debian trixie main\n"), "{}", ended.err);
-    let failed = run_with_stand_ins("need_from trixie NEWEST_ETCD a usr/bin/etcd");
-    assert!(failed.err.contains("next: set NEWEST_ETCD to"), "{}", failed.err);
+    let failed = run_with_stand_ins("need_from trixie ETCD a usr/bin/etcd");
+    assert!(failed.err.contains("next: set ETCD to"), "{}", failed.err);
 }
 
 #[test]

@@ -62,9 +62,9 @@ async fn compact(endpoint: &str) {
 }
 
 #[test]
-#[ignore = "on request: after a change of the workloads, with etcd 3.7 as NEWEST_ETCD"]
+#[ignore = "on request: after a change of the workloads"]
 fn capture() {
-    let mut cluster = TestCluster::builder(Kind::ExternalEtcd, 1).newest_etcd().without_starting();
+    let mut cluster = TestCluster::builder(Kind::ExternalEtcd, 1).without_starting();
     let file = Mutex::new(GzEncoder::new(File::create(FILE).unwrap(), Compression::best()));
     let capture = Arc::new(Capture { began: Instant::now(), calls: AtomicU64::new(1), file });
     let filters = move |method: &str| {

@@ -81,8 +81,8 @@ fn a_dead_leader_and_a_lost_quorum(kind: Kind) {
         require!(look.overview.tile("p99 commit").colour != Green);
         require!(look.fires(&["QuorumLost", "NoLeader"]));
         if kind == Kind::Etcd {
-            // These clients ask to be refused without a leader, and etcd does not count that.
-            require!(look.shows("Errors", "no requests", Grey));
+            // etcd has one code for a refusal without a leader and for a timeout.
+            require!(look.colour_of_errors("unknown") == Some(Red));
         } else {
             require!(look.colour_of_errors("refused") == Some(Yellow));
             require!(look.fires(&["RequestErrors"]));

@@ -6,7 +6,7 @@ use crate::support::{Kind, TestCluster};
 
 /// Starts five kvraft nodes, and an etcd with this number of members.
 fn both(members: u32) -> (TestCluster, TestCluster, ClusterPair) {
-    let etcd = TestCluster::start(Kind::ExternalEtcd, members);
+    let etcd = TestCluster::builder(Kind::ExternalEtcd, members).etcd("3.6").start();
     let cluster = TestCluster::builder(Kind::Local, 5).in_memory().start();
     let both = ClusterPair::new(&etcd.endpoints(), &addresses(&cluster));
     (etcd, cluster, both)

@@ -1,8 +1,7 @@
 //! Comparison with a real etcd: the same requests must get the same answers.
 //!
 //! `schema/etcd/README.md` documents behaviour observed on an etcd; these tests check it again.
-//! They use Debian's etcd (`apt-get install etcd-server etcd-client`), and start and stop it
-//! themselves.
+//! They start and stop that etcd themselves, and `make test-system` builds it.
 
 mod auth;
 mod check;

@@ -1,6 +1,7 @@
 //! Sends the same requests to a real etcd and to a node, and compares the responses.
 
 use super::cases::{CASES, MustMatch};
+use crate::support::etcd_client::addresses;
 use crate::support::http::{HttpClient, HttpResponse};
 use crate::support::{Kind, TestCluster};
 
@@ -49,24 +50,43 @@ const HEADERS: [&str; 5] = [
 
 #[test]
 #[ignore = "needs etcd"]
-fn a_node_answers_as_etcd_does() {
-    let etcd = TestCluster::start(Kind::ExternalEtcd, 1);
-    let (_cluster, nodes) = super::start_with_clients(1);
-    let (theirs, ours) = (&HttpClient::at(&etcd.endpoint(1)), &nodes[0]);
+fn a_node_answers_as_an_old_etcd_does() {
+    compare("3.4", "3.5");
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn with_the_errors_of_3_6_a_node_answers_as_a_current_etcd_does() {
+    compare("3.6", "3.6");
+    compare("3.7", "3.6");
+}
+
+/// Compares an etcd of a series with a node that has these `--gateway-errors`.
+fn compare(series: &str, errors: &str) {
+    let etcd = TestCluster::builder(Kind::ExternalEtcd, 1).etcd(series).start();
+    let options = format!("--gateway-errors {errors}");
+    let cluster = TestCluster::builder(Kind::Local, 1).options(&options).start();
+    let theirs = &HttpClient::at(&etcd.endpoint(1));
+    let ours = &HttpClient::at(&addresses(&cluster)[0]);
     let bases = (revision(theirs), revision(ours));
+    let is_old = errors == "3.5";
     let mut different = Vec::new();
     for (method, path, body, same) in CASES {
+        if *same == if is_old { MustMatch::OnlyCurrent } else { MustMatch::OnlyOld } {
+            continue;
+        }
         let ask = |web: &HttpClient, base| {
             web.send(method, path, &resolve_revisions(body, base)).unwrap()
         };
         let (theirs, ours) = (ask(theirs, bases.0), ask(ours, bases.1));
-        let text = |answer: &HttpResponse, base| match same {
-            MustMatch::All => normalize(&answer.body, base),
-            MustMatch::Code => {
+        let text = |answer: &HttpResponse, base| {
+            if *same == MustMatch::Code || (*same == MustMatch::OldText && !is_old) {
                 let answer = answer.json();
-                assert!(answer["error"] == answer["message"] && answer["error"].is_string());
-                answer["code"].to_string()
+                assert!(answer["message"].is_string() && answer["error"].is_string() == is_old);
+                return answer["code"].to_string();
             }
+            // Some builds of a current etcd put a space after each comma.
+            normalize(&answer.body.replace(", \"", ",\"").replace(", {", ",{"), base)
         };
         let (text_of_theirs, text_of_ours) = (text(&theirs, bases.0), text(&ours, bases.1));
         let headers = |answer: &HttpResponse| {

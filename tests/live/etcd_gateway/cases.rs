@@ -9,9 +9,15 @@ pub enum MustMatch {
     All,
     /// Only the error code, because each parser words syntax errors differently.
     Code,
+    /// An error whose text is that of the old gateway. For a current one, only the code counts.
+    OldText,
+    /// Input that only the old gateway treats as kvraft does.
+    OnlyOld,
+    /// Input that only a current gateway accepts.
+    OnlyCurrent,
 }
 
-use MustMatch::{All, Code};
+use MustMatch::{All, Code, OldText, OnlyCurrent, OnlyOld};
 
 /// Method, path, body.
 pub const CASES: &[(&str, &str, &str, MustMatch)] = &[
@@ -48,25 +54,26 @@ pub const CASES: &[(&str, &str, &str, MustMatch)] = &[
     ("POST", "/v3/kv/range", r#"{"key":"Zm9v","revision":"99999999"}"#, All),
     ("POST", "/v3/kv/range", r#"{"key":"Zm9v","limit":null,"nobody":{"knows":["this"]}}"#, All),
     ("POST", "/v3/kv/range", r#"{"key":"Zm9v"} and what follows"#, All),
-    ("POST", "/v3/kv/range", r#"{"key":"bm9uZQ==","key":"Zm9v"}"#, All),
+    ("POST", "/v3/kv/range", r#"{"key":"bm9uZQ==","key":"Zm9v"}"#, OnlyOld),
     ("POST", "/v3/kv/range", r#"{"key":"Zm\n9v"}"#, All),
-    ("POST", "/v3/kv/range", "null", All),
+    ("POST", "/v3/kv/range", "null", OldText),
     ("POST", "/v3/kv/range", "  \n", All),
     ("POST", "/v3/kv/range", r#"{"key":"Zm9"#, All),
-    ("POST", "/v3/kv/range", r#"{"key":"Zm9"}"#, All),
-    ("POST", "/v3/kv/range", r#"{"key":"-_-_"}"#, All),
-    ("POST", "/v3/kv/range", r#"{"key":"Zm9v$mFy"}"#, All),
-    ("POST", "/v3/kv/range", r#"{"key":5}"#, All),
-    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","limit":1.5}"#, All),
-    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","limit":"1.5"}"#, All),
-    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","limit":9223372036854775808}"#, All),
-    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","limit":{}}"#, All),
-    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","sort_order":"NOPE"}"#, All),
-    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","sort_order":true}"#, All),
-    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","serializable":"true"}"#, All),
-    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","serializable":1}"#, All),
-    ("POST", "/v3/kv/range", "[]", All),
-    ("POST", "/v3/kv/range", r#""x""#, All),
+    ("POST", "/v3/kv/range", r#"{"key":"Zm9"}"#, OnlyCurrent),
+    ("POST", "/v3/kv/range", r#"{"key":"-_-_"}"#, OnlyCurrent),
+    ("POST", "/v3/kv/range", r#"{"key":"Zm9v$mFy"}"#, OldText),
+    ("POST", "/v3/kv/range", r#"{"key":5}"#, OldText),
+    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","limit":1.5}"#, OldText),
+    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","limit":"1.5"}"#, OldText),
+    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","limit":9223372036854775808}"#, OldText),
+    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","limit":{}}"#, OldText),
+    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","sort_order":"NOPE"}"#, OnlyOld),
+    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","sort_order":true}"#, OldText),
+    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","serializable":"true"}"#, OldText),
+    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","serializable":1}"#, OldText),
+    ("POST", "/v3/kv/range", r#"{"key":"Zm9v","limit":1.0,"revision":"0e1"}"#, OnlyCurrent),
+    ("POST", "/v3/kv/range", "[]", OldText),
+    ("POST", "/v3/kv/range", r#""x""#, OldText),
     ("POST", "/v3/kv/range", r#"{"key":"Zm9v",}"#, Code),
     ("POST", "/v3/kv/range", r#"{"key" "Zm9v"}"#, Code),
     ("POST", "/v3/kv/range", "nonsense", Code),
@@ -92,8 +99,8 @@ pub const CASES: &[(&str, &str, &str, MustMatch)] = &[
     ),
     ("POST", "/v3/kv/txn", "{}", All),
     ("POST", "/v3/kv/txn", r#"{"success":null}"#, All),
-    ("POST", "/v3/kv/txn", r#"{"success":{}}"#, All),
-    ("POST", "/v3/kv/txn", r#"{"success":[7]}"#, All),
+    ("POST", "/v3/kv/txn", r#"{"success":{}}"#, OldText),
+    ("POST", "/v3/kv/txn", r#"{"success":[7]}"#, OldText),
     ("POST", "/v3/kv/txn", r#"{"success":[{}]}"#, All),
     (
         "POST",
@@ -107,6 +114,8 @@ pub const CASES: &[(&str, &str, &str, MustMatch)] = &[
     ("POST", "/v3/kv/compaction", r#"{"revision":"@2","physical":true}"#, All),
     ("POST", "/v3/kv/compaction", r#"{"revision":"99999999"}"#, All),
     ("POST", "/v3/kv/range", r#"{"key":"Zm9v","revision":"@1"}"#, All),
+    ("POST", "/v3/election/observe", "nonsense", Code),
+    ("POST", "/v3/lease/keepalive", r#"{"ID":77}"#, All),
     ("GET", "/v3/kv/put", "", All),
     ("PUT", "/v3/kv/put", "{}", All),
     ("DELETE", "/v3/kv/put", "", All),

@@ -37,7 +37,10 @@ fn every_node_serves_json_beside_grpc_and_on_its_http_port() {
         let range = ports[0].post("/v3/kv/range", r#"{"key":"aw=="}"#);
         assert_eq!(range.json()["kvs"][0]["value"], base64(&number.to_string()));
         assert_eq!(range.json()["header"]["revision"], header["revision"]);
-        assert_eq!(web.get("/version").body, r#"{"etcdserver":"3.6.14","etcdcluster":"3.6.0"}"#);
+        assert_eq!(
+            web.get("/version").body,
+            r#"{"etcdserver":"3.6.17","etcdcluster":"3.6.0","storage":"3.6.0"}"#
+        );
         let figures = web.get("/metrics");
         assert!(
             figures.status == 200 && figures.body.contains("\nkvraft_ready 1\n"),

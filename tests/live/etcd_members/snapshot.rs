@@ -9,7 +9,7 @@ use crate::support::{Kind, TestCluster};
 
 /// Starts an etcd of one member with the data of a snapshot.
 fn start_etcd_from(snapshot: &str) -> TestCluster {
-    let mut cluster = TestCluster::builder(Kind::ExternalEtcd, 1).without_starting();
+    let mut cluster = TestCluster::builder(Kind::ExternalEtcd, 1).etcd("3.4").without_starting();
     let Host { name, peer, peers, data, .. } = &cluster.hosts[0];
     let restore = cluster.shell(&format!(
         "etcdctl snapshot restore {snapshot} --name {name} --initial-cluster {peers} \
@@ -44,8 +44,7 @@ fn etcd_starts_from_a_converted_snapshot() {
     let status = cluster.shell(&format!("etcdctl snapshot status {converted} -w json"));
     assert_eq!(status.code, 0, "{status:?}");
     let status: Value = serde_json::from_str(&status.out).unwrap();
-    // The deletion was the last change, and only present keys are in the file.
-    assert_eq!(status["revision"].as_u64().unwrap() + 1, report["revision"].as_u64().unwrap());
+    assert_eq!(status["revision"], report["revision"], "although a deletion was the last change");
 
     let restored = start_etcd_from(&converted);
     let address = restored.endpoint(1);

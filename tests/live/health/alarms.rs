@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::{assert_health, endpoints_option, has_problem, status};
 use crate::console::http::Console;
-use crate::support::etcd_client::divergence::diverge;
+use crate::support::etcd_client::divergence::{CAN_DIVERGE, diverge};
 use crate::support::http::{HttpClient, scrape};
 use crate::support::terminal::Terminal;
 use crate::support::{Kind, TestCluster, block_on, wait_until};
@@ -135,7 +135,7 @@ fn a_lying_leader_makes_the_states_differ() {
 #[test]
 #[ignore = "needs etcd"]
 fn a_failed_transaction_makes_the_states_of_etcd_differ() {
-    let cluster = TestCluster::start(Kind::Etcd, 3);
+    let cluster = TestCluster::builder(Kind::Etcd, 3).etcd(CAN_DIVERGE).start();
     diverge(&cluster.endpoint(1), "key");
     assert_differing_states_are_named(&cluster, "key");
 }

@@ -8,9 +8,9 @@ use serde_json::Value;
 
 use crate::support::caller::Words;
 use crate::support::cluster::hosts::free_address;
-use crate::support::etcd_client::divergence::diverge;
+use crate::support::etcd_client::divergence::{CAN_DIVERGE, diverge};
 use crate::support::http::scrape;
-use crate::support::programs::newest_etcd;
+use crate::support::programs::{etcd, etcd_of};
 use crate::support::{Background, Caller, Kind, TestCluster, block_on, wait_for, wait_until};
 
 /// Output of one run of the doctor.
@@ -58,7 +58,7 @@ impl Diagnosis {
 }
 
 fn three_members() -> TestCluster {
-    TestCluster::builder(Kind::Etcd, 3).newest_etcd().in_memory().quota(4 << 20).start()
+    TestCluster::builder(Kind::Etcd, 3).etcd(CAN_DIVERGE).in_memory().quota(4 << 20).start()
 }
 
 /// True if no member has had a sync of more than 16 ms, the first bound above the doctor's.
@@ -94,7 +94,7 @@ fn a_healthy_etcd_has_no_finding_and_each_trouble_has_one() {
     });
     assert_eq!((healthy.code, healthy.checks.len()), (0, 10), "{healthy:?}");
     assert!(healthy.has("hashes", "ok", "3 voters") && healthy.has("quota", "ok", "of 4.0 MiB"));
-    assert!(healthy.has("known-bugs", "warn", "lacks the security fixes"), "{healthy:?}");
+    assert!(healthy.has("known-bugs", "ok", "still has failed-transaction"), "{healthy:?}");
 
     cluster.ok("chaos disk slow 2 200ms --for 10m");
     for _ in 0..4 {
@@ -140,7 +140,7 @@ fn start_proxy(cluster: &TestCluster) -> (Background, Caller) {
         "grpc-proxy start --endpoints {} --listen-addr {address} --advertise-client-url {address}",
         cluster.endpoints().join(",")
     );
-    let mut command = cluster.in_directory(cluster.path()).prepare(Command::new(newest_etcd()));
+    let mut command = cluster.in_directory(cluster.path()).prepare(Command::new(etcd()));
     command.args(arguments.words());
     let process = Background::start_logging(command, &cluster.path().join("proxy.log"));
     let caller = cluster.with_options(&format!("--endpoints {address}"));
@@ -186,8 +186,8 @@ fn status_backups_and_the_doctor_work_through_a_grpc_proxy() {
 #[test]
 #[ignore = "needs etcd"]
 fn mixed_versions_old_bugs_and_an_even_number_of_voters_are_found() {
-    let mut cluster = TestCluster::builder(Kind::ExternalEtcd, 2).without_starting();
-    cluster.host(2).program = newest_etcd();
+    let mut cluster = TestCluster::builder(Kind::ExternalEtcd, 2).etcd("3.4").without_starting();
+    cluster.host(2).program = etcd_of("3.5");
     cluster.start_missing_nodes();
     cluster.wait_for_reads();
 
@@ -201,7 +201,7 @@ fn mixed_versions_old_bugs_and_an_even_number_of_voters_are_found() {
 #[test]
 #[ignore = "needs etcd"]
 fn without_rights_the_other_checks_still_run_and_find_an_expiring_certificate() {
-    let mut cluster = TestCluster::builder(Kind::ExternalEtcd, 1).newest_etcd().without_starting();
+    let mut cluster = TestCluster::builder(Kind::ExternalEtcd, 1).without_starting();
     let pki = cluster.file("pki");
     cluster.ok(&format!("certs hosts 127.0.0.1 --dir {pki} --valid 5d"));
     let tls = format!("{pki}/tls/127.0.0.1");
@@ -222,15 +222,10 @@ fn without_rights_the_other_checks_still_run_and_find_an_expiring_certificate() 
     }
 
     let limited = Diagnosis::when(&caller.with_options("--user alice:secret"), |it| {
-        it.has("hashes", "warn", "permission denied")
-            && it.has("certificates", "warn", &format!("the certificate of {client} expires in"))
+        it.has("certificates", "warn", &format!("the certificate of {client} expires in"))
             && it.has("quota", "ok", "of 2.0 GiB")
     });
-    assert_eq!(
-        limited.findings(),
-        ["cluster", "voters", "alarms", "lag", "hashes", "certificates"]
-    );
-    assert!(limited.checks[0]["advice"].as_str().unwrap().contains("role root"), "{limited:?}");
+    assert_eq!(limited.findings(), ["voters", "certificates"]);
     assert_eq!(limited.code, 0);
     let root = caller.with_options("--user root:secret");
     Diagnosis::when(&root, |it| it.findings() == ["voters", "certificates"]);

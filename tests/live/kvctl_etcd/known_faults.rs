@@ -4,7 +4,7 @@ use kvraft_etcd_client::known_bugs::releases::{SCOPE, SECURITY_FIXES, SERIES};
 use serde_json::Value;
 
 use super::etcdctl;
-use crate::support::etcd_client::divergence::diverge;
+use crate::support::etcd_client::divergence::{CAN_DIVERGE, diverge};
 use crate::support::{Kind, TestCluster, wait_until};
 
 /// Runs `verify` on an etcd without a supervisor, and calls `meanwhile` with its prefix. Returns
@@ -22,7 +22,7 @@ fn final_check(cluster: &TestCluster, name: &str, meanwhile: impl FnOnce(&str)) 
 #[test]
 #[ignore = "needs etcd"]
 fn replicas_that_differ_are_found_without_a_supervisor() {
-    let cluster = TestCluster::start(Kind::ExternalEtcd, 3);
+    let cluster = TestCluster::builder(Kind::ExternalEtcd, 3).etcd(CAN_DIVERGE).start();
     let held = final_check(&cluster, "equal replicas", |prefix| {
         diverge(&cluster.endpoint(1), &format!("{prefix}diverged"));
     });

@@ -8,7 +8,7 @@ use crate::support::{Kind, TestCluster, wait_until};
 #[test]
 #[ignore = "needs etcd"]
 fn data_commands_print_the_same_for_etcd_and_kvraft() {
-    let cluster = TestCluster::start(Kind::ExternalEtcd, 1);
+    let cluster = TestCluster::builder(Kind::ExternalEtcd, 1).etcd("3.6").start();
     let kvraft = TestCluster::local(1);
     // More records than the first page holds.
     let record = |n| format!("{}\n", json!({ "key": format!("k/{n:03}"), "value": "v" }));

@@ -9,7 +9,7 @@ use super::features::Feature;
 use super::model::{Model, Outcome, Phase};
 use super::step::{Accident, Setup, Step};
 use super::system::{System, TIMED_OUT, programs};
-use crate::support::programs::newest_etcd;
+use crate::support::programs::etcd;
 use crate::support::wait::wait_at_most;
 
 /// Time in which a check must come to hold.
@@ -159,7 +159,7 @@ pub fn script(setup: Setup, finding: &Finding) -> String {
          settle() {{ sleep 2; }}\n\
          install_programs\n\n",
         programs().display(),
-        newest_etcd(),
+        etcd(),
         setup.prelude()
     );
     for step in &finding.steps {

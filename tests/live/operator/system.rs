@@ -12,7 +12,7 @@ use super::client::{Certificates, Client};
 use super::features::{Features, TlsMode};
 use super::model::Model;
 use super::step::{Node, Nodes, Setup};
-use crate::support::programs::{KVCTL, newest_etcd};
+use crate::support::programs::{KVCTL, etcd};
 use crate::support::test_directory::TestDirectory;
 use crate::support::{Caller, CommandOutput, decode_output};
 
@@ -74,7 +74,7 @@ impl System {
             .with_variable("KVRAFT_HOME", self.home())
             .with_variable("PATH", path)
             .with_variable("PROGRAMS", programs())
-            .with_variable("ETCD", newest_etcd())
+            .with_variable("ETCD", etcd())
             .with_variable("no_proxy", "*");
         let mut command = caller.prepare(Command::new("timeout"));
         command.args([COMMAND_TIMEOUT, "sh", "-c", &(self.setup.prelude() + line)]);

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::released::{RELEASES, fixture, fixture_path};
-use crate::support::programs::{KVNODE, newest_etcd};
+use crate::support::programs::{KVNODE, etcd_of};
 use crate::support::{Background, Caller, Home, decode_output};
 
 /// Removes the responding node from a fixture's response.
@@ -176,7 +176,7 @@ fn a_released_named_client_keeps_its_ports() {
 fn run_released_etcd(release: &str) -> String {
     let home = unpack(release, "etcd.tar.xz");
     // The data is that of etcd 3.5, which older versions refuse.
-    let etcd = newest_etcd();
+    let etcd = etcd_of("3.5");
     let file = home.path().join("etcd/etcd.toml");
     let settings = std::fs::read_to_string(&file).unwrap().replace("/usr/bin/etcd", &etcd);
     std::fs::write(file, settings).unwrap();

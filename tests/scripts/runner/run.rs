@@ -40,8 +40,8 @@ fn start_cluster(setup: &Setup, kind: Kind) -> TestCluster {
     for line in &setup.settings {
         builder = builder.setting(line);
     }
-    if setup.has_newest_etcd {
-        builder = builder.newest_etcd();
+    if let Some(series) = &setup.etcd_series {
+        builder = builder.etcd(series);
     }
     let mut cluster = builder.start();
     if setup.has_learner {
@@ -60,7 +60,7 @@ fn run_steps(script: &Script, kind: Option<Kind>, home: &Home, caller: &Caller) 
         .in_directory(directory)
         .with_variable("ROOT", ROOT)
         .with_variable("ETCD", programs::etcd())
-        .with_variable("NEWEST_ETCD", programs::newest_etcd())
+        .with_variable("ETCD_3_4", programs::etcd_of("3.4"))
         .with_variable("RUNNER", std::env::current_exe().unwrap());
     let mut shell = Shell::start(home, &caller);
     shell.send(helpers::FUNCTIONS);

@@ -28,7 +28,7 @@ pub struct Setup {
     pub has_users: bool,
     pub has_learner: bool,
     pub has_prometheus: bool,
-    pub has_newest_etcd: bool,
+    pub etcd_series: Option<String>,
     pub is_ignored: bool,
 }
 
@@ -106,6 +106,7 @@ impl Setup {
             "nodes" => self.nodes = value.parse().map_err(|_| "expected a number of nodes")?,
             "options" => self.options = value.to_owned(),
             "setting" => self.settings.push(value.to_owned()),
+            "etcd" => self.etcd_series = Some(value.to_owned()),
             "etcd-flags" => self.etcd_flags = value.to_owned(),
             "with" => return value.split(", ").try_for_each(|part| self.attach(part)),
             "tier" if value == "slow" || value.starts_with("needs ") => self.is_ignored = true,
@@ -120,7 +121,6 @@ impl Setup {
             "users" => self.has_users = true,
             "learner" => self.has_learner = true,
             "prometheus" => self.has_prometheus = true,
-            "newest etcd" => self.has_newest_etcd = true,
             _ => return Err(format!("a cluster cannot have `{part}`")),
         }
         Ok(())

@@ -65,8 +65,9 @@ impl Builder {
             .etcd_flags(&format!("--quota-backend-bytes={bytes}"))
     }
 
-    pub fn newest_etcd(self) -> Builder {
-        Builder { etcd: programs::newest_etcd(), ..self }
+    /// Chooses a series of etcd, such as `3.4`. Kinds other than etcd ignore it.
+    pub fn etcd(self, series: &str) -> Builder {
+        Builder { etcd: programs::etcd_of(series), ..self }
     }
 
     /// Adds flags of the form `--name=value`. Kinds other than etcd ignore them.

@@ -7,6 +7,9 @@ use kvraft_etcd_client::{Client, Options};
 use super::put;
 use crate::support::block_on;
 
+/// Newest series of etcd with the bug that [`diverge`] uses.
+pub const CAN_DIVERGE: &str = "3.6";
+
 /// Makes all members of an etcd except the one at `endpoint` store `key`, with a transaction that
 /// fails there (etcd-io/etcd#18667).
 pub fn diverge(endpoint: &str, key: &str) {

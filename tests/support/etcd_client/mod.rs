@@ -24,6 +24,8 @@ pub struct Client {
     /// Timeout of each call, if any.
     timeout: Option<Duration>,
     token: Option<String>,
+    /// Version of etcd's Go client that the calls claim.
+    api_version: Option<&'static str>,
 }
 
 impl Client {
@@ -34,7 +36,7 @@ impl Client {
     pub async fn try_connect(address: &str) -> Result<Client, tonic::transport::Error> {
         let channel = Endpoint::from_shared(format!("http://{address}"))?.connect().await?;
         let grpc = Grpc::new(channel).max_decoding_message_size(usize::MAX);
-        Ok(Client { grpc, timeout: None, token: None })
+        Ok(Client { grpc, timeout: None, token: None, api_version: None })
     }
 
     pub fn with_timeout(self, timeout: Duration) -> Client {
@@ -45,6 +47,10 @@ impl Client {
         Client { token: token.map(str::to_owned), ..self.clone() }
     }
 
+    pub fn with_api_version(self, version: &'static str) -> Client {
+        Client { api_version: Some(version), ..self }
+    }
+
     /// Returns a token of a user.
     pub async fn authenticate(&self, name: &str, password: &str) -> Result<String, Status> {
         let request = pb::AuthenticateRequest { name: name.into(), password: password.into() };
@@ -52,9 +58,12 @@ impl Client {
         answer.map(|it: pb::AuthenticateResponse| it.token)
     }
 
-    fn add_token<M>(&self, mut request: Request<M>) -> Request<M> {
+    fn add_metadata<M>(&self, mut request: Request<M>) -> Request<M> {
         if let Some(token) = &self.token {
             request.metadata_mut().insert("token", token.parse().unwrap());
+        }
+        if let Some(version) = self.api_version {
+            request.metadata_mut().insert("client-api-version", version.parse().unwrap());
         }
         request
     }
@@ -65,7 +74,7 @@ impl Client {
         A: prost::Message + Default + Send + Sync + 'static,
     {
         let (mut grpc, codec) = (self.ready().await?, ProstCodec::<Q, A>::default());
-        let mut request = self.add_token(Request::new(request));
+        let mut request = self.add_metadata(Request::new(request));
         if let Some(timeout) = self.timeout {
             request.set_timeout(timeout);
         }
@@ -84,7 +93,7 @@ impl Client {
     {
         let (mut grpc, codec) = (self.ready().await?, ProstCodec::<Q, A>::default());
         let path = PathAndQuery::from_static(path);
-        grpc.streaming(self.add_token(requests), path, codec).await.map(|it| it.into_inner())
+        grpc.streaming(self.add_metadata(requests), path, codec).await.map(|it| it.into_inner())
     }
 
     /// Opens a stream with a single request.

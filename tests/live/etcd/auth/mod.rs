@@ -35,14 +35,6 @@ struct Difference {
     rule: String,
 }
 
-fn refusal(caller: &str) -> &'static str {
-    match caller {
-        "nobody" => "InvalidArgument: etcdserver: user name is empty",
-        "forged" => "Unauthenticated: etcdserver: invalid auth token",
-        _ => "PermissionDenied: etcdserver: permission denied",
-    }
-}
-
 fn steps() -> Vec<(&'static str, &'static str)> {
     let lines = SCRIPT.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let of_line = |line: &'static str| {
@@ -84,7 +76,7 @@ async fn play(nodes: &[Client], shift: usize) -> Vec<String> {
 fn every_node_decides_on_users_and_rights_as_etcd_does() {
     let Differences { difference: known } =
         toml::from_str(include_str!("differences.toml")).unwrap();
-    let etcd = TestCluster::start(Kind::ExternalEtcd, 1);
+    let etcd = TestCluster::builder(Kind::ExternalEtcd, 1).etcd("3.6").start();
     let theirs = block_on(async { play(&connect(&etcd.endpoints()).await, 0).await });
     for shift in 0..kvraft_sweep::size(1, 3) {
         let cluster = TestCluster::builder(Kind::Local, 3).in_memory().start();
@@ -96,11 +88,7 @@ fn every_node_decides_on_users_and_rights_as_etcd_does() {
                 it.callers.iter().any(|it| it == caller)
                     && it.requests.iter().any(|it| it == request)
                     && theirs.starts_with(&it.etcd)
-                    && ours.starts_with(if it.kvraft == "refused" {
-                        refusal(caller)
-                    } else {
-                        &it.kvraft
-                    })
+                    && ours.starts_with(&it.kvraft)
             };
             match known.iter().position(explains) {
                 _ if ours == *theirs => same += 1,

@@ -9,6 +9,7 @@ use super::watch::History;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer {
     Range(pb::RangeResponse),
+    RangeStream(Vec<pb::RangeResponse>),
     Put(pb::PutResponse),
     DeleteRange(pb::DeleteRangeResponse),
     Txn(pb::TxnResponse),
@@ -18,6 +19,7 @@ pub enum Answer {
     KeepAlive(pb::LeaseKeepAliveResponse),
     TimeToLive(pb::LeaseTimeToLiveResponse),
     Leases(pb::LeaseLeasesResponse),
+    WatchCreated(pb::WatchResponse),
     Watches(Vec<History>),
     Error(Code, String),
 }
@@ -60,7 +62,8 @@ impl Answer {
             Answer::KeepAlive(it) => &it.header,
             Answer::TimeToLive(it) => &it.header,
             Answer::Leases(it) => &it.header,
-            Answer::Watches(_) | Answer::Error(..) => return None,
+            Answer::WatchCreated(it) => &it.header,
+            Answer::RangeStream(_) | Answer::Watches(_) | Answer::Error(..) => return None,
         };
         header.as_ref().map(|header| header.revision)
     }

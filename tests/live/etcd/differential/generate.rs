@@ -44,6 +44,9 @@ pub struct Generator {
     /// deletion of its key in the same transaction. So a transaction has either these puts or
     /// deletes without an end.
     puts_may_ignore: bool,
+    /// True if the requests avoid what etcd 3.7 has changed. It omits leases from a list without
+    /// values, and in a transaction it reports a missing lease before a missing key.
+    is_for_3_7: bool,
     /// Number of requests that succeeded.
     granted: usize,
     /// Number of requests that were refused.
@@ -55,13 +58,14 @@ pub struct Generator {
 }
 
 impl Generator {
-    pub fn new(seed: u64) -> Generator {
+    pub fn new(seed: u64, is_for_3_7: bool) -> Generator {
         let random = StdRng::seed_from_u64(seed);
         Generator {
             random,
             revision: 1,
             compacted: 0,
             puts_may_ignore: true,
+            is_for_3_7,
             granted: 0,
             refused: 0,
             planned: VecDeque::new(),
@@ -120,7 +124,7 @@ impl Generator {
         let mut creates = Vec::new();
         while creates.len() < WATCHES {
             let create = self.watch();
-            // Versions of etcd differ in how they refuse an empty key or range.
+            // A watch needs a key whose put ends it.
             if !create.key.is_empty() && covers(&create, &create.key) {
                 let put = pb::PutRequest { key: create.key.clone(), ..Default::default() };
                 self.planned.push_back(Request::Put(put));
@@ -134,13 +138,11 @@ impl Generator {
         }
     }
 
-    /// Returns a watch that does not start at the revision of the compaction, where etcd 3.4 misses
-    /// a delete (etcd-io/etcd#18089).
     fn watch(&mut self) -> pb::WatchCreateRequest {
         let key = self.key();
         let start_revision = match self.one_of(8) {
             0 if self.compacted > 1 => self.compacted - 1,
-            1 => self.compacted + 1,
+            1 => self.compacted.max(1),
             _ => self.random.random_range(self.compacted + 1..=self.revision + 1),
         };
         let filters = self.chance(20).then_some(FilterType::Nodelete.into());
@@ -269,7 +271,8 @@ impl Generator {
         let ignore_value = self.puts_may_ignore && self.chance(7);
         let ignore_lease = self.puts_may_ignore && self.chance(7);
         let with_value = !ignore_value || self.chance(3);
-        let with_lease = self.chance(15) && (!ignore_lease || self.chance(5));
+        let may_lease = !self.is_for_3_7 || !ignore_value;
+        let with_lease = may_lease && self.chance(15) && (!ignore_lease || self.chance(5));
         pb::PutRequest {
             key: self.key(),
             value: if with_value { self.value() } else { Bytes::new() },
@@ -298,7 +301,7 @@ impl Generator {
             sort_target: sort_target.into(),
             // A serializable read on another node could miss the last write.
             serializable: false,
-            keys_only: self.chance(10),
+            keys_only: !self.is_for_3_7 && self.chance(10),
             count_only: self.chance(10),
             min_mod_revision: self.bound(),
             max_mod_revision: self.bound(),

@@ -1,10 +1,13 @@
 //! Requests, and the calls that send them.
 
+use futures::TryStreamExt;
 use futures::future::join_all;
 use kvraft::grpc::pb::etcdserverpb as pb;
 use kvraft::grpc::pb::etcdserverpb::range_request::SortTarget;
+use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
 use kvraft::grpc::pb::etcdserverpb::{ResponseOp, response_op};
 use kvraft::grpc::pb::mvccpb::KeyValue;
+use prost::Message;
 use tonic::Status;
 
 use super::answer::Answer;
@@ -14,6 +17,7 @@ use crate::support::etcd_client::Client;
 #[derive(Clone, Debug)]
 pub enum Request {
     Range(pb::RangeRequest),
+    RangeStream(pb::RangeRequest),
     Put(pb::PutRequest),
     DeleteRange(pb::DeleteRangeRequest),
     Txn(pb::TxnRequest),
@@ -23,6 +27,8 @@ pub enum Request {
     KeepAlive(pb::LeaseKeepAliveRequest),
     TimeToLive(pb::LeaseTimeToLiveRequest),
     Leases,
+    /// Only the first answer counts.
+    CreateWatch(pb::WatchCreateRequest),
     /// Several at once, because etcd serves past revisions only ten times per second.
     Watches(Vec<PastWatch>),
 }
@@ -51,6 +57,24 @@ impl Request {
                         order_ties(&mut response.kvs, target);
                         Answer::Range(response)
                     },
+                )
+            }
+            Request::RangeStream(request) => {
+                let called = range_stream(client, request).await;
+                Answer::of(
+                    called,
+                    |parts| &mut parts.last_mut().unwrap().header,
+                    Answer::RangeStream,
+                )
+            }
+            Request::CreateWatch(create) => {
+                let request_union = Some(RequestUnion::CreateRequest(create));
+                let request = pb::WatchRequest { request_union };
+                let called = first_answer(client, "/etcdserverpb.Watch/Watch", request).await;
+                Answer::of(
+                    called,
+                    |it: &mut pb::WatchResponse| &mut it.header,
+                    Answer::WatchCreated,
                 )
             }
             Request::Put(request) => {
@@ -101,7 +125,8 @@ impl Request {
                 )
             }
             Request::KeepAlive(request) => {
-                let called = keep_alive(client, request).await;
+                let called =
+                    first_answer(client, "/etcdserverpb.Lease/LeaseKeepAlive", request).await;
                 Answer::of(
                     called,
                     |it: &mut pb::LeaseKeepAliveResponse| &mut it.header,
@@ -146,12 +171,21 @@ async fn catch_up(client: &Client) {
     client.range(pb::RangeRequest { key: "x".into(), ..Default::default() }).await.unwrap();
 }
 
-async fn keep_alive(
+async fn first_answer<A: Message + Default + 'static>(
     client: &Client,
-    request: pb::LeaseKeepAliveRequest,
-) -> Result<pb::LeaseKeepAliveResponse, Status> {
-    let mut answers = client.stream_one("/etcdserverpb.Lease/LeaseKeepAlive", request).await?;
+    path: &'static str,
+    request: impl Message + 'static,
+) -> Result<A, Status> {
+    let mut answers = client.stream_one(path, request).await?;
     answers.message().await?.ok_or_else(|| Status::unknown("the stream ended"))
+}
+
+async fn range_stream(
+    client: &Client,
+    request: pb::RangeRequest,
+) -> Result<Vec<pb::RangeResponse>, Status> {
+    let answers = client.stream_one("/etcdserverpb.KV/RangeStream", request).await?;
+    answers.map_ok(|it: pb::RangeStreamResponse| it.range_response.unwrap()).try_collect().await
 }
 
 /// Sorts neighbouring keys that are equal in `target`, which may come in any order.

@@ -12,8 +12,8 @@ const CONTEXT_LINES: usize = 12;
 
 /// Latest steps of a run. A panic prints them.
 pub struct Steps {
-    seed: u64,
-    requests: usize,
+    /// Variables that repeat a random run.
+    repetition: Option<String>,
     count: usize,
     latest: VecDeque<Step>,
 }
@@ -25,7 +25,13 @@ enum Step {
 
 impl Steps {
     pub fn new(seed: u64, requests: usize) -> Steps {
-        Steps { seed, requests, count: 0, latest: VecDeque::new() }
+        let repetition = format!("KVRAFT_DIFFERENTIAL_SEEDS={seed} KVRAFT_DIFFERENTIAL={requests}");
+        Steps { repetition: Some(repetition), count: 0, latest: VecDeque::new() }
+    }
+
+    /// Returns the steps of a run without a seed.
+    pub fn fixed() -> Steps {
+        Steps { repetition: None, count: 0, latest: VecDeque::new() }
     }
 
     pub fn send(&mut self, request: &Request, node: usize) {
@@ -50,17 +56,19 @@ impl Drop for Steps {
         if !std::thread::panicking() {
             return;
         }
-        let Steps { seed, requests, count, latest } = self;
-        eprintln!("the last steps of seed {seed}:");
+        let Steps { repetition, count, latest } = self;
+        eprintln!("the last steps:");
         for (number, step) in (*count + 1 - latest.len()..).zip(latest.iter()) {
             let text = match step {
                 Step::Request { request, node } => format!("node {}: {request:?}", node + 1),
                 Step::Note(what) => (*what).to_owned(),
             };
-            let limit = if number == *count { 20_000 } else { 400 };
+            let limit = if number == *count { 5_000 } else { 400 };
             eprintln!("{number:>6}  {text:.limit$}");
         }
-        eprintln!("repeat it with KVRAFT_DIFFERENTIAL_SEEDS={seed} KVRAFT_DIFFERENTIAL={requests}");
+        if let Some(variables) = repetition {
+            eprintln!("repeat it with {variables}");
+        }
     }
 }
 

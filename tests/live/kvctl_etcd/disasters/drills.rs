@@ -13,7 +13,7 @@ const PAGE: &str = "etcd-disasters";
 const SMALL_QUOTA: &str = "--quota-backend-bytes=4000000";
 
 fn three_members(flag: &str) -> TestCluster {
-    TestCluster::builder(Kind::Etcd, 3).newest_etcd().etcd_flags(flag).start()
+    TestCluster::builder(Kind::Etcd, 3).etcd_flags(flag).start()
 }
 
 /// Returns a block of the runbook.

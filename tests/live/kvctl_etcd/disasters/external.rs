@@ -1,14 +1,14 @@
 //! An etcd with TLS that somebody else runs.
 
 use crate::support::cluster::hosts::{Host, free_address};
-use crate::support::programs::newest_etcd;
+use crate::support::programs::etcd;
 use crate::support::terminal::Terminal;
 use crate::support::{Kind, TestCluster, wait_until};
 
 #[test]
 #[ignore = "needs etcd and tmux"]
 fn an_etcd_with_tls_is_measured_and_gets_and_loses_a_member() {
-    let mut cluster = TestCluster::builder(Kind::ExternalEtcd, 1).newest_etcd().without_starting();
+    let mut cluster = TestCluster::builder(Kind::ExternalEtcd, 1).without_starting();
     let pki = cluster.file(".pki");
     cluster.ok(&format!("certs hosts 127.0.0.1 --dir {pki}"));
     let files = format!("{pki}/tls/127.0.0.1");
@@ -33,7 +33,7 @@ fn an_etcd_with_tls_is_measured_and_gets_and_loses_a_member() {
         bench["operations"].as_u64() > Some(0)
     });
 
-    let mut second = Host::etcd_member(&cluster, "two", &newest_etcd(), "");
+    let mut second = Host::etcd_member(&cluster, "two", &etcd(), "");
     let added = run(&format!("member add --learner --peer-url http://{}", second.peer));
     let (_, options) = added.err.split_once("options and: ").expect(&added.err);
     let refused = run(&format!("member add --learner --peer-url http://{}", free_address()));
@@ -61,7 +61,7 @@ fn an_etcd_with_tls_is_measured_and_gets_and_loses_a_member() {
 #[test]
 #[ignore = "needs etcd and tmux"]
 fn a_person_is_asked_before_damage_and_a_script_on_the_same_terminal_is_not() {
-    let cluster = TestCluster::builder(Kind::ExternalEtcd, 1).newest_etcd().start();
+    let cluster = TestCluster::builder(Kind::ExternalEtcd, 1).start();
     let reach = format!("--endpoints {} --timeout 60s", cluster.endpoint(1));
     let run = |line: &str| cluster.run(&format!("{line} {reach}"));
     for line in ["put a 1", "put b 1", "put c 1", "put d 1"] {

@@ -1,4 +1,4 @@
-//! Rehearsals of the disasters that etcd's operators have, on the newest etcd.
+//! Rehearsals of the disasters that etcd's operators have.
 
 mod drills;
 mod external;

@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::kvctl_etcd::{etcdctl, try_etcdctl};
-use crate::support::programs::{self, newest_etcd};
+use crate::support::programs::{self, etcd};
 use crate::support::{CommandOutput, Home, Kind, TestCluster};
 
 const QUOTA: &str = "--quota-backend-bytes=2000000";
@@ -29,9 +29,9 @@ fn outcome_of_a_put(endpoint: &str) -> Outcome {
 }
 
 fn restore_by_hand(file: &Path) -> Outcome {
-    let builder = TestCluster::builder(Kind::ExternalEtcd, 1).newest_etcd().etcd_flags(QUOTA);
+    let builder = TestCluster::builder(Kind::ExternalEtcd, 1).etcd_flags(QUOTA);
     let mut cluster = builder.without_starting();
-    let mut restore = Command::new(Path::new(&newest_etcd()).with_file_name("etcdutl"));
+    let mut restore = Command::new(Path::new(&etcd()).with_file_name("etcdutl"));
     restore
         .args(["snapshot", "restore"])
         .arg(file)
@@ -46,7 +46,7 @@ fn restore_by_hand(file: &Path) -> Outcome {
 }
 
 fn restore_with_kvctl(home: &Home, file: &Path, more: &str) -> (Outcome, CommandOutput) {
-    let engine = format!("--engine etcd --binary {} --etcd-flag={QUOTA}", newest_etcd());
+    let engine = format!("--engine etcd --binary {} --etcd-flag={QUOTA}", etcd());
     let line = format!("snapshot restore {} -n 1 -o json {engine}", file.display());
     let restored = home.run(&format!("{line} {more}"));
     if restored.code != 0 {
@@ -61,7 +61,7 @@ fn restore_with_kvctl(home: &Home, file: &Path, more: &str) -> (Outcome, Command
 #[test]
 #[ignore = "needs etcd"]
 fn a_restore_has_the_same_outcome_as_etcdutl() {
-    let cluster = TestCluster::builder(Kind::Etcd, 1).newest_etcd().start();
+    let cluster = TestCluster::builder(Kind::Etcd, 1).start();
     let path = |name: &str| cluster.path().join(format!("{name}.db"));
     let save = |name: &str| cluster.ok(&["snapshot", "save", path(name).to_str().unwrap()]);
     cluster.ok("put a precious");
@@ -101,7 +101,7 @@ fn a_restore_has_the_same_outcome_as_etcdutl() {
     let (outcome, _) = restore_with_kvctl(&cluster, &path("flipped"), "--skip-hash-check");
     assert_eq!(outcome, Outcome::TakesWrites);
 
-    let older = format!("--no-start -n 1 --engine etcd --binary {}", programs::etcd());
+    let older = format!("--no-start -n 1 --engine etcd --binary {}", programs::etcd_of("3.4"));
     let restored = cluster.run(&format!("snapshot restore {} {older}", path("healthy").display()));
-    assert!(restored.err.contains("etcd 3.5, which is newer than etcd 3.4"), "{}", restored.err);
+    assert!(restored.err.contains(", which is newer than etcd 3.4"), "{}", restored.err);
 }

@@ -1,7 +1,7 @@
-//! A rolling upgrade from the oldest etcd to the newest.
+//! A rolling upgrade from etcd 3.4 to 3.5.
 
 use crate::support::http::scrape;
-use crate::support::programs::newest_etcd;
+use crate::support::programs::etcd_of;
 use crate::support::{Kind, TestCluster};
 
 /// Returns the number of logins that the members have completed, according to their metrics.
@@ -18,10 +18,11 @@ fn logins(members: &[String]) -> u64 {
 #[test]
 #[ignore = "needs etcd"]
 fn members_that_refuse_each_others_tokens_do_not_disturb_verify() {
-    let cluster = TestCluster::builder(Kind::Etcd, 3).etcd_flags("--bcrypt-cost=4").start();
+    let cluster =
+        TestCluster::builder(Kind::Etcd, 3).etcd("3.4").etcd_flags("--bcrypt-cost=4").start();
     // Members of 3.4 can refuse a password that is set during the upgrade.
     assert_eq!(cluster.run_with("user add root --timeout 60s", b"secret\n").code, 0);
-    let upgrade = format!("cluster upgrade --binary {} --stop-after 1 --no-load", newest_etcd());
+    let upgrade = format!("cluster upgrade --binary {} --stop-after 1 --no-load", etcd_of("3.5"));
     cluster.ok(&upgrade);
     let members = cluster.endpoints();
     cluster.ok("auth enable --timeout 60s");

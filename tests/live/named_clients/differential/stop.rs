@@ -114,7 +114,7 @@ impl Connection {
 #[test]
 #[ignore = "needs etcd 3.5"]
 fn an_orderly_stop_is_announced_and_loses_no_call() {
-    let cluster = TestCluster::builder(Kind::Etcd, 1).newest_etcd().start();
+    let cluster = TestCluster::builder(Kind::Etcd, 1).start();
     let connections =
         [&cluster.endpoint(1), &app_endpoints(&cluster)[0]].map(|it| Connection::watching(it));
     let [direct, relayed] = std::thread::scope(|scope| {
