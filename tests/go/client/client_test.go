@@ -61,7 +61,8 @@ func TestTransactionsAndHistory(t *testing.T) {
 	must(client.Compact(ctx, first+1))
 	_, err := client.Get(ctx, "history", clientv3.WithRev(first))
 	expect(t, err, rpctypes.ErrCompacted)
-	expect(t, (<-client.Watch(ctx, "history", clientv3.WithRev(first))).Err(), rpctypes.ErrCompacted)
+	refusal := <-client.Watch(ctx, "history", clientv3.WithRev(first))
+	expect(t, refusal.Err(), rpctypes.ErrCompacted)
 }
 
 func TestRangeStream(t *testing.T) {
