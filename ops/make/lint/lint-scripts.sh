@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Part of make lint: ruff, mypy, ShellCheck, ESLint, tsc and Go's tools, on all files that exempt.txt
-# does not list. That list holds the files of the release 808c060, and never grows.
+# Part of make lint: ruff, mypy, ShellCheck, ESLint, tsc and Go's tools, on all files that
+# exempt.txt does not list. That list holds the files of the release 808c060, and never grows.
 # The fixtures in tests/released are skipped too, because they must stay as they are.
 # shellcheck source=ops/make/common.sh
 . "$(dirname "$0")/../common.sh"

@@ -8,7 +8,7 @@ share_targets=(
     [3]="controllers"
     [4]="upgrade"
     [5]="dashboards clients"
-    [6]="storage-suite porcupine etcd-3.6"
+    [6]="etcd-3.6 porcupine storage-suite"
 )
 
 # The hash of a Rust test's name selects one of these digits, so a new test moves no other. A share

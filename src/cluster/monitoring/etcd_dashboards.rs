@@ -15,9 +15,9 @@ const EQUIVALENTS: [(&str, &str); 12] = [
     (
         r#"rate(kvraft_commit_duration_seconds_bucket{cluster="$cluster"}[$__rate_interval])"#,
         concat!(
-            r#"(rate(kvraft_commit_duration_seconds_bucket{cluster="$cluster"}[$__rate_interval]) "#,
-            r#"and on (instance) rate(kvraft_client_requests_total{cluster="$cluster", "#,
-            r#"kind="write", outcome="ok"}[$__rate_interval]) > 0)"#,
+            r#"(rate(kvraft_commit_duration_seconds_bucket{cluster="$cluster"}"#,
+            r#"[$__rate_interval]) and on (instance) rate(kvraft_client_requests_total{"#,
+            r#"cluster="$cluster", kind="write", outcome="ok"}[$__rate_interval]) > 0)"#,
         ),
     ),
     // etcd compares the quota with the size of the file.

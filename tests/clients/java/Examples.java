@@ -38,8 +38,9 @@ public class Examples {
     PutOption attached = PutOption.builder().withLeaseId(lease).build();
     var put = client.getKVClient().put(bytes("leased"), bytes("v"), attached).get();
     var event = new CompletableFuture<WatchEvent>();
-    WatchOption after = WatchOption.builder().withRevision(put.getHeader().getRevision() + 1).build();
-    client.getWatchClient().watch(bytes("leased"), after, it -> event.complete(it.getEvents().get(0)));
+    var after = WatchOption.builder().withRevision(put.getHeader().getRevision() + 1).build();
+    var watches = client.getWatchClient();
+    watches.watch(bytes("leased"), after, it -> event.complete(it.getEvents().get(0)));
     assert client.getLeaseClient().keepAliveOnce(lease).get().getTTL() == 600;
     client.getLeaseClient().revoke(lease).get();
     assert event.get(1, MINUTES).getEventType() == WatchEvent.EventType.DELETE;

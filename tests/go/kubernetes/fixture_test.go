@@ -213,7 +213,9 @@ func (r *replaceableTransformer) TransformToStorage(
 // unreadable writes values, but fails to read them.
 type unreadable struct{ value.Transformer }
 
-func (unreadable) TransformFromStorage(context.Context, []byte, value.Context) ([]byte, bool, error) {
+func (unreadable) TransformFromStorage(
+	context.Context, []byte, value.Context,
+) ([]byte, bool, error) {
 	return nil, false, os.ErrInvalid
 }
 

@@ -79,11 +79,15 @@ var otherRunners = map[string]runner{
 	"RunTestDeleteExpectedTransformOrDecodeError": func(t *testing.T, f *fixture) {
 		suite.RunTestDeleteExpectedTransformOrDecodeError(t.Context(), t, f, f.setUnreadable)
 	},
-	"RunTestDeleteWithConflictAndMissingExpectedTransformOrDecodeError": func(t *testing.T, f *fixture) {
+	"RunTestDeleteWithConflictAndMissingExpectedTransformOrDecodeError": func(
+		t *testing.T, f *fixture,
+	) {
 		suite.RunTestDeleteWithConflictAndMissingExpectedTransformOrDecodeError(
 			t.Context(), t, f, f.setUnreadable)
 	},
-	"RunTestDeleteWithSuggestionAndMissingExpectedTransformOrDecodeError": func(t *testing.T, f *fixture) {
+	"RunTestDeleteWithSuggestionAndMissingExpectedTransformOrDecodeError": func(
+		t *testing.T, f *fixture,
+	) {
 		suite.RunTestDeleteWithSuggestionAndMissingExpectedTransformOrDecodeError(t.Context(), t, f)
 	},
 	"RunTestGetListNonRecursive": func(t *testing.T, f *fixture) {
@@ -181,7 +185,8 @@ func TestStorage(t *testing.T) {
 }
 
 func TestNoRunnerIsLeftOut(t *testing.T) {
-	listing, err := exec.Command("go", "doc", "-short", "k8s.io/apiserver/pkg/storage/testing").Output()
+	command := exec.Command("go", "doc", "-short", "k8s.io/apiserver/pkg/storage/testing")
+	listing, err := command.Output()
 	check(t, err)
 	runners := allRunners()
 	exported := regexp.MustCompile(`func (Run\w+)`).FindAllStringSubmatch(string(listing), -1)

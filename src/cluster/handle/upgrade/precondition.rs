@@ -103,8 +103,8 @@ impl fmt::Display for Precondition {
             Precondition::NoOldEntries { to } => write!(
                 f,
                 "etcd {to} panics on the v2 entries that 3.5 has left in a log: use \
-                 {FIRST_TO_SKIP_V2} or later, or first restart 3.6 with --snapshot-count=1, so that \
-                 a snapshot covers them"
+                 {FIRST_TO_SKIP_V2} or later, or first restart 3.6 with --snapshot-count=1, so \
+                 that a snapshot covers them"
             ),
             Precondition::NoOldFlags { series, flags } => {
                 write!(f, "etcd {series} does not start with {flags}: check your production flags")

@@ -1,4 +1,4 @@
-//! A learner refuses the same calls as one of etcd, with the code that the caller's version expects.
+//! A learner refuses the same calls as one of etcd, with the code of the caller's version.
 
 use tonic::{Code, Streaming};
 
