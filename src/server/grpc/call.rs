@@ -101,11 +101,11 @@ impl CallHead {
         id.is_some_and(|id| id != Some(backend.identity().cluster.0))
     }
 
-    /// Returns `status` with the code by which the caller's library recognises it.
-    fn adapt(&self, status: Status) -> Status {
+    /// True if the caller uses Go's client 3.6 or later.
+    fn is_since_3_6(&self) -> bool {
         let version = self.0.headers.get(&API_VERSION).and_then(|it| it.to_str().ok());
         let minor = version.and_then(|it| it.strip_prefix("3.")?.parse::<u32>().ok());
-        if minor.is_some_and(|minor| minor >= 6) { status::since_3_6(status) } else { status }
+        minor.is_some_and(|minor| minor >= 6)
     }
 
     /// Returns the caller's token, which is empty if there is none.
@@ -120,7 +120,7 @@ impl CallHead {
 impl Call {
     /// Answers the call with an error, without reading it.
     pub fn refuse(self, status: Status) -> GrpcResponse {
-        let status = self.head.adapt(status);
+        let status = status::for_client(status, self.head.is_since_3_6());
         self.tracker.finish(status.code());
         status.into_http()
     }
@@ -198,7 +198,8 @@ impl Call {
             self.meter.iter().for_each(|meter| meter.count_bytes(answer.remaining()));
             Ok(response::unary(answer))
         };
-        let answered = answered.await.map_err(|status| self.head.adapt(status));
+        let answered =
+            answered.await.map_err(|it| status::for_client(it, self.head.is_since_3_6()));
         self.tracker.finish(answered.as_ref().map_or_else(Status::code, |_| Code::Ok));
         answered.unwrap_or_else(Status::into_http)
     }
@@ -209,7 +210,8 @@ impl Call {
         serve: impl AsyncFnOnce(RequestBody, Replies<A>) -> Result<(), Status> + 'static,
     ) -> GrpcResponse {
         let wants_leader = self.head.wants_leader();
-        let Call { head, body: incoming, backend, tracker, permit, .. } = self;
+        let is_since_3_6 = self.head.is_since_3_6();
+        let Call { body: incoming, backend, tracker, permit, .. } = self;
         let budget = Arc::clone(permit.budget());
         let (replies, outgoing) = mpsc::channel(REPLY_QUEUE_CAPACITY);
         tokio::task::spawn_local(async move {
@@ -221,7 +223,7 @@ impl Call {
                 () = leaderless(&*backend), if wants_leader => Err(status::no_leader()),
                 () = replies.closed() => Err(Status::cancelled("the client has gone away")),
             };
-            let served = served.map_err(|status| head.adapt(status));
+            let served = served.map_err(|it| status::for_client(it, is_since_3_6));
             tracker.finish(served.as_ref().map_or_else(Status::code, |()| Code::Ok));
             if let Err(status) = served {
                 let _ = replies.send(Err(status)).await;

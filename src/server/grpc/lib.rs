@@ -48,6 +48,7 @@ mod list_item;
 mod lock;
 mod maintenance;
 mod member;
+mod preface;
 pub mod proxy;
 mod query_offload;
 mod reflection;

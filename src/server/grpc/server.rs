@@ -6,7 +6,7 @@
 //! connections are checked with pings; HTTP/1.1 connections must send the next request in time.
 
 use std::convert::Infallible;
-use std::io::{self, Cursor};
+use std::io::Cursor;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -30,6 +30,7 @@ use super::call_metrics::CallMetrics;
 use super::client_socket::ClientSocket;
 use super::frames::FrameFilter;
 use super::gateway::{Gateway, MetricsPage, UpgradeTask};
+use super::preface::{HTTP2_PREFACE, speaks_http2};
 use super::query_offload::QueryOffloader;
 use super::request_body::STREAM_WINDOW;
 use super::routes::Routes;
@@ -48,9 +49,6 @@ use kvraft_observe::origin_policy::OriginPolicy;
 use kvraft_observe::{ExtraRoutes, MetricsToken, RouteBody};
 
 const LOG_TARGET: &str = "kvraft::grpc::server";
-
-/// Preface of every HTTP/2 connection. No HTTP/1.1 connection begins with it.
-const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Bytes of a stream queued for the client before the library stops requesting more.
 const SEND_BUFFER: usize = 64 << 10;
@@ -469,21 +467,6 @@ pub(crate) fn http2_builder(
         // gRPC clients ignore this header.
         .auto_date_header(false);
     builder
-}
-
-/// Reads into `preface` until the protocol is clear. Returns true if it is HTTP/2.
-pub async fn speaks_http2(stream: &mut MaybeTlsStream, preface: &mut Vec<u8>) -> io::Result<bool> {
-    // Such a client may wait for the server's settings before it sends anything.
-    if stream.is_http2() {
-        return Ok(true);
-    }
-    while preface.len() < HTTP2_PREFACE.len() && HTTP2_PREFACE.starts_with(preface) {
-        let room = (HTTP2_PREFACE.len() - preface.len()) as u64;
-        if (&mut *stream).take(room).read_buf(preface).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-    }
-    Ok(preface == HTTP2_PREFACE)
 }
 
 /// Runs the tasks that a connection spawns on the connection's thread.

@@ -48,11 +48,11 @@ errors! {
     too_many_requests: Unknown, "too many requests";
 }
 
-/// Changes the two errors whose code has changed in etcd 3.6. Go's client compares code and text
-/// with those of its own version, and tries another member only if a learner's refusal matches.
-pub fn since_3_6(status: Status) -> Status {
-    let changed = [not_capable(), not_supported_for_learner()];
-    match changed.iter().any(|it| it.message() == status.message()) {
+/// Gives the two errors that etcd 3.6 has changed the code of the client's version. Go's client
+/// tries another member only if both the code and the text of a learner's refusal are its own.
+pub fn for_client(status: Status, is_since_3_6: bool) -> Status {
+    let changed = || [not_capable(), not_supported_for_learner()];
+    match is_since_3_6 && changed().iter().any(|it| it.message() == status.message()) {
         true => Status::failed_precondition(status.message()),
         false => status,
     }
