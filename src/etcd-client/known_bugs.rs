@@ -157,7 +157,7 @@ const SNAPSHOT_IN_DEFRAG: KnownBug = KnownBug {
     fixed_in: &[v3(4, 38), v3(5, 23), v3(6, 5)],
 };
 
-pub const ALL: [&KnownBug; 25] = [
+pub const ALL: [&KnownBug; 26] = [
     &FAILED_TRANSACTION,
     &STALLED_LESSOR,
     &PAUSED_LESSOR,
@@ -266,6 +266,13 @@ pub const ALL: [&KnownBug; 25] = [
         summary: "A forced new cluster ruins a member whose database is ahead of its log.",
         since: &[v3(5, 22), v3(6, 1)],
         fixed_in: &[v3(5, 36), v3(6, 17), v3(7, 4)],
+    },
+    &KnownBug {
+        name: "recreated-key",
+        issue: Some(22376),
+        summary: "A compaction loses a key that its revision has deleted and put again.",
+        since: &[v3(4, 34), v3(5, 16)],
+        fixed_in: &[],
     },
 ];
 

@@ -47,6 +47,9 @@ pub struct Generator {
     /// True if the requests avoid what etcd 3.7 has changed. It omits leases from a list without
     /// values, and in a transaction it reports a missing lease before a missing key.
     is_for_3_7: bool,
+    /// Revisions that may have deleted a key and put it again. etcd loses that key in a compaction
+    /// there (etcd-io/etcd#22376).
+    rewrites: Vec<i64>,
     /// Number of requests that succeeded.
     granted: usize,
     /// Number of requests that were refused.
@@ -66,6 +69,7 @@ impl Generator {
             compacted: 0,
             puts_may_ignore: true,
             is_for_3_7,
+            rewrites: Vec::new(),
             granted: 0,
             refused: 0,
             planned: VecDeque::new(),
@@ -92,6 +96,9 @@ impl Generator {
             false => self.refused += 1,
         }
         self.revision = answer.revision().unwrap_or(0).max(self.revision);
+        if matches!(request, Request::Txn(it) if deletes_to_the_end(it)) {
+            self.rewrites.push(self.revision);
+        }
         if let (Request::Compact(request), true) = (request, answer.is_ok()) {
             self.compacted = request.revision;
         }
@@ -330,6 +337,7 @@ impl Generator {
             2 => self.revision,
             _ => self.random.random_range(self.compacted..=self.revision),
         };
+        let revision = if self.rewrites.contains(&revision) { self.compacted } else { revision };
         pb::CompactionRequest { revision, physical: self.chance(30) }
     }
 
@@ -395,6 +403,14 @@ impl Generator {
             key,
         }
     }
+}
+
+fn deletes_to_the_end(transaction: &pb::TxnRequest) -> bool {
+    transaction.success.iter().chain(&transaction.failure).any(|it| match &it.request {
+        Some(request_op::Request::RequestDeleteRange(delete)) => delete.range_end[..] == [0],
+        Some(request_op::Request::RequestTxn(nested)) => deletes_to_the_end(nested),
+        _ => false,
+    })
 }
 
 /// True if `key` is in the range of a watch.
