@@ -48,6 +48,8 @@ func newSession(t *testing.T) *concurrency.Session {
 
 func TestTransactionsAndHistory(t *testing.T) {
 	ctx, client := t.Context(), connect(t)
+	// Another member could serve the watch before it has applied the compaction.
+	client.SetEndpoints(client.Endpoints()[0])
 	first := must(client.Put(ctx, "history", "a")).Header.Revision
 	swap := func() bool {
 		isUnchanged := clientv3.Compare(clientv3.ModRevision("history"), "=", first)

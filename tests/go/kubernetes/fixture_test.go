@@ -3,6 +3,7 @@ package kubernetes_test
 import (
 	"bufio"
 	"context"
+	"errors"
 	"flag"
 	"os"
 	"os/exec"
@@ -163,6 +164,13 @@ func (f *fixture) compact(ctx context.Context, t *testing.T, resourceVersion str
 	for compacted != revision {
 		count, _, compacted, err = etcd3.Compact(ctx, f.client.Client, count, revision)
 		check(t, err)
+	}
+	// The runners were written for one member, so a watch must find the compaction on each.
+	for _, endpoint := range f.client.Endpoints() {
+		member, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
+		check(t, err)
+		_, err = member.Get(ctx, "unrelated")
+		check(t, errors.Join(err, member.Close()))
 	}
 	hasNoticed := func(context.Context) (bool, error) { return f.CompactRevision() == revision, nil }
 	check(t, wait.PollUntilContextTimeout(ctx, 10*time.Millisecond, time.Minute, true, hasNoticed))
