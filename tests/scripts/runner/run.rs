@@ -61,6 +61,9 @@ fn run_steps(script: &Script, kind: Option<Kind>, home: &Home, caller: &Caller) 
         .with_variable("ROOT", ROOT)
         .with_variable("ETCD", programs::etcd())
         .with_variable("ETCD_3_4", programs::etcd_of("3.4"))
+        .with_variable("ETCD_3_5", programs::etcd_of("3.5"))
+        .with_variable("ETCD_3_6", programs::etcd_of("3.6"))
+        .with_variable("ETCD_3_7", programs::etcd_of("3.7"))
         .with_variable("RUNNER", std::env::current_exe().unwrap());
     let mut shell = Shell::start(home, &caller);
     shell.send(helpers::FUNCTIONS);
