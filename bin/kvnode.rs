@@ -170,7 +170,7 @@ fn port() -> RangedI64ValueParser<u16> {
 }
 
 impl HostArguments {
-    fn into_options(self, run: RunOptions) -> Result<HostOptions, HostError> {
+    fn into_options(self) -> Result<HostOptions, HostError> {
         let refused = |why: &str| Err(HostError::Refused(why.to_owned()));
         let peers = match (self.peers, self.peers_file) {
             (Some(list), None) => PeerSource::List(list),
@@ -197,8 +197,6 @@ impl HostArguments {
         options.http_port = self.http_port;
         options.advertise_client = self.advertise_client;
         options.settings = self.settings;
-        options.max_version = run.max_version;
-        options.timeouts = run.timeouts;
         Ok(options)
     }
 }
@@ -260,7 +258,7 @@ fn run(arguments: Run) -> Result<(), Failure> {
     let Run { config, max_version, timeouts, client_memory, gateway_errors, host } = arguments;
     let options = RunOptions { max_version, timeouts, client_memory, gateway_errors };
     let Some(file) = config else {
-        return Ok(standalone::run_with(host.into_options(options)?, options)?);
+        return Ok(standalone::run_with(host.into_options()?, options)?);
     };
     let config = NodeConfig::read(&file)?;
     if let Err(error) = StartRecord::of(&config, &file).save() {
