@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvraft::etcd_client::pb::request_op::Request::RequestPut;
 use kvraft::etcd_client::{Client, Options, pb};
 use kvraft_checker::judge::Property;
 use prost::Message;
@@ -25,9 +26,14 @@ fn rewrite<M: Message + Default>(frame: Bytes, change: impl FnOnce(&mut M)) -> B
 
 fn alter_request(property: Property, method: &str, frame: Bytes) -> Bytes {
     match (property, method) {
-        (Property::Locks, "Txn") => rewrite(frame, |it: &mut pb::TxnRequest| it.compare.clear()),
+        (Property::Locks, "Txn") => rewrite(frame, |it: &mut pb::TxnRequest| {
+            // Releases keep their condition. Otherwise two of them could get the same revision,
+            // which is reported first.
+            if it.success.iter().any(|op| matches!(op.request, Some(RequestPut(_)))) {
+                it.compare.clear();
+            }
+        }),
         (Property::Transactions, "Txn") => rewrite(frame, |it: &mut pb::TxnRequest| {
-            use pb::request_op::Request::RequestPut;
             // Dropping the put would also violate the order of revisions, which is reported first.
             if let Some(RequestPut(put)) = it.success.last_mut().and_then(|op| op.request.as_mut())
             {
