@@ -43,7 +43,7 @@ install: ## Install the full build (FEATURES=otel) under PREFIX (~/.local)
 ci: ## Run what continuous integration runs: test, lint and test-share
 	@bash .ci/run
 
-test-share: ## Run the sixth of the slower tests that CI will run, or another (SHARE=3)
+test-share: ## Run the share of the slower tests that CI will run, or another (SHARE=3)
 	@bash ops/make/test/test-share.sh
 
 which-share: ## Print the number of the share that CI runs for this commit

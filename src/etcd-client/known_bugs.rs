@@ -26,7 +26,8 @@ pub struct KnownBug {
     /// First version with the bug, and then that of each later series that began without it, or
     /// that lacks the fix of an earlier series.
     since: &'static [Version],
-    /// First fixed version of each series, in ascending order. Later series never had the bug.
+    /// First fixed version of each series, in ascending order. A later series has the fix too,
+    /// unless `since` names it.
     pub fixed_in: &'static [Version],
 }
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Divides the tests that `make test` omits or samples into six shares, of which CI runs one.
+# Divides the tests that `make test` omits or samples into seven shares, of which CI runs one.
 
 # The targets that each share runs after its Rust tests.
 share_targets=(
@@ -8,11 +8,12 @@ share_targets=(
     [3]="controllers"
     [4]="upgrade"
     [5]="dashboards clients"
-    [6]="etcd-3.6 porcupine storage-suite"
+    [6]="etcd-3.6"
+    [7]="porcupine storage-suite"
 )
 
 # The hash of a Rust test's name selects one of these digits, so a new test moves no other. A share
-# with slow targets has fewer digits.
+# with slow targets has fewer digits, or none.
 share_of_hash=1111222264355555
 
 # current_share: SHARE, or a number that follows from the committed files. It is the same in a
@@ -20,12 +21,12 @@ share_of_hash=1111222264355555
 current_share() {
     local tree
     if [ -n "${SHARE:-}" ]; then
-        [[ $SHARE =~ ^[1-6]$ ]] || die "SHARE must be a number from 1 to 6, not \`$SHARE\`"
+        [[ $SHARE =~ ^[1-7]$ ]] || die "SHARE must be a number from 1 to 7, not \`$SHARE\`"
         echo "$SHARE"
         return
     fi
     tree=$(git rev-parse 'HEAD^{tree}') || die "only a clone has a share of its own: set SHARE"
-    echo $((0x${tree:0:8} % 6 + 1))
+    echo $((0x${tree:0:8} % 7 + 1))
 }
 
 # in_share NUMBER: keeps the names of that share's Rust tests.
@@ -69,7 +70,9 @@ attempt_share() {
     local targets
     export SWEEPS=full
     read -ra targets <<<"${share_targets[$1]}"
-    attempt "Rust tests of share $1" bash ops/make/test/test-system.sh "$1"
+    if [[ $share_of_hash = *"$1"* ]]; then
+        attempt "Rust tests of share $1" bash ops/make/test/test-system.sh "$1"
+    fi
     attempt_targets "${targets[@]}"
 }
 

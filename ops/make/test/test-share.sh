@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# make test-share: the share of the slower tests that CI runs for this commit, or SHARE=1 to 6.
+# make test-share: the share of the slower tests that CI runs for this commit, or SHARE=1 to 7.
 # make which-share: prints only its number.
 # shellcheck source=ops/make/common.sh
 . "$(dirname "$0")/../common.sh"
@@ -12,6 +12,6 @@ if [ "${1:-}" = --number ]; then
     echo "$share"
     exit
 fi
-say "share $share of 6; to run it again: make test-share SHARE=$share"
+say "share $share of 7; to run it again: make test-share SHARE=$share"
 attempt_share "$share"
 summarize
