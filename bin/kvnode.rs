@@ -231,6 +231,7 @@ fn main() -> ExitCode {
     }
 }
 
+#[expect(unsafe_code, reason = "the sidecar of an etcd forks")]
 fn execute(command: Command) -> Result<(), Failure> {
     match command {
         Command::Init { config: file, initial, .. } => {
@@ -270,6 +271,7 @@ fn run(arguments: Run) -> Result<(), Failure> {
 
 /// Passes on the former paths of the cluster's directory if it was moved: the log names the other
 /// members' sockets by the paths they had when they were added. The supervisor keeps the list.
+#[expect(unsafe_code, reason = "changes the environment")]
 fn export_former_paths(config: &NodeConfig) {
     // `<directory>/nodes/<id>`
     let Some(cluster) = config.directory.ancestors().nth(2) else { return };

@@ -127,6 +127,7 @@ fn free_ports(count: usize) -> Result<Vec<u16>> {
 }
 
 /// Starts a member. It is killed when this thread exits, for whatever reason.
+#[expect(unsafe_code, reason = "runs code between fork and exec")]
 fn spawn(arguments: &[String], directory: &Path) -> Result<Child> {
     let name = &arguments[1];
     let log = directory.join(format!("{name}.log"));

@@ -61,6 +61,7 @@ impl NoopCluster {
 
 impl Server {
     /// Runs this program as a server. It is killed when this thread exits, for whatever reason.
+    #[expect(unsafe_code, reason = "runs code between fork and exec")]
     async fn start(keys: u64, value_bytes: usize) -> Result<Server> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["--serve-nothing", &value_bytes.to_string()]).stdin(Stdio::null());

@@ -10,6 +10,8 @@
 //! names that systemd's `myhostname` would add are answered here, because a system that has this
 //! module may leave them out of `/etc/hosts`. Other programs use the system's lookup unchanged.
 
+#![allow(unsafe_code, reason = "calls glibc")]
+
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::sync::atomic::{AtomicBool, Ordering};

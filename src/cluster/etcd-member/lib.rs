@@ -57,6 +57,7 @@ use seccomp::SyncFilter;
 ///
 /// # Safety
 /// The process must have only one thread, because it forks.
+#[expect(unsafe_code, reason = "forks")]
 pub unsafe fn run(config: NodeConfig) -> Result<Infallible> {
     data_watch::check_start(&config.directory)?;
     // etcd has no native API, so the proxy gets that port.

@@ -3,6 +3,8 @@
 //! Go makes its system calls without libc, so a preloaded library would miss them. This module is
 //! `unsafe` because the crates that wrap these three calls need the C library libseccomp.
 
+#![allow(unsafe_code, reason = "makes the system calls of seccomp")]
+
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::time::Duration;
 use std::{io, mem};

@@ -204,6 +204,7 @@ impl Process {
     }
 }
 
+#[expect(unsafe_code, reason = "registers a descriptor with the runtime")]
 fn watch(pidfd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     // SAFETY: the `AsyncFd` owns the descriptor. Nothing else can close or replace it, and it is
     // closed only after it was deregistered.

@@ -98,6 +98,7 @@ pub fn detached_with_stdout(mut command: Command, output: &Path) -> io::Result<C
     spawn_in_session(command)
 }
 
+#[expect(unsafe_code, reason = "runs code between fork and exec")]
 fn spawn_in_session(mut command: Command) -> io::Result<Child> {
     // A program that cannot be watched must not start, because nothing could stop it.
     kernel::check()?;

@@ -3,6 +3,7 @@
 //! A call goes through one buffer. The host asks `reserve` for room, writes the name of the call,
 //! a line feed and the body there, and runs `call`. The buffer then holds the answer.
 
+#![allow(unsafe_code, reason = "exports functions to the page")]
 #![cfg(target_family = "wasm")]
 
 use std::cell::RefCell;

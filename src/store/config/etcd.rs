@@ -3,7 +3,6 @@
 mod version;
 
 use std::collections::BTreeMap;
-use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::quota::DEFAULT_BYTES;
 use crate::{ClusterConfig, ConfigError, Transport, read_toml};
+use kvraft_advice::quote;
 use kvraft_types::NodeId;
 pub use version::{Version, minor_version};
 
@@ -122,13 +122,8 @@ pub fn flag_name(flag: &str) -> &str {
 
 /// Returns a command of one of etcd's programs as a line that an operator can give to a shell.
 pub fn shell_line(command: &Command) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_=/.,:+@".contains(c);
-    let quote = |word: &OsStr| match word.to_string_lossy() {
-        word if !word.is_empty() && word.chars().all(is_plain) => word.into_owned(),
-        word => format!("'{}'", word.replace('\'', r"'\''")),
-    };
     let words = [command.get_program()].into_iter().chain(command.get_args());
-    words.map(quote).collect::<Vec<_>>().join(" ")
+    words.map(|word| quote(&word.to_string_lossy()).into_owned()).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the URL that a member advertises to its peers. Go would bypass the proxy for 127.0.0.1.

@@ -10,6 +10,7 @@ use crate::support::{CommandOutput, Home, decode_output};
 
 /// Runs `command` as on Linux 5.0: all later system calls have higher numbers, and fail with
 /// `error`.
+#[expect(unsafe_code, reason = "runs code between fork and exec")]
 fn run_without_new_calls(mut command: Command, error: Errno) -> CommandOutput {
     let step = |code: u32, k, jt| libc::sock_filter { code: code as u16, jt, jf: 0, k };
     let mut steps = [

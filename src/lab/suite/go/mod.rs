@@ -16,7 +16,8 @@ use tempfile::TempDir;
 
 use crate::results_file::{ResultsError, lacks, read_text};
 use crate::test_id::{TestId, TestResult};
-use package::{ENDPOINTS_PLACEHOLDER, Package, quote};
+use kvraft_advice::quote;
+use package::{ENDPOINTS_PLACEHOLDER, Package};
 
 const KEEP_SCRIPT: &str = "keep.sh";
 const PACKAGES: &str = "packages";

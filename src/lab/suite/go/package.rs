@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 use crate::test_id::{TestId, go_pattern, is_go_name, spec_pattern};
+use kvraft_advice::quote;
 
 /// Value of `ETCDCTL_ENDPOINTS` during the compilation. A script may copy it into a variable or a
 /// flag, which then gets the first endpoint of each run.
@@ -70,8 +71,9 @@ impl Package {
             flags.push(("ginkgo.seed", "1".to_owned()));
         }
         let mut words = Vec::from_iter(self.variables.iter().map(|it| with_endpoint(it)));
-        words.push(quote(&self.program.to_string_lossy()));
-        words.extend(flags.iter().map(|(name, value)| quote(&format!("-{name}={value}"))));
+        words.push(quote(&self.program.to_string_lossy()).into_owned());
+        let own_flags = flags.iter().map(|(name, value)| format!("-{name}={value}"));
+        words.extend(own_flags.map(|flag| quote(&flag).into_owned()));
         let replaced = Vec::from_iter(flags.iter().map(|(name, _)| *name).chain(DROPPED_FLAGS));
         words.extend(without_flags(&self.arguments, &replaced).map(|it| with_endpoint(it)));
         format!("cd {} && exec env {}", quote(&self.directory.to_string_lossy()), words.join(" "))
@@ -98,11 +100,6 @@ fn without_flags<'a>(arguments: &'a [String], names: &[&str]) -> impl Iterator<I
 fn with_endpoint(word: &str) -> String {
     Vec::from_iter(word.split(ENDPOINTS_PLACEHOLDER).map(quote))
         .join("\"${ETCDCTL_ENDPOINTS%%,*}\"")
-}
-
-pub fn quote(word: &str) -> String {
-    let word = word.replace('\0', "");
-    shlex::try_quote(&word).expect("only a null byte cannot be quoted").into_owned()
 }
 
 #[cfg(test)]

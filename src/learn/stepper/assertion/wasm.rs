@@ -9,6 +9,8 @@
 //! Unlike unwinding, a trap runs no destructors. The abandoned frames own only memory, which leaks,
 //! so the group is left in the same state as in a native build.
 
+#![allow(unsafe_code, reason = "calls the host of the module, and is called by it")]
+
 use std::cell::Cell;
 use std::ffi::c_void;
 use std::panic;

@@ -31,16 +31,17 @@
 //! - *The machine loses power.* Each page is then either old or new. Checksums show which parts are
 //!   usable.
 
+#![allow(unsafe_code, reason = "two threads share the mapped file")]
+
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::ptr::{self, NonNull};
+use std::slice;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use nix::libc;
+use memmap2::{Advice, MmapOptions, MmapRaw};
 use rustix::fs::{FallocateFlags, IFlags, fallocate, fstatfs, ioctl_getflags, ioctl_setflags};
 
 const MAGIC: [u8; 8] = *b"kvraftsp";
@@ -101,14 +102,8 @@ pub struct Mark {
 /// Memory-mapped file. One [`Writer`] writes its parts, and one other thread writes its marks.
 #[derive(Debug)]
 pub struct Spool {
-    map: NonNull<u8>,
+    map: MmapRaw,
 }
-
-// SAFETY: the mapping is not bound to a thread. The words on the first page are atomic, and only
-// the one `Writer` accesses the halves.
-unsafe impl Send for Spool {}
-// SAFETY: as above.
-unsafe impl Sync for Spool {}
 
 impl Spool {
     /// Creates the file at `path`, and replaces an existing one.
@@ -118,15 +113,7 @@ impl Spool {
         let file = options.open(path)?;
         overwrite_in_place(&file)?;
         fallocate(&file, FallocateFlags::empty(), 0, FILE_BYTES as u64)?;
-        let (access, kind) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_SHARED);
-        // SAFETY: the kernel chooses the address of the new mapping, and the file is long enough.
-        let map =
-            unsafe { libc::mmap(ptr::null_mut(), FILE_BYTES, access, kind, file.as_raw_fd(), 0) };
-        if map == libc::MAP_FAILED {
-            return Err(io::Error::last_os_error());
-        }
-        let map = NonNull::new(map.cast()).ok_or_else(|| io::Error::other("mmap returned null"))?;
-        let spool = Spool { map };
+        let spool = Spool { map: MmapOptions::new().len(FILE_BYTES).map_raw(&file)? };
         spool.word(1).store(VERSION, Ordering::Relaxed);
         // Written last, so that an incomplete file lacks it.
         spool.word(0).store(u64::from_le_bytes(MAGIC), Ordering::Release);
@@ -134,10 +121,10 @@ impl Spool {
     }
 
     fn word(&self, at: usize) -> &AtomicU64 {
-        debug_assert!(at < HALVES_AT / 8);
+        assert!(at < HALVES_AT / 8);
         // SAFETY: the first page is mapped as long as `self` lives, is aligned, and is accessed
         // only through atomics.
-        unsafe { self.map.cast::<AtomicU64>().add(at).as_ref() }
+        unsafe { AtomicU64::from_ptr(self.map.as_mut_ptr().cast::<u64>().add(at)) }
     }
 
     /// Records that the recording on disk is complete up to `mark`.
@@ -159,19 +146,14 @@ impl Spool {
         let moved = (head + 2 * HALF_BYTES - before) % (2 * HALF_BYTES);
         let from = (HALVES_AT + head) / PAGE * PAGE;
         let length = (2 * moved).clamp(PREFAULT_BYTES.0, PREFAULT_BYTES.1).min(FILE_BYTES - from);
-        // SAFETY: `from` is within the mapping, and so are the `length` bytes after it.
-        let next = unsafe { self.map.add(from) };
-        // SAFETY: the memory is mapped, and this advice does not change its contents. Kernels
-        // before 5.14 reject the advice, and pages then become writable when they are written.
-        let _ = unsafe { libc::madvise(next.as_ptr().cast(), length, libc::MADV_POPULATE_WRITE) };
+        // Kernels before 5.14 reject this, and pages then become writable when they are written.
+        let _ = self.map.advise_range(Advice::PopulateWrite, from, length);
     }
 }
 
+/// The released type has this trait. The map removes itself.
 impl Drop for Spool {
-    fn drop(&mut self) {
-        // SAFETY: `create` mapped this length, and no references to it are left.
-        let _ = unsafe { libc::munmap(self.map.as_ptr().cast(), FILE_BYTES) };
-    }
+    fn drop(&mut self) {}
 }
 
 /// Makes Btrfs overwrite the file in place instead of writing each change to a new place. The file
@@ -213,14 +195,11 @@ impl Writer {
         let checksum = checksum(&head[..12], bytes);
         head[12..].copy_from_slice(&checksum.to_le_bytes());
         let at = HALVES_AT + self.half * HALF_BYTES + self.used;
-        // SAFETY: both copies end within the half, which is mapped and which only this value
-        // accesses; `head` and `bytes` are ordinary memory.
-        unsafe {
-            let to = self.spool.map.add(at);
-            ptr::copy_nonoverlapping(head.as_ptr(), to.as_ptr(), PART_HEADER_BYTES);
-            let to = to.add(PART_HEADER_BYTES);
-            ptr::copy_nonoverlapping(bytes.as_ptr(), to.as_ptr(), bytes.len());
-        }
+        // SAFETY: the part ends within the half, which is mapped and which only this value
+        // accesses.
+        let part = unsafe { slice::from_raw_parts_mut(self.spool.map.as_mut_ptr().add(at), size) };
+        part[..PART_HEADER_BYTES].copy_from_slice(&head);
+        part[PART_HEADER_BYTES..][..bytes.len()].copy_from_slice(bytes);
         self.used += size;
         // Written last, so that a reader sees only complete parts after a SIGKILL.
         self.spool.word(USED_AT[self.half]).store(self.used as u64, Ordering::Release);
