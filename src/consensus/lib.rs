@@ -161,8 +161,8 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
     fn leader(&self) -> Option<NodeId>;
 
     /// Returns the member whose core accepts this member's [`Input::Propose`]: by default, the
-    /// leader. Writes are relayed to it unless it is this member. Writes and reads wait while there
-    /// is none, and are tried again when the leader or the term changes.
+    /// leader. Writes are forwarded to it unless it is this member. Writes and reads wait while
+    /// there is none, and are tried again when the leader or the term changes.
     fn proposal_target(&self) -> Option<NodeId> {
         self.leader()
     }
@@ -266,7 +266,7 @@ pub enum Input<C: Consensus> {
     /// The state machine has applied all entries up to `index`.
     Applied { index: LogIndex },
     /// Another member, when in `term`, had committed all entries up to `index`. The information
-    /// comes with other traffic, such as the response to a relayed request.
+    /// comes with other traffic, such as the response to a forwarded request.
     Committed { term: Term, index: LogIndex },
     /// Answer to [`Effect::ReadLog`]: consecutive entries from `from` on; none if they were
     /// removed.

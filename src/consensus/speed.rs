@@ -17,6 +17,8 @@ pub struct Speed {
     pub leader_delay: Duration,
     /// Latest transfer that this member has begun without a request.
     pub handover: Option<Handover>,
+    /// True if a recent handover in the group has not proved right, which holds further ones back.
+    pub remembers_trial: bool,
 }
 
 /// Large and lasting difference between a voter and the best other one, which could commit an entry

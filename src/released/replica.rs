@@ -2,6 +2,7 @@ pub use self::admin as orders;
 pub use self::attribute_publisher as announcing;
 pub use self::auto_compaction as forgetting;
 pub use self::divergence as agreement;
+pub use self::forward as relay;
 pub use self::lease_deadlines as deadlines;
 pub use self::lease_keep_alive as keep_alive;
 pub use self::lessor as leases;
@@ -53,6 +54,10 @@ pub mod divergence {
     pub use kvraft_replica::divergence::{DivergenceDetector as Agreement, DivergenceDetector};
 }
 
+pub mod forward {
+    pub use kvraft_replica::forward::{Forwards as Relays, Forwards};
+}
+
 pub mod lease_deadlines {
     pub use kvraft_replica::lease_deadlines::{
         CHECKPOINT_INTERVAL as NOTE_EVERY, CHECKPOINT_INTERVAL, LeaseDeadlines as Deadlines,
@@ -75,17 +80,13 @@ pub mod member_requests {
 
 pub mod pending {
     pub use kvraft_replica::pending::{
-        Origin, PendingRequest as Pending, PendingRequest, PendingRequests, RelayFilter as Seen,
-        RelayFilter, Stage,
+        ForwardFilter as Seen, ForwardFilter as RelayFilter, ForwardFilter, Origin,
+        PendingRequest as Pending, PendingRequest, PendingRequests, Stage,
     };
 }
 
 pub mod quota {
     pub use kvraft_replica::quota::{QuotaGuard as Limit, QuotaGuard};
-}
-
-pub mod relay {
-    pub use kvraft_replica::relay::Relays;
 }
 
 pub mod repair {

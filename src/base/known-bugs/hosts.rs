@@ -147,12 +147,12 @@ impl HostBug {
                 "a removed host stops its node",
             ),
             HostBug::RetriesTravelAgain => (
-                "A follower relays each retry of a large write. The copies fill a slow link, and \
+                "A follower forwards each retry of a large write. The copies fill a slow link, and \
                  each answer comes after its attempt has ended.",
                 "a retry waits for the copy that is under way",
             ),
             HostBug::RequestsBehindLargeWrite => (
-                "A follower relays all requests in one line. On a slow link, every small write \
+                "A follower forwards all requests in one line. On a slow link, every small write \
                  waits until a large one has reached the leader.",
                 "small requests overtake a large one",
             ),

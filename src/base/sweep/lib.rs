@@ -22,6 +22,13 @@ pub fn size<T>(sample: T, full: T) -> T {
     if is_full() { full } else { sample }
 }
 
+/// Returns the seeds of a sweep in this run. `SWEEP_SEEDS=100..200` names others.
+pub fn seeds(sample: u64, full: u64) -> Range<u64> {
+    let Ok(text) = env::var("SWEEP_SEEDS") else { return 0..size(sample, full) };
+    let range = text.split_once("..").and_then(|(a, b)| Some(a.parse().ok()?..b.parse().ok()?));
+    range.unwrap_or_else(|| panic!("SWEEP_SEEDS must be a range such as 0..100, not `{text}`"))
+}
+
 /// Returns one of `seeds` that `catches` a known bug, or fails the test.
 ///
 /// It first tries the seed that `seeds.txt` has for `name`. A change of the code can make that seed

@@ -21,7 +21,7 @@
 //!
 //! Other messages imply a commit index as well: the answer to a request for the read index
 //! ([`ReadIndexReply`](super::Message::ReadIndexReply)), and the answer to a client request that a
-//! follower relayed ([`Input::Committed`](crate::Input::Committed)). An entry that was
+//! follower forwarded ([`Input::Committed`](crate::Input::Committed)). An entry that was
 //! committed in an earlier term is in the logs of all later leaders (Leader Completeness). A server
 //! therefore accepts a commit index from any server whose term is not newer than its own.
 //!

@@ -11,6 +11,9 @@ use crate::{Entry, EntrySpan, MessageSummary};
 use kvraft_types::{LogIndex, Term};
 
 /// Message from one server to another.
+///
+/// No rule of Raft uses term 0, or a message from a server to itself. These forms carry
+/// [probes](super::probe), reports of speed and the driver's hints, as `named.rs` describes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Message {
     /// Request for a pre-vote: asks whether the receiver would vote for the sender (dissertation
@@ -100,13 +103,13 @@ pub enum Message {
         result: SnapshotResult,
     },
     /// Request to start an election immediately, sent by a leader that transfers its leadership
-    /// (dissertation §3.10). From a follower to itself, it is the hint that its leader has exited.
+    /// (dissertation §3.10).
     TimeoutNow {
         /// The leader's term.
         term: Term,
     },
     /// Request for the read index: the index that a follower must have applied before it serves its
-    /// waiting reads (dissertation §6.4). In term 0, it is a [probe](super::probe).
+    /// waiting reads (dissertation §6.4).
     ReadIndex {
         /// The follower's current term.
         term: Term,

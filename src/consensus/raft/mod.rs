@@ -1,4 +1,4 @@
-//! The Raft consensus algorithm, as a course in twelve chapters.
+//! The Raft consensus algorithm, as a course in ten chapters.
 //!
 //! Raft manages a replicated log on a group of servers. The servers first elect a leader, which
 //! then has complete responsibility for the log. The leader accepts log entries from clients,
@@ -34,8 +34,6 @@
 //! 8. [`snapshot`]: log compaction (§7).
 //! 9. [`read_index`]: linearizable reads that do not write to the log (§8).
 //! 10. [`transfer`]: leadership transfer (dissertation §3.10).
-//! 11. [`timeouts`]: timeouts that follow the network and the disks (§5.6).
-//! 12. [`handover`]: a slow leader makes way for a faster server.
 //!
 //! Each chapter states the problem and the rule. It then shows what can go wrong without the rule,
 //! and names the scripts that demonstrate it.
@@ -43,8 +41,11 @@
 //! The other modules support the chapters: [`message`] (the messages between servers),
 //! [`validation`] (validation of incoming messages), [`log`] (the log in memory), [`durability`]
 //! (pending disk writes), [`apply`] (delivery of committed entries to the state machine),
-//! [`quorum`] (majorities), [`probe`] (measurement of round trips) and [`canonical`] (state
-//! reduction for the model checker).
+//! [`quorum`] (majorities) and [`canonical`] (state reduction for the model checker).
+//!
+//! The directory `adaptive` goes beyond the paper, and a first reading can skip it. It measures
+//! the network and the disks with [probes](probe), for two further chapters: [`timeouts`] that
+//! follow these measurements, and the [`handover`] from a slow leader to a faster server.
 //!
 //! # Scripts
 //! The scripts in `tests/consensus/raft/scripts` drive a few servers by hand, one message and
@@ -85,37 +86,32 @@
 //!   gives up its role ([`handover`]). The scripts and the lessons do neither.
 //! - There is no periodic tick: the core reports its next deadline.
 
+mod adaptive;
 pub mod apply;
 pub mod canonical;
 pub mod commit_index;
-mod commit_time;
 pub mod durability;
 pub mod election;
-pub mod handover;
-mod idle_test;
-mod latency;
-mod link_meter;
 pub mod log;
-mod loss;
-mod measurements;
 pub mod membership;
 pub mod message;
-pub mod probe;
+mod named;
 pub mod progress;
 pub mod quorum;
 pub mod read_index;
+mod receive;
 pub mod replication;
-#[doc(hidden)]
-pub mod report;
 pub mod safety;
 pub mod snapshot;
 pub mod state;
 mod status;
-mod suspicion;
-pub mod timeouts;
-mod traffic;
 pub mod transfer;
 pub mod validation;
 
+#[doc(hidden)]
+pub use adaptive::{Baseline, ProbeId, Report};
+pub use adaptive::{handover, probe, timeouts};
 pub use message::{AppendResult, Message, ReadContext, SnapshotResult};
+#[doc(hidden)]
+pub use named::Named;
 pub use state::{HardState, Raft};

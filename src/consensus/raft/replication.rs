@@ -175,7 +175,7 @@ impl Raft {
 
     /// Sends `id` the entries that it lacks, within its window.
     pub(super) fn replicate_to(&mut self, now: Instant, id: NodeId) {
-        while self.idle_test(now).is_none() && self.send_next(now, id) {}
+        while self.send_next(now, id) {}
     }
 
     /// Sends `id` one message with entries, or reads them from disk. Returns true if more can be

@@ -58,11 +58,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::adaptive::Measurements;
 use super::apply::ApplyProgress;
 use super::durability::Durability;
 use super::log::Log;
-use super::measurements::Measurements;
 use super::message::Message;
+use super::named::Named;
 use super::progress::Progress;
 use super::read_index::{ForwardedReads, PendingReads};
 use super::snapshot::SnapshotReceive;
@@ -206,7 +207,7 @@ impl Consensus for Raft {
     }
 
     fn step(&mut self, now: Instant, input: Input<Raft>) -> Vec<Effect<Raft>> {
-        self.detect_pause(now);
+        self.before_step(now);
         match input {
             Input::Elapsed => self.elapsed(now),
             Input::Receive { from, message } => self.receive(now, from, message),
@@ -230,7 +231,7 @@ impl Consensus for Raft {
             Input::LogRead { from, entries } => self.log_read(now, from, entries),
             Input::Compact { to } => self.discard_up_to(to),
         }
-        self.measure_step(now);
+        self.after_step(now);
         self.take_effects()
     }
 
@@ -281,7 +282,8 @@ impl Consensus for Raft {
     }
 
     fn exit_hint(&self, peer: NodeId) -> Option<Message> {
-        (self.known_leader() == Some(peer)).then(|| Message::TimeoutNow { term: self.term() })
+        let hint = Named::LeaderExited { term: self.term() };
+        (self.known_leader() == Some(peer)).then(|| hint.encode())
     }
 
     fn is_planned_change(message: &Message) -> bool {
@@ -305,7 +307,7 @@ impl Consensus for Raft {
     }
 
     fn disk_hint(&self, is_full: bool) -> Option<Message> {
-        self.disk_report(is_full)
+        self.disk_hint_for(is_full)
     }
 
     fn snapshots_in_use(&self) -> BTreeSet<LogIndex> {
@@ -389,65 +391,6 @@ impl Raft {
             _ => {}
         }
         self.retry_read_index(now);
-    }
-
-    /// Handles a message: first the rules for all messages, then the rules for its type.
-    fn receive(&mut self, now: Instant, from: NodeId, message: Message) {
-        if from == self.id()
-            && let Message::TimeoutNow { term } = message
-        {
-            return self.leader_exited(now, term);
-        }
-        if self.measure_message(now, from, &message) {
-            return;
-        }
-        if let Err(why) = super::validation::check_message(self, from, &message) {
-            self.effect(Effect::PeerRejected { from, why });
-            return;
-        }
-        if self.is_disruptive_vote_request(now, &message) {
-            return;
-        }
-        // "If RPC request or response contains term T > currentTerm: set currentTerm = T, convert
-        // to follower" (figure 2, rules for all servers). A pre-vote request does not change the
-        // receiver's term.
-        let term = match &message {
-            Message::PreVote { next_term, .. } if self.has_bug(Bug::PreVoteRaisesTerm) => {
-                *next_term
-            }
-            Message::PreVote { .. } => self.term(),
-            message => message.term(),
-        };
-        if term > self.term() {
-            self.become_follower(now, term, None);
-        }
-        match message {
-            Message::PreVote { next_term, last_log_index, last_log_term } => {
-                self.pre_vote(now, from, next_term, (last_log_term, last_log_index));
-            }
-            Message::PreVoteReply { next_term, granted, .. } => {
-                self.pre_vote_reply(now, from, next_term, granted);
-            }
-            Message::RequestVote { term, last_log_index, last_log_term, .. } => {
-                self.request_vote(now, from, term, (last_log_term, last_log_index));
-            }
-            Message::RequestVoteReply { term, granted } => {
-                self.request_vote_reply(now, from, term, granted);
-            }
-            Message::AppendEntries { .. } => self.append_entries(now, from, message),
-            Message::AppendEntriesReply { term, round, result } => {
-                self.append_entries_reply(now, from, term, round, result);
-            }
-            Message::InstallSnapshot { .. } => self.install_snapshot(now, from, message),
-            Message::InstallSnapshotReply { term, snapshot_index, result } => {
-                self.install_snapshot_reply(now, from, term, snapshot_index, result);
-            }
-            Message::TimeoutNow { term } => self.timeout_now(now, from, term),
-            Message::ReadIndex { term, context } => self.read_index(now, from, term, context),
-            Message::ReadIndexReply { term, context, at } => {
-                self.read_index_reply(now, from, term, context, at);
-            }
-        }
     }
 
     /// Handles the completion of all disk writes up to `seq`.

@@ -46,10 +46,12 @@
 //! meanwhile: the group has no leader until an election timeout passes, which a transfer is meant
 //! to avoid.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::message::Message;
-use super::state::Raft;
+use super::state::{Raft, RoleState};
 use crate::{Proposal, Refusal};
 use kvraft_known_bugs::Bug;
 use kvraft_types::{Instant, NodeId, RequestId, Term};
@@ -85,7 +87,7 @@ impl Raft {
         match self.transfer_target(now, to) {
             Ok(target) => {
                 self.note_choice(to);
-                self.begin_transfer(now, Some(ticket), target);
+                self.begin_transfer(now, Some(ticket), target, self.config.election_timeout.end);
             }
             Err(why) => self.refuse(ticket, why),
         }
@@ -128,9 +130,16 @@ impl Raft {
     }
 
     /// Begins a transfer. `ticket` is `None` for a [handover](super::handover).
-    pub(super) fn begin_transfer(&mut self, now: Instant, ticket: Option<RequestId>, to: NodeId) {
-        let deadline = now + self.config.election_timeout.end;
+    pub(super) fn begin_transfer(
+        &mut self,
+        now: Instant,
+        ticket: Option<RequestId>,
+        to: NodeId,
+        timeout: Duration,
+    ) {
+        let deadline = now + timeout;
         let Some(leader) = self.leading_mut() else { return };
+        assert!(leader.transfer.is_none(), "a second transfer would drop the held commands");
         let (held, held_bytes) = (Vec::new(), 0);
         leader.transfer = Some(Transfer { to, ticket, deadline, held, held_bytes });
         self.maybe_send_timeout_now(to);
@@ -145,35 +154,43 @@ impl Raft {
         let is_successor = leader.transfer.as_ref().is_some_and(|transfer| transfer.to == id);
         let has_all = leader.progress.get(&id).is_some_and(|p| p.match_index == last);
         if is_successor && (has_all || regardless) {
+            // Loyal servers will vote for the target, so their loyalty no longer protects a read.
             leader.reads.forfeit_lease();
             self.send(id, Message::TimeoutNow { term });
         }
     }
 
-    /// Returns true if a transfer has used up its time. Commands wait meanwhile, so only a target
-    /// that responds gets the time by which the [timeouts](super::timeouts) have grown.
-    fn is_transfer_overdue(&self, now: Instant) -> bool {
-        let Some(leader) = self.leading() else { return false };
-        let Some(Transfer { to, deadline, .. }) = &leader.transfer else { return false };
-        let growth = self.growth_of(self.config.election_timeout.end);
-        now >= if self.responds(now, *to) { *deadline + growth } else { *deadline }
-    }
-
     /// Repeats TimeoutNow, or gives up. Called with each heartbeat.
     pub(super) fn maintain_transfer(&mut self, now: Instant) {
-        let is_overdue = self.is_transfer_overdue(now);
-        let transfer = self.leading().and_then(|leader| leader.transfer.as_ref());
-        if is_overdue && transfer.is_some_and(|it| it.ticket.is_none() && self.responds(now, it.to))
-        {
-            return self.resign(now);
+        let Some(transfer) = self.leading().and_then(|it| it.transfer.as_ref()) else { return };
+        let (to, is_handover) = (transfer.to, transfer.ticket.is_none());
+        let responds = self.responds(now, to);
+        // Commands wait meanwhile, so only a target that responds gets the time by which the
+        // timeouts have grown.
+        let growth = self.growth_of(self.config.election_timeout.end);
+        let deadline = if responds { transfer.deadline + growth } else { transfer.deadline };
+        if now < deadline {
+            self.maybe_send_timeout_now(to);
+        } else if is_handover && responds {
+            self.resign(now);
+        } else {
+            self.cancel_transfer(now);
         }
-        let Some(leader) = self.leading_mut() else { return };
-        let Some(transfer) = leader.transfer.take_if(|_| is_overdue) else {
-            if let Some(to) = leader.transfer.as_ref().map(|transfer| transfer.to) {
-                self.maybe_send_timeout_now(to);
-            }
-            return;
-        };
+    }
+
+    /// Steps down because the links are too slow to bring a successor up to date. This is as safe
+    /// as a crash: only a server with all committed entries can win the election (§5.4.1).
+    fn resign(&mut self, now: Instant) {
+        self.leave(now);
+        // This server has the longest log, and would win again if it campaigned first.
+        if let RoleState::Follower { deadline, .. } = &mut self.role {
+            *deadline = *deadline + self.config.election_timeout.end;
+        }
+    }
+
+    /// Continues as the leader, with the commands that were held back.
+    fn cancel_transfer(&mut self, now: Instant) {
+        let Some(transfer) = self.leading_mut().and_then(|it| it.transfer.take()) else { return };
         if let Some(ticket) = transfer.ticket {
             self.refuse(ticket, Refusal::TransferFailed { to: transfer.to });
         }
@@ -192,6 +209,8 @@ impl Raft {
     /// Starts an election on request of the leader.
     pub(super) fn timeout_now(&mut self, now: Instant, from: NodeId, term: Term) {
         use crate::Consensus;
+        // This election overrides the voters' loyalty, on which a leader's lease relies. So only
+        // the current leader may ask for it, which has given up its lease.
         if term == self.term() && self.leader() == Some(from) {
             self.send_probes(now);
             self.campaign(now, true);

@@ -1,26 +1,40 @@
 //! Text descriptions of Raft's messages.
 
-use kvraft_consensus::raft::probe::Probe;
-use kvraft_consensus::raft::report::Report;
-use kvraft_consensus::raft::{AppendResult, Message, SnapshotResult};
+use kvraft_consensus::raft::{AppendResult, Message, Named, Report, SnapshotResult};
 use kvraft_types::Term;
 
 use crate::Printer;
 
 impl Printer {
-    /// Describes a Raft message.
+    /// Describes a message from one Raft core to another.
     pub fn raft_message(&self, message: &Message) -> String {
-        if let Some(Probe { sent, sync, .. }) = Probe::of(message) {
-            return match sync {
-                None => format!("probe of {:?}", sent.0),
-                Some(sync) => format!("answer to the probe of {:?}, sync {sync:?}", sent.0),
-            };
+        self.named_message(Named::from_peer(message))
+    }
+
+    /// Describes a message that the driver passes to its own core.
+    pub fn raft_hint(&self, message: &Message) -> String {
+        self.named_message(Named::from_driver(message))
+    }
+
+    fn named_message(&self, named: Named<&Message>) -> String {
+        match named {
+            Named::Raft(message) => self.paper_message(message),
+            Named::Probe(probe) => format!("probe of {:?}", probe.sent.0),
+            Named::ProbeReply { probe, sync } => {
+                format!("answer to the probe of {:?}, sync {sync:?}", probe.sent.0)
+            }
+            Named::Report(Report { commit, disk, .. }) => {
+                let commit = commit.map_or("impossible".to_owned(), |time| format!("{time:?}"));
+                let disk = disk.map_or("full".to_owned(), |time| format!("{time:?}"));
+                format!("report: commit {commit}, disk {disk}")
+            }
+            Named::LeaderExited { term } => format!("the leader of term {term} has exited"),
+            Named::DiskChanged { is_full: true } => "the disk is full".to_owned(),
+            Named::DiskChanged { is_full: false } => "the disk has room".to_owned(),
         }
-        if let Some(Report { commit, disk, .. }) = Report::of(message) {
-            let commit = commit.map_or("impossible".to_owned(), |time| format!("{time:?}"));
-            let disk = disk.map_or("full".to_owned(), |time| format!("{time:?}"));
-            return format!("report: commit {commit}, disk {disk}");
-        }
+    }
+
+    fn paper_message(&self, message: &Message) -> String {
         match message {
             Message::PreVote { next_term, last_log_index, last_log_term } => {
                 format!("PreVote for term {next_term}, last {last_log_index}/{last_log_term}")

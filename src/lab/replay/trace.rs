@@ -70,6 +70,9 @@ impl ReplayTrace {
         let minor = |says: String| verbose.then(|| format!("{id} {says}"));
         let major = |says: String| Some(format!("{id} {says}"));
         match input {
+            Input::Receive { from, message } if *from == id => {
+                major(format!("gets a hint: {}", C::describe_hint(message)))
+            }
             Input::Receive { from, message } => self.message::<C>(*from, id, message, ""),
             Input::Elapsed => minor("checks its timers".into()),
             Input::Propose(batch) => minor(format!("is asked to write {} commands", batch.len())),

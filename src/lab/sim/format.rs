@@ -13,7 +13,7 @@ use kvraft_kv::{
 };
 use kvraft_printer::Printer;
 use kvraft_protocol::{LeaseRequest, Request, Response};
-use kvraft_replica::{Observation, PeerMessage};
+use kvraft_replica::{ForwardMessage, Observation, PeerMessage};
 
 pub use kvraft_printer::configuration;
 
@@ -150,13 +150,23 @@ pub fn duration(time: Duration) -> String {
     }
 }
 
+fn forward_message(message: ForwardMessage) -> String {
+    match message {
+        ForwardMessage::Forward { request: it, .. } => format!("for a client: {}", request(&it)),
+        ForwardMessage::Question { id, .. } => format!("question about the forward {id}"),
+        ForwardMessage::Reply { response: it, .. } => format!("to a client: {}", response(&it)),
+        ForwardMessage::QuestionReply { id, response: it, .. } => {
+            format!("answer about the forward {id}: {}", response(&it))
+        }
+    }
+}
+
 /// Describes a message between nodes.
 pub fn peer_message<C: SimulatedCore>(message: &PeerMessage<C::Message>) -> String {
     match message {
         PeerMessage::Consensus(message) => C::describe(message),
-        PeerMessage::Relay { request, .. } => format!("for a client: {}", self::request(request)),
-        PeerMessage::RelayReply { response, .. } => {
-            format!("to a client: {}", self::response(response))
+        PeerMessage::Relay { .. } | PeerMessage::RelayReply { .. } => {
+            ForwardMessage::decode(message.clone()).map(forward_message).unwrap_or_default()
         }
         PeerMessage::StateHash { index, hash } => format!("state {hash:x} at {index}"),
         PeerMessage::Supports { version } => format!("knows version {version}"),

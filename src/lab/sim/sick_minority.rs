@@ -29,7 +29,7 @@ const SHARE: f64 = 0.125;
 /// Time in which the nodes forget the speed of the earlier links.
 const SETTLE_TIME: Duration = Duration::from_secs(4);
 
-/// Time in which the latency must return. Earlier handovers of the run lengthen a leader's wait.
+/// Time in which the latency must return.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(40);
 
 /// Number of writes of each client in one measurement, and the time from one to the next.
@@ -95,7 +95,8 @@ impl<C: SimulatedCore> Simulation<C> {
         self.set_sick(&[])?;
         self.run(self.now + SETTLE_TIME, |_| false)?;
         let sick = self.draw_sick(&mut random);
-        if sick.is_empty() {
+        // After a handover that has not helped, a slow leader may stay for ten minutes.
+        if sick.is_empty() || self.speeds().any(|speed| speed.remembers_trial) {
             return Ok(());
         }
         let mut healthy = self.live_members();

@@ -336,7 +336,15 @@ impl<C: SimulatedCore> Simulation<C> {
         if self.story.is_wanted() && self.should_trace(sender, receiver, &message) {
             self.story.record(now, || {
                 let still = if paused { " (paused)" } else { "" };
-                format!("{sender} → {receiver}{still}: {}", format::peer_message::<C>(&message))
+                match &message {
+                    PeerMessage::Consensus(hint) if from == to => {
+                        format!("{receiver}{still} gets a hint: {}", C::describe_hint(hint))
+                    }
+                    _ => format!(
+                        "{sender} → {receiver}{still}: {}",
+                        format::peer_message::<C>(&message)
+                    ),
+                }
             });
         }
         let to_leader = match &message {

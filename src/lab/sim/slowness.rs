@@ -7,7 +7,8 @@
 //! 1. All links, all disks or both become slow. The leader may crash at the same moment.
 //! 2. A write through every live node must be acknowledged, within a time that grows with the
 //!    latency.
-//! 3. The leader must then stay for ten times the latency.
+//! 3. The leader must then stay for ten times the latency. If it hands over on trial, its successor
+//!    must.
 
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use super::properties::{PropertyResult, PropertyViolation, progress};
 use super::schedule::CrashLoss;
 use super::simulation::Simulation;
 use kvraft_chaos::link::Policy;
+use kvraft_consensus::speed::{Handover, Speed};
 use kvraft_known_bugs::{EnabledBug, PeerBug};
 use kvraft_types::Random;
 
@@ -71,6 +73,7 @@ impl<C: SimulatedCore> Simulation<C> {
             self.crash(leader, CrashLoss::Nothing);
         }
 
+        let handovers = self.handovers();
         let latency = slowness.latency();
         let limit = latency * WRITE_LATENCIES;
         let probers = self.start_probers(&self.live_members(), limit / 3);
@@ -79,12 +82,30 @@ impl<C: SimulatedCore> Simulation<C> {
             return Err(self.stalled(&format!("no write through some live node in {limit:?}")));
         }
 
-        let elections = self.elected.len();
-        self.run(self.now + latency * STABLE_LATENCIES, |_| false)?;
-        if C::HAS_LEADER && (self.elected.len() > elections || !self.nodes[self.leader()].leads) {
+        let mut has_stayed = self.leader_stays(latency * STABLE_LATENCIES)?;
+        if !has_stayed && self.handovers() != handovers {
+            self.run(self.now + limit, |it| it.nodes[it.leader()].leads)?;
+            has_stayed = self.leader_stays(latency * STABLE_LATENCIES)?;
+        }
+        if C::HAS_LEADER && !has_stayed {
             return Err(self.stalled("a leader that had committed writes did not stay"));
         }
         Ok(())
+    }
+
+    fn leader_stays(&mut self, time: Duration) -> Result<bool, PropertyViolation> {
+        let elections = self.elected.len();
+        self.run(self.now + time, |_| false)?;
+        Ok(self.elected.len() == elections && self.nodes[self.leader()].leads)
+    }
+
+    /// Returns the speed of each node that is up, and measures it.
+    pub(crate) fn speeds(&self) -> impl Iterator<Item = Speed> {
+        self.nodes.iter().filter_map(|node| kvraft_replica::speed(node.replica.as_ref()?))
+    }
+
+    fn handovers(&self) -> Vec<Handover> {
+        self.speeds().filter_map(|speed| speed.handover).collect()
     }
 
     /// Returns false if the run has a scenario, or a weakness that slowness would only add to.

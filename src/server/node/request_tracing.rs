@@ -39,7 +39,7 @@ pub struct RequestTracer {
 struct RequestTrace {
     last: TracedRequest,
     began: SystemTime,
-    relayed: Option<(NodeId, SystemTime)>,
+    forwarded: Option<(NodeId, SystemTime)>,
     proposed: Option<(LogIndex, Term, SystemTime)>,
     durable: Option<SystemTime>,
     replicated: BTreeMap<NodeId, SystemTime>,
@@ -112,7 +112,7 @@ impl RequestTrace {
         RequestTrace {
             last,
             began,
-            relayed: None,
+            forwarded: None,
             proposed: None,
             durable: None,
             replicated: BTreeMap::new(),
@@ -124,7 +124,7 @@ impl RequestTrace {
 
     fn advance(&mut self, traced: TracedRequest, now: SystemTime) {
         match traced.stage {
-            Stage::Relayed { to, .. } => _ = self.relayed.get_or_insert((to, now)),
+            Stage::Relayed { to, .. } => _ = self.forwarded.get_or_insert((to, now)),
             Stage::Proposed { index, term } => {
                 self.proposed.get_or_insert((index, term, now));
             }
@@ -143,7 +143,7 @@ impl RequestTrace {
             let own = own.child(spans.len() as u64 + 1);
             spans.push(Span { name, side, parent: Some(self.last.own), own, from, to, attributes });
         };
-        if let Some((to, since)) = self.relayed {
+        if let Some((to, since)) = self.forwarded {
             let attributes = vec![("kvraft.node", to.0)];
             part("kvraft.relay", SpanRole::Client, since, now, attributes);
         }

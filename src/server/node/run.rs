@@ -49,7 +49,7 @@ use kvraft_types::Random;
 
 pub(crate) const LOG_TARGET: &str = "kvraft::node::run";
 
-/// Maximum number of requests in flight in the replica, from clients and from relaying nodes.
+/// Maximum number of requests in flight in the replica, from clients and from forwarding nodes.
 const MAX_REQUESTS: usize = 32_768;
 
 /// Minimum number of messages of maximum size whose entries fit in one segment of the log.

@@ -11,8 +11,8 @@
 //! There are two queues with a common limit. *Urgent* messages are small, and other nodes wait for
 //! them: votes, replies and heartbeats. They are sent first. *Bulk* messages carry entries or
 //! clients' requests. At the limit, the oldest bulk messages are dropped first, then the oldest
-//! urgent ones. Any message between nodes may be lost: the core sends entries again, and a relayed
-//! request has a deadline at its origin. Dropped messages are counted.
+//! urgent ones. Any message between nodes may be lost: the core sends entries again, and a
+//! forwarded request has a deadline at its origin. Dropped messages are counted.
 //!
 //! A heartbeat may overtake entries, because it refers only to entries that its receiver certainly
 //! has. Small requests [may overtake](may_overtake) a large one.
@@ -88,7 +88,7 @@ impl<C: WireFormat> Default for OutgoingBatch<C> {
     }
 }
 
-/// Maximum size of an urgent reply to a relayed request. A client waits for the reply. Behind
+/// Maximum size of an urgent reply to a forwarded request. A client waits for the reply. Behind
 /// entries on a slow link, it would arrive after the client's deadline.
 const SMALL_REPLY: usize = 1024;
 

@@ -54,7 +54,7 @@ use kvraft_net::rate_limit::LogThrottle;
 use kvraft_net::tls::{Credentials, until_rejected};
 use kvraft_peer::{self as peer_messages, WireFormat};
 use kvraft_replica::PeerMessage;
-use kvraft_replica::transport::{delivery_timeout, is_congested, is_large_relay};
+use kvraft_replica::transport::{delivery_timeout, is_congested, is_large_forward};
 use kvraft_rpc::{Connection, Limits, Socket};
 use kvraft_schema::peer_capnp::peer as schema;
 use kvraft_simplex::keys::Ed25519;
@@ -278,7 +278,7 @@ impl<C: WireFormat> PeerSender<C> {
                 && is_congested(main.bytes_in_flight + self.link.queued_bytes())
             {
                 urgent.send_waiting(true);
-                if main.large_relays > 0 {
+                if main.large_forwards > 0 {
                     urgent.send_overtaking();
                 }
             }
@@ -306,7 +306,7 @@ impl<C: WireFormat> PeerSender<C> {
 struct Delivered {
     bytes: usize,
     bulk_messages: usize,
-    large_relays: usize,
+    large_forwards: usize,
     since: Option<Instant>,
     result: DeliverResult,
 }
@@ -325,7 +325,7 @@ struct PeerConnection<'s, C: WireFormat> {
     window: usize,
     bytes_in_flight: usize,
     /// Number of large requests to the leader that are in flight.
-    large_relays: usize,
+    large_forwards: usize,
     /// True if another connection checks that the peer is alive.
     may_be_slow: bool,
 }
@@ -342,7 +342,7 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
             results: Vec::new(),
             window: 1,
             bytes_in_flight: 0,
-            large_relays: 0,
+            large_forwards: 0,
             may_be_slow: false,
         };
         tokio::time::timeout(limit, opened.introduce())
@@ -368,7 +368,7 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
 
     /// Waits until the peer returns a call. Fails if the connection ends.
     async fn returned(&mut self) -> Result<(), String> {
-        let Delivered { bytes, bulk_messages, large_relays, since, result } = tokio::select! {
+        let Delivered { bytes, bulk_messages, large_forwards, since, result } = tokio::select! {
             biased;
             Some(returned) = self.calls.next() => returned?,
             why = self.connection.closed() => return Err(why),
@@ -378,7 +378,7 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
             Duration::from_micros(result.get().map_or(0, |it| it.get_delay_micros()).into());
         self.results.push(result);
         self.bytes_in_flight -= bytes;
-        self.large_relays -= large_relays;
+        self.large_forwards -= large_forwards;
         link.bulk_in_flight.update(|count| count - bulk_messages);
         if let (Some(since), Some(delivery)) = (since, &link.delivery) {
             let latency = since.elapsed().saturating_sub(delay);
@@ -440,14 +440,14 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
         link.sent_bytes.set(link.sent_bytes.get() + bytes as u64);
         link.bulk_in_flight.update(|count| count + bulk_messages);
         self.bytes_in_flight += bytes;
-        let large_relays = messages.iter().filter(|message| is_large_relay(message)).count();
-        self.large_relays += large_relays;
+        let large_forwards = messages.iter().filter(|message| is_large_forward(message)).count();
+        self.large_forwards += large_forwards;
         let limit = delivery_timeout(if self.may_be_slow { self.bytes_in_flight } else { 0 });
         let returned = tokio::time::timeout(limit, request.send().promise);
         self.calls.push(Box::pin(async move {
             match returned.await {
                 Ok(Ok(result)) => {
-                    Ok(Delivered { bytes, bulk_messages, large_relays, since, result })
+                    Ok(Delivered { bytes, bulk_messages, large_forwards, since, result })
                 }
                 Ok(Err(error)) => Err(error.to_string()),
                 Err(_) => Err(format!("a message was not accepted within {limit:?}")),

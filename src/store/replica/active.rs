@@ -11,8 +11,9 @@ use super::auto_compaction::AutoCompactor;
 use super::context::Context;
 use super::core_driver::CoreDriver;
 use super::divergence::DivergenceDetector;
+use super::forward::{ends_forward, is_awaited};
+use super::forward_message::ForwardMessage;
 use super::pending::{Origin, PendingRequest};
-use super::relay::{answered_relay, is_awaited};
 use super::repair_responder::{EntryRequest, RepairResponder};
 use super::router::Router;
 use super::snapshot_check::SnapshotCheck;
@@ -149,7 +150,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         if self.core().next_deadline() == Some(now) {
             self.step(Input::Elapsed);
         }
-        self.router.relays.maintain(&mut self.cx, &self.driver.core);
+        self.router.forwards.maintain(&mut self.cx, &self.driver.core);
         self.router.admin.complete_transfers(&mut self.cx);
         self.router.admin.follow_shutdown_transfer(&self.cx, &self.driver.core);
         self.maintain_snapshots();
@@ -168,7 +169,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             self.apply_deadline(),
             self.log.next_deadline(),
             cx.pending.next_deadline(),
-            router.relays.next_deadline(),
+            router.forwards.next_deadline(),
             router.admin.next_deadline(),
             router.lessor.next_deadline(),
             router.membership.next_deadline(cx),
@@ -249,24 +250,15 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                 bytes @ 1.. if !cx.has_room(bytes) => cx.counters.dropped_for_space += 1,
                 _ => {
                     if from != cx.id && C::is_planned_change(&message) {
-                        router.relays.note_planned_change(cx);
+                        router.forwards.note_planned_change(cx);
                     }
                     self.step(Input::Receive { from, message })
                 }
             },
-            PeerMessage::Relay { ticket: request_id, term, request, timeout, trace } => {
-                let origin = Origin::Peer { node: from, ticket: request_id };
-                let pending = PendingRequest::new(cx.now, origin, request, timeout, trace);
-                if router.relays.is_new(cx, &pending, term) {
-                    router.begin(cx, pending, || log.status().full);
+            PeerMessage::Relay { .. } | PeerMessage::RelayReply { .. } => {
+                if let Some(message) = ForwardMessage::decode(message) {
+                    self.on_forward_message(from, message);
                 }
-            }
-            PeerMessage::RelayReply { ticket, response, applied } => {
-                let Some(request_id) = answered_relay(cx, ticket, &response) else { return };
-                for retry in router.relays.large_writes.end(from, request_id) {
-                    self.on_relay_reply(from, retry, response.clone(), applied);
-                }
-                self.on_relay_reply(from, request_id, response, applied);
             }
             PeerMessage::StateHash { index, hash } => {
                 self.divergence.on_state_hash(cx, from, index, hash)
@@ -291,21 +283,48 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         }
     }
 
-    fn on_relay_reply(
+    fn on_forward_message(&mut self, from: NodeId, message: ForwardMessage) {
+        let Self { cx, router, log, .. } = self;
+        match message {
+            ForwardMessage::Forward { id, term, request, timeout, trace } => {
+                if router.forwards.is_new(cx, (from, id), &request, term) {
+                    let origin = Origin::Peer { node: from, ticket: id };
+                    let pending = PendingRequest::new(cx.now, origin, request, timeout, trace);
+                    router.begin(cx, pending, || log.status().full);
+                }
+            }
+            ForwardMessage::Question { id, term } => {
+                router.forwards.answer_question(cx, (from, id), term);
+            }
+            ForwardMessage::QuestionReply { id, response, .. }
+                if !ends_forward(cx, id, &response) => {}
+            ForwardMessage::Reply { id, response, applied }
+            | ForwardMessage::QuestionReply { id, response, applied } => {
+                for retry in router.forwards.large_writes.end(from, id) {
+                    self.on_forward_reply(from, retry, response.clone(), applied);
+                }
+                self.on_forward_reply(from, id, response, applied);
+            }
+        }
+    }
+
+    fn on_forward_reply(
         &mut self,
         from: NodeId,
         request_id: RequestId,
         response: Response,
         applied: Option<(Term, LogIndex)>,
     ) {
-        if is_awaited(&self.cx, from, request_id) {
-            self.router.relays.note_response(request_id);
-            let (term, index) = applied.unwrap_or_default();
-            if index > self.cx.state.index() {
-                self.step(Input::Committed { term, index });
-            }
-            self.router.relay_answered(&mut self.cx, (from, index), request_id, response);
+        // Only the node that got the request knows its outcome, and only the first reply counts.
+        if !is_awaited(&self.cx, from, request_id) {
+            return;
         }
+        self.router.forwards.note_response(request_id);
+        let (term, index) = applied.unwrap_or_default();
+        if index > self.cx.state.index() {
+            self.step(Input::Committed { term, index });
+        }
+        self.router.forward_answered(&mut self.cx, (from, index), request_id, response);
     }
 
     fn send_verdict(

@@ -11,7 +11,7 @@
 //! - A write needs a session, because the core may commit a command twice. It also needs the
 //!   [signature](SignedCommand) of that session's key.
 //! - The replica refuses what would need one member's word: leases, users, changes of the members,
-//!   and relayed requests. A [repair](super::witnessed_repair) needs several members' word.
+//!   and forwarded requests. A [repair](super::witnessed_repair) needs several members' word.
 //! - The state machine starts at a fixed version, which never rises.
 //! - All members take their snapshots at the [same indexes](super::common_snapshots).
 //!

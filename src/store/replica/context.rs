@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use crate::forward_message::ForwardMessage;
 use crate::latency_samples::Samples;
 use crate::pending::{Origin, PendingRequests, Stage};
 use crate::recent_responses::RecentResponses;
@@ -144,10 +145,10 @@ impl<C: Consensus> Context<C> {
         }
     }
 
-    /// Sends a response to a node's relay or question, without keeping it.
+    /// Sends a response to a node's forward, without keeping it.
     pub(crate) fn reply(&mut self, node: NodeId, ticket: RequestId, response: Response) {
         let applied = Some((self.term, self.state.index()));
-        self.send(node, PeerMessage::RelayReply { ticket, response, applied });
+        self.send(node, ForwardMessage::Reply { id: ticket, response, applied }.encode());
     }
 
     /// Answers a pending request.

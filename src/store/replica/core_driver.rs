@@ -53,7 +53,7 @@ impl<C: Consensus> CoreDriver<C> {
             // Only a quorum of equal hashes has any effect.
             (PeerMessage::StateHash { .. }, _) => Ok(true),
             (PeerMessage::RepairRequest { .. } | PeerMessage::RepairReply { .. }, _) => Ok(true),
-            _ => Err(unsupported("relays, upgrades and unverified snapshots")),
+            _ => Err(unsupported("forwards, upgrades and unverified snapshots")),
         }
     }
 

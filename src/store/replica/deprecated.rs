@@ -1,5 +1,7 @@
 //! Former names of methods, for programs written against the released library.
 
+use std::collections::BTreeSet;
+
 use super::lease_deadlines::LeaseDeadlines;
 use super::pending::PendingRequests;
 use super::snapshot_install::SnapshotInstall;
@@ -7,7 +9,7 @@ use super::{CorePosition, Replica};
 use kvraft_consensus::{Consensus, Entry};
 use kvraft_kv::{LeaseCheckpoint, StateMachine};
 use kvraft_storage::Disk;
-use kvraft_types::{Instant, LeaseId, RequestId};
+use kvraft_types::{Instant, LeaseId, NodeId, RequestId, Term};
 
 #[doc(hidden)]
 impl LeaseDeadlines {
@@ -32,6 +34,19 @@ impl PendingRequests {
     #[deprecated(note = "renamed to `next_id`")]
     pub fn draw(&mut self) -> RequestId {
         self.next_id()
+    }
+
+    #[deprecated(note = "renamed to `forwarded_elsewhere`")]
+    pub fn relayed_elsewhere(&self, leader: NodeId, term: Term) -> Vec<(RequestId, NodeId)> {
+        self.forwarded_elsewhere(leader, term)
+    }
+
+    /// Returns the terms before `term` with unanswered writes that were forwarded to `leader`.
+    #[deprecated(note = "a replica no longer needs it")]
+    pub fn writes_relayed_before(&self, leader: NodeId, term: Term) -> BTreeSet<Term> {
+        let earlier = self.forwarded().filter(|(_, to, then)| *to == leader && *then < term);
+        let is_write = |id| self.get(id).is_some_and(|pending| pending.request.is_write());
+        earlier.filter(|(id, ..)| is_write(*id)).map(|(.., then)| then).collect()
     }
 }
 

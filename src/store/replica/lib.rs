@@ -40,6 +40,9 @@ mod core_driver;
 pub mod deception;
 mod deprecated;
 pub mod divergence;
+pub mod forward;
+mod forward_filter;
+mod forward_message;
 mod latency_samples;
 pub mod lease_deadlines;
 pub mod lease_keep_alive;
@@ -53,8 +56,6 @@ pub mod pending;
 pub mod quota;
 mod recent_responses;
 mod recorder;
-pub mod relay;
-mod relay_filter;
 pub mod repair;
 mod repair_decision;
 pub mod repair_responder;
@@ -73,6 +74,8 @@ pub mod transport;
 pub mod upgrade;
 pub mod witnessed_repair;
 
+#[doc(hidden)]
+pub use forward_message::ForwardMessage;
 pub use latency_samples::{Samples, Stopwatch};
 pub use message::*;
 pub use observation::Observation;

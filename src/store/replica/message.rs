@@ -60,7 +60,7 @@ pub enum PeerMessage<M> {
         timeout: Duration,
         trace: Option<TraceContext>,
     },
-    /// Response to a relay. `applied` holds the sender's term and the last index that the sender
+    /// Response to a forward. `applied` holds the sender's term and the last index that the sender
     /// had applied. The receiver passes on the success of a write only after it has applied that
     /// index as well. `applied` is `None` from older programs and from nodes that repair their log.
     RelayReply { ticket: RequestId, response: Response, applied: Option<(Term, LogIndex)> },

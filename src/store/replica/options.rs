@@ -15,7 +15,7 @@ pub struct Options {
     pub cluster: ClusterId,
     pub consensus: Config,
     pub log: LogOptions,
-    /// Maximum number of requests in flight, from local clients and from relaying nodes. Further
+    /// Maximum number of requests in flight, from local clients and from forwarding nodes. Further
     /// requests are refused as busy.
     pub max_requests: usize,
     /// Log space in bytes that clients' writes must leave free for votes, no-ops and

@@ -23,7 +23,7 @@ mod unapplied;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-pub use crate::relay_filter::RelayFilter;
+pub use crate::forward_filter::ForwardFilter;
 use kvraft_protocol::{LeaseRequest, Request, Response};
 use kvraft_types::{Instant, LeaseId, LogIndex, NodeId, Random, RequestId, Term, TraceContext};
 use unapplied::Unapplied;
@@ -48,7 +48,7 @@ pub struct PendingRequest {
 pub enum Origin {
     /// Client of this node, which identifies the request by `ticket`.
     Client { ticket: RequestId },
-    /// Node that relayed the request, which identifies it by `ticket`.
+    /// Node that forwarded the request, which identifies it by `ticket`.
     Peer { node: NodeId, ticket: RequestId },
     /// This replica itself. It needs no response, because it sees the result in its own state.
     Itself,
@@ -59,7 +59,7 @@ pub enum Origin {
 pub enum Stage {
     /// Waits until a leader is known. The request has not been sent anywhere.
     Waiting,
-    /// Waits for the leader's response.
+    /// Was forwarded to the leader, and waits for its response.
     Relayed { to: NodeId, term: Term },
     /// Waits in this turn's batch of proposals, or is held by a core that is handing over the
     /// leadership. The request may still enter the log.
@@ -121,7 +121,8 @@ impl PendingRequests {
         if pending.is_traced() {
             self.traced.insert(request_id);
         }
-        self.requests.insert(request_id, Box::new(pending));
+        let replaced = self.requests.insert(request_id, Box::new(pending));
+        assert!(replaced.is_none(), "request ID {request_id} is used twice");
         request_id
     }
 
@@ -145,7 +146,8 @@ impl PendingRequests {
     /// Removes a request, so that it can be answered.
     pub fn remove(&mut self, request_id: RequestId) -> Option<PendingRequest> {
         let pending = self.requests.remove(&request_id)?;
-        self.deadlines.remove(&(pending.deadline, request_id));
+        let had_deadline = self.deadlines.remove(&(pending.deadline, request_id));
+        assert!(had_deadline, "request {request_id} could never have timed out");
         self.unindex(request_id, pending.stage);
         if let Origin::Client { ticket: caller_id } = pending.origin {
             self.clients.remove(&caller_id);
@@ -157,21 +159,23 @@ impl PendingRequests {
     }
 
     fn index(&mut self, request_id: RequestId, stage: Stage) {
-        match stage {
-            Stage::Waiting => _ = self.waiting.insert(request_id),
-            Stage::Proposed { index, term } => _ = self.proposed.insert((index, term, request_id)),
-            Stage::Applying { at } => _ = self.applying.insert((at, request_id)),
-            Stage::Relayed { .. } | Stage::Proposing | Stage::Confirming | Stage::Deciding => {}
-        }
+        let is_new = match stage {
+            Stage::Waiting => self.waiting.insert(request_id),
+            Stage::Proposed { index, term } => self.proposed.insert((index, term, request_id)),
+            Stage::Applying { at } => self.applying.insert((at, request_id)),
+            Stage::Relayed { .. } | Stage::Proposing | Stage::Confirming | Stage::Deciding => true,
+        };
+        assert!(is_new, "request {request_id} is in two stages");
     }
 
     fn unindex(&mut self, request_id: RequestId, stage: Stage) {
-        match stage {
-            Stage::Waiting => _ = self.waiting.remove(&request_id),
-            Stage::Proposed { index, term } => _ = self.proposed.remove(&(index, term, request_id)),
-            Stage::Applying { at } => _ = self.applying.remove(&(at, request_id)),
-            Stage::Relayed { .. } | Stage::Proposing | Stage::Confirming | Stage::Deciding => {}
-        }
+        let was_indexed = match stage {
+            Stage::Waiting => self.waiting.remove(&request_id),
+            Stage::Proposed { index, term } => self.proposed.remove(&(index, term, request_id)),
+            Stage::Applying { at } => self.applying.remove(&(at, request_id)),
+            Stage::Relayed { .. } | Stage::Proposing | Stage::Confirming | Stage::Deciding => true,
+        };
+        assert!(was_indexed, "request {request_id} would have stayed in {stage:?} forever");
     }
 
     /// Returns this replica's request ID for a client's request.
@@ -189,30 +193,23 @@ impl PendingRequests {
         self.waiting.iter().copied().collect()
     }
 
-    /// Returns the requests that were relayed to another node than `leader` or in another term than
+    /// Returns the requests that were forwarded to another node than `leader` or in another term
+    /// than
     /// `term`, with their recipients.
-    pub fn relayed_elsewhere(&self, leader: NodeId, term: Term) -> Vec<(RequestId, NodeId)> {
-        let elsewhere = self.relayed().filter(|(_, to, then)| (*to, *then) != (leader, term));
+    pub fn forwarded_elsewhere(&self, leader: NodeId, term: Term) -> Vec<(RequestId, NodeId)> {
+        let elsewhere = self.forwarded().filter(|(_, to, then)| (*to, *then) != (leader, term));
         elsewhere.map(|(request_id, to, _)| (request_id, to)).collect()
     }
 
-    /// Returns the terms before `term` in which writes were relayed to `leader` that are still
-    /// unanswered.
-    pub fn writes_relayed_before(&self, leader: NodeId, term: Term) -> BTreeSet<Term> {
-        let earlier = self.relayed().filter(|(_, to, then)| *to == leader && *then < term);
-        let writes = earlier.filter(|(id, ..)| self.requests[id].request.is_write());
-        writes.map(|(.., then)| then).collect()
-    }
-
-    /// Returns the relayed requests in order, each with its recipient and term.
-    pub(crate) fn relayed(&self) -> impl DoubleEndedIterator<Item = (RequestId, NodeId, Term)> {
+    /// Returns the forwarded requests in order, each with its recipient and term.
+    pub(crate) fn forwarded(&self) -> impl DoubleEndedIterator<Item = (RequestId, NodeId, Term)> {
         self.requests.iter().filter_map(|(request_id, pending)| match pending.stage {
             Stage::Relayed { to, term } => Some((*request_id, to, term)),
             _ => None,
         })
     }
 
-    /// Lets a relayed request wait for a leader again. Returns its new ID, because a node ignores
+    /// Lets a forwarded request wait for a leader again. Returns its new ID, because a node ignores
     /// an ID that it has seen.
     pub(crate) fn restart(&mut self, request_id: RequestId) -> Option<RequestId> {
         let pending = self.remove(request_id)?;

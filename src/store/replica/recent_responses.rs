@@ -1,4 +1,4 @@
-//! The latest responses to relayed requests, for a follower that has not received its own.
+//! The latest responses to forwarded requests, for a follower that has not received its own.
 
 use std::collections::VecDeque;
 
@@ -29,7 +29,7 @@ impl RecentResponses {
     }
 
     pub fn find(&self, node: NodeId, request_id: RequestId) -> Option<&Response> {
-        let found = self.responses.iter().rfind(|(relay, _)| *relay == (node, request_id));
+        let found = self.responses.iter().rfind(|(forward, _)| *forward == (node, request_id));
         found.map(|(_, response)| response)
     }
 }

@@ -50,7 +50,7 @@ use std::time::Duration;
 
 use super::active::ActiveReplica;
 use super::context::Context;
-use super::relay::leader_restarted;
+use super::forward_message::ForwardMessage;
 use super::repair_decision::{RepairAction, Replies};
 use super::repair_responder::{EntryRequest, RepairResponder};
 use super::snapshot_fetch::SnapshotFetch;
@@ -315,14 +315,11 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             PeerMessage::SnapshotReply { index, term, offset, chunk } => {
                 self.on_chunk(from, (index, term), offset, chunk);
             }
-            PeerMessage::Relay { ticket: request_id, request, .. } => {
-                let response = match request.is_write() {
-                    true => leader_restarted(self.id),
-                    false => self.refusal(),
-                };
-                let message =
-                    PeerMessage::RelayReply { ticket: request_id, response, applied: None };
-                self.outputs.push(Output::Send { to: from, message });
+            PeerMessage::Relay { .. } => {
+                let reply = ForwardMessage::decode(message)
+                    .and_then(|message| message.reply_after_restart(self.id, self.refusal()));
+                self.outputs
+                    .extend(reply.map(|it| Output::Send { to: from, message: it.encode() }));
             }
             PeerMessage::Consensus(_) => self.note_sender(from),
             // These messages do not concern a replica that repairs its log.

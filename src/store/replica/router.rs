@@ -1,18 +1,19 @@
 //! Request handling. The core of any replica serves reads. Writes go to the core if this replica
 //! leads, and otherwise to the leader.
 
+use super::Options;
 use super::admin::AdminRequests;
 use super::admission::admit;
 use super::byzantine::timed_out;
 use super::context::{Context, busy, invalid, no_leader};
+use super::forward::Forwards;
+use super::forward_message::ForwardMessage;
 use super::latency_samples::MAX_SAMPLES;
 use super::lessor::Lessor;
 use super::member_requests::Membership;
 use super::pending::{Origin, PendingRequest, Stage};
 use super::quota::QuotaGuard;
-use super::relay::Relays;
 use super::start_barrier::StartBarrier;
-use super::{Options, PeerMessage};
 use kvraft_consensus::{Consensus, Entry, Input, Payload, Proposal, Refusal};
 use kvraft_known_bugs::AccessBug;
 use kvraft_kv::auth::{EntryResult, Envelope};
@@ -24,7 +25,7 @@ use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 pub struct Router {
     pub barrier: StartBarrier,
     pub quota: QuotaGuard,
-    pub relays: Relays,
+    pub forwards: Forwards,
     pub lessor: Lessor,
     pub admin: AdminRequests,
     pub membership: Membership,
@@ -32,13 +33,20 @@ pub struct Router {
 
 impl Router {
     pub fn new(now: Instant, options: &Options) -> Router {
-        let (barrier, relays, lessor, admin) = Default::default();
+        let (barrier, forwards, lessor, admin) = Default::default();
         let membership = Membership::starting_at(now, options.consensus.heartbeat_interval);
-        Router { barrier, quota: QuotaGuard::of(options.quota), relays, lessor, admin, membership }
+        Router {
+            barrier,
+            quota: QuotaGuard::of(options.quota),
+            forwards,
+            lessor,
+            admin,
+            membership,
+        }
     }
 
-    /// Handles a request of a local client, or one that a peer has relayed. Only the leader accepts
-    /// a relayed request, and no node relays it a second time.
+    /// Handles a request of a local client, or one that a peer has forwarded. Only the leader
+    /// accepts a forwarded request, and no node forwards it a second time.
     pub fn begin(
         &mut self,
         cx: &mut Context<impl Consensus>,
@@ -73,8 +81,8 @@ impl Router {
         self.dispatch(cx, request_id);
     }
 
-    /// Handles the response of the leader `from`, which had applied `at`, to a relayed request.
-    pub fn relay_answered(
+    /// Handles the response of the leader `from`, which had applied `at`, to a forwarded request.
+    pub fn forward_answered(
         &mut self,
         cx: &mut Context<impl Consensus>,
         (from, at): (NodeId, LogIndex),
@@ -98,7 +106,7 @@ impl Router {
                 self.dispatch(cx, request_id);
             }
         } else {
-            self.relays.deliver(cx, request_id, response, at);
+            self.forwards.deliver(cx, request_id, response, at);
         }
     }
 
@@ -171,7 +179,7 @@ impl Router {
     /// Passes a waiting request to the core or to the member that accepts it, if one is known.
     pub fn dispatch(&mut self, cx: &mut Context<impl Consensus>, request_id: RequestId) {
         let Some(pending) = cx.pending.get(request_id) else { return };
-        let relayed = matches!(pending.origin, Origin::Peer { .. });
+        let forwarded = matches!(pending.origin, Origin::Peer { .. });
         match (cx.handler_of(&pending.request), &pending.request) {
             // The core asks the leader, local or remote, which index this replica must have
             // applied.
@@ -200,39 +208,43 @@ impl Router {
                 let change = change.clone();
                 self.membership.begin(cx, &mut self.admin, request_id, &change);
             }
-            (Some(to), request) if !relayed => {
-                let (mut request, timeout) = (request.clone(), pending.deadline.since(cx.now));
-                if let Request::Write { command } = &mut request
-                    && cx.options.consensus.bugs.has_access(AccessBug::RelayLosesCaller)
-                    && let Envelope { operation: None, command: bare, .. } = Envelope::open(command)
-                {
-                    *command = command.slice_ref(bare);
-                }
-                let trace = pending.trace.map(|trace| trace.part_of(cx.id, request_id));
-                let term = cx.term;
-                cx.pending.advance(request_id, Stage::Relayed { to, term });
-                self.relays.receiver = Some(to);
-                let large_writes = &mut self.relays.large_writes;
-                let Some(timeout) = large_writes.begin(cx, (request_id, &request), to, timeout)
-                else {
-                    cx.counters.retries_waiting += 1;
-                    return;
-                };
-                cx.counters.relayed += 1;
-                let message =
-                    PeerMessage::Relay { ticket: request_id, term, request, timeout, trace };
-                cx.send(to, message);
-            }
-            (leader, _) if relayed => cx.finish(request_id, no_leader(leader)),
+            // Two nodes that take each other for the leader would pass a request back and forth.
+            (Some(to), _) if !forwarded => self.forward(cx, request_id, to),
+            (leader, _) if forwarded => cx.finish(request_id, no_leader(leader)),
             (_, _) => cx.pending.advance(request_id, Stage::Waiting),
+        }
+    }
+
+    /// Sends a request of this node to the leader `to`.
+    fn forward(&mut self, cx: &mut Context<impl Consensus>, id: RequestId, to: NodeId) {
+        let pending = cx.pending.get(id).expect("only a pending request is dispatched");
+        let mut request = pending.request.clone();
+        if let Request::Write { command } = &mut request
+            && cx.options.consensus.bugs.has_access(AccessBug::RelayLosesCaller)
+            && let Envelope { operation: None, command: bare, .. } = Envelope::open(command)
+        {
+            *command = command.slice_ref(bare);
+        }
+        let timeout = pending.deadline.since(cx.now);
+        let trace = pending.trace.map(|trace| trace.part_of(cx.id, id));
+        let term = cx.term;
+        // From here on the request may take effect, so a timeout can no longer be a refusal.
+        cx.pending.advance(id, Stage::Relayed { to, term });
+        self.forwards.receiver = Some(to);
+        match self.forwards.large_writes.begin(cx, (id, &request), to, timeout) {
+            Some(timeout) => {
+                cx.counters.relayed += 1;
+                cx.send(to, ForwardMessage::Forward { id, term, request, timeout, trace }.encode());
+            }
+            None => cx.counters.retries_waiting += 1,
         }
     }
 
     /// Reacts to a new leader, or to a new term of the same leader.
     ///
-    /// Returns the requests to dispatch. Requests relayed to the old leader may never get a
+    /// Returns the requests to dispatch. Requests forwarded to the old leader may never get a
     /// response. A node that lost the leadership and regained it may have restarted in between. So
-    /// relayed reads are sent again. Relayed writes are not, because they may have an effect.
+    /// forwarded reads are sent again. Forwarded writes are not, because they may have an effect.
     pub fn handle_leader_change<C: Consensus>(
         &mut self,
         cx: &mut Context<C>,
@@ -244,8 +256,8 @@ impl Router {
         }
         cx.known_leader = leader;
         let Some((leader, term)) = leader else { return Vec::new() };
-        self.relays.give_up_on_old_leaders(cx, core);
-        for (request_id, _) in cx.pending.relayed_elsewhere(leader, term) {
+        self.forwards.give_up_on_old_leaders(cx, core);
+        for (request_id, _) in cx.pending.forwarded_elsewhere(leader, term) {
             if cx.pending.get(request_id).is_some_and(|pending| !pending.request.is_write()) {
                 cx.pending.restart(request_id);
             }

@@ -12,7 +12,7 @@ pub struct Counters {
     pub proposals_accepted: u64,
     /// Writes refused by the core, because it does not lead or is busy.
     pub proposals_refused: u64,
-    /// Requests relayed to a leader.
+    /// Requests forwarded to a leader.
     pub relayed: u64,
     /// Retries that wait for an entry that is already in the log.
     pub retries_waiting: u64,

@@ -16,6 +16,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::PeerMessage;
+use crate::forward_message::is_question;
 use kvraft_consensus::{Consensus, EntrySpan};
 use kvraft_protocol::Request;
 
@@ -46,22 +47,17 @@ pub fn is_large(request: &Request) -> bool {
 }
 
 /// True if the message forwards a [large](is_large) request.
-pub fn is_large_relay<M>(message: &PeerMessage<M>) -> bool {
+pub fn is_large_forward<M>(message: &PeerMessage<M>) -> bool {
     matches!(message, PeerMessage::Relay { request, .. } if is_large(request))
 }
 
-/// True if a relayed request is a follower's question about an earlier one.
-pub(super) fn is_question(request: &Request) -> bool {
-    matches!(request, Request::Write { command } if command.is_empty())
-}
-
-/// True if a message may travel with the urgent ones while a large relay is on its way. `backlog`
+/// True if a message may travel with the urgent ones while a large forward is on its way. `backlog`
 /// is their size with it: its limit keeps a flood of requests from delaying the acknowledgements.
 ///
-/// An empty write stays in line, because it asks about the writes before it.
+/// A question stays in line, because it asks about the writes before it.
 pub fn may_overtake<M>(message: &PeerMessage<M>, backlog: usize) -> bool {
-    let PeerMessage::Relay { request, .. } = message else { return false };
-    backlog <= MAX_OVERTAKING_BYTES && !is_question(request)
+    let is_request = matches!(message, PeerMessage::Relay { .. }) && !is_question(message);
+    is_request && backlog <= MAX_OVERTAKING_BYTES
 }
 
 /// True if urgent messages must bypass a connection with this many undelivered bytes.

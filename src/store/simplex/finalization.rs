@@ -78,7 +78,7 @@ impl Simplex {
         }
         if self.chain.committed_view != before {
             self.forget_settled();
-            self.relay_unsent();
+            self.forward_unsent();
         }
     }
 

@@ -4,11 +4,11 @@
 //! There is no leader to send a request to, and a lying proposer may leave it out.
 //!
 //! # Rule
-//! Any node accepts a request, and relays it to all others. Each node keeps it until it is
+//! Any node accepts a request, and forwards it to all others. Each node keeps it until it is
 //! committed, so the next honest proposer includes it. A proposer takes requests from each source
 //! in turn, and each source has its own limit, so a liar's flood displaces nobody else's requests.
 //!
-//! While an earlier request of the node is waiting, the group is at work anyway. The relay then
+//! While an earlier request of the node is waiting, the group is at work anyway. The forward then
 //! travels with the node's next vote, commit or heartbeat, which saves a transmission to each peer.
 //!
 //! A request is identified by its digest, because the block that contains it may be skipped and
@@ -19,7 +19,7 @@
 //! commit a command again. So the state machine must recognize repeats, as it does with sessions.
 //!
 //! # Scripts
-//! `a_relay_travels_with_the_next_vote`, `a_notarized_block_can_be_abandoned`.
+//! `a_forward_travels_with_the_next_vote`, `a_notarized_block_can_be_abandoned`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 use crate::proposal::MAX_BLOCK_BYTES;
 use crate::{Block, Digest, Message, Simplex};
 
-/// Number of committed requests that are remembered, so that a late relay is not committed again.
+/// Number of committed requests that are remembered, so that a late forward is not committed again.
 const REMEMBERED: usize = 8192;
 
 /// Maximum size of the requests of one source that a heartbeat repeats, unless one is larger.
@@ -78,7 +78,7 @@ pub(crate) struct Pool {
     command_ids: BTreeMap<Bytes, Digest>,
     /// Waiting requests by the node from which they first came.
     sources: BTreeMap<NodeId, Source>,
-    /// Commands of local clients that wait for their relay. Each has a ticket, which limits them.
+    /// Commands of local clients that wait for their forward. Each has a ticket, which limits them.
     unsent: Vec<Digest>,
     /// Number of requests added since the start.
     added: u64,
@@ -217,30 +217,30 @@ impl Simplex {
             if request.size() > MAX_BLOCK_BYTES {
                 self.refuse_invalid(ticket, "the command is larger than a block");
             } else if let Some(waiting) = self.submit(now, ticket, request.clone()) {
-                // A client may ask all nodes, and one relay is enough. If that peer has told only
+                // A client may ask all nodes, and one forward is enough. If that peer has told only
                 // this node, the repeat after a timeout reaches the others.
-                let is_relayed = waiting.place.0 != own && waiting.tickets.len() == 1;
-                if !is_relayed {
+                let is_forwarded = waiting.place.0 != own && waiting.tickets.len() == 1;
+                if !is_forwarded {
                     self.pool.unsent.push(self.pool.id_of(&request));
                 }
             }
         }
         if is_first {
-            self.relay_unsent();
+            self.forward_unsent();
         }
     }
 
-    /// Relays the commands that were held back, except those that are committed by now.
-    pub(crate) fn relay_unsent(&mut self) {
+    /// Forwards the commands that were held back, except those that are committed by now.
+    pub(crate) fn forward_unsent(&mut self) {
         let unsent = std::mem::take(&mut self.pool.unsent);
         let waiting = unsent.iter().filter_map(|id| self.pool.waiting.get(id));
-        self.relay(waiting.map(|it| it.request.clone()).collect());
+        self.forward(waiting.map(|it| it.request.clone()).collect());
     }
 
     /// Adds the nonce of a round of reads. There is only one at a time, so it needs no room.
     pub(crate) fn submit_nonce(&mut self, now: Instant, nonce: Digest) {
         self.pool.add(now, self.config.id, Request::read_id(&nonce), Request::Read(nonce));
-        self.relay(vec![Request::Read(nonce)]);
+        self.forward(vec![Request::Read(nonce)]);
     }
 
     /// Adds the request of a local client. Returns `None` if it is refused.
@@ -263,7 +263,7 @@ impl Simplex {
         bytes == 0 || bytes + request.size() <= self.config.max_uncommitted_bytes
     }
 
-    fn relay(&mut self, mut requests: Vec<Request>) {
+    fn forward(&mut self, mut requests: Vec<Request>) {
         while !requests.is_empty() {
             let mut bytes = 0;
             let fitting = requests.iter().take_while(|request| {
@@ -294,12 +294,12 @@ impl Simplex {
         }
     }
 
-    /// Relays old requests again, including those of other nodes. Their source may have crashed, or
-    /// told only this node, and the other nodes stay idle until they know a request too.
+    /// Forwards old requests again, including those of other nodes. Their source may have crashed,
+    /// or told only this node, and the other nodes stay idle until they know a request too.
     pub(crate) fn repeat_requests(&mut self, now: Instant) {
-        self.relay_unsent();
+        self.forward_unsent();
         let overdue = self.pool.overdue(now, self.config.election_timeout.start);
-        self.relay(overdue);
+        self.forward(overdue);
     }
 
     /// Removes the requests of a committed block, and answers the local clients that wait for them.

@@ -96,7 +96,7 @@ impl Simplex {
         } else {
             self.broadcast(&Message::Vote(vote));
         }
-        self.relay_unsent();
+        self.forward_unsent();
         self.count(vote);
     }
 

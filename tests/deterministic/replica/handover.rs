@@ -39,6 +39,12 @@ fn impaired(world: &World) -> Vec<NodeId> {
     world.ids().into_iter().filter(|id| speed(*id).impairment.is_some()).collect()
 }
 
+/// Returns the number of nodes that have handed over.
+fn handovers(world: &World) -> usize {
+    let speed = |id| world.replica(id).unwrap().core().speed(world.now()).unwrap();
+    world.ids().into_iter().filter(|id| speed(*id).handover.is_some()).count()
+}
+
 fn transfer(world: &mut World, from: NodeId, to: NodeId) -> TestResult {
     let ticket = world.order(from, AdminRequest::Transfer { to: Some(to) })?;
     assert_eq!(successor(world, SECOND)?, to);
@@ -98,7 +104,7 @@ fn a_slow_disk_moves_no_leader_but_one_that_hangs_does() -> TestResult {
 }
 
 #[test]
-fn uniform_slowness_causes_no_handover() -> TestResult {
+fn uniform_slowness_causes_at_most_one_handover() -> TestResult {
     let jitter = |millis: u32, of| Policy { jitter: millis * MILLI, ..delay(of) };
     let distant = Policy { loss: 0.1, ..delay(10) };
     let policies = [jitter(50, 200), jitter(30, 30), loss(0.05), loss(0.1), loss(0.2), distant];
@@ -106,22 +112,22 @@ fn uniform_slowness_causes_no_handover() -> TestResult {
         let (mut world, _) = group(3 + 2 * (seed % 2), seed)?;
         slow_links(&mut world, policy)?;
         world.idle(120 * SECOND)?;
-        for id in world.ids() {
-            let speed = world.replica(id).unwrap().core().speed(world.now()).unwrap();
-            assert_eq!(speed.handover, None, "seed {seed}");
-        }
+        assert!(handovers(&world) <= 1, "seed {seed}");
     }
     Ok(())
 }
 
 #[test]
-fn short_slowness_moves_no_leader() -> TestResult {
-    let (mut world, leader) = group(3, 1)?;
-    for _ in 0..20 {
-        let fault = around(&mut world, leader, delay(40))?;
-        assert_leader_stays(&mut world, SECOND)?;
-        world.end_fault(fault)?;
-        assert_leader_stays(&mut world, 2 * SECOND)?;
+fn short_slowness_moves_a_leader_only_if_it_recurs_often() -> TestResult {
+    for (pause, hands_over) in [(9, false), (1, true)] {
+        let (mut world, leader) = group(3, 1)?;
+        for _ in 0..12 {
+            let fault = around(&mut world, leader, delay(40))?;
+            world.idle(SECOND)?;
+            world.end_fault(fault)?;
+            world.idle(pause * SECOND)?;
+        }
+        assert_eq!(established(&world).unwrap().1 != leader, hands_over);
     }
     Ok(())
 }
@@ -142,17 +148,56 @@ fn group_for_load(rate: Option<u64>) -> TestResult<(World, NodeId)> {
     Ok((world, leader))
 }
 
-#[test]
-fn a_leader_stays_while_its_own_entries_fill_the_links() -> TestResult {
-    let (mut world, leader) = group_for_load(Some(128 << 10))?;
-    let before = established(&world);
-    for sent in 0..1_000 {
-        world.send(leader, put(&[7; 2_500]), PROMPTLY)?;
-        if sent >= 4 {
-            assert!(matches!(world.receive(SECOND)?, Response::Written(_)));
+fn term(world: &World) -> u64 {
+    established(world).unwrap().0.0
+}
+
+/// Keeps `clients` puts of `bytes` in flight at node 1, until `count` of them have succeeded.
+fn keep_busy(world: &mut World, clients: u32, bytes: usize, count: u32) -> TestResult {
+    for sent in 0..count + clients {
+        if sent >= clients {
+            let limit = world.now() + 2 * PROMPTLY;
+            while world.responses.is_empty() {
+                assert!(world.step(limit)?, "a put has no response");
+            }
+            assert!(matches!(world.responses.remove(0), Response::Written(_)));
+        }
+        if sent < count {
+            world.send(NodeId(1), put(&vec![7; bytes]), 2 * PROMPTLY)?;
         }
     }
-    assert_eq!(established(&world), before);
+    Ok(())
+}
+
+#[test]
+fn entries_that_fill_all_links_cause_one_trial_but_hide_no_later_sickness() -> TestResult {
+    let (mut world, _) = group_for_load(Some(128 << 10))?;
+    let before = term(&world);
+    for clients in [4, 12, 2] {
+        keep_busy(&mut world, clients, 2_500, 600)?;
+        assert_eq!((handovers(&world), term(&world)), (1, before + 1), "{clients} clients");
+    }
+    let (_, leader) = established(&world).unwrap();
+    around(&mut world, leader, delay(140))?;
+    assert_ne!(successor(&mut world, PROMPTLY)?, leader);
+    Ok(())
+}
+
+#[test]
+fn a_leader_whose_links_are_too_narrow_for_its_entries_hands_over() -> TestResult {
+    let (mut world, _) = group_for_load(None)?;
+    for _ in 0..2 {
+        let (term_before, old) = established(&world).unwrap();
+        let narrow = Policy { rate: Some(64 << 10), ..Policy::default() };
+        let fault = around(&mut world, old, narrow)?;
+        while term(&world) == term_before.0 {
+            assert!(world.now().0 < 60 * SECOND, "node {old} stays");
+            keep_busy(&mut world, 2, 10_000, 4)?;
+        }
+        world.end_fault(fault)?;
+        // The successor proves faster, so the same fault moves it too.
+        assert_leader_stays(&mut world, 13 * SECOND)?;
+    }
     Ok(())
 }
 
@@ -170,17 +215,53 @@ fn much_traffic_hides_neither_a_slow_leader_nor_a_slow_follower() -> TestResult 
 }
 
 #[test]
-fn slowness_that_follows_the_leader_causes_ever_fewer_handovers() -> TestResult {
+fn slowness_that_follows_the_leader_causes_one_handover_in_ten_minutes() -> TestResult {
+    let (mut world, old) = group(3, 1)?;
+    let fault = around(&mut world, old, delay(30))?;
+    let leader = successor(&mut world, PROMPTLY)?;
+    world.end_fault(fault)?;
+    around(&mut world, leader, delay(30))?;
+    assert_leader_stays(&mut world, 590 * SECOND)?;
+    assert_eq!(impaired(&world), [leader]);
+    assert_ne!(successor(&mut world, 20 * SECOND)?, leader);
+    Ok(())
+}
+
+#[test]
+fn a_leader_that_stays_slow_as_a_follower_leaves_no_memory() -> TestResult {
     let (mut world, mut leader) = group(3, 1)?;
-    let mut tenures = Vec::new();
-    for _ in 0..16 {
-        let began = world.now();
+    for _ in 0..4 {
         let fault = around(&mut world, leader, delay(30))?;
-        leader = successor(&mut world, 400 * SECOND)?;
+        leader = successor(&mut world, PROMPTLY)?;
+        assert_leader_stays(&mut world, PROMPTLY)?;
         world.end_fault(fault)?;
-        tenures.push(world.now().since(began));
+        assert_leader_stays(&mut world, 2 * SECOND)?;
     }
-    assert!(tenures[0] < PROMPTLY && tenures[15] > 8 * PROMPTLY, "{tenures:?}");
+    Ok(())
+}
+
+#[test]
+fn a_chosen_distant_leader_stays_while_a_follower_restarts() -> TestResult {
+    for seed in SEEDS {
+        let (mut world, old) = group(3, seed)?;
+        let chosen = next(&world, old);
+        let other = next(&world, chosen);
+        around(&mut world, chosen, delay(45))?;
+        world.idle(PROMPTLY)?;
+        if seed % 2 == 0 {
+            transfer(&mut world, old, chosen)?;
+            world.idle(PROMPTLY)?;
+        }
+        world.crash(other)?;
+        world.idle(PROMPTLY)?;
+        if seed % 2 == 1 {
+            transfer(&mut world, old, chosen)?;
+            world.idle(PROMPTLY)?;
+        }
+        world.start(other)?;
+        assert_leader_stays(&mut world, 20 * SECOND)?;
+        assert_eq!(impaired(&world), [chosen], "seed {seed}");
+    }
     Ok(())
 }
 
@@ -258,7 +339,7 @@ fn a_leader_that_cannot_deliver_its_entries_steps_down() -> TestResult {
         world.send(old, put(&[7; 300]), SECOND)?;
         world.idle(10 * MILLI)?;
     }
-    assert_ne!(successor(&mut world, PROMPTLY)?, old);
+    assert_ne!(successor(&mut world, 2 * PROMPTLY)?, old);
     Ok(())
 }
 

@@ -27,15 +27,15 @@ fn time(world: &mut World, id: NodeId, request: Request) -> TestResult<Duration>
     }
 }
 
-/// Runs until a relay or a question is on its way, and takes it from the network.
-fn intercept_relay(world: &mut World) -> TestResult<PeerMessage<Message>> {
+/// Runs until a forward or a question is on its way, and takes it from the network.
+fn intercept_forward(world: &mut World) -> TestResult<PeerMessage<Message>> {
     let limit = world.now() + SECOND;
     loop {
         let messages = &mut world.sim.at_once;
         if let Some(at) = messages.iter().position(|it| matches!(it.2, PeerMessage::Relay { .. })) {
             return Ok(messages.remove(at).unwrap().2);
         }
-        assert!(world.step(limit)?, "no relay is sent");
+        assert!(world.step(limit)?, "no forward is sent");
     }
 }
 
@@ -75,12 +75,12 @@ fn each_write_without_a_session_is_applied_once_on_a_bad_network() -> TestResult
 }
 
 #[test]
-fn a_relay_that_arrives_after_its_replacement_is_ignored_even_after_a_restart() -> TestResult {
+fn a_forward_that_arrives_after_its_replacement_is_ignored_even_after_a_restart() -> TestResult {
     let (mut world, leader) = group(3, 1)?;
     let from = NodeId(leader.0 % 3 + 1);
     let before = revision(&world, leader);
     world.send(from, put(b"v"), LONG)?;
-    let late = Event::Peer { from, message: intercept_relay(&mut world)? };
+    let late = Event::Peer { from, message: intercept_forward(&mut world)? };
     assert!(matches!(world.receive(SECOND / 5)?, Response::Written(_)));
     world.turn(leader, late.clone())?;
     world.idle(SECOND)?;
@@ -102,8 +102,8 @@ fn an_older_leaders_refusal_of_a_question_reaches_no_client() -> TestResult {
     let (mut world, leader) = group(3, 1)?;
     let follower = NodeId(leader.0 % 3 + 1);
     world.send(follower, put(b"v"), LONG)?;
-    let write = intercept_relay(&mut world)?;
-    let PeerMessage::Relay { ticket, .. } = intercept_relay(&mut world)? else { unreachable!() };
+    let write = intercept_forward(&mut world)?;
+    let PeerMessage::Relay { ticket, .. } = intercept_forward(&mut world)? else { unreachable!() };
     for why in [RefusalReason::Invalid, RefusalReason::Stopping] {
         let response = Response::Refused { why, message: String::new() };
         let message = PeerMessage::RelayReply { ticket, response, applied: None };

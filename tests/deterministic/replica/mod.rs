@@ -7,6 +7,7 @@
 
 mod bounded_log;
 mod clients;
+mod forwards;
 mod handover;
 mod leases;
 mod losses;
@@ -15,7 +16,6 @@ mod orders;
 mod past;
 mod random_faults;
 mod readiness;
-mod relays;
 mod repair;
 mod slowness;
 mod snapshot_damage;
@@ -31,7 +31,7 @@ use world::{FOREVER, MILLI, TestResult, World};
 struct Totals {
     acknowledged: u64,
     crashes: u64,
-    relayed: u64,
+    forwarded: u64,
     snapshots: u64,
     installed: u64,
     orders_done: u64,
@@ -48,7 +48,7 @@ fn live(seed: u64) -> Result<Totals, String> {
     Ok(Totals {
         acknowledged: world.clients.acknowledged(),
         crashes: world.sim.coverage.of(CoverageEvent::Crash),
-        relayed: world.total(|counters| counters.relayed),
+        forwarded: world.total(|counters| counters.relayed),
         snapshots: world.total(|counters| counters.snapshots_taken),
         installed: world.total(|counters| counters.snapshots_installed),
         orders_done: world.orders.values().filter(|o| matches!(o, AdminResult::Done(_))).count()
@@ -79,12 +79,12 @@ fn acknowledged_writes_survive_random_faults() {
     for seed in seeds {
         match std::panic::catch_unwind(|| live(seed)) {
             Ok(Ok(totals)) => {
-                let Totals { acknowledged, crashes, relayed, .. } = totals;
+                let Totals { acknowledged, crashes, forwarded, .. } = totals;
                 let Totals { snapshots, installed, orders_done, orders_not_done, .. } = totals;
                 let all = [
                     acknowledged,
                     crashes,
-                    relayed,
+                    forwarded,
                     snapshots,
                     installed,
                     orders_done,
@@ -98,7 +98,7 @@ fn acknowledged_writes_survive_random_faults() {
     }
     assert!(
         few || sums.iter().all(|sum| *sum > 20),
-        "a quiet world proves nothing: writes, crashes, relayed, snapshots taken, snapshots \
+        "a quiet world proves nothing: writes, crashes, forwarded, snapshots taken, snapshots \
          installed, orders done and not done: {sums:?}"
     );
 }

@@ -54,7 +54,7 @@ fn serves(world: &mut World, node: NodeId) -> TestResult<bool> {
 }
 
 #[test]
-fn a_node_that_knows_no_member_votes_catches_up_and_relays() -> TestResult {
+fn a_node_that_knows_no_member_votes_catches_up_and_forwards() -> TestResult {
     let bug = EnabledBug::only_peer(PeerBug::NewMemberUnanswered);
     for bugs in [EnabledBug::none(), bug] {
         let mut world = cluster(1, bugs)?;

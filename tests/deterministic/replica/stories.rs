@@ -264,18 +264,18 @@ fn the_version_is_raised_only_when_all_nodes_support_it() -> TestResult {
     Ok(())
 }
 
-/// Every node answers reads itself, without relaying them.
+/// Every node answers reads itself, without forwarding them.
 #[test]
 fn a_follower_serves_linearizable_reads_itself() -> TestResult {
     let mut world = World::new(3, 9)?;
     let leader = world.leader()?;
     world.write(5)?;
-    let relayed = world.total(|counters| counters.relayed);
+    let forwarded = world.total(|counters| counters.relayed);
     for id in world.ids() {
         let response = world.ask(id, clients::get())?;
         assert!(matches!(response, Response::Answer(_)), "{leader}: {response:?}");
     }
-    assert_eq!(world.total(|counters| counters.relayed), relayed);
+    assert_eq!(world.total(|counters| counters.relayed), forwarded);
     Ok(())
 }
 

@@ -22,7 +22,7 @@ use kvraft::storage::MemoryDisk;
 use kvraft::types::{Instant, NodeId, Random, RequestId};
 
 use crate::replica::clients::{Clients, TIMEOUT};
-use crate::replica::relays::is_applied_here;
+use crate::replica::forwards::is_applied_here;
 
 pub type TestResult<T = ()> = Result<T, String>;
 
@@ -40,6 +40,8 @@ pub struct World {
     pub clients: Clients,
     /// Response to the latest [`World::send`].
     pub response: Option<Response>,
+    /// Responses to any [`World::send`] that the test has not removed.
+    pub responses: Vec<Response>,
     /// Results of all answered admin requests.
     pub orders: BTreeMap<RequestId, AdminResult>,
     /// Unanswered admin requests, with their nodes.
@@ -103,6 +105,7 @@ impl World {
             random: Random::from_seed(seed),
             clients: Clients::new(4),
             response: None,
+            responses: Vec::new(),
             orders: BTreeMap::new(),
             pending_orders: BTreeMap::new(),
             sent_at: BTreeMap::new(),
@@ -176,8 +179,11 @@ impl World {
                 if let Some(sent) = self.sent_at.remove(&ticket) {
                     is_applied_here(id, revision, &response, self.local_time(id).since(sent))?;
                     self.clients.answered(ticket, response)?;
-                } else if ticket.0 == self.last_request {
-                    self.response = Some(response);
+                } else {
+                    self.responses.push(response.clone());
+                    if ticket.0 == self.last_request {
+                        self.response = Some(response);
+                    }
                 }
             }
             ScriptEvent::AdminResult { ticket, result } => {

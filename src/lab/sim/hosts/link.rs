@@ -9,7 +9,7 @@ use kvraft_chaos::link::{Class, Policy};
 use kvraft_known_bugs::{EnabledBug, HostBug};
 use kvraft_replica::PeerMessage;
 use kvraft_replica::transport::{
-    ResendFilter, delivery_timeout, is_congested, is_large_relay, may_overtake,
+    ResendFilter, delivery_timeout, is_congested, is_large_forward, may_overtake,
 };
 use kvraft_storage::Identity;
 use kvraft_types::{Instant, NodeId};
@@ -21,7 +21,7 @@ pub type Envelope<M> = (NodeId, Identity, PeerMessage<M>);
 struct Call {
     class: Class,
     bytes: usize,
-    is_large_relay: bool,
+    is_large_forward: bool,
     returns: Instant,
     deadline: Instant,
 }
@@ -64,7 +64,7 @@ impl<C: SimulatedCore> Link<C> {
         let backlog = bytes + self.calls.iter().map(|call| call.bytes).sum::<usize>();
         let bypasses = is_congested(backlog) && !bugs.has_host(HostBug::HeartbeatBehindBulk);
         let urgent_backlog = bytes + self.overtaking.iter().map(|(_, bytes)| bytes).sum::<usize>();
-        let overtakes = self.calls.iter().any(|call| call.is_large_relay)
+        let overtakes = self.calls.iter().any(|call| call.is_large_forward)
             && may_overtake(&message, urgent_backlog)
             && !bugs.has_host(HostBug::RequestsBehindLargeWrite);
         let class = if overtakes { Class::Control } else { class };
@@ -77,8 +77,8 @@ impl<C: SimulatedCore> Link<C> {
             let counted = if bugs.has_host(HostBug::FixedDeliveryTimeout) { 0 } else { backlog };
             let (returns, deadline) =
                 (arrives + self.policy.delay, now + delivery_timeout(counted));
-            let is_large_relay = is_large_relay(&message);
-            self.calls.push_back(Call { class, bytes, is_large_relay, returns, deadline });
+            let is_large_forward = is_large_forward(&message);
+            self.calls.push_back(Call { class, bytes, is_large_forward, returns, deadline });
         }
         let position = self.arrivals.partition_point(|(at, _)| *at <= arrives);
         self.arrivals.insert(position, (arrives, (from, to, message)));

@@ -63,7 +63,7 @@ impl<C: SimulatedCore> World<C> {
         (rate, delay): (u64, Duration),
     ) -> PropertyResult {
         let put = |session, value| {
-            let operation = Operation::Put { key: "relayed".into(), value };
+            let operation = Operation::Put { key: "forwarded".into(), value };
             Request::Write { command: Command { session, operation }.encode() }
         };
         let replica = self.hosts[follower].replica.as_ref().expect("the follower runs");
@@ -102,7 +102,9 @@ impl<C: SimulatedCore> World<C> {
         }
         let (sent, copies) = (self.links[follower][leader].sent_bytes, 1 + usize::from(breaks));
         match sent * 10 > copies * LARGE_BYTES * 12 {
-            true => LINK_USE.violated(format!("{sent} bytes were relayed for {LARGE_BYTES} bytes")),
+            true => {
+                LINK_USE.violated(format!("{sent} bytes were forwarded for {LARGE_BYTES} bytes"))
+            }
             false => Ok(()),
         }
     }

@@ -6,7 +6,7 @@
 use kvraft_chaos::link::rate::Rate;
 use kvraft_chaos::link::{Class, Policy};
 use kvraft_peer::WireFormat;
-use kvraft_replica::transport::{is_large_relay, may_overtake};
+use kvraft_replica::transport::{is_large_forward, may_overtake};
 use kvraft_types::Instant;
 
 use crate::send_queue::QueuedMessage;
@@ -32,7 +32,7 @@ impl Overtaking {
             *self = Overtaking::default();
             return queued.class();
         };
-        if is_large_relay(&queued.message) {
+        if is_large_forward(&queued.message) {
             self.blocked_until = self.rate.sent_at(policy, Class::Bulk, queued.size, now);
             return Class::Bulk;
         }

@@ -1,6 +1,6 @@
 //! Encoding of commands, queries and their results (`schema/kv.capnp`).
 //!
-//! The client encodes a command once. The nodes relay these bytes, the log stores them, and every
+//! The client encodes a command once. The nodes forward these bytes, the log stores them, and every
 //! replica decodes them. So the format must not drift: it carries a version, it only ever grows,
 //! and a test holds the bytes of one command in hexadecimal.
 //!

@@ -19,7 +19,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         while let Some(input) = self.cx.inputs.pop_front() {
             let effects = self.driver.step(&mut self.cx, input);
             if self.cx.leads() {
-                self.router.relays.first_led.get_or_insert(self.cx.term);
+                self.router.forwards.first_led.get_or_insert(self.cx.term);
             }
             effects.into_iter().for_each(|effect| self.execute(effect));
         }

@@ -85,14 +85,12 @@ fn refused_writes_raise_one_alarm() {
 }
 
 #[test]
-fn a_relayed_write_is_new_only_once_and_only_in_a_term_of_this_run() {
-    let (cx, mut relays) = (&mut leader(1), relay::Relays::default());
-    relays.first_led = Some(Term(5));
+fn a_forwarded_write_is_new_only_once_and_only_in_a_term_of_this_run() {
+    let (cx, mut forwards) = (&mut leader(1), forward::Forwards::default());
+    forwards.first_led = Some(Term(5));
     let is_new = [(1, 5), (1, 5), (2, 4)].map(|(id, term)| {
-        let origin = Origin::Peer { node: NodeId(2), ticket: RequestId(id) };
-        // An empty write would be a question, which gets an answer each time.
         let write = Request::Write { command: Bytes::from_static(b"put") };
-        relays.is_new(cx, &PendingRequest::new(cx.now, origin, write, TIMEOUT, None), Term(term))
+        forwards.is_new(cx, (NodeId(2), RequestId(id)), &write, Term(term))
     });
     assert_eq!((is_new, cx.outputs.len()), ([true, false, false], 1));
 }

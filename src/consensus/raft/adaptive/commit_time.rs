@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::commit_timer::CommitTimer;
+use super::latency::SyncTimer;
 use super::link_meter::{LinkMeter, RoundTrips, Samples};
-use super::message::Message;
-use super::quorum::{quorum, reached};
 use super::report::Report;
-use crate::{Config, Configuration};
+use crate::raft::quorum::{quorum, reached};
+use crate::{Config, Configuration, Entry};
 use kvraft_types::{Instant, NodeId, Random};
 
 /// Bounds of a period, in heartbeat intervals.
@@ -36,14 +37,13 @@ const HANGING_DISK_HEARTBEATS: u32 = 60;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Period {
     pub length: Duration,
-    /// `None` if this server, or every quorum that it reaches, cannot write.
+    /// Estimated commit time, or the real one of a leader if that is longer. `None` if this server,
+    /// or every quorum that it reaches, cannot write.
     pub commit: Option<Duration>,
-    /// Commit time by the quickest answer of each peer.
-    pub min_commit: Option<Duration>,
+    /// Bytes committed in a second of work; `None` if most of the work is still pending.
+    pub throughput: Option<u64>,
     /// Time of the quickest write, or zero if there was none; `None` if the disk is full.
     pub disk: Option<Duration>,
-    /// Bytes of entries and snapshots on the busiest link.
-    pub bytes: u64,
 }
 
 /// Measurements of a server, and the reports of its peers.
@@ -62,7 +62,9 @@ pub(super) struct CommitMeter {
     /// Times by which this server has missed `due`. A paused process sends no probe, so its round
     /// trips do not show the pause.
     pub lateness: Samples,
+    pub disk: SyncTimer,
     pub writes: Samples,
+    pub commits: CommitTimer,
     /// Time since which the disk has been full.
     pub full_since: Option<Instant>,
     loss_periods_left: u32,
@@ -86,7 +88,9 @@ impl CommitMeter {
             period_end,
             due: period_end,
             lateness: Samples::default(),
+            disk: SyncTimer::default(),
             writes: Samples::default(),
+            commits: CommitTimer::default(),
             full_since: None,
             loss_periods_left: 0,
             is_lossy: false,
@@ -99,10 +103,9 @@ impl CommitMeter {
         self.reports.get(&peer).map(|(report, _)| *report)
     }
 
-    /// Returns the report with the shortest commit time among those of `voters`.
-    pub fn best_report(&self, voters: &BTreeSet<NodeId>) -> Option<Report> {
-        let reports = voters.iter().filter_map(|id| self.report_of(*id));
-        reports.filter(|it| it.commit.is_some()).min_by_key(|it| it.commit)
+    /// Returns the shortest commit time that any of `voters` reports.
+    pub fn best_commit(&self, voters: &BTreeSet<NodeId>) -> Option<Duration> {
+        voters.iter().filter_map(|id| self.report_of(*id)?.commit).min()
     }
 
     pub fn add_report(&mut self, now: Instant, from: NodeId, report: Report) {
@@ -116,15 +119,18 @@ impl CommitMeter {
 
     /// Returns the measured part of this server's report. It has the longer of two commit times,
     /// so that one lucky period attracts no leadership.
-    pub fn own_report(&self) -> Report {
-        let round_trips = self.links.values().filter_map(|link| link.round_trips);
+    pub fn own_report(&self, now: Instant) -> Report {
         Report {
             commit: self.last.commit.and(self.last.commit.max(self.before_last.commit)),
-            disk: self.last.disk,
-            round_trip: round_trips.map(|it| it.min).min().unwrap_or_default(),
+            disk: self.write_time(now),
             has_lost_probes: self.loss_periods_left > 0,
             ..Report::default()
         }
+    }
+
+    /// Returns the time that a write takes with its wait for earlier ones, as in a real commit.
+    fn write_time(&self, now: Instant) -> Option<Duration> {
+        self.full_since.is_none().then(|| self.disk.estimate(now))
     }
 
     /// Returns the time for which `peer` has answered no probe, if that is several periods.
@@ -142,18 +148,12 @@ impl CommitMeter {
     /// Returns true if a quorum of other voters reports that it has space, and could commit.
     pub fn can_others_commit(&self, group: &Configuration) -> bool {
         quorum(group, |id| self.report_of(id).is_some_and(|it| it.disk.is_some()))
-            && self.best_report(&group.voters).is_some()
+            && self.best_commit(&group.voters).is_some()
     }
 
     pub fn forget(&mut self, peer: NodeId) {
         self.links.remove(&peer);
         self.reports.remove(&peer);
-    }
-
-    pub fn count_traffic(&mut self, now: Instant, peer: NodeId, message: &Message) {
-        if let Some(link) = self.links.get_mut(&peer) {
-            link.traffic.count(now, message);
-        }
     }
 
     /// Sets the time of the next probes.
@@ -165,12 +165,22 @@ impl CommitMeter {
         }
     }
 
-    /// Ends a period and begins the next. `pending_write` is the age of an unfinished write.
-    pub fn end_period(&mut self, now: Instant, group: &Configuration, pending_write: Duration) {
+    /// Ends a period and begins the next.
+    pub fn end_period(&mut self, now: Instant, group: &Configuration) {
         let members = group.members();
         self.links.retain(|id, _| members.contains(id));
         self.reports.retain(|_, (_, at)| now.since(*at) < self.heartbeat * SILENCE_HEARTBEATS);
-        let bytes = self.links.values().map(|link| link.traffic.bytes).max().unwrap_or(0);
+        self.count_losses(now);
+        self.before_last = self.last;
+        self.last = self.summarize_period(now, group);
+
+        let lengths =
+            self.heartbeat * MIN_PERIOD_HEARTBEATS..self.heartbeat * MAX_PERIOD_HEARTBEATS;
+        self.period_start = now;
+        self.period_end = now + self.random.duration(lengths);
+    }
+
+    fn count_losses(&mut self, now: Instant) {
         self.loss_periods_left = self.loss_periods_left.saturating_sub(1);
         for link in self.links.values_mut() {
             if link.end_period(now) {
@@ -179,31 +189,36 @@ impl CommitMeter {
         }
         self.is_lossy =
             self.loss_periods_left > 0 || self.reports.values().any(|(it, _)| it.has_lost_probes);
+    }
 
-        let write = std::mem::take(&mut self.writes).min.unwrap_or(pending_write);
-        let disk = self.full_since.is_none().then_some(write);
+    fn summarize_period(&mut self, now: Instant, group: &Configuration) -> Period {
+        let write = std::mem::take(&mut self.writes).min.unwrap_or(self.disk.pending_for(now));
+        let hang = (write >= self.heartbeat * HANGING_DISK_HEARTBEATS).then_some(write);
         let lateness = std::mem::take(&mut self.lateness).mean().unwrap_or_default();
-        let commit = self.commit_time(now, group, disk, |it| it.mean.saturating_add(lateness));
-        let min_commit = self.commit_time(now, group, disk, |it| it.min);
-        self.before_last = self.last;
-        self.last =
-            Period { length: now.since(self.period_start), commit, min_commit, disk, bytes };
-
-        let lengths =
-            self.heartbeat * MIN_PERIOD_HEARTBEATS..self.heartbeat * MAX_PERIOD_HEARTBEATS;
-        self.period_start = now;
-        self.period_end = now + self.random.duration(lengths);
+        let real = self.commits.end_period(now);
+        // The estimate covers what real commits hide: an idle leader's reads, and the time for
+        // which requests wait until a paused leader takes them.
+        let estimate = self.estimate(now, group, |it| it.mean.saturating_add(lateness));
+        let commit = estimate.map(|it| it.max(real.latency()).max(hang.unwrap_or_default()));
+        // A server without work counts as if it had committed one empty entry.
+        let bytes = real.bytes.max(Entry::OVERHEAD as u64);
+        let busy = commit.filter(|_| real.pending <= real.time).map(|it| it.max(real.time));
+        Period {
+            length: now.since(self.period_start),
+            commit,
+            throughput: busy.map(|time| (bytes as f64 / time.as_secs_f64()) as u64),
+            disk: self.full_since.is_none().then_some(write),
+        }
     }
 
     /// Returns the time after which a quorum would have stored an entry of this server.
-    pub fn commit_time(
+    pub fn estimate(
         &self,
         now: Instant,
         group: &Configuration,
-        own_disk: Option<Duration>,
         round_trip: impl Fn(RoundTrips) -> Duration,
     ) -> Option<Duration> {
-        let own_disk = own_disk?;
+        let own_disk = self.write_time(now)?;
         let stored_by = |id: NodeId| {
             if id == self.id {
                 return Some(own_disk);
@@ -213,8 +228,6 @@ impl CommitMeter {
             let disk = self.report_of(id).map_or(Some(Duration::ZERO), |it| it.disk)?;
             Some(round_trip(round_trips).saturating_add(disk))
         };
-        let Reverse(time) = reached(group, |id| stored_by(id).map(Reverse))?;
-        let hangs = own_disk >= self.heartbeat * HANGING_DISK_HEARTBEATS;
-        Some(if hangs { time.max(own_disk) } else { time })
+        reached(group, |id| stored_by(id).map(Reverse)).map(|Reverse(time)| time)
     }
 }

@@ -13,15 +13,27 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::link_meter::transmission_time;
-use super::message::Message;
-use super::progress::{Progress, State};
-use super::state::Raft;
+use crate::raft::message::Message;
+use crate::raft::progress::{Progress, State};
+use crate::raft::state::Raft;
 use crate::speed::PeerTiming;
 use kvraft_types::{Instant, LogIndex, NodeId};
 
 /// Time that a response may take besides two round trips, for a scheduler and a quick disk.
 const SLACK: Duration = Duration::from_millis(4);
+
+/// Bytes that a probe and its answer take on a link.
+const PROBE_BYTES: u64 = 256;
+
+/// Time that these bytes take at 1 Mbit/s. The rest of a longer round trip counts as distance.
+const MAX_PROBE_TRANSMISSION: Duration = Duration::from_millis(2);
+
+/// Returns the longest time that `bytes` may occupy a link, and the servers at its ends, if a probe
+/// can return in `round_trip`.
+fn transmission_time(bytes: u64, round_trip: Duration) -> Duration {
+    let probes = (bytes / PROBE_BYTES).try_into().unwrap_or(u32::MAX);
+    round_trip.min(MAX_PROBE_TRANSMISSION) * probes
+}
 
 /// Timers of the followers that owe a response.
 pub(super) type Checks = BTreeMap<NodeId, Check>;
@@ -54,7 +66,7 @@ impl Awaited {
 }
 
 impl Raft {
-    pub(super) fn describe_peer(&self, peer: NodeId) -> Option<PeerTiming> {
+    pub(in crate::raft) fn describe_peer(&self, peer: NodeId) -> Option<PeerTiming> {
         let measured = self.measured.as_ref()?;
         let meter = &measured.meter;
         let shortest = if meter.is_lossy { Duration::ZERO } else { self.config.heartbeat_interval };
@@ -66,7 +78,7 @@ impl Raft {
     }
 
     /// Returns the time after which a follower repeats its request for the read index.
-    pub(super) fn read_retry_interval(&self) -> Duration {
+    pub(in crate::raft) fn read_retry_interval(&self) -> Duration {
         let timing = self.known_leader().and_then(|leader| self.describe_peer(leader));
         let heartbeat = self.config.heartbeat_interval;
         timing.map_or(heartbeat, |timing| timing.loss_timeout.min(heartbeat))

@@ -6,15 +6,16 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::commit_time::{CommitMeter, MAX_PERIOD_HEARTBEATS};
+use super::commit_timer::CommitTimer;
 use super::handover::HandoverState;
-use super::latency::{Latency, SyncTimer, next_estimate};
+use super::latency::{Latency, next_estimate};
 use super::loss::Checks;
-use super::message::Message;
-use super::probe::Probe;
-use super::report::Report;
-use super::state::Raft;
+use super::probe::ProbeId;
 use super::timeouts::Rival;
-use crate::{Consensus, Effect};
+use crate::Consensus;
+use crate::raft::message::Message;
+use crate::raft::named::Named;
+use crate::raft::state::Raft;
 use kvraft_types::{Instant, NodeId};
 
 /// Number of heartbeat intervals for which a measured disk write counts.
@@ -22,23 +23,22 @@ const SYNC_LIFETIME_HEARTBEATS: u32 = 100;
 
 /// State that only a server with adaptive timeouts has.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Measurements {
+pub(in crate::raft) struct Measurements {
     /// Members that have answered a probe.
-    pub peers: BTreeMap<NodeId, MeasuredPeer>,
-    pub disk: SyncTimer,
+    pub(super) peers: BTreeMap<NodeId, MeasuredPeer>,
     /// Latency of an election, as of the last probe or answer.
-    pub election: Latency,
+    pub(super) election: Latency,
     probed_at: Instant,
     /// End of this server's last pause. Earlier probes measure the pause, and not the link.
     resumed_at: Instant,
-    pub rival: Rival,
-    pub meter: CommitMeter,
-    pub handover: HandoverState,
-    pub checks: Checks,
+    pub(super) rival: Rival,
+    pub(super) meter: CommitMeter,
+    pub(super) handover: HandoverState,
+    pub(super) checks: Checks,
 }
 
 impl Measurements {
-    pub fn latency_of(&self, peer: NodeId) -> Latency {
+    pub(super) fn latency_of(&self, peer: NodeId) -> Latency {
         self.peers.get(&peer).map_or_else(Latency::default, |peer| peer.latency)
     }
 }
@@ -51,11 +51,10 @@ pub(super) struct MeasuredPeer {
 }
 
 impl Raft {
-    pub(super) fn begin_measuring(&mut self, now: Instant) {
+    pub(in crate::raft) fn begin_measuring(&mut self, now: Instant) {
         self.measured.get_or_insert_with(|| {
             Box::new(Measurements {
                 peers: BTreeMap::new(),
-                disk: SyncTimer::default(),
                 election: Latency::default(),
                 probed_at: now,
                 resumed_at: Instant::default(),
@@ -68,61 +67,49 @@ impl Raft {
     }
 
     /// Discards the measurements in progress if this server has missed its time to probe by more
-    /// than an election timeout. Called before each step.
-    pub(super) fn detect_pause(&mut self, now: Instant) {
+    /// than an election timeout.
+    pub(in crate::raft) fn before_step(&mut self, now: Instant) {
         let Some(measured) = &mut self.measured else { return };
         let interval = self.config.heartbeat_interval * MAX_PERIOD_HEARTBEATS;
         if now.since(measured.probed_at) > interval + self.config.election_timeout.start {
             measured.resumed_at = now;
-            measured.disk.cancel();
+            measured.meter.disk.cancel();
         }
     }
 
-    /// Measures the writes and the messages of a step. Called at its end.
-    pub(super) fn measure_step(&mut self, now: Instant) {
+    /// Times the writes and the commits that a step has begun or ended.
+    pub(in crate::raft) fn after_step(&mut self, now: Instant) {
+        let leads = self.leading().is_some();
         let Some(measured) = &mut self.measured else { return };
-        if let Some(time) = measured.disk.persisted(now, self.durability.done) {
-            measured.meter.writes.add(time);
+        let meter = &mut measured.meter;
+        if let Some(time) = meter.disk.persisted(now, self.durability.done) {
+            meter.writes.add(time);
         }
         if self.durability.asked > self.durability.done {
-            measured.disk.begin(now, self.durability.asked);
+            meter.disk.begin(now, self.durability.asked);
         }
-        for effect in &self.effects {
-            if let Effect::Send { to, message, .. } = effect {
-                measured.meter.count_traffic(now, *to, message);
-            }
+        if leads {
+            let appended = self.draft.iter().flat_map(|draft| &draft.entries);
+            let bytes = appended.map(|entry| entry.size() as u64).sum();
+            meter.commits.observe(now, bytes, self.log.last_index(), self.commit_index);
+        } else {
+            meter.commits = CommitTimer::default();
         }
-        if measured.meter.is_lossy {
+        if meter.is_lossy {
             self.check_for_losses(now);
         }
     }
 
-    /// Measures a message that has arrived. Returns true if it serves no other purpose.
-    pub(super) fn measure_message(
-        &mut self,
-        now: Instant,
-        from: NodeId,
-        message: &Message,
-    ) -> bool {
-        if let Some(report) = Report::of(message) {
-            self.receive_report(now, from, report);
-            return true;
-        }
-        if let Some(probe) = Probe::of(message).filter(|_| from != self.id()) {
-            self.receive_probe(now, from, probe);
-            return true;
-        }
-        if let Some(measured) = &mut self.measured {
-            measured.meter.count_traffic(now, from, message);
-        }
-        false
+    /// Returns the hint that the driver must pass in if this server does not know `is_full` yet.
+    pub(in crate::raft) fn disk_hint_for(&self, is_full: bool) -> Option<Message> {
+        let has_changed = self.measured.as_ref()?.meter.full_since.is_some() != is_full;
+        has_changed.then(|| Named::DiskChanged { is_full }.encode())
     }
 
-    /// Returns the report with which the driver tells this server that its disk has changed.
-    pub(super) fn disk_report(&self, is_full: bool) -> Option<Message> {
-        let report = Report { disk: (!is_full).then_some(Duration::ZERO), ..Report::default() };
-        (self.measured.as_ref()?.meter.full_since.is_some() != is_full)
-            .then(|| report.into_message())
+    pub(in crate::raft) fn disk_changed(&mut self, now: Instant, is_full: bool) {
+        if let Some(measured) = &mut self.measured {
+            measured.meter.full_since = is_full.then_some(now);
+        }
     }
 
     fn is_electing(&self) -> bool {
@@ -135,7 +122,7 @@ impl Raft {
     }
 
     /// Returns the time of the next probe or check; `None` with fixed timeouts.
-    pub(super) fn next_measurement(&self) -> Option<Instant> {
+    pub(in crate::raft) fn next_measurement(&self) -> Option<Instant> {
         let measured = self.measured.as_ref()?;
         let mut next = measured.meter.due;
         if self.is_electing() {
@@ -148,7 +135,7 @@ impl Raft {
     }
 
     /// Sends the probes, reports and checks that are due.
-    pub(super) fn measure(&mut self, now: Instant) {
+    pub(in crate::raft) fn measure(&mut self, now: Instant) {
         let interval = self.probe_interval();
         let Some(measured) = &mut self.measured else { return };
         let meter = &mut measured.meter;
@@ -157,7 +144,7 @@ impl Raft {
             meter.lateness.add(now.since(meter.due));
         }
         if now >= meter.period_end {
-            meter.end_period(now, self.log.configuration(), measured.disk.pending_for(now));
+            meter.end_period(now, self.log.configuration());
             self.send_probes(now);
             self.compare_with_peers(now);
         } else if now >= measured.probed_at + interval {
@@ -168,7 +155,7 @@ impl Raft {
             self.send_probes_to(now, &self.measured_peers() & &peers);
         }
         if let Some(measured) = self.measured.as_mut().filter(|_| is_due) {
-            measured.meter.schedule(now, measured.handover.is_suspect());
+            measured.meter.schedule(now, measured.handover.commits.recent.is_some());
         }
         if self.leading().is_some_and(|leader| now >= leader.heartbeat_due) {
             self.check_for_losses(now);
@@ -187,33 +174,39 @@ impl Raft {
         }
     }
 
-    pub(super) fn send_probes(&mut self, now: Instant) {
+    pub(in crate::raft) fn send_probes(&mut self, now: Instant) {
         let members = self.others();
         let Some(measured) = &mut self.measured else { return };
         measured.probed_at = now;
         measured.peers.retain(|id, _| members.contains(id));
-        measured.disk.expire(now, self.config.heartbeat_interval * SYNC_LIFETIME_HEARTBEATS);
+        measured.meter.disk.expire(now, self.config.heartbeat_interval * SYNC_LIFETIME_HEARTBEATS);
         self.send_probes_to(now, self.measured_peers());
         self.estimate_election(now);
     }
 
-    pub(super) fn send_probes_to(&mut self, now: Instant, peers: BTreeSet<NodeId>) {
-        let probe = Probe { incarnation: self.questions.incarnation(), sent: now, sync: None };
+    fn send_probes_to(&mut self, now: Instant, peers: BTreeSet<NodeId>) {
+        let probe = ProbeId { incarnation: self.questions.incarnation(), sent: now };
         for id in peers {
-            self.send(id, probe.into_message());
+            self.send(id, Named::Probe(probe).encode());
             if let Some(measured) = &mut self.measured {
                 measured.meter.links.entry(id).or_default().probed(now);
             }
         }
     }
 
-    /// Answers a probe, or learns from an answer.
-    fn receive_probe(&mut self, now: Instant, from: NodeId, probe: Probe) {
-        let Some(sync) = probe.sync else {
-            let own = self.measured.as_ref().map(|measured| measured.disk.estimate(now));
-            let answer = Probe { sync: Some(own.unwrap_or_default()), ..probe };
-            return self.send(from, answer.into_message());
-        };
+    /// Answers a probe, even with fixed timeouts.
+    pub(in crate::raft) fn probe(&mut self, now: Instant, from: NodeId, probe: ProbeId) {
+        let sync = self.measured.as_ref().map_or(Duration::ZERO, |it| it.meter.disk.estimate(now));
+        self.send(from, Named::ProbeReply { probe, sync }.encode());
+    }
+
+    pub(in crate::raft) fn probe_reply(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        probe: ProbeId,
+        sync: Duration,
+    ) {
         let is_own = probe.incarnation == self.questions.incarnation();
         let is_member = self.others().contains(&from);
         let Some(measured) = &mut self.measured else { return };
@@ -225,12 +218,11 @@ impl Raft {
             *peer = MeasuredPeer { latency: Latency { round_trip, sync }, answered_at: now };
             measured.meter.links.entry(from).or_default().answered(now, probe.sent);
             self.estimate_election(now);
-            self.continue_idle_test(now, from, probe.sent);
         }
     }
 
     /// Drops the measurements of a server that seems to have exited.
-    pub(super) fn forget_peer(&mut self, peer: NodeId) {
+    pub(in crate::raft) fn forget_peer(&mut self, peer: NodeId) {
         if let Some(measured) = &mut self.measured {
             measured.peers.remove(&peer);
             measured.meter.forget(peer);

@@ -1,4 +1,4 @@
-//! Record of the requests that one follower has relayed, so that none is accepted twice.
+//! Record of the requests that one follower has forwarded, so that none is accepted twice.
 
 use std::collections::VecDeque;
 
@@ -13,10 +13,10 @@ const MAX_RUNS: usize = 4_096;
 /// Distance from which two IDs belong to different runs. Each run counts up from a random number.
 const RUN_DISTANCE: u64 = 1 << 32;
 
-/// Request IDs that one node has relayed. The network may deliver a relay twice or very late, and
-/// a write without a session would then be applied twice.
+/// Request IDs that one node has forwarded. The network may deliver a forward twice or very late,
+/// and a write without a session would then be applied twice.
 #[derive(Clone, Debug, Default)]
-pub struct RelayFilter {
+pub struct ForwardFilter {
     runs: VecDeque<Run>,
 }
 
@@ -30,7 +30,7 @@ struct Run {
     ids: VecDeque<RequestId>,
 }
 
-impl RelayFilter {
+impl ForwardFilter {
     /// Records `request_id`. Returns true if it was certainly not seen before.
     pub fn is_new(&mut self, request_id: RequestId) -> bool {
         let is_its_run = |run: &&mut Run| run.highest.0.abs_diff(request_id.0) < RUN_DISTANCE;
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn no_id_is_new_twice_although_the_memory_is_bounded() {
-        let mut filter = RelayFilter::default();
+        let mut filter = ForwardFilter::default();
         let ids = || (0..2 * MAX_IDS as u64).map(|id| RequestId(id ^ 3));
         assert!(ids().all(|id| filter.is_new(id)), "they arrive out of order");
         assert!(filter.runs[0].ids.len() < MAX_IDS);
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn the_last_4096_random_ids_stay_seen() {
-        let mut filter = RelayFilter::default();
+        let mut filter = ForwardFilter::default();
         let ids = || (0..4_096).map(|run| RequestId(run * RUN_DISTANCE));
         assert!(ids().all(|id| filter.is_new(id)));
         assert!(!ids().any(|id| filter.is_new(id)));
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_restarted_follower_may_use_lower_ids_and_its_old_ones_stay_seen() {
-        let mut filter = RelayFilter::default();
+        let mut filter = ForwardFilter::default();
         let old = 5 * RUN_DISTANCE;
         let results = [old, 9, 8, old, old + 1, 9].map(|id| filter.is_new(RequestId(id)));
         assert_eq!(results, [true, true, true, false, true, false]);

@@ -1,8 +1,9 @@
-//! Timing of a follower's questions about relays without a response.
+//! Timing of a follower's questions about forwards without a response.
 //!
 //! On a slow link many responses are late, and a question about each would make it slower still.
-//! But responses mostly arrive in order. So the follower asks only about the newest late relay, and
-//! about those that a later one has overtaken. The answer about the newest overtakes all others.
+//! But responses mostly arrive in order. So the follower asks only about the newest late forward,
+//! and about those that a later one has overtaken. The answer about the newest overtakes all
+//! others.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,12 +13,12 @@ use kvraft_types::{Instant, RequestId};
 /// Maximum number of questions at a time.
 const MAX_QUESTIONS: usize = 64;
 
-/// Interval between two questions about a relay, at which it stops doubling.
+/// Interval between two questions about a forward, at which it stops doubling.
 const MAX_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, Default)]
 pub struct Questions {
-    /// Time at which the relays up to this ID are late; `None` while there are no relays.
+    /// Time at which the forwards up to this ID are late; `None` while there are no forwards.
     pub timer: Option<(Instant, RequestId)>,
     newest_answered: RequestId,
     asked: BTreeMap<RequestId, Repetition>,
@@ -30,29 +31,30 @@ struct Repetition {
 }
 
 impl Questions {
-    pub fn answered(&mut self, relay: RequestId) {
-        self.newest_answered = self.newest_answered.max(relay);
+    pub fn answered(&mut self, forward: RequestId) {
+        self.newest_answered = self.newest_answered.max(forward);
     }
 
-    /// Returns those of the `late` relays to ask about now. A message may be lost after `timeout`.
+    /// Returns those of the `late` forwards to ask about now. A message may be lost after
+    /// `timeout`.
     pub fn select<T>(
         &mut self,
         now: Instant,
         timeout: Duration,
         late: BTreeMap<RequestId, T>,
     ) -> Vec<(RequestId, T)> {
-        self.asked.retain(|relay, _| late.contains_key(relay));
+        self.asked.retain(|forward, _| late.contains_key(forward));
         let newest = late.keys().next_back().copied();
         let selected: Vec<_> = late
             .into_iter()
-            .filter(|(relay, _)| *relay < self.newest_answered || Some(*relay) == newest)
-            .filter(|(relay, _)| self.asked.get(relay).is_none_or(|it| it.due <= now))
+            .filter(|(forward, _)| *forward < self.newest_answered || Some(*forward) == newest)
+            .filter(|(forward, _)| self.asked.get(forward).is_none_or(|it| it.due <= now))
             .take(MAX_QUESTIONS)
             .collect();
-        for (relay, _) in &selected {
-            let doubled = self.asked.get(relay).map(|it| MAX_INTERVAL.min(it.interval * 2));
+        for (forward, _) in &selected {
+            let doubled = self.asked.get(forward).map(|it| MAX_INTERVAL.min(it.interval * 2));
             let interval = doubled.unwrap_or(timeout);
-            self.asked.insert(*relay, Repetition { due: now + interval, interval });
+            self.asked.insert(*forward, Repetition { due: now + interval, interval });
         }
         selected
     }

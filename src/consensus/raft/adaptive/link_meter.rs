@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::traffic::Traffic;
 use kvraft_types::Instant;
 
 /// Time that each lost probe adds to the round trip of its period. It does not depend on the number
@@ -17,19 +16,6 @@ const MAX_UNANSWERED: usize = 8;
 
 /// Minimum number of round trips between two extra probes, which must not fill a slow link.
 const PROBE_SPACING: u32 = 8;
-
-/// Bytes that a probe and its answer take on a link.
-const PROBE_BYTES: u64 = 256;
-
-/// Time that these bytes take at 1 Mbit/s. The rest of a longer round trip counts as distance.
-const MAX_PROBE_TRANSMISSION: Duration = Duration::from_millis(2);
-
-/// Returns the longest time that `bytes` may occupy a link, and the servers at its ends, if a probe
-/// can return in `round_trip`.
-pub(super) fn transmission_time(bytes: u64, round_trip: Duration) -> Duration {
-    let probes = (bytes / PROBE_BYTES).try_into().unwrap_or(u32::MAX);
-    round_trip.min(MAX_PROBE_TRANSMISSION) * probes
-}
 
 /// Durations that were measured in one period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -71,7 +57,6 @@ pub(super) struct LinkMeter {
     answered_at: Instant,
     samples: Samples,
     lost: u32,
-    pub traffic: Traffic,
 }
 
 impl LinkMeter {
@@ -111,7 +96,6 @@ impl LinkMeter {
         let silence = self.silence(now);
         let samples = std::mem::take(&mut self.samples);
         let lost = std::mem::take(&mut self.lost);
-        self.traffic.bytes = 0;
         let Some(round_trips) = &mut self.round_trips else { return false };
         let Some((mean, min)) = samples.mean().zip(samples.min) else {
             // A peer that leaves more probes unanswered is probably down.

@@ -1,15 +1,15 @@
-//! Large writes that a follower has relayed, and their retries.
+//! Large writes that a follower has forwarded, and their retries.
 //!
 //! # The problem
-//! 1. A client sends 1 MB to a follower, which relays it. The way to the leader and back takes
+//! 1. A client sends 1 MB to a follower, which forwards it. The way to the leader and back takes
 //!    longer than the client's attempt.
 //! 2. The client correctly sends the same write again. The leader would
 //!    [append nothing](crate::pending), but only after the copy has arrived.
 //! 3. Each copy queues behind the one before, so no attempt ever gets its answer.
 //!
 //! # The rule
-//! The relay of a large write in a session outlasts the attempt that caused it. A retry sends
-//! nothing, and gets the response to that relay.
+//! The forward of a large write in a session outlasts the attempt that caused it. A retry sends
+//! nothing, and gets the response to that forward.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,10 +24,10 @@ use kvraft_kv::auth::Caller;
 use kvraft_protocol::Request;
 use kvraft_types::{Instant, NodeId, RequestId, Term};
 
-/// Maximum number of writes that are remembered. Further ones are relayed like small ones.
+/// Maximum number of writes that are remembered. Further ones are forwarded like small ones.
 const MAX_WRITES: usize = 256;
 
-/// Large writes without a response, by the request ID of their relay.
+/// Large writes without a response, by the request ID of their forward.
 #[derive(Clone, Debug, Default)]
 pub struct LargeWrites(BTreeMap<RequestId, LargeWrite>);
 
@@ -42,7 +42,7 @@ struct LargeWrite {
 }
 
 impl LargeWrites {
-    /// Registers a request that goes to `leader`. Returns the timeout for its relay, or `None` if
+    /// Registers a request that goes to `leader`. Returns the timeout for its forward, or `None` if
     /// an earlier copy is under way.
     pub fn begin(
         &mut self,
@@ -81,17 +81,17 @@ impl LargeWrites {
         Some(timeout + allowance)
     }
 
-    /// Ends a relay that `from` has answered, and returns the retries that get the response too.
+    /// Ends a forward that `from` has answered, and returns the retries that get the response too.
     pub fn end(&mut self, from: NodeId, request_id: RequestId) -> Vec<RequestId> {
         let is_answered = self.0.get(&request_id).is_some_and(|write| write.leader == from);
         let write = is_answered.then(|| self.0.remove(&request_id)).flatten();
         write.map(|write| write.retries).unwrap_or_default()
     }
 
-    /// Returns the ID under which a request, or its earlier copy, was relayed.
-    pub fn relay_of(&self, request_id: RequestId) -> RequestId {
+    /// Returns the ID under which a request, or its earlier copy, was forwarded.
+    pub fn forward_of(&self, request_id: RequestId) -> RequestId {
         let first = self.0.iter().find(|(_, write)| write.retries.contains(&request_id));
-        first.map_or(request_id, |(relay, _)| *relay)
+        first.map_or(request_id, |(forward, _)| *forward)
     }
 
     /// Forgets the retries that have ended, and the expired writes for which none waits.

@@ -34,7 +34,7 @@
 //!
 //! # Details
 //! **Safety does not depend on this chapter.** A lease lasts for the configured timeout, and
-//! loyalty never ends before that ([`read_index`](super::read_index)).
+//! loyalty never ends before that ([`read_index`](crate::raft::read_index)).
 //!
 //! **A sudden delay costs one election.** The leader steps down before the first late answer can
 //! tell it why the followers are silent.
@@ -54,8 +54,8 @@ use serde::{Deserialize, Serialize};
 
 use super::latency::Latency;
 use super::measurements::{MeasuredPeer, Measurements};
-use super::quorum::quorum;
-use super::state::{Leader, Raft, RoleState};
+use crate::raft::quorum::quorum;
+use crate::raft::state::{Leader, Raft, RoleState};
 use crate::{Config, Timeouts};
 use kvraft_types::{Instant, NodeId};
 
@@ -83,7 +83,7 @@ fn grown(config: &Config, timeout: Duration, latency: Duration) -> Duration {
 }
 
 /// Times for which a leader waits for the responses of its followers.
-pub(super) struct ResponseTimeouts<'a> {
+pub(in crate::raft) struct ResponseTimeouts<'a> {
     config: &'a Config,
     measured: Option<&'a Measurements>,
 }
@@ -115,30 +115,32 @@ impl Raft {
     }
 
     /// Returns the time by which `timeout`, a configured wait for a leader, has grown.
-    pub(super) fn growth_of(&self, timeout: Duration) -> Duration {
+    pub(in crate::raft) fn growth_of(&self, timeout: Duration) -> Duration {
         grown(&self.config, timeout, self.awaited_latency().total()).saturating_sub(timeout)
     }
 
     /// Returns the longest election timeout of the group, as a leader or a candidate sees it.
-    pub(super) fn longest_election_timeout(&self) -> Duration {
+    pub(in crate::raft) fn longest_election_timeout(&self) -> Duration {
         let configured = self.config.election_timeout.end;
         configured + self.growth_of(configured)
     }
 
     /// Returns the time for which a leader waits for a response of `peer`.
-    pub(super) fn response_timeout(&self, peer: NodeId) -> Duration {
+    pub(in crate::raft) fn response_timeout(&self, peer: NodeId) -> Duration {
         ResponseTimeouts { config: &self.config, measured: self.measured.as_deref() }.of(peer)
     }
 
     /// Returns the state of a leader that is to be changed, and its response timeouts.
-    pub(super) fn leader_and_timeouts(&mut self) -> Option<(&mut Leader, ResponseTimeouts<'_>)> {
+    pub(in crate::raft) fn leader_and_timeouts(
+        &mut self,
+    ) -> Option<(&mut Leader, ResponseTimeouts<'_>)> {
         let Raft { role: RoleState::Leader(leader), config, measured, .. } = self else {
             return None;
         };
         Some((leader, ResponseTimeouts { config, measured: measured.as_deref() }))
     }
 
-    pub(super) fn describe_timeouts(&self) -> Option<Timeouts> {
+    pub(in crate::raft) fn describe_timeouts(&self) -> Option<Timeouts> {
         let measured = self.measured.as_ref()?;
         let Range { start, end } = self.config.election_timeout;
         let Latency { round_trip, sync } = self.awaited_latency();
@@ -149,20 +151,20 @@ impl Raft {
     }
 
     /// Records a pre-vote that this server has granted to a better candidate.
-    pub(super) fn note_rival(&mut self) {
+    pub(in crate::raft) fn note_rival(&mut self) {
         if let Some(measured) = self.measured.as_mut().filter(|it| it.rival == Rival::None) {
             measured.rival = Rival::Granted;
         }
     }
 
-    pub(super) fn forget_rival(&mut self) {
+    pub(in crate::raft) fn forget_rival(&mut self) {
         if let Some(measured) = &mut self.measured {
             measured.rival = Rival::None;
         }
     }
 
     /// Decides whether a server that has won its pre-vote lets a rival go first.
-    pub(super) fn yield_to_rival(&mut self) -> bool {
+    pub(in crate::raft) fn yield_to_rival(&mut self) -> bool {
         let is_slow = !self.growth_of(self.config.election_timeout.start).is_zero();
         let Some(measured) = &mut self.measured else { return false };
         let yields = is_slow && measured.rival == Rival::Granted;
@@ -199,7 +201,7 @@ impl Raft {
             asked.push(*id);
             slowest = peer.latency;
         }
-        let sync = slowest.sync.saturating_add(measured.disk.estimate(now));
+        let sync = slowest.sync.saturating_add(measured.meter.disk.estimate(now));
         if let Some(measured) = &mut self.measured {
             measured.election = Latency { sync, ..slowest };
         }

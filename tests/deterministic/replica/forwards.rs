@@ -1,4 +1,4 @@
-//! Requests that a follower relays to the leader.
+//! Requests that a follower forwards to the leader.
 
 use std::time::Duration;
 

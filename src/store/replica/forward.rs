@@ -1,7 +1,7 @@
-//! Relays: the requests that a follower forwards to the leader.
+//! Forwards: the requests that a follower forwards to the leader.
 //!
 //! # Read your writes
-//! A leader acknowledges a write when it has applied it. The follower that relayed the write has
+//! A leader acknowledges a write when it has applied it. The follower that forwarded the write has
 //! usually not applied it yet, so a client that reads or watches there would miss its own write.
 //! The leader's response therefore names the last entry that the leader had applied. The follower
 //! informs its core that everything up to that entry is committed, and answers the client once it
@@ -11,28 +11,24 @@
 //! follower lacks much of the log, the client is told of the success anyway.
 //!
 //! # Lost messages
-//! A relay or its response may be lost, and a leader that restarts forgets its relays. The follower
-//! cannot simply send a write again, because one without a session could be applied twice. So when
-//! a response is late, it sends a *question* about the relay:
+//! A forward or its response may be lost, and a leader that restarts forgets its forwards. The
+//! follower cannot simply send a write again, because one without a session could be applied twice.
+//! So when a response is late, it sends a *question* about the forward:
 //!
 //! | the leader | its answer | the follower |
 //! |---|---|---|
 //! | works on the request | none | asks again later |
 //! | has responded | the same response | passes it on |
-//! | never got the request | a refusal, and it ignores the relay from now on | relays it anew |
+//! | never got the request | a refusal, and it ignores the forward from now on | forwards it anew |
 //! | has restarted | "unknown" | passes that on |
 //! | no longer has the response | none, because that may still be on its way | times out |
-//!
-//! A question is an empty write, whose request ID is the relay's with the highest bit set. An older
-//! leader takes it for a request of its own. It answers "unknown" if it has restarted, and
-//! otherwise with a refusal under the question's ID, which the follower ignores.
 //!
 //! # A planned change of the leader
 //! A leader that hands over refuses the writes that it has not appended. The follower keeps these
 //! until it knows the successor, and sends them there. The old leader still answers the others, so
 //! the follower does not give up on them as it does after a crash.
 //!
-//! Large writes have further rules, in `relay/large_writes.rs`.
+//! Large writes have further rules, in `forward/large_writes.rs`.
 
 mod large_writes;
 mod questions;
@@ -40,12 +36,10 @@ mod questions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::Bytes;
-
-use super::PeerMessage;
 use super::context::Context;
-use super::pending::{Origin, PendingRequest, RelayFilter, Stage};
-use super::transport::is_question;
+use super::forward_filter::ForwardFilter;
+use super::forward_message::ForwardMessage;
+use super::pending::{Origin, Stage};
 use kvraft_consensus::Consensus;
 use kvraft_known_bugs::PeerBug;
 use kvraft_protocol::{MemberRequest, MemberResult, RefusalReason, Request, Response};
@@ -53,20 +47,17 @@ use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 use large_writes::LargeWrites;
 use questions::Questions;
 
-/// Bit that distinguishes the request ID of a question from that of its relay.
-const QUESTION_BIT: u64 = 1 << 63;
-
-/// Relayed requests and open questions of a follower.
+/// Forwarded requests and open questions of a follower.
 #[derive(Clone, Debug, Default)]
-pub struct Relays {
+pub struct Forwards {
     /// Responses held back until an entry is applied here, by the index of that entry.
     held: BTreeMap<(LogIndex, RequestId), HeldResponse>,
     deadlines: BTreeSet<(Instant, LogIndex, RequestId)>,
     questions: Questions,
-    /// Receiver of the latest relay, until no response is outstanding.
+    /// Receiver of the latest forward, until no response is outstanding.
     pub(super) receiver: Option<NodeId>,
-    /// Request IDs that each node has relayed here.
-    filters: BTreeMap<NodeId, RelayFilter>,
+    /// Request IDs that each node has forwarded here.
+    filters: BTreeMap<NodeId, ForwardFilter>,
     /// First term that this replica has led since its start.
     pub(super) first_led: Option<Term>,
     pub(super) large_writes: LargeWrites,
@@ -82,7 +73,7 @@ struct HeldResponse {
     deadline: Instant,
 }
 
-impl Relays {
+impl Forwards {
     /// Time at which the next held response must be sent, or a question asked.
     pub fn next_deadline(&self) -> Option<Instant> {
         let answer = self.deadlines.first().map(|(deadline, ..)| *deadline);
@@ -102,40 +93,69 @@ impl Relays {
             self.deadlines.remove(&next);
             released.extend(self.held.remove(&(next.1, next.2)));
         }
+        assert_eq!(self.held.len(), self.deadlines.len(), "each held response has one deadline");
         released
     }
 
-    /// Returns true if a request that was relayed here in `term` is new. Otherwise handles it.
+    /// Returns true if a request that `node` has forwarded in `term` is new. Otherwise handles it.
     ///
     /// A refusal must be true, and a write must be accepted only once, although the network may
     /// duplicate it:
-    /// 1. S2 relays a write to S1, which leads term 4. The network duplicates the message.
-    /// 2. S1 appends the first copy to its log and restarts. It forgets which relays it has seen.
+    /// 1. S2 forwards a write to S1, which leads term 4. The network duplicates the message.
+    /// 2. S1 appends the first copy to its log and restarts. It forgets which forwards it has seen.
     /// 3. The second copy arrives. S1 must neither answer "nothing was written" nor accept the
     ///    write again, because the first copy is committed later.
     ///
-    /// So the relay names the term, and a node that has not led that term since its last start
+    /// So the forward names the term, and a node that has not led that term since its last start
     /// answers "unknown".
     pub(super) fn is_new(
         &mut self,
         cx: &mut Context<impl Consensus>,
-        relayed: &PendingRequest,
+        (node, id): (NodeId, RequestId),
+        request: &Request,
         term: Term,
     ) -> bool {
-        let Origin::Peer { node, ticket } = relayed.origin else { return true };
-        if relayed.request.is_write() && self.first_led.is_none_or(|first| first > term) {
-            cx.reply(node, ticket, leader_restarted(cx.id));
+        if request.is_write() && !self.remembers(term) {
+            cx.reply(node, id, leader_restarted(cx.id));
             return false;
         }
-        let filter = self.filters.entry(node).or_default();
-        if is_question(&relayed.request) {
-            answer_question(cx, filter, node, ticket);
-            return false;
-        }
-        filter.is_new(ticket)
+        // A copy gets no response of its own, because the first one may still take effect.
+        self.filters.entry(node).or_default().is_new(id)
     }
 
-    /// Notes that the receiver of a relay has responded to it.
+    /// True if this run of the replica has seen all that the node has accepted in `term`.
+    fn remembers(&self, term: Term) -> bool {
+        self.first_led.is_some_and(|first| first <= term)
+    }
+
+    /// Answers the question of `node` about a request that it has forwarded in `term`.
+    pub(super) fn answer_question(
+        &mut self,
+        cx: &mut Context<impl Consensus>,
+        (node, id): (NodeId, RequestId),
+        term: Term,
+    ) {
+        // An earlier run may have accepted the write, so a refusal could be false.
+        if !self.remembers(term) {
+            let (response, applied) = (leader_restarted(cx.id), Some((cx.term, cx.state.index())));
+            return cx.send(node, ForwardMessage::QuestionReply { id, response, applied }.encode());
+        }
+        let origin = Origin::Peer { node, ticket: id };
+        if cx.pending.contains(origin) {
+            return;
+        }
+        // This also marks the forward as seen. The follower will send the write under a new ID, so
+        // the old one must have no effect if it arrives after all.
+        let never_arrived = self.filters.entry(node).or_default().is_new(id);
+        if never_arrived || cx.options.consensus.bugs.has_peer(PeerBug::ForwardAppliedTwice) {
+            let message = format!("the request did not reach node {}; nothing was written", cx.id);
+            cx.answer(origin, Response::Refused { why: RefusalReason::TimedOut, message });
+        } else if let Some(response) = cx.recent_responses.find(node, id).cloned() {
+            cx.reply(node, id, response);
+        }
+    }
+
+    /// Notes that the receiver of a forward has responded to it.
     pub(super) fn note_response(&mut self, request_id: RequestId) {
         self.questions.answered(request_id);
     }
@@ -160,8 +180,9 @@ impl Relays {
         // A response at the very end of the client's timeout would arrive too late.
         let deadline = pending.arrived + pending.deadline.since(pending.arrived) * 9 / 10;
         self.deadlines.insert((deadline, at, request_id));
-        self.held
-            .insert((at, request_id), HeldResponse { origin: pending.origin, response, deadline });
+        let held = HeldResponse { origin: pending.origin, response, deadline };
+        let replaced = self.held.insert((at, request_id), held);
+        assert!(replaced.is_none(), "request {request_id} has two responses");
     }
 
     /// Answers the clients whose writes are applied here or whose deadline has passed, and asks
@@ -174,9 +195,9 @@ impl Relays {
             let timeout = core.peer_timing(receiver).map_or(heartbeat, |it| it.loss_timeout);
             if let Some((_, last_late)) = self.questions.timer {
                 self.give_up_on_old_leaders(cx, core);
-                self.ask_about_late_relays(cx, last_late, timeout);
+                self.ask_about_late_forwards(cx, last_late, timeout);
             }
-            let newest = cx.pending.relayed().next_back();
+            let newest = cx.pending.forwarded().next_back();
             self.questions.timer = newest.map(|(id, ..)| (cx.now + timeout, id));
             self.receiver = newest.map(|(_, to, _)| to);
         }
@@ -194,15 +215,16 @@ impl Relays {
         }
     }
 
-    /// Ends the writes that were relayed to a replaced leader, which may be dead. One that has
+    /// Ends the writes that were forwarded to a replaced leader, which may be dead. One that has
     /// handed over still answers them.
     pub(super) fn give_up_on_old_leaders<C: Consensus>(&self, cx: &mut Context<C>, core: &C) {
         let Some(leader) = cx.leader else { return };
-        for (request_id, to) in cx.pending.relayed_elsewhere(leader, cx.term) {
+        for (request_id, to) in cx.pending.forwarded_elsewhere(leader, cx.term) {
             let is_write = cx.pending.get(request_id).is_some_and(|it| it.request.is_write());
             let may_answer = to == leader
                 || self.departing.is_some_and(|(node, until)| node == to && cx.now < until)
                 || core.peer_timing(to).is_some_and(|it| it.is_handing_over);
+            // The old leader may have appended the write, so it is neither refused nor sent again.
             if is_write && !may_answer {
                 let why =
                     "the write was forwarded to a leader that was replaced before it answered";
@@ -211,16 +233,16 @@ impl Relays {
         }
     }
 
-    fn ask_about_late_relays(
+    fn ask_about_late_forwards(
         &mut self,
         cx: &mut Context<impl Consensus>,
         last_late: RequestId,
         timeout: Duration,
     ) {
-        let late = cx.pending.relayed().take_while(|(id, ..)| *id <= last_late);
-        let late = late.map(|(id, to, term)| (self.large_writes.relay_of(id), (to, term)));
-        for (relay, (to, term)) in self.questions.select(cx.now, timeout, late.collect()) {
-            cx.send(to, question(relay, term));
+        let late = cx.pending.forwarded().take_while(|(id, ..)| *id <= last_late);
+        let late = late.map(|(id, to, term)| (self.large_writes.forward_of(id), (to, term)));
+        for (id, (to, term)) in self.questions.select(cx.now, timeout, late.collect()) {
+            cx.send(to, ForwardMessage::Question { id, term }.encode());
         }
     }
 }
@@ -231,50 +253,37 @@ pub(super) fn is_awaited(cx: &Context<impl Consensus>, from: NodeId, id: Request
     matches!(stage, Some(Stage::Relayed { to, .. }) if to == from)
 }
 
-/// Returns the question about a relay to the leader of `term`.
-fn question<M>(relay: RequestId, term: Term) -> PeerMessage<M> {
-    let ticket = RequestId(relay.0 | QUESTION_BIT);
-    let request = Request::Write { command: Bytes::new() };
-    PeerMessage::Relay { ticket, term, request, timeout: Duration::ZERO, trace: None }
-}
-
-/// Answers a question of `node`, whose relays `filter` has recorded.
-fn answer_question(
-    cx: &mut Context<impl Consensus>,
-    filter: &mut RelayFilter,
-    node: NodeId,
-    question: RequestId,
-) {
-    let ticket = RequestId(question.0 & !QUESTION_BIT);
-    let origin = Origin::Peer { node, ticket };
-    if cx.pending.contains(origin) {
-        return;
-    }
-    if filter.is_new(ticket) || cx.options.consensus.bugs.has_peer(PeerBug::ForwardAppliedTwice) {
-        let message = format!("the request did not reach node {}; nothing was written", cx.id);
-        cx.answer(origin, Response::Refused { why: RefusalReason::TimedOut, message });
-    } else if let Some(response) = cx.recent_responses.find(node, ticket).cloned() {
-        cx.reply(node, ticket, response);
-    }
-}
-
-/// Returns the relay that a response under `ticket` ends, if any.
-pub(super) fn answered_relay(
+/// Returns true if the `response` to a question is also the outcome of the forward `id`.
+pub(super) fn ends_forward(
     cx: &Context<impl Consensus>,
-    ticket: RequestId,
+    id: RequestId,
     response: &Response,
-) -> Option<RequestId> {
-    if ticket.0 & QUESTION_BIT == 0 {
-        return Some(ticket);
-    }
+) -> bool {
+    // An older leader refuses the question itself. The write may still take effect there.
+    let has_restarted = matches!(response, Response::Unknown(_));
     // Only a write ends with a restart. Any other request goes to the next leader.
-    let relay = RequestId(ticket.0 & !QUESTION_BIT);
-    let is_write = cx.pending.get(relay).is_none_or(|pending| pending.request.is_write());
-    (is_write && matches!(response, Response::Unknown(_))).then_some(relay)
+    has_restarted && cx.pending.get(id).is_none_or(|pending| pending.request.is_write())
+}
+
+impl ForwardMessage {
+    /// Returns the reply of `node`, which has restarted and answers requests with `refusal` so far.
+    pub(super) fn reply_after_restart(self, node: NodeId, refusal: Response) -> Option<Self> {
+        let unknown = leader_restarted(node);
+        match self {
+            ForwardMessage::Forward { id, request, .. } => {
+                let response = if request.is_write() { unknown } else { refusal };
+                Some(ForwardMessage::Reply { id, response, applied: None })
+            }
+            ForwardMessage::Question { id, .. } => {
+                Some(ForwardMessage::QuestionReply { id, response: unknown, applied: None })
+            }
+            ForwardMessage::Reply { .. } | ForwardMessage::QuestionReply { .. } => None,
+        }
+    }
 }
 
 /// Returns the response to a write that `leader` may have accepted before it restarted.
-pub(super) fn leader_restarted(leader: NodeId) -> Response {
+fn leader_restarted(leader: NodeId) -> Response {
     Response::Unknown(format!(
         "the write was forwarded to the leader, node {leader}, which has restarted since"
     ))

@@ -1,0 +1,221 @@
+//! Names for all that a core receives, and their encoding as a [`Message`].
+//!
+//! [`Message`] is released and exhaustive, and nodes of different versions exchange it during an
+//! upgrade. So it cannot get new variants. The messages that came later travel in variants that no
+//! rule of Raft uses, which an older node ignores:
+//!
+//! | name | travels as |
+//! |---|---|
+//! | `Probe` | `ReadIndex` in term 0, which no server leads |
+//! | `ProbeReply` | `ReadIndexReply` in term 0 |
+//! | `Report` | `ReadIndexReply` in term 0, for a request that no server has sent |
+//! | `LeaderExited` | `TimeoutNow` from the server itself |
+//! | `DiskChanged` | a report from the server itself |
+//!
+//! Only this file knows these forms. All other code matches on [`Named`].
+
+use std::borrow::Borrow;
+use std::time::Duration;
+
+use super::adaptive::{Baseline, ProbeId, Report};
+use super::message::{Message, ReadContext};
+use kvraft_types::{Instant, LogIndex, Term};
+
+/// Message by its own name. `M` is a [`Message`] or a reference to one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Named<M = Message> {
+    /// Message of the paper or the dissertation.
+    Raft(M),
+    /// Request to answer at once, which measures a round trip.
+    Probe(ProbeId),
+    /// Response to a probe. `sync` is the time that the sender's disk needs for a write.
+    ProbeReply { probe: ProbeId, sync: Duration },
+    /// The sender's speed.
+    Report(Report),
+    /// Hint of the driver that the leader of `term` seems to have exited.
+    LeaderExited { term: Term },
+    /// Hint of the driver that the server's own disk has filled up, or has room again.
+    DiskChanged { is_full: bool },
+}
+
+const NO_TERM: Term = Term(0);
+
+/// Value that marks a report, in place of the random identifier of a server's run.
+const REPORT_MARK: u64 = u64::from_be_bytes(*b"REPORT_1");
+
+impl<M: Borrow<Message>> Named<M> {
+    /// Decodes a message of another server.
+    pub fn from_peer(message: M) -> Named<M> {
+        match *message.borrow() {
+            Message::ReadIndex { term: NO_TERM, context } => Named::Probe(decode_probe(context)),
+            Message::ReadIndexReply { term: NO_TERM, context, at } => match context.incarnation {
+                REPORT_MARK => Named::Report(decode_report(context.counter, at.0)),
+                _ => Named::ProbeReply {
+                    probe: decode_probe(context),
+                    sync: Duration::from_micros(at.0),
+                },
+            },
+            _ => Named::Raft(message),
+        }
+    }
+
+    /// Decodes a message that the driver passes in under the server's own ID.
+    pub fn from_driver(message: M) -> Named<M> {
+        match Named::from_peer(message.borrow()) {
+            Named::Raft(&Message::TimeoutNow { term }) => Named::LeaderExited { term },
+            Named::Report(report) => Named::DiskChanged { is_full: report.disk.is_none() },
+            _ => Named::Raft(message),
+        }
+    }
+}
+
+impl Named {
+    pub(super) fn encode(self) -> Message {
+        match self {
+            Named::Raft(message) => message,
+            Named::Probe(probe) => {
+                Message::ReadIndex { term: NO_TERM, context: encode_probe(probe) }
+            }
+            Named::ProbeReply { probe, sync } => Message::ReadIndexReply {
+                term: NO_TERM,
+                context: encode_probe(probe),
+                at: LogIndex(sync.as_micros() as u64),
+            },
+            Named::Report(report) => encode_report(report),
+            Named::LeaderExited { term } => Message::TimeoutNow { term },
+            Named::DiskChanged { is_full } => {
+                let disk = (!is_full).then_some(Duration::ZERO);
+                encode_report(Report { disk, ..Report::default() })
+            }
+        }
+    }
+}
+
+fn encode_probe(probe: ProbeId) -> ReadContext {
+    ReadContext { incarnation: probe.incarnation, counter: probe.sent.0.as_micros() as u64 }
+}
+
+fn decode_probe(context: ReadContext) -> ProbeId {
+    let sent = Instant(Duration::from_micros(context.counter));
+    ProbeId { incarnation: context.incarnation, sent }
+}
+
+// A report has two words. The first holds its two times. The second has the commit time of its
+// baseline in the lowest 32 bits, and then these fields:
+const IS_SUSPECT: u64 = 1 << 32;
+const HAS_LOST_PROBES: u64 = 1 << 33;
+const IS_HANDING_OVER: u64 = 1 << 34;
+const IS_RECEIVER_CHOSEN: u64 = 1 << 35;
+const HAS_BASELINE: u64 = 1 << 36;
+const THROUGHPUT_SHIFT: u32 = 37;
+
+/// Unit of the throughput in bytes per second. Its 27 bits then reach 2 GiB/s. Zero means none.
+const THROUGHPUT_UNIT: u64 = 16;
+
+/// Stands in for a missing baseline. Version 0.1.3 reads its time as a round trip, and is least
+/// inclined to hand over from this one on.
+const NO_BASELINE: Baseline = Baseline { commit: Duration::from_millis(2), throughput: None };
+
+fn encode_report(report: Report) -> Message {
+    let flags = [
+        (IS_SUSPECT, report.is_suspect),
+        (HAS_LOST_PROBES, report.has_lost_probes),
+        (IS_HANDING_OVER, report.is_handing_over),
+        (IS_RECEIVER_CHOSEN, report.is_receiver_chosen),
+        (HAS_BASELINE, report.baseline.is_some()),
+    ];
+    let flags: u64 = flags.iter().filter(|(_, is_set)| *is_set).map(|(bit, _)| bit).sum();
+    let baseline = report.baseline.unwrap_or(NO_BASELINE);
+    let throughput = baseline.throughput.map_or(0, |it| it / THROUGHPUT_UNIT);
+    let throughput = throughput.min(u64::MAX >> THROUGHPUT_SHIFT) << THROUGHPUT_SHIFT;
+    let times = encode_time(report.commit) << 32 | encode_time(report.disk);
+    Message::ReadIndexReply {
+        term: NO_TERM,
+        context: ReadContext { incarnation: REPORT_MARK, counter: times },
+        at: LogIndex(throughput | flags | encode_time(Some(baseline.commit))),
+    }
+}
+
+fn decode_report(times: u64, fields: u64) -> Report {
+    let has = |bit: u64| fields & bit != 0;
+    let baseline = Baseline {
+        commit: decode_time(fields as u32).unwrap_or(Duration::MAX),
+        throughput: Some((fields >> THROUGHPUT_SHIFT) * THROUGHPUT_UNIT).filter(|it| *it > 0),
+    };
+    Report {
+        commit: decode_time((times >> 32) as u32),
+        disk: decode_time(times as u32),
+        baseline: has(HAS_BASELINE).then_some(baseline),
+        is_suspect: has(IS_SUSPECT),
+        has_lost_probes: has(HAS_LOST_PROBES),
+        is_handing_over: has(IS_HANDING_OVER),
+        is_receiver_chosen: has(IS_RECEIVER_CHOSEN),
+    }
+}
+
+/// Number of microseconds that stands for no time.
+const NEVER: u32 = u32::MAX;
+
+fn encode_time(time: Option<Duration>) -> u64 {
+    time.and_then(|time| time.as_micros().try_into().ok()).unwrap_or(NEVER).into()
+}
+
+fn decode_time(micros: u32) -> Option<Duration> {
+    (micros != NEVER).then(|| Duration::from_micros(micros.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIME: Duration = Duration::from_micros(70_000_001);
+
+    #[test]
+    fn every_name_and_field_survives_in_a_message() {
+        let probe = ProbeId { incarnation: 7, sent: Instant(TIME) };
+        let baseline = |throughput| Some(Baseline { commit: TIME, throughput });
+        let empty = Report::default();
+        for named in [
+            Named::Raft(Message::TimeoutNow { term: Term(3) }),
+            Named::Probe(probe),
+            Named::ProbeReply { probe, sync: TIME },
+            Named::Report(Report { commit: Some(TIME), is_suspect: true, ..empty }),
+            Named::Report(Report { disk: Some(TIME), has_lost_probes: true, ..empty }),
+            Named::Report(Report { baseline: baseline(None), is_handing_over: true, ..empty }),
+            Named::Report(Report {
+                baseline: baseline(Some(1 << 30)),
+                is_receiver_chosen: true,
+                ..empty
+            }),
+        ] {
+            assert_eq!(Named::from_peer(named.clone().encode()), named);
+        }
+        for named in [
+            Named::LeaderExited { term: Term(3) },
+            Named::DiskChanged { is_full: true },
+            Named::DiskChanged { is_full: false },
+        ] {
+            assert_eq!(Named::from_driver(named.clone().encode()), named);
+        }
+    }
+
+    #[test]
+    fn a_report_keeps_the_bytes_of_the_first_version_that_had_it() {
+        let released = Message::ReadIndexReply {
+            term: Term(0),
+            context: ReadContext {
+                incarnation: 0x5245_504f_5254_5f31,
+                counter: 0x0000_0064_ffff_ffff,
+            },
+            at: LogIndex(0x0000_0009_0000_07d0),
+        };
+        let report = Report {
+            commit: Some(Duration::from_micros(100)),
+            is_suspect: true,
+            is_receiver_chosen: true,
+            ..Report::default()
+        };
+        assert_eq!(Named::from_peer(&released), Named::Report(report));
+        assert_eq!(Named::Report(report).encode(), released);
+    }
+}
