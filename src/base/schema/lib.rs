@@ -1,6 +1,7 @@
 //! Code generated from the files under `schema/` by `make schemas` and the top-level `build.rs`.
 
 #![allow(clippy::all, clippy::pedantic, rustdoc::all, missing_docs, unused_qualifications)]
+#![allow(clippy::unimplemented, reason = "the generator writes it")]
 
 capnp::generated_code!(pub mod log_capnp);
 capnp::generated_code!(pub mod kv_capnp);

@@ -10,7 +10,8 @@ use kvraft::types::NodeId;
 
 use crate::replica::clients::put;
 use crate::replica::slowness::{
-    SECOND, SEEDS, assert_leader_stays, delay, established, group, slow_disk, slow_links, successor,
+    SECOND, SEEDS, assert_leader_stays, delay, established, group, handovers, slow_disk,
+    slow_links, successor,
 };
 use crate::replica::world::{FOREVER, MILLI, TestResult, World};
 
@@ -37,12 +38,6 @@ fn fill_disks(world: &mut World, ids: &[NodeId], leader: NodeId) -> TestResult {
 fn impaired(world: &World) -> Vec<NodeId> {
     let speed = |id| world.replica(id).unwrap().core().speed(world.now()).unwrap();
     world.ids().into_iter().filter(|id| speed(*id).impairment.is_some()).collect()
-}
-
-/// Returns the number of nodes that have handed over.
-fn handovers(world: &World) -> usize {
-    let speed = |id| world.replica(id).unwrap().core().speed(world.now()).unwrap();
-    world.ids().into_iter().filter(|id| speed(*id).handover.is_some()).count()
 }
 
 fn transfer(world: &mut World, from: NodeId, to: NodeId) -> TestResult {

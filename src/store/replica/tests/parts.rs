@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::context::Context;
-use crate::pending::{Origin, PendingRequest};
 use kvraft_config::quota::Quota;
 use kvraft_consensus::{Entry, Input, Payload, Refusal};
 use kvraft_kv::version::LATEST_VERSION;

@@ -156,6 +156,8 @@ impl Run<'_> {
 
     /// Runs until a client has its response, or until `limit`.
     fn receive_until(&mut self, limit: Instant) {
+        // Ten minutes can exceed the number of events from which a run counts as stuck.
+        self.sim.steps = 0;
         while !self.take_responses() && self.sim.run(limit, |_| true).unwrap() {}
         let cores = self.sim.nodes.iter().filter_map(|node| Some(node.replica.as_ref()?.core()));
         let handovers = cores.filter_map(|core| core.speed(self.sim.now)?.handover);
