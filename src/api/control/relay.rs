@@ -87,3 +87,6 @@ pub async fn receive<T: DeserializeOwned>(stream: &mut Stream) -> io::Result<T> 
     stream.take(MAX_MESSAGE_BYTES).read_to_end(&mut bytes).await?;
     Ok(serde_json::from_slice(&bytes)?)
 }
+
+/// Key that kvctl writes in the temporary cluster of a search, to advance the store's revision.
+pub const BACKGROUND_KEY: &str = "/kvraft/background-write";

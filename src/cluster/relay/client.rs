@@ -117,6 +117,7 @@ pub struct Connection {
 pub struct LinkControl {
     /// Resets the connection when notified.
     pub reset: Notify,
+    pub was_reset: Cell<bool>,
     /// Fault that keeps the connection silent.
     pub silenced_by: Cell<Option<FaultId>>,
 }

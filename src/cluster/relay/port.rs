@@ -91,6 +91,7 @@ async fn serve_until_reset(link: &Link, stream: TcpStream) -> io::Result<()> {
         never = link.drop_packets_while_silenced(&socket) => match never {},
         ended = serve(link, stream) => return ended,
     }
+    link.control.was_reset.set(true);
     // The connections of a process that exits are closed, and not reset.
     if !restarts(&link.client, link.node).is_empty() {
         return Ok(());

@@ -3,7 +3,8 @@
 //! A watch falls behind a compaction as a slow one does in etcd:
 //!
 //! 1. An event of revision `r` is not delivered.
-//! 2. Any later write takes the store beyond `r`. The relay makes no write of its own.
+//! 2. Any later write takes the store beyond `r`. A test may wait for the event before it writes
+//!    again, so the relay makes that write itself, but only in the temporary cluster of a search.
 //! 3. The store is compacted at its new revision, so no new watch can get the event either.
 //! 4. The watch is canceled with that revision.
 
@@ -39,11 +40,15 @@ use kvraft_chaos::client::ClientFaultKind::{
 use kvraft_chaos::client::{ClientFaultSpec, Method};
 use kvraft_config::operator;
 use kvraft_control::call_record::recorded_text;
+use kvraft_control::relay::BACKGROUND_KEY;
 use kvraft_schema::pb::etcdserverpb::{self as pb, watch_request::RequestUnion};
 use kvraft_schema::pb::mvccpb::{Event, event::EventType};
 
 /// Number of requests for watches that may wait for the node's confirmation.
 const MAX_UNCONFIRMED: usize = 1024;
+
+/// Time for which a compaction waits for a write of the program's own.
+const WRITE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Id of a progress notification for all watches of a stream.
 const ALL_WATCHES: i64 = -1;
@@ -96,6 +101,8 @@ struct WatchStream {
     releases: FuturesUnordered<LocalBoxFuture<'static, Release>>,
     /// Watch whose last message exceeded the limit of held bytes.
     overflow: Option<i64>,
+    /// True once the connection to the node has failed.
+    is_broken: bool,
 }
 
 pub async fn forward(
@@ -125,6 +132,7 @@ pub async fn forward(
             watches: BTreeMap::new(),
             releases: FuturesUnordered::new(),
             overflow: None,
+            is_broken: false,
         };
         streaming(async |out| stream.run(out).await)
     }))
@@ -177,7 +185,7 @@ impl WatchStream {
             let messages = tokio::select! {
                 biased;
                 Some(release) = self.releases.next() => self.release(release)?,
-                piece = self.responses.next(), if self.overflow.is_none() => match piece? {
+                read = self.responses.next(), if self.overflow.is_none() => match self.see(read)? {
                     Some(Piece::Message(wire)) => Vec::from_iter(self.receive(Message::new(wire))),
                     Some(Piece::Other(frame)) => {
                         if let Some(refusal) = frame.trailers_ref().and_then(error_in) {
@@ -193,6 +201,13 @@ impl WatchStream {
                 let _ = out.send(Ok(Frame::data(message))).await;
             }
         }
+    }
+
+    /// Notes whether a read from the node has failed.
+    fn see<T>(&mut self, read: Result<T, Status>) -> Result<T, Status> {
+        // The node's stream also fails when the client ends its own.
+        self.is_broken = read.as_ref().is_err_and(|status| status.code() != Code::Cancelled);
+        read
     }
 
     /// Notes the error with which the node has ended the stream.
@@ -350,6 +365,8 @@ async fn compact_beyond(
     let shared = &connection.client.shared;
     let lent = shared.config.borrow().token.as_ref().and_then(|it| it.parse().ok());
     let tokens = Vec::from_iter(lent.into_iter().chain(token));
+    let is_of_search = operator::password(&shared.directory).is_some();
+    let began = Instant::now();
     let attempt = async || {
         let target = &connection.upstream.target;
         let mut node = OwnCalls::connect(&shared.directory, target, tokens.clone()).await?;
@@ -358,6 +375,9 @@ async fn compact_beyond(
                 node.call("/etcdserverpb.Maintenance/Status", ()).await?;
             match status.header.filter(|it| it.revision > missed) {
                 Some(header) => break header.revision,
+                None if is_of_search && began.elapsed() >= WRITE_TIMEOUT => {
+                    advance_revision(&mut node).await?
+                }
                 None => sleep(POLL_INTERVAL).await,
             }
         };
@@ -373,6 +393,29 @@ async fn compact_beyond(
             Ok(revision) => return Ok(revision),
             Err(status) if status.code() != Code::Unavailable => return Err(status),
             _ => sleep(POLL_INTERVAL).await,
+        }
+    }
+}
+
+async fn advance_revision(node: &mut OwnCalls) -> Result<(), Status> {
+    let put = pb::PutRequest { key: BACKGROUND_KEY.into(), ..Default::default() };
+    node.call::<()>("/etcdserverpb.KV/Put", put).await?;
+    let delete = pb::DeleteRangeRequest { key: BACKGROUND_KEY.into(), ..Default::default() };
+    node.call("/etcdserverpb.KV/DeleteRange", delete).await
+}
+
+/// Records each watch of a stream that has broken as a failed call.
+impl Drop for WatchStream {
+    fn drop(&mut self) {
+        if !self.is_broken && !self.connection.control.was_reset.get() {
+            return;
+        }
+        for watch in self.watches.values().filter(|watch| !watch.is_compacted) {
+            let Some(mut record) = self.connection.new_record(&Method::WatchCancel) else { return };
+            record.keys = vec![watch.key.clone()];
+            record.range_end = watch.range_end.clone();
+            record.error = Some("the stream broke".to_owned());
+            self.connection.client.shared.recorder.write(record);
         }
     }
 }

@@ -80,9 +80,8 @@ pub async fn forward(
     };
     exchange.record.set_status(response.status());
     let Exchange { connection, request, record, .. } = exchange;
-    drop(record);
     if request.verb == Verb::Watch && response.status() == StatusCode::OK {
-        return Ok(watch::forward(connection, request, response));
+        return Ok(watch::forward(connection, request, record, response));
     }
     Ok(response)
 }

@@ -53,8 +53,8 @@ struct Message {
 struct Watch {
     connection: Rc<Connection>,
     request: ApiRequest,
-    /// True until a streamed list is complete.
-    is_listing: bool,
+    /// Record of the watch's start, until a streamed list is complete and has given its revision.
+    listing: Option<OpenRecord>,
     /// Record of the watch's end.
     end: OpenRecord,
 }
@@ -62,11 +62,13 @@ struct Watch {
 pub fn forward(
     connection: Rc<Connection>,
     request: ApiRequest,
+    start: OpenRecord,
     response: Response<Body>,
 ) -> Response<Body> {
     let Some(encoding) = Encoding::of_body(response.headers()) else { return response };
     let end = OpenRecord::new(&connection, Method::WatchCancel, &request);
-    let watch = Watch { connection, is_listing: request.streams_list, request, end };
+    let listing = request.streams_list.then_some(start);
+    let watch = Watch { connection, listing, request, end };
     watch.note_progress(watch.request.resumes_from.unwrap_or_default());
     response.map(|body| {
         streaming(async move |out| {
@@ -125,14 +127,16 @@ impl Watch {
         while let Some(message) = messages.recv().await {
             let Message { bytes, event, arrived, _room } = message?;
             match event {
-                Some(Event::Change(change, object)) if !self.is_listing => {
+                Some(Event::Change(change, object)) if self.listing.is_none() => {
                     if self.apply_faults(change, &object, arrived).await.is_break() {
                         break;
                     }
                     self.note_progress(object.revision());
                 }
                 Some(Event::Bookmark(object)) => {
-                    self.is_listing = false;
+                    if let Some(mut start) = self.listing.take() {
+                        start.call.revision = object.revision();
+                    }
                     self.note_progress(object.revision());
                 }
                 Some(Event::Error { code }) => {
