@@ -14,6 +14,7 @@ use crate::findings::{Finding, FindingKind};
 use crate::record::RunRecord;
 use crate::scenarios::fault_kinds;
 use kvraft_scenario::Scenario;
+use kvraft_suite::is_name_of;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -148,7 +149,11 @@ impl Entry {
             }
             None => false,
         };
-        self.test == *test
+        let is_same_test = match (&self.test, test) {
+            (Some(saved), Some(test)) => is_name_of(saved, test),
+            (saved, test) => saved == test,
+        };
+        is_same_test
             && self.faults.is_superset(faults)
             && self.kind == *kind
             && self.cause.as_deref().is_none_or(|own| cause.is_some_and(|it| it.as_str() == own))
@@ -156,11 +161,14 @@ impl Entry {
     }
 }
 
-/// Replaces the parts of a message that differ in each run: times, ports, addresses and IDs.
+/// Replaces the parts of a message that differ in each run: times, ports, addresses and IDs. The
+/// numbers of lines change with each edit.
 fn as_pattern(message: &str) -> String {
     let varying =
         r"[0-9]+\.[0-9]+[mµ]?s|[0-9:]{7,}[0-9.]*|(0x)?[0-9a-f]{12,}|0x[0-9a-f]+|\([0-9]{3,}\)";
-    let pattern = Regex::new(varying).expect("it is valid").replace_all(message, "*");
+    let lines = Regex::new(r"(\.[a-z]{2}:)[0-9]+").expect("it is valid");
+    let without_lines = lines.replace_all(message, "$1*");
+    let pattern = Regex::new(varying).expect("it is valid").replace_all(&without_lines, "*");
     if pattern.contains(char::is_alphabetic) { pattern.into_owned() } else { message.to_owned() }
 }
 
@@ -210,9 +218,9 @@ mod tests {
     }
 
     #[test]
-    fn a_printed_entry_allows_another_duration_but_no_other_value() {
+    fn a_printed_entry_allows_another_line_and_duration_but_no_other_value() {
         let pattern = as_pattern("a_test.go:7: Timed out after 1.001s. Expected 2");
-        assert!(contains_pattern("a_test.go:7: Timed out after 1.020s. Expected 2", &pattern));
+        assert!(contains_pattern("a_test.go:18: Timed out after 1.020s. Expected 2", &pattern));
         assert!(!contains_pattern("a_test.go:7: Timed out after 1.001s. Expected 0", &pattern));
     }
 

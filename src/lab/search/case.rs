@@ -55,6 +55,10 @@ pub struct Case<'g> {
     pub planner: Option<Planner>,
     /// True if the case gets no further run.
     pub is_finished: bool,
+    /// True while the case has a failure that is confirmed, or waits for that.
+    pub is_retired: bool,
+    /// Number of runs that are under way.
+    pub running: u32,
     /// Number of runs with faults that have begun.
     pub runs: u32,
     pub has_met_a_fault: bool,
@@ -93,6 +97,8 @@ impl<'g> Case<'g> {
             baseline: None,
             planner: None,
             is_finished: false,
+            is_retired: false,
+            running: 0,
             runs: 0,
             has_met_a_fault: false,
             doubts: 0,

@@ -1,12 +1,15 @@
 //! Causes of failures, and the runs that share one.
 
 use crate::classification::FailureKind;
-use crate::findings::{Finding, FindingKind};
+use crate::findings::Finding;
+use kvraft_scenario::Scenario;
 
 #[derive(Clone)]
 pub enum Cause {
     /// The command has stopped at an injected error.
     GaveUp,
+    /// The runtime has reported a panic or a data race.
+    Crash(String),
     Finding(Finding),
     /// The calls show no known pattern. `fault` has the first two words of the first step.
     Unknown {
@@ -24,7 +27,7 @@ pub enum Cause {
 impl Cause {
     fn is_like(&self, other: &Cause) -> bool {
         match (self, other) {
-            (Cause::GaveUp, Cause::GaveUp) => true,
+            (Cause::GaveUp, Cause::GaveUp) | (Cause::Crash(_), Cause::Crash(_)) => true,
             (Cause::Finding(own), Cause::Finding(other)) => own.kind == other.kind,
             (
                 Cause::Unknown { failure, fault },
@@ -36,10 +39,6 @@ impl Cause {
             ) => service == other_service && code == other_code,
             _ => false,
         }
-    }
-
-    pub fn finding_kind(&self) -> Option<FindingKind> {
-        if let Cause::Finding(finding) = self { Some(finding.kind) } else { None }
     }
 
     /// Returns true if the cause says the same as `finding`, which may be of another run.
@@ -60,10 +59,13 @@ pub struct Group {
     pub message: Option<String>,
     /// Reason why the runs do not fail the test.
     pub remark: Option<String>,
+    pub scenario: Scenario,
+    /// Text that accepts the run, once it has a reason.
+    pub entry: String,
 }
 
 impl Group {
-    fn is_like(&self, other: &Group) -> bool {
+    pub fn is_like(&self, other: &Group) -> bool {
         // Most tests of a suite give up, and all meet the same services.
         let spans_tests = matches!(self.cause, Cause::GaveUp | Cause::ServiceExit { .. });
         self.cause.is_like(&other.cause)

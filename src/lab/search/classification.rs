@@ -2,11 +2,13 @@
 //!
 //! `--allow-giving-up` lets such a run pass, so a wrong guess would hide a bug. A test's words
 //! prove nothing: clients log the errors that they survive, and a wait for a correct count also
-//! ends with "timed out". So only the calls decide. A test has given up if all of this holds:
+//! ends with "timed out". So the calls decide, up to the first failure if the runner says when that
+//! was. A test has given up if all of this holds:
 //!
-//! 1. A fault has made one of its calls fail, or has kept it from reaching the relay.
-//! 2. The test has only cleaned up since then.
-//! 3. It has ended soon, unless it waited for the very writes that it had abandoned.
+//! 1. It has not crashed, unless it has only panicked with the error.
+//! 2. A fault has made one of its calls fail, or has kept it from reaching the relay.
+//! 3. The test has only cleaned up since then.
+//! 4. It has failed soon, unless it waited for the very writes that it had abandoned.
 
 #[cfg(test)]
 mod tests;
@@ -36,6 +38,10 @@ const OUTAGE_LAG_MICROS: u64 = 100_000;
 /// Number of repeated requests that show a test waiting for a result.
 const POLLS: usize = 3;
 
+/// Parts of the errors that Go's clients return for a failed call.
+const CLIENT_ERRORS: [&str; 6] =
+    ["rpc error", "etcdserver: ", "context deadline", "connection re", "EOF", "the server "];
+
 /// The more serious kinds come later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -62,13 +68,26 @@ pub fn classify(run: &RunRecord, reference: &RunRecord) -> Option<FailureKind> {
         return None;
     }
     let is_shared = reference.results.iter().flatten().any(|it| single_tests(it).count() > 1);
-    if has_ended_too_soon(run) || (Calls { run, reference, is_shared }).show_giving_up() {
+    let shortened = run.until_first_failure();
+    let calls = Calls { run: shortened.as_ref().unwrap_or(run), reference, is_shared };
+    if crash(run).is_some() {
+        Some(FailureKind::WrongResult)
+    } else if has_ended_too_soon(run) || calls.show_giving_up() {
         Some(FailureKind::GaveUp)
     } else if run.exit_code.is_none() {
         Some(FailureKind::Hang)
     } else {
         Some(FailureKind::WrongResult)
     }
+}
+
+/// Returns the runtime's report of a crash, unless the test has merely panicked with an error.
+pub fn crash(run: &RunRecord) -> Option<&str> {
+    run.first_failure.crash.as_deref().filter(|report| !has_client_error(report))
+}
+
+fn has_client_error(text: &str) -> bool {
+    CLIENT_ERRORS.iter().any(|part| text.contains(part))
 }
 
 struct Calls<'r> {
@@ -85,13 +104,35 @@ impl Calls<'_> {
             return false;
         }
         let failed = Vec::from_iter(own_calls(run).filter_map(|call| FailedCall::of(run, call)));
+        let has_failed_work =
+            failed.iter().any(|it| is_work(it.call) && !it.call.is_to_api_server());
+        self.has_stopped_at_any(&failed)
+            || (has_failed_work && self.has_one_thread_given_up(&failed))
+            || (!has_failed_work
+                && own_faults(run).any(|it| is_outage(it) && self.has_stopped_in(it)))
+    }
+
+    /// Returns true if each failed test has stopped at one of the `failed` calls.
+    fn has_stopped_at_any(&self, failed: &[FailedCall<'_>]) -> bool {
         // Later errors of these kinds also befall a test that has already computed a wrong result.
         let later = failed.iter().skip(1).filter(|it| is_work(it.call) && !it.has_remedy);
         let stops = later.rev().chain(failed.first()).filter(|it| self.has_stopped_at(it));
-        let needed = if self.is_shared { run.failed_tests().count().max(1) } else { 1 };
+        let needed = if self.is_shared { self.run.failed_tests().count().max(1) } else { 1 };
         stops.take(needed).count() == needed
-            || (!failed.iter().any(|it| is_work(it.call) && !it.call.is_to_api_server())
-                && own_faults(run).any(|it| is_outage(it) && self.has_stopped_in(it)))
+    }
+
+    /// The calls of threads that work on look like the retries of the one that has given up. Only
+    /// here, the test's first complaint tells them apart.
+    fn has_one_thread_given_up(&self, failed: &[FailedCall<'_>]) -> bool {
+        let overlap = |run| {
+            let work = Vec::from_iter(answered(run).filter(|it| is_work(it)));
+            work.windows(2).any(|pair| pair[1].began_micros < pair[0].ended_micros)
+        };
+        let is_soon =
+            |it: &FailedCall<'_>| self.has_ended_by(it.noticed + self.reference.lasted + EXIT_TIME);
+        (overlap(self.reference) || overlap(self.run))
+            && has_client_error(&self.run.first_failure.message)
+            && failed.iter().any(|it| !it.has_remedy && is_soon(it))
     }
 
     fn has_stopped_at(&self, failed: &FailedCall<'_>) -> bool {
@@ -141,9 +182,11 @@ impl Calls<'_> {
         let of_watches =
             self.run.calls.iter().filter(|it| is_watch(it) || it.method == Method::WatchEvents);
         let last = of_watches.rev().find(|it| it.client == write.client && covers(it, write));
-        last.is_some_and(|it| it.method != Method::WatchCancel && it.ended_micros < broken_micros)
-            && is_work(write)
-            && self.has_ended_right_after(write)
+        let is_broken = |it: &CallRecord| match it.method {
+            Method::WatchCancel => it.error.is_some(),
+            _ => it.ended_micros < broken_micros,
+        };
+        last.is_some_and(is_broken) && is_work(write) && self.has_ended_right_after(write)
     }
 
     fn has_ended_right_after(&self, call: &CallRecord) -> bool {

@@ -60,6 +60,7 @@ pub use causes::{Cause, Group, Groups};
 pub use classification::FailureKind;
 pub use endpoint_variable::EndpointVariable;
 pub use findings::{Finding, FindingKind};
+pub use operator::add as add_operator;
 pub use options::SearchOptions;
 pub use plan::PlannedKind;
 pub use planner::Coverage;

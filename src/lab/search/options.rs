@@ -12,6 +12,8 @@ pub struct SearchOptions {
     pub has_given_faults: bool,
     /// True if each test of the suite runs alone.
     pub runs_single_tests: bool,
+    /// Packages of Go, each of which lists its tests on a cluster of its own.
+    pub packages: Vec<String>,
     /// Seed that decides the order of equally promising plans.
     pub seed: u64,
     /// Kinds of faults to plan. Empty for all.

@@ -58,6 +58,14 @@ const ORDER: &[Row] = &[
     ("kill", &[Holding, Watching, Writing], None),
 ];
 
+/// Number of the first rows, whose faults change what a client may believe.
+const PROMISING_ROWS: usize = 16;
+
+/// Returns true if a suite should try the plan before it turns to other kinds.
+pub fn is_promising(plan: &Plan) -> bool {
+    row(plan) < PROMISING_ROWS
+}
+
 /// Returns the number of the plan's row.
 pub fn row(plan: &Plan) -> usize {
     let fits = |(kind, phases, form): &Row| {
@@ -66,6 +74,8 @@ pub fn row(plan: &Plan) -> usize {
             && form.is_none_or(|form| form == plan.variant.form)
     };
     match plan.variant.form {
+        // A controller's test only stops if its own set-up fails.
+        _ if plan.resource.is_some() && plan.phase == Connecting => ORDER.len() + 2,
         // Many clients fail under this fault, and each run takes long.
         _ if plan.kind().name() == "half-open" => ORDER.len() + 1,
         FailedRecovery => 0,

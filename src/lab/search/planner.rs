@@ -91,21 +91,40 @@ impl Coverage {
     }
 }
 
-/// Calls that a fault has met in any test of the suite, with the kinds of those faults.
+/// Faults that the tests of a suite have had.
 #[derive(Default)]
-pub struct CoveredCalls(BTreeMap<AimedCalls, BTreeSet<&'static str>>);
+pub struct SuiteCoverage {
+    /// Calls that a fault has met, with the kinds of those faults.
+    calls: BTreeMap<AimedCalls, BTreeSet<&'static str>>,
+    runs_of_kind: BTreeMap<&'static str, u32>,
+    immediate_time: Duration,
+    slow_time: Duration,
+}
 
-impl CoveredCalls {
-    pub fn add(&mut self, plan: &Plan) {
-        self.0.entry(plan.aimed_calls()).or_default().insert(plan.kind().name());
+impl SuiteCoverage {
+    pub fn add(&mut self, plan: &Plan, run: &RunRecord) {
+        let kind = plan.kind().name();
+        if run.has_fired() {
+            self.calls.entry(plan.aimed_calls()).or_default().insert(kind);
+        }
+        *self.runs_of_kind.entry(kind).or_default() += 1;
+        match plan.is_immediate() {
+            true => self.immediate_time += run.lasted,
+            false => self.slow_time += run.lasted,
+        }
+    }
+
+    /// One slow fault takes as long as dozens of immediate ones, so each sort gets half the time.
+    pub fn has_time_for_slow_faults(&self) -> bool {
+        self.slow_time < self.immediate_time
     }
 }
 
 /// Wishes of a suite for the next plan of one of its tests.
 #[derive(Clone, Copy)]
 pub struct Preference<'c> {
-    pub covered: &'c CoveredCalls,
-    /// True while other tests wait for their first fault.
+    pub covered: &'c SuiteCoverage,
+    /// True if a slow fault would keep the other tests waiting for too long.
     pub prefers_quick: bool,
 }
 
@@ -202,7 +221,7 @@ impl Planner {
             let kind = plan.kind().name();
             let turns = self.turns.get(kind).copied().unwrap_or_default();
             let is_too_slow = preference.prefers_quick && !plan.is_immediate();
-            let tried_kinds = preference.covered.0.get(&plan.aimed_calls());
+            let tried_kinds = preference.covered.calls.get(&plan.aimed_calls());
             let is_tried = tried_kinds.is_some_and(|kinds| kinds.contains(kind));
             let is_covered = tried_kinds.is_some();
             // Among equal plans, one for another client may show what an earlier kind has missed.
@@ -211,8 +230,10 @@ impl Planner {
             let in_table = (order::row(plan), plan.variant.is_deferred);
             (
                 self.postponed.contains(kind),
-                turns,
                 is_too_slow,
+                turns,
+                preference.prefers_quick && !order::is_promising(plan),
+                preference.covered.runs_of_kind.get(kind),
                 is_tried,
                 in_table,
                 is_covered,

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::endpoint_variable::EndpointVariable;
-use crate::operator;
 use crate::program::Program;
 use crate::record::Ending;
 use crate::run::Application;
@@ -16,7 +15,7 @@ use crate::runner::RunRequest;
 use kvraft_control::relay::Recording;
 use kvraft_control::{ControlError, SupervisorClient, named_clients};
 use kvraft_kube_apiserver::ApiServer;
-use kvraft_suite::{GoTests, Invocation, Selection, Suite};
+use kvraft_suite::{GoTests, Invocation, REDIRECT_VARIABLE, Selection, Suite};
 
 /// Time limit of the first run, and of the setup.
 pub const FIRST_TIMEOUT: Duration = Duration::from_secs(300);
@@ -45,6 +44,8 @@ pub struct TestProgram {
     /// Clients with a fixed port for the first node.
     pub fixed_ports: Vec<(String, u16)>,
     pub endpoint_variables: Vec<EndpointVariable>,
+    /// True if Go's client is to use the run's cluster, whatever endpoints it is given.
+    pub redirects_client: bool,
     pub recording: Recording,
     /// Shows the last lines of a program that has made no call for some time.
     pub show_silence: fn(Duration, &[String]),
@@ -67,6 +68,8 @@ pub enum PreparationError {
     NotCompiled { ending: Ending, last_lines: Vec<String> },
     #[error("the command has compiled no tests with `go test`")]
     NoGoTests,
+    #[error("--redirect-client has found no client of etcd that it can redirect")]
+    NotRedirected,
 }
 
 impl TestProgram {
@@ -76,12 +79,15 @@ impl TestProgram {
         services.chain([self.client.as_str()]).collect()
     }
 
-    /// Lets the command compile Go's tests, which from then on run without it.
-    pub async fn compile_go(&mut self) -> Result<(), PreparationError> {
-        let mut tests = GoTests::new().map_err(PreparationError::Command)?;
-        let mut variables = tests.variables.clone();
-        variables.extend(path_with_kvctl().map(|path| ("PATH", path)));
-        let compiler = Program::new(self.suite.command.clone()).with(variables);
+    /// Lets the command compile Go's tests, which from then on run without it. Returns the names of
+    /// their packages.
+    pub async fn compile_go(&mut self) -> Result<Vec<String>, PreparationError> {
+        let names = Vec::from_iter(self.endpoint_variables.iter().map(|it| it.name.as_str()));
+        let path = path_with_kvctl().unwrap_or_default();
+        let mut tests =
+            GoTests::new(path, &names, self.redirects_client).map_err(PreparationError::Command)?;
+        let compiler =
+            Program { words: self.suite.command.clone(), variables: tests.variables.clone() };
         let run = compiler.run(COMPILE_TIMEOUT).await.map_err(PreparationError::Command)?;
         if run.exit_code != Some(0) {
             let mut last_lines = run.last_lines(None, usize::MAX);
@@ -90,12 +96,15 @@ impl TestProgram {
             last_lines.drain(..last_lines.len().saturating_sub(COMPILER_LINES));
             return Err(PreparationError::NotCompiled { ending: run.ending(), last_lines });
         }
-        let set_in_each_run = self.endpoint_variables.iter().map(|it| it.name.as_str());
-        if tests.collect(set_in_each_run).map_err(PreparationError::Command)? == 0 {
+        let packages = tests.collect().map_err(PreparationError::Command)?;
+        if packages.is_empty() {
             return Err(PreparationError::NoGoTests);
         }
+        if self.redirects_client && !tests.is_redirected() {
+            return Err(PreparationError::NotRedirected);
+        }
         self.suite.selection = Selection::Go(tests);
-        Ok(())
+        Ok(packages)
     }
 
     /// Runs the setup. Then gives the command and each service a named client whose calls are
@@ -111,10 +120,6 @@ impl TestProgram {
         directory: &Path,
         cluster_variables: impl Fn(Option<(&str, &[SocketAddr])>) -> Result<Variables, E>,
     ) -> Result<Application, E> {
-        // An API server has users of its own, and none in the store.
-        if server.is_none() {
-            operator::add(supervisor).await.map_err(PreparationError::Control)?;
-        }
         for (client, port) in &self.fixed_ports {
             let added = named_clients::add_at(supervisor, client, *port).await;
             added.map_err(PreparationError::FixedPort)?;
@@ -128,7 +133,9 @@ impl TestProgram {
             let endpoints = variables.iter().find(|(name, _)| *name == "ETCDCTL_ENDPOINTS");
             let endpoints = endpoints.and_then(|(_, value)| value.to_str()).unwrap_or_default();
             let own = self.endpoint_variables.iter();
-            let own = own.map(|it| (it.name.as_str(), it.value(endpoints).into())).collect();
+            let mut own =
+                Vec::from_iter(own.map(|it| (it.name.as_str(), it.value(endpoints).into())));
+            own.extend(self.redirects_client.then(|| (REDIRECT_VARIABLE, endpoints.into())));
             // Such a suite passes `--endpoints` to etcdctl, which refuses that beside its variable.
             if ports.is_some() && !self.endpoint_variables.is_empty() {
                 variables.retain(|(name, _)| *name != "ETCDCTL_ENDPOINTS");

@@ -10,10 +10,12 @@ use crate::kubernetes::record::KubernetesRecord;
 use crate::kubernetes::resource::Resource;
 use kvraft_chaos::client::{ClientFaultKind, ClientFaultSpec};
 use kvraft_control::call_record::{CallRecord, unix_micros};
-use kvraft_suite::{ResultsError, TestFailure, TestId, TestResult};
+use kvraft_suite::{FirstFailure, ResultsError, TestFailure, TestId, TestResult};
 use kvraft_text::units::short_duration;
+use kvraft_trial::program_link::is_successful;
 
 const MAX_LINES: usize = 5_000;
+const MAX_WHOLE_OUTPUT_BYTES: usize = 64 << 20;
 
 /// Time in which the record learns of a change, or of a line of output.
 const NOTICE_MICROS: u64 = 100_000;
@@ -26,6 +28,7 @@ pub struct RunRecord {
     pub exit_code: Option<i32>,
     /// Results that the runner has written. `None` if the exit code is the only result.
     pub results: Option<Result<Vec<TestResult>, ResultsError>>,
+    pub first_failure: FirstFailure,
     /// True if the command has passed, and the exit code is that of the final check.
     pub has_reached_final_check: bool,
     pub services: Vec<String>,
@@ -44,6 +47,8 @@ pub struct RunRecord {
     /// Last lines of both output streams.
     pub output: VecDeque<OutputLine>,
     pub dropped_lines: u64,
+    /// All lines of the command, until its results have been read.
+    pub whole_output: String,
     /// Exits of services that no fault of their processes has caused.
     pub service_exits: Vec<ServiceExit>,
     /// Steps, ends of faults, and elections.
@@ -198,11 +203,25 @@ impl RunRecord {
         self.late_changes = self.changes.split_off(self.changes.partition_point(is_in_time));
     }
 
+    /// Returns the run as if the command had exited at its first failure, if the runner has said
+    /// when that was.
+    pub(crate) fn until_first_failure(&self) -> Option<RunRecord> {
+        let micros = self.first_failure.micros.filter(|_| !self.has_reached_final_check)?;
+        let mut run = RunRecord { lasted: self.offset(micros), exit_code: Some(1), ..self.clone() };
+        // The relay may learn only later that a client has stopped waiting for a call.
+        run.calls.retain(|it| it.ended_micros <= micros || !is_successful(it));
+        run.cut_at_the_end();
+        Some(run)
+    }
+
     pub fn ending(&self) -> Ending {
         Ending { outcome: self.outcome(), exit_code: self.exit_code, lasted: self.lasted }
     }
 
     pub fn add_line(&mut self, service: Option<String>, text: String) {
+        if service.is_none() && self.whole_output.len() < MAX_WHOLE_OUTPUT_BYTES {
+            self.whole_output.extend([&text, "\n"]);
+        }
         self.output.push_back(OutputLine { micros: unix_micros(), service, text });
         if self.output.len() > MAX_LINES {
             self.output.pop_front();

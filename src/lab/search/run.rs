@@ -329,9 +329,12 @@ impl Load for ApplicationLoad<'_> {
         let supervisor = launch::start(self.directory, self.start_options).await?;
         // A fault of the nodes that cannot be healed does not change what the program did.
         let _ = supervisor.heal(&[]).await;
-        let output = self.record.borrow().last_lines(None, usize::MAX).join("\n");
-        self.record.borrow_mut().results =
-            self.application.results.as_ref().map(|it| it.read(&output));
+        let output = std::mem::take(&mut self.record.borrow_mut().whole_output);
+        if let Some(source) = &self.application.results {
+            let mut record = self.record.borrow_mut();
+            record.results = Some(source.read(&output));
+            record.first_failure = source.first_failure(self.directory.path(), &output);
+        }
         let has_passed = self.record.borrow().has_passed();
         if let Some(check) = self.application.final_check.as_ref().filter(|_| has_passed) {
             self.record.borrow_mut().has_reached_final_check = true;

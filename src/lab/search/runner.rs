@@ -18,10 +18,8 @@ use kvraft_suite::TestId;
 pub trait Runner {
     type Error: From<InvalidScenario>;
 
-    async fn run(&mut self, request: &RunRequest) -> Result<RunRecord, Self::Error>;
-
-    /// Makes the runs at the same time. There are no more than the options allow.
-    async fn run_all(&mut self, requests: &[RunRequest]) -> Vec<Result<RunRecord, Self::Error>>;
+    /// The search makes no more runs at the same time than the options allow.
+    async fn run(&self, request: &RunRequest) -> Result<RunRecord, Self::Error>;
 }
 
 pub struct RunRequest {
@@ -94,7 +92,7 @@ pub enum Progress<'a> {
         failure: Option<FailureKind>,
         standing: &'a Standing,
     },
-    /// The last run has failed slowly, and is examined when the search ends.
+    /// The last run has failed, and is examined when the search ends.
     Postponed,
     /// The test of the last run gets no further run.
     Skipped(Skip),

@@ -3,26 +3,32 @@
 //! A suite may have more tests than there is time for. So each test first gets one quick fault, in
 //! an order that the seed decides. After that, the next run goes to the test that has had the least
 //! time.
+//!
+//! A new run begins as soon as one ends. The further runs that examine a failure need a quiet
+//! machine, so they wait until the others have ended.
 
 mod examination;
+mod listing;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+
 use crate::case::{Case, Given};
 use crate::classification::FailureKind;
 use crate::plan::Plan;
-use crate::planner::{Coverage, CoveredCalls, Preference};
+use crate::planner::{Coverage, Preference, SuiteCoverage};
 use crate::record::{Outcome, RunRecord};
 use crate::results::{CaseResult, Conclusion, Counts, Results};
 use crate::runner::{Progress, RunName, RunRequest, Runner};
 use crate::scenarios::{InvalidScenario, with_steps};
 use crate::shown_run::ShownRun;
 use crate::standing::{Skip, Standing};
-use kvraft_suite::{TestId, single_tests};
-use kvraft_types::Random;
+use kvraft_suite::TestId;
 
 const DEFAULT_TIME: Duration = Duration::from_secs(300);
 
@@ -34,7 +40,7 @@ type Show<'a, E> = &'a mut dyn FnMut(Progress<'_>) -> Result<(), E>;
 
 /// Searches under each of `given`, of which there is at least one, and adds each run to `results`.
 pub async fn search<R: Runner>(
-    runner: &mut R,
+    runner: &R,
     given: &[Given],
     results: &mut Results<'_>,
     show: Show<'_, R::Error>,
@@ -47,10 +53,11 @@ pub async fn search<R: Runner>(
         show,
         results,
         cases: Vec::new(),
-        covered: CoveredCalls::default(),
+        covered: SuiteCoverage::default(),
         deadline: time.and_then(|time| Instant::now().checked_add(time)),
         runs: 0,
         listed: BTreeSet::new(),
+        pending: Vec::new(),
         postponed: Vec::new(),
     };
     if !options.runs_single_tests {
@@ -65,28 +72,25 @@ pub async fn search<R: Runner>(
 }
 
 struct Search<'a, 'o, R: Runner> {
-    runner: &'a mut R,
+    runner: &'a R,
     show: Show<'a, R::Error>,
     results: &'a mut Results<'o>,
     /// In the same order as in the results.
     cases: Vec<Case<'a>>,
-    covered: CoveredCalls,
+    covered: SuiteCoverage,
     deadline: Option<Instant>,
     /// Number of runs with faults that have begun.
     runs: u32,
     /// All tests of the suite, including those that have subtests.
     listed: BTreeSet<TestId>,
-    /// Slow failures that are not examined yet, each with the position of its case.
-    postponed: Vec<(usize, RunRequest, RunRecord)>,
+    /// Runs that are examined as soon as no other is under way.
+    pending: Vec<Unexamined>,
+    /// Failures that are examined when the search ends.
+    postponed: Vec<Unexamined>,
 }
 
-/// Runs that begin at the same time.
-#[derive(Default)]
-struct Batch {
-    requests: Vec<RunRequest>,
-    /// Case of each request, and its plan unless it has no faults or the user's.
-    origins: Vec<(usize, Option<Plan>)>,
-}
+/// Position of a case, and its run.
+type Unexamined = (usize, RunRequest, RunRecord);
 
 /// Next step of the search after a run.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -99,41 +103,6 @@ enum Next {
 }
 
 impl<'a, R: Runner> Search<'a, '_, R> {
-    /// Returns the suite's tests in random order, or `None` if the runner cannot name them.
-    async fn list_tests(&mut self, given: &Given) -> Result<Option<Vec<TestId>>, R::Error> {
-        let options = self.results.options;
-        let request = Case::new((0, given), None, options).request_without_faults(RunName::Listing);
-        let run = self.runner.run(&request).await?;
-        self.results.has_connected |= !run.clients.is_empty();
-        // A failed test explains an exit code. Otherwise, the runner may have missed some tests.
-        let is_complete = run.has_passed() || run.failed_tests().next().is_some();
-        let Some(Ok(results)) = run.results.as_ref().filter(|_| is_complete) else {
-            self.show_without_faults(&request, &run)?;
-            self.results.conclude_without_faults(request, run);
-            return Ok(None);
-        };
-        self.listed.extend(results.iter().map(|it| it.id.clone()));
-        let mut tests =
-            Vec::from_iter(BTreeSet::from_iter(single_tests(results).map(|it| it.id.clone())));
-        let failed = BTreeSet::from_iter(run.failed_tests().map(|(test, _)| test));
-        let mut random = Random::from_seed(options.seed);
-        // Even a short search must learn how many tests fail by themselves.
-        tests.sort_by_cached_key(|test| (!failed.contains(test), random.bits()));
-        (self.show)(Progress::Listed { tests: tests.len() })?;
-        Ok(Some(tests))
-    }
-
-    fn add_tests(&mut self, given: (usize, &'a Given), tests: &[TestId]) {
-        let Some(name) = &given.1.scenario.test else {
-            return tests.iter().for_each(|test| self.add_case(given, Some(test.clone())));
-        };
-        if let Some(test) = self.listed.iter().find(|test| test.to_string() == *name).cloned() {
-            return self.add_case(given, Some(test));
-        }
-        self.add_case(given, Some(TestId { name: name.clone(), ..TestId::default() }));
-        self.finish(self.cases.len() - 1, Skip::NotInSuite);
-    }
-
     fn add_case(&mut self, given: (usize, &'a Given), test: Option<TestId>) {
         let options = self.results.options;
         self.results.cases.push(CaseResult {
@@ -148,24 +117,20 @@ impl<'a, R: Runner> Search<'a, '_, R> {
     async fn run(&mut self) -> Result<(), R::Error> {
         let mut next = Next::Continue;
         while next == Next::Continue {
-            let Batch { requests, origins } = self.next_batch()?;
-            if requests.is_empty() {
-                break;
-            }
-            let records = self.runner.run_all(&requests).await;
-            for ((request, (case, plan)), run) in requests.into_iter().zip(origins).zip(records) {
-                match self.take(case, plan, request, run?).await? {
-                    Next::Abandon => return Ok(()),
-                    Next::Stop => next = Next::Stop,
-                    Next::Continue => {}
+            next = self.run_plans().await?;
+            // A test whose postponed failure is unconfirmed then gets the rest of the time.
+            if self.pending.is_empty() && next == Next::Continue {
+                if self.postponed.is_empty() {
+                    break;
                 }
+                self.pending.push(self.postponed.remove(0));
+            }
+            while next == Next::Continue && !self.pending.is_empty() {
+                let (index, request, run) = self.pending.remove(0);
+                next = self.examine(index, request, run).await?;
             }
         }
-        self.results.has_stopped_early = next == Next::Stop;
-        while next == Next::Continue && !self.postponed.is_empty() {
-            let (index, request, run) = self.postponed.remove(0);
-            next = self.examine(index, request, run).await?;
-        }
+        self.results.has_stopped_early = next == Next::Stop && self.next_case().is_some();
         if next == Next::Abandon {
             return Ok(());
         }
@@ -183,34 +148,46 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         }
     }
 
-    /// Returns the runs that begin next.
-    fn next_batch(&mut self) -> Result<Batch, InvalidScenario> {
-        let options = self.results.options;
-        let mut batch = Batch::default();
-        // Even a short time allows one run.
-        if self.runs > 0 && self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            return Ok(batch);
+    /// Keeps all jobs busy, until no plan or no time is left, or a run must be examined.
+    async fn run_plans(&mut self) -> Result<Next, R::Error> {
+        let runner = self.runner;
+        let mut running = FuturesUnordered::new();
+        let mut next = Ok(Next::Continue);
+        loop {
+            while matches!(next, Ok(Next::Continue))
+                && running.len() < self.results.options.jobs as usize
+                && self.pending.is_empty()
+                && self.has_time()
+                && let Some(index) = self.next_case()
+            {
+                let (request, plan) = match self.cases[index].baseline {
+                    Some(_) => self.next_run(index)?,
+                    None => (self.cases[index].request_without_faults(RunName::Reference), None),
+                };
+                self.cases[index].running += 1;
+                running.push(async move { (runner.run(&request).await, index, plan, request) });
+            }
+            // Even after an error, the other runs must end by themselves, and remove their
+            // clusters.
+            let Some((run, index, plan, request)) = running.next().await else { return next };
+            self.cases[index].running -= 1;
+            if matches!(next, Ok(Next::Continue)) {
+                next = async { self.take(index, plan, request, run?).await }.await;
+            }
         }
-        while batch.requests.len() < options.jobs as usize
-            && options.runs.is_none_or(|limit| self.runs < limit)
-            && let Some(index) = self.next_case(&batch)
-        {
-            let (request, plan) = match self.cases[index].baseline {
-                Some(_) => self.next_run(index)?,
-                None => (self.cases[index].request_without_faults(RunName::Reference), None),
-            };
-            batch.requests.push(request);
-            batch.origins.push((index, plan));
-        }
-        Ok(batch)
     }
 
-    fn next_case(&self, batch: &Batch) -> Option<usize> {
+    fn has_time(&self) -> bool {
+        // Even a short time allows one run.
+        let is_late = self.runs > 0 && self.deadline.is_some_and(|it| Instant::now() >= it);
+        !is_late && self.results.options.runs.is_none_or(|limit| self.runs < limit)
+    }
+
+    fn next_case(&self) -> Option<usize> {
         let repeats_plans = self.results.options.runs.is_some();
-        let running = |index: usize| batch.origins.iter().filter(|it| it.0 == index).count();
-        let can_run = |(index, case): &(usize, &Case<'_>)| match case.baseline {
-            _ if case.is_finished => false,
-            None => running(*index) == 0,
+        let can_run = |(_, case): &(usize, &Case<'_>)| match case.baseline {
+            _ if case.is_finished || case.is_retired => false,
+            None => case.running == 0,
             Some(_) => case.remaining() > 0 || repeats_plans,
         };
         // Most packages of a large suite make no call at all.
@@ -219,13 +196,13 @@ impl<'a, R: Runner> Search<'a, '_, R> {
             *without_calls.entry(case.class()).or_default() +=
                 u32::from(result.skip == Some(Skip::NoCall));
         }
-        let position = |(index, case): &(usize, &Case<'_>)| {
+        let position = |(_, case): &(usize, &Case<'_>)| {
             let has_had_its_turn = case.has_met_a_fault || case.runs >= FIRST_ATTEMPTS;
             let time_spent = has_had_its_turn.then_some(case.time_spent);
             (
                 has_had_its_turn,
                 case.remaining() == 0,
-                running(*index),
+                case.running,
                 time_spent,
                 without_calls[&case.class()],
             )
@@ -240,7 +217,8 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         let total = options.runs.or(is_known.then(planned));
         let has_others = self.cases.len() > 1;
         let case = &mut self.cases[index];
-        let prefers_quick = has_others && !case.has_met_a_fault;
+        let prefers_quick =
+            has_others && !(case.has_met_a_fault && self.covered.has_time_for_slow_faults());
         let plan = case.planner.as_mut().and_then(|planner| {
             if planner.remaining() == 0 {
                 planner.refill();
@@ -268,7 +246,7 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         Ok((request, plan))
     }
 
-    /// Learns from a run of the batch, and examines its result.
+    /// Learns from a run, and counts it unless that needs further runs.
     async fn take(
         &mut self,
         index: usize,
@@ -285,23 +263,30 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         }
         case.has_met_a_fault |= run.has_fired();
         let failure = case.classify(&run);
-        let is_postponed =
-            plan.is_some() && failure > Some(FailureKind::GaveUp) && case.is_slow(&run);
+        let is_serious = plan.is_some() && failure > Some(FailureKind::GaveUp);
+        let is_slow = is_serious && case.is_slow(&run);
         if let Some((planner, plan)) = case.planner.as_mut().zip(plan) {
-            planner.postponed.extend(is_postponed.then(|| plan.kind().name()));
-            if has_others && run.has_fired() {
-                self.covered.add(&plan);
+            planner.postponed.extend(is_slow.then(|| plan.kind().name()));
+            if has_others {
+                self.covered.add(&plan, &run);
             }
             planner.learn(plan, &run);
             let planners = self.cases.iter().filter_map(|case| case.planner.as_ref());
             self.results.coverage = Some(Coverage::of(planners));
         }
         (self.show)(Progress::Ended { request: &request, run: &run, failure })?;
-        if is_postponed {
-            self.postponed.push((index, request, run));
-            return (self.show)(Progress::Postponed).map(|()| Next::Continue);
+        if !self.needs_further_runs(index, &request, &run) {
+            return self.examine(index, request, run).await;
         }
-        self.examine(index, request, run).await
+        // One finding is enough for a test, and the other tests can use its time.
+        let retires = is_serious && has_others && self.results.options.keep_going;
+        if !retires && !is_slow {
+            self.pending.push((index, request, run));
+            return Ok(Next::Continue);
+        }
+        self.cases[index].is_retired = retires;
+        self.postponed.push((index, request, run));
+        (self.show)(Progress::Postponed).map(|()| Next::Continue)
     }
 
     fn take_reference(

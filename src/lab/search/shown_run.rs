@@ -2,9 +2,9 @@
 
 use serde::Serialize;
 
-use crate::accepted::Observed;
+use crate::accepted::{AcceptedFailures, Observed};
 use crate::causes::{Cause, Group};
-use crate::classification::FailureKind;
+use crate::classification::{FailureKind, crash};
 use crate::complaint::complaints;
 use crate::findings::{self, Finding};
 use crate::record::RunRecord;
@@ -59,6 +59,7 @@ impl ShownRun {
     pub fn cause(&self) -> Option<Cause> {
         Some(match (self.failure?, findings::cause(&self.findings)) {
             (FailureKind::GaveUp, _) => Cause::GaveUp,
+            _ if let Some(report) = crash(&self.run) => Cause::Crash(report.to_owned()),
             (_, Some(finding)) => Cause::Finding(finding.clone()),
             (failure, None) => {
                 let words = self.scenario.steps.first()?.text.split(' ').take(2);
@@ -79,7 +80,8 @@ impl ShownRun {
             let suspicious = self.findings.iter().filter(|finding| finding.suspicious);
             return suspicious.map(|finding| Observed::finding(&self.scenario, finding)).collect();
         };
-        let cause = self.cause().and_then(|cause| cause.finding_kind());
+        let cause = findings::cause(&self.findings).filter(|_| failure != FailureKind::GaveUp);
+        let cause = cause.map(|finding| finding.kind);
         Observed::failures(&self.scenario, &self.run, failure, cause)
     }
 
@@ -96,7 +98,7 @@ impl ShownRun {
     }
 
     /// Returns a group with only this run.
-    pub(crate) fn group(&self, cause: Cause) -> Group {
+    pub fn group(&self, cause: Cause) -> Group {
         let has_message = self.failure.is_some_and(|kind| kind != FailureKind::Hang)
             && !matches!(cause, Cause::ServiceExit { .. });
         let complaint = has_message.then(|| complaints(&self.run).remove(0));
@@ -108,6 +110,8 @@ impl ShownRun {
             file: self.file.clone(),
             message: complaint.map(|it| it.headline).filter(|line| !line.is_empty()),
             remark: None,
+            scenario: self.scenario.clone(),
+            entry: AcceptedFailures::text_for(&self.observed()),
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::kubernetes::resource::Resource;
 use crate::record::{Change, RunRecord};
 use kvraft_config::operator::OPERATOR;
 use kvraft_control::call_record::{recorded_text, unix_micros};
+use kvraft_control::relay::BACKGROUND_KEY;
 use kvraft_etcd_client::{
     Client, Error, Event, Reason, WatchError, WatchOptions, WatchResponse, is_delete, pb,
 };
@@ -27,7 +28,6 @@ const MAX_DENIALS: u32 = 3;
 const QUIET_TIME: Duration = Duration::from_millis(400);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
 
-const BACKGROUND_KEY: &str = "/kvraft/background-write";
 const BACKGROUND_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns the revision of the next write.
@@ -87,6 +87,9 @@ fn is_denial(error: &WatchError) -> bool {
 fn add(event: &Event, link: &ProgramLink, record: &mut RunRecord) {
     let Some(item) = &event.kv else { return };
     let key = recorded_text(&item.key);
+    if key == BACKGROUND_KEY {
+        return;
+    }
     let is_delete = is_delete(event);
     if let Some(kubernetes) = &mut record.kubernetes {
         if Resource::of_key(&key).is_none() {

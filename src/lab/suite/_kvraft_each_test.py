@@ -6,6 +6,7 @@ It writes JUnit XML of its own, because pytest's names in that format cannot sel
 from __future__ import annotations
 
 import os
+import time
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -15,6 +16,7 @@ import pytest
 RESULTS = os.environ.pop("KVRAFT_PYTEST_RESULTS", None)
 TEST = os.environ.get("KVRAFT_PYTEST_TEST")
 FILE = os.environ.get("KVRAFT_PYTEST_FILE")
+FIRST_FAILURE = os.environ.pop("KVRAFT_FIRST_FAILURE", None)
 
 SUITE = ElementTree.Element("testsuite")
 
@@ -53,6 +55,12 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 def pytest_collectreport(report: pytest.CollectReport) -> None:
     if report.failed and TEST is not None:
         add_failure(ElementTree.SubElement(SUITE, "testcase", name=TEST), report.longrepr)
+
+
+def pytest_exception_interact() -> None:
+    """Notes the time of the first failure, before the fixtures clean up."""
+    if FIRST_FAILURE is not None and not Path(FIRST_FAILURE).exists():
+        Path(FIRST_FAILURE).write_text(f"{time.time_ns() // 1000} false", encoding="utf-8")
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:

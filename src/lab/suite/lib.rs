@@ -6,6 +6,7 @@
 //! for all tests or for one, and says where their results will be.
 
 mod failure;
+mod first_failure;
 mod go;
 mod junit;
 mod results_file;
@@ -14,9 +15,10 @@ mod template;
 mod test_id;
 
 pub use failure::{TestFailure, go_summary};
-pub use go::GoTests;
+pub use first_failure::FirstFailure;
+pub use go::{GoTests, REDIRECT_VARIABLE};
 pub use junit::{JunitError, parse};
 pub use results_file::{ResultsError, ResultsFile};
 pub use suite::{Invocation, ResultsSource, Selection, Suite, names_results};
 pub use template::{Template, TemplateError};
-pub use test_id::{TestId, TestResult, single_tests};
+pub use test_id::{TestId, TestResult, is_name_of, single_tests};

@@ -32,8 +32,6 @@ pub enum ResultsError {
     NoTest(PathBuf),
     #[error("{} lists other tests, but not `{name}`", path.display())]
     OtherTests { path: PathBuf, name: String },
-    #[error("the tests of the package {0} ended with an error before all had run")]
-    Unfinished(String),
     #[error("Go has skipped or not found {0}")]
     NotRun(String),
 }

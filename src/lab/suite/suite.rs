@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
+use crate::first_failure::{self, FirstFailure};
 use crate::go::{GoResults, GoTests};
 use crate::results_file::{ResultsError, ResultsFile};
 use crate::template::{RESULTS, Template, fill};
@@ -44,13 +45,21 @@ pub enum ResultsSource {
     Go(GoResults),
 }
 
+const FIRST_FAILURE_FILE: &str = "first-failure";
+
 impl ResultsSource {
-    /// Returns the results of a command that has ended with this output. There is at least one.
+    /// Returns the results of a command that has ended with this output.
     pub fn read(&self, output: &str) -> Result<Vec<TestResult>, ResultsError> {
         match self {
             ResultsSource::Junit(file) => file.read(),
             ResultsSource::Go(results) => results.read(output),
         }
+    }
+
+    /// Returns what is known of the first failure of the run that has had `directory`.
+    pub fn first_failure(&self, directory: &Path, output: &str) -> FirstFailure {
+        let first = FirstFailure::read(&directory.join(FIRST_FAILURE_FILE));
+        if matches!(self, ResultsSource::Go(_)) { first.with_go_output(output) } else { first }
     }
 }
 
@@ -72,10 +81,11 @@ impl Suite {
         let own_file = directory.join("results.xml");
         let (words, test_in_words) = match (&self.selection, test) {
             (Selection::Pytest, _) => return self.with_plugin(test, directory, own_file),
-            (Selection::Go(tests), _) => {
+            (Selection::Go(tests), Some(test)) => {
                 let (words, results) = tests.prepare(test, directory)?;
                 let results = Some(ResultsSource::Go(results));
-                return Ok(Invocation { words, variables: Vec::new(), results });
+                let variables = vec![first_failure_variable(directory)];
+                return Ok(Invocation { words, variables, results });
             }
             (Selection::Template(template), Some(_)) => (&template.words, test),
             _ => (&self.command, None),
@@ -103,6 +113,7 @@ impl Suite {
             ("PYTHONPATH", appended("PYTHONPATH", ":", modules.into())),
             ("PYTEST_PLUGINS", appended("PYTEST_PLUGINS", ",", PLUGIN_MODULE.into())),
             ("KVRAFT_PYTEST_RESULTS", results.clone().into()),
+            first_failure_variable(directory),
         ];
         if let Some(test) = test {
             variables.push(("KVRAFT_PYTEST_TEST", test.name.as_str().into()));
@@ -111,6 +122,10 @@ impl Suite {
         let results = Some(ResultsSource::Junit(ResultsFile::before_run(results, test)));
         Ok(Invocation { words: self.command.clone(), variables, results })
     }
+}
+
+fn first_failure_variable(directory: &Path) -> (&'static str, OsString) {
+    (first_failure::VARIABLE, directory.join(FIRST_FAILURE_FILE).into())
 }
 
 /// Returns the list in an environment variable with one more item.

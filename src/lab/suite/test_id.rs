@@ -26,6 +26,9 @@ pub struct TestResult {
 
 impl fmt::Display for TestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_package() {
+            return f.write_str(&self.class);
+        }
         if !self.class.is_empty() {
             write!(f, "{}::", self.class)?;
         }
@@ -34,6 +37,15 @@ impl fmt::Display for TestId {
 }
 
 impl TestId {
+    /// Returns the ID that stands for all tests of a Go package.
+    pub fn of_package(name: &str) -> TestId {
+        TestId { class: name.to_owned(), ..TestId::default() }
+    }
+
+    pub fn is_package(&self) -> bool {
+        self.name.is_empty()
+    }
+
     /// Returns the Go tests that this one may be a subtest of, the nearest first.
     pub fn parents(&self) -> impl Iterator<Item = TestId> {
         let names = self.name.rmatch_indices('/').map(|(at, _)| &self.name[..at]);
@@ -65,6 +77,21 @@ impl TestId {
         let ends = ["BeforeSuite", "AfterSuite", "(Suite)"];
         kind.is_some_and(|(kind, _)| ends.iter().any(|end| kind.ends_with(end)))
     }
+}
+
+/// Returns true if the name in a `saved` file means `test`. Version 0.1.3 has named a package of Go
+/// by its directory or its program, which is the end of its import path.
+pub fn is_name_of(saved: &str, test: &str) -> bool {
+    let Some((path, name)) = test.split_once("::") else { return saved == test };
+    let Some(directory) = saved.strip_suffix(name).and_then(|it| it.strip_suffix("::")) else {
+        return false;
+    };
+    let is_version =
+        |last: &str| last.strip_prefix('v').is_some_and(|it| it.parse::<u32>().is_ok());
+    let unversioned = path.rsplit_once('/').filter(|it| is_version(it.1)).map_or(path, |it| it.0);
+    let is_go = name.split('/').next().is_some_and(is_go_name);
+    let ends_so = |path: &str| format!("/{path}").ends_with(&format!("/{directory}"));
+    directory == path || (is_go && (ends_so(path) || ends_so(unversioned)))
 }
 
 /// Go replaces the spaces in a subtest's name.
@@ -115,6 +142,18 @@ mod tests {
             ("[It] reads [slow]", r"^Shop reads( \[slow\])?$"),
         ] {
             assert_eq!(id(name).pattern(), pattern);
+        }
+    }
+
+    #[test]
+    fn a_saved_file_may_name_a_package_by_its_directory() {
+        for (saved, test, is_same) in [
+            ("store::TestA/x", "example.com/shop/store::TestA/x", true),
+            ("shop::TestA", "example.com/shop/v2::TestA", true),
+            ("ore::TestA", "example.com/shop/store::TestA", false),
+            ("a.py::test_a", "b/a.py::test_a", false),
+        ] {
+            assert_eq!(is_name_of(saved, test), is_same, "{saved}");
         }
     }
 

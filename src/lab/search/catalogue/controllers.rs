@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{BRIEF, MIN_LONG, TRIGGER_DELAY, UNTIL_THE_END};
+use super::{BRIEF, ERRORS_IN_A_ROW, MIN_LONG, TRIGGER_DELAY, UNTIL_THE_END};
 use crate::kubernetes::locks::{Lock, locks};
 use crate::kubernetes::request::{begins_watch, has_verb, is_beside, key, resource};
 use crate::phases::{Phase, condition_for};
@@ -45,6 +45,14 @@ const ERRORS: [TransientError; 4] = [TooManyRequests, Unavailable, Timeout, Lead
 
 /// Number of events, and of writes, that get faults of their own in each resource.
 const MAX_AIMED: usize = 8;
+
+/// Resources that a test writes before its controller can work.
+const SET_UP: [&str; 4] = [
+    "customresourcedefinitions",
+    "mutatingwebhookconfigurations",
+    "validatingwebhookconfigurations",
+    "namespaces",
+];
 
 pub fn plans(reference: &RunRecord, services: &[String]) -> Vec<Plan> {
     let locks = locks(reference);
@@ -94,6 +102,17 @@ impl<'a> Builder<'a> {
 
     fn is_of_lock(&self, call: &CallRecord) -> bool {
         self.locks.iter().any(|lock| lock.key == key(call))
+    }
+
+    /// Returns the first write after the set-up of a test that contains its controller. It creates
+    /// the object on which the controller is to work.
+    fn fixture(&self) -> Option<&'a CallRecord> {
+        let is_set_up = |name: &str| SET_UP.iter().any(|it| name.split('.').next() == Some(it));
+        let mut writes =
+            self.reference.calls.iter().filter(|it| it.is_applied && !self.is_of_lock(it));
+        writes
+            .find(|it| resource(it).is_some_and(|name| !is_set_up(name)))
+            .filter(|_| self.services.is_empty())
     }
 
     /// Adds a plan for the client and the resource of `call`.
@@ -194,7 +213,8 @@ impl<'a> Builder<'a> {
         let own =
             || self.reference.calls.iter().filter(|it| it.client == client && is_successful(it));
         let event = own().find(|call| call.method == Method::WatchEvents);
-        let Some(first) = event.or_else(|| own().find(|call| call.is_write)) else { return };
+        let write = self.fixture().or_else(|| own().find(|call| call.is_write));
+        let Some(first) = event.or(write) else { return };
         let phase = if event.is_some() { Phase::Watching } else { Phase::Writing };
         let start = self.after(first);
         let mut add = |variant: Variant, fault: PlannedFault| {
@@ -278,7 +298,12 @@ impl<'a> Builder<'a> {
     fn add_write_faults(&mut self) {
         let mut kinds_seen = BTreeSet::new();
         let mut previous: Option<&CallRecord> = None;
+        let set_up_end = self.fixture().map_or(0, |call| call.ended_micros);
         for write @ Write { call, .. } in &self.writes() {
+            if call.ended_micros <= set_up_end {
+                self.add_failing_write(write, Phase::Connecting, true);
+                continue;
+            }
             // A later write of the same kind probably comes from the same code.
             let is_first = kinds_seen.insert((&call.client, &call.method, resource(call)));
             if self.is_of_lock(call) {
@@ -318,6 +343,10 @@ impl<'a> Builder<'a> {
         for error in [TooManyRequests, Unavailable, Timeout].into_iter().filter(|_| !is_deferred) {
             add(Kind::Error { error }, Form::Once.deferred_if(error != Timeout));
         }
+        let mut in_a_row = writes_from(Kind::Error { error: LeaderChanged }, write);
+        in_a_row.count = Some(ERRORS_IN_A_ROW);
+        let variant = Form::InARow.deferred_if(is_deferred);
+        self.add(write.call, phase, variant, vec![from_the_start(in_a_row)]);
     }
 
     /// Adds a crash of a service between two of its writes.
@@ -363,12 +392,16 @@ fn for_a_while(mut spec: ClientFaultSpec, start: &Start, lasts: Duration) -> Pla
 }
 
 fn aimed_at(kind: Kind, write: &Write<'_>) -> PlannedFault {
+    from_the_start(writes_from(kind, write))
+}
+
+fn writes_from(kind: Kind, write: &Write<'_>) -> ClientFaultSpec {
     let mut spec = selecting(kind, write.call, write.earlier);
     // The other faults select writes by default.
     if matches!(kind, Kind::Error { .. }) {
         spec.method = Some(CallSelector::Writes.name().to_owned());
     }
-    from_the_start(spec)
+    spec
 }
 
 fn kill(service: &str, start: Start, lasts: Duration) -> PlannedFault {

@@ -33,8 +33,6 @@ impl Builder<'_> {
             Keys::Key(key) if !event.range_end.is_empty() => Keys::Prefix(key.clone()),
             keys => keys.clone(),
         };
-        // A compaction needs one more write.
-        let is_written_later = self.reference.changes.iter().any(|it| it.revision > event.revision);
         // An earlier call triggers the fault, so that a slow start does not change its duration.
         let lead = |call| self.profile.time_of(index).saturating_sub(self.profile.time_of(call));
         let (start, skip, lead) = match (0..index).rfind(|call| lead(*call) > TRIGGER_DELAY) {
@@ -51,11 +49,9 @@ impl Builder<'_> {
             (Kind::StallWatch, lasts, Form::Long),
             (Kind::LagWatch { millis: BRIEF.as_millis() as u64 }, lasts, Form::Brief),
         ] {
-            if kind != Kind::CompactWatch || is_written_later {
-                let fault = Fault::Client(self.selecting(kind, &keys, skip));
-                let planned = PlannedFault { start: start.clone(), fault, lasts };
-                self.add(Phase::Watching, form.deferred_if(is_deferred), vec![planned]);
-            }
+            let fault = Fault::Client(self.selecting(kind, &keys, skip));
+            let planned = PlannedFault { start: start.clone(), fault, lasts };
+            self.add(Phase::Watching, form.deferred_if(is_deferred), vec![planned]);
         }
     }
 }

@@ -206,3 +206,44 @@ fn a_broken_watch_excuses_only_a_test_that_ends_at_its_first_missed_write() {
         assert_eq!(kind(&run), expected, "{calls}");
     }
 }
+
+#[test]
+fn nothing_counts_after_the_first_failure() {
+    let mut run = failed(RESET, "a Put! k 2; a Range k 2; a Put k 3");
+    for (exit_code, call, expected) in
+        [(Some(1), 0, GaveUp), (None, 0, GaveUp), (Some(1), 1, WrongResult)]
+    {
+        run.exit_code = exit_code;
+        run.first_failure.micros = Some(run.calls[call].ended_micros + 1);
+        assert_eq!(kind(&run), expected);
+    }
+}
+
+#[test]
+fn a_crash_is_no_giving_up_unless_it_is_the_error() {
+    for (report, expected) in [
+        ("panic: runtime error: index out of range", WrongResult),
+        ("panic: unreachable", WrongResult),
+        ("panic: etcdserver: no leader", GaveUp),
+    ] {
+        let mut run = failed(RESET, "a Put! k 2");
+        run.first_failure.crash = Some(report.to_owned());
+        assert_eq!(kind(&run), expected, "{report}");
+    }
+}
+
+#[test]
+fn a_complaint_about_the_error_excuses_later_calls_only_if_threads_overlap() {
+    for (overlaps, message, expected) in [
+        (true, "etcdserver: no leader", GaveUp),
+        (true, "counted 3", WrongResult),
+        (false, "etcdserver: no leader", WrongResult),
+    ] {
+        let mut run = failed(RESET, "a Put! k 2; a Put k 3; a Put k 4");
+        run.first_failure.message = message.to_owned();
+        if overlaps {
+            run.calls[2].began_micros = run.calls[1].began_micros - 1;
+        }
+        assert_eq!(kind(&run), expected, "{message}");
+    }
+}

@@ -25,7 +25,7 @@ fn planner(reference: &RunRecord, seed: u64, allowed: &[&str]) -> Planner {
 
 impl Planner {
     pub(crate) fn next_alone(&mut self) -> Option<Plan> {
-        self.take_next(Preference { covered: &CoveredCalls::default(), prefers_quick: false })
+        self.take_next(Preference { covered: &SuiteCoverage::default(), prefers_quick: false })
     }
 }
 
@@ -52,13 +52,24 @@ fn a_test_with_a_lease_gets_slow_faults_only_after_it_has_survived_a_failed_rene
 }
 
 #[test]
-fn a_test_prefers_the_calls_that_no_other_has_covered() {
-    let mut covered = CoveredCalls::default();
-    covered.add(&planner(&sample("a Put setup 2"), 1, &[]).next_alone().unwrap());
+fn a_test_prefers_the_calls_and_the_kinds_that_no_other_has_had() {
+    let mut covered = SuiteCoverage::default();
+    let mut run = sample("a Put setup 2");
+    let plan = planner(&run, 1, &[]).next_alone().unwrap();
+    run.faults.push(sample_fault());
+    covered.add(&plan, &run);
     let preference = Preference { covered: &covered, prefers_quick: true };
     let mut second = planner(&sample("a Put setup 2; a Put setup 3; a Put own 4"), 1, &[]);
-    let text = describe(&second.take_next(preference).unwrap().steps()[0]);
+    let mut next = || second.take_next(preference).unwrap();
+    let text = describe(&next().steps()[0]);
     assert_eq!(text, "client lose-response a --reset --method Put --key own");
+
+    let [usual, other] = [next(), next()];
+    covered.add(&usual, &run);
+    let preference = Preference { covered: &covered, prefers_quick: true };
+    let mut third = planner(&sample("a Put setup 2; a Put setup 3; a Put own 4"), 1, &[]);
+    third.take_next(preference);
+    assert_eq!(third.take_next(preference).unwrap().kind(), other.kind());
 }
 
 #[test]

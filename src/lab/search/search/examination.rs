@@ -56,8 +56,26 @@ impl<R: Runner> Search<'_, '_, R> {
         }
     }
 
-    /// Counts the slow failures that the search has not come back to.
+    /// Returns false if [`Self::examine`] can judge the run at once.
+    pub(super) fn needs_further_runs(
+        &self,
+        index: usize,
+        request: &RunRequest,
+        run: &RunRecord,
+    ) -> bool {
+        let shown = self.describe(index, request, run.clone());
+        match shown.failure {
+            Some(kind) => !run.has_fired() || self.known_standing(&shown, kind).is_none(),
+            None => shown
+                .findings
+                .iter()
+                .any(|it| it.suspicious || it.kind == FindingKind::EndStateDiffers),
+        }
+    }
+
+    /// Counts the failures that the search has not come back to.
     pub(super) fn give_up_postponed(&mut self) -> Result<(), R::Error> {
+        self.postponed.append(&mut self.pending);
         for (index, request, run) in std::mem::take(&mut self.postponed) {
             let shown = self.describe(index, &request, run);
             let known = shown.failure.and_then(|kind| self.known_standing(&shown, kind));
@@ -112,6 +130,7 @@ impl<R: Runner> Search<'_, '_, R> {
         let options = self.results.options;
         let case = &mut self.cases[index];
         case.doubts += u32::from(matches!(standing, Standing::Unconfirmed(_)));
+        case.is_retired &= *standing == Standing::Confirmed;
         if *standing != Standing::Confirmed || options.keep_going {
             Next::Continue
         } else if options.has_given_faults {

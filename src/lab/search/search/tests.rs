@@ -1,6 +1,6 @@
 //! Searches with made-up programs.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -20,21 +20,17 @@ const CALLS: &str = "a Put k 2; a Put k 3";
 struct Scripted<F> {
     make: F,
     /// Test and name of each run.
-    log: Vec<String>,
+    log: RefCell<Vec<String>>,
 }
 
 impl<F: Fn(&RunRequest, usize) -> RunRecord> Runner for Scripted<F> {
     type Error = InvalidScenario;
 
-    async fn run(&mut self, request: &RunRequest) -> Result<RunRecord, InvalidScenario> {
-        let run = (self.make)(request, self.log.len());
+    async fn run(&self, request: &RunRequest) -> Result<RunRecord, InvalidScenario> {
+        let run = (self.make)(request, self.log.borrow().len());
         let test = request.scenario.test.as_ref().map_or(String::new(), |it| format!("{it}: "));
-        self.log.push(format!("{test}{}", request.name));
+        self.log.borrow_mut().push(format!("{test}{}", request.name));
         Ok(run)
-    }
-
-    async fn run_all(&mut self, requests: &[RunRequest]) -> Vec<Result<RunRecord, Self::Error>> {
-        vec![self.run(&requests[0]).await]
     }
 }
 
@@ -53,12 +49,12 @@ fn search_with(
     options: &SearchOptions,
     make: impl Fn(&RunRequest, usize) -> RunRecord,
 ) -> (Results<'_>, Vec<String>) {
-    let mut program = Scripted { make, log: Vec::new() };
+    let program = Scripted { make, log: RefCell::default() };
     let mut results = Results::new(options);
     let config = ClusterConfig::new("test".parse().unwrap(), 3);
     let given = [Given { scenario: empty_scenario(config.nodes), config }];
-    search(&mut program, &given, &mut results, &mut |_| Ok(())).now_or_never().unwrap().unwrap();
-    (results, program.log)
+    search(&program, &given, &mut results, &mut |_| Ok(())).now_or_never().unwrap().unwrap();
+    (results, program.log.take())
 }
 
 /// Searches with exit codes that are fixed in advance. The program passes when they are used up.
@@ -250,4 +246,36 @@ fn a_test_that_fails_with_more_time_is_not_reported_as_hung() {
     assert_eq!(results.verdict(), Verdict::Failed);
     assert_eq!(results.shown.failure, Some(FailureKind::WrongResult));
     assert_eq!(results.shown.run.exit_code, Some(1));
+}
+
+#[test]
+fn a_test_retires_at_its_first_failure_which_is_confirmed_at_the_end() {
+    let options = SearchOptions { runs_single_tests: true, keep_going: true, ..options(6) };
+    let (results, log) =
+        search_with(&options, |request, _| match request.scenario.test.as_deref() {
+            None => {
+                RunRecord { results: Some(Ok(["good", "bad"].map(passed).into())), ..sample(CALLS) }
+            }
+            Some(test) => {
+                fired(request, CALLS, (test == "bad" && !request.scenario.steps.is_empty()).into())
+            }
+        });
+    assert_eq!(log.iter().filter(|it| it.starts_with("bad: run")).count(), 1, "{log:#?}");
+    assert_eq!(log[log.len() - 2..], ["bad: again without faults", "bad: repetition 1"]);
+    assert_eq!((results.verdict(), results.counts.passed), (Verdict::Failed, 5));
+}
+
+#[test]
+fn a_package_that_cannot_list_its_tests_stops_no_other() {
+    let packages = vec!["broken".to_owned(), "sound".to_owned()];
+    let options = SearchOptions { runs_single_tests: true, packages, ..options(1) };
+    let (results, _) = search_with(&options, |request, _| {
+        let test = request.test.as_ref().unwrap();
+        let is_broken = test.class == "broken";
+        let listed = Vec::from_iter((!is_broken).then(|| passed("TestA")));
+        RunRecord { results: Some(Ok(listed)), ..fired(request, CALLS, is_broken.into()) }
+    });
+    let skipped = results.cases.iter().filter(|it| it.skip == Some(Skip::FailsWithoutFaults));
+    assert!(skipped.map(|it| it.test.as_deref()).eq([Some("broken")]));
+    assert_eq!(results.verdict(), Verdict::Passed);
 }

@@ -13,3 +13,5 @@ ln -s "$(pwd -P)" "$place/directory"
 printf '%s\0' "$@" >"$place/arguments"
 cat "/proc/$$/environ" >"$place/environment"
 if grep -qF onsi/ginkgo/v2.RunSpecs "$1"; then touch "$place/ginkgo"; fi
+if grep -qF KVRAFT_GO_REDIRECT "$1"; then touch "$place/redirected"; fi
+GOFLAGS='' go list -e -find -f '{{.ImportPath}}' . >"$place/name" 2>/dev/null || true

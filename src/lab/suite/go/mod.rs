@@ -1,57 +1,90 @@
 //! Tests of Go.
 //!
 //! `go test` links a package's tests anew for each run, which takes seconds. So the user's command
-//! runs only once, with an option in `GOFLAGS` that keeps each program instead of running it. Go
-//! thus interprets its own flags, and the command may be a script or `make`.
+//! runs only once, with a wrapper of `go` that keeps each program instead of running it. Go thus
+//! interprets its own flags, and the command may be a script or `make`.
 
 mod output;
 mod package;
 
 use std::ffi::OsString;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs, io};
 
 use tempfile::TempDir;
 
-use crate::results_file::{ResultsError, lacks, read_text};
+use crate::results_file::{ResultsError, lacks};
 use crate::test_id::{TestId, TestResult};
-use kvraft_advice::quote;
-use package::{ENDPOINTS_PLACEHOLDER, Package};
+use package::{Package, placeholder};
 
-const KEEP_SCRIPT: &str = "keep.sh";
+const WRAPPER: &str = "bin/go";
 const PACKAGES: &str = "packages";
+
+const FILES: [(&str, &str); 5] = [
+    (WRAPPER, include_str!("go.sh")),
+    ("keep.sh", include_str!("keep.sh")),
+    ("compile.sh", include_str!("compile.sh")),
+    ("first_failure.go", include_str!("first_failure.go")),
+    ("redirect.go", include_str!("redirect.go")),
+];
+
+/// Import paths of the packages that get hooks.
+const RUNNERS: &str = "testing github.com/onsi/ginkgo/v2/internal";
+const CLIENTS: &str =
+    "go.etcd.io/etcd/client/v3 go.etcd.io/etcd/clientv3 github.com/coreos/etcd/clientv3";
+
+/// Variable from which a redirected client reads its endpoints.
+pub const REDIRECT_VARIABLE: &str = "KVRAFT_GO_REDIRECT";
 
 pub struct GoTests {
     directory: TempDir,
     /// Additional environment in which the user's command compiles the tests.
-    pub variables: Vec<(&'static str, OsString)>,
+    pub variables: Vec<(String, OsString)>,
     packages: Vec<Package>,
 }
 
 impl GoTests {
-    /// Prepares the compilation.
-    pub fn new() -> io::Result<GoTests> {
+    /// Prepares the compilation. Each run sets the `endpoint_variables`.
+    pub fn new(
+        path: OsString,
+        endpoint_variables: &[&str],
+        redirects: bool,
+    ) -> io::Result<GoTests> {
         let directory = TempDir::with_prefix("kvraft-go-")?;
-        let script = directory.path().join(KEEP_SCRIPT);
-        fs::write(&script, include_str!("keep.sh"))?;
-        fs::create_dir(directory.path().join(PACKAGES))?;
-        let flags = format!("{} '-exec=sh \"{}\"'", configured_flags().trim(), script.display());
+        let at = |name: &str| directory.path().join(name);
+        fs::create_dir(at("bin"))?;
+        fs::create_dir(at(PACKAGES))?;
+        for (name, text) in FILES {
+            fs::write(at(name), text)?;
+        }
+        fs::set_permissions(at(WRAPPER), fs::Permissions::from_mode(0o700))?;
+        let path = env::join_paths([at("bin")].into_iter().chain(env::split_paths(&path)));
+        // For a script that calls Go by its full path. Its tests then lack the hooks.
+        let flags =
+            format!("{} '-exec=sh \"{}\"'", configured_flags().trim(), at("keep.sh").display());
+        let hooked = if redirects { format!("{RUNNERS} {CLIENTS}") } else { RUNNERS.to_owned() };
+        let mut variables = Vec::from(
+            [
+                ("PATH", path.map_err(io::Error::other)?),
+                ("GOFLAGS", flags.into()),
+                ("KVRAFT_GO_HOOKED", hooked.into()),
+                ("KVRAFT_HOME", directory.path().into()),
+                ("KUBECONFIG", at("no-cluster").into()),
+            ]
+            .map(|(name, value)| (name.to_owned(), value)),
+        );
         // No cluster exists yet, and a script must not reach one of the user's own instead.
-        let variables = vec![
-            ("GOFLAGS", flags.into()),
-            ("ETCDCTL_ENDPOINTS", ENDPOINTS_PLACEHOLDER.into()),
-            ("KVRAFT_ENDPOINTS", ENDPOINTS_PLACEHOLDER.into()),
-            ("KVRAFT_HOME", directory.path().into()),
-            ("KUBECONFIG", directory.path().join("no-cluster").into()),
-        ];
+        for name in ["ETCDCTL_ENDPOINTS", "KVRAFT_ENDPOINTS"].iter().chain(endpoint_variables) {
+            variables.push((name.to_string(), placeholder(name).into()));
+        }
         Ok(GoTests { directory, variables, packages: Vec::new() })
     }
 
-    /// Finds the packages that the command has compiled, and returns their number. They keep
-    /// the variables that a script has set, except those with the names in `ignored`.
-    pub fn collect<'n>(&mut self, ignored: impl Iterator<Item = &'n str>) -> io::Result<usize> {
-        let ignored = Vec::from_iter(ignored.chain(self.variables.iter().map(|(name, _)| *name)));
+    /// Finds the packages that the command has compiled, and returns their names.
+    pub fn collect(&mut self) -> io::Result<Vec<String>> {
+        let ignored = Vec::from_iter(self.variables.iter().map(|(name, _)| name.as_str()));
         for entry in self.directory.path().join(PACKAGES).read_dir()? {
             self.packages.push(Package::read(&entry?.path(), &ignored)?);
         }
@@ -61,36 +94,27 @@ impl GoTests {
             same.sort_by(|a, b| a.arguments.cmp(&b.arguments));
             (2..).zip(&mut same[1..]).for_each(|(number, it)| it.name += &format!("#{number}"));
         }
-        Ok(self.packages.len())
+        Ok(self.packages.iter().map(|it| it.name.clone()).collect())
     }
 
-    /// Returns the command that runs `test`, or else lists all tests, and the place of its results.
+    /// Returns true if etcd's client has its hook in any of the programs.
+    pub fn is_redirected(&self) -> bool {
+        self.packages.iter().any(|it| it.is_redirected)
+    }
+
+    /// Returns the command that runs `test`, or lists its package, and the place of its results.
     pub(crate) fn prepare(
         &self,
-        test: Option<&TestId>,
+        test: &TestId,
         directory: &Path,
     ) -> io::Result<(Vec<OsString>, GoResults)> {
-        let mut script = String::new();
-        let mut files = Vec::new();
-        for package in self.packages.iter().filter(|it| test.is_none_or(|id| id.class == it.name)) {
-            let specs = directory.join(format!("go-{}.xml", files.len()));
-            let output = specs.with_extension("out");
-            let command = package.command(test, &specs);
-            script += &match test {
-                Some(_) => command,
-                // Packages run one after the other, because they share the cluster.
-                None => format!(
-                    "{{ ({command}) 2>&1 || echo {}; }} | tee {}\n",
-                    output::ERROR_EXIT,
-                    quote(&output.to_string_lossy())
-                ),
-            };
-            files.push(PackageFiles { package: package.name.clone(), output, specs });
-        }
+        let package = self.packages.iter().find(|it| it.name == test.class);
+        let package = package.ok_or_else(|| io::Error::other(format!("no package has {test}")))?;
+        let specs = directory.join("go.xml");
         // The variables may hold secrets, which other users could read in a command line.
         let path = directory.join("go.sh");
-        fs::write(&path, script)?;
-        Ok((vec!["sh".into(), path.into()], GoResults { test: test.cloned(), files }))
+        fs::write(&path, package.command(test, &specs))?;
+        Ok((vec!["sh".into(), path.into()], GoResults { test: test.clone(), specs }))
     }
 }
 
@@ -103,35 +127,17 @@ fn configured_flags() -> String {
 }
 
 pub struct GoResults {
-    /// `None` for the run that lists all tests.
-    test: Option<TestId>,
-    files: Vec<PackageFiles>,
-}
-
-struct PackageFiles {
-    package: String,
-    /// Whole output of the listing, of which a run's record keeps only the end.
-    output: PathBuf,
+    test: TestId,
     /// Ginkgo's report.
     specs: PathBuf,
 }
 
 impl GoResults {
-    pub(crate) fn read(&self, last_output: &str) -> Result<Vec<TestResult>, ResultsError> {
-        let mut results = Vec::new();
-        for PackageFiles { package, output, specs } in &self.files {
-            let text = if self.test.is_some() { last_output } else { &read_text(output)? };
-            if output::is_unfinished(text) {
-                return Err(ResultsError::Unfinished(package.clone()));
-            }
-            results.extend(output::results(package, text, specs)?);
-        }
-        match &self.test {
-            Some(test) if lacks(&results, &test.name) => {
-                Err(ResultsError::NotRun(test.name.clone()))
-            }
-            None if results.is_empty() => Err(ResultsError::NotRun("all tests".to_owned())),
-            _ => Ok(results),
+    pub(crate) fn read(&self, output: &str) -> Result<Vec<TestResult>, ResultsError> {
+        let results = output::results(&self.test, output, &self.specs)?;
+        match self.test.is_package() || !lacks(&results, &self.test.name) {
+            true => Ok(results),
+            false => Err(ResultsError::NotRun(self.test.name.clone())),
         }
     }
 }

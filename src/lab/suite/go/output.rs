@@ -7,9 +7,6 @@ use crate::failure::TestFailure;
 use crate::results_file::{ResultsError, read_junit};
 use crate::test_id::{TestId, TestResult, clear_inherited_failures, is_go_name};
 
-/// Line that the listing adds to the output of a program that has failed.
-pub const ERROR_EXIT: &str = "the program exited with an error";
-
 /// Beginning of Ginkgo's output.
 const SUITE_BEGINS: &str = "Running Suite: ";
 
@@ -42,22 +39,16 @@ struct Test {
     output: String,
 }
 
-/// Returns true if the program has failed without reaching its last test, as after a panic.
-pub fn is_unfinished(output: &str) -> bool {
-    output.trim_end().ends_with(ERROR_EXIT)
-        && !output.lines().any(|it| it == "PASS" || it == "FAIL")
-}
-
-/// Returns the results of the tests that were not skipped. Each spec in Ginkgo's report `specs`
-/// counts as a subtest of the test that has run the suite.
-pub fn results(package: &str, output: &str, specs: &Path) -> Result<Vec<TestResult>, ResultsError> {
-    let id = |name: String| TestId { class: package.to_owned(), name, file: String::new() };
+/// Returns the results of the run of `test`. Only a listing has the tests that were skipped. Each
+/// spec in Ginkgo's report `specs` counts as a subtest of the test that has run the suite.
+pub fn results(test: &TestId, output: &str, specs: &Path) -> Result<Vec<TestResult>, ResultsError> {
+    let id = |name: String| TestId { name, ..test.clone() };
     let mut results = Vec::new();
     for (name, Test { state, output }) in tests(output) {
         let has_specs = output.contains(SUITE_BEGINS) && specs.exists();
         let mut failure = match state {
-            State::Paused | State::Skipped => continue,
-            State::Passed => None,
+            State::Paused | State::Skipped if !test.is_package() => continue,
+            State::Paused | State::Skipped | State::Passed => None,
             _ => Some(TestFailure { details: output, ..TestFailure::default() }),
         };
         for step in if has_specs { read_junit(specs)? } else { Vec::new() } {
@@ -77,7 +68,11 @@ fn tests(output: &str) -> BTreeMap<&str, Test> {
     let mut current = "";
     for line in output.lines() {
         if let Some((name, state)) = mark_in(line) {
-            tests.entry(name).or_default().state = state;
+            let test = tests.entry(name).or_default();
+            // With `-cpu 1,2`, a test runs again, and may pass then.
+            if test.state != State::Failed {
+                test.state = state;
+            }
             current = name;
         } else if let Some(test) = tests.get_mut(current) {
             test.output.extend([line, "\n"]);
@@ -116,14 +111,13 @@ no line break--- FAIL: TestA (0.00s)
 === RUN   TestB
 panic: closed channel
 ";
-        let results = results("a", output, Path::new("")).unwrap().into_iter();
+        let test = TestId { name: "TestA".to_owned(), ..TestId::of_package("a") };
+        let results = results(&test, output, Path::new("")).unwrap().into_iter();
         let lines =
             results.map(|it| format!("{} {}", it.id, it.failure.unwrap_or_default().summary()));
         assert_eq!(
             Vec::from_iter(lines),
             ["a::TestA ", "a::TestA/y a_test.go:2: got 2", "a::TestB panic: closed channel"]
         );
-        assert!(is_unfinished(&format!("{output}{ERROR_EXIT}\n")));
-        assert!(!is_unfinished(&format!("{output}FAIL\n{ERROR_EXIT}\n")));
     }
 }

@@ -6,10 +6,6 @@ use std::{env, fs, io};
 use crate::test_id::{TestId, go_pattern, is_go_name, spec_pattern};
 use kvraft_advice::quote;
 
-/// Value of `ETCDCTL_ENDPOINTS` during the compilation. A script may copy it into a variable or a
-/// flag, which then gets the first endpoint of each run.
-pub const ENDPOINTS_PLACEHOLDER: &str = "{endpoint}";
-
 /// Flags that would change the output or repeat tests, or that name Go's deleted temporary files.
 const DROPPED_FLAGS: [&str; 7] = [
     "ginkgo.junit-report",
@@ -22,7 +18,7 @@ const DROPPED_FLAGS: [&str; 7] = [
 ];
 
 pub struct Package {
-    /// Its directory below the current one, or else the name of its program.
+    /// Its import path, or else the name of its program.
     pub name: String,
     directory: PathBuf,
     program: PathBuf,
@@ -30,6 +26,7 @@ pub struct Package {
     /// Each variable that Go or a script around it has set, as `NAME=VALUE`.
     variables: Vec<String>,
     uses_ginkgo: bool,
+    pub is_redirected: bool,
 }
 
 impl Package {
@@ -44,10 +41,15 @@ impl Package {
                 && env::var_os(name).is_none_or(|it| it.to_string_lossy() != value)
         });
         let directory = fs::read_link(place.join("directory"))?;
-        let below = directory.strip_prefix(env::current_dir()?).unwrap_or(&directory).as_os_str();
-        let name = if below.is_empty() { original.file_stem().unwrap_or_default() } else { below };
+        let path = fs::read_to_string(place.join("name"))?;
+        // Outside of any module, Go makes up a path from the directory.
+        let name = match path.trim() {
+            path if path.starts_with(char::is_alphanumeric) => path.to_owned(),
+            _ => original.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
+        };
         Ok(Package {
-            name: name.to_string_lossy().into_owned(),
+            name,
+            is_redirected: place.join("redirected").exists(),
             program: place.join(original.file_name().unwrap_or_default()),
             arguments: arguments.collect(),
             uses_ginkgo: place.join("ginkgo").exists(),
@@ -56,26 +58,27 @@ impl Package {
         })
     }
 
-    /// Returns the shell command that runs `test`, or else all. Ginkgo reports to `specs`.
-    pub fn command(&self, test: Option<&TestId>, specs: &Path) -> String {
+    /// Returns the shell command that runs `test`, or lists all. Ginkgo reports to `specs`.
+    pub fn command(&self, test: &TestId, specs: &Path) -> String {
         let mut flags = vec![("test.v", "true".to_owned())];
-        if let Some(TestId { name, .. }) = test {
+        if !test.is_package() {
+            let name = test.name.as_str();
             let spec = name.split_once('/').filter(|_| !is_go_name(name));
             flags.push(("test.run", go_pattern(spec.map_or(name, |(parent, _)| parent))));
             flags.extend(spec.map(|(_, spec)| ("ginkgo.focus", spec_pattern(spec))));
         }
         if self.uses_ginkgo {
             flags.push(("ginkgo.junit-report", specs.to_string_lossy().into_owned()));
-            flags.push(("ginkgo.dry-run", test.is_none().to_string()));
+            flags.push(("ginkgo.dry-run", test.is_package().to_string()));
             // A fault finds its call by counting, so the order must not change.
             flags.push(("ginkgo.seed", "1".to_owned()));
         }
-        let mut words = Vec::from_iter(self.variables.iter().map(|it| with_endpoint(it)));
+        let mut words = Vec::from_iter(self.variables.iter().map(|it| with_endpoints(it)));
         words.push(quote(&self.program.to_string_lossy()).into_owned());
         let own_flags = flags.iter().map(|(name, value)| format!("-{name}={value}"));
         words.extend(own_flags.map(|flag| quote(&flag).into_owned()));
         let replaced = Vec::from_iter(flags.iter().map(|(name, _)| *name).chain(DROPPED_FLAGS));
-        words.extend(without_flags(&self.arguments, &replaced).map(|it| with_endpoint(it)));
+        words.extend(without_flags(&self.arguments, &replaced).map(|it| with_endpoints(it)));
         format!("cd {} && exec env {}", quote(&self.directory.to_string_lossy()), words.join(" "))
     }
 }
@@ -97,9 +100,23 @@ fn without_flags<'a>(arguments: &'a [String], names: &[&str]) -> impl Iterator<I
     })
 }
 
-fn with_endpoint(word: &str) -> String {
-    Vec::from_iter(word.split(ENDPOINTS_PLACEHOLDER).map(quote))
-        .join("\"${ETCDCTL_ENDPOINTS%%,*}\"")
+/// Returns the value of a variable during the compilation. A script may copy it into another
+/// variable or a flag, which then gets the value of each run.
+pub fn placeholder(variable: &str) -> String {
+    format!("{{kvctl:{variable}}}")
+}
+
+/// Returns `word` for a shell, which replaces its placeholders.
+fn with_endpoints(word: &str) -> String {
+    let found = word.split_once("{kvctl:").and_then(|(a, rest)| Some((a, rest.split_once('}')?)));
+    let Some((before, (variable, after))) = found else { return quote(word).into_owned() };
+    // A copy of a list gets its first endpoint, which suits `http://$ETCDCTL_ENDPOINTS`.
+    let value = match variable {
+        "ETCDCTL_ENDPOINTS" | "KVRAFT_ENDPOINTS" => "ETCDCTL_ENDPOINTS%%,*",
+        name if name.chars().all(|it| it.is_alphanumeric() || it == '_') => name,
+        _ => return quote(word).into_owned(),
+    };
+    format!("{}\"${{{value}}}\"{}", quote(before), with_endpoints(after))
 }
 
 #[cfg(test)]

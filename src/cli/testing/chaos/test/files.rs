@@ -19,6 +19,8 @@ const MAX_NAME_CHARS: usize = 80;
 pub struct Files {
     /// File for the scenario, or a directory of scenarios.
     saved: PathBuf,
+    /// Directory for the scenarios of further failures, if `saved` is a file.
+    own: PathBuf,
     pub report: PathBuf,
     pub junit: PathBuf,
     /// Keeps other tests from removing the default directory.
@@ -29,7 +31,9 @@ impl Files {
     /// Fails before the first run if a file cannot be written.
     pub fn choose(test: &Test, seed: u64) -> Result<Files, Failure> {
         let own = match (&test.save, &test.report, &test.junit) {
-            (Some(_), Some(_), Some(_)) => PathBuf::new(),
+            (Some(_), Some(_), Some(_)) if !test.keep_going && test.scenario.is_none() => {
+                PathBuf::new()
+            }
             _ => create_run_directory(&temporary_runs_directory(&Home::from_environment()?), seed)?,
         };
         let _lock = File::open(&own).ok().filter(|directory| directory.try_lock_shared().is_ok());
@@ -47,14 +51,17 @@ impl Files {
             output_files::create(&saved)?;
             let _ = fs::remove_file(&saved);
         }
-        Ok(Files { saved, report, junit, _lock })
+        Ok(Files { saved, own, report, junit, _lock })
     }
 
-    /// Returns the file for `scenario`. In a directory, it replaces no other scenario.
+    /// Returns the file for the scenario of the report's failure.
     pub fn scenario(&self, scenario: &Scenario) -> PathBuf {
-        if !self.saved.is_dir() {
-            return self.saved.clone();
-        }
+        if self.saved.is_dir() { self.further_scenario(scenario) } else { self.saved.clone() }
+    }
+
+    /// Returns a file in which `scenario` replaces no other.
+    pub fn further_scenario(&self, scenario: &Scenario) -> PathBuf {
+        let directory = if self.saved.is_dir() { &self.saved } else { &self.own };
         let test = scenario.test.iter().flat_map(|test| test.rsplit("::").next());
         let parts = test.map(str::to_owned).chain(fault_kinds(scenario));
         let name = Vec::from_iter(parts).join("-");
@@ -62,7 +69,7 @@ impl Files {
             name.chars().map(|c| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' });
         let stem = String::from_iter(plain.take(MAX_NAME_CHARS));
         let text = steps_to_toml(scenario);
-        let mut file = self.saved.join(format!("{stem}.toml"));
+        let mut file = directory.join(format!("{stem}.toml"));
         let mut number = 1;
         while fs::read(&file).is_ok_and(|other| other != text.as_bytes()) {
             number += 1;

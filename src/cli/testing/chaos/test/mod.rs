@@ -1,6 +1,6 @@
 //! `kvctl chaos test`: runs a user's test under faults, and reduces those that make it fail.
 
-mod control_plane;
+mod clusters;
 mod files;
 mod given;
 mod options;
@@ -14,39 +14,38 @@ pub use options::Test;
 use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output;
-use control_plane::ControlPlanes;
+use clusters::Clusters;
 use files::Files;
 use kvraft_search::{Results, Verdict, search};
 use results::Publication;
 use run_log::RunLog;
-use session::{Session, Setup};
+use session::Session;
 use wording::EarlyEnd;
 
 pub async fn run(global: &Global, test: Test) -> CommandResult {
     test.validate()?;
     let mut interrupts = Session::interrupts(&test)?;
-    let options = test.search_options()?;
+    let mut options = test.search_options()?;
     let (given, engines) = given::load_all(global, &test, &options.services).await?;
     let mut program = test.program();
     if test.go {
         let _progress = output::Progress::spinner("compiling the tests");
         tokio::select! {
-            compiled = program.compile_go() => compiled?,
+            compiled = program.compile_go() => options.packages = compiled?,
             () = interrupts[0].wait() => return Err(Failure::new(Exit::Interrupted, "interrupted")),
         }
     }
-    let control_planes = test.cluster.kubernetes.then(|| ControlPlanes::new(&program.users()));
-    let control_planes = control_planes.transpose()?;
+    let users = program.users();
+    let api_clients = test.cluster.kubernetes.then_some(&users[..]);
+    let clusters = Clusters::new(api_clients, !program.fixed_ports.is_empty())?;
     let files = Files::choose(&test, options.seed)?;
     let mut log = RunLog::start(global.output, &options)?;
-    let setup = Setup { global, program, given: &given, engines, control_planes };
-    let mut session = Session { setup, interrupts };
+    let interrupts = interrupts.into();
+    let session = Session { global, program, given: &given, engines, clusters, interrupts };
     let mut results = Results::new(&options);
-    let searched = search(&mut session, &given, &mut results, &mut |run| log.add(run)).await;
-    if let Some(planes) = &session.setup.control_planes
-        && let Err(failure) = planes.stop().await
-    {
-        // No run has used that cluster, so the results stand.
+    let searched = search(&session, &given, &mut results, &mut |run| log.add(run)).await;
+    if let Err(failure) = session.clusters.stop().await {
+        // The runs have ended, so their results stand.
         output::warn(failure.message);
     }
     let early_end = match &searched {

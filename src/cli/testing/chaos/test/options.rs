@@ -67,10 +67,10 @@ standing: confirmed, unconfirmed, accepted or allowed; exit_code, seconds, fault
 failure (wrong-result, hang or gave-up), test, cause, faults (of the saved scenario), reproduced
 (failures, runs), findings (of the report's run; each: kind, text, suspicious), failures, accepted,
 unconfirmed, suspicious and service_exits (of all runs, grouped; each: kind, text, runs, faults,
-test, scenario, message, remark), tests (each: test, scenario, runs, met_a_fault, skipped: no-call,
-no-fault-applies, no-result, fails-without-faults, not-in-suite or needs-other-tests), coverage
-(phases: client, phase, resource with --kubernetes, planned, tried; untried_kinds), scenario,
-report, junit")]
+test, scenario, message, remark), bugs (each: test, scenario, accept), tests (each: test, scenario,
+runs, met_a_fault, skipped: no-call, no-fault-applies, no-result, fails-without-faults, not-in-suite
+or needs-other-tests), coverage (phases: client, phase, resource with --kubernetes, planned, tried;
+untried_kinds), scenario, report, junit")]
 pub struct Test {
     /// Run this shell command beside COMMAND, as the client NAME; can be repeated
     #[arg(long = "service", value_name = "NAME=COMMAND", value_parser = parse_service,
@@ -115,6 +115,10 @@ pub struct Test {
     #[arg(long, conflicts_with_all = ["pytest", "each_test", "results"], help_heading = SUITE)]
     pub go: bool,
 
+    /// Make etcd's Go client use the run's cluster, even if the tests embed or start another server
+    #[arg(long, requires = "go", conflicts_with_all = ["kubernetes", "tls"], help_heading = SUITE)]
+    pub redirect_client: bool,
+
     /// Search each test alone with this command, in which {name}, {class}, {file} and {pattern} (a
     /// regular expression for the name) select the test
     #[arg(long, value_name = "TEMPLATE", help_heading = SUITE)]
@@ -138,7 +142,7 @@ pub struct Test {
           value_parser = clap::value_parser!(u32).range(1..=64), help_heading = SEARCH)]
     pub jobs: u32,
 
-    /// Continue after a wrong result or a hang, and group the failures by their cause
+    /// Continue after a wrong result or a hang; in a suite, with the other tests
     #[arg(long, help_heading = SEARCH)]
     pub keep_going: bool,
 
@@ -282,6 +286,7 @@ impl Test {
         Ok(SearchOptions {
             has_given_faults: self.scenario.is_some(),
             runs_single_tests: self.runs_single_tests(),
+            packages: Vec::new(),
             seed: self.seed.unwrap_or_else(|| rand::random::<u32>().into()),
             kinds: self.faults.clone(),
             services: self.services.iter().map(|service| service.name.clone()).collect(),
@@ -321,6 +326,7 @@ impl Test {
             final_check: self.final_check.clone(),
             fixed_ports: self.client_ports.iter().cloned().map(port).collect(),
             endpoint_variables: self.endpoint_variables.clone(),
+            redirects_client: self.redirect_client,
             recording: if self.values { Recording::KeysAndValues } else { Recording::Keys },
             show_silence,
         }
@@ -370,6 +376,7 @@ impl Test {
         cluster.engine.etcd_flag.iter().for_each(|flag| option("--etcd-flag", flag.into()));
         words.extend(self.pytest.then(|| "--pytest".into()));
         words.extend(self.go.then(|| "--go".into()));
+        words.extend(self.redirect_client.then(|| "--redirect-client".into()));
         words.extend(self.allow_giving_up.then(|| "--allow-giving-up".into()));
         words.extend(cluster.tls.then(|| "--tls".into()));
         words.extend(cluster.kubernetes.then(|| "--kubernetes".into()));

@@ -1,5 +1,7 @@
 //! Results of `kvctl chaos test`: its text, JSON and files.
 
+use std::path::PathBuf;
+
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus};
 use serde_json::{Value, json};
 
@@ -12,10 +14,11 @@ use crate::failure::Failure;
 use crate::output::{self, Format};
 use crate::testing::check::render::write_junit;
 use crate::testing::experiment::output_files;
+use kvraft_scenario::Scenario;
 use kvraft_scenario::write::steps_to_toml;
 use kvraft_search::{
-    AcceptedFailures, CaseResult, Conclusion, Counts, FailureKind, Finding, Group, Groups, Outcome,
-    Report, Results, RunName, ShownRun, Skip, Verdict,
+    AcceptedFailures, CaseResult, Cause, Conclusion, Counts, FailureKind, Finding, Group, Groups,
+    Outcome, Report, Results, RunName, ShownRun, Skip, Verdict,
 };
 use kvraft_suite::go_summary;
 
@@ -28,6 +31,14 @@ const SHOWN_CALLS: usize = 6;
 
 /// Label and text of something that a reader needs first.
 type Fact = (&'static str, String);
+
+/// Failure that fails the search, with all that a user needs to keep it.
+struct Bug<'a> {
+    scenario: &'a Scenario,
+    file: PathBuf,
+    /// Entry for `--accept`.
+    entry: String,
+}
 
 /// Everything that the output and the files are made from.
 pub struct Publication<'a> {
@@ -46,15 +57,42 @@ impl Publication<'_> {
         let Counts { all, gave_up, not_fired, .. } = self.results.counts;
         let warning = (gave_up > 0 && gave_up + not_fired == all).then_some(wording::NO_RECOVERY);
         let whole = warning.map_or(summary.clone(), |warning| format!("{summary} {warning}"));
-        self.write_files(&whole, &facts)?;
+        let gaps = self.gaps();
+        let bugs = self.save_bugs()?;
+        self.write_files(&whole, &[&facts[..], &gaps].concat())?;
         match format {
-            Format::Json => output::json(&self.to_json(&whole)),
+            Format::Json => output::json(&self.to_json(&whole, &bugs)),
             Format::Name => output::line(self.results.verdict().as_str()),
             Format::Table => {
-                self.print(&summary, facts)?;
+                self.print(&summary, facts, &bugs, gaps)?;
                 warning.map_or(Ok(()), output::line)
             }
         }
+    }
+
+    /// Saves the scenario of each bug, beginning with that of the report.
+    fn save_bugs(&self) -> Result<Vec<Bug<'_>>, Failure> {
+        let Results { shown, failures, options, .. } = self.results;
+        if self.results.verdict() != Verdict::Failed {
+            return Ok(Vec::new());
+        }
+        let save = |scenario, file: PathBuf, entry| {
+            output_files::write(&file, &steps_to_toml(scenario))?;
+            Ok::<_, Failure>(Bug { scenario, file, entry })
+        };
+        let entry = AcceptedFailures::text_for(&shown.observed());
+        let mut bugs = vec![save(&shown.scenario, self.files.scenario(&shown.scenario), entry)?];
+        if self.test.keep_going || self.test.scenario.is_some() {
+            let of_report = shown.cause().map(|cause| shown.group(cause));
+            for group in failures.iter() {
+                let is_allowed = options.allows_giving_up && matches!(group.cause, Cause::GaveUp);
+                if !is_allowed && !of_report.as_ref().is_some_and(|it| it.is_like(group)) {
+                    let file = self.files.further_scenario(&group.scenario);
+                    bugs.push(save(&group.scenario, file, group.entry.clone())?);
+                }
+            }
+        }
+        Ok(bugs)
     }
 
     /// Returns the groups of failures and of findings that the facts list, each with its label.
@@ -105,12 +143,6 @@ impl Publication<'_> {
         if shown.failure <= Some(FailureKind::GaveUp) || self.test.keep_going {
             facts.extend(self.results.coverage.iter().flat_map(wording::coverage));
         }
-        facts.extend(self.gaps());
-        if self.results.has_stopped_early {
-            facts.push(("next", "the search stopped here; --keep-going tries the rest".to_owned()));
-        } else if !self.results.has_connected && !self.test.cluster.kubernetes {
-            facts.push(("next", wording::NO_CALL_ADVICE.to_owned()));
-        }
         facts
     }
 
@@ -140,10 +172,14 @@ impl Publication<'_> {
         facts
     }
 
-    /// Returns the tests, the scenarios and the known failures that the runs have not reached.
+    /// Returns the kinds, tests, scenarios and known failures that the runs have not reached.
     fn gaps(&self) -> Vec<Fact> {
-        let Results { options, cases, used_entries, .. } = self.results;
+        let Results { options, cases, used_entries, coverage, shown, .. } = self.results;
         let mut facts = Vec::new();
+        if shown.failure <= Some(FailureKind::GaveUp) || self.test.keep_going {
+            let kinds = coverage.iter().map(|it| it.untried_kinds.join(", "));
+            facts.extend(kinds.filter(|it| !it.is_empty()).map(|kinds| ("untried", kinds)));
+        }
         if options.runs_single_tests && !cases.is_empty() {
             facts.push(("tests", wording::tests(cases)));
         }
@@ -155,6 +191,11 @@ impl Publication<'_> {
             if !used_entries.contains(&index) {
                 facts.push(("unseen", format!("known failure {}: {}", index + 1, entry.reason)));
             }
+        }
+        if self.results.has_stopped_early {
+            facts.push(("next", "the search stopped here; --keep-going tries the rest".to_owned()));
+        } else if !self.results.has_connected && !self.test.cluster.kubernetes {
+            facts.push(("next", wording::NO_CALL_ADVICE.to_owned()));
         }
         facts
     }
@@ -171,24 +212,27 @@ impl Publication<'_> {
         shown.findings.iter().filter(is_new).collect()
     }
 
-    fn print(&self, summary: &str, mut facts: Vec<Fact>) -> Result<(), Failure> {
+    fn print(
+        &self,
+        summary: &str,
+        mut facts: Vec<Fact>,
+        bugs: &[Bug<'_>],
+        gaps: Vec<Fact>,
+    ) -> Result<(), Failure> {
         for finding in self.further_findings() {
             let time = self.results.shown.run.offset(finding.micros).as_secs_f64();
             facts.push(("finding", format!("at {time:.1}s, {}", finding.text)));
         }
         facts.push(("report", self.files.report.display().to_string()));
         facts.push(("junit", self.files.junit.display().to_string()));
-        if self.results.verdict() == Verdict::Failed {
+        for Bug { scenario, file, entry } in bugs {
             // The files of a job in CI may be gone when somebody reads its log.
-            let shown = &self.results.shown;
-            let file = self.files.scenario(&shown.scenario);
-            facts
-                .push(("saved", format!("{}\n{}", file.display(), steps_to_toml(&shown.scenario))));
-            let entries = AcceptedFailures::text_for(&shown.observed());
+            facts.push(("saved", format!("{}\n{}", file.display(), steps_to_toml(scenario))));
             let advice = "to go on despite this failure, add a reason and pass it with --accept";
-            facts.push(("accept", format!("{advice}\n{entries}")));
-            facts.push(("repeat", self.test.repeat_command(file)));
+            facts.push(("accept", format!("{advice}\n{entry}")));
+            facts.push(("repeat", self.test.repeat_command(file.clone())));
         }
+        facts.extend(gaps);
         output::line(format!("\n{summary}"))?;
         for (label, text) in facts {
             let first = format!("{label}:");
@@ -200,7 +244,7 @@ impl Publication<'_> {
         Ok(())
     }
 
-    fn to_json(&self, summary: &str) -> Value {
+    fn to_json(&self, summary: &str, bugs: &[Bug<'_>]) -> Value {
         let Files { report, junit, .. } = self.files;
         let Results { options, shown, failures, suspicious, coverage, cases, .. } = self.results;
         let verdict = self.results.verdict();
@@ -208,7 +252,11 @@ impl Publication<'_> {
         let faults = Vec::from_iter(saved.iter().flat_map(|it| &it.steps).map(|step| &step.text));
         let cause = shown.cause().as_ref().map(wording::cause);
         let file = saved.map(|it| self.files.scenario(it).to_string_lossy().into_owned());
+        let bugs = bugs.iter().map(|Bug { scenario, file, entry }| {
+            json!({ "test": scenario.test, "scenario": file.to_string_lossy(), "accept": entry })
+        });
         json!({
+            "bugs": Vec::from_iter(bugs),
             "verdict": verdict.as_str(), "summary": summary, "seed": options.seed,
             "runs": self.log.json, "failure": shown.failure, "cause": cause, "faults": faults,
             "test": saved.and(shown.test()), "reproduced": shown.reproduced,
@@ -225,7 +273,6 @@ impl Publication<'_> {
     fn write_files(&self, summary: &str, facts: &[Fact]) -> Result<(), Failure> {
         let files = self.files;
         let ShownRun { run, findings, scenario, failure, .. } = &self.results.shown;
-        let scenario_file = files.scenario(scenario);
         let scenario = &steps_to_toml(scenario);
         let mut suite = self.log.suite.clone();
         let mut add_case = |name: &str, kind| {
@@ -239,7 +286,6 @@ impl Publication<'_> {
                 if failure.is_none() {
                     add_case("the calls show no findings", NonSuccessKind::Failure);
                 }
-                output_files::write(&scenario_file, scenario)?;
                 Outcome::Failed
             }
             Verdict::FailsWithoutFaults => {
@@ -264,7 +310,7 @@ impl Publication<'_> {
 }
 
 fn groups_to_json(groups: &Groups) -> Vec<Value> {
-    let to_json = |Group { cause, runs, faults, test, file, message, remark }: &Group| {
+    let to_json = |Group { cause, runs, faults, test, file, message, remark, .. }: &Group| {
         json!({
             "kind": wording::cause_kind(cause), "text": wording::cause(cause), "runs": runs,
             "faults": faults, "test": test, "scenario": file, "message": message, "remark": remark,

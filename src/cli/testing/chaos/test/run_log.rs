@@ -46,9 +46,7 @@ impl RunLog {
                     _ => Ok(()),
                 }
             }
-            Progress::Postponed => {
-                self.print("    this failure is slow, so it is repeated last".to_owned())
-            }
+            Progress::Postponed => self.print("    this failure is repeated last".to_owned()),
             Progress::Skipped(skip) => self.print(format!("    skipped: {}", wording::skip(skip))),
         }
     }

@@ -1,11 +1,10 @@
 //! Runs of the user's program, each on a new cluster.
 
+use std::cell::RefCell;
 use std::future::pending;
 use std::sync::Arc;
 
-use futures::future::join_all;
-
-use super::control_plane::ControlPlanes;
+use super::clusters::{Clusters, Started, Wanted};
 use super::options::Test;
 use crate::Global;
 use crate::cluster::kubernetes;
@@ -14,7 +13,7 @@ use crate::common::temporary_cluster::TemporaryCluster;
 use crate::common::variables::variables;
 use crate::failure::{Exit, Failure};
 use crate::output::Progress;
-use crate::testing::experiment::{Terminal, Wording, on_new_cluster};
+use crate::testing::experiment::{Terminal, Wording};
 use kvraft_control::ClusterStatus;
 use kvraft_kube_apiserver::ApiServer;
 use kvraft_search::{
@@ -25,74 +24,42 @@ use kvraft_supervisor::engine::EngineSettings;
 use kvraft_supervisor::launch;
 
 pub struct Session<'t> {
-    pub setup: Setup<'t>,
-    /// One for each run that may be under way.
-    pub interrupts: Vec<Interrupt>,
-}
-
-/// Settings that all runs share.
-pub struct Setup<'t> {
     pub global: &'t Global,
     pub program: TestProgram,
     pub given: &'t [Given],
     /// One for each given scenario.
     pub engines: Vec<EngineSettings>,
-    pub control_planes: Option<ControlPlanes>,
+    pub clusters: Clusters,
+    /// One for each further run that may be under way.
+    pub interrupts: RefCell<Vec<Interrupt>>,
+}
+
+impl Runner for Session<'_> {
+    type Error = Failure;
+
+    async fn run(&self, request: &RunRequest) -> Result<RunRecord, Failure> {
+        let _progress = Progress::spinner(request.name.to_string());
+        let mut interrupt = self.interrupts.borrow_mut().pop().expect("each job has one");
+        let wanted = Wanted {
+            given: request.given,
+            config: &self.given[request.given].config,
+            engine: &self.engines[request.given],
+            recurs: self.given[request.given].scenario.steps.is_empty(),
+        };
+        let work =
+            async |cluster: &TemporaryCluster, started: Started, interrupt: &mut Interrupt| {
+                self.run_on(cluster, &started.status, started.server, request, interrupt).await
+            };
+        let record = self.clusters.on_new(wanted, &mut interrupt, work).await;
+        self.interrupts.borrow_mut().push(interrupt);
+        record
+    }
 }
 
 impl Session<'_> {
     /// Starts to handle Ctrl-C.
     pub fn interrupts(test: &Test) -> Result<Vec<Interrupt>, Failure> {
         (0..test.jobs).map(|_| Interrupt::new()).collect()
-    }
-}
-
-impl Runner for Session<'_> {
-    type Error = Failure;
-
-    async fn run(&mut self, request: &RunRequest) -> Result<RunRecord, Failure> {
-        let _progress = Progress::spinner(request.name.to_string());
-        self.setup.run(request, &mut self.interrupts[0]).await
-    }
-
-    async fn run_all(&mut self, requests: &[RunRequest]) -> Vec<Result<RunRecord, Failure>> {
-        let names: Vec<_> = requests.iter().map(|request| request.name.to_string()).collect();
-        let _progress = Progress::spinner(names.join(", "));
-        let runs = requests.iter().zip(&mut self.interrupts);
-        join_all(runs.map(|(request, interrupt)| self.setup.run(request, interrupt))).await
-    }
-}
-
-impl Setup<'_> {
-    async fn run(
-        &self,
-        request: &RunRequest,
-        interrupt: &mut Interrupt,
-    ) -> Result<RunRecord, Failure> {
-        let config = &self.given[request.given].config;
-        let engine = &self.engines[request.given];
-        let Some(planes) = &self.control_planes else {
-            return on_new_cluster(
-                config,
-                engine,
-                interrupt,
-                async |cluster, status, interrupt| {
-                    self.run_on(cluster, &status, None, request, interrupt).await
-                },
-            )
-            .await;
-        };
-        planes
-            .on_new(
-                request.given,
-                config,
-                engine,
-                interrupt,
-                async |cluster, status, server, interrupt| {
-                    self.run_on(cluster, &status, Some(server), request, interrupt).await
-                },
-            )
-            .await
     }
 
     async fn run_on(
@@ -160,7 +127,10 @@ impl From<PreparationError> for Failure {
             PreparationError::Command(_) | PreparationError::SetupNotRun(_) => failure,
             PreparationError::NoGoTests => failure
                 .next("use `go test ./...`, also for Ginkgo, without -c or -exec")
-                .next("a script around it must pass GOFLAGS on"),
+                .next("a script around it must find `go` on the PATH, or pass GOFLAGS on"),
+            PreparationError::NotRedirected => failure
+                .next("it needs etcd's clientv3, from 3.3 on, in the program of the tests")
+                .next("call the `go` on the PATH, without -toolexec or -gcflags=all=…"),
             PreparationError::SetupFailed { last_lines, .. }
             | PreparationError::NotCompiled { last_lines, .. } => {
                 Failure { log: last_lines.join("\n"), ..failure }

@@ -18,7 +18,7 @@ const MESSAGE_CHARS: usize = 160;
 pub const NO_CALL_ADVICE: &str = "\
 if the tests use a fixed port, add --client-port 2379
 if they read a variable of their own, add --endpoint-variable NAME
-a server that they embed or start themselves, such as etcd, cannot be tested";
+if Go tests embed or start their own etcd, add --go --redirect-client";
 
 pub const NO_RECOVERY: &str =
     "Every run gave up at its fault, so the tests have shown no recovery.";
@@ -118,6 +118,7 @@ fn counts(counts: Counts) -> String {
 pub fn cause_kind(cause: &Cause) -> String {
     match cause {
         Cause::GaveUp => "gave-up".to_owned(),
+        Cause::Crash(_) => "crash".to_owned(),
         Cause::Finding(finding) => finding.kind.to_string(),
         Cause::Unknown { failure, fault } => format!("{failure} after {fault}"),
         Cause::ServiceExit { .. } => "service-exit".to_owned(),
@@ -127,6 +128,7 @@ pub fn cause_kind(cause: &Cause) -> String {
 pub fn cause(cause: &Cause) -> String {
     match cause {
         Cause::GaveUp => "the command stopped at an injected error".to_owned(),
+        Cause::Crash(report) => format!("the program has crashed: {report}"),
         Cause::Finding(finding) => finding.text.clone(),
         Cause::Unknown { failure, .. } => {
             format!("{failure} after the fault; the calls show no known pattern")
@@ -196,7 +198,7 @@ pub fn tests(cases: &[CaseResult]) -> String {
     lines.join("\n")
 }
 
-/// Returns the plans that were tried for each client and phase, and the kinds that were not.
+/// Returns the plans that were tried for each client and phase.
 pub fn coverage(coverage: &Coverage) -> Vec<(&'static str, String)> {
     let mut facts = Vec::new();
     for phases in coverage.phases.chunk_by(|a, b| a.client == b.client) {
@@ -208,9 +210,6 @@ pub fn coverage(coverage: &Coverage) -> Vec<(&'static str, String)> {
             "tried",
             format!("{}: {}", phases[0].client, Vec::from_iter(counts).join(", ")),
         ));
-    }
-    if !coverage.untried_kinds.is_empty() {
-        facts.push(("untried", coverage.untried_kinds.join(", ")));
     }
     facts
 }
