@@ -11,7 +11,7 @@ export PREFIX NAME N ETCD FEATURES
 .PHONY: bench-links bench-engine instructions recipes grafana
 .PHONY: clients bench otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
 .PHONY: clean-machines controllers lessons ci stress test-full publish pictures
-.PHONY: test-share which-share storage-suite porcupine etcd-3.6
+.PHONY: test-share which-share storage-suite porcupine etcd-3.6 envtest
 .DEFAULT_GOAL := install
 
 ifeq ($(shell command -v bash;),)
@@ -68,6 +68,9 @@ recipes: ## Run the recipes and examples for testing an application (ROUNDS=20)
 
 controllers: ## Test `chaos test --kubernetes` with real controllers (TESTS="-k public")
 	@bash ops/make/test/controllers.sh
+
+envtest: ## Search a controller of controller-runtime through its envtest suite
+	@bash ops/make/test/envtest.sh
 
 upgrade: ## Upgrade a running cluster under load (RELEASE=dcd5daf, or an older one)
 	@bash ops/make/test/upgrade.sh

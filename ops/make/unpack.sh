@@ -130,13 +130,3 @@ need_promtool() {
 need_compose() {
     need_from trixie COMPOSE docker-compose usr/libexec/docker/cli-plugins/docker-compose
 }
-
-# need_go: Go with etcd's client, testify and Ginkgo 2, which Debian 12 lacks.
-need_go() {
-    local place=$target/trixie/go
-    [ -d "$place" ] || unpack_from trixie "$place" golang-go golang-etcd-server-dev \
-        golang-github-{onsi-ginkgo-v2,stretchr-testify}-dev golang-gomega-dev ||
-        die "could not get Go from Debian trixie"
-    export PATH=$place/usr/lib/go/bin:$PATH GOROOT=$place/usr/lib/go GOCACHE=$target/go-cache
-    export GOPATH=$place/usr/share/gocode GO111MODULE=off CGO_ENABLED=0 GOFLAGS=-vet=off
-}

@@ -1,8 +1,8 @@
 """`kvctl chaos test --go` with the real `go test`, testify and Ginkgo."""
 
+import os
 import re
 import subprocess
-from pathlib import Path
 
 import pytest
 from test_examples import chaos_test
@@ -13,7 +13,7 @@ VARIABLE = "--endpoint-variable=STORE_ADDRESS"
 
 @pytest.fixture(autouse=True)
 def in_the_suite(monkeypatch):
-    monkeypatch.chdir(Path(__file__).parent / "suite" / "go")
+    monkeypatch.chdir(os.environ["GO_SUITE"])
 
 
 def printed(*arguments, code):
@@ -23,12 +23,16 @@ def printed(*arguments, code):
     return ended.stdout + ended.stderr
 
 
+def short(test):
+    return test.removeprefix("kvraft.test/go/suite/")
+
+
 def failures(found):
-    return {run["test"]: run["failure"] for run in found["runs"] if run["failure"]}
+    return {short(run["test"]): run["failure"] for run in found["runs"] if run["failure"]}
 
 
 def test_only_the_bugs_are_wrong_results():
-    go = [VARIABLE, "--go", "--", "go", "test", "-count=2", "-json", "./..."]
+    go = [VARIABLE, "--go", "--", "go", "test", "-count=2", "-json", "./specs", "./store"]
     found = chaos_test(*SEARCH, "--runs=5", "--keep-going", *go)
     assert failures(found) == {
         "specs::TestSpecs/Store Suite a client stops at an error [sic]": "gave-up",
@@ -37,8 +41,45 @@ def test_only_the_bugs_are_wrong_results():
         "store::TestStore/stops_at_'a/b'_$(too)": "gave-up",
         "store::TestStore/writes_once": "wrong-result",
     }, found
-    assert len(found["tests"]) == 6, found
-    assert chaos_test("--scenario", found["scenario"], *go)["test"] == found["test"]
+    assert len(found["tests"]) == 7, found
+    assert len(found["bugs"]) == 2, found
+    for bug in found["bugs"]:
+        assert chaos_test("--scenario", bug["scenario"], *go)["test"] == bug["test"]
+
+
+def test_a_test_is_judged_at_its_first_failure():
+    go = [VARIABLE, "--go", "--", "go", "test", "./reports", "-skip=Watches"]
+    found = chaos_test(*SEARCH, "--runs=5", "--keep-going", "--jobs=2", *go)
+    assert failures(found) == {
+        "reports::TestGoesOnAfterItsComplaint": "gave-up",
+        "reports::TestListsInItsCleanup": "gave-up",
+        "reports::TestPanicsWithTheError": "gave-up",
+        "reports::TestBugDereferencesNil": "wrong-result",
+        "reports::TestBugWritesTwiceAndLogsMuch": "wrong-result",
+    }, found
+    assert sorted(it["kind"] for it in found["failures"]) == ["applied-twice", "crash", "gave-up"]
+
+
+def test_an_awaited_event_is_compacted():
+    go = [VARIABLE, "--go", "--", "go", "test", "./reports", "-run=Watches"]
+    found = chaos_test("-n", "1", "--faults=compact-watch", "--runs=1", "--allow-giving-up", *go)
+    assert found["failure"] == "wrong-result", found
+
+
+def test_an_embedded_server_is_replaced_on_request():
+    assert "--redirect-client" in printed("--", "go", "test", "./embedded", code=5)
+    assert "twice" in printed("--redirect-client", "--", "go", "test", "./embedded", code=4)
+    assert "no client" in printed("--redirect-client", "--", "go", "test", "errors", code=1)
+
+
+def test_a_makefile_may_replace_goflags_and_copy_the_address(tmp_path, monkeypatch):
+    monkeypatch.setenv("OWN", "the user's own cluster")
+    profile = tmp_path / "cover.out"
+    profile.write_text("earlier results")
+    recipe = f"STORE_ADDRESS=$(OWN) go test -coverprofile {profile} ./store -run /once"
+    (tmp_path / "Makefile").write_text(f"GOFLAGS := -v\ntest:\n\t{recipe}\n")
+    printed("--endpoint-variable=OWN", "--", "make", "-f", tmp_path / "Makefile", code=4)
+    assert profile.read_text() == "earlier results"
 
 
 def test_a_pattern_selects_one_spec():
@@ -49,11 +90,13 @@ def test_a_pattern_selects_one_spec():
 
 
 @pytest.mark.parametrize("tests", ["./store -run /once", "./specs -ginkgo.focus once"])
-def test_the_printed_entry_names_its_line_and_accepts_its_failure(tests, tmp_path):
+def test_the_printed_entry_names_its_file_and_accepts_its_failure(tests, tmp_path):
     go = [VARIABLE, "--", "go", "test", *tests.split()]
     output = printed(*go, code=4)
     entry = re.search(r"(?s)\[\[failure]].*reason = ", output)[0]
-    assert "_test.go:" in entry and "--keep-going" in output
+    assert "_test.go:*" in entry
+    # Version 0.1.3 has named a package by its directory.
+    entry = entry.replace("kvraft.test/go/suite/", "") if "specs" in tests else entry
     (tmp_path / "known.toml").write_text(entry + "'known'")
     printed("--accept", tmp_path / "known.toml", *go, code=0)
 

@@ -13,7 +13,7 @@ if [ -z "${WHEEL:-}" ]; then
     WHEEL=$(echo "$place"/*.whl)
 fi
 need_etcd
-need_go
+need_go_modules
 npm_install "$target/clients/node" tests/clients/node
 pip_install "$place/venv" tests/application/requirements.txt
 "$place/venv/bin/pip" install --quiet --disable-pip-version-check --no-index "$WHEEL"
@@ -29,6 +29,6 @@ for _ in $(seq "${ROUNDS:-1}"); do
     venv/bin/pytest recipes.py
     PATH=$place/venv/bin:$PATH kvctl cluster run -- timeout 120 node recipes.js
 done
-PATH=$place/venv/bin:$PATH pytest --ignore suite
+GO_SUITE=$root/tests/go/suite PATH=$place/venv/bin:$PATH pytest --ignore suite
 venv/bin/python "$root/tests/released/5bed07a/python_api.py"
-PATH=$place/venv/bin:$PATH kvctl cluster run -- go test -count=1 recipes_test.go
+PATH=$place/venv/bin:$PATH kvctl cluster run -- go test -C "$root/tests/go" -count=1 ./recipes

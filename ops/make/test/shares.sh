@@ -9,7 +9,7 @@ share_targets=(
     [4]="upgrade"
     [5]="dashboards clients"
     [6]="etcd-3.6"
-    [7]="porcupine storage-suite"
+    [7]="porcupine storage-suite envtest"
 )
 
 # The hash of a Rust test's name selects one of these digits, so a new test moves no other. A share
