@@ -22,6 +22,7 @@ use super::message::{Message, ReadContext};
 use kvraft_types::{Instant, LogIndex, Term};
 
 /// Message by its own name. `M` is a [`Message`] or a reference to one.
+#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Named<M = Message> {
     /// Message of the paper or the dissertation.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::trial::Baseline;
 
 /// Results of a server's latest period of measurement.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Report {
     /// The sender's commit time; `None` if it could not commit.

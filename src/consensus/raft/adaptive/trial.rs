@@ -18,6 +18,7 @@ const TRIAL_PERIODS: u32 = 24;
 pub(super) const MEMORY: Duration = Duration::from_secs(600);
 
 /// Speed of a slow leader.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Baseline {
     pub commit: Duration,
