@@ -31,6 +31,8 @@
 //!   change of the leader fails no request. So the leader hands over, and the result decides.
 //! - After such a trial the load grows, and so does the commit time. So the cluster also
 //!   remembers the throughput, which more load does not lower.
+//! - One large value, or a follower that catches up, fills a slow link for a while. A handover
+//!   would only interrupt that transfer, so its periods do not count.
 //! - An operator wants a slow server to lead, perhaps because the clients are near it. While a
 //!   fast follower is down, all other voters seem as slow as that server. So it has recovered only
 //!   if its *own* time has fallen.
@@ -62,11 +64,12 @@ use super::commit_time::{MAX_PERIOD_HEARTBEATS, Period};
 use super::report::Report;
 use super::suspicion::{MARGIN, Suspicion, is_longer, is_much_longer};
 use super::trial::{Baseline, MEMORY, Trial};
+use crate::Entry;
 use crate::raft::named::Named;
 use crate::raft::state::Raft;
 use crate::speed::{Handover, Impairment, Speed};
 use kvraft_known_bugs::PeerBug;
-use kvraft_types::{Instant, NodeId, Term};
+use kvraft_types::{Instant, LogIndex, NodeId, Term};
 
 /// Number of election timeouts for which a leader must be slow. Long timeouts show that an operator
 /// expects pauses.
@@ -77,6 +80,12 @@ const MAX_SLOW_PERIODS: u32 = 48;
 
 /// Longest time for which a leader holds commands back while its backlog reaches the successor.
 const MAX_DRAIN_TIME: Duration = Duration::from_secs(10);
+
+/// Size from which one entry can fill a slow link for a second.
+const LARGE_ENTRY_BYTES: usize = 32 << 10;
+
+/// Number of large entries without a pause from which they are the usual load.
+const USUAL_LARGE_ENTRIES: u32 = 4;
 
 /// A server's judgement of itself, and its last handover.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -92,6 +101,8 @@ pub(super) struct HandoverState {
     worst: Option<Baseline>,
     last: Option<(Handover, Instant)>,
     trial: Option<Trial>,
+    /// Index of the last large entry that a follower lacks, and their number since the last pause.
+    large_entries: Option<(LogIndex, u32)>,
     /// Baselines of other servers' trials, and when each was last reported.
     baselines: BTreeMap<NodeId, (Baseline, Instant)>,
     /// Successor that an operator has named, and the term that it is to lead.
@@ -103,6 +114,13 @@ pub(super) struct HandoverState {
 }
 
 impl HandoverState {
+    pub fn note_appended(&mut self, entry: &Entry) {
+        if entry.size() >= LARGE_ENTRY_BYTES {
+            let earlier = self.large_entries.map_or(0, |(_, count)| count);
+            self.large_entries = Some((entry.index, earlier.saturating_add(1)));
+        }
+    }
+
     /// Returns the worst speed that a handover has not improved.
     fn baseline(&self) -> Option<Baseline> {
         let others = self.baselines.values().map(|(baseline, _)| *baseline);
@@ -149,12 +167,29 @@ impl Raft {
     }
 
     fn judge_own_speed(&mut self, now: Instant) {
-        let is_voter = self.may_campaign();
+        let counts = !self.had_single_transfer(now) && self.may_campaign();
         let Some(measured) = &mut self.measured else { return };
         let best = measured.meter.best_commit(&self.log.configuration().voters);
         let state = &mut measured.handover;
         state.baselines.retain(|_, (_, reported)| now.since(*reported) < MEMORY);
-        state.observe(measured.meter.last, best.filter(|_| is_voter));
+        state.observe(measured.meter.last, best.filter(|_| counts));
+    }
+
+    /// Returns true if a transfer that will end by itself has used this leader's links.
+    fn had_single_transfer(&mut self, now: Instant) -> bool {
+        let followers = self.leading().into_iter().flat_map(|leader| &leader.progress);
+        let followers = followers.filter(|(id, _)| self.responds(now, **id)).map(|(_, it)| it);
+        let is_catching_up = followers.clone().any(|it| {
+            let (_, bytes) = it.status(self.log.last_index()).in_flight;
+            let is_far_behind = it.match_index.next() < self.log.cached_from();
+            it.snapshot().is_some() || (is_far_behind && bytes >= LARGE_ENTRY_BYTES)
+        });
+        let delivered = followers.map(|it| it.match_index).min();
+        let Some(measured) = &mut self.measured else { return false };
+        let large = &mut measured.handover.large_entries;
+        let is_single = large.is_some_and(|(_, count)| count < USUAL_LARGE_ENTRIES);
+        large.take_if(|(last, _)| delivered.is_none_or(|index| index >= *last));
+        is_catching_up || is_single
     }
 
     fn judge_last_handover(&mut self, now: Instant) {

@@ -90,6 +90,7 @@ impl Raft {
         }
         if leads {
             let appended = self.draft.iter().flat_map(|draft| &draft.entries);
+            appended.clone().for_each(|entry| measured.handover.note_appended(entry));
             let bytes = appended.map(|entry| entry.size() as u64).sum();
             meter.commits.observe(now, bytes, self.log.last_index(), self.commit_index);
         } else {
