@@ -1,4 +1,4 @@
-//! Runs the `console` blocks of the README and the tour as they are written.
+//! Runs the `console` blocks of the README and of each page in `docs`, as they are written.
 //!
 //! A page differs from a script in what a reader needs. It shows both outputs together, and an
 //! error implies a failure. It also shows the numbers of one run, with its leaders, ports and
@@ -6,7 +6,7 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use libtest_mimic::Trial;
@@ -23,11 +23,28 @@ static NUMBER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\d+([.,]\d+)*").u
 static MEASUREMENT: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\d+([.,]\d+)* ?(µs|ms|s|B|KiB|MiB)\b").unwrap());
 
-/// The pages need make, Prometheus, etcd and etcdctl.
+/// Ends the group around a command, and merges its two outputs.
+const COMMAND_END: &str = "\n} 2>&1";
+
+/// Pages for a user who has not installed kvraft yet. They must put kvctl on the path themselves.
+const FIRST_PAGES: [&str; 2] = ["README", "tour"];
+
+/// Returns a test for each page with a transcript. They need make, Prometheus, etcd and etcdctl.
 pub fn trials() -> Vec<Trial> {
-    let readme = trial("manual::the_readme_is_true", || follow("README.md", 7));
-    let tour = trial("manual::the_tour_is_true", || follow("docs/tour.md", 60));
-    [readme, tour].map(|it| it.with_ignored_flag(true)).into()
+    let docs = fs::read_dir(Path::new(ROOT).join("docs")).unwrap().map(|it| it.unwrap().path());
+    let mut pages = Vec::from_iter(docs.filter(|it| it.extension() == Some("md".as_ref())));
+    pages.sort();
+    pages.push(Path::new(ROOT).join("README.md"));
+    let test_of = |page: PathBuf| {
+        let steps = steps(&fs::read_to_string(&page).unwrap());
+        let name = format!("manual::{}_is_true", name_of(&page).to_lowercase().replace('-', "_"));
+        (!steps.is_empty()).then(|| trial(&name, move || follow(&page, &steps)))
+    };
+    pages.into_iter().filter_map(test_of).map(|it| it.with_ignored_flag(true)).collect()
+}
+
+fn name_of(page: &Path) -> &str {
+    page.file_stem().unwrap().to_str().unwrap()
 }
 
 fn normalize(text: &str) -> String {
@@ -46,6 +63,9 @@ fn steps(text: &str) -> Vec<Step> {
         for (number, line) in lines.by_ref().take_while(|(_, line)| *line != "```") {
             if let Some(command) = line.strip_prefix("$ ") {
                 steps.push(step(command, number));
+            } else if let Some(more) = line.strip_prefix("> ").or((line == ">").then_some("")) {
+                let command = &mut steps.last_mut().unwrap().command;
+                command.insert_str(command.len() - COMMAND_END.len(), &format!("\n{more}"));
             } else if !line.trim().is_empty() {
                 let step = steps.last_mut().unwrap();
                 step.out.get_or_insert_default().push(as_pattern(line));
@@ -60,7 +80,7 @@ fn steps(text: &str) -> Vec<Step> {
 
 fn step(command: &str, line: usize) -> Step {
     Step {
-        command: format!("{{ {command}\n}} 2>&1"),
+        command: format!("{{ {command}{COMMAND_END}"),
         out: Some(Vec::new()),
         shown_lines: line..line,
         exit_code: command.split_once("# exit code ").map_or(0, |(_, code)| code.parse().unwrap()),
@@ -70,7 +90,7 @@ fn step(command: &str, line: usize) -> Step {
 }
 
 /// Starts a user's shell in a fresh clone, where `make up` finds the programs of this test.
-fn shell_in_clone(home: &Home) -> Shell {
+fn shell_in_clone(home: &Home, is_installed: bool) -> Shell {
     let clone = home.path().join(".clone");
     fs::create_dir_all(clone.join("target/debug")).unwrap();
     for name in ["Cargo.toml", "Makefile", "ops", "src", "tests"] {
@@ -81,8 +101,10 @@ fn shell_in_clone(home: &Home) -> Shell {
         symlink(program, clone.join("target/debug").join(name)).unwrap();
     }
     home.add_tool("cargo", concat!("echo cargo ", env!("CARGO_PKG_RUST_VERSION")));
-    // The page itself must put kvctl on the path.
-    let path = format!("{}:{}", home.file(".tools"), std::env::var("PATH").unwrap());
+    let mut path = format!("{}:{}", home.file(".tools"), std::env::var("PATH").unwrap());
+    if is_installed {
+        path = format!("{}:{path}", clone.join("target/debug").display());
+    }
     let user = home.in_directory(clone).with_variable("HOME", home.path());
     let mut shell = Shell::start(home, &user.with_variable("PATH", path));
     shell.send("set +o allexport +o pipefail");
@@ -90,14 +112,11 @@ fn shell_in_clone(home: &Home) -> Shell {
     shell
 }
 
-fn follow(page: &str, at_least: usize) -> Result<(), String> {
-    let page = Path::new(ROOT).join(page);
-    let steps = steps(&fs::read_to_string(&page).unwrap());
-    assert!(steps.len() >= at_least, "the page has {} commands", steps.len());
+fn follow(page: &Path, steps: &[Step]) -> Result<(), String> {
     // The commands have their default timings, which assume an otherwise idle machine.
     node_limit::reserve(usize::MAX);
     let home = Home::new();
-    let mut shell = shell_in_clone(&home);
+    let mut shell = shell_in_clone(&home, !FIRST_PAGES.contains(&name_of(page)));
     let result = steps.iter().try_for_each(|step| run::run_step(&mut shell, step, normalize));
-    result.or_else(|mismatch| run::report(&page, &[*mismatch]))
+    result.or_else(|mismatch| run::report(page, &[*mismatch]))
 }
