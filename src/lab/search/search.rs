@@ -2,7 +2,9 @@
 //!
 //! A suite may have more tests than there is time for. So each test first gets one quick fault, in
 //! an order that the seed decides. After that, the next run goes to the test that has had the least
-//! time.
+//! time. It prefers the kinds and calls that the other tests have not had, and slow faults get
+//! half of the time. With `--keep-going`, a test retires at its first wrong result or hang, which
+//! the search confirms when the time is over.
 //!
 //! A new run begins as soon as one ends. The further runs that examine a failure need a quiet
 //! machine, so they wait until the others have ended.

@@ -3,6 +3,14 @@
 //!
 //! A plan exists only if the run without faults shows traffic that its fault would meet. The
 //! [order](crate::order) decides how soon it runs.
+//!
+//! A fault with a duration is tried both briefly and for longer than the leases. Errors come singly
+//! and several in a row. A call of the client triggers most faults, so they do not depend on how
+//! fast the program starts. Those of the connecting phase begin before the program, and end at a
+//! fixed time.
+//!
+//! Two faults last until the end of a run: a watch's connection is half-open, or one node fails
+//! every call. A client gets them only if it has used another node than the first.
 
 mod controllers;
 mod holding;

@@ -3,6 +3,9 @@
 //! Tests are flaky, and a search makes hundreds of runs. So a failure counts only if a fault has
 //! fired, the test still passes without faults, and the failure comes again with them. Each sign of
 //! flakiness raises the number of runs that must agree.
+//!
+//! A hang, a failure under `half-open` and a very slow failure are examined only when the search
+//! ends, so that they hide no quicker one.
 
 use std::time::Duration;
 
