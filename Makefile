@@ -10,7 +10,7 @@ export PREFIX NAME N ETCD FEATURES
 .PHONY: install up down ops test lint test-system dashboards soak operator museum fuzz watch-tests
 .PHONY: bench-links bench-engine instructions recipes grafana
 .PHONY: clients bench otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
-.PHONY: clean-machines controllers lessons ci stress test-full publish pictures
+.PHONY: clean-machines controllers lessons ci stress test-full publish pictures api-docs
 .PHONY: test-share which-share storage-suite porcupine etcd-3.6 envtest
 .DEFAULT_GOAL := install
 
@@ -143,8 +143,11 @@ instructions: ## Compare the instructions per put and get with the checked-in fi
 schemas: ## Compile schema/ again after a change
 	@bash ops/make/generate/schemas.sh
 
-docs: ## Build the documentation and say where it is
+docs: ## Build the manual and the lessons as a site, and check its links
 	@bash ops/make/generate/docs.sh
+
+api-docs: ## Build the API reference of the crates, and say where it is
+	@bash ops/make/generate/api-docs.sh
 
 pictures: ## Take the pictures of the README and the manual again (TESTS=partition)
 	@bash ops/make/generate/pictures.sh

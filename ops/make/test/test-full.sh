@@ -10,5 +10,5 @@ for share in "${!share_targets[@]}"; do attempt_share "$share"; done
 unset SWEEPS
 # Each of these needs root, Docker or a long build of its own. The last two leave programs with
 # other features behind.
-PGO=0 attempt_targets lessons grafana kubernetes clean-machines packages museum otel
+PGO=0 attempt_targets lessons docs grafana kubernetes clean-machines packages museum otel
 summarize
