@@ -1,4 +1,4 @@
-//! `kvctl import`: loads JSON Lines, or an export of etcdctl or Consul.
+//! `kvctl import`: loads a table, JSON, or an export of etcdctl or Consul.
 //!
 //! # Ordering and failures
 //!
@@ -9,12 +9,19 @@
 //! If a line is invalid, all lines before it have been sent to the cluster and none after it. The
 //! import waits for them, so the reported number of loaded records is exact.
 
+mod ambiguity;
+mod columns;
 mod conversion;
+mod detection;
+mod document;
 mod exports;
 mod input;
+mod json_text;
 mod leases;
 mod lines;
+mod options;
 mod record;
+mod table;
 
 #[cfg(test)]
 mod tests;
@@ -35,30 +42,39 @@ use crate::common::interrupt::Interrupt;
 use crate::common::units::{parse_positive_duration, short_duration};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
+use ambiguity::Ambiguity;
 use input::Input;
 use kvraft_client::{ClientError, Options};
 use kvraft_net::trace;
+use kvraft_text::NotText;
 use leases::LeaseMap;
+use options::ReadingOptions;
 use record::{ImportRecord, Item, Place};
 
 /// Next step for an input in which nothing is a record.
-const FORMATS: &str = "import reads JSON Lines such as {\"key\":\"k\",\"value\":\"v\"}, and the \
-                       output of `etcdctl get -w json` and `consul kv export`";
+const FORMATS: &str = "import reads CSV, TSV, JSON Lines such as {\"key\":\"k\",\"value\":\"v\"}, \
+                       a JSON object or list, and the output of `etcdctl get -w json` and \
+                       `consul kv export`; --format overrides its guess";
 
-/// Load records from JSON Lines, or from an export of etcdctl or Consul
+/// Load keys from CSV, TSV or JSON, or from an export of etcdctl or Consul
 ///
-/// Each line is {"key": …, "value": …}, or has key_b64 and value_b64 in base64. If the leader is
-/// lost, the import waits; no record is lost or duplicated. Loading the same file again is
-/// harmless. With an etcd, the import stops at a record whose outcome is unknown.
+/// The contents show the format. A table has two columns, or a header with `key` and `value`. JSON
+/// is an object from key to value, a list of records or pairs, or one record in each line. A record
+/// is {"key": …, "value": …}, or has key_b64 and value_b64 in base64. If the input is ambiguous,
+/// nothing is written, and the error names the option that chooses.
+///
+/// If the leader is lost, the import waits; no record is lost or duplicated. Loading the same file
+/// again is harmless. With an etcd, the import stops at a record whose outcome is unknown.
 ///
 /// A record with lease and ttl_seconds, as written by `kvctl export --leases`, is attached to a new
 /// lease with that duration. Records that share a lease share the new one.
 ///
-/// The output of `etcdctl get -w json` and `consul kv export` is recognised by its contents. Its
-/// keys lose their leases and flags.
+/// Keys from `etcdctl get -w json` and `consul kv export` lose their leases and flags.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
+  kvctl import settings.csv
+  kvctl import users.csv --key-column id --value-column email
   kvctl import data.jsonl
   gzip -dc data.jsonl.gz | kvctl import -
   kvctl import data.jsonl --prefix copy/ --rate 300
@@ -67,7 +83,7 @@ Examples:
   consul kv export app/ | kvctl import -
 
 JSON fields: schema_version, loaded, skipped (bad lines), lines, bytes, seconds, complete, leases
-(granted); for an export of another tool, a line is one record")]
+(granted); in a JSON object or list and in another tool's export, a line is one record")]
 pub struct Import {
     /// File to load; `-` reads standard input
     pub file: PathBuf,
@@ -87,6 +103,8 @@ pub struct Import {
     /// Time limit for each record
     #[arg(long, default_value = "30s", value_name = "TIME", value_parser = parse_positive_duration)]
     pub timeout: Duration,
+    #[command(flatten)]
+    reading: ReadingOptions,
 }
 
 /// Action for a line that is not a valid record.
@@ -123,7 +141,7 @@ pub async fn run(global: &Global, command: Import) -> CommandResult {
     let mut import = Importer {
         progress: Progress::bytes("importing", total),
         cluster: &cluster,
-        input: Input::start(file)
+        input: Input::start(file, command.reading.clone())
             .map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))?,
         last: Place::Line(0),
         command: &command,
@@ -137,7 +155,10 @@ pub async fn run(global: &Global, command: Import) -> CommandResult {
     summary.leases = leases.granted();
     summary.seconds = began.elapsed().as_secs_f64();
     summary.complete = completion.is_ok();
-    report(global, &summary, last.unit())?;
+    let is_refused = last.number() == 0 && matches!(&completion, Err(it) if it.exit == Exit::Usage);
+    if !is_refused || global.output == Format::Json {
+        report(global, &summary, last.unit())?;
+    }
     completion.map(|()| 0)
 }
 
@@ -235,9 +256,7 @@ impl Importer<'_> {
                 item = self.input.next() => item,
                 () = interrupt.wait() => return Err(interrupted()),
             };
-            let item = item.map_err(|error| {
-                Failure::failed(format!("cannot read {}: {error}", self.source()))
-            })?;
+            let item = item.map_err(|error| self.unreadable(&error))?;
             let Some(item) = item else { return Ok(()) };
             let Some(pair) = self.accept(item)? else { continue };
             let place = self.last;
@@ -268,6 +287,21 @@ impl Importer<'_> {
                 PutCompletion { place, key, bytes, result }
             };
             in_flight.spawn_local(trace::within(trace::current(), putting));
+        }
+    }
+
+    fn unreadable(&self, error: &io::Error) -> Failure {
+        let source = self.source();
+        let cause = error.get_ref();
+        if let Some(Ambiguity { problem, remedy }) = cause.and_then(|it| it.downcast_ref()) {
+            let text = format!("nothing was loaded from {source}: {problem}");
+            return Failure::usage(text).next(*remedy);
+        }
+        let failure = Failure::failed(format!("cannot read {source}: {error}"));
+        match cause.and_then(|it| it.downcast_ref()) {
+            // The user may have passed a workbook.
+            Some(NotText::Other(_)) => failure.next(FORMATS),
+            _ => failure,
         }
     }
 
@@ -305,7 +339,7 @@ impl Importer<'_> {
                 Ok(())
             }
             Err(ClientError::Invalid(why)) => self.skip_or_stop(place, &why),
-            Err(error) => Err(self.cluster.explain(error).await.with_context(place)),
+            Err(error) => Err(Failure::from(error).with_context(place)),
         }
     }
 

@@ -95,8 +95,7 @@ impl<'a> Conversion<'a> {
         // Other lists of keys and values have plain text, which may happen to be valid base64.
         let Some(flags) = entry.flags else {
             return Err(io::Error::other(
-                "it has no `flags`, so it is not from `consul kv export`; `jq -c '.[]'` turns a \
-                 list into JSON Lines",
+                "it has no `flags`, so it is not from `consul kv export`",
             ));
         };
         self.with_flags += u64::from(flags != 0);
@@ -138,11 +137,7 @@ impl<'a> Conversion<'a> {
 
     fn item(&mut self, converted: Result<ImportRecord, String>) -> Item {
         self.records += 1;
-        let place = Place::Record(self.records);
-        match converted {
-            Ok(record) => Item::Record(place, record),
-            Err(why) => Item::Bad(place, why),
-        }
+        Item::new(Place::Record(self.records), converted)
     }
 
     fn pass_on(&mut self, item: Item) -> io::Result<()> {
@@ -151,10 +146,7 @@ impl<'a> Conversion<'a> {
 }
 
 fn record(key: Bytes, base64_value: Option<&str>) -> Result<ImportRecord, String> {
-    if key.is_empty() {
-        return Err("the key is empty".to_owned());
-    }
-    Ok(ImportRecord { key, value: decode("value", base64_value.unwrap_or_default())?, lease: None })
+    ImportRecord::without_lease(key, decode("value", base64_value.unwrap_or_default())?)
 }
 
 fn decode(field: &str, base64: &str) -> Result<Bytes, String> {

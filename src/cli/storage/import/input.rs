@@ -1,17 +1,18 @@
-//! The input of an import: its format, and the thread that reads it.
+//! The input of an import, and the thread that reads it.
 //!
-//! The first member of the first JSON value tells the format. The reader runs on a thread, because
-//! serde's streaming parser cannot be suspended. It is only a few records ahead of the cluster, so
-//! an input of any size takes little memory.
+//! The reader runs on a thread, because serde's streaming parser cannot be suspended. It is only a
+//! few records ahead of the cluster, so a stream of any size takes little memory.
 
 use std::cell::Cell;
-use std::io::{self, BufReader, Cursor, Read};
+use std::io::{self, BufReader, Read};
 use std::thread::JoinHandle;
 
 use tokio::sync::mpsc;
 
+use super::detection::{Reader, Sample};
+use super::options::ReadingOptions;
 use super::record::{Item, MAX_RECORD_BYTES, Sink};
-use super::{exports, lines};
+use super::{document, exports, lines, table};
 use kvraft_backup_file::BytesRead;
 use kvraft_text::TextReader;
 
@@ -19,9 +20,6 @@ use kvraft_text::TextReader;
 const READ_AHEAD: usize = 32;
 
 const BUFFER_BYTES: usize = 64 << 10;
-
-/// Beginnings of other tools' exports, without white space. jq may have sorted etcdctl's fields.
-const EXPORT_SIGNATURES: [&[u8]; 5] = [b"[{", b"[]", br#"{"header""#, br#"{"kvs""#, br#"{"count""#];
 
 pub struct Input {
     receiver: mpsc::Receiver<io::Result<Item>>,
@@ -34,13 +32,13 @@ pub struct Input {
 
 impl Input {
     /// Starts to read `file`. The thread ends at its next item after the result is dropped.
-    pub fn start(file: impl Read + Send + 'static) -> io::Result<Input> {
+    pub fn start(file: impl Read + Send + 'static, options: ReadingOptions) -> io::Result<Input> {
         let (sender, receiver) = mpsc::channel(READ_AHEAD);
         let position = BytesRead::default();
         let file = position.count(file);
         let thread = std::thread::Builder::new().name("import".to_owned()).spawn(move || {
             let mut send = |item| sender.blocking_send(Ok(item)).map_err(io::Error::other);
-            if let Err(error) = read(file, &mut send) {
+            if let Err(error) = read(file, &options, &mut send) {
                 let _ = sender.blocking_send(Err(error));
             }
         })?;
@@ -68,35 +66,21 @@ impl Input {
 }
 
 /// Passes the items of `file` to `sink`, whatever its format.
-pub fn read(file: impl Read, sink: Sink<'_>) -> io::Result<()> {
-    let mut text = TextReader::new(file);
-    let mut head = Vec::new();
-    let is_export = is_export(&mut text, &mut head)?;
-    let text = Cursor::new(head).chain(text);
-    if !is_export {
-        return lines::read(BufReader::with_capacity(BUFFER_BYTES, text), sink);
+pub fn read(file: impl Read, options: &ReadingOptions, sink: Sink<'_>) -> io::Result<()> {
+    let mut rest = BufReader::with_capacity(BUFFER_BYTES, TextReader::new(file));
+    let sample = Sample::read(&mut rest, options)?;
+    match sample.reader(options) {
+        Reader::Lines => lines::read(sample.text.chain(rest), sink),
+        Reader::Exports => read_exports(sample.text.chain(rest), sink),
+        Reader::Document => document::read(sample.text.chain(rest), options, sink),
+        Reader::Table => table::read(&sample.text, rest, options, sink),
     }
+}
+
+fn read_exports(text: impl Read, sink: Sink<'_>) -> io::Result<()> {
     let since_record = Cell::new(0);
     let text = LimitedReader { text, since_record: &since_record };
     exports::read(BufReader::with_capacity(BUFFER_BYTES, text), &|| since_record.set(0), sink)
-}
-
-/// Reads into `head` until the format is clear. It waits for no further byte, because a program
-/// that writes JSON Lines may pause after each line.
-fn is_export(text: &mut impl Read, head: &mut Vec<u8>) -> io::Result<bool> {
-    let mut significant = Vec::new();
-    let mut byte = [0];
-    while head.len() < BUFFER_BYTES && text.read(&mut byte)? > 0 {
-        head.extend(byte);
-        significant.extend(byte.trim_ascii());
-        if EXPORT_SIGNATURES.contains(&&significant[..]) {
-            return Ok(true);
-        }
-        if !EXPORT_SIGNATURES.iter().any(|signature| signature.starts_with(&significant)) {
-            break;
-        }
-    }
-    Ok(false)
 }
 
 /// Reader that fails if a record does not end. The parser would keep all of a string in memory.

@@ -13,6 +13,9 @@ use super::record::{ImportRecord, Item, MAX_RECORD_BYTES, Place, Sink};
 use crate::keys::key_encoding::{RawJsonPair, from_base64, parse_lease};
 use kvraft_text::why_not_text;
 
+/// Names of the fields that a record may have.
+pub const FIELDS: [&str; 6] = ["key", "key_b64", "value", "value_b64", "lease", "ttl_seconds"];
+
 /// Passes one item for each line of `text` to `sink`.
 pub fn read(mut text: impl BufRead, sink: Sink<'_>) -> io::Result<()> {
     let mut line = Vec::new();
@@ -42,6 +45,10 @@ fn parse(line: &[u8]) -> Result<Option<ImportRecord>, String> {
     if line.trim_ascii().is_empty() {
         return Ok(None);
     }
+    parse_record(line).map(Some)
+}
+
+pub fn parse_record(line: &[u8]) -> Result<ImportRecord, String> {
     let read: RawJsonPair = serde_json::from_slice(line).map_err(|error| {
         if let Some(why) = why_not_text(line) {
             return why;
@@ -53,15 +60,13 @@ fn parse(line: &[u8]) -> Result<Option<ImportRecord>, String> {
     })?;
     let key = decode_field("key", read.key, read.key_b64)?;
     let value = decode_field("value", read.value, read.value_b64)?;
-    if key.is_empty() {
-        return Err("the key is empty".to_owned());
-    }
+    let record = ImportRecord::without_lease(key, value)?;
     let lease = match (read.lease, read.ttl_seconds) {
         (Some(id), Some(seconds)) => Some((parse_lease(&id)?, seconds)),
         (None, None) => None,
         _ => return Err("`lease` and `ttl_seconds` must be given together".to_owned()),
     };
-    Ok(Some(ImportRecord { key, value, lease }))
+    Ok(ImportRecord { lease, ..record })
 }
 
 fn decode_field(name: &str, text: Option<String>, base64: Option<String>) -> Result<Bytes, String> {

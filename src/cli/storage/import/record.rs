@@ -19,11 +19,20 @@ pub struct ImportRecord {
     pub lease: Option<(LeaseId, u64)>,
 }
 
+impl ImportRecord {
+    pub fn without_lease(key: Bytes, value: Bytes) -> Result<ImportRecord, String> {
+        if key.is_empty() {
+            return Err("the key is empty".to_owned());
+        }
+        Ok(ImportRecord { key, value, lease: None })
+    }
+}
+
 /// Position in the input, counted from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
     Line(u64),
-    /// Another tool's export may have all its records in one line.
+    /// A JSON document or another tool's export may have all its records in one line.
     Record(u64),
 }
 
@@ -57,6 +66,15 @@ pub enum Item {
     Bad(Place, String),
     /// Something that the user should know about the whole input.
     Warning(String),
+}
+
+impl Item {
+    pub fn new(place: Place, record: Result<ImportRecord, String>) -> Item {
+        match record {
+            Ok(record) => Item::Record(place, record),
+            Err(why) => Item::Bad(place, why),
+        }
+    }
 }
 
 /// Receiver of a reader's items. It fails when the import has ended.

@@ -3,6 +3,7 @@
 use std::io::{self, Read};
 
 use super::input::read;
+use super::options::ReadingOptions;
 use super::record::{Item, MAX_RECORD_BYTES};
 
 const ETCD: &str = r#"{"header":{"revision":4},"kvs":[{"key":"YQ==","version":1},
@@ -16,7 +17,7 @@ const CONSUL: &str = r#"[
 /// Returns one line for each item, and one for the error.
 fn outcome(file: impl Read) -> Vec<String> {
     let mut lines = Vec::new();
-    let ended = read(file, &mut |item| {
+    let ended = read(file, &ReadingOptions::default(), &mut |item| {
         lines.push(match item {
             Item::Record(_, it) => format!("{}={}", it.key.escape_ascii(), it.value.escape_ascii()),
             Item::Blank(place) => format!("{place} is blank"),
@@ -99,7 +100,8 @@ fn a_bad_entry_can_be_skipped_but_another_format_cannot() {
         {"key":"b","flags":0,"value":"","namespace":"other"}, {"key":"c","flags":0,"value":""}]"#;
     let expected = ["record 1: `value` is not", "record 2: the key", "record 3: it is from", "c="];
     check(consul.as_bytes(), &expected);
-    check(&br#"[{"key":"a","value":"text"}]"#[..], &["error: record 1: it has no `flags`"]);
+    let mixed = br#"[{"key":"a","flags":0,"value":""},{"key":"b","value":"text"}]"#;
+    check(&mixed[..], &["a=", "error: record 2: it has no `flags`"]);
     check(&br#"{"header":{},"members":[]}"#[..], &["error: record 1: unknown field `members`"]);
 }
 
@@ -119,7 +121,7 @@ fn the_limit_applies_to_each_record_and_not_to_the_line() {
         records += u32::from(matches!(item, Item::Record(..)));
         Ok(())
     };
-    read(file.as_bytes(), &mut count).unwrap();
+    read(file.as_bytes(), &ReadingOptions::default(), &mut count).unwrap();
     assert_eq!(records, 13);
 }
 
@@ -135,6 +137,64 @@ fn lines_are_numbered_and_a_long_one_is_skipped_whole() {
 #[test]
 fn an_endless_line_is_reported_before_it_is_skipped() {
     let mut refuse = |item| Err(io::Error::other(format!("{item:?}")));
-    let error = read(io::repeat(b'x'), &mut refuse).unwrap_err();
+    let error = read(io::repeat(b'x'), &ReadingOptions::default(), &mut refuse).unwrap_err();
     assert!(error.to_string().contains("the line is longer"), "{error}");
+}
+
+#[test]
+fn a_table_has_the_same_records_however_it_was_saved() {
+    let tables = [
+        "key,value\na/1,x y\na/2,\"1,5\"\n",
+        "a/1,x y\na/2,\"1,5\"",
+        "\u{feff}Key;Value\r\na/1;x y\r\n;\r\n\r\na/2;1,5\r\n",
+        "sep=;\nkey;value\na/1;x y\na/2;1,5\n",
+        "Settings of May,,\n,,\nName,Value,\na/1,x y,\na/2,\"1,5\",\n",
+        "value\tnote\tkey\rx y\t\ta/1\r1,5\told\ta/2\r",
+        "key,value\na/1,x y\nkey,value\na/2,\"1,5\"\n",
+    ];
+    for table in tables {
+        assert_eq!(outcome(table.as_bytes()), ["a/1=x y", "a/2=1,5"], "{table:?}");
+    }
+    let text = "\u{feff}key\tvalue\r\na/1\t\"x\ny\"\r\n".encode_utf16();
+    let utf16 = Vec::from_iter(text.flat_map(u16::to_le_bytes));
+    assert_eq!(outcome(&utf16[..]), ["a/1=x\\ny"]);
+}
+
+#[test]
+fn an_ambiguous_input_gives_no_record() {
+    for (text, doubt) in [
+        ("a/1;1,5\na/2;2,5\n", "error: its columns may be separated by commas or by semicolons"),
+        ("a/1,1,2\na/2,3,4\n", "error: it is unclear which columns"),
+        (
+            "city,people\nOslo,7\nRome,28\n",
+            "error: line 1 with `city` and `people` may be a header",
+        ),
+        (r#"[{"id":1,"name":"a","email":"b"}]"#, "error: it is unclear which columns"),
+        (r#"{"items":[{"key":"a","value":"1"}]}"#, "error: its member `items` is a list"),
+    ] {
+        check(text.as_bytes(), &[doubt]);
+    }
+}
+
+#[test]
+fn a_damaged_row_is_not_loaded_as_another_value() {
+    let extra = ["line 2: it has text in column 3", "b=1"];
+    check(&b"key,value\na,1,5\nb,1\n"[..], &extra);
+    check(&b"key,value\na,\"1\"5\nb,1\n"[..], &["line 2: a cell begins with a quote", "b=1"]);
+    check(&b"key,value\na,\"1\nb,1\n"[..], &["error: line 2: a cell begins with a quote"]);
+}
+
+#[test]
+fn json_values_are_stored_as_they_are_written() {
+    let documents = [
+        r#"{"a": "x", "b": 1.10}"#,
+        r#"[["a", "x"], ["b", 1.10]]"#,
+        r#"[{"key": "a", "value": "x"}, {"key": "b", "value": 1.10}]"#,
+        r#"[{"name": "a", "data": "x"}, {"name": "b", "data": 1.10}]"#,
+    ];
+    for document in documents {
+        assert_eq!(outcome(document.as_bytes()), ["a=x", "b=1.10"], "{document}");
+    }
+    check(&br#"{"a": [2, 1], "b": null}"#[..], &["a=[2,1]", "record 2: key `b`: null", "warning"]);
+    check(&br#"{"a": "x", "b": "#[..], &["error: its JSON is cut off"]);
 }
