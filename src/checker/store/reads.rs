@@ -1,4 +1,6 @@
 //! Checks the result of a read: its keys, their order, and the counts.
+//!
+//! A read without values may omit the leases of its keys, as etcd 3.7 does.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;

@@ -1,4 +1,8 @@
 //! Checks each watch stream, message by message, against the changes of the model.
+//!
+//! A watch delivers each change that passes its filters once, in order, and a whole revision in one
+//! response. Only a previous value that was compacted may be missing. A progress notification
+//! follows all events that it covers, and never names an older revision than the watch has reached.
 
 use super::findings::{Checked, Finding, Findings, Form, Rule};
 use super::refusals::Compactions;

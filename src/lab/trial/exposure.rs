@@ -36,6 +36,8 @@ pub struct Coverage {
     pub missed_faults: Vec<Untested>,
     /// Nodes that the final checks had to leave out.
     pub omitted_nodes: Option<Untested>,
+    /// True if the final checks found no second replica to compare the first with.
+    pub has_one_replica: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -140,7 +142,8 @@ pub(crate) fn missed_faults(
 ) -> Vec<Untested> {
     let mut missed = Vec::new();
     for (name, min_nodes) in requested {
-        let mut attempts = injected.iter().filter(|it| it.kind == *name);
+        let mut attempts =
+            injected.iter().filter(|it| it.kind == *name && !it.prepares_power_cut());
         if attempts.clone().any(|it| it.refused.is_none()) {
             continue;
         }
@@ -156,7 +159,7 @@ pub(crate) fn missed_faults(
 }
 
 /// Returns the same times as periods that ascend and do not overlap.
-fn merged(periods: impl Iterator<Item = Range<u64>>) -> Vec<Range<u64>> {
+pub(crate) fn merged(periods: impl Iterator<Item = Range<u64>>) -> Vec<Range<u64>> {
     let mut periods = Vec::from_iter(periods);
     periods.sort_by_key(|it| it.start);
     let mut merged: Vec<Range<u64>> = Vec::new();

@@ -60,6 +60,13 @@ pub struct FinalChecks {
     pub seen: Option<WatchObservations>,
 }
 
+/// Nodes that the final checks have reached.
+pub struct CheckedNodes {
+    pub count: usize,
+    /// Nodes that a user keeps from being checked.
+    pub omitted: Option<Untested>,
+}
+
 /// Performs the final checks, after the last fault has ended:
 ///
 /// 1. The cluster recovers.
@@ -71,8 +78,6 @@ pub struct FinalChecks {
 /// 6. The replicas are compared.
 /// 7. No term had more than one leader. In a Byzantine cluster: only liars are convicted.
 /// 8. No node has exited without a fault.
-///
-/// Also returns the nodes that a user keeps from being checked.
 pub async fn run_final_checks(
     supervisor: &Address,
     known: &[NodeEndpoints],
@@ -80,7 +85,7 @@ pub async fn run_final_checks(
     history_handle: &HistoryHandle,
     monitor: &LeaderMonitor,
     evidence_beside: Option<&Path>,
-) -> (FinalChecks, Option<Untested>) {
+) -> (FinalChecks, CheckedNodes) {
     let began = history_handle.now();
     let Recovery { outcome, omitted, obstacles } = Recovery::wait(supervisor).await;
     let untested = (!omitted.is_empty()).then(|| Untested {
@@ -101,6 +106,7 @@ pub async fn run_final_checks(
     let may_lie = !load.connector.credentials.witnesses.is_empty();
     let mut nodes = running(supervisor).await.unwrap_or_else(|| known.to_vec());
     nodes.retain(|it| !omitted.contains(&it.node));
+    let checked = CheckedNodes { count: nodes.len(), omitted: untested };
     let objects = load.objects.clone();
     let connector = load.connector.clone();
     let mut checks = stop_and_read(load, nodes, history_handle, monitor, can_see).await;
@@ -132,7 +138,7 @@ pub async fn run_final_checks(
     if !connector.credentials.is_on_other_machines() {
         checks.expectations.push(monitor.check_exits());
     }
-    (checks, untested)
+    (checks, checked)
 }
 
 /// Performs steps 2 to 5 of [`run_final_checks`], which need no supervisor. `can_see` is true if

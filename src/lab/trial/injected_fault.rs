@@ -4,6 +4,9 @@ use serde::Serialize;
 
 use kvraft_chaos::{FaultId, FaultKind};
 
+/// Kind of fault that consists of several records: forgetful disks, and one kill or more.
+pub(crate) const POWER_CUT: &str = "power-cut";
+
 /// Fault of a trial.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct InjectedFault {
@@ -24,4 +27,12 @@ pub struct InjectedFault {
     pub refused: Option<String>,
     /// True if a user has caused it, and not the run.
     pub is_users: bool,
+}
+
+impl InjectedFault {
+    /// True for the forgetful disks before a power cut. The run may end before the kill follows.
+    pub(crate) fn prepares_power_cut(&self) -> bool {
+        let loses_data = |it: &FaultKind| matches!(it, FaultKind::DiskForget | FaultKind::DiskTear);
+        self.kind == POWER_CUT && self.kinds.iter().any(loses_data)
+    }
 }

@@ -2,6 +2,10 @@
 //!
 //! The supervisor restarts a node that has panicked, and the other nodes hide the gap. The history
 //! is then valid, although the store has a bug. A signal from a user is a fault like any other.
+//!
+//! A node may exit if it is killed or removed, or has a fault of its memory or its disk. A kill by
+//! the kernel for lack of memory is a crash. After the supervisor was replaced, nobody knows the
+//! exit status, so an exit without a message leaves the check unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

@@ -102,11 +102,13 @@ fn silences(fault: &Fault, node: &NodeState, status: &ClusterStatus) -> bool {
             .leader
             .is_some_and(|leader| link == (node.node, leader) || link == (leader, node.node))
     };
+    // A fault may have crashed its node, but is not the reason why a user has paused or stopped it.
+    let is_down_unasked = node.state != State::Running && action_on(node).is_none();
     cut_links(fault).any(is_link_to_leader)
         || effects.takes_away()
         || effects.kill_interval_millis.is_some()
         || effects.disk.is_some_and(|disk| disk.full)
-        || (fault.nodes.contains(&node.node) && node.state != State::Running)
+        || (fault.nodes.contains(&node.node) && is_down_unasked)
 }
 
 /// True if obstacles silence some nodes, and all others are ready and form a quorum.

@@ -39,16 +39,20 @@ const injected = statistics.faults.reduce((total, row) => total + row.injected, 
 // A Byzantine cluster has no lasting leader.
 const hasLeaders = statistics.leaders.leaderships > 0;
 const { summary } = data;
-const asSentence = (clause) => `${clause[0].toUpperCase()}${clause.slice(1)}.`;
+const capitalized = (text) => `${text[0].toUpperCase()}${text.slice(1)}`;
+const asSentence = (clause) => `${capitalized(clause)}.`;
 const sentence = asSentence(summary.reason ?? (data.known_bugs.length > 0
   ? "every violation matches a known bug that was accepted"
   : "every guarantee that the run tested has held"));
 
 function story(it) {
   return element("div", { class: "story" },
-    element("h3", null, `${it.property} of `, element("code", null, it.key), " is violated"),
+    element("h3", null, capitalized(`${it.common_name ? `${it.common_name}: ` : ""}${it.property}`),
+      " of ", element("code", null, it.key), " is violated"),
     element("ol", null, ...it.story.map((line) => element("li", null, line))),
     element("p", { class: "why" }, it.why),
+    it.lanes.length > 0
+      ? element("p", { class: "note" }, `In the timeline, ${it.lanes.join("; ")}.`) : null,
     it.known_bug ? element("p", { class: "note" }, `This matches the ${it.known_bug.note}.`) : null,
     it.span
       ? element("button", { onclick: () => show(it.span) }, "show it in the timeline")
@@ -122,7 +126,7 @@ function figures() {
   const facts = [
     ["seed", String(data.seed)],
     ["clients", `${workload.clients}, at most ${number(workload.rate)} operations/s`],
-    ["workloads", `${workload.kinds.join(", ")}; ${workload.keys} keys each, ` +
+    ["workloads", `${data.workload_names.join(", ")}; ${workload.keys} keys each, ` +
       `${workload.operations_per_key} operations per key; ${workload.reads} reads`],
     ["timeouts", `${number(workload.timeout_millis / 4)} to ` +
       `${number(workload.timeout_millis)} ms`],
@@ -133,7 +137,7 @@ function figures() {
     ...Object.entries(data.versions).map(([node, version]) => [`node ${node}`, version]),
     ["history", `${number(data.history.lines)} lines, XXH3 ${data.history.xxh3}`],
     ["history file", data.history.path],
-    ["check again", data.check_again],
+    ["check again", `${data.check_again} (judges only the history, without the final checks)`],
   ];
   const list = element("dl", null, ...facts.flatMap(([name, value]) =>
     [element("dt", null, name), element("dd", null, value)]));
@@ -187,7 +191,10 @@ let chosen = -1; // index of the fault selected with the keyboard
 
 const READS = ["read", "watch"];
 const LANE = data.lanes.length > 40 ? 7 : 12;
+const spans = data.violations.filter((it) => it.span);
 const sections = [
+  { name: "violations", height: spans.length > 0 ? 12 : 0, draw: drawViolations,
+    tip: violationTip },
   { name: "leader", height: hasLeaders ? 20 : 0, draw: drawLeaders, tip: leaderTip },
   { name: "faults", height: Math.max(1, kinds.length) * 13, draw: drawFaults, tip: faultTip },
   { name: "operations/s", height: 96, draw: drawRates, tip: curvesTip },
@@ -277,6 +284,26 @@ function drawBands() {
     const left = x(fault.begun);
     paint.fillRect(left, AXIS, Math.max(1, x(fault.ended) - left), height - 2 * AXIS);
   }
+}
+
+// A contradiction often lasts a millisecond, and would be invisible at its true width.
+const MARK_WIDTH = 5;
+function drawMark(begun, ended, y, tall) {
+  const wide = Math.max(x(ended) - x(begun), MARK_WIDTH);
+  paint.fillStyle = color("card");
+  paint.fillRect(x(begun) - 1, y - 1, wide + 2, tall + 2);
+  paint.fillStyle = color("bad");
+  paint.fillRect(x(begun), y, wide, tall);
+}
+
+function drawViolations({ top, height: tall }) {
+  for (const { span } of spans) drawMark(...span, top, tall);
+}
+
+function violationTip(seconds) {
+  const near = (view[1] - view[0]) / 300;
+  const it = spans.find(({ span }) => span[0] - near <= seconds && seconds <= span[1] + near);
+  return it ? [it.common_name ?? it.property, it.key, it.why] : null;
 }
 
 const nodeColor = (node) => (node === null ? color("nobody") : color(`n${(node - 1) % 7 + 1}`));
@@ -423,7 +450,7 @@ function drawLanes({ top }) {
   const colors = { read: color("read"), write: color("write"), fail: color("fail"),
     mismatch: color("mismatch"), unknown: color("unknown") };
   const [from, to] = view;
-  const outlines = [];
+  const marks = [];
   lanes.forEach((rows, lane) => {
     const y = top + lane * LANE + 1;
     for (const row of rows) {
@@ -436,17 +463,12 @@ function drawLanes({ top }) {
         : outcome === FAIL ? "fail" : outcome === MISMATCH ? "mismatch" : "unknown";
       paint.fillStyle = colors[name];
       paint.fillRect(left, y, Math.max(x(ended) - left, .8), LANE - 3);
-      if (row[IN_VIOLATION]) outlines.push([left, y, Math.max(x(ended) - left, 3), LANE - 3]);
+      if (row[IN_VIOLATION]) marks.push({ begun, ended, lane });
     }
   });
-  for (const { begun, ended } of data.requests) {
-    outlines.push([x(begun), top + REQUEST_LANE * LANE + 1, Math.max(x(ended) - x(begun), 3),
-      LANE - 3]);
-  }
-  // Draw the outlines last, so that nothing covers them.
-  paint.strokeStyle = color("ink");
-  paint.lineWidth = 2;
-  for (const box of outlines) paint.strokeRect(...box);
+  for (const { begun, ended } of data.requests) marks.push({ begun, ended, lane: REQUEST_LANE });
+  // Draw the marks last, so that nothing covers them.
+  for (const { begun, ended, lane } of marks) drawMark(begun, ended, top + lane * LANE, LANE - 1);
 }
 
 function operationTip(seconds, y) {
@@ -469,9 +491,9 @@ function operationTip(seconds, y) {
   const became = ["ok", "failed, certainly without effect", "found another value (mismatch)",
     "unknown: it may have taken effect, or may do so later"][outcome];
   const took = end < 0 ? "never ended" : `after ${time((end - start) / 1e6)}`;
-  return [`process ${process}: ${data.operations.functions[f]}${value ? ` ${value}` : ""}`,
+  return [`${data.lanes[lane]}: ${data.operations.functions[f]}${value ? ` ${value}` : ""}`,
     `${data.operations.keys[key]}, at node ${node ?? "?"}`, `${became}, ${took}`,
-    `from ${at(start / 1e6)}; line ${line} of the history`,
+    `from ${at(start / 1e6)}; process ${process} on line ${line} of the history`,
     ...(best[IN_VIOLATION] ? ["part of the contradiction"] : [])];
 }
 
@@ -567,7 +589,8 @@ function legend() {
   };
   return element("div", { class: "legend" }, entry("read", "reads"), entry("write", "writes"),
     entry("mismatch", "mismatch"), entry("fail", "failed"), entry("unknown", "unknown"),
-    entry("fault", "fault"), entry("p50", "p50"), entry("p99", "p99"));
+    entry("fault", "fault"), entry("p50", "p50"), entry("p99", "p99"),
+    data.violations.length > 0 ? entry("bad", "violation") : null);
 }
 
 function timeline() {
@@ -582,7 +605,8 @@ function timeline() {
       element("button", { onclick: () => setView(0, total) }, "reset zoom")),
     plot, announcement,
     element("p", { class: "note" }, `${number(rows.length)} of ${number(count)} operations are ` +
-      `drawn.${thinned}${data.violations.length ? " Contradictory ones are outlined." : ""}`),
+      `drawn.${thinned}${data.violations.length ? " Those of a violation are red." : ""} ` +
+      "Failed operations and unknown outcomes are normal during faults."),
     keys);
 }
 

@@ -16,11 +16,12 @@ use serde_json::{Value, json};
 use super::known_bugs::{BugMatch, BugMatches};
 use super::properties::{FoundViolation, all_violations, distinct_violations, properties};
 use super::statistics::{Curves, Statistics};
-use super::summary::Summary;
+use super::summary::{Summary, common_name};
 use super::verdict::{ClusterDescription, TrialRecording, TrialResult, TrialVerdict};
 use super::workload::Workload;
 use kvraft_advice::Command;
 use kvraft_checker::history::{Call, FUNCTIONS, Found, History, Operation, Outcome};
+use kvraft_checker::judge::Violation;
 use kvraft_checker::store::{CitedRequest, Details};
 use kvraft_observe::VERSION;
 use kvraft_types::NodeId;
@@ -45,6 +46,8 @@ struct ReportData<'a> {
     cluster: &'a ClusterDescription,
     versions: &'a BTreeMap<NodeId, String>,
     workload: &'a Workload,
+    /// Includes `kubernetes`, which the JSON of `workload` omits.
+    workload_names: Vec<&'static str>,
     allowed_faults: &'a [String],
     summary: Summary,
     /// True if the reason describes the first of the violations.
@@ -84,8 +87,11 @@ struct DrawnOperations {
 struct ReportedViolation<'a> {
     key: String,
     property: &'static str,
+    /// Such as `stale read`.
+    common_name: Option<&'static str>,
     story: &'a [String],
     why: &'a str,
+    lanes: Vec<String>,
     /// Period of the contradiction in seconds.
     span: Option<(f64, f64)>,
     known_bug: Option<&'a BugMatch>,
@@ -153,6 +159,9 @@ fn data<'a>(
         let since = seconds(it.since);
         json!({ "since": since, "leader": it.leader, "term": it.term })
     };
+    let lanes = lanes(record);
+    let reported = violations.iter().map(|it| reported_violation(history, &lanes, it, cited(it)));
+    let reported = reported.collect();
     ReportData {
         verdict: judgement.verdict,
         seed: record.seed,
@@ -161,6 +170,7 @@ fn data<'a>(
         cluster: &record.cluster,
         versions: &record.versions,
         workload: &record.workload,
+        workload_names: record.workload.kinds.iter().map(|kind| kind.name()).collect(),
         allowed_faults: &record.allowed_faults,
         explains_first: summary.subject.is_some(),
         summary,
@@ -168,15 +178,12 @@ fn data<'a>(
         statistics,
         curves: &statistics.curves,
         end: seconds(end(history).max(record.worked.as_nanos() as u64)),
-        lanes: lanes(record),
+        lanes,
         operations: drawn(record, &part),
         requests: violations.iter().flat_map(cited).map(request).collect(),
         injuries: record.injected_faults.iter().map(injected_fault).collect(),
         leaderships: record.leaderships.iter().map(leadership).collect(),
-        violations: violations
-            .iter()
-            .map(|it| reported_violation(history, it, cited(it)))
-            .collect(),
+        violations: reported,
         known_bugs: known.bugs(),
         history: json!({ "path": path, "lines": record.recording.lines,
                          "xxh3": record.recording.hash }),
@@ -186,6 +193,7 @@ fn data<'a>(
 
 fn reported_violation<'a>(
     history: &History,
+    lanes: &[String],
     &FoundViolation { subject, violation, known_bug, .. }: &FoundViolation<'a>,
     requests: &[CitedRequest],
 ) -> ReportedViolation<'a> {
@@ -198,11 +206,24 @@ fn reported_violation<'a>(
     ReportedViolation {
         key: subject.name(history),
         property: violation.property.name(),
+        common_name: common_name(violation, history),
         story: &violation.story.lines,
         why: &violation.story.why,
+        lanes: lanes_of_processes(violation, history, lanes),
         span: began.zip(ended).map(|(began, ended)| (seconds(began), seconds(ended))),
         known_bug,
     }
+}
+
+/// Says in which lane of the timeline each process of a story is. A client becomes a new process
+/// whenever it reconnects, so a reader could not find it by that number.
+fn lanes_of_processes(violation: &Violation, history: &History, lanes: &[String]) -> Vec<String> {
+    let processes = violation.part.iter().map(|index| history.operations[*index].process);
+    let describe = |process| {
+        let lane = (process as usize).checked_rem(lanes.len())?;
+        Some(format!("process {process} is {}", lanes[lane]))
+    };
+    BTreeSet::from_iter(processes).into_iter().filter_map(describe).collect()
 }
 
 /// Returns the names of the lanes: the clients, the watch clients, and then the nodes' readers.

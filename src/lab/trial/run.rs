@@ -13,7 +13,7 @@ use super::connector::Connector;
 use super::experiment::cluster::RunningCluster;
 use super::experiment::{ExperimentError, FaultLog, Load, STAGE_LIMIT};
 use super::exposure::{self, Coverage, Exposure};
-use super::final_checks::{self, EQUAL_REPLICAS, FinalChecks};
+use super::final_checks::{self, CheckedNodes, EQUAL_REPLICAS, FinalChecks};
 use super::foreign_etcd::ForeignEtcd;
 use super::generator::KeyPrefixes;
 use super::history_handle::HistoryHandle;
@@ -227,31 +227,31 @@ impl Trial {
         } = self;
         monitor.add_claims(&faults.leaders);
         let probes = load.probes.clone();
-        let (FinalChecks { worked, expectations: final_checks, seen }, omitted_nodes) =
-            match &target {
-                Target::Supervisor(supervisor) => {
-                    let evidence_beside = options.evidence_beside.as_deref();
-                    final_checks::run_final_checks(
-                        supervisor,
-                        &nodes,
-                        load,
-                        &history_handle,
-                        &monitor,
-                        evidence_beside,
-                    )
-                    .await
-                }
-                Target::Foreign(etcd) => {
-                    // The operator may have stopped a member, so its silence is no violation.
-                    let nodes = nodes.clone();
-                    let mut done =
-                        final_checks::stop_and_read(load, nodes, &history_handle, &monitor, false)
-                            .await;
-                    let compared = etcd.compare_replicas().await;
-                    done.expectations.push(TrialCheck::new(EQUAL_REPLICAS, compared));
-                    (done, None)
-                }
-            };
+        let (FinalChecks { worked, expectations: final_checks, seen }, checked) = match &target {
+            Target::Supervisor(supervisor) => {
+                let evidence_beside = options.evidence_beside.as_deref();
+                final_checks::run_final_checks(
+                    supervisor,
+                    &nodes,
+                    load,
+                    &history_handle,
+                    &monitor,
+                    evidence_beside,
+                )
+                .await
+            }
+            Target::Foreign(etcd) => {
+                // The operator may have stopped a member, so its silence is no violation.
+                let nodes = nodes.clone();
+                let checked = CheckedNodes { count: nodes.len(), omitted: None };
+                let mut done =
+                    final_checks::stop_and_read(load, nodes, &history_handle, &monitor, false)
+                        .await;
+                let compared = etcd.compare_replicas().await;
+                done.expectations.push(TrialCheck::new(EQUAL_REPLICAS, compared));
+                (done, checked)
+            }
+        };
         for period in monitor.calm_periods() {
             history_handle.tell_model(Note::Calm { from: period.start, to: period.end });
         }
@@ -276,7 +276,8 @@ impl Trial {
         let coverage = Coverage {
             exposure: Exposure::of(&recording.history, &disturbances, &ids),
             missed_faults: exposure::missed_faults(&faults.requested, &faults.injected, ids.len()),
-            omitted_nodes,
+            omitted_nodes: checked.omitted,
+            has_one_replica: checked.count == 1,
         };
         Ok(TrialRecording {
             coverage,

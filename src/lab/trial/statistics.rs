@@ -7,10 +7,13 @@
 //! between two writes.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::Serialize;
 
 use super::disruptions::DisruptionTotals;
+use super::exposure::merged;
+use super::injected_fault::{InjectedFault, POWER_CUT};
 use super::verdict::TrialRecording;
 use super::watchers::WatchObservations;
 use kvraft_checker::history::{Call, Count, History, Operation, Outcome};
@@ -219,22 +222,29 @@ impl Statistics {
 
 fn faults(record: &TrialRecording, acknowledged: &Acknowledgements) -> Vec<FaultKindStatistics> {
     let mut kinds: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-    for injected_fault in &record.injected_faults {
+    for injected_fault in record.injected_faults.iter().filter(|it| !it.prepares_power_cut()) {
         kinds.entry(&injected_fault.kind).or_default().push(injected_fault);
     }
     let kinds = kinds.into_iter().map(|(kind, of_kind)| {
-        let injected: Vec<_> = of_kind.iter().filter(|it| it.refused.is_none()).collect();
-        let silence = injected.iter().map(|it| acknowledged.silence(it.begun, it.ended));
-        let recovery = injected.iter().map(|it| acknowledged.recovery(it.ended));
+        let injected = periods(kind, &of_kind);
+        let silence = injected.iter().map(|it| acknowledged.silence(it.start, it.end));
+        let recovery = injected.iter().map(|it| acknowledged.recovery(it.end));
         FaultKindStatistics {
             kind: kind.to_owned(),
             injected: injected.len(),
-            refused: of_kind.len() - injected.len(),
+            refused: of_kind.iter().filter(|it| it.refused.is_some()).count(),
             silence_seconds: Spread::of(silence),
             recovery_seconds: Spread::of(recovery),
         }
     });
     kinds.collect()
+}
+
+/// Returns the period of each fault of one kind that took effect.
+fn periods(kind: &str, faults: &[&InjectedFault]) -> Vec<Range<u64>> {
+    let periods = faults.iter().filter(|it| it.refused.is_none()).map(|it| it.begun..it.ended);
+    // An aimed power cut kills its nodes in several groups, so that some of them return first.
+    if kind == POWER_CUT { merged(periods) } else { periods.collect() }
 }
 
 fn leaders(record: &TrialRecording, worked: u64) -> Leaders {

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use super::disruptions::Disruptions;
+use super::exposure::missed_faults;
 use super::history_writer::RecordedHistory;
 use super::report::html;
 use super::verdict::ClusterDescription;
 use super::{
     InjectedFault, Leadership, Statistics, TrialCheck, TrialRecording, TrialVerdict, Workload,
 };
-use kvraft_chaos::FaultId;
+use kvraft_chaos::{FaultId, FaultKind};
 use kvraft_checker::generate::{GeneratorOptions, generate};
 use kvraft_checker::history::{Event, Reader, Type};
 use kvraft_checker::judge::Limits;
@@ -130,6 +131,39 @@ fn silence_and_recovery_are_measured_by_acknowledged_writes() {
     assert_eq!(statistics.latency_seconds.max, 0.001);
     let writes: f64 = statistics.curves.writes.iter().sum();
     assert!((writes * statistics.curves.bucket_seconds - 4.0).abs() < 1e-9);
+}
+
+#[test]
+fn a_power_cut_counts_once_and_only_with_its_kill() {
+    let part = |kind, begun, ended| InjectedFault {
+        kind: "power-cut".into(),
+        kinds: vec![kind],
+        ..injected_fault(begun, ended, None)
+    };
+    let mut record = record(&[]);
+    record.injected_faults = vec![
+        part(FaultKind::DiskForget, 10, 30),
+        part(FaultKind::Kill, 20, 30),
+        part(FaultKind::Kill, 25, 35),
+        part(FaultKind::DiskForget, 40, 50),
+        part(FaultKind::Kill, 45, 50),
+        part(FaultKind::DiskTear, 60, 70),
+    ];
+    assert_eq!(Statistics::of(&record).injected(), 2);
+    let missed = missed_faults(&[("power-cut", 1)].into(), &record.injected_faults[5..], 1);
+    assert_eq!(missed[0].why, "needs a longer run");
+}
+
+#[test]
+fn the_report_names_a_stale_read_and_the_lane_of_its_client() {
+    let read = |at, value| {
+        [event(17, Type::Invoke, "read", at, None), event(17, Type::Ok, "read", at, Some(value))]
+    };
+    let steps =
+        [write("a", SECOND), write("b", 2 * SECOND), read(3 * SECOND, "a"), read(4 * SECOND, "b")];
+    let (_, page) = page(&record(&steps.concat()));
+    assert!(page.contains(r#""common_name":"stale read""#));
+    assert!(page.contains("process 17 is client 2"), "there are 15 lanes");
 }
 
 #[test]

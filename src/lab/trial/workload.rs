@@ -49,18 +49,19 @@ pub struct Workload {
     pub read_percent: u64,
 }
 
-/// Returns the kinds that results list. `kubernetes` appears there as a check instead.
-pub fn listed(kinds: &[WorkloadKind]) -> impl Iterator<Item = WorkloadKind> {
+/// Returns the kinds that can run alone. `kubernetes` only takes turns from the others.
+fn independent(kinds: &[WorkloadKind]) -> impl Iterator<Item = WorkloadKind> {
     kinds.iter().copied().filter(|kind| *kind != WorkloadKind::Kubernetes)
 }
 
+/// Omits `kubernetes`, because the released type for this field has no such kind.
 fn serialize_kinds<S: Serializer>(kinds: &[WorkloadKind], to: S) -> Result<S::Ok, S::Error> {
-    to.collect_seq(listed(kinds))
+    to.collect_seq(independent(kinds))
 }
 
 /// Adds `register` if there is no other kind from which `kubernetes` could take turns.
 pub fn with_default(mut kinds: Vec<WorkloadKind>) -> Vec<WorkloadKind> {
-    if listed(&kinds).next().is_none() {
+    if independent(&kinds).next().is_none() {
         kinds.insert(0, WorkloadKind::Register);
     }
     kinds
@@ -109,7 +110,7 @@ impl Workload {
                 return Err(InvalidWorkload::OutOfRange { name, least, most, count });
             }
         }
-        if listed(&self.kinds).next().is_none() {
+        if independent(&self.kinds).next().is_none() {
             return Err(InvalidWorkload::NoKind);
         }
         let is_watchable =

@@ -93,7 +93,8 @@ fn an_undecided_history_exits_with_5() {
     let home = Home::new();
     let checked = home.run_with("check - --max-steps 5", valid().as_bytes());
     assert_eq!(checked.code, 5, "{}{}", checked.out, checked.err);
-    assert!(checked.out.contains("\nunknown: 1000 operations"), "{}", checked.out);
+    let verdict = "\nunknown: 3 of 3 keys could not be decided\n";
+    assert!(checked.out.ends_with(verdict), "{}", checked.out);
     assert!(checked.err.contains("3 keys have too many possible orders"), "{}", checked.err);
     let json = home.run_with("check - -o json --max-steps 5", valid().as_bytes());
     let json: Value = serde_json::from_str(&json.out).unwrap();
@@ -102,8 +103,9 @@ fn an_undecided_history_exits_with_5() {
 
     let late = home.run_with("check - --timeout 1us", valid().as_bytes());
     assert_eq!(late.code, 5, "{}{}", late.out, late.err);
-    let stages = ["reading the history took longer", "3 keys were not checked in time"];
-    assert!(stages.iter().any(|it| late.err.contains(it)), "{}", late.err);
+    let is_explained = late.out.contains("unknown: reading the history took longer")
+        || late.err.contains("3 keys were not checked in time");
+    assert!(is_explained, "{}{}", late.out, late.err);
 }
 
 #[test]

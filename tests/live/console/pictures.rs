@@ -73,3 +73,17 @@ fn lesson() {
     seek(&mut page, 22);
     screenshot(&mut page, "learn-light", "light");
 }
+
+#[test]
+#[ignore = "on request: make pictures"]
+fn report() {
+    let cluster = TestCluster::builder(Kind::Local, 3).default_timings().start();
+    let report = cluster.file("report.html");
+    let options = "--duration 10s --clients 5 --workloads register --reads stale --seed 1";
+    let verified = cluster.run(&format!("verify {options} --report {report}"));
+    assert_eq!(verified.code, 4, "{}{}", verified.out, verified.err);
+    let mut page = Browser::open(&format!("file://{report}"), (1200, 1020));
+    page.until("document.querySelector('#plot')");
+    resize(&mut page, (1200, 1020));
+    screenshot(&mut page, "report", "light");
+}

@@ -42,12 +42,15 @@ pub fn run(global: &Global, path: &Path, keys_from: Option<PathBuf>) -> CommandR
     };
     match (global.output, node) {
         (Format::Json, _) => output::json(&result)?,
-        (Format::Name, _) => output::line(result.verdict)?,
+        (Format::Name, _) => output::verbatim(result.verdict)?,
         (Format::Table, None) => output::line(format!("invalid evidence: {}", result.why))?,
         (Format::Table, Some(node)) => {
             output::line(&result.why)?;
             output::line(format!("both signatures are valid, so node {node} has lied"))?;
-            output::line(format!("public key: {}", result.public_key.map_or("", String::as_str)))?;
+            output::verbatim(format!(
+                "public key: {}",
+                result.public_key.map_or("", String::as_str)
+            ))?;
         }
     }
     if node.is_some() && keys_from.is_none() {

@@ -16,6 +16,7 @@ use kvraft_trial::known_bugs::BugMatch;
 use kvraft_trial::properties::{
     FoundViolation, PropertyResult, PropertyStatus, all_violations, concerns, distinct_violations,
 };
+use kvraft_trial::summary::clearest_reason;
 use kvraft_trial::wording::counted;
 
 #[derive(Serialize)]
@@ -70,7 +71,9 @@ pub fn print_verdict(global: &Global, checked: &CheckResult<'_>) -> Result<(), F
     let printed = to_json(checked);
     match global.output {
         Format::Json => output::json(&printed),
-        Format::Name => printed.violations.iter().try_for_each(|found| output::line(&found.key)),
+        Format::Name => {
+            printed.violations.iter().try_for_each(|found| output::verbatim(&found.key))
+        }
         Format::Table => print_text(&printed, checked),
     }
 }
@@ -142,21 +145,25 @@ fn print_text(printed: &CheckJson<'_>, checked: &CheckResult<'_>) -> Result<(), 
         print_properties(&printed.properties)?;
     }
     print_violations(printed)?;
-    let took = short_duration(checked.elapsed);
-    output::line(format!(
-        "\n{}: {} on {} in {took}; {} valid, {} violated, {} unknown",
-        printed.verdict,
-        counted(checked.history.operations.len() as u64, "operation"),
-        counted(printed.keys as u64, "key"),
-        printed.keys_valid,
-        printed.keys_violated,
-        printed.keys_unknown,
-    ))?;
-    if let Some(why) = checked.why_without_evidence() {
-        output::note(format!("{why}, so nothing was checked"));
-    }
     print_hints(printed, "again with");
-    Ok(())
+    output::line(format!("\n{}: {}", printed.verdict, explain_verdict(printed, checked)))
+}
+
+/// Returns the reason for the verdict, or the size of a valid history.
+fn explain_verdict(printed: &CheckJson<'_>, checked: &CheckResult<'_>) -> String {
+    let shown = distinct_violations(checked.subjects, checked.known_bugs);
+    if let Some(reason) = clearest_reason(shown, checked.history) {
+        return reason;
+    }
+    if let Some(why) = checked.why_without_evidence() {
+        return format!("{why}, so nothing was checked");
+    }
+    let keys = counted(printed.keys as u64, "key");
+    if printed.keys_unknown > 0 {
+        return format!("{} of {keys} could not be decided", printed.keys_unknown);
+    }
+    let operations = counted(checked.history.operations.len() as u64, "operation");
+    format!("{operations} on {keys} in {}", short_duration(checked.elapsed))
 }
 
 /// Prints the outcomes of the operations of each function.
@@ -170,7 +177,7 @@ pub fn print_operations(counts: &[Count]) -> Result<(), Failure> {
 }
 
 fn print_properties(properties: &[PropertyResult]) -> Result<(), Failure> {
-    properties.iter().try_for_each(|it| output::paragraph(format!("{}: {}", it.name, it.detail)))
+    properties.iter().try_for_each(|it| output::line(format!("{}: {}", it.name, it.detail)))
 }
 
 /// Prints one contradiction of each kind, and the known bugs among them.
@@ -190,9 +197,9 @@ pub fn print_violation_of(subject: Option<usize>, printed: &CheckJson<'_>) -> Re
 }
 
 fn print_violation(found: &ViolationJson<'_>) -> Result<(), Failure> {
-    output::paragraph(format!("\n{} of `{}` is violated:", found.property, found.key))?;
-    found.story.iter().try_for_each(|line| output::paragraph(format!("  {line}")))?;
-    output::paragraph(format!("  {}", found.why))?;
+    output::line(format!("\n{} of `{}` is violated:", found.property, found.key))?;
+    found.story.iter().try_for_each(|line| output::line(format!("  {line}")))?;
+    output::line(format!("  {}", found.why))?;
     match found.known_bug {
         Some(bug) => output::line(format!("  This matches the known bug {}.", bug.name)),
         None => Ok(()),
@@ -201,7 +208,7 @@ fn print_violation(found: &ViolationJson<'_>) -> Result<(), Failure> {
 
 fn print_known_bugs(printed: &CheckJson<'_>) -> Result<(), Failure> {
     for bug in &printed.known_bugs {
-        output::paragraph(format!("\n{}\n  {}", bug.note, bug.summary))?;
+        output::line(format!("\n{}\n  {}", bug.note, bug.summary))?;
     }
     let open = printed.known_bugs.iter().filter(|bug| !bug.accepted);
     let open: Vec<_> = open.map(|bug| bug.name).collect();

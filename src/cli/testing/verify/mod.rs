@@ -371,8 +371,7 @@ async fn verify(
     let fault_options =
         RandomFaultOptions { seed, selection, duration: command.duration, yes: command.yes };
     let observed = async {
-        let explain =
-            async |error: TrialError| health::explain(global, &supervisor, error.into()).await;
+        let explain = async |error: TrialError| health::explain(global, error.into()).await;
         let cluster = match RunningCluster::connect(&address, login).await {
             Ok(cluster) => cluster,
             Err(error) => return Err(explain(error).await),

@@ -29,7 +29,6 @@ use kvraft_trial::statistics::{FaultKindStatistics, Spread};
 use kvraft_trial::summary::Summary;
 use kvraft_trial::verdict::ClusterDescription;
 use kvraft_trial::wording::counted;
-use kvraft_trial::workload::listed;
 use kvraft_trial::{HistoryHandle, Statistics, TrialCheck, TrialRecording, TrialVerdict, Workload};
 use kvraft_types::NodeId;
 
@@ -118,7 +117,7 @@ impl TrialSummary<'_> {
     pub fn print(&self, global: &Global) -> Result<(), Failure> {
         match global.output {
             Format::Json => output::json(&self.to_json()),
-            Format::Name => output::line(self.verdict.name()),
+            Format::Name => output::verbatim(self.verdict.name()),
             Format::Table => self.print_text(),
         }
     }
@@ -174,7 +173,9 @@ impl TrialSummary<'_> {
             output::line("")?;
         }
         if let Some((columns, _)) = terminal {
-            output::line(timeline::lines(self.record, self.statistics, columns.into()).join("\n"))?;
+            output::verbatim(
+                timeline::lines(self.record, self.statistics, columns.into()).join("\n"),
+            )?;
         }
         print_guarantees(self.summary)?;
         let print_missed = if has_room { print_untested } else { print_untested_briefly };
@@ -196,7 +197,7 @@ impl TrialSummary<'_> {
         let Statistics { latency_seconds: latency, longest_gap: gap, leaders, .. } =
             self.statistics;
         render::print_operations(&self.statistics.operations)?;
-        output::paragraph(format!(
+        output::line(format!(
             "{:.0} per second, answered in {} (p50), {} (p99), {} at most; {} final reads",
             self.statistics.ops_per_second,
             time(latency.p50),
@@ -205,13 +206,13 @@ impl TrialSummary<'_> {
             self.statistics.final_reads,
         ))?;
         self.print_faults()?;
-        output::paragraph(format!(
+        output::line(format!(
             "\nlongest time without an acknowledged write: {}, starting at {}",
             time(gap.seconds),
             time(gap.began_seconds),
         ))?;
         if let Some(watches) = &self.statistics.watches {
-            output::paragraph(format!(
+            output::line(format!(
                 "{} watches received {} despite {}; {} restarted after a \
                  compaction; longest silence on a watch: {}",
                 watches.watches,
@@ -225,13 +226,13 @@ impl TrialSummary<'_> {
             leaders.nodes.iter().map(|led| format!("node {} {}", led.node, time(led.seconds)));
         // A Byzantine cluster has no leaders to observe.
         if !self.record.leaderships.is_empty() {
-            output::paragraph(format!(
+            output::line(format!(
                 "time as leader: {}; no leader {}",
                 led.collect::<Vec<_>>().join(", "),
                 time(leaders.leaderless_seconds),
             ))?;
         }
-        output::paragraph(describe_disruptions(&self.statistics.casualties))
+        output::line(describe_disruptions(&self.statistics.casualties))
     }
 
     fn print_faults(&self) -> Result<(), Failure> {
@@ -264,15 +265,15 @@ impl TrialSummary<'_> {
         for fault in self.record.injected_faults.iter().filter(|it| it.is_users) {
             let [from, to] =
                 [fault.begun, fault.ended].map(|it| short_duration(Duration::from_nanos(it)));
-            output::paragraph(format!("yours: {}, from {from} to {to}", fault.what))?;
+            output::line(format!("yours: {}, from {from} to {to}", fault.what))?;
         }
         Ok(())
     }
 
     fn print_setup(&self) -> Result<(), Failure> {
         let TrialRecording { workload, cluster, .. } = self.record;
-        let kinds: Vec<_> = listed(&workload.kinds).map(|kind| kind.name()).collect();
-        output::paragraph(format!(
+        let kinds: Vec<_> = workload.kinds.iter().map(|kind| kind.name()).collect();
+        output::line(format!(
             "\n{} ({}), {}, transport {}, durability {}, build {}, {}",
             counted(workload.clients.into(), "client"),
             kinds.join(", "),
@@ -294,7 +295,7 @@ impl TrialSummary<'_> {
         let recording = &self.record.recording;
         let lines = recording.lines;
         let history = self.output_files.history.display();
-        output::paragraph(format!("\nhistory: {history} ({lines} lines, XXH3 {})", recording.hash))
+        output::line(format!("\nhistory: {history} ({lines} lines, XXH3 {})", recording.hash))
     }
 
     fn verdict_line(&self, check: &render::CheckJson<'_>) -> String {

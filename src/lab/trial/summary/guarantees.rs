@@ -130,6 +130,9 @@ fn of_check(check: &TrialCheck, bug: Option<&BugMatch>, record: &TrialRecording)
         other => other,
     };
     let status = match check.held {
+        ExpectationResult::Yes if name == EQUAL_REPLICAS && record.coverage.has_one_replica => {
+            PropertyStatus::NotTested
+        }
         ExpectationResult::Yes => PropertyStatus::Held,
         ExpectationResult::No => PropertyStatus::Violated,
         ExpectationResult::Unknown => PropertyStatus::Unknown,

@@ -6,7 +6,10 @@ mod reason;
 use serde::Serialize;
 
 pub use self::guarantees::Guarantee;
+pub use self::reason::clearest_reason;
+pub(crate) use self::reason::common_name;
 use super::exposure::Untested;
+use super::final_checks::EQUAL_REPLICAS;
 use super::known_bugs::BugMatches;
 use super::properties::{FoundViolation, PropertyResult, PropertyStatus, all_violations};
 use super::verdict::{TrialRecording, TrialResult, TrialVerdict};
@@ -92,6 +95,9 @@ fn not_tested(record: &TrialRecording, properties: &[PropertyResult]) -> Vec<Unt
             }
             _ => {}
         }
+    }
+    if record.coverage.has_one_replica {
+        add(EQUAL_REPLICAS, "2 running nodes");
     }
     for state in record.rare_states.iter().filter(|state| state.reached == 0) {
         add(state.name, state.needs);

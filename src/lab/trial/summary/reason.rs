@@ -64,6 +64,23 @@ pub(super) fn sort_clearest_first(violations: &mut [FoundViolation<'_>], history
     });
 }
 
+/// Returns one sentence on the violation that a reader understands fastest.
+pub fn clearest_reason(
+    mut violations: Vec<FoundViolation<'_>>,
+    history: &History,
+) -> Option<String> {
+    sort_clearest_first(&mut violations, history);
+    violations.first().map(|it| sentence(it.violation, history))
+}
+
+/// Returns the usual name for this kind of violation, if it has one.
+pub(crate) fn common_name(violation: &Violation, history: &History) -> Option<&'static str> {
+    Some(match MissedChange::of(violation, history)?.symptom {
+        Symptom::LostWrite | Symptom::LostRevision(_) => "lost write",
+        Symptom::ReplacedValue | Symptom::MissingKey => "stale read",
+    })
+}
+
 pub(super) fn sentence(violation: &Violation, history: &History) -> String {
     let Some(MissedChange { symptom, node, age }) = MissedChange::of(violation, history) else {
         return as_clause(&violation.story.why);
