@@ -39,7 +39,15 @@ pub static GROUPS: &[Group] = &[
     },
     Group {
         title: "Reference",
-        names: &["commands", "faults", "scenarios", "etcd-api", "metrics", "benchmarks"],
+        names: &[
+            "commands",
+            "settings",
+            "faults",
+            "scenarios",
+            "etcd-api",
+            "metrics",
+            "benchmarks",
+        ],
     },
     Group { title: "Contribute", names: &["architecture", "developing"] },
 ];

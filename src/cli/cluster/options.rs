@@ -2,7 +2,7 @@
 
 use super::engine_options::EngineOptions;
 use super::kubernetes;
-use super::settings::{new_config, set};
+use super::settings::{new_config, set_all};
 use super::up::initial_nodes;
 use crate::Global;
 use crate::failure::Failure;
@@ -29,7 +29,8 @@ pub struct ClusterOptions {
     /// Start kube-apiserver on the cluster, and name it in KUBECONFIG; see docs/controllers.md
     #[arg(long)]
     pub kubernetes: bool,
-    /// Setting of cluster.toml, such as `timings.heartbeat_millis=20`; can be repeated
+    /// Setting, such as `timings.heartbeat_millis=20`; `kvctl config` lists them all; can be
+    /// repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub settings: Vec<String>,
     #[command(flatten)]
@@ -42,19 +43,9 @@ impl ClusterOptions {
         let mut config = new_config(global, nodes)?;
         (config.consensus, config.transport) = (self.consensus, self.transport);
         config.tls.mode = if self.tls { TlsMode::Require } else { TlsMode::Off };
-        let sets_timings = self.settings.iter().any(|it| it.trim().starts_with("timings"));
-        if sets_timings && !self.engine.engine().supports(Feature::NodeSettings) {
-            return Err(Failure::usage("etcd takes its timings from flags")
-                .next("for example: --etcd-flag=--election-timeout=500"));
-        }
         if self.kubernetes && self.engine.engine().supports(Feature::NodeSettings) {
             kubernetes::adapt(&mut config);
         }
-        for setting in &self.settings {
-            config = set(&config, setting)
-                .map_err(|why| Failure::usage(format!("--set {setting}: {why}")))?;
-        }
-        config.validate().map_err(Failure::usage)?;
-        Ok(config)
+        set_all(config, self.engine.engine(), &self.settings)
     }
 }

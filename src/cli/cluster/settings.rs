@@ -1,10 +1,10 @@
 //! Settings of a new cluster, written as `KEY=VALUE`.
 
-use serde_json::Value;
-
 use crate::Global;
 use crate::failure::Failure;
-use kvraft_config::ClusterConfig;
+use kvraft_config::settings::{Change, Edit, EditError};
+use kvraft_config::{ClusterConfig, ClusterDirectory};
+use kvraft_supervisor::engine::{Engine, Feature};
 
 /// Variable with settings for every new cluster, separated by spaces.
 const DEFAULTS_VARIABLE: &str = "KVRAFT_DEFAULTS";
@@ -24,25 +24,95 @@ pub fn new_config(global: &Global, nodes: u32) -> Result<ClusterConfig, Failure>
             let sections = DEFAULTS_SECTIONS.join("` or `");
             return Err(invalid(format!("{setting}: a setting must begin with `{sections}`")));
         }
-        config = set(&config, setting).map_err(|why| invalid(format!("{setting}: {why}")))?;
+        config = apply(&config, setting).map_err(|why| invalid(format!("{setting}: {why}")))?;
     }
     config.validate().map_err(invalid)?;
     Ok(config)
 }
 
-/// Returns `config` with one setting changed.
-pub fn set(
-    config: &ClusterConfig,
-    setting: &str,
-) -> Result<ClusterConfig, Box<dyn std::error::Error>> {
-    let (path, text) = setting.split_once('=').ok_or("write KEY=VALUE")?;
-    let mut all = serde_json::to_value(config)?;
-    let mut place = &mut all;
-    for key in path.trim().split('.') {
-        let table = place.as_object_mut().ok_or("this setting is not a table")?;
-        place = table.entry(key).or_insert(Value::Object(Default::default()));
+fn apply(config: &ClusterConfig, setting: &str) -> Result<ClusterConfig, EditError> {
+    setting.parse::<Edit>()?.apply(config)
+}
+
+fn refuse(setting: &str, error: EditError) -> Failure {
+    Failure::usage(format!("--set {setting}: {error}"))
+}
+
+fn parse(settings: &[String]) -> Result<Vec<Edit>, Failure> {
+    settings.iter().map(|it| it.parse().map_err(|error| refuse(it, error))).collect()
+}
+
+/// Refuses settings that `engine` would ignore.
+pub fn check_engine(engine: &dyn Engine, edits: &[Edit]) -> Result<(), Failure> {
+    let sets_timings = edits.iter().any(|edit| edit.setting.section() == "timings");
+    if sets_timings && !engine.supports(Feature::NodeSettings) {
+        return Err(Failure::usage("etcd takes its timings from flags")
+            .next("for example: --etcd-flag=--election-timeout=500"));
     }
-    // A word needs no quotes, which the shell would remove.
-    *place = serde_json::to_value(text.trim().parse().unwrap_or(toml::Value::from(text.trim())))?;
-    Ok(serde_json::from_value(all)?)
+    Ok(())
+}
+
+/// Turns `SECTION={a=1,b=2}` into one setting for each key.
+fn single_settings(setting: &str) -> Vec<String> {
+    if let Some((section, value)) = setting.split_once('=')
+        && let Ok(toml::Value::Table(table)) = value.trim().parse()
+    {
+        let settings = table.iter().map(|(key, value)| format!("{}.{key}={value}", section.trim()));
+        return settings.flat_map(|it| single_settings(&it)).collect();
+    }
+    vec![setting.to_owned()]
+}
+
+/// Returns `config` with the values of `--set`.
+pub fn set_all(
+    mut config: ClusterConfig,
+    engine: &dyn Engine,
+    settings: &[String],
+) -> Result<ClusterConfig, Failure> {
+    let settings = Vec::from_iter(settings.iter().flat_map(|it| single_settings(it)));
+    check_engine(engine, &parse(&settings)?)?;
+    for setting in &settings {
+        config = apply(&config, setting).map_err(|error| refuse(setting, error))?;
+    }
+    config.validate().map_err(Failure::usage)?;
+    Ok(config)
+}
+
+/// Same as [`set_all`] for a cluster that stays, whose name must be that of its directory.
+pub fn for_up(
+    config: ClusterConfig,
+    engine: &dyn Engine,
+    settings: &[String],
+) -> Result<ClusterConfig, Failure> {
+    if let Some(edit) = parse(settings)?.iter().find(|it| it.setting.change == Change::Never) {
+        return Err(Failure::usage(format!("--set cannot choose `{}`", edit.key()))
+            .next("use the options --name, --nodes, --consensus and --transport"));
+    }
+    set_all(config, engine, settings)
+}
+
+/// Refuses an option that contradicts `--set`.
+pub fn check_agrees(by_set: &ClusterConfig, by_options: &ClusterConfig) -> Result<(), Failure> {
+    if by_set != by_options {
+        return Err(Failure::usage("--set and another option give one setting different values"));
+    }
+    Ok(())
+}
+
+/// Accepts `--set` for an existing cluster only if it changes nothing, so that a command line can
+/// be repeated.
+pub fn check_existing(
+    global: &Global,
+    directory: &ClusterDirectory,
+    settings: &[String],
+) -> Result<(), Failure> {
+    for setting in settings {
+        let existing = ClusterConfig::read(&directory.cluster_toml())?;
+        if apply(&existing, setting).map_err(|error| refuse(setting, error))? != existing {
+            let why = format!("the cluster `{}` exists with another value", global.name);
+            return Err(Failure::usage(format!("--set {setting}: {why}"))
+                .suggest("change it", global.command("config set").arg(setting)));
+        }
+    }
+    Ok(())
 }

@@ -44,18 +44,6 @@ impl TokenSettings {
         }
         validate_path("jwt_key", self.jwt_key.as_deref())
     }
-
-    pub(super) fn to_commented_toml(&self) -> String {
-        format!(
-            "[clients.tokens]\n\
-             # Life of a simple token after its last use, or of a JWT after the login.\n\
-             ttl_seconds = {}\n\
-             # With a private key (RSA, P-256 or Ed25519), nodes issue JWTs.\n\
-             {}",
-            self.ttl_seconds,
-            optional_path("jwt_key", self.jwt_key.as_deref(), "key.pem")
-        )
-    }
 }
 
 /// The section `[clients.audit]`.
@@ -105,19 +93,6 @@ impl AuditSettings {
         }
         Ok(())
     }
-
-    pub(super) fn to_commented_toml(self) -> String {
-        let level = format!("{:?}", self.level).to_lowercase();
-        format!(
-            "[clients.audit]\n\
-             # off, admin (administration, logins, refusals), writes (those too) or all.\n\
-             level = \"{level}\"\n\
-             # Each node has two audit logs, each of this many files of this size.\n\
-             files = {}\n\
-             file_bytes = {}\n",
-            self.files, self.file_bytes
-        )
-    }
 }
 
 /// The section `[clients.limits]`: the limits of each user on each node.
@@ -162,44 +137,11 @@ impl LimitSettings {
             false => Ok(()),
         }
     }
-
-    pub(super) fn to_commented_toml(&self) -> String {
-        let mut text = format!(
-            "[clients.limits.default]\n\
-             # Limits of each user but root, on each node. A section [clients.limits.users.NAME]\n\
-             # replaces them for one user.\n{}",
-            self.default.to_toml()
-        );
-        for (name, limits) in &self.users {
-            let name = serde_json::Value::from(name.as_str());
-            text += &format!("\n[clients.limits.users.{name}]\n{}", limits.to_toml());
-        }
-        text
-    }
-}
-
-impl UserLimits {
-    fn to_toml(self) -> String {
-        optional("requests_per_second", self.requests_per_second, "1000")
-            + &optional("bytes_per_second", self.bytes_per_second, "10000000")
-            + &optional("watches", self.watches, "1000")
-    }
-}
-
-/// Returns the line of a setting, or a comment with an example if it is not set.
-fn optional(name: &str, value: Option<impl std::fmt::Display>, example: &str) -> String {
-    value.map_or_else(|| format!("# {name} = {example}\n"), |value| format!("{name} = {value}\n"))
-}
-
-/// Same as [`optional`] for a path, whose example has the name `file`.
-pub(super) fn optional_path(name: &str, path: Option<&Path>, file: &str) -> String {
-    let value = path.map(|path| toml::Value::from(&*path.to_string_lossy()));
-    optional(name, value, &format!("\"/path/to/{file}\""))
 }
 
 /// Refuses a relative path, because nodes do not run in the user's working directory.
 pub(super) fn validate_path(name: &str, path: Option<&Path>) -> Result<(), String> {
-    match path.filter(|path| path.is_relative()) {
+    match path.filter(|path| path.is_relative() || path.to_str().is_none()) {
         Some(path) => Err(format!("`{name}` is {path:?}: write an absolute path")),
         None => Ok(()),
     }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use super::access::{AuditSettings, LimitSettings, TokenSettings, optional_path, validate_path};
+use super::access::{AuditSettings, LimitSettings, TokenSettings, validate_path};
 use super::peer_urls::{ip, is_name};
 
 /// The section `[clients]` of `cluster.toml` and `node.toml`.
@@ -86,36 +86,6 @@ impl Clients {
         self.audit.validate()?;
         self.limits.validate()
     }
-
-    /// Returns the section as TOML, with comments that explain it.
-    pub(super) fn to_commented_toml(&self) -> String {
-        let connections = match self.max_connections {
-            Some(most) => format!("max_connections = {most}"),
-            None => "# max_connections = 10000".to_owned(),
-        };
-        format!(
-            "[clients]\n\
-             # Maximum number of etcd API connections per node. By default, the limit on open\n\
-             # files determines it, up to 32768.\n\
-             {connections}\n\
-             # Interval between progress notifications on idle etcd watches that request them.\n\
-             # Kubernetes needs 5000.\n\
-             watch_progress_millis = {}\n\
-             # Web pages that may read and change the store, such as \"http://localhost:3000\".\n\
-             allowed_origins = {:?}\n\
-             # Host names that HTTP requests may use, besides localhost and IP addresses.\n\
-             allowed_hosts = {:?}\n\
-             # File with a token that requests for /metrics must send.\n\
-             {}\n{}\n{}\n{}",
-            self.watch_progress_millis,
-            self.allowed_origins,
-            self.allowed_hosts,
-            optional_path("metrics_token_file", self.metrics_token_file.as_deref(), "token"),
-            self.tokens.to_commented_toml(),
-            self.audit.to_commented_toml(),
-            self.limits.to_commented_toml()
-        )
-    }
 }
 
 /// True if `text` has the form `scheme://host[:port]`. A final slash is accepted, because browsers
@@ -132,10 +102,8 @@ fn is_origin(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
-    use crate::{AuditLevel, UserLimits};
+    use crate::{AuditLevel, ClusterConfig, UserLimits};
 
     #[test]
     fn the_section_round_trips_and_invalid_values_are_refused() {
@@ -155,10 +123,9 @@ mod tests {
             },
         };
         for clients in [Clients::default(), custom] {
-            let text = clients.to_commented_toml();
-            let mut sections: BTreeMap<String, Clients> = toml::from_str(&text).unwrap();
-            let read = sections.remove("clients").unwrap();
-            assert_eq!((read.validate(), read), (Ok(()), clients));
+            let config = ClusterConfig { clients, ..ClusterConfig::new(Default::default(), 1) };
+            let read: ClusterConfig = toml::from_str(&config.to_commented_toml()).unwrap();
+            assert_eq!((read.validate(), read), (Ok(()), config));
         }
         let none = Clients { max_connections: Some(0), ..Clients::default() };
         let restless = Clients { watch_progress_millis: 99, ..Clients::default() };

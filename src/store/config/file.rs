@@ -78,7 +78,7 @@ fn suggestion(message: &str) -> Option<String> {
 }
 
 /// Levenshtein distance: number of characters to insert, remove or replace to turn `a` into `b`.
-fn edit_distance(a: &str, b: &str) -> usize {
+pub(super) fn edit_distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, from) in a.chars().enumerate() {

@@ -25,6 +25,7 @@ mod peer_urls;
 pub mod quota;
 mod rescue;
 pub mod retention;
+pub mod settings;
 mod slow_motion;
 mod storage;
 pub mod timeout_mode;

@@ -61,10 +61,7 @@ fn with_mode(path: &Path, mut text: String, mode: TlsMode) -> Result<String, Con
     }
     match parse_toml::<File>(path, &text)?.tls {
         Some(section) => text.replace_range(section.mode.span(), &format!("\"{mode}\"")),
-        None => {
-            let section = TlsSettings { mode, ..TlsSettings::default() }.to_commented_toml();
-            text.push_str(&format!("\n{section}"));
-        }
+        None => text.push_str(&format!("\n[tls]\nmode = \"{mode}\"\n")),
     }
     Ok(text)
 }
@@ -88,21 +85,6 @@ fn yes() -> bool {
 impl Default for TlsSettings {
     fn default() -> TlsSettings {
         TlsSettings { mode: TlsMode::Off, client_certificates: true }
-    }
-}
-
-impl TlsSettings {
-    /// Returns the section as TOML, with comments that explain it.
-    pub(super) fn to_commented_toml(self) -> String {
-        format!(
-            "[tls]\n\
-             # off or require; allow and prefer also accept plain text. To change the mode\n\
-             # while the cluster runs, use `kvctl cluster tls`.\n\
-             mode = \"{}\"\n\
-             # false: any client may use the store over TLS, even without a certificate.\n\
-             client_certificates = {}\n",
-            self.mode, self.client_certificates
-        )
     }
 }
 

@@ -1,0 +1,272 @@
+//! `kvctl config`: shows and changes the settings of a local cluster.
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::settings::check_engine;
+use crate::Global;
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format};
+use kvraft_advice::{Advice, Command};
+use kvraft_config::settings::{self, Change, Current, Edit, EditError, EditedFile};
+use kvraft_config::{ClusterConfig, applied};
+use kvraft_handle::check_config;
+use kvraft_handle::error::SupervisorView;
+use kvraft_supervisor::launch::DEFAULT_NODES;
+
+/// Indent of a setting's meaning.
+const INDENT: usize = 4;
+
+/// Show and change the settings of a cluster
+///
+/// Without a subcommand, this shows each setting with its value, its default and its meaning.
+/// Without a cluster, it shows the settings that a new one would get.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl config
+  kvctl config storage                  only the keys that contain this word
+  kvctl config set storage.quota=8GiB
+  kvctl cluster up --set quota=8GiB     the same for a new cluster
+
+JSON fields: schema_version, settings: key, value, default (both null if there is none), meaning")]
+pub struct Config {
+    /// Part of the keys to show
+    #[arg(value_name = "WORD")]
+    word: Option<String>,
+    #[command(subcommand)]
+    action: Option<Action>,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Print the value of one setting
+    #[command(after_help = "\
+Examples:
+  kvctl config get storage.quota
+
+JSON fields: same as `kvctl config`")]
+    Get {
+        /// Setting, with or without its section
+        key: String,
+    },
+    /// Check and change settings, and say whether that needs a restart
+    ///
+    /// The comments in cluster.toml stay. If one value is wrong, nothing changes.
+    #[command(after_help = "\
+Examples:
+  kvctl config set storage.quota=8GiB history=1h
+  kvctl config set node.3.election_timeout_max_millis=2s      for one node
+  kvctl config set clients.limits.users.alice.watches=10      for one user
+
+JSON fields: schema_version, settings (as in `kvctl config`), needs_restart")]
+    Set {
+        /// Setting, with or without its section, and its new value
+        #[arg(required = true, value_name = "KEY=VALUE")]
+        settings: Vec<String>,
+    },
+    /// Give settings their defaults again
+    #[command(after_help = "\
+Examples:
+  kvctl config unset storage.quota
+
+JSON fields: same as `kvctl config set`")]
+    Unset {
+        /// Setting, with or without its section
+        #[arg(required = true, value_name = "KEY")]
+        keys: Vec<String>,
+    },
+}
+
+#[derive(Serialize)]
+struct ConfigOutput {
+    settings: Vec<Row>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    needs_restart: Option<bool>,
+}
+
+#[derive(Serialize)]
+struct Row {
+    key: String,
+    value: Value,
+    default: Value,
+    meaning: &'static str,
+}
+
+impl From<Current> for Row {
+    fn from(Current { key, setting, value }: Current) -> Row {
+        Row { key, value, default: setting.default_value(), meaning: setting.meaning }
+    }
+}
+
+impl Row {
+    fn of(config: &ClusterConfig, edit: &Edit) -> Row {
+        let key = edit.key();
+        let found = settings::current(config).into_iter().find(|it| it.key == key);
+        found.unwrap_or(Current { key, setting: edit.setting, value: Value::Null }).into()
+    }
+
+    fn headline(&self) -> String {
+        let Row { key, value, default, .. } = self;
+        match (value, default) {
+            (Value::Null, _) => format!("{key} is not set"),
+            (_, Value::Null) => format!("{key} = {}", plain(value)),
+            _ if value == default => format!("{key} = {} (the default)", plain(value)),
+            _ => format!("{key} = {} (default: {})", plain(value), plain(default)),
+        }
+    }
+}
+
+/// Returns a value as `config set` takes it.
+fn plain(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        other => settings::as_toml(other),
+    }
+}
+
+pub async fn run(global: &Global, command: Config) -> CommandResult {
+    match (command.action, command.word) {
+        (None, word) => list(global, &word.unwrap_or_default())?,
+        (Some(_), Some(word)) => return Err(Failure::usage(format!("unexpected word `{word}`"))),
+        (Some(Action::Get { key }), None) => get(global, &key)?,
+        (Some(Action::Set { settings }), None) => {
+            let edits = parse_all(global, &joined(settings), str::parse)?;
+            change(global, &edits).await?;
+        }
+        (Some(Action::Unset { keys }), None) => {
+            change(global, &parse_all(global, &keys, Edit::unset)?).await?;
+        }
+    }
+    Ok(0)
+}
+
+/// Accepts `KEY VALUE` too, as `git config` takes it.
+fn joined(words: Vec<String>) -> Vec<String> {
+    match &words[..] {
+        [key, value] if !key.contains('=') => vec![format!("{key}={value}")],
+        _ => words,
+    }
+}
+
+fn parse_all(
+    global: &Global,
+    words: &[String],
+    parse: fn(&str) -> Result<Edit, EditError>,
+) -> Result<Vec<Edit>, Failure> {
+    let refuse = |error: EditError| {
+        Failure::usage(error.to_string()).suggest("list the settings", global.command("config"))
+    };
+    words.iter().map(|word| parse(word).map_err(refuse)).collect()
+}
+
+fn read(global: &Global) -> Result<ClusterConfig, Failure> {
+    let file = global.cluster().directory()?.cluster_toml();
+    if file.exists() {
+        return Ok(ClusterConfig::read(&file)?);
+    }
+    output::note(format!("there is no cluster `{}`; a new one would have this", global.name));
+    super::settings::new_config(global, DEFAULT_NODES)
+}
+
+fn list(global: &Global, word: &str) -> Result<(), Failure> {
+    let all = settings::current(&read(global)?).into_iter();
+    let rows = Vec::from_iter(all.filter(|it| it.key.contains(word)).map(Row::from));
+    if rows.is_empty() {
+        return Err(Failure::usage(format!("no key of a setting contains `{word}`"))
+            .suggest("list the settings", global.command("config")));
+    }
+    match global.output {
+        Format::Json => output::json(&ConfigOutput { settings: rows, needs_restart: None }),
+        Format::Name => rows.iter().try_for_each(|row| output::verbatim(&row.key)),
+        Format::Table => {
+            let bold = anstyle::Style::new().bold();
+            let entry = |row: &Row| {
+                let headline = output::escaped(row.headline());
+                let meaning = output::wrapped(&format!("{:INDENT$}{}", "", row.meaning), INDENT);
+                format!("{bold}{headline}{bold:#}\n{meaning}")
+            };
+            output::page(&Vec::from_iter(rows.iter().map(entry)).join("\n"))
+        }
+    }
+}
+
+fn get(global: &Global, key: &str) -> Result<(), Failure> {
+    let keys = parse_all(global, &[key.to_owned()], Edit::unset)?;
+    let row = Row::of(&read(global)?, &keys[0]);
+    match global.output {
+        Format::Json => output::json(&ConfigOutput { settings: vec![row], needs_restart: None }),
+        Format::Table | Format::Name => output::verbatim(plain(&row.value)),
+    }
+}
+
+async fn change(global: &Global, edits: &[Edit]) -> Result<(), Failure> {
+    let cluster = global.cluster();
+    edits.iter().try_for_each(|edit| check_can_change(global, edit))?;
+    check_engine(cluster.engine(), edits)?;
+    let directory = cluster.existing_directory().map_err(|error| {
+        let up = global.command("cluster up --set KEY=VALUE");
+        Failure::failed(error.to_string()).suggest("give a new cluster its settings", up)
+    })?;
+    directory.check_owner()?;
+    let before = ClusterConfig::read(&directory.cluster_toml()).ok();
+    let mut file = EditedFile::open(&directory.cluster_toml())?;
+    let config = file.change(edits).map_err(|error| {
+        let keys = Vec::from_iter(edits.iter().map(Edit::key)).join(", ");
+        Failure::usage(format!("{keys}: {error}; nothing was changed"))
+    })?;
+    check_config(cluster.engine(), &config)?;
+    file.save()?;
+
+    let is_running = !matches!(cluster.supervisor_view().await, SupervisorView::Silent);
+    let commands = if !applied::edits(&directory, &config).is_empty() {
+        vec![global.command("cluster down"), global.command("cluster up")]
+    } else if before.is_none_or(|before| before.tls != config.tls) {
+        vec![global.command("cluster restart")]
+    } else {
+        Vec::new()
+    };
+    let rows = edits.iter().map(|edit| Row::of(&config, edit)).collect();
+    print_change(global, rows, is_running.then_some(commands))
+}
+
+fn check_can_change(global: &Global, edit: &Edit) -> Result<(), Failure> {
+    let key = edit.key();
+    let fixed = Failure::usage(format!("`{key}` cannot change after the cluster was created"));
+    match edit.setting.change {
+        Change::DownAndUp | Change::RestartNodes => Ok(()),
+        Change::SwitchTls => Err(Failure::usage(format!("`{key}` has a command of its own"))
+            .suggest("for example", global.command("cluster tls require"))),
+        Change::Never if key == "nodes" => {
+            Err(fixed.suggest("add a node instead", global.command("member add")))
+        }
+        Change::Never => {
+            Err(fixed.suggest("start another cluster", Command::kvctl("cluster up --name other")))
+        }
+    }
+}
+
+/// `restart` has the commands that apply the change, or is `None` if the cluster is down.
+fn print_change(
+    global: &Global,
+    rows: Vec<Row>,
+    restart: Option<Vec<Command>>,
+) -> Result<(), Failure> {
+    match global.output {
+        Format::Json => {
+            let needs_restart = Some(restart.is_some_and(|commands| !commands.is_empty()));
+            output::json(&ConfigOutput { settings: rows, needs_restart })
+        }
+        Format::Name => rows.iter().try_for_each(|row| output::verbatim(&row.key)),
+        Format::Table => {
+            rows.iter().try_for_each(|row| output::line(row.headline()))?;
+            match restart {
+                None => output::note("this takes effect when the cluster starts"),
+                Some(commands) if commands.is_empty() => output::note("no restart is needed"),
+                Some(commands) => output::hint(Advice::new("this needs a restart", commands)),
+            }
+            Ok(())
+        }
+    }
+}

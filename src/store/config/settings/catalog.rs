@@ -1,0 +1,174 @@
+//! Every setting, in the order of the file.
+
+use super::{Change, Setting};
+
+impl Setting {
+    const fn new(key: &'static str, meaning: &'static str) -> Setting {
+        Setting { key, meaning, change: Change::DownAndUp, example: None }
+    }
+
+    const fn changed_by(self, change: Change) -> Setting {
+        Setting { change, ..self }
+    }
+
+    const fn optional(self, example: &'static str) -> Setting {
+        Setting { example: Some(example), ..self }
+    }
+}
+
+pub static SETTINGS: &[Setting] = &[
+    Setting::new("name", "Name of the cluster, which is also that of its directory.")
+        .changed_by(Change::Never),
+    Setting::new(
+        "id",
+        "Random identity of the cluster. Every segment of every node's log contains it.",
+    )
+    .changed_by(Change::Never),
+    Setting::new("nodes", "Initial number of nodes. The log holds the current membership.")
+        .changed_by(Change::Never),
+    Setting::new("consensus", "Consensus algorithm: raft, or bft, which tolerates nodes that lie.")
+        .changed_by(Change::Never),
+    Setting::new(
+        "transport",
+        "unix uses sockets in the cluster's directory, and tcp ports on 127.0.0.1.",
+    )
+    .changed_by(Change::Never),
+    Setting::new(
+        "durability",
+        "fsync acknowledges a write once it is on a majority of disks. With fsync-drop-unsynced, \
+         killing a node also loses what was not synced, as a power cut would. none never syncs, \
+         and is for comparison only.",
+    ),
+    Setting::new(
+        "protected",
+        "If true, a command that would break the quorum needs --yes. Set it if other people use \
+         the cluster.",
+    ),
+    Setting::new(
+        "record",
+        "If true, each node records the latest inputs of its core, for `kvctl replay`.",
+    ),
+    Setting::new("log_format", "Format of the logs: text, or json with one object per line."),
+    Setting::new("timings.slow", "Slow motion: multiplies the other timings, by 1 to 50."),
+    Setting::new(
+        "timings.election_timeout_min_millis",
+        "Shortest time without a leader after which a node starts an election.",
+    ),
+    Setting::new(
+        "timings.election_timeout_max_millis",
+        "Longest such time. Each node draws a random time in between.",
+    ),
+    Setting::new("timings.heartbeat_millis", "Interval between the leader's heartbeats."),
+    Setting::new(
+        "timings.lease_clock_error_millis",
+        "Enables lease reads, which save a round of messages. Set it to the most that two nodes' \
+         clocks drift apart during one election timeout; if they drift further, reads may be \
+         stale. A lease lasts for the minimum timeout minus this value, and a starting node \
+         waits one timeout before it votes.",
+    )
+    .optional("10"),
+    Setting::new("storage.segment_bytes", "Size of one file of the log; at least 4 MiB."),
+    Setting::new(
+        "storage.snapshot_log_bytes",
+        "Approximate size of the log between two snapshots. With Raft, a larger state raises it.",
+    ),
+    Setting::new(
+        "storage.keep_entries",
+        "Number of entries that are kept from before a snapshot, for followers that are behind.",
+    ),
+    Setting::new("storage.keep_bytes", "Limit of those entries' size. A large snapshot raises it."),
+    Setting::new(
+        "storage.history",
+        "Old revisions to keep for reads and watches: a number, a time such as 5m, both \
+         (10000+5m keeps whichever is more), or all. With a number, they take at most 256 MiB \
+         and an eighth of the quota.",
+    ),
+    Setting::new(
+        "storage.quota",
+        "Writes are refused once this much is stored, including history and overhead: a size, or \
+         off.",
+    ),
+    Setting::new(
+        "clients.max_connections",
+        "Limit of connections to etcd's API per node. By default, the limit on open files \
+         determines it, up to 32768.",
+    )
+    .optional("10000"),
+    Setting::new(
+        "clients.watch_progress_millis",
+        "Interval between progress notifications on idle watches that request them. Kubernetes \
+         needs 5000.",
+    ),
+    Setting::new(
+        "clients.allowed_origins",
+        "Web pages that may read and change the store, such as `http://localhost:3000`.",
+    ),
+    Setting::new(
+        "clients.allowed_hosts",
+        "Host names that HTTP requests may use, besides localhost and IP addresses.",
+    ),
+    Setting::new(
+        "clients.metrics_token_file",
+        "File with a token that requests for /metrics must send.",
+    )
+    .optional("\"/path/to/token\""),
+    Setting::new(
+        "clients.tokens.ttl_seconds",
+        "Life of a simple token after its last use, or of a JWT after the login.",
+    ),
+    Setting::new(
+        "clients.tokens.jwt_key",
+        "Private key (RSA, P-256 or Ed25519) with which nodes issue JWTs instead of simple \
+         tokens.",
+    )
+    .optional("\"/path/to/key.pem\""),
+    Setting::new(
+        "clients.audit.level",
+        "What the audit log records: off, admin (administration, logins and refusals), writes \
+         (those too), or all.",
+    ),
+    Setting::new("clients.audit.files", "Number of files in each of a node's two audit logs."),
+    Setting::new("clients.audit.file_bytes", "Size of each such file."),
+    Setting::new(
+        "clients.limits.default.requests_per_second",
+        "Limit of requests for each user but root, on each node.",
+    )
+    .optional("1000"),
+    Setting::new(
+        "clients.limits.default.bytes_per_second",
+        "Limit of such a user's requests, responses and watch events together.",
+    )
+    .optional("10000000"),
+    Setting::new("clients.limits.default.watches", "Limit of such a user's open watches.")
+        .optional("1000"),
+    Setting::new(
+        "tls.mode",
+        "off or require; allow and prefer also accept plain text. `kvctl cluster tls` changes \
+         it.",
+    )
+    .changed_by(Change::SwitchTls),
+    Setting::new(
+        "tls.client_certificates",
+        "If false, any client may use the store over TLS, even without a certificate.",
+    )
+    .changed_by(Change::RestartNodes),
+    Setting::new(
+        "supervisor.backoff_min_millis",
+        "Delay before the second restart of a node that crashes. The first is immediate, and \
+         each further delay is twice as long.",
+    ),
+    Setting::new("supervisor.backoff_max_millis", "Longest such delay."),
+    Setting::new(
+        "supervisor.crash_loop_deaths",
+        "Number of crashes after which a node stays down until you start it.",
+    ),
+    Setting::new("supervisor.crash_loop_within_millis", "Time within which those crashes count."),
+    Setting::new(
+        "supervisor.unresponsive_after_millis",
+        "Time without a response after which a running node is reported, but not killed.",
+    ),
+    Setting::new(
+        "supervisor.stop_grace_millis",
+        "Time between SIGTERM and SIGKILL when a node is stopped.",
+    ),
+];

@@ -1,0 +1,48 @@
+//! The text of a new `cluster.toml`, in which a comment explains each setting.
+
+use serde_json::Value;
+
+use super::{SETTINGS, Setting, all_values, as_toml, own_sections};
+use crate::ClusterConfig;
+use crate::cluster::version;
+
+const COMMENT_WIDTH: usize = 90;
+
+pub fn text(config: &ClusterConfig) -> String {
+    let values = all_values(config);
+    let mut text = format!(
+        "# Settings of a kvraft cluster. `kvctl config` shows them, and `kvctl config set` changes \
+         them.\n{}",
+        version::comment()
+    );
+    // Some released versions refuse this key, so a file for Raft omits it.
+    let is_omitted = |it: &&Setting| it.key == "consensus" && config.consensus.is_default();
+    let mut section = "";
+    for setting in SETTINGS.iter().filter(|it| !is_omitted(it)) {
+        if setting.section() != section {
+            section = setting.section();
+            text += &format!("\n[{section}]\n");
+        }
+        text += &commented_line(setting, &setting.value_in(&values));
+    }
+    text += "\n# A section [clients.limits.users.NAME] replaces the limits for one user. A section \
+             [node.1]\n# overrides durability, timeouts or log sizes for one of the initial nodes.\n";
+    for (section, table) in own_sections(&values) {
+        text += &format!("\n[{section}]\n");
+        for (name, value) in table.as_object().into_iter().flatten() {
+            text += &format!("{name} = {}\n", as_toml(value));
+        }
+    }
+    text
+}
+
+fn commented_line(setting: &Setting, value: &Value) -> String {
+    let options =
+        textwrap::Options::new(COMMENT_WIDTH).initial_indent("# ").subsequent_indent("# ");
+    let comment = textwrap::fill(setting.meaning, options);
+    let name = setting.name();
+    match setting.example.filter(|_| value.is_null()) {
+        Some(example) => format!("{comment}\n# {name} = {example}\n"),
+        None => format!("{comment}\n{name} = {}\n", as_toml(value)),
+    }
+}
