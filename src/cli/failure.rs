@@ -16,9 +16,11 @@
 
 mod backup;
 pub mod cluster;
+pub mod explanation;
 pub mod maintenance;
 mod member;
-pub mod request;
+mod request;
+mod silent_supervisor;
 
 use std::fmt::{self, Display};
 use std::io;
@@ -27,9 +29,7 @@ use kvraft_advice::{Advice, Command};
 use kvraft_client::ClientError;
 use kvraft_config::{ConfigError, LayoutError};
 use kvraft_control::{ControlError, RefusalKind, Refused, RequestError};
-use kvraft_diagnosis::Diagnosis;
-use kvraft_etcd_client::{Code, Kind, Reason};
-use kvraft_kv::{Refusal, refusal_text};
+use kvraft_etcd_client::{Code, Kind, Reason, WatchError};
 use kvraft_net::tls::TlsError;
 use kvraft_supervisor::engine::Unsupported;
 use kvraft_supervisor::launch::LaunchError;
@@ -55,15 +55,27 @@ pub struct Failure {
     pub message: String,
     /// Last lines of another program that has caused the failure.
     pub log: String,
-    /// Suggested next steps, one hint per line.
-    pub hints: Vec<String>,
+    /// Suggested next steps.
+    pub hints: Vec<Advice>,
     /// True if standard output is closed: the command ends without a message.
     pub quiet: bool,
-    /// True if the supervisor did not answer. `unresponsive_supervisor` then adds the cause and a
-    /// remedy.
-    pub supervisor_is_unresponsive: bool,
-    /// True if the store refused a write because its quota is exhausted.
-    pub is_out_of_space: bool,
+    pub cause: Cause,
+}
+
+/// Source of a failure. It decides what the [explanation] adds.
+#[derive(Debug)]
+pub enum Cause {
+    /// The command's input, a file, or anything else that the cluster does not explain.
+    Other,
+    Request(ClientError),
+    EtcdCall(Box<kvraft_etcd_client::Error>),
+    /// The supervisor has refused a call, or has not finished it.
+    Supervisor,
+    SilentSupervisor,
+    /// A node, or the whole cluster, is not in the state that the command needs.
+    Unready,
+    /// The failure has its explanation already.
+    Explained,
 }
 
 impl Failure {
@@ -74,8 +86,7 @@ impl Failure {
             log: String::new(),
             hints: Vec::new(),
             quiet: false,
-            supervisor_is_unresponsive: false,
-            is_out_of_space: false,
+            cause: Cause::Other,
         }
     }
 
@@ -91,7 +102,7 @@ impl Failure {
 
     /// Adds a suggested next step.
     #[must_use]
-    pub fn next(mut self, hint: impl Into<String>) -> Failure {
+    pub fn next(mut self, hint: impl Into<Advice>) -> Failure {
         self.hints.push(hint.into());
         self
     }
@@ -102,19 +113,9 @@ impl Failure {
         self.next(Advice::run(purpose, command))
     }
 
-    /// Adds what is wrong with the cluster, if anything is.
     #[must_use]
-    pub(crate) fn with_diagnosis(
-        mut self,
-        diagnosis: &Diagnosis,
-        remedy: Option<Advice>,
-    ) -> Failure {
-        if !diagnosis.is_healthy() {
-            let new = diagnosis.lines().into_iter().filter(|line| !self.message.contains(line));
-            let lines = String::from_iter(new.map(|line| format!("\n       {line}")));
-            self.message += &lines;
-        }
-        remedy.into_iter().fold(self, Failure::next)
+    pub fn caused_by(self, cause: Cause) -> Failure {
+        Failure { cause, ..self }
     }
 
     /// Prefixes the message with the operation that failed.
@@ -156,17 +157,7 @@ impl From<ClientError> for Failure {
                 Exit::NoQuorum
             }
         };
-        let is_out_of_space = match &error {
-            ClientError::Refused(why) => refusal_text::refusal(why) == Some(Refusal::NoSpace),
-            // etcd may apply a write that it answers with this error, and in a Byzantine cluster
-            // another node may have accepted it.
-            ClientError::Unknown(details) => {
-                Reason::of_text(&details.last) == Some(Reason::NoSpace)
-                    || refusal_text::refusal(&details.last) == Some(Refusal::NoSpace)
-            }
-            _ => false,
-        };
-        Failure { is_out_of_space, ..Failure::new(exit, error.to_string()) }
+        Failure::new(exit, error.to_string()).caused_by(Cause::Request(error))
     }
 }
 
@@ -177,12 +168,33 @@ impl From<kvraft_etcd_client::Error> for Failure {
             (Kind::Refused, Code::InvalidArgument) => Exit::Usage,
             (Kind::Refused, _) => Exit::Failed,
         };
-        let is_out_of_space = Reason::NoSpace.caused(&error);
-        let failure = Failure { is_out_of_space, ..Failure::new(exit, error.to_string()) };
-        if Reason::Learner.caused(&error) {
-            return failure.next("that member is a learner: name a voter, or promote it first");
+        let hint = if Reason::Learner.caused(&error) {
+            Some("that member is a learner: name a voter, or promote it first")
+        } else if Reason::NotCapable.caused(&error) {
+            Some(
+                "this needs a newer version of the state machine: upgrade every node, and run \
+                 none with --max-version",
+            )
+        } else if error.code == Code::Unimplemented {
+            Some("the server does not support this call: check its version")
+        } else {
+            None
+        };
+        let failure = Failure::new(exit, error.to_string());
+        hint.into_iter().fold(failure, Failure::next).caused_by(Cause::EtcdCall(Box::new(error)))
+    }
+}
+
+impl From<WatchError> for Failure {
+    fn from(error: WatchError) -> Failure {
+        let failure = Failure::failed(error.to_string());
+        match error {
+            WatchError::Failed(error) => error.into(),
+            WatchError::Compacted { compacted, .. } => failure
+                .next("read the current state with `get`")
+                .next(format!("or watch the remaining history: retry with --rev {compacted}")),
+            WatchError::Canceled { .. } => failure,
         }
-        failure
     }
 }
 
@@ -192,8 +204,9 @@ impl From<ControlError> for Failure {
             ControlError::Timeout { .. } | ControlError::Unfinished(_) => Exit::NoQuorum,
             _ => Exit::Failed,
         };
-        let supervisor_is_unresponsive = error.is_silent_supervisor();
-        Failure { supervisor_is_unresponsive, ..Failure::new(exit, error.to_string()) }
+        let cause =
+            if error.is_silent_supervisor() { Cause::SilentSupervisor } else { Cause::Supervisor };
+        Failure::new(exit, error.to_string()).caused_by(cause)
     }
 }
 

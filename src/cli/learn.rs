@@ -67,7 +67,7 @@ pub async fn run(global: &Global, command: Learn) -> CommandResult {
     if let Some(path) = &command.embed_core {
         let core = limited::read_file(path, MAX_CORE_BYTES)
             .map_err(|why| Failure::failed(format!("cannot read {}: {why}", path.display())))?;
-        return output::line(kvraft_learn::playable_file(&core)).map(|()| 0);
+        return output::verbatim(kvraft_learn::playable_file(&core)).map(|()| 0);
     }
     output::quiet_panics(STEPPER_THREAD);
     match (command.lesson.as_deref().map(find).transpose()?, &command.export) {
@@ -101,7 +101,7 @@ fn list(global: &Global) -> CommandResult {
     let items = catalog::items();
     match global.output {
         Format::Json => output::json(&json!({ "lessons": items }))?,
-        Format::Name => items.iter().try_for_each(|item| output::line(item.name))?,
+        Format::Name => items.iter().try_for_each(|item| output::verbatim(item.name))?,
         Format::Table => {
             let (scripts, course): (Vec<_>, _) = items.iter().partition(|it| it.kind == "script");
             let mut table = Table::new(&["NAME", "KIND", "QUESTION"]);
@@ -117,7 +117,7 @@ fn print(global: &Global, source: &Source) -> CommandResult {
     let run = source.run().map_err(invalid)?;
     match global.output {
         Format::Table => output::line(kvraft_learn::transcript(&run).trim_end())?,
-        Format::Name => run.frames.iter().try_for_each(|frame| output::line(&frame.command))?,
+        Format::Name => run.frames.iter().try_for_each(|frame| output::verbatim(&frame.command))?,
         Format::Json => {
             let steps = run.frames.iter().map(|it| {
                 json!({ "command": it.command, "note": it.note, "sentences": it.sentences,
@@ -144,7 +144,7 @@ fn export(global: &Global, source: &Source, path: &Path) -> CommandResult {
     fs::write(path, page).map_err(|why| Failure::failed(format!("cannot write {name}: {why}")))?;
     match global.output {
         Format::Json => output::json(&json!({ "path": name, "bytes": bytes, "steps": steps }))?,
-        Format::Name => output::line(name)?,
+        Format::Name => output::verbatim(name)?,
         Format::Table => output::line(format!("wrote {name}: {steps} steps, {} kB", bytes / 1000))?,
     }
     Ok(0)
@@ -162,7 +162,7 @@ async fn serve(global: &Global, command: &Learn, source: Option<Source>) -> Comm
         .map_err(|why| Failure::failed(why).next("choose another --port, or omit it"))?;
     match global.output {
         Format::Json => output::json_line(&json!({ "url": url }))?,
-        Format::Name | Format::Table => output::line(&url)?,
+        Format::Name | Format::Table => output::verbatim(&url)?,
     }
     output::note("this command serves the lessons at that address; Ctrl-C ends it");
     let opens = !command.no_open && global.output == Format::Table && browser::has_display();

@@ -30,16 +30,14 @@ use clap::{Args, Parser, Subcommand};
 use tokio::task::LocalSet;
 
 use cluster::Cluster;
-use cluster::{leader, member, node};
+use cluster::{config, leader, member, node};
 use command_line::Parsed;
 use common::login_options::LoginOptions;
 use common::operator::TerminalOperator;
 use common::remote::{Remote, RemoteArguments};
 use common::tls_options::TlsOptions;
-use common::{
-    connection, login_options, remote, requirements, trace_context, unresponsive_supervisor,
-};
-use failure::{CommandResult, Failure};
+use common::{connection, login_options, remote, requirements, trace_context};
+use failure::{CommandResult, Failure, explanation};
 use keys::{cas, del, elect, get, lease, lock, put, scan, txn, watch};
 use kvraft_advice::{Command as ShellCommand, Kvctl};
 use kvraft_config::ClusterName;
@@ -208,6 +206,7 @@ pub enum Command {
     #[command(subcommand)]
     Role(auth::Role),
     Audit(audit::Audit),
+    Config(config::Config),
     Put(put::Put),
     Get(get::Get),
     Del(del::Del),
@@ -339,23 +338,11 @@ fn run(Arguments { global, command }: Arguments) -> CommandResult {
         global.resolve(std::env::var_os("KVRAFT_NAME"), std::env::var("KVRAFT_ENDPOINTS").ok())?;
     let runtime = runtime()?;
     let local = LocalSet::new();
-    let outcome =
-        local.block_on(&runtime, trace_context::traced(run_with_remedy(&global, command)));
+    let outcome = local.block_on(&runtime, trace_context::traced(remote::run(&global, command)));
     drop(local);
     // Do not wait for blocking tasks: an unfinished read of standard input would hang the process.
     runtime.shutdown_background();
-    let outcome = outcome.map_err(|failure| login_options::add_hints(&global, failure));
-    outcome.map_err(|failure| unresponsive_supervisor::explain(&global, failure))
-}
-
-/// Runs a command. Any write may find the quota used up, so its remedy is added here.
-async fn run_with_remedy(global: &Global, command: Command) -> CommandResult {
-    match remote::run(global, command).await {
-        Err(failure) if failure.is_out_of_space => {
-            Err(failure.next(global.cluster().space_remedy().await))
-        }
-        outcome => outcome,
-    }
+    outcome.map_err(|failure| login_options::add_hints(&global, failure))
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
@@ -392,7 +379,28 @@ fn is_client(command: &Command) -> bool {
     )
 }
 
+/// True if the command starts a cluster for itself, so the selected one explains none of its
+/// failures.
+fn has_own_cluster(command: &Command) -> bool {
+    match command {
+        Command::Cluster(Cluster::Run(_) | Cluster::Fork(_)) => true,
+        Command::Chaos(chaos::Chaos::Test(_)) => true,
+        Command::Chaos(chaos::Chaos::Run(run)) => run.up,
+        Command::Verify(verify) => verify.cluster.up,
+        _ => false,
+    }
+}
+
+/// Runs a command, and explains its failure by the state of its cluster.
 async fn dispatch(global: &Global, command: Command) -> CommandResult {
+    let has_own_cluster = has_own_cluster(&command);
+    match execute(global, command).await {
+        Err(failure) if !has_own_cluster => Err(explanation::add(global, failure).await),
+        outcome => outcome,
+    }
+}
+
+async fn execute(global: &Global, command: Command) -> CommandResult {
     requirements::check_engine(global, &command)?;
     if is_client(&command) {
         global.cluster().replace_dead_supervisor().await;
@@ -429,6 +437,7 @@ async fn dispatch(global: &Global, command: Command) -> CommandResult {
         Command::User(command) => auth::user::run(global, command).await,
         Command::Role(command) => auth::role::run(global, command).await,
         Command::Audit(command) => audit::run(global, &command),
+        Command::Config(command) => config::run(global, command).await,
         Command::Put(command) => put::run(global, command).await,
         Command::Get(command) => get::run(global, command).await,
         Command::Del(command) => del::run(global, command).await,

@@ -26,6 +26,10 @@ use kvraft_types::{LogIndex, NodeId};
 /// for a status.
 const LOST_AFTER_MILLIS: u64 = 2_000;
 
+/// Problem of a node that cannot start without its files. The released [`NodeState`] holds only
+/// text.
+pub const DATA_MISSING: &str = "its data is missing";
+
 /// Error with which a node of a Byzantine cluster answers a client's request for its status. Older
 /// nodes send the same text, and no code beside it.
 pub const STATUS_PROVES_NOTHING: &str =

@@ -33,6 +33,8 @@ pub struct Condition {
     /// Only etcd's members report this. A node of kvraft raises the alarm without waiting for a
     /// put.
     pub database: Option<DatabaseSize>,
+    /// Size of a kvraft node's data, if it has a quota.
+    pub stored: Option<DatabaseSize>,
     pub obstacle: Option<Obstacle>,
     pub impairment: Option<Impairment>,
     /// Latest transfer of its leadership that the member has begun without a request.
@@ -49,6 +51,17 @@ pub struct DatabaseSize {
 impl DatabaseSize {
     /// Space that etcd demands for a put besides its key and value.
     const PUT_OVERHEAD_BYTES: u64 = 256;
+
+    /// Share of the quota from which a store is reported, as in the alert.
+    const NEARLY_FULL_PERCENT: u64 = 80;
+
+    pub fn percent(self) -> u64 {
+        self.bytes.saturating_mul(100) / self.quota_bytes.max(1)
+    }
+
+    pub fn is_nearly_full(self) -> bool {
+        self.percent() >= Self::NEARLY_FULL_PERCENT
+    }
 
     /// True if not even the smallest put fits.
     pub fn is_full(self) -> bool {

@@ -87,6 +87,7 @@ pub fn judge(cluster: &ClusterObservation) -> HealthReport {
         has_started: cluster.leader.is_some() && expected().all(|it| it.not_ready.is_none()),
         problems,
         grown_timeouts: cluster.grown_timeouts(),
+        fullest: cluster.fullest(),
     }
 }
 
@@ -231,6 +232,11 @@ impl ClusterObservation {
             }
             None => self.slowness(member).or(obstacle.map(of_obstacle))?,
         })
+    }
+
+    fn fullest(&self) -> Option<DatabaseSize> {
+        let conditions = self.members.iter().filter_map(|member| member.condition.as_ref());
+        conditions.filter_map(|it| it.database.or(it.stored)).max_by_key(|size| size.percent())
     }
 
     fn grown_timeouts(&self) -> Vec<ElectionTimeout> {

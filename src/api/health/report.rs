@@ -34,7 +34,7 @@ impl fmt::Display for Health {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Health::Ready => write!(f, "ready"),
-            Health::Degraded { ready, nodes } => write!(f, "degraded: {ready} of {nodes}"),
+            Health::Degraded { ready, nodes } => write!(f, "degraded: {ready} of {nodes} healthy"),
             Health::NotReady => write!(f, "not ready"),
         }
     }
@@ -55,6 +55,10 @@ pub struct HealthReport {
     /// Election timeouts that have grown because links or disks are slow, the longest first.
     #[serde(default)]
     pub grown_timeouts: Vec<ElectionTimeout>,
+    /// Size of the member that is closest to its quota.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fullest: Option<crate::DatabaseSize>,
 }
 
 impl HealthReport {

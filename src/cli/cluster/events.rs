@@ -66,12 +66,12 @@ pub async fn run(global: &Global, command: Events) -> CommandResult {
 fn print(global: &Global, event: &Event) -> Result<(), Failure> {
     match global.output {
         Format::Json => output::json_line(event),
-        Format::Name => output::line(event.kind.to_string()),
+        Format::Name => output::verbatim(event.kind.to_string()),
         Format::Table => {
             let node = event.node.map_or_else(|| "-".to_owned(), |node| format!("node {node}"));
             let time = timestamp(event.time_millis);
             let (kind, detail) = (&event.kind, &event.detail);
-            output::paragraph(format!("{time}  {node:<8} {kind:<22} {detail}").trim_end())
+            output::line(format!("{time}  {node:<8} {kind:<22} {detail}").trim_end())
         }
     }
 }

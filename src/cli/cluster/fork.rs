@@ -77,11 +77,11 @@ pub async fn run(global: &Global, command: Fork) -> CommandResult {
     let (directory, started) = (copy.path(), !command.no_start);
     match global.output {
         Format::Json => output::json(&ForkOutput { name, directory, messages, started })?,
-        Format::Name => output::line(name)?,
+        Format::Name => output::verbatim(name)?,
         Format::Table => {
             let how = if started { "started" } else { "created" };
             output::line(format!("{how} the copy `{name}`; messages in flight: {messages}"))?;
-            output::hint(Kvctl::named(name).command("cluster status").to_string());
+            output::hint(Advice::run("look at it", Kvctl::named(name).command("cluster status")));
         }
     }
     Ok(0)

@@ -62,7 +62,7 @@ pub async fn run(global: &Global, command: Leader) -> CommandResult {
     let LeaderTransfer { from, to, term, took_millis } = handover;
     match global.output {
         Format::Json => output::json(&LeaderOutput { handover })?,
-        Format::Name => output::line(to.to_string())?,
+        Format::Name => output::verbatim(to.to_string())?,
         Format::Table if from == to => {
             output::line(format!("node {to} is already the leader (term {term})"))?;
         }

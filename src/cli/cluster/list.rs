@@ -50,7 +50,7 @@ pub async fn run(global: &Global, _: List) -> CommandResult {
     }
     match global.output {
         Format::Json => output::json(&ClusterListOutput { clusters })?,
-        Format::Name => clusters.iter().try_for_each(|c| output::line(c.name.as_str()))?,
+        Format::Name => clusters.iter().try_for_each(|c| output::verbatim(c.name.as_str()))?,
         Format::Table if clusters.is_empty() => {
             output::note(format!("there is no cluster in {}", home.path().display()));
         }

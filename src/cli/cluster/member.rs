@@ -197,7 +197,7 @@ fn print_change(
             let seconds = took.unwrap_or_default().as_secs_f64();
             output::json(&ChangeOutput { action, node, role, seconds })?;
         }
-        Format::Name => output::line(node.to_string())?,
+        Format::Name => output::verbatim(node.to_string())?,
         Format::Table => {
             let role = role.unwrap_or_default();
             output::line(match (took.map(short_duration), action) {

@@ -1,5 +1,6 @@
 //! `kvctl cluster`, for the cluster as a whole, and the commands for its nodes, members and leader.
 
+pub mod config;
 mod disk;
 pub mod down;
 pub mod engine_options;

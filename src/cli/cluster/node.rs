@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::common::follower;
-use crate::failure::{CommandResult, Failure};
+use crate::failure::{Cause, CommandResult, Failure};
 use crate::output::{self, Format, Progress, WAITING_FOR_LEADER};
 use crate::{Global, cluster};
 use kvraft_chaos as chaos;
@@ -95,7 +95,7 @@ pub async fn run(global: &Global, command: Node) -> CommandResult {
         // An unknown ID stops the whole command before any action. The supervisor words the error,
         // because it knows which nodes were removed.
         let acted = requests::act(&supervisor, Some(unknown), action, targets.yes).await;
-        acted.map_err(|error| action_failure(global, error))?;
+        acted.map_err(|error| action_failure(global, action, error))?;
     }
     if matches!(action, Action::Start | Action::Restart) {
         cluster::restart::warn_about_edits(global);
@@ -113,11 +113,11 @@ pub async fn run(global: &Global, command: Node) -> CommandResult {
             let _progress = Progress::spinner(format!("{action}: {name}"));
             requests::act(&supervisor, node, action, targets.yes).await
         };
-        let node = acted.map_err(|error| action_failure(global, error))?;
+        let node = acted.map_err(|error| action_failure(global, action, error))?;
         nodes.push(node);
         match global.output {
             Format::Json => {}
-            Format::Name => output::line(node.to_string())?,
+            Format::Name => output::verbatim(node.to_string())?,
             Format::Table => output::line(format!("node {node}{was} {done}"))?,
         }
     }
@@ -215,6 +215,10 @@ async fn distinct_ids(
     Ok(ids)
 }
 
-fn action_failure(global: &Global, error: RequestError) -> Failure {
-    Failure::from(error).suggest("check the nodes", global.command("cluster status"))
+fn action_failure(global: &Global, action: Action, error: RequestError) -> Failure {
+    let failure = Failure::from(error).suggest("check the nodes", global.command("cluster status"));
+    match failure.cause {
+        Cause::Supervisor if action == Action::Start => failure.caused_by(Cause::Unready),
+        _ => failure,
+    }
 }

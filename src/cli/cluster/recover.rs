@@ -334,7 +334,7 @@ fn finish(
             done: done.is_some(),
             backup: done.map(|done| done.backup.clone()),
         })?,
-        Format::Name => output::line(plan.chosen.to_string())?,
+        Format::Name => output::verbatim(plan.chosen.to_string())?,
         Format::Table => {
             if let Some(RecoveryResult { backup, index }) = done {
                 output::line(format!("done: recorded in entry {index}, term {}", plan.term))?;

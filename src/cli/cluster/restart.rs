@@ -58,7 +58,7 @@ pub async fn run(global: &Global, command: Restart) -> CommandResult {
     let seconds = began.elapsed().as_secs_f64();
     match global.output {
         Format::Json => output::json(&ClusterRestartOutput { restarted, seconds })?,
-        Format::Name => restarted.iter().try_for_each(|node| output::line(node.to_string()))?,
+        Format::Name => restarted.iter().try_for_each(|node| output::verbatim(node.to_string()))?,
         Format::Table => {}
     }
     Ok(0)
@@ -114,7 +114,7 @@ pub async fn restart_nodes(
 ) -> Result<Vec<NodeId>, Failure> {
     let report = &|node: NodeId| match global.output {
         Format::Table => output::line(format!("node {node} restarted")),
-        Format::Name => output::line(node.to_string()),
+        Format::Name => output::verbatim(node.to_string()),
         Format::Json => Ok(()),
     };
     let options = RestartOptions { timeout: READY_TIMEOUT, yes };

@@ -11,7 +11,9 @@ use crate::common::units::{self, short_duration};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Table};
 use kvraft_advice::Command;
-use kvraft_config::{Address, ClusterDirectory, Durability, HostPort, SlowMotion, TlsMode};
+use kvraft_config::{
+    Address, ClusterDirectory, Durability, HostPort, SlowMotion, TlsMode, Transport,
+};
 use kvraft_consensus::{Algorithm, Capabilities};
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, NodeState, Role, State};
@@ -72,10 +74,6 @@ pub fn print_view(global: &Global, view: &StatusView) -> Result<(), Failure> {
 pub fn print(global: &Global, report: &ClusterReport) -> Result<(), Failure> {
     let ClusterReport { status, health, .. } = report;
     let remote = global.cluster().hosts();
-    let tls = match remote.map(Hosts::have_tls) {
-        Some(true) => TlsMode::Require,
-        _ => cluster_mode(&ClusterDirectory::at(&status.directory)?),
-    };
     match global.output {
         Format::Json => {
             let (convicted, hosts) = (status.convicted(), remote.map(Hosts::of_members));
@@ -90,14 +88,14 @@ pub fn print(global: &Global, report: &ClusterReport) -> Result<(), Failure> {
                 health: health.health.as_str(),
                 problems: &health.problems,
                 grown_timeouts: &health.grown_timeouts,
-                tls,
+                tls: tls_mode(global, report)?,
                 consensus: status.consensus(),
                 convicted,
                 hosts,
             })
         }
-        Format::Name => status.nodes.iter().try_for_each(|n| output::line(n.node.to_string())),
-        Format::Table => print_table(global, report, tls),
+        Format::Name => status.nodes.iter().try_for_each(|n| output::verbatim(n.node.to_string())),
+        Format::Table => print_table(global, report, Addresses::Listed),
     }
 }
 
@@ -117,7 +115,26 @@ struct ClusterStatusOutput<'a> {
     hosts: Option<BTreeMap<NodeId, HostPort>>,
 }
 
-fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<(), Failure> {
+fn tls_mode(global: &Global, report: &ClusterReport) -> Result<TlsMode, Failure> {
+    Ok(match global.cluster().hosts().map(Hosts::have_tls) {
+        Some(true) => TlsMode::Require,
+        _ => cluster_mode(&ClusterDirectory::at(&report.status.directory)?),
+    })
+}
+
+/// Whether the ports and the directory of a local cluster follow the table.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Addresses {
+    Listed,
+    Omitted,
+}
+
+pub fn print_table(
+    global: &Global,
+    report: &ClusterReport,
+    addresses: Addresses,
+) -> Result<(), Failure> {
+    let tls = tls_mode(global, report)?;
     let ClusterReport { status, health, .. } = report;
     let running = status.nodes.iter().filter(|node| node.state == State::Running).count();
     let Capabilities { stable_leader, term_name: term, .. } = status.consensus().capabilities();
@@ -127,13 +144,13 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
         None => "no leader".to_owned(),
     };
     let remote = global.cluster().hosts();
-    output::paragraph(format!(
-        "cluster {}: {running} of {} nodes {}, {leader}, {}, transport {}{}{}{}{}",
+    output::line(format!(
+        "cluster {}: {running} of {} nodes {}, {leader}, {}{}{}{}{}{}",
         remote.map_or_else(|| status.name.clone(), |_| status.cluster.0.to_string()),
         status.nodes.len(),
         crate::common::health::word_for_running(health),
         health,
-        status.transport.as_str(),
+        transport(status.transport),
         if tls == TlsMode::Off { String::new() } else { format!(", TLS {tls}") },
         durability(status.durability),
         slow(status.slow),
@@ -170,15 +187,17 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
     if let Some(remote) = remote {
         remote.stray_endpoints().into_iter().for_each(output::warn);
         unlisted_faults(status).into_iter().for_each(output::warn);
-    } else {
-        output::paragraph(format!(
+    } else if addresses == Addresses::Listed {
+        output::line(format!(
             "supervisor: pid {}, {}://{}/metrics   directory: {}",
             status.supervisor_pid,
             tls.scheme(),
             status.http_address,
             status.directory.display()
         ))?;
-        output::paragraph(ports::line(status))?;
+        output::line(ports::line(status))?;
+    }
+    if remote.is_none() {
         disk::warn_if_full(status);
     }
     match health.grown_timeouts.first() {
@@ -192,6 +211,14 @@ fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<
     }
     crate::common::health::warn(global, &Diagnosis::of(report));
     Ok(())
+}
+
+/// A terminal gets the transport only if it is not the default, so that the line fits.
+fn transport(transport: Transport) -> String {
+    if transport == Transport::default() && output::terminal_size().is_some() {
+        return String::new();
+    }
+    format!(", transport {}", transport.as_str())
 }
 
 /// Names the durability only if it is not the default.

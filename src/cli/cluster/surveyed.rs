@@ -81,7 +81,7 @@ fn node_json(member: &SurveyedMember) -> Value {
 }
 
 fn print_table(global: &Global, survey: &Survey, report: &HealthReport) -> Result<(), Failure> {
-    output::paragraph(format!(
+    output::line(format!(
         "etcd cluster {}: {} of {} nodes {}, {}, {report}",
         survey.cluster,
         survey.contacts().count(),

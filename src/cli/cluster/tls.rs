@@ -66,7 +66,7 @@ pub async fn run(global: &Global, Tls { mode, timeout, yes }: Tls) -> CommandRes
     mode.write_to(&directory.cluster_toml())?;
     match global.output {
         Format::Json => output::json(&ClusterTlsOutput { from, mode })?,
-        Format::Name => output::line(mode.as_str())?,
+        Format::Name => output::verbatim(mode.as_str())?,
         Format::Table if from == mode => output::line(format!("the TLS mode is {mode}"))?,
         Format::Table => output::line(format!("the TLS mode is now {mode}"))?,
     }

@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
+use super::down;
 use super::engine_options::EngineOptions;
-use super::settings::new_config;
-use super::{down, status};
+use super::settings::{self, new_config};
+use super::status::{self, Addresses};
 use crate::Global;
 use crate::common::interrupt::Interrupt;
+use crate::common::programs;
 use crate::common::units::{parse_positive_duration, short_duration};
-use crate::common::{health, programs};
-use crate::failure::{CommandResult, Exit, Failure};
+use crate::failure::{Cause, CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
+use kvraft_advice::Advice;
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion,
     TimeoutMode, TlsMode, Transport, in_use, timeout_mode,
@@ -18,6 +20,7 @@ use kvraft_config::{
 use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, State, SupervisorClient};
+use kvraft_diagnosis::Diagnosis;
 use kvraft_handle::{check_config, save_engine};
 use kvraft_supervisor::engine::{self, Feature};
 use kvraft_supervisor::launch::{
@@ -43,6 +46,7 @@ Examples:
   kvctl cluster up --record             record for later: kvctl replay 3
   kvctl cluster up --slow 20x           slow motion: watch it with `kvctl console`
   kvctl cluster up --client-port 2379   node 1 on etcd's default port, node 2 on 2380, …
+  kvctl cluster up --set quota=8GiB     see `kvctl config`
   kvctl cluster up --foreground         stop it with Ctrl-C
 
 JSON fields: same as `kvctl cluster status`")]
@@ -79,6 +83,10 @@ pub struct Up {
     /// Log format of the nodes and the supervisor (for a new cluster; default: text)
     #[arg(long, value_name = "text|json")]
     pub log_format: Option<LogFormat>,
+    /// Setting for a new cluster, such as `storage.quota=8GiB`; `kvctl config` lists them all; can
+    /// be repeated
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    settings: Vec<String>,
     /// Ports for etcd's clients: the port of node 1, from which the other nodes count up, or a list
     /// with one port per node; by default, the system chooses
     #[arg(long, value_name = "PORT[,PORT...]", help_heading = PORTS_HEADING)]
@@ -133,6 +141,13 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     let algorithm = command.consensus.unwrap_or_default();
     let nodes = initial_nodes(command.nodes, algorithm, launch::DEFAULT_NODES)?;
     let mut config = new_config(global, nodes)?;
+    if directory.cluster_toml().exists() {
+        settings::check_existing(global, &directory, &command.settings)?;
+    } else if !command.settings.is_empty() {
+        config = launch::with_requested(&config, &wanted);
+        config = settings::for_up(config, command.engine.engine(), &command.settings)?;
+        settings::check_agrees(&config, &launch::with_requested(&config, &wanted))?;
+    }
     if command.timeouts.is_some() {
         check_has_timeout_modes(&directory, &command.engine, algorithm)?;
     }
@@ -143,10 +158,10 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     if directory.cluster_toml().exists() {
         command.engine.check_existing(&directory)?;
     } else {
-        let settings = command.engine.resolve(&mut config).await?;
-        check_config(settings.engine(), &launch::with_requested(&config, &wanted))?;
+        let engine = command.engine.resolve(&mut config).await?;
+        check_config(engine.engine(), &launch::with_requested(&config, &wanted))?;
         programs::check_present()?;
-        save_engine(&directory, &settings)?;
+        save_engine(&directory, &engine)?;
     }
     programs::warn_if_outdated();
     let (config, new) = launch::create(&home, &config, &wanted)?;
@@ -189,7 +204,12 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
             (false, false) => format!("started the cluster `{}`", global.name),
         });
     }
-    status::print(global, &report)?;
+    if global.output == Format::Table && output::terminal_size().is_some() {
+        status::print_table(global, &report, Addresses::Omitted)?;
+        suggest_first_steps(global, &report);
+    } else {
+        status::print(global, &report)?;
+    }
     match interrupt {
         None => Ok(0),
         Some(mut interrupt) => {
@@ -197,6 +217,16 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
             interrupt.wait().await;
             take_down(global, &directory).await
         }
+    }
+}
+
+/// A cluster with a problem has just got its remedy as the next step.
+fn suggest_first_steps(global: &Global, report: &ClusterReport) {
+    if Diagnosis::of(report).is_healthy() {
+        output::hint(Advice::new(
+            "write a key, watch the cluster in your browser, or list its ports",
+            ["put greeting hello", "console", "status"].map(|words| global.command(words)),
+        ));
     }
 }
 
@@ -298,8 +328,8 @@ async fn wait_until_started(
         }
         Err(other) => other.into(),
     };
-    Err(health::explain(global, supervisor, failure)
-        .await
+    Err(failure
+        .caused_by(Cause::Unready)
         .suggest("check the logs", global.command("cluster logs"))
         .suggest("the cluster was left as is; to stop it", global.command("cluster down")))
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{status, surveyed};
 use crate::Global;
 use crate::common::units::parse_positive_duration;
-use crate::failure::{CommandResult, Exit, Failure};
+use crate::failure::{CommandResult, Exit, Failure, explanation};
 use crate::output::{self, Format, Progress};
 use kvraft_config::{HostPort, PEER_PORT};
 use kvraft_control::health::{ClusterReport, cluster_report};
@@ -71,8 +71,10 @@ pub async fn run(global: &Global, command: Wait) -> CommandResult {
             let Unready { error, last } = *unready;
             let failure = Failure::from(error);
             return Err(match last.map(|view| view.diagnose(cluster)) {
-                Some((diagnosis, remedy)) => failure.with_diagnosis(&diagnosis, remedy),
-                None => failure.suggest("check the nodes", global.command("cluster status")),
+                Some((diagnosis, Some(remedy))) => {
+                    explanation::with_diagnosis(global, failure, &diagnosis, remedy)
+                }
+                _ => failure.suggest("check the nodes", global.command("cluster status")),
             });
         }
     };

@@ -29,7 +29,7 @@ const FIRST_COMMANDS: [(&str, &str); 9] = [
 
 const MORE_COMMANDS: [Group; 7] = [
     ("Keys", &["del", "scan", "watch", "cas", "txn", "lease", "lock", "elect"]),
-    ("Cluster", &["cluster", "node", "member", "leader"]),
+    ("Cluster", &["cluster", "node", "member", "leader", "config"]),
     ("Monitor", &["logs", "top", "ops", "doctor", "alarm"]),
     ("Storage", &["du", "snapshot", "import", "export", "compact", "defrag", "log"]),
     ("Testing", &["sim", "check", "replay", "bench"]),

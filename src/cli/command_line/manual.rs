@@ -109,11 +109,12 @@ impl Help {
     }
 
     fn unknown(&self, name: &str) -> Failure {
+        let help = |book: Book| kvraft_advice::Command::kvctl("help").arg(book.topic());
         let mut failure = Failure::usage(format!("no page or alert has the name `{name}`"));
         for page in Page::similar_to(name).into_iter().take(MAX_SUGGESTIONS) {
-            failure = failure.next(format!("did you mean: {}", page.command()));
+            failure = failure.suggest("did you mean", help(page.book).arg(page.name));
         }
-        failure.next(format!("list the pages: kvctl help {}", self.book.topic()))
+        failure.suggest("list the pages", help(self.book))
     }
 }
 
@@ -124,7 +125,7 @@ fn print(page: &Page, format: Format) -> Result<(), Failure> {
             None => page.text(),
         }),
         Format::Json => output::json(&PageJson { text: Some(page.text()), ..page.into() }),
-        Format::Name => output::line(page.name),
+        Format::Name => output::verbatim(page.name),
     }
 }
 
@@ -144,7 +145,7 @@ fn list(book: Book, format: Format) -> Result<(), Failure> {
             Ok(())
         }
         Format::Json => output::json(&ListJson { pages: pages.map(Into::into).collect() }),
-        Format::Name => pages.map(|page| page.name).try_for_each(output::line),
+        Format::Name => pages.map(|page| page.name).try_for_each(output::verbatim),
     }
 }
 
@@ -154,7 +155,7 @@ fn print_groups() -> Result<(), Failure> {
     for group in GROUPS {
         output::line(format!("{}:", group.title))?;
         for page in group.pages() {
-            output::paragraph(format!("  {:width$}  {}", page.name, page.subject()))?;
+            output::line(format!("  {:width$}  {}", page.name, page.subject()))?;
         }
     }
     Ok(())

@@ -52,7 +52,7 @@ fn guesses_run_or_name_the_right_command() {
             ("names", Parsed::Mistake { meant, .. }) => *meant == named,
             ("mentions", Parsed::Run(_)) => {
                 let failure = add_other_meaning(&words(guess), Failure::failed("failed"));
-                failure.hints == [format!("did you mean: {named}")]
+                failure.hints == [format!("did you mean: {named}").into()]
             }
             ("no tip", Parsed::Message(error)) => {
                 let text = error.to_string();

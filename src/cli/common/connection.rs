@@ -5,8 +5,8 @@ use std::time::Duration;
 use crate::Global;
 use crate::common::units;
 use crate::failure::Failure;
-use kvraft_client::{ClientError, Options};
-use kvraft_handle::{Connection, Route, StoreClient};
+use kvraft_client::Options;
+pub use kvraft_handle::Connection as ClusterConnection;
 use kvraft_types::NodeId;
 
 /// Options for reaching the nodes of a cluster.
@@ -57,12 +57,6 @@ impl ReadOptions {
     }
 }
 
-/// Connection to a cluster, with the context needed to explain its failures.
-pub struct ClusterConnection<'a> {
-    pub client: StoreClient,
-    pub route: Route<'a>,
-}
-
 /// Connects to the cluster, or only to `node` if it is given.
 pub async fn connect<'a>(
     global: &'a Global,
@@ -83,13 +77,5 @@ pub async fn connect_with(
     node: Option<NodeId>,
     options: Options,
 ) -> Result<ClusterConnection<'_>, Failure> {
-    let Connection { client, route } = global.cluster().client(node, options).await?;
-    Ok(ClusterConnection { client, route })
-}
-
-impl ClusterConnection<'_> {
-    /// Converts a client error into a failure with the cluster's diagnosis.
-    pub async fn explain(&self, error: ClientError) -> Failure {
-        self.route.diagnose(error).await.into()
-    }
+    Ok(global.cluster().client(node, options).await?)
 }

@@ -1,14 +1,11 @@
-//! Connections from commands to servers of etcd's API, and explanations of their failures.
+//! Connections from commands to servers of etcd's API.
 
 use std::time::Duration;
 
 use crate::Global;
 use crate::common::units;
 use crate::failure::Failure;
-use crate::failure::request::add_diagnosis;
-use kvraft_etcd_client::{Client, Code, Error, Reason, WatchError};
-use kvraft_handle::error::SupervisorView;
-use kvraft_handle::{Connection, HandleError, Route};
+use kvraft_etcd_client::Client;
 
 /// Options for reaching etcd's API.
 #[derive(Clone, Debug, clap::Args)]
@@ -23,71 +20,17 @@ pub struct EtcdConnectOptions {
     pub timeout: Duration,
 }
 
-/// Client with the context needed to explain its failures.
-pub struct EtcdConnection<'a> {
-    pub client: Client,
-    route: Route<'a>,
-}
-
 /// Creates the client for the cluster without connecting.
-pub fn client<'a>(
-    global: &'a Global,
-    reach: &EtcdConnectOptions,
-) -> Result<EtcdConnection<'a>, Failure> {
-    let Connection { client, route } = global.cluster().api_client(reach.timeout)?;
-    Ok(EtcdConnection { client, route })
+pub fn client(global: &Global, reach: &EtcdConnectOptions) -> Result<Client, Failure> {
+    Ok(global.cluster().api_client(reach.timeout)?)
 }
 
 /// Creates the client for a command that a remedy names. It also accepts kvraft's own sockets.
-pub async fn maintenance_client<'a>(
-    global: &'a Global,
+pub async fn maintenance_client(
+    global: &Global,
     reach: &EtcdConnectOptions,
-) -> Result<EtcdConnection<'a>, Failure> {
-    let Connection { client, route } = global.cluster().maintenance_client(reach.timeout).await?;
-    Ok(EtcdConnection { client, route })
-}
-
-impl EtcdConnection<'_> {
-    /// Waits for a call, and [explains](EtcdConnection::explain) its error.
-    pub async fn run<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Failure> {
-        match call.await {
-            Ok(answer) => Ok(answer),
-            Err(error) => Err(self.explain(error).await),
-        }
-    }
-
-    /// Converts a client error into a failure with the cluster's diagnosis.
-    pub async fn explain(&self, error: Error) -> Failure {
-        let failure = Failure::from(error.clone());
-        if Reason::NotCapable.caused(&error) {
-            return failure.next(
-                "this needs a newer version of the state machine: upgrade every node, and run \
-                 none with --max-version",
-            );
-        }
-        if error.code == Code::Unimplemented {
-            return failure.next("the server does not support this call: check its version");
-        }
-        let cluster = self.route.selection();
-        match self.route.supervisor_view().await {
-            SupervisorView::Silent if error.is_unreachable() => {
-                HandleError::NotRunning(cluster.clone()).into()
-            }
-            SupervisorView::Silent | SupervisorView::Elsewhere => failure,
-            SupervisorView::Report(report, remedy) => add_diagnosis(failure, &report, remedy),
-        }
-    }
-
-    pub async fn explain_watch(&self, error: WatchError) -> Failure {
-        let failure = Failure::failed(error.to_string());
-        match error {
-            WatchError::Failed(error) => self.explain(error).await,
-            WatchError::Compacted { compacted, .. } => failure
-                .next("read the current state with `get`")
-                .next(format!("or watch the remaining history: retry with --rev {compacted}")),
-            WatchError::Canceled { .. } => failure,
-        }
-    }
+) -> Result<Client, Failure> {
+    Ok(global.cluster().maintenance_client(reach.timeout).await?)
 }
 
 /// Parses the duration of a lease: a time in whole seconds, or a number of seconds.

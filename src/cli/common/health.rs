@@ -1,11 +1,9 @@
 //! The diagnosis of a cluster, as a warning or as part of a failure.
 
 use crate::Global;
-use crate::failure::Failure;
+use crate::failure::{Cause, Failure, explanation};
 use crate::output;
 use kvraft_advice::Advice;
-use kvraft_control::SupervisorClient;
-use kvraft_control::health::cluster_report;
 use kvraft_diagnosis::Diagnosis;
 use kvraft_health::{HealthReport, ProblemKind};
 
@@ -17,7 +15,7 @@ pub fn warn(global: &Global, diagnosis: &Diagnosis) {
 pub fn warn_with(diagnosis: &Diagnosis, remedy: Option<Advice>) {
     if let Some(remedy) = remedy {
         output::warn(diagnosis.lines().join("\n         "));
-        output::hint(remedy.to_string());
+        output::hint(remedy);
     }
 }
 
@@ -26,9 +24,7 @@ pub fn word_for_running(health: &HealthReport) -> &'static str {
     if health.has(ProblemKind::Unreachable) { "answering" } else { "running" }
 }
 
-/// Adds the diagnosis to the failure of a cluster that is not ready.
-pub async fn explain(global: &Global, supervisor: &SupervisorClient, failure: Failure) -> Failure {
-    let Ok(report) = cluster_report(supervisor).await else { return failure };
-    let diagnosis = Diagnosis::of(&report);
-    failure.with_diagnosis(&diagnosis, global.cluster().remedy(&diagnosis))
+/// Adds the diagnosis to the failure of a trial, whose cluster may be gone when the command ends.
+pub async fn explain(global: &Global, failure: Failure) -> Failure {
+    explanation::add(global, failure.caused_by(Cause::Unready)).await
 }

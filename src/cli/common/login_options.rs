@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::failure::{Exit, Failure};
 use crate::{Global, output};
+use kvraft_advice::Advice;
 use kvraft_kv::auth::AuthError;
 use kvraft_kv::refusal_text;
 use kvraft_net::login::Login;
@@ -137,12 +138,12 @@ pub fn add_hints(global: &Global, mut failure: Failure) -> Failure {
         );
     }
     let hint = if is(AuthError::NoUser) {
-        format!("authentication is enabled: add --user NAME, or set {USER_VARIABLE}")
+        format!("authentication is enabled: add --user NAME, or set {USER_VARIABLE}").into()
     } else if is(AuthError::LoginFailed) || is(AuthError::InvalidToken) {
         let passwd = global.kvctl().as_user("root").command("user passwd").arg(name);
-        format!("check the name and the password; root can set a new one: {passwd}")
+        Advice::run("check the name and the password; root can set a new one", passwd)
     } else if is(AuthError::PermissionDenied) {
-        format!("see the user's roles: {}", global.command("user get").arg(name))
+        Advice::run("see the user's roles", global.command("user get").arg(name))
     } else if is(AuthError::InvalidManagement) {
         "root must exist and keep the role root, and a range must end after its first key".into()
     } else {

@@ -23,5 +23,4 @@ pub mod temporary_cluster;
 pub mod tls_options;
 pub mod trace_context;
 pub mod units;
-pub mod unresponsive_supervisor;
 pub mod variables;

@@ -50,10 +50,7 @@ impl Pages {
         if is_later_page && refusal_of(&result) == Some(Refusal::Compacted) {
             return Err(overtaken(request.revision));
         }
-        let answer = match result {
-            Ok((answer, _)) => answer,
-            Err(error) => return Err(cluster.explain(error).await),
-        };
+        let (answer, _) = result?;
         let revision = *self.first_revision.get_or_insert(answer.revision);
         if advance(&mut request, &answer, revision) {
             self.request = Some(request);

@@ -180,7 +180,7 @@ fn use_of(global: &Global, command: &Command) -> Use {
         C::Audit(audit) if audit.data.is_none() => unless_local(Use::Hosts),
         C::Cluster(Cluster::Recover(recover)) if recover.data.is_some() => local,
         C::Cluster(Cluster::Up(_) | Cluster::Run(_) | Cluster::List(_)) => local,
-        C::Cluster(_) | C::Ops(_) => unless_local(Use::Refused),
+        C::Cluster(_) | C::Config(_) | C::Ops(_) => unless_local(Use::Refused),
         C::Certs(certs) if certs.dir.is_none() => unless_local(Use::Refused),
         C::Replay(replay) if is_node(&replay.what) => unless_local(Use::Refused),
         C::Snapshot(_) | C::Certs(_) | C::Audit(_) | C::Log(_) | C::Sim(_) => local,

@@ -81,7 +81,7 @@ pub(crate) fn variables_for(endpoints: &[String], tls: Option<&TlsFiles>) -> Vec
     variables
 }
 
-/// True if the `etcdctl` on the `PATH` prints a warning when `ETCDCTL_API` is set, as 3.6 does.
+/// True if the `etcdctl` on the `PATH` is 3.6 or later, which warns whenever `ETCDCTL_API` is set.
 fn etcdctl_warns_of_api() -> bool {
     // That program may be a wrapper that runs `kvctl env` itself.
     const IS_NESTED: &str = "KVRAFT_ASKS_ETCDCTL";
@@ -92,8 +92,9 @@ fn etcdctl_warns_of_api() -> bool {
         let mut command = Command::new("etcdctl");
         command.arg("version").env("ETCDCTL_API", "3").env(IS_NESTED, "1").stdin(Stdio::null());
         let Ok(output) = command.output() else { return false };
-        let printed = [output.stdout, output.stderr].concat();
-        output.status.success() && String::from_utf8_lossy(&printed).contains("ETCDCTL_API")
+        let printed = String::from_utf8_lossy(&output.stdout);
+        let mut numbers = printed.split([' ', '.']).filter_map(|word| word.parse::<u32>().ok());
+        numbers.next().zip(numbers.next()) >= Some((3, 6))
     });
     *WARNS
 }

@@ -47,7 +47,6 @@ impl From<HandleError> for Failure {
                 error.downcast().map_or_else(|_| Failure::failed(message), |failure| *failure)
             }
             HandleError::LongCall(error) => error.into(),
-            HandleError::Request(request) => (*request).into(),
             HandleError::Engine(error) => error.into(),
             HandleError::Member(error) => error.into(),
             HandleError::Recovery(error) => error.into(),

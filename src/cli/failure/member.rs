@@ -1,6 +1,6 @@
 //! Exit codes and next steps for the errors that concern members.
 
-use super::{Exit, Failure, NAME_MEMBERS};
+use super::{Cause, Exit, Failure, NAME_MEMBERS};
 use kvraft_advice::{Advice, Command, Kvctl};
 use kvraft_handle::error::{MemberError, SurveyError, UnfinishedChange};
 
@@ -58,7 +58,7 @@ impl From<MemberError> for Failure {
             }
             MemberError::Change { cluster, cause, retry } => {
                 let kvctl = &cluster.kvctl;
-                let mut failure = Failure::from(*cause);
+                let mut failure = with_open_outcome(Failure::from(*cause), "change");
                 if let Some(change) = retry
                     && matches!(failure.exit, Exit::NoQuorum | Exit::Interrupted)
                 {
@@ -66,11 +66,22 @@ impl From<MemberError> for Failure {
                 }
                 failure.suggest("check the members", kvctl.command("member list"))
             }
-            MemberError::Transfer { cluster, cause } => Failure::from(*cause)
-                .suggest("check the leader and the voters", cluster.kvctl.command("member list")),
+            MemberError::Transfer { cluster, cause } => with_open_outcome(
+                Failure::from(*cause),
+                "transfer",
+            )
+            .suggest("check the leader and the voters", cluster.kvctl.command("member list")),
             MemberError::SilentLeader { source, .. } => Failure { message, ..source.into() },
         }
     }
+}
+
+/// The supervisor tries until its time is over, and does not say whether a leader got the request.
+fn with_open_outcome(mut failure: Failure, what: &str) -> Failure {
+    if failure.exit == Exit::NoQuorum && matches!(failure.cause, Cause::Supervisor) {
+        failure.message += &format!("; the {what} may still take effect");
+    }
+    failure
 }
 
 fn start_or_remove(down: &[String]) -> String {

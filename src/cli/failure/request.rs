@@ -1,87 +1,124 @@
-//! Failures of clients' requests, with the diagnosis of their cluster.
+//! Words for a client's error, given what the supervisor knows.
+//!
+//! A client sees only its endpoints. It cannot tell a cluster that is down from one without a
+//! quorum, or a slow quorum from none.
 
-use super::{Exit, Failure};
-use kvraft_advice::Advice;
+use super::{Cause, Failure};
 use kvraft_client::{CONNECTION_LOST, ClientError, EndpointState, EndpointStatus, FailureDetails};
 use kvraft_config::Address;
 use kvraft_control::State;
 use kvraft_control::health::ClusterReport;
-use kvraft_diagnosis::Diagnosis;
-use kvraft_handle::HandleError;
-use kvraft_handle::error::{FailedRequest, SupervisorView};
+use kvraft_handle::error::SupervisorView;
+use kvraft_handle::{ClusterHandle, HandleError};
 use kvraft_health::ProblemKind;
 
-impl From<FailedRequest> for Failure {
-    fn from(request: FailedRequest) -> Failure {
-        explain(request)
+pub fn reword(cluster: &ClusterHandle, view: &SupervisorView, failure: Failure) -> Failure {
+    match (&failure.cause, view) {
+        (Cause::Request(error), _) => of_request(cluster, view, &error.clone(), failure),
+        (Cause::EtcdCall(error), SupervisorView::Silent) if error.is_unreachable() => {
+            not_running(cluster, &error.to_string(), failure)
+        }
+        _ => failure,
     }
 }
 
-fn explain(FailedRequest { cluster, error, node, supervisor }: FailedRequest) -> Failure {
-    let kvctl = &cluster.kvctl;
-    let details = error.details().cloned();
-    // The errors of etcd's client list no endpoints.
-    let lists_endpoints = details.as_ref().is_some_and(|it| !it.endpoints.is_empty());
-    let none_reachable = lists_endpoints
-        && details.as_ref().is_some_and(|it| it.missing().count() == it.endpoints.len());
-    let never_connected = none_reachable && error.is_without_effect();
-    // A client cannot tell a slow quorum from none.
-    let brief = match (&error, &supervisor) {
-        (ClientError::NoQuorum(details), SupervisorView::Report(report, _))
-            if node.is_none()
-                && report.health.has_quorum()
-                && report.health.has(ProblemKind::Stalled) =>
-        {
-            ClientError::NotProposed(details.clone()).brief()
+fn of_request(
+    cluster: &ClusterHandle,
+    view: &SupervisorView,
+    error: &ClientError,
+    failure: Failure,
+) -> Failure {
+    let Some(details) = error.details() else { return failure };
+    match view {
+        SupervisorView::Report(report) => with_report(cluster, report, error, details, failure),
+        SupervisorView::Silent if has_never_connected(error, details) => {
+            not_running(cluster, &error.to_string(), failure)
         }
-        _ => error.brief(),
-    };
-    let failure = Failure::from(error);
-    let is_about_certificates = |reasons: &str| never_connected && reasons.contains("certificate");
-    let cannot_connect = |reasons| format!("cannot connect, so the request had no effect{reasons}");
-    let (report, remedy) = match supervisor {
-        SupervisorView::Report(report, remedy) => (report, remedy),
-        SupervisorView::Silent if none_reachable => {
-            return HandleError::NotRunning(cluster).into();
-        }
-        SupervisorView::Silent => return failure,
-        SupervisorView::Elsewhere => {
-            let reasons =
-                details.map_or(String::new(), |it| refusals(&it, |at| Some(at.to_string())));
-            return if is_about_certificates(&reasons) {
-                Failure { message: cannot_connect(reasons), ..failure }
-                    .next("check the files of --cacert, --cert and --key")
-            } else if never_connected && reasons.contains(CONNECTION_LOST) {
-                // An etcd closes a connection without TLS, and gives no reason.
-                failure.next("if this is an etcd with TLS, name its authority with --cacert")
-            } else if failure.exit == Exit::NoQuorum && !lists_endpoints && !failure.is_out_of_space
-            {
-                failure.suggest("check the nodes", kvctl.command("cluster status"))
-            } else {
-                failure
-            };
-        }
-    };
-    let status = &report.status;
-    if let Some(target) = node.and_then(|node| status.node(node))
-        && failure.exit == Exit::NoQuorum
-        && target.state != State::Running
-    {
-        let failure = Failure::new(Exit::NoQuorum, format!("node {} did not answer", target.node));
-        let others =
-            report.health.has_quorum().then_some("or ask the other nodes: leave out --node");
-        return others.into_iter().fold(add_diagnosis(failure, &report, remedy), Failure::next);
+        SupervisorView::Silent => failure,
+        SupervisorView::Elsewhere => without_report(cluster, error, details, failure),
+    }
+}
+
+fn with_report(
+    cluster: &ClusterHandle,
+    ClusterReport { status, health, .. }: &ClusterReport,
+    error: &ClientError,
+    details: &FailureDetails,
+    failure: Failure,
+) -> Failure {
+    let named_node = cluster.named_node().and_then(|node| status.node(node));
+    if let Some(node) = named_node.filter(|it| it.state != State::Running) {
+        let effect = match (details.is_write, error.is_without_effect()) {
+            (false, _) => "",
+            (true, true) => ", and the write had no effect",
+            (true, false) => "; outcome unknown, the write may or may not take effect",
+        };
+        let failure =
+            replace(error, &format!("node {} did not answer{effect}", node.node), failure);
+        let others = health.has_quorum().then_some("or ask the other nodes: leave out --node");
+        return others.into_iter().fold(failure, Failure::next);
     }
     let running_node = |address: &Address| {
         let node = status.nodes.iter().find(|node| node.client == *address)?;
         (node.state == State::Running).then(|| format!("node {}", node.node))
     };
-    let reasons = details.map_or(String::new(), |it| refusals(&it, running_node));
-    if is_about_certificates(&reasons) {
-        return Failure { message: cannot_connect(reasons), ..failure }
-            .suggest("check the certificates", kvctl.command("certs list"));
+    let reasons = refusals(details, running_node);
+    if has_never_connected(error, details) && reasons.contains("certificate") {
+        let list = cluster.selection().kvctl.command("certs list");
+        return cannot_connect(error, &reasons, failure).suggest("check the certificates", list);
     }
-    add_diagnosis(Failure { message: brief + &reasons, ..failure }, &report, remedy)
+    let is_only_slow = matches!(error, ClientError::NoQuorum(_))
+        && named_node.is_none()
+        && health.has_quorum()
+        && health.has(ProblemKind::Stalled);
+    let brief = match is_only_slow {
+        true => ClientError::NotProposed(Box::new(details.clone())).brief(),
+        false => error.brief(),
+    };
+    replace(error, &(brief + &reasons), failure)
+}
+
+fn without_report(
+    cluster: &ClusterHandle,
+    error: &ClientError,
+    details: &FailureDetails,
+    failure: Failure,
+) -> Failure {
+    let reasons = refusals(details, |address| Some(address.to_string()));
+    let has_never_connected = has_never_connected(error, details);
+    let status = cluster.selection().kvctl.command("cluster status");
+    if has_never_connected && reasons.contains("certificate") {
+        cannot_connect(error, &reasons, failure)
+            .next("check the files of --cacert, --cert and --key")
+    } else if has_never_connected && reasons.contains(CONNECTION_LOST) {
+        // An etcd closes a connection without TLS, and gives no reason.
+        failure.next("if this is an etcd with TLS, name its authority with --cacert")
+    } else if details.endpoints.is_empty() {
+        failure.suggest("check the nodes", status)
+    } else {
+        failure
+    }
+}
+
+fn has_never_connected(error: &ClientError, details: &FailureDetails) -> bool {
+    // The errors of etcd's client list no endpoints.
+    let endpoints = details.endpoints.len();
+    endpoints > 0 && details.missing().count() == endpoints && error.is_without_effect()
+}
+
+/// Keeps what the command has added around the error, such as the key.
+fn replace(error: &(impl ToString + ?Sized), words: &str, failure: Failure) -> Failure {
+    Failure { message: failure.message.replacen(&error.to_string(), words, 1), ..failure }
+}
+
+fn cannot_connect(error: &ClientError, reasons: &str, failure: Failure) -> Failure {
+    let words = format!("cannot connect, so the request had no effect{reasons}");
+    replace(error, &words, failure).caused_by(Cause::Explained)
+}
+
+fn not_running(cluster: &ClusterHandle, error: &str, failure: Failure) -> Failure {
+    let down = Failure::from(HandleError::NotRunning(cluster.selection().clone().into()));
+    Failure { message: replace(error, &down.message, failure).message, ..down }
 }
 
 /// Returns one line with the reason for each endpoint that has a `name` and cannot be connected to.
@@ -93,18 +130,4 @@ fn refusals(details: &FailureDetails, name: impl Fn(&Address) -> Option<String>)
         _ => None,
     };
     details.endpoints.iter().filter_map(line).collect()
-}
-
-/// Adds the diagnosis, unless the request has failed for a reason of its own.
-pub fn add_diagnosis(failure: Failure, report: &ClusterReport, remedy: Option<Advice>) -> Failure {
-    let diagnosis = Diagnosis::of(report);
-    let is_of_cluster = match failure.exit {
-        // That failure gets its remedy even before the alarm shows.
-        _ if failure.is_out_of_space => false,
-        Exit::Failed => !diagnosis.headline.accepts_writes(),
-        exit => exit == Exit::NoQuorum,
-    };
-    let remedy =
-        remedy.unwrap_or("the cluster shows no problem now; a longer --timeout may help".into());
-    if is_of_cluster { failure.with_diagnosis(&diagnosis, Some(remedy)) } else { failure }
 }

@@ -69,10 +69,7 @@ pub async fn run(global: &Global, command: Cas) -> CommandResult {
         (None, None) => Expected::Absent,
     };
     let cluster = connection::connect(global, &command.reach, None).await?;
-    let swap = match cluster.client.compare_and_swap(key.clone(), expected, value).await {
-        Ok(swap) => swap,
-        Err(error) => return Err(cluster.explain(error).await),
-    };
+    let swap = cluster.client.compare_and_swap(key.clone(), expected, value).await?;
     let (swapped, revision, found) = match &swap {
         CasResponse::Swapped { revision } => (true, *revision, None),
         CasResponse::Unchanged { revision, found } => (false, *revision, found.as_ref()),
@@ -83,7 +80,7 @@ pub async fn run(global: &Global, command: Cas) -> CommandResult {
             let found = found.map(|item| JsonItem { item, key_only: false });
             output::json(&CasOutput { key: JsonKey(&key), swapped, revision, found })?;
         }
-        Format::Name if swapped => output::line(&shown)?,
+        Format::Name if swapped => output::verbatim(&shown)?,
         Format::Table if swapped => output::line(format!("ok, swapped at revision {revision}"))?,
         Format::Name | Format::Table => {}
     }

@@ -96,7 +96,7 @@ pub async fn run(global: &Global, command: Del) -> CommandResult {
             Ok(deleted) => deleted,
             Err(error) => {
                 let done = printed.len();
-                let failure = cluster.explain(error).await.with_context(format!("key `{shown}`"));
+                let failure = Failure::from(error).with_context(format!("key `{shown}`"));
                 return Err(match done {
                     0 => failure,
                     _ => failure.next(format!("the {done} keys before it were processed")),
@@ -110,7 +110,7 @@ pub async fn run(global: &Global, command: Del) -> CommandResult {
             (Format::Table, false) if keys.len() > 1 => {
                 output::note(format!("there is no key `{shown}`"));
             }
-            (Format::Name, true) => output::line(shown)?,
+            (Format::Name, true) => output::verbatim(shown)?,
             _ => {}
         }
         let kvraft_client::DeleteResponse { existed, revision } = deleted;
@@ -148,10 +148,7 @@ async fn delete_range(
     let SelectedKeys { start, end, .. } = keys;
     let success = vec![RequestOp::DeleteRange(DeleteRangeRequest { start, end, prev_kv: false })];
     let transaction = Transaction { success, ..Transaction::default() };
-    let outcome = match cluster.client.write(Operation::Transaction(transaction)).await {
-        Ok(outcome) => outcome,
-        Err(error) => return Err(cluster.explain(error).await),
-    };
+    let outcome = cluster.client.write(Operation::Transaction(transaction)).await?;
     let deleted = match &outcome.effect {
         OperationResult::Transaction(result) => match &result.responses[..] {
             [ResponseOp::DeleteRange { deleted, .. }] => *deleted,
@@ -162,7 +159,7 @@ async fn delete_range(
     let revision = outcome.revision;
     match global.output {
         Format::Json => output::json(&RangeOutput { deleted, revision })?,
-        Format::Name if deleted > 0 => output::line(deleted.to_string())?,
+        Format::Name if deleted > 0 => output::verbatim(deleted.to_string())?,
         Format::Table if deleted > 0 => {
             let keys = if deleted == 1 { "key" } else { "keys" };
             output::line(format!("deleted {deleted} {keys} at revision {revision}"))?;

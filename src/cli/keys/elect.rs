@@ -63,7 +63,7 @@ pub async fn run(global: &Global, command: Elect) -> CommandResult {
 async fn campaign(global: &Global, command: &Elect, name: Bytes, value: Bytes) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     let etcd = etcd_connection::client(global, &command.reach)?;
-    let attempt = async |lease| etcd.client.campaign(name.clone(), lease, value.clone()).await;
+    let attempt = async |lease| etcd.campaign(name.clone(), lease, value.clone()).await;
     let (hold, leadership) =
         held_lease::acquire(&etcd, command.ttl, &mut interrupt, attempt).await?;
     let (key, token) = (leadership.key(), leadership.revision());
@@ -81,7 +81,7 @@ async fn campaign(global: &Global, command: &Elect, name: Bytes, value: Bytes) -
 async fn listen(global: &Global, command: &Elect, name: Bytes) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     let etcd = etcd_connection::client(global, &command.reach)?;
-    let mut observer = etcd.client.observe(name);
+    let mut observer = etcd.observe(name);
     loop {
         let observed = tokio::select! {
             observed = observer.next() => observed,
@@ -92,7 +92,7 @@ async fn listen(global: &Global, command: &Elect, name: Bytes) -> CommandResult 
             Ok(ElectionEvent::Interrupted { endpoint, why }) => {
                 output::warn(format!("lost the connection to {endpoint}: {why}; trying another"));
             }
-            Err(error) => return Err(etcd.explain(error).await),
+            Err(error) => return Err(error.into()),
         }
     }
 }
@@ -102,7 +102,7 @@ fn print(global: &Global, command: &Elect, leader: KeyValue) -> Result<(), Failu
     let shown = command.encoding.show(&item.key);
     match global.output {
         Format::Json => output::json_line(&JsonItem { item: &item, key_only: false }),
-        Format::Name => output::line(shown),
-        Format::Table => output::line(format!("{shown}\t{}", printable(&item.value))),
+        Format::Name => output::verbatim(shown),
+        Format::Table => output::verbatim(format!("{shown}\t{}", printable(&item.value))),
     }
 }

@@ -89,10 +89,7 @@ async fn run_query(
     query: &Query,
     consistency: Consistency,
 ) -> Result<(Answer, Option<NodeId>), Failure> {
-    match cluster.client.query(query, consistency).await {
-        Ok(answered) => Ok(answered),
-        Err(error) => Err(cluster.explain(error).await),
-    }
+    Ok(cluster.client.query(query, consistency).await?)
 }
 
 async fn get_one(
@@ -129,7 +126,7 @@ async fn get_one(
             stale,
             node,
         })?,
-        Format::Name => output::line(command.encoding.show(&item.key))?,
+        Format::Name => output::verbatim(command.encoding.show(&item.key))?,
         Format::Table => {
             let mut bytes = item.value.to_vec();
             if !command.raw {

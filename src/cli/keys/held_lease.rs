@@ -13,11 +13,11 @@ use serde::Serialize;
 use tokio::time::sleep;
 
 use crate::Global;
-use crate::common::etcd_connection::EtcdConnection;
 use crate::common::interrupt::Interrupt;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::keys::key_encoding::{Encoding, JsonKey, format_lease};
 use crate::output::{self, Format};
+use kvraft_etcd_client::Client;
 use kvraft_etcd_client::{Code, Error, GrantedLease, KeepAlive, Kind, LeaseLost};
 use kvraft_types::{LeaseId, Revision};
 
@@ -26,7 +26,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Lease that is kept alive for a lock or a leadership.
 pub struct HeldLease<'a> {
-    etcd: &'a EtcdConnection<'a>,
+    etcd: &'a Client,
     lease: GrantedLease,
     keep_alive: KeepAlive,
 }
@@ -42,7 +42,7 @@ struct HeldLeaseOutput<'a> {
 
 /// Acquires something under a new lease. `attempt` requests it and waits for its turn.
 pub async fn acquire<'a, T>(
-    etcd: &'a EtcdConnection<'a>,
+    etcd: &'a Client,
     ttl: Duration,
     interrupt: &mut Interrupt,
     attempt: impl AsyncFn(LeaseId) -> Result<T, Error>,
@@ -64,7 +64,7 @@ pub async fn acquire<'a, T>(
         held_lease.release().await;
         match acquire_error {
             AcquireError::Call(error) if error.kind == Kind::Refused => {
-                return Err(etcd.explain(error).await);
+                return Err(error.into());
             }
             AcquireError::Call(error) => output::warn(format!("{error}; rejoining the queue")),
             AcquireError::Lost(lost) => output::warn(format!("{lost}; rejoining the queue")),
@@ -84,12 +84,9 @@ enum AcquireError {
 }
 
 impl<'a> HeldLease<'a> {
-    async fn grant(etcd: &'a EtcdConnection<'a>, ttl: Duration) -> Result<HeldLease<'a>, Failure> {
-        let lease = match etcd.client.lease_grant(ttl, LeaseId(0)).await {
-            Ok(lease) => lease,
-            Err(error) => return Err(etcd.explain(error).await),
-        };
-        Ok(HeldLease { etcd, lease, keep_alive: etcd.client.lease_keep_alive(&lease) })
+    async fn grant(etcd: &'a Client, ttl: Duration) -> Result<HeldLease<'a>, Failure> {
+        let lease = etcd.lease_grant(ttl, LeaseId(0)).await?;
+        Ok(HeldLease { etcd, lease, keep_alive: etcd.lease_keep_alive(&lease) })
     }
 
     /// Prints the key that represents the lock or leadership. Text output starts with `held`, as in
@@ -108,7 +105,7 @@ impl<'a> HeldLease<'a> {
                 let (key, lease) = (JsonKey(key), format_lease(self.lease.id));
                 output::json_line(&HeldLeaseOutput { key, fencing_token, lease })
             }
-            Format::Name => output::line(shown),
+            Format::Name => output::verbatim(shown),
             Format::Table => output::line(format!("{held} {shown}, fencing token {fencing_token}")),
         }
     }
@@ -132,7 +129,7 @@ impl<'a> HeldLease<'a> {
     pub async fn release(self) {
         let HeldLease { etcd, lease, keep_alive } = self;
         drop(keep_alive);
-        match etcd.client.lease_revoke(lease.id).await {
+        match etcd.lease_revoke(lease.id).await {
             Ok(()) => {}
             // The lease has already expired.
             Err(error) if error.code == Code::NotFound => {}

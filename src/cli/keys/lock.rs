@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::common::etcd_connection::{self, EtcdConnectOptions, EtcdConnection, parse_ttl};
+use crate::common::etcd_connection::{self, EtcdConnectOptions, parse_ttl};
 use crate::common::interrupt::Interrupt;
 use crate::common::subprocess;
 use crate::failure::{CommandResult, Failure};
 use crate::keys::held_lease::{self, HeldLease};
 use crate::keys::key_encoding::Encoding;
 use crate::{Global, output};
+use kvraft_etcd_client::Client;
 use kvraft_etcd_client::pb;
 use kvraft_handle::key_value;
 use kvraft_types::Revision;
@@ -70,7 +71,7 @@ pub async fn run(global: &Global, command: Lock) -> CommandResult {
     let name = command.encoding.parse_key(&command.lock)?;
     let mut interrupt = Interrupt::new()?;
     let etcd = etcd_connection::client(global, &command.reach)?;
-    let attempt = async |lease| etcd.client.lock(name.clone(), lease).await;
+    let attempt = async |lease| etcd.lock(name.clone(), lease).await;
     let (held_lease, key) =
         held_lease::acquire(&etcd, command.ttl, &mut interrupt, attempt).await?;
     let outcome = match fencing_token(&etcd, &key).await {
@@ -90,12 +91,9 @@ pub async fn run(global: &Global, command: Lock) -> CommandResult {
 }
 
 /// Returns the fencing token of the lock, or a failure if its key is gone.
-async fn fencing_token(etcd: &EtcdConnection<'_>, key: &Bytes) -> Result<Revision, Failure> {
+async fn fencing_token(etcd: &Client, key: &Bytes) -> Result<Revision, Failure> {
     let request = pb::RangeRequest { key: key.clone(), ..Default::default() };
-    let response = match etcd.client.range(request).await {
-        Ok(response) => response,
-        Err(error) => return Err(etcd.explain(error).await),
-    };
+    let response = etcd.range(request).await?;
     let item = response.kvs.into_iter().next().map(key_value);
     match item {
         Some(item) => Ok(item.create_revision),

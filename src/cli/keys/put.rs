@@ -115,8 +115,7 @@ pub async fn run(global: &Global, mut command: Put) -> CommandResult {
     if let Some(ttl) = command.ttl {
         let reach = EtcdConnectOptions { timeout: command.reach.timeout };
         let etcd = maintenance_client(global, &reach).await?;
-        command.how.lease =
-            Some(etcd.run(etcd.client.lease_grant(ttl, LeaseId::default())).await?.id);
+        command.how.lease = Some(etcd.lease_grant(ttl, LeaseId::default()).await?.id);
     }
     let operation = match command.how == PutOptions::default() {
         true => Operation::Put { key: key.clone(), value },
@@ -127,12 +126,9 @@ pub async fn run(global: &Global, mut command: Put) -> CommandResult {
             Operation::Transaction(Transaction { success, ..Transaction::default() })
         }
     };
-    let outcome = match cluster.client.write(operation).await {
-        Ok(outcome) => outcome,
-        Err(error) => {
-            return Err(cluster.explain(error).await.with_context(format!("key `{shown}`")));
-        }
-    };
+    let written = cluster.client.write(operation).await;
+    let outcome =
+        written.map_err(|error| Failure::from(error).with_context(format!("key `{shown}`")))?;
     let put = put_result(outcome)?;
     match global.output {
         Format::Json => {
@@ -144,12 +140,12 @@ pub async fn run(global: &Global, mut command: Put) -> CommandResult {
                 prev: command.how.prev_kv.then_some(put.prev.as_ref().map(item)),
             })?;
         }
-        Format::Name => output::line(shown)?,
+        Format::Name => output::verbatim(shown)?,
         Format::Table => {
             let what = if put.existed { "replaced" } else { "created" };
             output::line(format!("ok, {what} at revision {}", put.revision))?;
             if let Some(prev) = put.prev.filter(|_| command.how.prev_kv) {
-                output::line(format!("before: {}", printable(&prev.value)))?;
+                output::verbatim(format!("before: {}", printable(&prev.value)))?;
             }
         }
     }

@@ -12,6 +12,7 @@ use crate::common::pages::Pages;
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::Encoding;
 use crate::output::{self, Format};
+use kvraft_advice::Advice;
 use kvraft_client::Range;
 use kvraft_kv::{Answer, RangeRequest};
 use kvraft_protocol::Consistency;
@@ -95,7 +96,7 @@ fn explain_star(global: &Global, command: &Scan) {
     if let Some(prefix) = command.prefix.as_ref().and_then(|it| it.to_str()?.strip_suffix('*')) {
         let words = prefix.starts_with('-').then_some("--").into_iter().chain([prefix]);
         let scan = global.command("scan").args(words);
-        output::hint(format!("a prefix needs no `*`, which is an ordinary character: {scan}"));
+        output::hint(Advice::run("a prefix needs no `*`, which is an ordinary character", scan));
     }
 }
 
@@ -106,10 +107,7 @@ async fn count(
     consistency: Consistency,
 ) -> CommandResult {
     let range = Range { count_only: true, ..range };
-    let response = match cluster.client.range(range, consistency).await {
-        Ok(response) => response,
-        Err(error) => return Err(cluster.explain(error).await),
-    };
+    let response = cluster.client.range(range, consistency).await?;
     let Answer { count, revision, .. } = response.answer;
     let stale = consistency == Consistency::Stale;
     print_count(global, count, revision, stale, response.node)
@@ -125,7 +123,7 @@ pub fn print_count(
 ) -> CommandResult {
     match global.output {
         Format::Json => output::json(&CountOutput { count, revision, stale, node })?,
-        Format::Table | Format::Name => output::line(count.to_string())?,
+        Format::Table | Format::Name => output::verbatim(count.to_string())?,
     }
     Ok(0)
 }

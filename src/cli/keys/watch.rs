@@ -68,7 +68,7 @@ pub async fn run(global: &Global, command: Watch) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     let etcd = etcd_connection::client(global, &command.reach)?;
     let (key, range_end) = keys.to_etcd();
-    let mut watcher = etcd.client.watch(WatchOptions {
+    let mut watcher = etcd.watch(WatchOptions {
         key,
         range_end,
         start: command.rev.map(Revision),
@@ -93,7 +93,7 @@ pub async fn run(global: &Global, command: Watch) -> CommandResult {
                 interrupted = true;
                 output::warn(format!("lost the connection to {endpoint}: {why}; trying another"));
             }
-            Err(error) => return Err(etcd.explain_watch(error).await),
+            Err(error) => return Err(error.into()),
         }
     }
 }

@@ -66,10 +66,7 @@ pub async fn run(global: &Global, command: Alarm) -> CommandResult {
     let (Alarm::List(List { reach }) | Alarm::Disarm(Disarm { reach, .. })) = &command;
     let disarm = matches!(command, Alarm::Disarm(_));
     let etcd = etcd_connection::maintenance_client(global, reach).await?;
-    let active = match etcd.client.alarms().await {
-        Ok(active) => active,
-        Err(error) => return Err(etcd.explain(error).await),
-    };
+    let active = etcd.alarms().await?;
     if let Alarm::Disarm(Disarm { confirmation, .. }) = &command
         && active.iter().any(|it| it.alarm == AlarmType::Corrupt as i32)
     {
@@ -82,10 +79,7 @@ pub async fn run(global: &Global, command: Alarm) -> CommandResult {
             alarms.push(alarm_row(alarm));
             continue;
         }
-        match etcd.client.disarm(alarm).await {
-            Ok(cleared) => alarms.extend(cleared.iter().map(alarm_row)),
-            Err(error) => return Err(etcd.explain(error).await),
-        }
+        alarms.extend(etcd.disarm(alarm).await?.iter().map(alarm_row));
     }
     let frees_writes = disarm && active.iter().any(|it| it.alarm == AlarmType::Nospace as i32);
     if frees_writes {
@@ -93,7 +87,7 @@ pub async fn run(global: &Global, command: Alarm) -> CommandResult {
     }
     match global.output {
         Format::Json => output::json(&AlarmOutput { alarms })?,
-        Format::Name => alarms.iter().try_for_each(|it| output::line(&it.alarm))?,
+        Format::Name => alarms.iter().try_for_each(|it| output::verbatim(&it.alarm))?,
         Format::Table => {
             if alarms.is_empty() {
                 output::note("no active alarms");
@@ -113,7 +107,7 @@ async fn warn_if_still_full(global: &Global) {
     if !full.is_empty() {
         let names = full.join(", ");
         output::warn(format!("{names}: the database is still full, so the alarm will return"));
-        output::hint(global.cluster().space_remedy().await.to_string());
+        output::hint(global.cluster().space_remedy().await);
     }
 }
 

@@ -50,7 +50,7 @@ pub async fn run(global: &Global, command: Console) -> CommandResult {
         format!("{}://{}/console#token={}", mode.scheme(), status.http_address, token.as_str());
     match global.output {
         Format::Json => output::json(&ConsoleOutput { url: &url })?,
-        Format::Name | Format::Table => output::line(&url)?,
+        Format::Name | Format::Table => output::verbatim(&url)?,
     }
     if mode.connects_with_tls() && global.output == Format::Table {
         let ca = directory.tls().join(SUPERVISOR).join(TlsFiles::CA);

@@ -102,7 +102,7 @@ fn print_check(check: &DoctorCheck) -> Result<(), Failure> {
     match &check.advice {
         Some(advice) => {
             let advice = advice.replace('\n', &format!("\n{:17}", ""));
-            output::paragraph(format!("{:21}→ {advice}", ""))
+            output::line(format!("{:21}→ {advice}", ""))
         }
         None => Ok(()),
     }

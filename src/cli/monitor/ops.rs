@@ -142,7 +142,7 @@ pub async fn run(global: &Global, command: Ops) -> CommandResult {
     let grafana_container = container.as_ref();
     match global.output {
         Format::Json => output::json(&OpsOutput { status: &status, grafana_container })?,
-        Format::Name => status.side_cars.iter().try_for_each(|it| output::line(&it.name))?,
+        Format::Name => status.side_cars.iter().try_for_each(|it| output::verbatim(&it.name))?,
         Format::Table if stops => output::note("stopped the monitoring, and kept its data"),
         Format::Table => {
             print(global, &command, &status)?;
@@ -281,7 +281,7 @@ fn print_alerts(prometheus: &SidecarStatus, alerts: &[FiringAlert]) -> Result<()
     // A narrow terminal has no room for that column.
     if output::terminal_size().is_some() {
         let runbooks = alerts.iter().filter_map(|it| runbook_command(it.runbook.as_deref()?));
-        BTreeSet::from_iter(runbooks).iter().for_each(output::hint);
+        BTreeSet::from_iter(runbooks).into_iter().for_each(output::hint);
     }
     Ok(())
 }

@@ -4,6 +4,7 @@
 //! carries only results. `-o json` prints one JSON document per command with `"schema_version": 1`
 //! (`logs -f`, `watch` and `export` print one per line). Its fields are documented in the command's
 //! help; fields are added but not removed. `-o name` prints bare names, one per line, for shells.
+//! A terminal gets every line broken between its words, unless that is printed [verbatim].
 //! Colours appear only on a terminal and follow `NO_COLOR` and `CLICOLOR_FORCE`.
 
 mod pager;
@@ -21,6 +22,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::failure::Failure;
+use kvraft_advice::Advice;
 use kvraft_types::NodeId;
 pub use pager::page;
 pub use table::{Table, columns_to_drop};
@@ -90,8 +92,8 @@ pub fn escaped(text: impl AsRef<str>) -> String {
     shown
 }
 
-/// Prints one line of text.
-pub fn line(text: impl AsRef<str>) -> Result<(), Failure> {
+/// Prints text that a user may copy or a program may read, such as a key or a part of a file.
+pub fn verbatim(text: impl AsRef<str>) -> Result<(), Failure> {
     styled_line(escaped(text))
 }
 
@@ -111,7 +113,7 @@ fn terminal_width() -> Option<u16> {
 }
 
 /// Prints prose, which a terminal gets broken between its words.
-pub fn paragraph(text: impl AsRef<str>) -> Result<(), Failure> {
+pub fn line(text: impl AsRef<str>) -> Result<(), Failure> {
     styled_line(wrapped(&escaped(text), PARAGRAPH_INDENT))
 }
 
@@ -182,7 +184,8 @@ pub fn warn(text: impl AsRef<str>) {
 }
 
 /// Prints a next step to standard error.
-pub fn hint(text: impl AsRef<str>) {
+pub fn hint(advice: impl Into<Advice>) {
+    let text = advice.into().to_string();
     let cyan = anstyle::Style::new().bold().fg_color(Some(anstyle::AnsiColor::Cyan.into()));
     to_standard_error(&format!("{cyan}next:{cyan:#} {}", escaped(text)), "next: ".len());
 }
@@ -307,6 +310,6 @@ impl Failure {
         let (prose, rest) = message.split_at(excerpt.unwrap_or(message.len()));
         error_line(&(wrapped_for(io::stderr(), prose, "error: ".len()) + rest));
         self.log.lines().for_each(|line| note(format!("       | {line}")));
-        self.hints.iter().for_each(hint);
+        self.hints.iter().cloned().for_each(hint);
     }
 }

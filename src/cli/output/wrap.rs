@@ -82,7 +82,7 @@ fn begins_with_program(text: &str) -> bool {
 fn protect_commands(line: &str) -> String {
     let is_start = |at: &usize| {
         begins_with_program(&line[*at..])
-            && anstream::adapter::strip_str(&line[..*at]).to_string().ends_with(": ")
+            && anstream::adapter::strip_str(&line[..*at]).to_string().trim_end().ends_with(':')
             && !line[*at..].contains(". ")
     };
     let start = line.match_indices(' ').map(|(at, _)| at + 1).find(is_start);

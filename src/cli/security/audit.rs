@@ -88,7 +88,7 @@ pub fn run(global: &Global, command: &Audit) -> CommandResult {
     drop(progress);
     match global.output {
         Format::Json => newest.values().try_for_each(output::json_line)?,
-        Format::Name => newest.values().try_for_each(|record| output::line(&record.action))?,
+        Format::Name => newest.values().try_for_each(|record| output::verbatim(&record.action))?,
         Format::Table if files.is_empty() => {
             output::note("no records; nodes write them while authentication is enabled");
         }

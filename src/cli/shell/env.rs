@@ -90,12 +90,12 @@ pub async fn run(global: &Global, command: Env) -> CommandResult {
     }
     if global.output == Format::Table && command.client.is_none() && is_named_client() {
         let tls = TLS_VARIABLES.join(" ");
-        output::line(format!("unset {CLIENT_VARIABLE} KVRAFT_ENDPOINTS {tls}"))?;
+        output::verbatim(format!("unset {CLIENT_VARIABLE} KVRAFT_ENDPOINTS {tls}"))?;
     }
     match global.output {
         Format::Json => output::json(&EnvOutput { variables })?,
-        Format::Name => endpoints.iter().try_for_each(output::line)?,
-        Format::Table => variables.iter().try_for_each(|it| output::line(export(it)))?,
+        Format::Name => endpoints.iter().try_for_each(output::verbatim)?,
+        Format::Table => variables.iter().try_for_each(|it| output::verbatim(export(it)))?,
     }
     Ok(0)
 }

@@ -33,7 +33,7 @@ pub fn run(global: &Global) -> CommandResult {
             build: build_info::profile(),
             commit: build_info::commit(),
         })?,
-        Format::Name => output::line(version)?,
+        Format::Name => output::verbatim(version)?,
         Format::Table => output::line(format!("kvctl {}", build_info::long_version()))?,
     }
     Ok(0)

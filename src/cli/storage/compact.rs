@@ -55,10 +55,7 @@ pub async fn run(global: &Global, command: Compact) -> CommandResult {
     let newest = || cluster.client.query(&Query::Revision, Consistency::Linearizable);
     let compacted = match command.revision {
         Some(revision) => Revision(revision),
-        None => match newest().await {
-            Ok((answer, _)) => answer.revision,
-            Err(error) => return Err(cluster.explain(error).await),
-        },
+        None => newest().await?.0.revision,
     };
     let revision = match cluster.client.write(Operation::Compact { revision: compacted }).await {
         Ok(outcome) => outcome.revision,
@@ -69,7 +66,7 @@ pub async fn run(global: &Global, command: Compact) -> CommandResult {
         {
             compacted
         }
-        Err(error) => return Err(cluster.explain(error).await),
+        Err(error) => return Err(error.into()),
     };
     let progress = Progress::spinner("removing the old revisions from the members' files");
     let has_finished = cluster.client.finish_compaction(REMOVAL_TIMEOUT).await;
@@ -79,7 +76,7 @@ pub async fn run(global: &Global, command: Compact) -> CommandResult {
     }
     match global.output {
         Format::Json => output::json(&CompactOutput { compacted, revision })?,
-        Format::Name => output::line(compacted.to_string())?,
+        Format::Name => output::verbatim(compacted.to_string())?,
         Format::Table => {
             output::line(format!("ok, compacted history before revision {compacted}"))?
         }

@@ -11,6 +11,7 @@ use crate::common::confirmation::Confirmation;
 use crate::common::etcd_connection::{self, EtcdConnectOptions};
 use crate::common::member_by_member::{self, Procedure};
 use crate::common::units::{parse_positive_duration, short_duration};
+use crate::failure::explanation;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use kvraft_diagnosis::remedy::defragment_elsewhere;
@@ -75,7 +76,7 @@ pub async fn run(global: &Global, command: Defrag) -> CommandResult {
     let reach = EtcdConnectOptions { timeout: timeout.min(CALL_TIMEOUT) };
     let etcd = etcd_connection::maintenance_client(global, &reach).await?;
     let risk = "A member answers no request while it is defragmented.";
-    let Targets { clients, unreached } = Targets::of(global, &etcd.client, command.cluster).await?;
+    let Targets { clients, unreached } = Targets::of(global, &etcd, command.cluster).await?;
     command.confirmation.ask(global, risk).await?;
     let clients = clients.into_iter().enumerate();
     let members: Vec<_> = clients.map(|(position, client)| Member { position, client }).collect();
@@ -104,7 +105,8 @@ pub async fn run(global: &Global, command: Defrag) -> CommandResult {
         Err(failure) => failure,
     };
     if let Some(error) = work.last_error {
-        failure.hints.extend(etcd.explain(error).await.hints);
+        let cause = explanation::add(global, error.into()).await;
+        failure.hints.extend(cause.hints);
     }
     let kvctl = global.kvctl();
     let elsewhere = unreached.iter().filter_map(|member| defragment_elsewhere(&kvctl, member));
@@ -252,7 +254,7 @@ impl Procedure for Defragmentation<'_> {
         let EndpointResult { endpoint, seconds, error } = &self.results[member.position];
         match (self.global.output, error) {
             (Format::Table, None) => output::line(format!("{endpoint} done in {seconds:.1} s"))?,
-            (Format::Name, None) => output::line(endpoint)?,
+            (Format::Name, None) => output::verbatim(endpoint)?,
             (Format::Table | Format::Name, Some(error)) => output::warn(error),
             (Format::Json, _) => {}
         }

@@ -188,7 +188,7 @@ pub fn run(global: &Global, command: Log) -> CommandResult {
     let printed = build_output(directory, inspection, range.is_some().then_some(records));
     match global.output {
         Format::Json => output::json(&printed)?,
-        Format::Name => printed.segments.iter().try_for_each(|s| output::line(&s.file))?,
+        Format::Name => printed.segments.iter().try_for_each(|s| output::verbatim(&s.file))?,
         Format::Table if verify => output::line(summary(&printed))?,
         Format::Table => print(&printed)?,
     }

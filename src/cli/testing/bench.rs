@@ -172,7 +172,7 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
         ..Options::default()
     };
     let cluster = connection::connect_with(global, None, options.clone()).await?;
-    let mut measured = describe_cluster(&cluster).await;
+    let mut measured = describe_cluster(global, &cluster).await;
     let mut clients = vec![cluster.client.clone()];
     for _ in 1..command.connections.min(command.clients) {
         clients.push(cluster.route.another_client(&options).await?);
@@ -223,7 +223,7 @@ fn cleanup_command(global: &Global) -> String {
     global.command("del --prefix bench/").to_string()
 }
 
-async fn describe_cluster(cluster: &ClusterConnection<'_>) -> MeasuredCluster {
+async fn describe_cluster(global: &Global, cluster: &ClusterConnection<'_>) -> MeasuredCluster {
     let servers = cluster.client.servers(cluster.route.tls()).await;
     let mut measured = MeasuredCluster {
         name: None,
@@ -233,7 +233,7 @@ async fn describe_cluster(cluster: &ClusterConnection<'_>) -> MeasuredCluster {
         transport: servers.transport.map(String::from),
         build: servers.build,
     };
-    if let SupervisorView::Report(report, _) = cluster.route.supervisor_view().await
+    if let SupervisorView::Report(report) = global.cluster().supervisor_view().await
         && let status = report.status
         && engine::of_status(&status).supports(Feature::NodeSettings)
     {
@@ -312,7 +312,7 @@ fn print(
     ]);
     table.print()?;
     let unknown = || "unknown".to_owned();
-    output::paragraph(format!(
+    output::line(format!(
         "{} B values, {} keys, {connections} connections, {}; {} of {} nodes, durability {}, \
          transport {}, build {}; kvctl is a {} build",
         command.value_size,

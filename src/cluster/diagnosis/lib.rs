@@ -11,9 +11,10 @@ pub mod remedy;
 use std::fmt;
 
 use kvraft_advice::{Advice, Kvctl};
-use kvraft_control::health::ClusterReport;
-use kvraft_control::{ClusterStatus, State};
-use kvraft_health::{HealthReport, Problem, ProblemKind};
+use kvraft_control::health::{ClusterReport, DATA_MISSING};
+use kvraft_control::{ClusterStatus, NodeState, State};
+use kvraft_health::{DatabaseSize, HealthReport, Problem, ProblemKind};
+use kvraft_text::units::short_size;
 use kvraft_types::NodeId;
 use remedy::Store;
 
@@ -27,6 +28,11 @@ pub struct Diagnosis {
     /// One line for each injected fault.
     pub causes: Vec<String>,
     health: HealthReport,
+    /// Size of the store, if it is close to its quota and still accepts puts.
+    nearly_full: Option<DatabaseSize>,
+    /// Nodes that cannot start, because their data is gone.
+    without_data: Vec<NodeId>,
+    can_replace_members: bool,
     /// Nodes that stay down when the faults end.
     stopped: Vec<NodeId>,
     paused: Vec<NodeId>,
@@ -53,7 +59,17 @@ impl Diagnosis {
         stopped.retain(|id| {
             !faults.iter().any(|it| it.effects_on(*id).keeps_down() && !it.spent.contains(id))
         });
+        let has_lost_data = |node: &&NodeState| {
+            node.state != State::Running
+                && node.problem.as_ref().is_some_and(|why| why.contains(DATA_MISSING))
+        };
+        let without_data =
+            Vec::from_iter(status.nodes.iter().filter(has_lost_data).map(|it| it.node));
+        stopped.retain(|id| !without_data.contains(id));
         Diagnosis {
+            nearly_full: nearly_full(health),
+            without_data,
+            can_replace_members: status.consensus().capabilities().membership_changes,
             details: details(report, &headline),
             causes: causes(report),
             health: health.clone(),
@@ -70,6 +86,9 @@ impl Diagnosis {
             details: health.problems.iter().map(|problem| problem.detail.clone()).collect(),
             causes: Vec::new(),
             health: health.clone(),
+            nearly_full: nearly_full(health),
+            without_data: Vec::new(),
+            can_replace_members: false,
             stopped: Vec::new(),
             paused: Vec::new(),
         }
@@ -81,7 +100,23 @@ impl Diagnosis {
     }
 
     pub fn lines(&self) -> Vec<String> {
-        [&[self.headline.to_string()][..], &self.details, &self.causes].concat()
+        let room = Vec::from_iter(self.nearly_full.map(|size| {
+            let used = short_size(size.bytes);
+            let quota = short_size(size.quota_bytes);
+            format!("the store has used {used} of its quota of {quota} ({}%)", size.percent())
+        }));
+        [&[self.headline.to_string()][..], &self.details, &room, &self.causes].concat()
+    }
+
+    /// Leaves out the room in the quota, for a caller that reports it separately.
+    #[must_use]
+    pub fn without_room(self) -> Diagnosis {
+        Diagnosis { nearly_full: None, ..self }
+    }
+
+    /// Returns true if a full disk is the only reason for which a node can lack space.
+    pub fn blames_a_disk(&self) -> bool {
+        self.health.has(ProblemKind::DiskFull) && !is_quota_used_up(&self.health)
     }
 
     /// Returns the first step of the repair, or `None` for a healthy cluster.
@@ -92,8 +127,11 @@ impl Diagnosis {
         let of_problem = problems.find_map(|it| remedy::of_problem(kvctl, store, health, it));
         // An alarm outlasts every fault, but clearing it needs a quorum.
         let has_alarm = [AlarmCorrupt, AlarmNospace, OverQuota].iter().any(|it| health.has(*it));
-        let of_nodes = self.restore_nodes(kvctl, access);
+        let of_nodes =
+            self.restore_nodes(kvctl, access).or_else(|| self.replace_node(kvctl, store));
         let known = if has_alarm { of_problem.or(of_nodes) } else { of_nodes.or(of_problem) };
+        let of_room = self.nearly_full.filter(|_| health.problems.is_empty());
+        let known = known.or_else(|| of_room.map(|_| remedy::make_room(kvctl, store)));
         let advice = known.unwrap_or_else(|| match access {
             Access::Supervisor => {
                 Advice::run("if this lasts, read the logs", kvctl.command("cluster logs"))
@@ -120,6 +158,30 @@ impl Diagnosis {
         let (texts, commands): (Vec<_>, Vec<_>) = steps.into_iter().unzip();
         (!texts.is_empty()).then(|| Advice::new(texts.join(", and "), commands))
     }
+
+    /// A node that has forgotten its votes must not return under its old number.
+    fn replace_node(&self, kvctl: &Kvctl, store: Store<'_>) -> Option<Advice> {
+        let node = self.without_data.first()?;
+        let put_back = format!("put the files of node {node} back and start it");
+        let advice = if self.can_replace_members && self.health.has_quorum() {
+            let commands = [kvctl.command("member remove").arg(node), kvctl.command("member add")];
+            Advice::new(format!("{put_back}, or else replace it"), commands)
+        } else {
+            Advice::by_hand(put_back)
+        };
+        Some(advice.with_runbook(match store {
+            Store::Kvraft => "lost-files",
+            Store::LocalEtcd(_) | Store::ForeignEtcd(_) => "etcd-disasters",
+        }))
+    }
+}
+
+fn is_quota_used_up(health: &HealthReport) -> bool {
+    health.has(ProblemKind::AlarmNospace) || health.has(ProblemKind::OverQuota)
+}
+
+fn nearly_full(health: &HealthReport) -> Option<DatabaseSize> {
+    health.fullest.filter(|size| size.is_nearly_full() && !is_quota_used_up(health))
 }
 
 impl fmt::Display for Diagnosis {

@@ -20,10 +20,14 @@ pub async fn check_standalone(
     access: Access,
 ) -> Vec<DoctorCheck> {
     let nodes: Vec<_> = report.status.nodes.iter().filter_map(|it| it.report.as_ref()).collect();
-    let mut of_cluster = cluster::check(&Diagnosis::of(report), kvctl, Store::Kvraft, access);
-    if endpoints.is_some() {
-        of_cluster = cluster::beside_store_checks(of_cluster, &report.health);
-    }
+    let diagnosis = Diagnosis::of(report);
+    let of_cluster = match endpoints {
+        Some(_) => {
+            let check = cluster::check(&diagnosis.without_room(), kvctl, Store::Kvraft, access);
+            cluster::beside_store_checks(check, &report.health)
+        }
+        None => cluster::check(&diagnosis, kvctl, Store::Kvraft, access),
+    };
     let mut checks = vec![
         of_cluster,
         check_voters(report.status.view().voters.len()),

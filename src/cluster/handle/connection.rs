@@ -1,17 +1,12 @@
-//! Clients of a cluster, and the facts that explain their errors.
+//! Clients of a cluster's data.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use super::error::{FailedRequest, SupervisorView};
 use super::etcd_cluster::{self, EtcdCluster, with_timeout};
 use super::nodes::select_addresses;
-use super::{ClusterHandle, HandleError, Selection, etcd_api, local_etcd, supervision};
-use kvraft_client::{Client, ClientError, EndpointState, Options};
-use kvraft_config::{ClusterDirectory, Endpoint, PeerEndpoint};
-use kvraft_control::SupervisorClient;
-use kvraft_control::health::cluster_report;
-use kvraft_diagnosis::Diagnosis;
+use super::{ClusterHandle, HandleError, etcd_api, local_etcd, supervision};
+use kvraft_client::{Client, EndpointState, Options};
+use kvraft_config::{Endpoint, PeerEndpoint};
 use kvraft_evidence::keys::public_keys_file;
 use kvraft_net::tls::Credentials;
 use kvraft_store_client::probe::{self, Connected};
@@ -21,30 +16,22 @@ use kvraft_types::NodeId;
 /// Time limit for connecting to a cluster whose supervisor is gone, and which is probably down.
 const DOWN_CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 
-pub struct Connection<'a, C> {
-    pub client: C,
+pub struct Connection<'a> {
+    pub client: StoreClient,
     pub route: Route<'a>,
 }
 
 /// The way by which a client has reached its cluster.
 pub struct Route<'a> {
     cluster: &'a ClusterHandle,
-    /// Directory of the cluster, if it belongs to this machine.
-    directory: Option<ClusterDirectory>,
-    /// The only node to contact, if one was named.
-    node: Option<NodeId>,
     access: Access,
     /// The client, if it speaks the native protocol.
     native: Option<Client>,
 }
 
 impl<'a> Route<'a> {
-    fn new(cluster: &'a ClusterHandle, directory: Option<ClusterDirectory>) -> Route<'a> {
-        Route { cluster, directory, node: None, access: Access::default(), native: None }
-    }
-
-    pub fn selection(&self) -> &Arc<Selection> {
-        &self.cluster.selection
+    fn new(cluster: &'a ClusterHandle) -> Route<'a> {
+        Route { cluster, access: Access::default(), native: None }
     }
 
     /// Returns the credentials for further connections.
@@ -57,76 +44,36 @@ impl<'a> Route<'a> {
         let Some(first) = &self.native else {
             return Ok(etcd_api::client(self.cluster, options.timeout)?.0.into());
         };
-        match self.access.connect(&first.places(), options.clone()).await {
-            Ok(client) => Ok(client.into()),
-            Err(error) => Err(self.diagnose(error).await),
-        }
+        Ok(self.access.connect(&first.places(), options.clone()).await?.into())
     }
-
-    /// Asks the supervisor about the nodes, without replacing one that has died.
-    pub async fn supervisor_view(&self) -> SupervisorView {
-        let Some(directory) = &self.directory else { return SupervisorView::Elsewhere };
-        let address = directory.supervisor_address();
-        let asked = async { cluster_report(&SupervisorClient::connect(&address).await?).await };
-        let Ok(report) = asked.await else { return SupervisorView::Silent };
-        let remedy = self.cluster.remedy(&Diagnosis::of(&report));
-        SupervisorView::Report(Box::new(report), remedy)
-    }
-
-    /// Adds the state of the cluster to the error of a request.
-    pub async fn diagnose(&self, error: ClientError) -> HandleError {
-        HandleError::Request(Box::new(FailedRequest {
-            cluster: self.cluster.selection.clone(),
-            error,
-            node: self.node,
-            supervisor: self.supervisor_view().await,
-        }))
-    }
-}
-
-pub fn to_api(
-    cluster: &ClusterHandle,
-    timeout: Duration,
-) -> Result<Connection<'_, kvraft_etcd_client::Client>, HandleError> {
-    let (client, directory) = etcd_api::client(cluster, timeout)?;
-    Ok(Connection { client, route: Route::new(cluster, directory) })
-}
-
-pub async fn to_maintenance_api(
-    cluster: &ClusterHandle,
-    timeout: Duration,
-) -> Result<Connection<'_, kvraft_etcd_client::Client>, HandleError> {
-    let (client, directory) = etcd_api::maintenance_client(cluster, timeout).await?;
-    Ok(Connection { client, route: Route::new(cluster, directory) })
 }
 
 pub async fn to_store(
     cluster: &ClusterHandle,
     node: Option<NodeId>,
     mut options: Options,
-) -> Result<Connection<'_, StoreClient>, HandleError> {
+) -> Result<Connection<'_>, HandleError> {
     let timeout = options.timeout;
     if local_etcd::serves_data(cluster) {
         let client = with_timeout(&local_etcd::client(cluster, node)?, timeout);
         let client = client.with_login(cluster.login()?).into();
-        let route = Route { node, ..Route::new(cluster, Some(cluster.directory()?)) };
-        return Ok(Connection { client, route });
+        return Ok(Connection { client, route: Route::new(cluster) });
     }
     let endpoints = &cluster.selection.endpoints;
     let mut places: Vec<_> = endpoints.iter().map(Endpoint::place).collect();
-    let mut route = Route { node, ..Route::new(cluster, None) };
-    if endpoints.is_empty() {
+    let mut route = Route::new(cluster);
+    let directory = endpoints.is_empty().then(|| cluster.directory()).transpose()?;
+    if let Some(directory) = &directory {
         let configs = cluster.configurations()?;
         route.access.cluster = configs.first().map(|config| config.cluster);
         let all: Vec<_> = configs.into_iter().map(|config| (config.node, config.client)).collect();
         places.extend(select_addresses(&all, node)?.into_iter().map(PeerEndpoint::Address));
-        let directory = route.directory.insert(cluster.directory()?);
         route.access.nodes_may_lie = public_keys_file(directory.path()).exists();
         if !supervision::is_listening(directory).await {
             options.connect_timeout = options.connect_timeout.min(DOWN_CONNECT_TIMEOUT);
         }
     }
-    route.access.tls = cluster.credentials(route.directory.as_ref())?;
+    route.access.tls = cluster.credentials(directory.as_ref())?;
     route.access.login = cluster.login()?;
     crate::check_schemes(&cluster.selection.endpoints, route.tls())?;
     let limit = options.connect_timeout;
@@ -134,7 +81,7 @@ pub async fn to_store(
     let connected = probe::connect(endpoints, route.tls(), limit, native).await;
     let client = match connected {
         Ok(Connected::Kvraft(mut client)) => {
-            if let Some(node) = node.filter(|_| route.directory.is_none()) {
+            if let Some(node) = node.filter(|_| directory.is_none()) {
                 client = restrict_to_node(&client, node, timeout, &route.access).await?;
             }
             route.native = Some(client.clone());
@@ -150,7 +97,7 @@ pub async fn to_store(
         Err(_) if is_etcd_at_native_endpoints(cluster).await => {
             return Err(HandleError::needs_kvraft("an endpoint with `tcp:`"));
         }
-        Err(error) => return Err(route.diagnose(error).await),
+        Err(error) => return Err(error.into()),
     };
     Ok(Connection { client, route })
 }

@@ -35,6 +35,7 @@ mod trial_scope;
 pub mod upgrade;
 mod view;
 
+use std::cell::Cell;
 use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -82,6 +83,7 @@ pub struct ClusterHandle {
     selection: Arc<Selection>,
     operator: Rc<dyn Operator>,
     kind: Kind,
+    named_node: Cell<Option<NodeId>>,
 }
 
 enum Kind {
@@ -105,7 +107,12 @@ impl ClusterHandle {
                 !driver_of(home.cluster(&selection.name).path()).has_native_api()
             });
         let kind = if is_local_etcd { Kind::LocalEtcd } else { Kind::Direct };
-        ClusterHandle { selection: Arc::new(selection), operator, kind }
+        ClusterHandle {
+            selection: Arc::new(selection),
+            operator,
+            kind,
+            named_node: Cell::default(),
+        }
     }
 
     /// Returns a handle that manages the cluster at the endpoints, once a node answers within
@@ -120,6 +127,7 @@ impl ClusterHandle {
             selection: self.selection.clone(),
             operator: self.operator.clone(),
             kind,
+            named_node: Cell::default(),
         })
     }
 
@@ -186,16 +194,19 @@ impl ClusterHandle {
         &self,
         node: Option<NodeId>,
         options: kvraft_client::Options,
-    ) -> Result<Connection<'_, StoreClient>, HandleError> {
+    ) -> Result<Connection<'_>, HandleError> {
+        self.named_node.set(node);
         connection::to_store(self, node, options).await
     }
 
+    /// Returns the node to which the latest [client](ClusterHandle::client) was restricted.
+    pub fn named_node(&self) -> Option<NodeId> {
+        self.named_node.get()
+    }
+
     /// Creates a client of etcd's API, which both engines serve, without connecting.
-    pub fn api_client(
-        &self,
-        timeout: Duration,
-    ) -> Result<Connection<'_, kvraft_etcd_client::Client>, HandleError> {
-        connection::to_api(self, timeout)
+    pub fn api_client(&self, timeout: Duration) -> Result<kvraft_etcd_client::Client, HandleError> {
+        Ok(etcd_api::client(self, timeout)?.0)
     }
 
     /// Same as [`ClusterHandle::api_client`], but asks endpoints of the native protocol where they
@@ -203,8 +214,8 @@ impl ClusterHandle {
     pub async fn maintenance_client(
         &self,
         timeout: Duration,
-    ) -> Result<Connection<'_, kvraft_etcd_client::Client>, HandleError> {
-        connection::to_maintenance_api(self, timeout).await
+    ) -> Result<kvraft_etcd_client::Client, HandleError> {
+        Ok(etcd_api::maintenance_client(self, timeout).await?.0)
     }
 
     /// Returns the name that kvctl needs beside the endpoints of a named client. Without it, kvctl
@@ -250,6 +261,11 @@ impl ClusterHandle {
     /// Returns the state and the health of the nodes.
     pub async fn observe(&self) -> Result<StatusView, HandleError> {
         view::observe(self).await
+    }
+
+    /// Asks the supervisor about the nodes, without replacing one that has died.
+    pub async fn supervisor_view(&self) -> error::SupervisorView {
+        view::of_supervisor(self).await
     }
 
     /// Waits for a leader, or until every node is ready.

@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::error::SupervisorView;
 use super::etcd_cluster::EtcdCluster;
 use super::{Activity, ClusterHandle, HandleError, Kind, supervision};
 use kvraft_advice::Advice;
+use kvraft_config::Endpoint;
+use kvraft_control::SupervisorClient;
 use kvraft_control::health::{ClusterReport, cluster_report};
 use kvraft_diagnosis::Diagnosis;
 use kvraft_diagnosis::remedy::Store;
@@ -61,6 +64,28 @@ pub async fn observe(cluster: &ClusterHandle) -> Result<StatusView, HandleError>
         return Ok(StatusView::Surveyed(survey, health));
     }
     Ok(StatusView::Reported(Box::new(supervision::connect(cluster).await?.1)))
+}
+
+pub async fn of_supervisor(cluster: &ClusterHandle) -> SupervisorView {
+    let selection = &cluster.selection;
+    let is_attached = cluster.attachment().is_some();
+    if !is_attached && (selection.replaces_local_cluster || selection.is_relayed()) {
+        return SupervisorView::Elsewhere;
+    }
+    let asked = async {
+        let address = cluster.directory().ok()?.supervisor_address();
+        cluster_report(&SupervisorClient::connect(&address).await.ok()?).await.ok()
+    };
+    let report = asked.await;
+    // Sockets in the environment may belong to another cluster.
+    let is_own = |endpoint: &Endpoint| {
+        let mut nodes = report.iter().flat_map(|it| &it.status.nodes);
+        nodes.any(|node| *endpoint == Endpoint::Native(node.client.clone()))
+    };
+    if matches!(cluster.kind, Kind::Direct) && !selection.endpoints.iter().all(is_own) {
+        return SupervisorView::Elsewhere;
+    }
+    report.map_or(SupervisorView::Silent, |report| SupervisorView::Report(Box::new(report)))
 }
 
 pub async fn wait(

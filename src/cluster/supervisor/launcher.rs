@@ -35,7 +35,8 @@ use super::node_actions::{LOG_TARGET as ACTION_LOG_TARGET, remove_sockets};
 use super::nodes::{Nodes, Start};
 use super::process_faults::ProcessFaults;
 use super::tls::ClusterTls;
-use kvraft_config::{gateway_errors, rescue_directory, rescued_files, timeout_mode};
+use kvraft_config::{NodeDirectory, gateway_errors, rescue_directory, rescued_files, timeout_mode};
+use kvraft_control::health::DATA_MISSING;
 use kvraft_control::{Action, MembershipIntent};
 use kvraft_process::lifecycle::{EXIT_REFUSED, LifecycleAction, StartReason};
 use kvraft_process::program::Program;
@@ -116,7 +117,10 @@ impl Launcher {
         match spawned {
             Ok(process) => self.started(id, Rc::new(process), reason, stderr_offset.unwrap_or(0)),
             Err(error) => {
-                let why = format!("cannot start {}: {error}", self.kvnode.path().display());
+                let why = match node_directory.path().exists() {
+                    true => format!("cannot start {}: {error}", self.kvnode.path().display()),
+                    false => format!("{DATA_MISSING}: {} is gone", node_directory.path().display()),
+                };
                 let permanent = matches!(
                     error.kind(),
                     io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied
@@ -136,12 +140,7 @@ impl Launcher {
         let joins = self.cluster.state().nodes.get(&id).is_some_and(|record| !record.founder);
         // An earlier supervisor may have died after it created the log and before it recorded that.
         // The log contains its owner's identity, which the node checks.
-        let has_log = fs::read_dir(node_directory.log_directory()).is_ok_and(|mut it| {
-            it.any(|entry| {
-                entry.is_ok_and(|entry| entry.path().extension() == Some("seg".as_ref()))
-            })
-        });
-        if !has_log && self.cluster.engine.needs_init() {
+        if !has_log(&node_directory) && self.cluster.engine.needs_init() {
             let spawn = |mut command: Command| {
                 command.arg("init").arg("--config").arg(node_directory.node_toml());
                 match joins {
@@ -265,6 +264,10 @@ impl Launcher {
         if stderr_tail.is_empty() {
             stderr_tail = last_lines_from(&node_directory.log_file(), 0, 3);
         }
+        let has_lost_log = self.cluster.engine.needs_init() && !has_log(&node_directory);
+        if has_lost_log && exit == Exit::Code(EXIT_REFUSED) {
+            stderr_tail = format!("{DATA_MISSING}: {}", stderr_tail.trim_start_matches("error: "));
+        }
         let stderr_tail = with_port_holder(stderr_tail);
         self.nodes.transition(id, |node, now| {
             let mut actions = node.exited(now, exit, &stderr_tail);
@@ -275,6 +278,11 @@ impl Launcher {
         });
         self.leadership.update_leader();
     }
+}
+
+fn has_log(node: &NodeDirectory) -> bool {
+    let mut files = fs::read_dir(node.log_directory()).into_iter().flatten().flatten();
+    files.any(|file| file.path().extension() == Some("seg".as_ref()))
 }
 
 /// If the node failed because its port is in use, adds the process that holds the port.

@@ -18,8 +18,8 @@ use kvraft_control::own_view::OwnView;
 use kvraft_control::{NodeStatus, ServedRequests};
 use kvraft_health::timeouts::{TimeoutChanges, election_timeout};
 use kvraft_health::{
-    Alarm, Condition, ElectionTimeout, Obstacle, ServiceCheck, Stall, StallDetector, StateSummary,
-    describe_handover,
+    Alarm, Condition, DatabaseSize, ElectionTimeout, Obstacle, ServiceCheck, Stall, StallDetector,
+    StateSummary, describe_handover,
 };
 use kvraft_kv::{AlarmKind, StateMachine};
 use kvraft_observe::{MetricError, Registry};
@@ -101,6 +101,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             link_latency_millis: self.link_latencies(),
             disk_latency_millis: self.view.faults.disk_delay_millis(),
             database: None,
+            stored: self.stored(),
             obstacle: self.obstacle(),
             impairment: speed.impairment,
             handover: speed.handover,
@@ -121,6 +122,11 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             committed,
             self.speed(),
         )
+    }
+
+    fn stored(&self) -> Option<DatabaseSize> {
+        let bytes = self.view.replica.borrow().with_state(StateMachine::size)?;
+        Some(DatabaseSize { bytes, quota_bytes: self.view.config.quota.bytes()? })
     }
 
     fn speed(&self) -> Speed {

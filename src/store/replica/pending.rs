@@ -277,10 +277,7 @@ impl PendingRequest {
                  accept it"
                     .into(),
             ),
-            Stage::Waiting => refused(
-                NoLeader { leader: None },
-                "no leader was known in time, so the request was not sent",
-            ),
+            Stage::Waiting => refused(NoLeader { leader: None }, "no leader was known in time"),
             Stage::Proposed { index, term } => Response::Unknown(format!(
                 "the write is in the log at index {index} of term {term}, but no majority \
                  confirmed it in time",

@@ -7,3 +7,4 @@ mod local_findings;
 mod store_findings;
 mod suggestions;
 mod unseen_members;
+mod without_quorum;

@@ -17,10 +17,12 @@ use self::line::LogLine;
 use self::merge::LogMerger;
 use self::tail::Tail;
 use crate::Global;
-use crate::common::connection;
+use crate::common::{connection, units};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use kvraft_config::ClusterDirectory;
+use kvraft_text::units::timestamp;
+use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
 /// Interval between reads of the files with `-f`.
@@ -41,6 +43,7 @@ const POLLS_PER_RESCAN: u32 = 10;
 Examples:
   kvctl cluster logs
   kvctl cluster logs --node 3 -n 100
+  kvctl cluster logs --since 5m
   kvctl cluster logs -f                 follow new lines until Ctrl-C
   kvctl cluster logs -f --level warn    only warnings and errors
   kvctl cluster up --log-format json    log one JSON object per line, for other programs
@@ -60,10 +63,30 @@ pub struct Logs {
     #[arg(long, value_name = "error|warn|info|debug|trace", default_value = "trace",
           hide_default_value = true, value_parser = parse_level)]
     pub level: Level,
-    /// Number of most recent lines to show
-    #[arg(short = 'n', long, default_value_t = 50, value_name = "N",
+    /// Show only lines of this age or less, such as 10m
+    #[arg(long, value_name = "TIME", value_parser = units::parse_positive_duration)]
+    pub since: Option<Duration>,
+    /// Number of most recent lines to show [default: 50, or 20000 with --since]
+    #[arg(short = 'n', long, value_name = "N",
           value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
-    pub lines: u32,
+    lines: Option<u32>,
+}
+
+impl Logs {
+    pub(crate) fn line_limit(&self) -> u32 {
+        self.lines.unwrap_or(if self.since.is_some() { 20_000 } else { 50 })
+    }
+
+    /// Returns the lines to show first, among those that are sorted by time.
+    pub(crate) fn newest<'l>(&self, lines: &'l [LogLine]) -> &'l [LogLine] {
+        let too_many = lines.len().saturating_sub(self.line_limit() as usize);
+        let too_old = self.since.map_or(0, |age| {
+            let age = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+            let first = timestamp(unix_millis().saturating_sub(age));
+            lines.partition_point(|line| line.time < first)
+        });
+        &lines[too_many.max(too_old)..]
+    }
 }
 
 fn parse_level(text: &str) -> Result<Level, String> {
@@ -79,8 +102,7 @@ pub async fn run(global: &Global, command: Logs) -> CommandResult {
     }
     let mut merge = LogMerger::default();
     merge.add_pass(files.read_new_lines(command.level).await?);
-    let mut newest = merge.finish();
-    newest.drain(..newest.len().saturating_sub(command.lines as usize));
+    let newest = command.newest(&merge.finish()).to_vec();
     if !command.follow {
         newest.iter().try_for_each(|line| print(global, line))?;
         return Ok(0);

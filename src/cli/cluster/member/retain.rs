@@ -55,7 +55,7 @@ pub async fn run(global: &Global, command: Retain) -> CommandResult {
         with_progress(&supervisor, &format!("removing node {node}"), call).await?;
         match global.output {
             Format::Json => {}
-            Format::Name => output::line(node.to_string())?,
+            Format::Name => output::verbatim(node.to_string())?,
             Format::Table => output::line(format!("node {node} on {host} removed"))?,
         }
     }

@@ -26,7 +26,7 @@ pub fn list(global: &Global, survey: &Survey) -> Result<(), Failure> {
                 "client_urls": it.listed.client_ur_ls,
             }))),
         })),
-        Format::Name => members.try_for_each(|it| output::line(it.listed.id.to_string())),
+        Format::Name => members.try_for_each(|it| output::verbatim(it.listed.id.to_string())),
         Format::Table => {
             let mut table =
                 Table::new(&["id", "hex", "name", "role", "state", "address"]).optional(&["id"]);

@@ -21,7 +21,7 @@ pub(super) fn check(
         return Ok(());
     }
     let mut failure = Failure::failed(format!("nothing was changed: {objection}"));
-    failure.hints.extend(alternative(global, command, proposal).map(String::from));
+    failure.hints.extend(alternative(global, command, proposal));
     Err(failure.next("to give up those writes, pass --force"))
 }
 

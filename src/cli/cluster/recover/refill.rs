@@ -38,7 +38,7 @@ pub(super) async fn run(
             output::line(format!("the survivor's data is backed up in {}", backup.display()))?;
         }
         if command.no_start {
-            output::hint(finish_recovery(refill.nodes, &global.kvctl()).to_string());
+            output::hint(finish_recovery(refill.nodes, &global.kvctl()));
         } else {
             let refilled = refill.run(command.timeout).await?;
             health::warn(global, &Diagnosis::of_health(&refilled.health));
@@ -51,7 +51,7 @@ pub(super) async fn run(
             let recovery = ClusterRecoverOutput { plan, done: backup.is_some(), backup };
             output::json(&RefillOutput { recovery, added, commands })?;
         }
-        Format::Name => output::line(plan.chosen.to_string())?,
+        Format::Name => output::verbatim(plan.chosen.to_string())?,
         Format::Table if command.dry_run || command.no_start => {}
         Format::Table => {
             let voters = [&plan.voters_after[..], &added].concat();

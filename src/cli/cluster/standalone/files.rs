@@ -111,6 +111,6 @@ fn print(global: &Global, ended: &HostOutput) -> Result<(), Failure> {
     ended.errors.lines().for_each(output::note);
     match global.output {
         Format::Json => output::write(ended.output.as_bytes()),
-        Format::Table | Format::Name => ended.output.lines().try_for_each(output::line),
+        Format::Table | Format::Name => ended.output.lines().try_for_each(output::verbatim),
     }
 }

@@ -28,8 +28,8 @@ const MAX_LINE_BYTES: u64 = 1 << 20;
 pub async fn run(global: &Global, shell: &Shell, hosts: &Hosts, command: &Logs) -> CommandResult {
     let hosts = hosts.select(command.node)?;
     let count = match command.level {
-        Level::TRACE => command.lines,
-        _ => command.lines.max(SEARCHED_LINES),
+        Level::TRACE => command.line_limit(),
+        _ => command.line_limit().max(SEARCHED_LINES),
     };
     let progress = Progress::spinner("reading the hosts' logs");
     let results = join_all(hosts.iter().map(|it| read(Journal::new(shell, it), count))).await;
@@ -52,8 +52,7 @@ pub async fn run(global: &Global, shell: &Shell, hosts: &Hosts, command: &Logs) 
         ));
     }
     all.sort_by(|one, other| one.time.cmp(&other.time));
-    let newest = &all[all.len().saturating_sub(command.lines as usize)..];
-    newest.iter().try_for_each(|line| print(global, line))?;
+    command.newest(&all).iter().try_for_each(|line| print(global, line))?;
     match command.follow {
         true => follow(global, journals, command.level).await,
         false => Ok(0),

@@ -48,7 +48,7 @@ pub fn without_shell(global: &Global, command: &Command, missing: MissingShell) 
     let services = Services::of(global);
     let (arguments, by_hand) = match command {
         Command::Cluster(Cluster::Logs(logs)) => {
-            (logs_arguments(logs), services.read_log(logs.lines, logs.follow))
+            (logs_arguments(logs), services.read_log(logs.line_limit(), logs.follow))
         }
         Command::Log(log) => {
             let on_host = log_arguments(log, services.data());
@@ -82,7 +82,8 @@ fn logs_arguments(logs: &Logs) -> Vec<String> {
     words.extend(logs.node.map(|node| format!("--node={node}")));
     let level = logs.level.as_str().to_lowercase();
     words.extend((logs.level != Level::TRACE).then(|| format!("--level={level}")));
-    words.push(format!("--lines={}", logs.lines));
+    words.extend(logs.since.map(|age| format!("--since={}ms", age.as_millis())));
+    words.push(format!("--lines={}", logs.line_limit()));
     words.extend(logs.follow.then(|| "--follow".to_owned()));
     words
 }
@@ -124,6 +125,9 @@ pub fn of_local_command(global: &Global, command: &Command) -> Failure {
         }
         Command::Replay(replay) if connection::parse_node(&replay.what).is_ok() => {
             services.run_kvctl("its host", &["replay", data])
+        }
+        Command::Config(_) => {
+            vec!["a standalone node reads the file of `kvnode run --settings`".to_owned()]
         }
         Command::Ops(_) => {
             vec!["scrape port 2381 of each host, as in ops/prometheus/prometheus.yml".to_owned()]

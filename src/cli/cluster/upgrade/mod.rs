@@ -190,7 +190,9 @@ fn print(
     let result = UpgradeOutput { upgraded, remaining, versions, load, preconditions };
     match global.output {
         Format::Json => output::json(&result),
-        Format::Name => upgraded.iter().try_for_each(|step| output::line(step.node.to_string())),
+        Format::Name => {
+            upgraded.iter().try_for_each(|step| output::verbatim(step.node.to_string()))
+        }
         Format::Table => print_table(&result),
     }
 }

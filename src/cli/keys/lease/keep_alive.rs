@@ -36,16 +36,13 @@ pub async fn run(global: &Global, command: KeepAlive) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     let etcd = etcd_connection::client(global, &command.reach)?;
     let asked_at = tokio::time::Instant::now();
-    let ttl = match etcd.client.lease_keep_alive_once(command.id).await {
-        Ok(ttl) => ttl.ok_or_else(|| lease_not_found(command.id))?,
-        Err(error) => return Err(etcd.explain(error).await),
-    };
+    let ttl =
+        etcd.lease_keep_alive_once(command.id).await?.ok_or_else(|| lease_not_found(command.id))?;
     print(global, command.id, ttl.as_secs())?;
     if command.once {
         return Ok(0);
     }
-    let mut keep_alive =
-        etcd.client.lease_keep_alive(&GrantedLease { id: command.id, ttl, asked_at });
+    let mut keep_alive = etcd.lease_keep_alive(&GrantedLease { id: command.id, ttl, asked_at });
     loop {
         let renewed = tokio::select! {
             renewed = keep_alive.renewed() => renewed,
@@ -65,7 +62,7 @@ fn print(global: &Global, id: LeaseId, ttl_seconds: u64) -> Result<(), Failure> 
     let id = format_lease(id);
     match global.output {
         Format::Json => output::json_line(&LeaseOutput { id, ttl_seconds }),
-        Format::Name => output::line(id),
+        Format::Name => output::verbatim(id),
         Format::Table => output::line(format!("lease {id} renewed for {ttl_seconds} s")),
     }
 }

@@ -146,14 +146,11 @@ fn lease_not_found(id: LeaseId) -> Failure {
 
 async fn grant(global: &Global, command: Grant) -> CommandResult {
     let etcd = etcd_connection::client(global, &command.reach)?;
-    let lease = match etcd.client.lease_grant(command.ttl, command.id.unwrap_or_default()).await {
-        Ok(lease) => lease,
-        Err(error) => return Err(etcd.explain(error).await),
-    };
+    let lease = etcd.lease_grant(command.ttl, command.id.unwrap_or_default()).await?;
     let (id, ttl_seconds) = (format_lease(lease.id), lease.ttl.as_secs());
     match global.output {
         Format::Json => output::json(&LeaseOutput { id, ttl_seconds })?,
-        Format::Name => output::line(id)?,
+        Format::Name => output::verbatim(id)?,
         Format::Table => output::line(format!("lease {id} granted for {ttl_seconds} s"))?,
     }
     Ok(0)
@@ -161,13 +158,11 @@ async fn grant(global: &Global, command: Grant) -> CommandResult {
 
 async fn revoke(global: &Global, command: Revoke) -> CommandResult {
     let etcd = etcd_connection::client(global, &command.reach)?;
-    if let Err(error) = etcd.client.lease_revoke(command.id).await {
-        return Err(etcd.explain(error).await);
-    }
+    etcd.lease_revoke(command.id).await?;
     let id = format_lease(command.id);
     match global.output {
         Format::Json => output::json(&RevokeOutput { id })?,
-        Format::Name => output::line(id)?,
+        Format::Name => output::verbatim(id)?,
         Format::Table => output::line(format!("lease {id} revoked"))?,
     }
     Ok(0)
@@ -175,10 +170,10 @@ async fn revoke(global: &Global, command: Revoke) -> CommandResult {
 
 async fn ttl(global: &Global, command: Ttl) -> CommandResult {
     let etcd = etcd_connection::client(global, &command.reach)?;
-    let left = match etcd.client.lease_ttl(command.id, command.keys).await {
-        Ok(left) => left.ok_or_else(|| lease_not_found(command.id))?,
-        Err(error) => return Err(etcd.explain(error).await),
-    };
+    let left = etcd
+        .lease_ttl(command.id, command.keys)
+        .await?
+        .ok_or_else(|| lease_not_found(command.id))?;
     let id = format_lease(command.id);
     let (ttl_seconds, granted_seconds) = (left.ttl.as_secs(), left.granted.as_secs());
     match global.output {
@@ -187,11 +182,11 @@ async fn ttl(global: &Global, command: Ttl) -> CommandResult {
             let keys = command.keys.then(keys);
             output::json(&TtlOutput { id, ttl_seconds, granted_seconds, keys })?;
         }
-        Format::Name => output::line(ttl_seconds.to_string())?,
+        Format::Name => output::verbatim(ttl_seconds.to_string())?,
         Format::Table => {
             let of = format!("{ttl_seconds} s of {granted_seconds} s left");
             output::line(format!("lease {id}: {of}"))?;
-            left.keys.iter().try_for_each(|key| output::line(command.encoding.show(key)))?;
+            left.keys.iter().try_for_each(|key| output::verbatim(command.encoding.show(key)))?;
         }
     }
     Ok(0)
@@ -199,14 +194,11 @@ async fn ttl(global: &Global, command: Ttl) -> CommandResult {
 
 async fn list(global: &Global, command: List) -> CommandResult {
     let etcd = etcd_connection::client(global, &command.reach)?;
-    let leases = match etcd.client.leases().await {
-        Ok(leases) => leases,
-        Err(error) => return Err(etcd.explain(error).await),
-    };
+    let leases = etcd.leases().await?;
     let leases: Vec<String> = leases.into_iter().map(format_lease).collect();
     match global.output {
         Format::Json => output::json(&ListOutput { leases })?,
-        Format::Name | Format::Table => leases.iter().try_for_each(output::line)?,
+        Format::Name | Format::Table => leases.iter().try_for_each(output::verbatim)?,
     }
     Ok(0)
 }

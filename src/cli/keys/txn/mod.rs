@@ -87,10 +87,7 @@ pub async fn run(global: &Global, command: Txn) -> CommandResult {
     };
     let cluster = connection::connect(global, &command.reach, None).await?;
     let operation = Operation::Transaction(parts.transaction());
-    let outcome = match cluster.client.write(operation).await {
-        Ok(outcome) => outcome,
-        Err(error) => return Err(cluster.explain(error).await),
-    };
+    let outcome = cluster.client.write(operation).await?;
     match &outcome.effect {
         OperationResult::Transaction(result) => {
             render::print(global, command.encoding, &parts, outcome.revision, result)?;

@@ -46,7 +46,7 @@ pub fn print(
             let responses = responses.collect::<Result<_, _>>()?;
             output::json(&TxnOutput { succeeded, revision, responses })
         }
-        Format::Name => output::line(if succeeded { "success" } else { "failure" }),
+        Format::Name => output::verbatim(if succeeded { "success" } else { "failure" }),
         Format::Table => {
             let what = match succeeded {
                 true => "the comparisons hold; applied the success branch",
@@ -107,8 +107,11 @@ fn print_operation(
         _ => "",
     };
     let keys_only = matches!(request, RequestOp::Range(range) if range.keys_only);
-    output::line(format!("{}: {result}", crate::keys::key_encoding::printable(text.as_bytes())))?;
+    output::verbatim(format!(
+        "{}: {result}",
+        crate::keys::key_encoding::printable(text.as_bytes())
+    ))?;
     items.iter().try_for_each(|item| {
-        output::line(format!("  {before}{}", line(encoding, item, !keys_only)))
+        output::verbatim(format!("  {before}{}", line(encoding, item, !keys_only)))
     })
 }

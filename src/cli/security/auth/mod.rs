@@ -7,9 +7,10 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::common::confirmation::Confirmation;
-use crate::common::etcd_connection::{self, EtcdConnectOptions, EtcdConnection};
+use crate::common::etcd_connection::{self, EtcdConnectOptions};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
+use kvraft_etcd_client::Client;
 use kvraft_etcd_client::{Error, Reason};
 use kvraft_kv::auth::{AuthError, ROOT, validate_name};
 
@@ -87,10 +88,10 @@ pub async fn run(global: &Global, command: Auth) -> CommandResult {
         }
         Auth::Disable(Switch { confirmation, .. }) => {
             confirmation.ask(global, "Every client will be able to change every key.").await?;
-            etcd.run(etcd.client.auth_disable()).await?;
+            etcd.auth_disable().await?;
             (false, None)
         }
-        Auth::Status(_) => match etcd.client.auth_status().await {
+        Auth::Status(_) => match etcd.auth_status().await {
             Ok(status) => (status.enabled, Some(status.auth_revision)),
             // Only root may ask, but the refusal is an answer too.
             Err(error)
@@ -98,12 +99,12 @@ pub async fn run(global: &Global, command: Auth) -> CommandResult {
             {
                 (true, None)
             }
-            Err(error) => return Err(etcd.explain(error).await),
+            Err(error) => return Err(error.into()),
         },
         Auth::Token(_) => {
             let login = global.login.get()?;
             let login = login.ok_or_else(|| Failure::usage("name the user with --user"))?;
-            let token = etcd.run(etcd.client.authenticate(&login)).await?;
+            let token = etcd.authenticate(&login).await?;
             return report(global, &serde_json::json!({ "token": token }), &token, &token);
         }
     };
@@ -112,21 +113,21 @@ pub async fn run(global: &Global, command: Auth) -> CommandResult {
 }
 
 /// Enables authentication. Like etcdctl, first gives root its role if necessary.
-async fn enable(global: &Global, etcd: &EtcdConnection<'_>) -> Result<(), Failure> {
-    match etcd.client.auth_enable().await {
+async fn enable(global: &Global, etcd: &Client) -> Result<(), Failure> {
+    match etcd.auth_enable().await {
         Err(error) if is(&error, AuthError::NoRootRole) => {
-            match etcd.client.role_add(ROOT).await {
+            match etcd.role_add(ROOT).await {
                 Err(error) if !is(&error, AuthError::RoleExists) => {
-                    return Err(etcd.explain(error).await);
+                    return Err(error.into());
                 }
-                _ => etcd.run(etcd.client.user_grant_role(ROOT, ROOT)).await?,
+                _ => etcd.user_grant_role(ROOT, ROOT).await?,
             }
-            etcd.run(etcd.client.auth_enable()).await
+            Ok(etcd.auth_enable().await?)
         }
         Err(error) if is(&error, AuthError::NoRootUser) => {
-            Err(etcd.explain(error).await.suggest("add it", global.command("user add root")))
+            Err(Failure::from(error).suggest("add it", global.command("user add root")))
         }
-        enabled => etcd.run(async { enabled }).await,
+        enabled => Ok(enabled?),
     }
 }
 
@@ -151,7 +152,7 @@ fn report(
 ) -> CommandResult {
     match global.output {
         Format::Json => output::json(json)?,
-        Format::Name => output::line(name)?,
+        Format::Name => output::verbatim(name)?,
         Format::Table => output::line(text)?,
     }
     Ok(0)
@@ -164,7 +165,7 @@ fn report_names(global: &Global, field: &str, names: &[String]) -> CommandResult
         Format::Table if names.is_empty() => output::note(format!("no {field}")),
         // An etcd server allows any names.
         _ => names.iter().try_for_each(|name| {
-            output::line(crate::keys::key_encoding::printable(name.as_bytes()))
+            output::verbatim(crate::keys::key_encoding::printable(name.as_bytes()))
         })?,
     }
     Ok(0)

@@ -113,7 +113,7 @@ pub async fn run(global: &Global, command: Role) -> CommandResult {
     let RoleName { role, reach } = match &command {
         Role::List(reach) => {
             let etcd = etcd_connection::client(global, reach)?;
-            return report_names(global, "roles", &etcd.run(etcd.client.role_list()).await?);
+            return report_names(global, "roles", &etcd.role_list().await?);
         }
         Role::Add(role)
         | Role::Delete(role)
@@ -124,11 +124,11 @@ pub async fn run(global: &Global, command: Role) -> CommandResult {
     let etcd = etcd_connection::client(global, reach)?;
     let text = match &command {
         Role::Add(_) => {
-            etcd.run(etcd.client.role_add(role)).await?;
+            etcd.role_add(role).await?;
             format!("added the role {role}")
         }
         Role::Delete(_) => {
-            etcd.run(etcd.client.role_delete(role)).await?;
+            etcd.role_delete(role).await?;
             format!("deleted the role {role}")
         }
         Role::GrantPermission { access, keys, encoding, .. } => {
@@ -141,17 +141,17 @@ pub async fn run(global: &Global, command: Role) -> CommandResult {
             let granted = Permission { perm_type: kind.into(), key, range_end };
             let keys = describe_keys(&granted.key, &granted.range_end, *encoding);
             let text = format!("granted {} on {keys} to the role {role}", access_of(&granted));
-            etcd.run(etcd.client.role_grant_permission(role, granted)).await?;
+            etcd.role_grant_permission(role, granted).await?;
             text
         }
         Role::RevokePermission { keys, encoding, .. } => {
             let (key, range_end) = keys.keys(*encoding)?.to_etcd();
             let keys = describe_keys(&key, &range_end, *encoding);
-            etcd.run(etcd.client.role_revoke_permission(role, key, range_end)).await?;
+            etcd.role_revoke_permission(role, key, range_end).await?;
             format!("revoked the permission on {keys} from the role {role}")
         }
         Role::Get { encoding, .. } => {
-            return show(global, role, &etcd.run(etcd.client.role_get(role)).await?, *encoding);
+            return show(global, role, &etcd.role_get(role).await?, *encoding);
         }
         Role::List(_) => unreachable!("it returns above"),
     };
@@ -165,7 +165,7 @@ fn show(global: &Global, role: &str, all: &[Permission], encoding: Encoding) -> 
             let permissions: Vec<_> = all.iter().map(JsonPermission).collect();
             output::json(&json!({ "role": role, "permissions": permissions }))?;
         }
-        Format::Name => all.iter().try_for_each(|it| output::line(encoding.show(&it.key)))?,
+        Format::Name => all.iter().try_for_each(|it| output::verbatim(encoding.show(&it.key)))?,
         Format::Table if all.is_empty() => output::note(format!("{role} has no permissions")),
         Format::Table => {
             let mut table = Table::new(&["access", "keys"]);

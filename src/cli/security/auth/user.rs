@@ -103,39 +103,39 @@ pub async fn run(global: &Global, command: User) -> CommandResult {
     let UserName { user, reach } = match &command {
         User::List(reach) => {
             let etcd = etcd_connection::client(global, reach)?;
-            return report_names(global, "users", &etcd.run(etcd.client.user_list()).await?);
+            return report_names(global, "users", &etcd.user_list().await?);
         }
         User::Add { user, .. } | User::Delete(user) | User::Get(user) | User::Passwd(user) => user,
         User::GrantRole(both) | User::RevokeRole(both) => &both.user,
     };
     let etcd = etcd_connection::client(global, reach)?;
-    let (client, mut fields) = (&etcd.client, json!({ "user": user }));
+    let mut fields = json!({ "user": user });
     let text = match &command {
         User::Add { no_password, .. } => {
             let password = (!no_password).then(|| new_password(user)).transpose()?;
-            etcd.run(client.user_add(user, password.as_deref())).await?;
+            etcd.user_add(user, password.as_deref()).await?;
             format!("added the user {user}")
         }
         User::Delete(_) => {
-            etcd.run(client.user_delete(user)).await?;
+            etcd.user_delete(user).await?;
             format!("deleted the user {user}")
         }
         User::Passwd(_) => {
-            etcd.run(client.user_change_password(user, &new_password(user)?)).await?;
+            etcd.user_change_password(user, &new_password(user)?).await?;
             format!("changed the password of {user}")
         }
         User::GrantRole(UserAndRole { role, .. }) => {
-            etcd.run(client.user_grant_role(user, role)).await?;
+            etcd.user_grant_role(user, role).await?;
             fields["role"] = json!(role);
             format!("granted the role {role} to {user}")
         }
         User::RevokeRole(UserAndRole { role, .. }) => {
-            etcd.run(client.user_revoke_role(user, role)).await?;
+            etcd.user_revoke_role(user, role).await?;
             fields["role"] = json!(role);
             format!("revoked the role {role} from {user}")
         }
         User::Get(_) | User::List(_) => {
-            let roles = etcd.run(client.user_get(user)).await?;
+            let roles = etcd.user_get(user).await?;
             let shown: Vec<_> =
                 roles.iter().map(|it| key_encoding::printable(it.as_bytes())).collect();
             let text = match shown.is_empty() {

@@ -211,7 +211,7 @@ fn print(global: &Global, rows: Vec<CertificateRow>) -> Result<(), Failure> {
     }
     match global.output {
         Format::Json => output::json(&CertsOutput { certificates: rows }),
-        Format::Name => rows.iter().try_for_each(|row| output::line(&row.name)),
+        Format::Name => rows.iter().try_for_each(|row| output::verbatim(&row.name)),
         Format::Table if rows.is_empty() => Ok(()),
         Format::Table => {
             let mut table =

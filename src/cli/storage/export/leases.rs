@@ -28,10 +28,7 @@ impl LeaseTtls {
         unknown.dedup();
         let fetch = |id: &LeaseId| cluster.client.lease(*id, consistency);
         let fetched = try_join_all(unknown.iter().map(fetch)).await;
-        let found = match fetched {
-            Ok(found) => found,
-            Err(error) => return Err(cluster.explain(error).await),
-        };
+        let found = fetched?;
         for (id, status) in unknown.into_iter().zip(found) {
             let seconds = status.map_or(0, |lease| match (consistency, lease.remaining) {
                 // There was no checkpoint yet.

@@ -85,7 +85,7 @@ pub async fn run(global: &Global, command: Convert) -> CommandResult {
     persist(file, path, command.force)?;
     match global.output {
         Format::Json => output::json(&SnapshotConvertOutput { file: path, facts })?,
-        Format::Name => output::line(path.display().to_string())?,
+        Format::Name => output::verbatim(path.display().to_string())?,
         Format::Table => output::line(format!(
             "{}: {} with {} keys and {} leases at revision {}",
             path.display(),

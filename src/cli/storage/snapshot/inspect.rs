@@ -53,7 +53,7 @@ pub async fn run(global: &Global, command: &Inspect) -> CommandResult {
         Format::Json => {
             output::json(&SnapshotInspectOutput { file: &command.file, facts: &facts })?
         }
-        Format::Name => output::line(command.file.display().to_string())?,
+        Format::Name => output::verbatim(command.file.display().to_string())?,
         Format::Table => print(&facts)?,
     }
     Ok(0)

@@ -174,7 +174,7 @@ pub async fn run(global: &Global, command: Restore) -> CommandResult {
             snapshot: summary.as_ref(),
             commands: &commands,
         })?,
-        Format::Name => output::line(name)?,
+        Format::Name => output::verbatim(name)?,
         Format::Table => {
             let how = if command.no_start { "created" } else { "started" };
             let facts = summary.map_or(command.file.display().to_string(), |it| it.to_string());
@@ -243,7 +243,7 @@ async fn restore_host(
             snapshot: Some(snapshot),
             commands: &[],
         })?,
-        Format::Name => output::line(name)?,
+        Format::Name => output::verbatim(name)?,
         Format::Table => {
             output::line(format!("created a cluster on {host} from {snapshot}"))?;
             output::note("next: start all hosts; the others must have no log, or the same restore");

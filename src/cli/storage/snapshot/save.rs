@@ -3,6 +3,7 @@
 //! The snapshot goes to a temporary file in the same directory, which gets its final name only
 //! after all checksums match and the data is on disk.
 
+use std::convert::Infallible;
 use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
@@ -16,15 +17,21 @@ use tokio::time::Instant;
 
 use crate::Global;
 use crate::common::connection;
+use crate::common::health;
 use crate::common::interrupt::Interrupt;
 use crate::common::units::{parse_positive_duration, short_duration, short_size};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
 use kvraft_backup_file::{OlderBackups, read_passphrase};
 use kvraft_control::SnapshotDescription;
+use kvraft_diagnosis::Diagnosis;
 use kvraft_handle::backup::{Backup, BackupRequest, Fetched};
 use kvraft_handle::error::SaveError;
+use kvraft_handle::error::SupervisorView;
 use kvraft_types::{LogIndex, NodeId, Revision, Term};
+
+/// Longer than an ordinary election.
+const QUORUM_WARNING_DELAY: Duration = Duration::from_secs(3);
 
 /// Save the whole state in one checksummed file
 ///
@@ -93,6 +100,18 @@ struct SnapshotSaveOutput {
     seconds: f64,
 }
 
+/// Says why the command waits, long before its time is over.
+async fn warn_without_quorum(global: &Global) -> Infallible {
+    tokio::time::sleep(QUORUM_WARNING_DELAY).await;
+    if let SupervisorView::Report(report) = global.cluster().supervisor_view().await
+        && !report.health.has_quorum()
+    {
+        health::warn(global, &Diagnosis::of(&report));
+        output::hint("this command waits for a quorum; --stale saves one node's data without one");
+    }
+    std::future::pending().await
+}
+
 pub async fn run(global: &Global, command: Save) -> CommandResult {
     let request = BackupRequest {
         node: command.node,
@@ -112,6 +131,7 @@ pub async fn run(global: &Global, command: Save) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     let printed = tokio::select! {
         saved = save(&backup, &command, passphrase.as_deref(), began) => saved?,
+        never = warn_without_quorum(global), if !command.stale && command.data.is_none() => match never {},
         () = interrupt.wait() => {
             let text = format!("interrupted: {} was not written", command.file.display());
             return Err(Failure::new(Exit::Interrupted, text));
@@ -132,7 +152,7 @@ pub async fn run(global: &Global, command: Save) -> CommandResult {
     match global.output {
         _ if command.is_streamed() => {}
         Format::Json => output::json(&printed)?,
-        Format::Name => output::line(printed.file.display().to_string())?,
+        Format::Name => output::verbatim(printed.file.display().to_string())?,
         Format::Table => output::line(format!(
             "{}: {} of state as of entry {} (term {}), from node {}, in {}{}",
             printed.file.display(),

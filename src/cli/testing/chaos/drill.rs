@@ -211,7 +211,7 @@ async fn conduct(
             history: output_files.history.display().to_string(),
             report: output_files.report.display().to_string(),
         })?,
-        Format::Name => output::line(score.exercise)?,
+        Format::Name => output::verbatim(score.exercise)?,
         Format::Table => {
             print_score(&score, subject, &cost, &judgement.record)?;
             output::line(format!("\nhistory: {}", output_files.history.display()))?;

@@ -36,7 +36,7 @@ pub async fn run(global: &Global, command: super::Heal) -> CommandResult {
                 let id = healed.id;
                 let what = &healed.what;
                 output::line(format!("healed fault {id}: {what} (active for {lasted})"))?;
-                output::paragraph(format!("  meanwhile: {}", healed.describe(model)))?;
+                output::line(format!("  meanwhile: {}", healed.describe(model)))?;
             }
             for node in &receipt.resumed {
                 output::line(format!("resumed node {node}, which had been paused"))?;

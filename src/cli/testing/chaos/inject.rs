@@ -90,7 +90,7 @@ async fn inject_into_clients(
         };
         let roles =
             "select a node by number, or as leader, follower, followers, majority, minority or all";
-        failure.hints.extend((!injection.partition.is_empty()).then(|| roles.to_owned()));
+        failure.hints.extend((!injection.partition.is_empty()).then(|| roles.into()));
         failure
     })?;
     let mut token = None;
@@ -101,7 +101,7 @@ async fn inject_into_clients(
         let direct = Global { remote: Default::default(), ..global.clone() };
         let etcd =
             etcd_connection::client(&direct, &EtcdConnectOptions { timeout: LOGIN_TIMEOUT })?;
-        token = Some(etcd.run(etcd.client.authenticate(&login)).await?);
+        token = Some(etcd.authenticate(&login).await?);
     }
     let inject = || named_clients::inject(supervisor, injection, yes, token.clone());
     let injected = with_progress(supervisor, inject).await?;
@@ -118,7 +118,7 @@ async fn inject_into_clients(
     }
     match global.output {
         Format::Json => output::json(&injected),
-        Format::Name => output::line(injected.id.to_string()),
+        Format::Name => output::verbatim(injected.id.to_string()),
         Format::Table => output::line(summary),
     }
 }
@@ -147,7 +147,7 @@ fn report(global: &Global, injected: &InjectionResult) -> Result<(), Failure> {
     }
     match global.output {
         Format::Json => output::json(injected),
-        Format::Name => output::line(fault.id.to_string()),
+        Format::Name => output::verbatim(fault.id.to_string()),
         Format::Table => output::line(summary),
     }
 }

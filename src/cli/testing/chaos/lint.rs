@@ -51,9 +51,9 @@ pub fn run(global: &Global, command: &super::Lint) -> CommandResult {
                 }
                 Some(scenario) => {
                     output::line(format!("{name}: {scenario} is valid, but"))?;
-                    output::line(render_diagnostics(source, &unsupported))?;
+                    output::verbatim(render_diagnostics(source, &unsupported))?;
                 }
-                None => output::line(render_diagnostics(source, &mistakes))?,
+                None => output::verbatim(render_diagnostics(source, &mistakes))?,
             }
         }
         let to_json = |diagnostic: Diagnostic| {
@@ -70,7 +70,9 @@ pub fn run(global: &Global, command: &super::Lint) -> CommandResult {
     match global.output {
         Format::Table => {}
         Format::Json => output::json(&serde_json::json!({ "files": linted }))?,
-        Format::Name => linted.iter().filter(wrong).try_for_each(|it| output::line(&it.file))?,
+        Format::Name => {
+            linted.iter().filter(wrong).try_for_each(|it| output::verbatim(&it.file))?
+        }
     }
     Ok(if is_wrong { Exit::Usage as u8 } else { 0 })
 }

@@ -49,7 +49,7 @@ pub async fn run(global: &Global, Wait { fault, fired, ended, timeout }: Wait) -
     drop(progress);
     match global.output {
         Format::Json => output::json(&serde_json::json!({ "client_faults": parts }))?,
-        Format::Name => output::line(fault.to_string())?,
+        Format::Name => output::verbatim(fault.to_string())?,
         Format::Table => {
             parts.iter().try_for_each(|it| output::line(format!("fault {fault}: {it}")))?
         }

@@ -34,7 +34,7 @@ pub async fn wait_until_writable(
         ),
         Err(error) => error.into(),
     };
-    Err(health::explain(global, supervisor, failure).await)
+    Err(health::explain(global, failure).await)
 }
 
 /// True if only an operator can make the cluster accept writes again.

@@ -97,10 +97,7 @@ fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
             (record, true) if record.is_dir() => Ok(record),
             (_, true) => Err(Failure::failed(format!("node {node} has no recording"))
                 .suggest("record a new cluster", global.command("cluster up --record"))
-                .next(format!(
-                    "record this one: set `record = true` in {} while it is down",
-                    cluster.cluster_toml().display()
-                ))),
+                .suggest("record this one", global.command("config set record=true"))),
             (_, false) => Err(Failure::usage(format!("there is no node {node}"))),
         }
     })

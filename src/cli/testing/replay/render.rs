@@ -112,7 +112,7 @@ pub fn verdict(
     let outside: Vec<UnrecordedTime> = asked.iter().filter_map(outside).collect();
     match global.output {
         Format::Json => output::json(&to_json(found, trace, outside)),
-        Format::Name => output::line(found.header.node.to_string()),
+        Format::Name => output::verbatim(found.header.node.to_string()),
         Format::Table => print(found, trace, &outside),
     }
 }

@@ -217,7 +217,7 @@ async fn run_without_bug(
 pub async fn check_all(global: &Global, command: &Sim) -> CommandResult {
     let table = global.output == Format::Table;
     if table {
-        output::line(row("BUG", "CAUGHT BY", ["AFTER", "WITHIN", "WITHOUT IT"]))?;
+        output::verbatim(row("BUG", "CAUGHT BY", ["AFTER", "WITHIN", "WITHOUT IT"]))?;
     }
     let mut results = Vec::new();
     let mut interrupt = Interrupt::new()?;
@@ -235,8 +235,8 @@ pub async fn check_all(global: &Global, command: &Sim) -> CommandResult {
             break;
         }
         match global.output {
-            Format::Table => output::line(result.row())?,
-            Format::Name if result.failed() => output::line(result.bug)?,
+            Format::Table => output::verbatim(result.row())?,
+            Format::Name if result.failed() => output::verbatim(result.bug)?,
             Format::Name | Format::Json => {}
         }
         results.push(result);

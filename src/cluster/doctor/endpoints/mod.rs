@@ -43,7 +43,7 @@ pub async fn check_etcd(etcd: Endpoints<'_>) -> Vec<DoctorCheck> {
         Ok(survey) => {
             let health = health.insert(judge(survey, etcd.tls).await);
             let members = cluster::check(
-                &Diagnosis::of_health(health),
+                &Diagnosis::of_health(health).without_room(),
                 etcd.kvctl,
                 examination.store(),
                 Access::Endpoints,

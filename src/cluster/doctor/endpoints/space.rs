@@ -8,8 +8,6 @@ use kvraft_health::DatabaseSize;
 use kvraft_protocol::etcd::unsigned;
 use kvraft_text::units::short_size;
 
-/// Share of the quota above which a database is reported, as in the alert.
-const QUOTA_WARN_PERCENT: u64 = 80;
 /// Unused space that is always worth a defragmentation, if it is most of the file.
 const LARGE_UNUSED_BYTES: u64 = 100 << 20;
 
@@ -59,23 +57,22 @@ fn check_quota(examination: &Examination<'_>, has_alarm: bool) -> DoctorCheck {
             Err(found) => obstacle = Some(found),
         }
     }
-    let percent = |size: DatabaseSize| size.bytes.saturating_mul(100) / size.quota_bytes;
-    let fullest = usages.into_iter().max_by_key(|(_, size)| (size.is_full(), percent(*size)));
+    let fullest = usages.into_iter().max_by_key(|(_, size)| (size.is_full(), size.percent()));
     let Some((member, size)) = fullest else {
         return obstacle.map_or_else(|| DoctorCheck::ok(NAME, "there is none"), |it| it.skip(NAME));
     };
     let total = short_size(size.bytes);
     let quota = short_size(size.quota_bytes);
-    let finding = format!("{} has {total} of {quota} ({}%)", member.name, percent(size));
+    let finding = format!("{} has {total} of {quota} ({}%)", member.name, size.percent());
     let kvctl = examination.cluster.kvctl;
     let store = examination.store();
-    if has_alarm && percent(size) >= QUOTA_WARN_PERCENT {
+    if has_alarm && size.is_nearly_full() {
         // The remedy below would clear any alarm, also CORRUPT.
         DoctorCheck::warn(NAME, finding, "follow the advice of the check `alarms` first")
     } else if size.is_full() && examination.cluster.is_etcd {
         let finding = format!("{finding}, so the next put is refused");
         DoctorCheck::fail(NAME, finding, remedy::free_space(kvctl, store))
-    } else if percent(size) >= QUOTA_WARN_PERCENT {
+    } else if size.is_nearly_full() {
         DoctorCheck::warn(NAME, finding, remedy::make_room(kvctl, store))
     } else if let Some(obstacle) = obstacle {
         obstacle.skip(NAME)

@@ -86,10 +86,8 @@ async fn newest_revision(
     let connect_timeout = timeout.min(Options::default().connect_timeout);
     let options = Options { timeout, connect_timeout, ..Options::default() };
     let connection = supervised.client(None, options).await?;
-    match connection.client.query(&Query::Revision, Consistency::Linearizable).await {
-        Ok((answer, _)) => Ok(answer.revision),
-        Err(error) => Err(connection.route.diagnose(error).await),
-    }
+    let (answer, _) = connection.client.query(&Query::Revision, Consistency::Linearizable).await?;
+    Ok(answer.revision)
 }
 
 /// Returns the node that is to take the snapshot, once it has applied everything up to `revision`.

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use super::activity::Activity;
 use super::operator::OperatorError;
 use super::selection::Selection;
-use kvraft_advice::Advice;
 use kvraft_backup_file::UnpackError;
 use kvraft_client::ClientError;
 use kvraft_config::{ConfigError, Endpoint, LayoutError};
@@ -67,8 +66,6 @@ pub enum HandleError {
     TimedOut { activity: Activity, why: Option<String> },
     #[error("cannot write into {}: {source}", directory.display())]
     WriteInto { directory: PathBuf, source: io::Error },
-    #[error("{}", .0.error)]
-    Request(Box<FailedRequest>),
     /// Error of a call that the operator has followed.
     #[error(transparent)]
     LongCall(RequestError),
@@ -124,24 +121,13 @@ impl HandleError {
     }
 }
 
-/// Error of a client, with the facts that may explain it.
-#[derive(Debug)]
-pub struct FailedRequest {
-    pub cluster: Arc<Selection>,
-    pub error: ClientError,
-    /// The only node that the client contacts, if one was named.
-    pub node: Option<NodeId>,
-    pub supervisor: SupervisorView,
-}
-
 /// State of a client's cluster, as the supervisor on this machine reports it.
 #[derive(Debug)]
 pub enum SupervisorView {
     /// The client has endpoints, which may belong to any cluster.
     Elsewhere,
     Silent,
-    /// The state, and the remedy unless the cluster is healthy.
-    Report(Box<ClusterReport>, Option<Advice>),
+    Report(Box<ClusterReport>),
 }
 
 fn list(nodes: &[NodeId]) -> String {

@@ -87,6 +87,8 @@ fn check_requested(
         );
         Err(LaunchError::Differs { name, what, existing, asked, advice })
     };
+    let set =
+        |setting: String| format!("change it with `kvctl config set {setting} --name {name}`");
     if let Some(nodes) = requested.nodes.filter(|nodes| *nodes != existing.nodes) {
         let mut how = "omit -n to use it as it is".to_owned();
         if existing.consensus.capabilities().membership_changes {
@@ -107,32 +109,22 @@ fn check_requested(
     }
     if let Some(durability) = requested.durability.filter(|it| *it != existing.durability) {
         let how = format!(
-            "omit --durability to use it as it is, edit {} while it is down",
-            directory.cluster_toml().display()
+            "omit --durability to use it as it is, {}",
+            set(format!("durability={durability}"))
         );
         let (existing, asked) = (existing.durability.to_string(), durability.to_string());
         return differs("--durability", existing, asked, how);
     }
     if let Some(record) = requested.record.filter(|it| *it != existing.record) {
-        let how = format!(
-            "set `record = {record}` in {} while it is down",
-            directory.cluster_toml().display()
-        );
+        let how = set(format!("record={record}"));
         return differs("record =", existing.record.to_string(), record.to_string(), how);
     }
     if let Some(slow) = requested.slow.filter(|it| *it != existing.timings.slow) {
-        let how = format!(
-            "set `slow = {}` in {} while it is down",
-            slow.0,
-            directory.cluster_toml().display()
-        );
+        let how = set(format!("timings.slow={}", slow.0));
         return differs("--slow", existing.timings.slow.to_string(), slow.to_string(), how);
     }
     if let Some(format) = requested.log_format.filter(|it| *it != existing.log_format) {
-        let how = format!(
-            "set `log_format = \"{format}\"` in {} while it is down",
-            directory.cluster_toml().display()
-        );
+        let how = set(format!("log_format={format}"));
         return differs("--log-format", existing.log_format.to_string(), format.to_string(), how);
     }
     if let Some(mode) = requested.tls.filter(|it| *it != existing.tls.mode) {

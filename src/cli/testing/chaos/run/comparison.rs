@@ -52,7 +52,7 @@ pub async fn run(
             let runs = runs.map(|(it, result)| RunJson { consensus: *it, run: to_json(result) });
             output::json(&ComparisonJson { runs: runs.collect() })?;
         }
-        Format::Name => results.iter().try_for_each(|it| output::line(it.verdict().name()))?,
+        Format::Name => results.iter().try_for_each(|it| output::verbatim(it.verdict().name()))?,
         Format::Table => print_table(&command.consensus, &results)?,
     }
     Ok(exit_code(&results.iter().map(ScenarioRunResult::verdict).collect::<Vec<_>>()))

@@ -57,7 +57,7 @@ struct EventJson<'a> {
 pub fn print_results(global: &Global, result: &ScenarioRunResult) -> Result<(), Failure> {
     match global.output {
         Format::Json => output::json(&to_json(result)),
-        Format::Name => output::line(result.verdict().name()),
+        Format::Name => output::verbatim(result.verdict().name()),
         Format::Table => print_text(result),
     }
 }
@@ -125,7 +125,7 @@ pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
     if let Some(reason) = result.reason() {
         return output::line(format!("{}: {reason}", result.verdict().name()));
     }
-    output::paragraph(format!(
+    output::line(format!(
         "{}: {} operations on {} keys, {}, checked in {}; seed {}{}",
         result.verdict().name(),
         history.operations.len(),

@@ -62,7 +62,7 @@ impl Publication<'_> {
         self.write_files(&whole, &[&facts[..], &gaps].concat())?;
         match format {
             Format::Json => output::json(&self.to_json(&whole, &bugs)),
-            Format::Name => output::line(self.results.verdict().as_str()),
+            Format::Name => output::verbatim(self.results.verdict().as_str()),
             Format::Table => {
                 self.print(&summary, facts, &bugs, gaps)?;
                 warning.map_or(Ok(()), output::line)
@@ -237,8 +237,11 @@ impl Publication<'_> {
         for (label, text) in facts {
             let first = format!("{label}:");
             for (index, line) in text.lines().enumerate() {
+                // Users copy these lines into files.
+                let is_copied = index > 0 && matches!(label, "saved" | "accept");
                 let label = if index == 0 || label == "output" { first.as_str() } else { "" };
-                output::line(format!("{label:<8} {line}").trim_end())?;
+                let line = output::escaped(format!("{label:<8} {line}").trim_end());
+                output::styled_line(if is_copied { line } else { output::wrapped(&line, 9) })?;
             }
         }
         Ok(())

@@ -2,13 +2,11 @@
 
 use crate::Global;
 use crate::failure::Failure;
+use kvraft_advice::Command;
 use kvraft_supervisor::leak_check;
 
 /// Adds the cause and a remedy to a failure caused by a silent supervisor.
 pub fn explain(global: &Global, mut failure: Failure) -> Failure {
-    if !failure.supervisor_is_unresponsive {
-        return failure;
-    }
     let directory = global.cluster().directory().ok();
     let found =
         directory.and_then(|directory| leak_check::supervisor_of(&directory).ok().flatten());
@@ -17,7 +15,7 @@ pub fn explain(global: &Global, mut failure: Failure) -> Failure {
     failure = match supervisor.is_stopped() {
         true => {
             failure.message.push_str(&format!(": process {pid} is stopped (SIGSTOP)"));
-            failure.next(format!("resume it: kill -CONT {pid}"))
+            failure.suggest("resume it", Command::new("kill -CONT").arg(pid))
         }
         false => failure.next(format!("it may be busy: try again, or look at process {pid}")),
     };

@@ -1,0 +1,106 @@
+//! The state of the cluster, added to the failure of any command.
+//!
+//! A command returns only what has failed. kvctl asks the cluster for the reason once, when the
+//! command has ended, so no command can forget that.
+
+use std::time::Duration;
+
+use super::{Cause, Exit, Failure, request, silent_supervisor};
+use crate::Global;
+use kvraft_advice::Advice;
+use kvraft_client::ClientError;
+use kvraft_diagnosis::Diagnosis;
+use kvraft_etcd_client::Reason;
+use kvraft_handle::ClusterHandle;
+use kvraft_handle::error::SupervisorView;
+use kvraft_kv::{Refusal, refusal_text};
+
+/// Adds the diagnosis and its remedy, unless the command has failed for a reason of its own.
+///
+/// A command that removes its cluster must call this before it does.
+pub async fn add(global: &Global, failure: Failure) -> Failure {
+    let explained = match failure.cause {
+        Cause::Explained => failure,
+        Cause::Other if failure.exit != Exit::NoQuorum => failure,
+        Cause::SilentSupervisor => silent_supervisor::explain(global, failure),
+        _ if lacks_space(&failure.cause) => explain_lack_of_space(global.cluster(), failure).await,
+        _ => explain_by_state(global, failure).await,
+    };
+    explained.caused_by(Cause::Explained)
+}
+
+async fn explain_by_state(global: &Global, failure: Failure) -> Failure {
+    let cluster = global.cluster();
+    let view = cluster.supervisor_view().await;
+    let failure = request::reword(cluster, &view, failure);
+    let SupervisorView::Report(report) = view else { return failure };
+    let diagnosis = Diagnosis::of(&report);
+    let is_relevant = match failure.cause {
+        Cause::Explained => false,
+        Cause::Unready => true,
+        _ if failure.exit == Exit::Failed => !diagnosis.headline.accepts_writes(),
+        _ => failure.exit == Exit::NoQuorum,
+    };
+    let is_request = matches!(failure.cause, Cause::Request(_) | Cause::EtcdCall(_));
+    match cluster.remedy(&diagnosis) {
+        Some(remedy) if is_relevant => with_diagnosis(global, failure, &diagnosis, remedy),
+        None if is_relevant && is_request => {
+            failure.next("the cluster shows no problem now; a longer --timeout may help")
+        }
+        _ => failure,
+    }
+}
+
+/// The remedy comes first, because the command's own hints need a working cluster.
+pub fn with_diagnosis(
+    global: &Global,
+    mut failure: Failure,
+    diagnosis: &Diagnosis,
+    remedy: Advice,
+) -> Failure {
+    let status = [global.command("cluster status")];
+    failure.hints.retain(|hint| hint.commands != status);
+    add_lines(failure, diagnosis, remedy)
+}
+
+fn add_lines(mut failure: Failure, diagnosis: &Diagnosis, remedy: Advice) -> Failure {
+    for line in diagnosis.lines() {
+        if !failure.message.contains(&line) {
+            failure.message += &format!("\n       {line}");
+        }
+    }
+    failure.hints.insert(0, remedy);
+    failure.caused_by(Cause::Explained)
+}
+
+fn lacks_space(cause: &Cause) -> bool {
+    let is_quota = |text| refusal_text::refusal(text) == Some(Refusal::NoSpace);
+    match cause {
+        Cause::Request(ClientError::Refused(why)) => is_quota(why),
+        // etcd may apply a write that it answers with this error, and in a Byzantine cluster
+        // another node may have accepted it.
+        Cause::Request(ClientError::Unknown(details)) => {
+            Reason::of_text(&details.last) == Some(Reason::NoSpace) || is_quota(&details.last)
+        }
+        Cause::EtcdCall(error) => Reason::NoSpace.caused(error),
+        _ => false,
+    }
+}
+
+/// etcd's API has one error for a full quota and a full disk. The quota gets its remedy even before
+/// its alarm shows.
+async fn explain_lack_of_space(cluster: &ClusterHandle, failure: Failure) -> Failure {
+    let mut attached = None;
+    if cluster.selection().replaces_local_cluster && cluster.hosts().is_none() {
+        attached = cluster.attach(None, Duration::ZERO).await.ok();
+    }
+    let observed = attached.as_ref().unwrap_or(cluster);
+    if let SupervisorView::Report(report) = observed.supervisor_view().await
+        && let diagnosis = Diagnosis::of(&report)
+        && diagnosis.blames_a_disk()
+        && let Some(remedy) = observed.remedy(&diagnosis)
+    {
+        return add_lines(failure, &diagnosis, remedy);
+    }
+    failure.next(cluster.space_remedy().await)
+}
