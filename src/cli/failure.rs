@@ -216,6 +216,9 @@ impl From<RequestError> for Failure {
             RequestError::Refused(Refused { kind: RefusalKind::NoSuchNode, why }) => {
                 Failure::usage(why)
             }
+            RequestError::Refused(Refused { kind: RefusalKind::Guarded, .. }) => {
+                Failure::from(ControlError::from(error)).caused_by(Cause::Other)
+            }
             other => ControlError::from(other).into(),
         }
     }

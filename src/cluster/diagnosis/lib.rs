@@ -35,6 +35,8 @@ pub struct Diagnosis {
     can_replace_members: bool,
     /// Nodes that stay down when the faults end.
     stopped: Vec<NodeId>,
+    /// True if one of them has crashed or refused to run, so that a start alone does not help.
+    has_failed_node: bool,
     paused: Vec<NodeId>,
 }
 
@@ -52,10 +54,10 @@ impl Diagnosis {
     pub fn of(report: &ClusterReport) -> Diagnosis {
         let ClusterReport { status, health, faults } = report;
         let headline = Headline::of(report, kvraft_text::unix_millis());
-        let in_states = |states: &[State]| {
+        let in_states = |states: &[State]| -> Vec<NodeId> {
             status.nodes.iter().filter(|it| states.contains(&it.state)).map(|it| it.node).collect()
         };
-        let mut stopped: Vec<_> = in_states(&[State::Stopped, State::CrashLooping]);
+        let mut stopped = in_states(&[State::Stopped, State::CrashLooping]);
         stopped.retain(|id| {
             !faults.iter().any(|it| it.effects_on(*id).keeps_down() && !it.spent.contains(id))
         });
@@ -73,6 +75,9 @@ impl Diagnosis {
             details: details(report, &headline),
             causes: causes(report),
             health: health.clone(),
+            has_failed_node: in_states(&[State::CrashLooping])
+                .iter()
+                .any(|it| stopped.contains(it)),
             stopped,
             paused: in_states(&[State::Paused]),
             headline,
@@ -90,6 +95,7 @@ impl Diagnosis {
             without_data: Vec::new(),
             can_replace_members: false,
             stopped: Vec::new(),
+            has_failed_node: false,
             paused: Vec::new(),
         }
     }
@@ -153,7 +159,11 @@ impl Diagnosis {
             steps.push(("resume what is paused", kvctl.command("node resume").args(&self.paused)));
         }
         if access == Access::Supervisor && !self.stopped.is_empty() {
-            steps.push(("start what is down", kvctl.command("node start").args(&self.stopped)));
+            let purpose = match self.has_failed_node {
+                true => "remove the cause of the failure, and start what is down",
+                false => "start what is down",
+            };
+            steps.push((purpose, kvctl.command("node start").args(&self.stopped)));
         }
         let (texts, commands): (Vec<_>, Vec<_>) = steps.into_iter().unzip();
         (!texts.is_empty()).then(|| Advice::new(texts.join(", and "), commands))

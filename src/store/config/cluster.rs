@@ -276,11 +276,6 @@ impl ClusterConfig {
             quota: self.storage.quota,
         }
     }
-
-    /// Returns the file's text, with comments that explain it.
-    pub fn to_commented_toml(&self) -> String {
-        crate::settings::new_file::text(self)
-    }
 }
 
 #[doc(hidden)]

@@ -223,6 +223,8 @@ fn crashes_are_counted_and_requested_kills_are_not() {
 fn a_refusal_to_run_is_final_and_says_why() {
     let mut supervisor = Supervisor::up(1);
     fs::write(supervisor.file(1, "exit"), "78").unwrap();
+    fs::create_dir_all(supervisor.file(1, "log")).unwrap();
+    fs::write(supervisor.file(1, "log/7.seg"), "").unwrap();
     send(supervisor.node(1).pid.unwrap(), SIGKILL);
     let status =
         supervisor.wait("its being given up", |it| it.nodes[0].state == State::CrashLooping);

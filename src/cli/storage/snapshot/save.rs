@@ -129,9 +129,10 @@ pub async fn run(global: &Global, command: Save) -> CommandResult {
     }
     let passphrase = command.passphrase_file.as_deref().map(read_passphrase).transpose()?;
     let mut interrupt = Interrupt::new()?;
+    let needs_quorum = !command.stale && command.data.is_none();
     let printed = tokio::select! {
         saved = save(&backup, &command, passphrase.as_deref(), began) => saved?,
-        never = warn_without_quorum(global), if !command.stale && command.data.is_none() => match never {},
+        never = warn_without_quorum(global), if needs_quorum => match never {},
         () = interrupt.wait() => {
             let text = format!("interrupted: {} was not written", command.file.display());
             return Err(Failure::new(Exit::Interrupted, text));

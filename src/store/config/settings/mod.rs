@@ -5,7 +5,7 @@
 
 mod catalog;
 mod edit;
-pub(crate) mod new_file;
+mod new_file;
 
 #[cfg(test)]
 mod tests;

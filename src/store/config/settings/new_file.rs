@@ -8,7 +8,19 @@ use crate::cluster::version;
 
 const COMMENT_WIDTH: usize = 90;
 
-pub fn text(config: &ClusterConfig) -> String {
+const OWN_SECTIONS_COMMENT: &str = "
+# A section [clients.limits.users.NAME] replaces the limits for one user. A section [node.1]
+# overrides durability, timeouts or log sizes for one of the initial nodes.
+";
+
+impl ClusterConfig {
+    /// Returns the file's text, with comments that explain it.
+    pub fn to_commented_toml(&self) -> String {
+        text(self)
+    }
+}
+
+fn text(config: &ClusterConfig) -> String {
     let values = all_values(config);
     let mut text = format!(
         "# Settings of a kvraft cluster. `kvctl config` shows them, and `kvctl config set` changes \
@@ -25,8 +37,7 @@ pub fn text(config: &ClusterConfig) -> String {
         }
         text += &commented_line(setting, &setting.value_in(&values));
     }
-    text += "\n# A section [clients.limits.users.NAME] replaces the limits for one user. A section \
-             [node.1]\n# overrides durability, timeouts or log sizes for one of the initial nodes.\n";
+    text += OWN_SECTIONS_COMMENT;
     for (section, table) in own_sections(&values) {
         text += &format!("\n[{section}]\n");
         for (name, value) in table.as_object().into_iter().flatten() {
