@@ -204,8 +204,11 @@ impl From<ControlError> for Failure {
             ControlError::Timeout { .. } | ControlError::Unfinished(_) => Exit::NoQuorum,
             _ => Exit::Failed,
         };
-        let cause =
-            if error.is_silent_supervisor() { Cause::SilentSupervisor } else { Cause::Supervisor };
+        let cause = match &error {
+            ControlError::Refused(refusal) if refusal.guarded => Cause::Other,
+            _ if error.is_silent_supervisor() => Cause::SilentSupervisor,
+            _ => Cause::Supervisor,
+        };
         Failure::new(exit, error.to_string()).caused_by(cause)
     }
 }
@@ -215,9 +218,6 @@ impl From<RequestError> for Failure {
         match error {
             RequestError::Refused(Refused { kind: RefusalKind::NoSuchNode, why }) => {
                 Failure::usage(why)
-            }
-            RequestError::Refused(Refused { kind: RefusalKind::Guarded, .. }) => {
-                Failure::from(ControlError::from(error)).caused_by(Cause::Other)
             }
             other => ControlError::from(other).into(),
         }

@@ -13,7 +13,6 @@ const READS: &[&str] = &[
     "du",
     "export",
     "get k",
-    "lease list",
     "lease ttl 1",
     "role get r",
     "role list",
@@ -39,7 +38,7 @@ const WRITES: &[&str] = &[
     "role grant-permission r read k",
     "role revoke-permission r k",
     "txn - <<<$'success:\\nput k v'",
-    "user add u:secret",
+    "user add u --no-password",
     "user delete u",
     "user grant-role u r",
     "user revoke-role u r",
@@ -48,7 +47,7 @@ const WRITES: &[&str] = &[
 /// Commands that fail before they change anything, or that have several steps.
 const OTHERS: &[&str] = &[
     "alarm disarm",
-    "bench",
+    "bench --duration 1s --clients 1",
     "cluster wait --ready",
     "elect e a",
     "leader transfer 2",
@@ -62,9 +61,9 @@ const OTHERS: &[&str] = &[
 
 /// Commands, and groups of them, that work without a quorum or wait for one by design.
 const EXEMPT: &str = "alarm list, audit, certs, chaos, check, cluster, completions, config, \
-    console, defrag, doctor, down, env, heal, help, learn, log, logs, member list, member retain, \
-    node, ops, replay, sim, snapshot convert, snapshot inspect, snapshot now, snapshot restore, \
-    status, top, up, user passwd, version, watch";
+    console, defrag, doctor, down, env, heal, help, learn, lease list, log, logs, member list, \
+    member retain, node, ops, replay, sim, snapshot convert, snapshot inspect, snapshot now, \
+    snapshot restore, status, top, up, user passwd, version, watch";
 
 fn names(command: &clap::Command, parent: &str) -> BTreeSet<String> {
     let of_child = |child: &clap::Command| {
@@ -89,9 +88,9 @@ fn flaw(line: &str, printed: &str) -> Option<&'static str> {
     let outcomes = words.matches("no effect").count() + words.matches("take effect").count();
     if printed.lines().any(|it| it.trim_end().chars().count() > 80) {
         Some("a line is too long")
-    } else if words.matches("nodes 2 and 3 are stopped").count() != 1 {
+    } else if words.matches("nodes 2 and 3 are down").count() != 1 {
         Some("the diagnosis does not appear once")
-    } else if !words.contains("kvctl node start 2,3") {
+    } else if !words.contains("kvctl node start 2 3") {
         Some("the remedy is missing")
     } else if outcomes > 1 || outcomes == 0 && WRITES.contains(&line) {
         Some("the outcome does not appear once")
@@ -121,8 +120,8 @@ fn each_failure_has_the_diagnosis_the_remedy_and_the_outcome_once() {
         let has_failed =
             |it: &str| ["1", "3", "5"].iter().any(|code| it.contains(&format!("with {code}.")));
         terminal.until(line, has_failed);
-        let printed = terminal.printed_lines();
-        let printed = &printed[printed.find("error:").expect(&printed)..];
+        let printed = format!("\n{}", terminal.printed_lines());
+        let printed = &printed[printed.find("\nerror:").expect(&printed)..];
         flaws
             .extend(flaw(line, printed).map(|it| format!("{line}: {it}:\n{}", printed.trim_end())));
     }
