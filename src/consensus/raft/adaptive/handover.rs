@@ -32,7 +32,8 @@
 //! - After such a trial the load grows, and so does the commit time. So the cluster also
 //!   remembers the throughput, which more load does not lower.
 //! - One large value, or a follower that catches up, fills a slow link for a while. A handover
-//!   would only interrupt that transfer, so its periods do not count.
+//!   would only interrupt that transfer, so its periods do not count. A sick follower may never
+//!   catch up, so a transfer to it is no such exception.
 //! - An operator wants a slow server to lead, perhaps because the clients are near it. While a
 //!   fast follower is down, all other voters seem as slow as that server. So it has recovered only
 //!   if its *own* time has fallen.
@@ -178,7 +179,8 @@ impl Raft {
     /// Returns true if a transfer that will end by itself has used this leader's links.
     fn had_single_transfer(&mut self, now: Instant) -> bool {
         let followers = self.leading().into_iter().flat_map(|leader| &leader.progress);
-        let followers = followers.filter(|(id, _)| self.responds(now, **id)).map(|(_, it)| it);
+        let is_healthy = |id: NodeId| self.responds(now, id) && !self.reports_sickness(id);
+        let followers = followers.filter(|(id, _)| is_healthy(**id)).map(|(_, it)| it);
         let is_catching_up = followers.clone().any(|it| {
             let (_, bytes) = it.status(self.log.last_index()).in_flight;
             let is_far_behind = it.match_index.next() < self.log.cached_from();
@@ -190,6 +192,14 @@ impl Raft {
         let is_single = large.is_some_and(|(_, count)| count < USUAL_LARGE_ENTRIES);
         large.take_if(|(last, _)| delivered.is_none_or(|index| index >= *last));
         is_catching_up || is_single
+    }
+
+    /// Returns true if the disk of `peer` is full, or it is much slower than another voter.
+    fn reports_sickness(&self, peer: NodeId) -> bool {
+        let Some(meter) = self.measured.as_ref().map(|it| &it.meter) else { return false };
+        let Some(report) = meter.report_of(peer) else { return false };
+        let times = report.commit.zip(meter.best_commit(&self.log.configuration().voters));
+        report.disk.is_none() || times.is_some_and(|(own, best)| is_much_longer(own, best))
     }
 
     fn judge_last_handover(&mut self, now: Instant) {
