@@ -44,7 +44,8 @@ impl From<MemberError> for Failure {
                 let down = cluster.kvctl.command("cluster down");
                 let recover = cluster.kvctl.command("cluster recover").list("--from", up);
                 let recovery = Advice::new("only if their data is lost", [down, recover]);
-                Failure::new(Exit::NoQuorum, message).next(START_MEMBERS).next(recovery)
+                let failure = Failure::new(Exit::NoQuorum, message).caused_by(Cause::Explained);
+                failure.next(START_MEMBERS).next(recovery)
             }
             MemberError::MembersDown { .. } => Failure::new(Exit::NoQuorum, message)
                 .next("check on their hosts that those members run, and that their links work")

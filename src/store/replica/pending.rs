@@ -194,8 +194,7 @@ impl PendingRequests {
     }
 
     /// Returns the requests that were forwarded to another node than `leader` or in another term
-    /// than
-    /// `term`, with their recipients.
+    /// than `term`, with their recipients.
     pub fn forwarded_elsewhere(&self, leader: NodeId, term: Term) -> Vec<(RequestId, NodeId)> {
         let elsewhere = self.forwarded().filter(|(_, to, then)| (*to, *then) != (leader, term));
         elsewhere.map(|(request_id, to, _)| (request_id, to)).collect()

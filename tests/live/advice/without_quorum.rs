@@ -105,7 +105,8 @@ fn each_failure_has_the_diagnosis_the_remedy_and_the_outcome_once() {
     let cluster = TestCluster::local(3);
     cluster.ok("node stop 2,3");
     let start = |line: &'static str| {
-        let command = Vec::from_iter(line.split(' ').take(2)).join(" ");
+        let command = Vec::from_iter(line.split(' ').take(2).filter(|it| !it.starts_with('-')));
+        let command = command.join(" ");
         let has_timeout = cluster.ok(&format!("{command} --help")).contains("--timeout <");
         let timeout = if has_timeout { "--timeout 2s" } else { "" };
         let (name, rest) = line.split_once(" -- ").unwrap_or((line, ""));
