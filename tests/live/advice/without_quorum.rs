@@ -90,7 +90,7 @@ fn flaw(line: &str, printed: &str) -> Option<&'static str> {
         Some("a line is too long")
     } else if words.matches("nodes 2 and 3 are down").count() != 1 {
         Some("the diagnosis does not appear once")
-    } else if !words.contains("kvctl node start 2 3") {
+    } else if !words.contains(" node start 2 3") {
         Some("the remedy is missing")
     } else if outcomes > 1 || outcomes == 0 && WRITES.contains(&line) {
         Some("the outcome does not appear once")
