@@ -81,7 +81,7 @@ def test_each_method_injects_its_fault():
 
 
 def test_a_wrong_setting_is_explained():
-    with pytest.raises(KvctlError, match="unknown field `heartbeat`"):
+    with pytest.raises(KvctlError, match="did you mean `timings.heartbeat_millis`"):
         Cluster(settings={"timings.heartbeat": 20})
 
 
