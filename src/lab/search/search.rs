@@ -186,11 +186,15 @@ impl<'a, R: Runner> Search<'a, '_, R> {
     }
 
     fn next_case(&self) -> Option<usize> {
-        let repeats_plans = self.results.options.runs.is_some();
+        let limit = self.results.options.runs;
+        // A test whose run without faults is under way will need one of the remaining runs.
+        let starting = self.cases.iter().filter(|it| it.baseline.is_none() && it.running > 0);
+        let has_spare_run = limit.is_none_or(|limit| self.runs + (starting.count() as u32) < limit);
         let can_run = |(_, case): &(usize, &Case<'_>)| match case.baseline {
             _ if case.is_finished || case.is_retired => false,
             None => case.running == 0,
-            Some(_) => case.remaining() > 0 || repeats_plans,
+            Some(_) if case.runs > 0 && !has_spare_run => false,
+            Some(_) => case.remaining() > 0 || limit.is_some(),
         };
         // Most packages of a large suite make no call at all.
         let mut without_calls = BTreeMap::<_, u32>::new();

@@ -3,8 +3,6 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use futures::FutureExt;
-
 use super::*;
 use crate::accepted::AcceptedFailures;
 use crate::options::SearchOptions;
@@ -30,6 +28,10 @@ impl<F: Fn(&RunRequest, usize) -> RunRecord> Runner for Scripted<F> {
         let run = (self.make)(request, self.log.borrow().len());
         let test = request.scenario.test.as_ref().map_or(String::new(), |it| format!("{it}: "));
         self.log.borrow_mut().push(format!("{test}{}", request.name));
+        // Of several runs that are under way, the shortest ends first.
+        for _ in 0..run.lasted.as_secs() {
+            tokio::task::yield_now().await;
+        }
         Ok(run)
     }
 }
@@ -53,7 +55,8 @@ fn search_with(
     let mut results = Results::new(options);
     let config = ClusterConfig::new("test".parse().unwrap(), 3);
     let given = [Given { scenario: empty_scenario(config.nodes), config }];
-    search(&program, &given, &mut results, &mut |_| Ok(())).now_or_never().unwrap().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    runtime.block_on(search(&program, &given, &mut results, &mut |_| Ok(()))).unwrap();
     (results, program.log.take())
 }
 
@@ -213,6 +216,22 @@ fn each_test_meets_a_fault_before_the_time_is_shared() {
     assert_eq!(case("broken").skip, Some(Skip::FailsWithoutFaults));
     assert_eq!((case("slow").counts.all, case("quick").counts.all), (1, 5), "{log:#?}");
     assert_eq!(results.verdict(), Verdict::Passed);
+}
+
+#[test]
+fn a_quick_test_does_not_use_up_the_runs_while_a_slow_one_runs_without_faults() {
+    let options = SearchOptions { runs_single_tests: true, jobs: 2, ..options(3) };
+    let (results, log) = search_with(&options, |request, _| {
+        let mut run = fired(request, CALLS, 0);
+        match request.scenario.test.as_deref() {
+            None => run.results = Some(Ok(["quick", "slow"].map(passed).into())),
+            Some("slow") => run.lasted *= 20,
+            Some(_) => {}
+        }
+        run
+    });
+    assert!(results.cases.iter().all(|it| it.counts.all > 0), "{log:#?}");
+    assert_eq!(results.counts.all, 3);
 }
 
 #[test]
