@@ -178,8 +178,10 @@ impl Raft {
 
     /// Returns true if a transfer that will end by itself has used this leader's links.
     fn had_single_transfer(&mut self, now: Instant) -> bool {
+        let Some(meter) = self.measured.as_ref().map(|it| &it.meter) else { return false };
+        let is_sick = |id| meter.report_of(id).is_some_and(|it| it.disk.is_none() || it.is_suspect);
         let followers = self.leading().into_iter().flat_map(|leader| &leader.progress);
-        let is_healthy = |id: NodeId| self.responds(now, id) && !self.reports_sickness(id);
+        let is_healthy = |id: NodeId| self.responds(now, id) && !is_sick(id);
         let followers = followers.filter(|(id, _)| is_healthy(**id)).map(|(_, it)| it);
         let is_catching_up = followers.clone().any(|it| {
             let (_, bytes) = it.status(self.log.last_index()).in_flight;
@@ -192,14 +194,6 @@ impl Raft {
         let is_single = large.is_some_and(|(_, count)| count < USUAL_LARGE_ENTRIES);
         large.take_if(|(last, _)| delivered.is_none_or(|index| index >= *last));
         is_catching_up || is_single
-    }
-
-    /// Returns true if the disk of `peer` is full, or it is much slower than another voter.
-    fn reports_sickness(&self, peer: NodeId) -> bool {
-        let Some(meter) = self.measured.as_ref().map(|it| &it.meter) else { return false };
-        let Some(report) = meter.report_of(peer) else { return false };
-        let times = report.commit.zip(meter.best_commit(&self.log.configuration().voters));
-        report.disk.is_none() || times.is_some_and(|(own, best)| is_much_longer(own, best))
     }
 
     fn judge_last_handover(&mut self, now: Instant) {
@@ -241,10 +235,11 @@ impl Raft {
         let (meter, state) = (&measured.meter, &measured.handover);
         let to = self.best_successor(now)?;
         let best = meter.report_of(to)?.commit?;
+        let handover = |cause| Handover { term: self.term(), to, cause };
 
         // A full server cannot store its vote. If the successor needed it, even reads would stop.
         if meter.stays_full(now) && meter.can_others_commit(self.log.configuration()) {
-            return Some(Handover { term: self.term(), to, cause: Impairment::FullDisk });
+            return Some(handover(Impairment::FullDisk));
         }
 
         // An operator's choice arrives in the old leader's next report, so a new leader waits.
@@ -254,12 +249,8 @@ impl Raft {
         let is_clear = state.commits.lasting(0).is_some() || state.slower.is_constant();
         let has_lasted = is_clear && state.unexplained.lasting(self.min_slow_periods()).is_some();
         let own = meter.last.commit.filter(|own| is_longer(*own, best))?;
-        let cause = Impairment::SlowCommits { own, best };
-        (has_settled && has_lasted && !is_wanted).then_some(Handover {
-            term: self.term(),
-            to,
-            cause,
-        })
+        let is_due = has_settled && has_lasted && !is_wanted;
+        is_due.then(|| handover(Impairment::SlowCommits { own, best }))
     }
 
     fn min_slow_periods(&self) -> u32 {
