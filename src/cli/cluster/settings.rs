@@ -2,7 +2,7 @@
 
 use crate::Global;
 use crate::failure::Failure;
-use kvraft_config::settings::{Change, Edit, EditError};
+use kvraft_config::settings::{self, Change, Edit, EditError};
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_supervisor::engine::{Engine, Feature};
 
@@ -52,15 +52,21 @@ pub fn check_engine(engine: &dyn Engine, edits: &[Edit]) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Turns `SECTION={a=1,b=2}` into one setting for each key.
-fn single_settings(setting: &str) -> Vec<String> {
-    if let Some((section, value)) = setting.split_once('=')
-        && let Ok(toml::Value::Table(table)) = value.trim().parse()
-    {
-        let settings = table.iter().map(|(key, value)| format!("{}.{key}={value}", section.trim()));
-        return settings.flat_map(|it| single_settings(&it)).collect();
+/// Turns `SECTION={a=1,b=2}` into edits that restore the section's defaults, and set these keys.
+fn edits_of(config: &ClusterConfig, setting: &str) -> Result<Vec<Edit>, EditError> {
+    let (section, value) = setting.split_once('=').ok_or(EditError::NoValue)?;
+    let Ok(toml::Value::Table(table)) = value.trim().parse() else {
+        return Ok(vec![setting.parse()?]);
+    };
+    let prefix = format!("{}.", section.trim());
+    let mut edits = Vec::new();
+    for old in settings::current(config).iter().filter(|it| it.key.starts_with(&prefix)) {
+        edits.push(Edit::unset(&old.key)?);
     }
-    vec![setting.to_owned()]
+    for (key, value) in table {
+        edits.extend(edits_of(config, &format!("{prefix}{key}={value}"))?);
+    }
+    Ok(edits)
 }
 
 /// Returns `config` with the values of `--set`.
@@ -69,10 +75,12 @@ pub fn set_all(
     engine: &dyn Engine,
     settings: &[String],
 ) -> Result<ClusterConfig, Failure> {
-    let settings = Vec::from_iter(settings.iter().flat_map(|it| single_settings(it)));
-    check_engine(engine, &parse(&settings)?)?;
-    for setting in &settings {
-        config = apply(&config, setting).map_err(|error| refuse(setting, error))?;
+    for setting in settings {
+        let edits = edits_of(&config, setting).map_err(|error| refuse(setting, error))?;
+        check_engine(engine, &edits)?;
+        for edit in edits {
+            config = edit.apply(&config).map_err(|error| refuse(setting, error))?;
+        }
     }
     config.validate().map_err(Failure::usage)?;
     Ok(config)

@@ -26,7 +26,7 @@ pub struct Setting {
     pub example: Option<&'static str>,
 }
 
-/// What it takes to change a setting of an existing cluster.
+/// The step that a new value of a setting needs in an existing cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     /// The supervisor reads it at its start.
