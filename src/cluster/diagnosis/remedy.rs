@@ -142,7 +142,11 @@ impl Defragmentation {
             let reached = survey.voters().map(|contact| contact.client.endpoint());
             vec![kvctl.at(reached).command("defrag")]
         };
-        let mut obstacles = known_risk(survey).unwrap_or_default();
+        let mut obstacles = String::new();
+        if let Some(risk) = known_risk(survey) {
+            obstacles += &risk;
+            commands.insert(0, kvctl.command("snapshot save before-defrag.snap"));
+        }
         for member in &survey.members {
             let name = member.name();
             if member.listed.is_learner {

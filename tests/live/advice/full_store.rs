@@ -137,7 +137,8 @@ fn of_an_etcd_whose_current_keys_fill_it() {
     assert!(refusal.contains("delete the keys that you do not need"), "{refusal}");
     assert!(refusal.contains("a defragmentation can damage etcd 3.4."), "{refusal}");
     user.ok("del old/ --prefix");
-    follow(&user, &refusal);
+    follow(&user.in_directory(cluster.path()), &refusal);
+    assert!(cluster.path().join("before-defrag.snap").exists());
     assert_accepts_puts(&user);
 }
 
