@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 
 use nix::sys::signal::Signal;
 
-use super::file_accidents::{kvnode, shell};
+use super::file_accidents::{kvnode, shell, stop_and_keep_ports};
 use crate::support::cluster::hosts::Host;
 use crate::support::failing_disk::{DiskFailure, at_every_step};
 use crate::support::{Background, CommandOutput, TestCluster, decode_output, wait_until};
@@ -25,7 +25,7 @@ fn saved_cluster(nodes: u32) -> TestCluster {
     shell(&cluster, "cp -a default/nodes/1 .old");
     cluster.ok("put a kept --node 1");
     cluster.ok(&["snapshot", "save", &cluster.file(".backup")]);
-    cluster.ok("cluster down");
+    stop_and_keep_ports(&cluster);
     shell(&cluster, "cp -a default .saved");
     cluster
 }

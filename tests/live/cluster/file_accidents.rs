@@ -3,9 +3,15 @@
 
 use std::fs;
 use std::process::Command;
+use std::sync::Mutex;
+
+use kvraft::config::NodeConfig;
+use tokio::net::TcpSocket;
 
 use crate::support::programs::KVNODE;
 use crate::support::{Background, Home, Kind, TestCluster, wait_until};
+
+const NODE_TOML: &str = "default/nodes/1/node.toml";
 
 /// Runs `script` in the home. Each of its commands must succeed.
 pub(super) fn shell(home: &Home, script: &str) {
@@ -15,7 +21,21 @@ pub(super) fn shell(home: &Home, script: &str) {
 
 /// Returns a command that runs node 1 without its supervisor.
 pub(super) fn kvnode(cluster: &TestCluster) -> Command {
-    cluster.tool(KVNODE, &["run", "--config", &cluster.file("default/nodes/1/node.toml")])
+    cluster.tool(KVNODE, &["run", "--config", &cluster.file(NODE_TOML)])
+}
+
+/// Stops the cluster, and keeps the ports of node 1 until the test program ends. Without its
+/// supervisor, the node cannot move to other ports if another test has got these.
+pub(super) fn stop_and_keep_ports(cluster: &TestCluster) {
+    static RESERVED: Mutex<Vec<TcpSocket>> = Mutex::new(Vec::new());
+    let node = NodeConfig::read(cluster.file(NODE_TOML).as_ref()).unwrap();
+    cluster.ok("cluster down");
+    for address in node.grpc.into_iter().chain([node.http]) {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_reuseaddr(true).unwrap();
+        socket.bind(address).unwrap();
+        RESERVED.lock().unwrap().push(socket);
+    }
 }
 
 /// Runs `script` in each node's directory. `$OLD` is a copy of it that lacks the write of `key`.
@@ -95,7 +115,7 @@ fn a_node_puts_small_files_back_and_ends_when_its_cluster_moves() {
     assert_eq!(cluster.ok("get a"), "kept\n");
     wait_for_restarts(&cluster, 0);
 
-    cluster.ok("cluster down");
+    stop_and_keep_ports(&cluster);
     let mut node = Background::start(kvnode(&cluster));
     wait_until("the node does not start", || file("control.sock").exists());
     shell(&cluster, "mv default moved; rm moved/nodes/1/log/*.seg");
