@@ -9,7 +9,10 @@
 //! A violation matches only if a member runs a version that has the bug, and the bug explains all
 //! of the violation:
 //!
-//! - The checker's model reports each narrow form apart from other violations of its rule.
+//! - The checker's model reports each narrow [`Form`] apart from other violations of its rule. For
+//!   the bugs of watches, the form includes the circumstances: an early progress notification is
+//!   followed by its events, or by the end of the watch within two seconds. Events are repeated
+//!   only after a disturbance. No later read shows a skipped revision.
 //! - The replicas were equal before the transaction that makes them differ.
 //! - The keys of a lease are valid once that lease may end early (`leases`).
 //!
