@@ -15,10 +15,11 @@ mod listing;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use tokio::time::Instant;
 
 use crate::case::{Case, Given};
 use crate::classification::FailureKind;
@@ -69,6 +70,9 @@ pub async fn search<R: Runner>(
     } else {
         return Ok(());
     }
+    // A listing runs Go's tests, so a slow suite or one that hangs could use up all of the time.
+    let rest = time.and_then(|time| Instant::now().checked_add(time / 2));
+    search.deadline = search.deadline.max(rest);
     let searched = search.run().await;
     searched.and(search.give_up_postponed())
 }

@@ -28,10 +28,7 @@ impl<F: Fn(&RunRequest, usize) -> RunRecord> Runner for Scripted<F> {
         let run = (self.make)(request, self.log.borrow().len());
         let test = request.scenario.test.as_ref().map_or(String::new(), |it| format!("{it}: "));
         self.log.borrow_mut().push(format!("{test}{}", request.name));
-        // Of several runs that are under way, the shortest ends first.
-        for _ in 0..run.lasted.as_secs() {
-            tokio::task::yield_now().await;
-        }
+        tokio::time::sleep(run.lasted).await;
         Ok(run)
     }
 }
@@ -55,7 +52,8 @@ fn search_with(
     let mut results = Results::new(options);
     let config = ClusterConfig::new("test".parse().unwrap(), 3);
     let given = [Given { scenario: empty_scenario(config.nodes), config }];
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_time().start_paused(true).build().unwrap();
     runtime.block_on(search(&program, &given, &mut results, &mut |_| Ok(()))).unwrap();
     (results, program.log.take())
 }
@@ -232,6 +230,22 @@ fn a_quick_test_does_not_use_up_the_runs_while_a_slow_one_runs_without_faults() 
     });
     assert!(results.cases.iter().all(|it| it.counts.all > 0), "{log:#?}");
     assert_eq!(results.counts.all, 3);
+}
+
+#[test]
+fn a_slow_listing_leaves_half_of_the_time_for_faults() {
+    let time = Some(Duration::from_secs(20));
+    let options = SearchOptions { runs_single_tests: true, time, ..options(100) };
+    let (results, log) = search_with(&options, |request, _| {
+        let mut run = fired(request, CALLS, 0);
+        if request.scenario.test.is_none() {
+            run.results = Some(Ok(vec![passed("only")]));
+            run.lasted = Duration::from_secs(300);
+        }
+        run
+    });
+    // Each run takes two seconds, and the first has no faults.
+    assert_eq!(results.counts.all, 4, "{log:#?}");
 }
 
 #[test]

@@ -128,7 +128,8 @@ pub struct Test {
     #[arg(long, value_name = "PATH", help_heading = SUITE)]
     pub results: Option<PathBuf>,
 
-    /// Time after which no further run begins [default: 5m, or none with --runs or --scenario]
+    /// Time after which no further run begins; listing a suite's tests counts for at most half of
+    /// it [default: 5m, or none with --runs or --scenario]
     #[arg(long, value_name = "TIME", value_parser = parse_positive_duration, help_heading = SEARCH)]
     pub time: Option<Duration>,
 
