@@ -118,6 +118,16 @@ impl Failure {
         Failure { cause, ..self }
     }
 
+    /// Marks the failure of a call that needs no quorum, so that a refusal gets no diagnosis. Its
+    /// remedy would repair the cluster, and the call would still be refused.
+    #[must_use]
+    pub(crate) fn unrelated_to_quorum(self) -> Failure {
+        match self.cause {
+            Cause::Supervisor => self.caused_by(Cause::Other),
+            _ => self,
+        }
+    }
+
     /// Prefixes the message with the operation that failed.
     #[must_use]
     pub fn with_context(mut self, what: impl Display) -> Failure {

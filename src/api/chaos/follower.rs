@@ -22,7 +22,16 @@ pub fn choose(
 
 /// Request, or a part of one, that may contain [`NodeSelector::Follower`].
 pub trait SelectsNodes {
-    fn selects_follower(&self) -> bool;
+    fn selectors(&self) -> Vec<NodeSelector>;
+
+    fn selects_follower(&self) -> bool {
+        self.selectors().contains(&NodeSelector::Follower)
+    }
+
+    /// True if the request names a role, which only a cluster with a leader can resolve.
+    fn needs_leader(&self) -> bool {
+        self.selectors().iter().any(|it| !matches!(it, NodeSelector::Node(_) | NodeSelector::All))
+    }
 
     /// Fails where the parser would refuse the ID of `node` in the place of the word.
     fn replace_follower(&mut self, node: NodeId) -> Result<(), InvalidFault>;
@@ -45,21 +54,17 @@ pub fn replace<'s>(
     if is_listed && is_replaced { Err(InvalidFault::FollowerListedTwice(node)) } else { Ok(()) }
 }
 
-fn is_among<'s>(selectors: impl IntoIterator<Item = &'s NodeSelector>) -> bool {
-    selectors.into_iter().any(|it| *it == NodeSelector::Follower)
-}
-
 impl SelectsNodes for FaultSpec {
-    fn selects_follower(&self) -> bool {
+    fn selectors(&self) -> Vec<NodeSelector> {
         match self {
-            Self::Partition { groups } => is_among(groups.iter().flatten()),
-            Self::Isolate { nodes } | Self::Node { nodes, .. } => is_among(nodes),
-            Self::OneWay { from, to } => is_among(from) || is_among(to),
-            Self::Bridge { node } => is_among([node]),
+            Self::Partition { groups } => groups.concat(),
+            Self::Isolate { nodes } | Self::Node { nodes, .. } => nodes.clone(),
+            Self::OneWay { from, to } => from.iter().chain(to).copied().collect(),
+            Self::Bridge { node } => vec![*node],
             Self::Link { links: Links::These(links), .. } => {
-                links.iter().any(|link| is_among([&link.from, &link.to]))
+                links.iter().flat_map(|link| [link.from, link.to]).collect()
             }
-            Self::Link { links: Links::All, .. } | Self::Rings | Self::Hidden => false,
+            Self::Link { links: Links::All, .. } | Self::Rings | Self::Hidden => Vec::new(),
         }
     }
 
@@ -82,9 +87,11 @@ impl SelectsNodes for FaultSpec {
 }
 
 impl SelectsNodes for ClientInjection {
-    fn selects_follower(&self) -> bool {
-        is_among(self.partition.iter().flatten())
-            || self.clients.iter().any(|spec| spec.follower.is_some())
+    fn selectors(&self) -> Vec<NodeSelector> {
+        let has_follower = self.clients.iter().any(|spec| spec.follower.is_some());
+        let mut selectors = self.partition.concat();
+        selectors.extend(has_follower.then_some(NodeSelector::Follower));
+        selectors
     }
 
     fn replace_follower(&mut self, node: NodeId) -> Result<(), InvalidFault> {
@@ -95,10 +102,10 @@ impl SelectsNodes for ClientInjection {
 }
 
 impl SelectsNodes for ParsedFault {
-    fn selects_follower(&self) -> bool {
+    fn selectors(&self) -> Vec<NodeSelector> {
         match self {
-            Self::Nodes(spec) => spec.selects_follower(),
-            Self::Clients(injection) => injection.selects_follower(),
+            Self::Nodes(spec) => spec.selectors(),
+            Self::Clients(injection) => injection.selectors(),
         }
     }
 

@@ -14,7 +14,7 @@ pub async fn run(global: &Global, command: super::Heal) -> CommandResult {
         true => supervisor.heal_all().await,
         false => supervisor.heal(&command.faults).await,
     };
-    let receipt = healed.map_err(|error| Failure::from(error).next(next))?;
+    let receipt = healed.map_err(|error| Failure::from(error).unrelated_to_quorum().next(next))?;
     for node in &receipt.unheard {
         output::warn(format!("node {node} does not answer; it will get the change when it does"));
     }

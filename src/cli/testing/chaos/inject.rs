@@ -34,18 +34,22 @@ pub async fn run(global: &Global, command: FaultArgs) -> CommandResult {
     let FaultOptions { lasts, flap, by, yes } = options;
     let duration_millis = lasts.map(|lasts| (lasts.as_millis() as u64).max(1));
     let by = by.unwrap_or_else(current_user);
-    match spec {
+    let needs_leader = spec.needs_leader();
+    let injected = match spec {
         ParsedFault::Nodes(wish) => {
             let injection = Injection { wish, flap, duration_millis, by, blind: false };
-            let inject = || requests::inject(&supervisor, &injection, yes);
-            report(global, &with_progress(&supervisor, inject).await?)?;
+            inject_into_nodes(global, &supervisor, &injection, yes).await
         }
         ParsedFault::Clients(parts) => {
             let injection = ClientInjection { flap, duration_millis, by, ..parts };
-            inject_into_clients(global, &supervisor, &injection, yes).await?;
+            inject_into_clients(global, &supervisor, &injection, yes).await
         }
+    };
+    match injected {
+        Ok(()) => Ok(0),
+        Err(failure) if needs_leader => Err(failure),
+        Err(failure) => Err(failure.unrelated_to_quorum()),
     }
-    Ok(0)
 }
 
 /// Runs `inject` with a progress line, and again after an election if the supervisor refuses it.
@@ -74,6 +78,16 @@ async fn resolve_follower(
         command.spec.replace_follower(node).map_err(|why| Failure::usage(why.to_string()))?;
     }
     Ok(command)
+}
+
+async fn inject_into_nodes(
+    global: &Global,
+    supervisor: &SupervisorClient,
+    injection: &Injection,
+    yes: bool,
+) -> Result<(), Failure> {
+    let inject = || requests::inject(supervisor, injection, yes);
+    report(global, &with_progress(supervisor, inject).await?)
 }
 
 async fn inject_into_clients(
