@@ -14,6 +14,12 @@ use kvraft_etcd_client::Reason;
 use kvraft_handle::ClusterHandle;
 use kvraft_handle::error::SupervisorView;
 use kvraft_kv::{Refusal, refusal_text};
+use tokio::time::{sleep, timeout};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Time within which the supervisor learns a node's state, even on a busy machine.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Adds the diagnosis and its remedy, unless the command has failed for a reason of its own.
 ///
@@ -87,20 +93,32 @@ fn lacks_space(cause: &Cause) -> bool {
     }
 }
 
-/// etcd's API has one error for a full quota and a full disk. The quota gets its remedy even before
-/// its alarm shows.
+/// etcd's API has one error for a full quota and a full disk. The quota gets its remedy even if no
+/// alarm shows.
 async fn explain_lack_of_space(cluster: &ClusterHandle, failure: Failure) -> Failure {
     let mut attached = None;
     if cluster.selection().replaces_local_cluster && cluster.hosts().is_none() {
         attached = cluster.attach(None, Duration::ZERO).await.ok();
     }
     let observed = attached.as_ref().unwrap_or(cluster);
-    if let SupervisorView::Report(report) = observed.supervisor_view().await
-        && let diagnosis = Diagnosis::of(&report)
+    if let Ok(Some(diagnosis)) = timeout(REPORT_TIMEOUT, reported_lack_of_space(observed)).await
         && diagnosis.blames_a_disk()
         && let Some(remedy) = observed.remedy(&diagnosis)
     {
         return add_lines(failure, &diagnosis, remedy);
     }
     failure.next(cluster.space_remedy().await)
+}
+
+/// Waits until the supervisor knows what is full, because a node refuses writes before its next
+/// report says why. Returns `None` without a supervisor.
+async fn reported_lack_of_space(cluster: &ClusterHandle) -> Option<Diagnosis> {
+    while let SupervisorView::Report(report) = cluster.supervisor_view().await {
+        let diagnosis = Diagnosis::of(&report);
+        if diagnosis.lacks_space() {
+            return Some(diagnosis);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    None
 }

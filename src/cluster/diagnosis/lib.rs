@@ -120,6 +120,11 @@ impl Diagnosis {
         Diagnosis { nearly_full: None, ..self }
     }
 
+    /// Returns true if a disk is full or the quota is used up.
+    pub fn lacks_space(&self) -> bool {
+        self.health.has(ProblemKind::DiskFull) || is_quota_used_up(&self.health)
+    }
+
     /// Returns true if a full disk is the only reason for which a node can lack space.
     pub fn blames_a_disk(&self) -> bool {
         self.health.has(ProblemKind::DiskFull) && !is_quota_used_up(&self.health)
