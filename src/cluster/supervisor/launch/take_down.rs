@@ -89,9 +89,19 @@ async fn is_responsive(directory: &ClusterDirectory) -> bool {
 /// Checks for leftovers until there are none or the time is up: a supervisor needs a moment to exit
 /// after its response.
 pub async fn wait_until_clean(directory: &ClusterDirectory) -> Result<LeakReport, LaunchError> {
+    let check = async || leak_check::find_leaks(directory).map_err(failed("check for leftovers"));
+    repeat_until_clean(directory, check).await
+}
+
+async fn repeat_until_clean(
+    directory: &ClusterDirectory,
+    mut check: impl AsyncFnMut() -> Result<LeakReport, LaunchError>,
+) -> Result<LeakReport, LaunchError> {
     let began = Instant::now();
     loop {
-        let left = leak_check::find_leaks(directory).map_err(failed("check for leftovers"))?;
+        // A check can take seconds on a busy machine, and what it saw first may be gone by its end.
+        let waited = began.elapsed();
+        let left = check().await?;
         if left.is_clean() {
             return Ok(left);
         }
@@ -100,7 +110,7 @@ pub async fn wait_until_clean(directory: &ClusterDirectory) -> Result<LeakReport
         let is_ending =
             left.sockets.is_empty() && (left.locks == [directory.path()] || is_only_supervisor);
         let limit = if is_ending { PURGE_TIMEOUT } else { EXIT_TIMEOUT };
-        if began.elapsed() >= limit {
+        if waited >= limit {
             return Ok(left);
         }
         sleep(POLL_INTERVAL).await;
@@ -129,4 +139,24 @@ pub fn remove(directory: &ClusterDirectory) -> Result<Vec<PathBuf>, LaunchError>
     // `cluster.toml` is removed last. If the removal fails halfway, it can be repeated.
     removal::remove(path, Some("cluster.toml"))
         .map_err(failed(format!("remove {}", path.display())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_check_that_begins_after_the_timeout_reports_leftovers() {
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = ClusterDirectory::at(temporary.path().join("a")).unwrap();
+        let socket = LeakReport { sockets: vec!["supervisor.sock".into()], ..Default::default() };
+        for last in [LeakReport::default(), socket.clone()] {
+            let mut reports = [socket.clone(), last.clone()].into_iter();
+            let slow_check = async || {
+                tokio::time::advance(EXIT_TIMEOUT).await;
+                Ok(reports.next().unwrap())
+            };
+            assert_eq!(repeat_until_clean(&directory, slow_check).await.unwrap(), last);
+        }
+    }
 }
