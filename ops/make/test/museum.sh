@@ -4,7 +4,7 @@
 #   ARGS="--jobs 2 --seeds 10"       options of museum.py; --help lists them
 # The programs are built with `--features museum`, and copied to their own directory.
 #
-# Judging by the code, the bugs that a run rarely catches need these coincidences:
+# Judging by the code, the bugs that a run can miss need these coincidences:
 # - `snapshot-keeps-suffix`: a follower has conflicting entries beyond the snapshot.
 # - `old-leader-revokes-lease`: a lease is renewed past the old leader's deadline.
 # - `commit-past-match`: a commit index reaches a conflicting entry before its replacement does.
