@@ -10,7 +10,9 @@ use clap::{Args, Parser, Subcommand, value_parser};
 use kvraft::config::{ConfigError, Members, NodeConfig};
 use kvraft::node::{self, EXIT_CONFIGURATION, NodeError};
 use kvraft_config::gateway_errors::{self, GatewayErrors};
+use kvraft_config::requests::{self, RequestSettings};
 use kvraft_config::{TimeoutMode, timeout_mode};
+use kvraft_limits::Limits;
 use kvraft_node::RunOptions;
 use kvraft_node::standalone::{self, DataDirectory, HostError, HostOptions, PeerSource, Security};
 use kvraft_node::{LostLog, MIN_CLIENT_MEMORY, StartRecord};
@@ -104,6 +106,17 @@ struct Run {
     /// Memory for all clients [default: a quarter of what the data leaves, at most 1GiB].
     #[arg(long, value_name = "SIZE", env = "KVRAFT_CLIENT_MEMORY", value_parser = client_memory)]
     client_memory: Option<usize>,
+    /// Limit of the operations in each branch of a transaction, as in etcd.
+    #[arg(long, value_name = "N", env = requests::OPERATIONS_VARIABLE,
+          default_value_t = Limits::DEFAULT.max_txn_ops)]
+    max_txn_ops: usize,
+    /// Limit of a write's size, as in etcd; at most 10MiB.
+    #[arg(long, value_name = "SIZE", env = requests::BYTES_VARIABLE, value_parser = parse_size,
+          default_value = "1536KiB")]
+    max_request_bytes: usize,
+    /// Lower limits, with which tests reach them.
+    #[arg(long, value_name = "NAME=N,…", env = "KVRAFT_LIMITS")]
+    limits: Option<Limits>,
     /// Version of etcd whose errors the JSON gateway sends.
     #[arg(long, value_name = "3.5|3.6", env = gateway_errors::VARIABLE, default_value_t)]
     gateway_errors: GatewayErrors,
@@ -257,12 +270,20 @@ fn execute(command: Command) -> Result<(), Failure> {
 }
 
 fn run(arguments: Run) -> Result<(), Failure> {
-    let Run { config, max_version, timeouts, client_memory, gateway_errors, host } = arguments;
-    let options = RunOptions { max_version, timeouts, client_memory, gateway_errors };
+    let Run { max_version, timeouts, client_memory, gateway_errors, host, .. } = arguments;
+    let Run { config, max_txn_ops, max_request_bytes, limits, .. } = arguments;
+    let check_requests = |consensus| {
+        let valid = RequestSettings { max_txn_ops, max_request_bytes }.validate(consensus);
+        valid.map_err(HostError::Refused)
+    };
+    let limits = Limits { max_txn_ops, max_request_bytes, ..limits.unwrap_or(Limits::DEFAULT) };
+    let options = RunOptions { max_version, timeouts, client_memory, gateway_errors, limits };
     let Some(file) = config else {
+        check_requests(Default::default())?;
         return Ok(standalone::run_with(host.into_options()?, options)?);
     };
     let config = NodeConfig::read(&file)?;
+    check_requests(config.consensus)?;
     if let Err(error) = StartRecord::of(&config, &file).save() {
         eprintln!("warning: {error}; `kvnode init` cannot tell that this node has run");
     }

@@ -57,6 +57,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
 use call::Attempts;
+use kvraft_kv::limits::{RequestLimits, ValidationError};
 use kvraft_kv::{Command, SessionId, SessionStamp};
 use kvraft_net::login::Login;
 use kvraft_protocol::{KeyValueClient, Request, Response};
@@ -199,6 +200,10 @@ pub struct RangeResponse {
     pub answer: Answer,
 }
 
+fn invalid(error: ValidationError) -> ClientError {
+    ClientError::Invalid(error.to_string())
+}
+
 impl Client {
     /// Sets `key` to `value`.
     pub async fn put(
@@ -284,7 +289,7 @@ impl Client {
         query: &Query,
         consistency: Consistency,
     ) -> Result<(Answer, Option<NodeId>), ClientError> {
-        query.validate().map_err(|invalid| ClientError::Invalid(invalid.to_string()))?;
+        query.validate_for(self.limits()).map_err(invalid)?;
         if !self.inner.pool.trusts_nodes() && consistency == Consistency::Linearizable {
             return Ok((Box::pin(self.read_witnessed(query)).await?, None));
         }
@@ -306,11 +311,16 @@ impl Client {
         }
     }
 
+    /// Returns the limits that no node exceeds. Only a node knows its settings.
+    fn limits(&self) -> RequestLimits {
+        if self.inner.pool.trusts_nodes() { RequestLimits::LARGEST } else { RequestLimits::FIXED }
+    }
+
     /// Executes any write that a client may make, once. The outcome's effect always belongs to
     /// `operation`.
     pub async fn write(&self, operation: Operation) -> Result<Outcome, ClientError> {
         let mut command = Command { session: None, operation };
-        command.validate().map_err(|invalid| ClientError::Invalid(invalid.to_string()))?;
+        command.validate_for(self.limits()).map_err(invalid)?;
         let mut attempts = Attempts::new(true);
         let _permit = self.acquire_permit(&attempts).await?;
         if !self.inner.pool.trusts_nodes() {

@@ -370,7 +370,7 @@ async fn invalid_and_refused_requests_fail_at_once() {
     with_two(|one, _two, client| async move {
         let error = client.put("", "v").await.unwrap_err();
         assert!(matches!(error, ClientError::Invalid(_)), "{error}");
-        let error = client.put("k", vec![0; 2 << 20]).await.unwrap_err();
+        let error = client.put("k", vec![0; 10 << 20]).await.unwrap_err();
         assert!(matches!(error, ClientError::Invalid(_)), "{error}");
         assert_eq!(one.requests(), 0);
         one.then(refused(RefusalReason::NoSpace));

@@ -98,8 +98,9 @@ const CANNOT_CONNECT: &str = "cannot connect: ";
 /// The first five come from checks before the request is handled. Raft drops a proposal (the sixth)
 /// while there is no leader, during a transfer of leadership, and when too much is uncommitted. It
 /// reports this only for proposals that it has not appended. The others concern a change of
-/// members, the leases of a leader that is behind or deposed, and a downgrade.
-const PRE_PROPOSAL_ERRORS: [&str; 9] = [
+/// members, the leases of a leader that is behind or deposed, and a downgrade. Only kvraft sends
+/// the last.
+const PRE_PROPOSAL_ERRORS: [&str; 10] = [
     "etcdserver: no leader",
     "etcdserver: not capable",
     "etcdserver: too many requests",
@@ -109,6 +110,7 @@ const PRE_PROPOSAL_ERRORS: [&str; 9] = [
     "etcdserver: unhealthy cluster",
     "not a primary lessor",
     "etcdserver: cluster version not found during downgrade",
+    "etcdserver: too many requests, retry later",
 ];
 
 /// Beginnings of the texts with code UNKNOWN that leave the outcome open: the time ran out, or the

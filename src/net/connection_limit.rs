@@ -105,6 +105,12 @@ impl Connections {
         least_needed.is_some()
     }
 
+    /// Asks all connections to close.
+    #[doc(hidden)]
+    pub fn close_all(&self) {
+        self.open.borrow().values().for_each(|connection| connection.eviction.notify_one());
+    }
+
     pub fn limit(&self) -> usize {
         self.limit.get()
     }

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::memory_budget::MemoryBudget;
 
-/// Time limit while the budget is tight. It is less than half of the 7 s that a call waits for
+/// Time limit while the budget is tight. It is less than half of the 6.3 s that a call waits for
 /// room, because a stall on HTTP/2 is noticed only in its second period.
 pub const TIGHT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -63,6 +63,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
+    use kvraft_limits::ledger::Class;
 
     #[tokio::test(start_paused = true)]
     async fn a_tight_budget_shortens_the_time_limit() {
@@ -74,7 +75,7 @@ mod tests {
             began.elapsed()
         };
         assert_eq!(time_to_stall().await, Duration::from_secs(60));
-        let _held = [budget.charge(3 << 20), budget.charge(3 << 20)];
+        let _held = [0; 2].map(|_| budget.try_hold(Class::Large, 2 << 20).unwrap());
         assert_eq!(time_to_stall().await, TIGHT_TIMEOUT);
     }
 }

@@ -17,6 +17,7 @@ DATA = "--data", "/var/lib/kvraft/data"
 VERSIONS = ["1.35", "1.36", "1.37"]
 
 EVERYTHING = "--set", "backup.enabled=true,serviceMonitor.enabled=true,maxVersion=5"
+EVERYTHING += "--set", "maxTxnOps=1000,maxRequestBytes=10MiB"
 CERT_MANAGER = "--set", "tls.source=cert-manager,tls.issuer.name=ca,antiAffinity=preferred"
 PLAIN = "--set", "tls.source=none,replicas=5,storage.className=fast"
 

@@ -36,6 +36,10 @@ settings: ""
 # Highest version of the state machine to agree to. It keeps a downgrade possible.
 maxVersion: null
 
+# Limits on one request, as in etcd. The defaults are 128 and 1536KiB, and the largest size is 10MiB.
+maxTxnOps: null
+maxRequestBytes: null
+
 # Time for which a deleted pod keeps running while the quorum depends on it.
 stopTimeoutSeconds: 3600
 

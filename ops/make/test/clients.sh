@@ -23,7 +23,7 @@ build_quick
 KVRAFT_HOME=$(mktemp -d)
 export KVRAFT_HOME
 trap 'rm -rf "$KVRAFT_HOME"' EXIT
-export NODE_PATH=$place/node/node_modules
+export NODE_PATH=$place/node/node_modules PATH=$bin:$PATH
 
 # run COMMAND...: against a cluster of its own, which ends with it.
 run() { "$bin/kvctl" --name clients cluster run -n 3 -- timeout 120 "$@"; }

@@ -28,6 +28,9 @@ use kvraft_net::stall_timer::StallTimer;
 /// A native client may stall for any time while memory is plentiful.
 const STALL_TIMEOUT: Duration = Duration::MAX;
 
+/// Time limit for room for a message. Its own timeout cannot be read before.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Number of segments from which the library rejects a message.
 const MAX_SEGMENTS: usize = 512;
 
@@ -78,7 +81,7 @@ pub(super) struct ReservingReader<R> {
     passed: usize,
     /// Number of unread bytes after the table. It is `None` until the table is complete.
     unread: Option<usize>,
-    awaited_room: Option<BoxFuture<'static, Reservation>>,
+    awaited_room: Option<BoxFuture<'static, Option<Reservation>>>,
     room: Option<Reservation>,
     stall_timer: StallTimer,
 }
@@ -131,13 +134,13 @@ impl<R: AsyncRead + Unpin> ReservingReader<R> {
                 let pacer = self.memory.pacer.clone();
                 async move {
                     // The server copies the request out of its message.
-                    let room = budget.reserve(2 * bytes).await;
+                    let room = budget.reserve(2 * bytes, ROOM_TIMEOUT).await;
                     pacer.turn(bytes).await;
                     room
                 }
                 .boxed()
             });
-            self.room = Some(ready!(room.poll_unpin(cx)));
+            self.room = Some(ready!(room.poll_unpin(cx)).ok_or(io::ErrorKind::TimedOut)?);
             self.awaited_room = None;
         }
         Poll::Ready(Ok(bytes))
@@ -193,6 +196,7 @@ mod tests {
     use futures::AsyncReadExt;
 
     use super::*;
+    use kvraft_limits::ledger::Class;
 
     /// Returns a serialized message of several segments.
     fn message(bytes: u32) -> Vec<u8> {
@@ -204,7 +208,7 @@ mod tests {
     #[tokio::test]
     async fn a_large_message_is_read_only_when_there_is_room() {
         let budget = MemoryBudget::new(1 << 20);
-        let other = budget.try_reserve(500 << 10);
+        let other = [0; 2].map(|_| budget.try_hold(Class::Large, 1 << 20).unwrap());
         let memory = ConnectionMemory::new(Arc::clone(&budget), Pacer::default());
         let (small, large) = (message(10), message(200 << 10));
         let sent = [&small[..], &large, &small].concat();
@@ -223,7 +227,7 @@ mod tests {
         let budget = MemoryBudget::new(1 << 20);
         let memory = ConnectionMemory::new(Arc::clone(&budget), Pacer::default());
         for bytes in [100, 50] {
-            memory.hold_until_sent(budget.charge(bytes));
+            memory.hold_until_sent(budget.try_hold(Class::Modest, bytes).unwrap());
         }
         let used = [99, 2, 49].map(|count| {
             memory.record_sent(count);

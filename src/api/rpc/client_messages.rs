@@ -16,7 +16,7 @@ use kvraft_types::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term, TraceCo
 
 /// Maximum size of a command or query that is read from a connection. The limits of the state
 /// machine are lower, so users encounter those.
-pub const MAX_REQUEST_BYTES: usize = 2 << 20;
+pub const MAX_REQUEST_BYTES: usize = (15 << 20) + (512 << 10);
 
 /// Version of the protocol from which a node takes batches and announces leaders.
 pub const BATCH_PROTOCOL: u16 = 1;

@@ -76,7 +76,7 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Limits {
-        Limits { max_message_bytes: 4 << 20, max_outbox_bytes: 256 << 10 }
+        Limits { max_message_bytes: 16 << 20, max_outbox_bytes: 256 << 10 }
     }
 }
 

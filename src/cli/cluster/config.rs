@@ -8,6 +8,7 @@ use crate::Global;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use kvraft_advice::{Advice, Command};
+use kvraft_config::requests::RequestSettings;
 use kvraft_config::settings::{self, Change, Current, Edit, EditError, EditedFile};
 use kvraft_config::{ClusterConfig, applied};
 use kvraft_handle::check_config;
@@ -100,10 +101,11 @@ impl From<Current> for Row {
 }
 
 impl Row {
-    fn of(config: &ClusterConfig, edit: &Edit) -> Row {
+    fn of(all: &[Current], edit: &Edit) -> Row {
         let key = edit.key();
-        let found = settings::current(config).into_iter().find(|it| it.key == key);
-        found.unwrap_or(Current { key, setting: edit.setting, value: Value::Null }).into()
+        let found = all.iter().find(|current| current.key == key);
+        let value = found.map(|current| current.value.clone()).unwrap_or_default();
+        Current { key, setting: edit.setting, value }.into()
     }
 
     fn headline(&self) -> String {
@@ -161,17 +163,19 @@ fn parse_all(
     words.iter().map(|word| parse(word).map_err(refuse)).collect()
 }
 
-fn read(global: &Global) -> Result<ClusterConfig, Failure> {
-    let file = global.cluster().directory()?.cluster_toml();
+fn read(global: &Global) -> Result<Vec<Current>, Failure> {
+    let directory = global.cluster().directory()?;
+    let file = directory.cluster_toml();
     if file.exists() {
-        return Ok(ClusterConfig::read(&file)?);
+        let requests = RequestSettings::of_cluster(directory.path())?;
+        return Ok(settings::current(&ClusterConfig::read(&file)?, requests));
     }
     output::note(format!("there is no cluster `{}`; a new one would have this", global.name));
-    super::settings::new_config(global, DEFAULT_NODES)
+    Ok(settings::current(&super::settings::new_config(global, DEFAULT_NODES)?, Default::default()))
 }
 
 fn list(global: &Global, word: &str) -> Result<(), Failure> {
-    let all = settings::current(&read(global)?).into_iter();
+    let all = read(global)?.into_iter();
     let rows = Vec::from_iter(all.filter(|it| it.key.contains(word)).map(Row::from));
     if rows.is_empty() {
         return Err(Failure::usage(format!("no key of a setting contains `{word}`"))
@@ -212,22 +216,29 @@ async fn change(global: &Global, edits: &[Edit]) -> Result<(), Failure> {
     directory.check_owner()?;
     let before = ClusterConfig::read(&directory.cluster_toml()).ok();
     let mut file = EditedFile::open(&directory.cluster_toml())?;
-    let config = file.change(edits).map_err(|error| {
+    let refuse = |error| {
         let keys = Vec::from_iter(edits.iter().map(Edit::key)).join(", ");
         Failure::usage(format!("{keys}: {error}; nothing was changed"))
-    })?;
+    };
+    let config = file.change(edits).map_err(refuse)?;
+    let old_requests = RequestSettings::of_cluster(directory.path())?;
+    let requests = Edit::apply_to_requests(edits, old_requests, &config).map_err(refuse)?;
     check_config(cluster.engine(), &config)?;
+    requests.save(directory.path()).map_err(|error| {
+        Failure::failed(format!("cannot write to {}: {error}", directory.path().display()))
+    })?;
     file.save()?;
 
     let is_running = !matches!(cluster.supervisor_view().await, SupervisorView::Silent);
     let commands = if !applied::edits(&directory, &config).is_empty() {
         vec![global.command("cluster down"), global.command("cluster up")]
-    } else if before.is_none_or(|before| before.tls != config.tls) {
+    } else if before.is_none_or(|before| before.tls != config.tls) || requests != old_requests {
         vec![global.command("cluster restart")]
     } else {
         Vec::new()
     };
-    let rows = edits.iter().map(|edit| Row::of(&config, edit)).collect();
+    let all = settings::current(&config, requests);
+    let rows = edits.iter().map(|edit| Row::of(&all, edit)).collect();
     print_change(global, rows, is_running.then_some(commands))
 }
 

@@ -57,9 +57,15 @@ impl EngineOptions {
         takes_flags
     }
 
-    /// Finds the engine's program, checks it, and adapts the `config` of a new cluster.
-    pub async fn resolve(&self, config: &mut ClusterConfig) -> Result<EngineSettings, Failure> {
-        Ok(self.choice().resolve(config).await?)
+    /// Finds the engine's program, checks it, and adapts the `config` of a new cluster. `settings`
+    /// are the values of `--set`, of which `cluster.toml` does not hold all.
+    pub async fn resolve(
+        &self,
+        config: &mut ClusterConfig,
+        settings: &[String],
+    ) -> Result<EngineSettings, Failure> {
+        let requests = super::settings::requests(config, Default::default(), settings)?;
+        Ok(self.choice().resolve(config).await?.with_requests(requests))
     }
 
     /// Refuses options that differ from those with which the cluster was created.

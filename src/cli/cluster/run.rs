@@ -65,7 +65,7 @@ pub async fn run(global: &Global, command: Run) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     let mut config = command.cluster.config(global)?;
     let launcher = command.cluster.kubernetes.then(Launcher::new).transpose()?;
-    let engine = command.cluster.engine.resolve(&mut config).await?;
+    let engine = command.cluster.engine.resolve(&mut config, &command.cluster.settings).await?;
     warn_about_size(config.nodes as usize, config.fault_model());
     let mut cluster = TemporaryCluster::new(&config, &engine)?;
     cluster.is_kept = command.keep_failed;

@@ -2,6 +2,7 @@
 
 use crate::Global;
 use crate::failure::Failure;
+use kvraft_config::requests::RequestSettings;
 use kvraft_config::settings::{self, Change, Edit, EditError};
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_supervisor::engine::{Engine, Feature};
@@ -45,11 +46,30 @@ fn parse(settings: &[String]) -> Result<Vec<Edit>, Failure> {
 /// Refuses settings that `engine` would ignore.
 pub fn check_engine(engine: &dyn Engine, edits: &[Edit]) -> Result<(), Failure> {
     let sets_timings = edits.iter().any(|edit| edit.setting.section() == "timings");
-    if sets_timings && !engine.supports(Feature::NodeSettings) {
+    let takes_settings = engine.supports(Feature::NodeSettings);
+    if sets_timings && !takes_settings {
         return Err(Failure::usage("etcd takes its timings from flags")
             .next("for example: --etcd-flag=--election-timeout=500"));
     }
+    if edits.iter().any(|edit| edit.setting.limits_requests()) && !takes_settings {
+        return Err(Failure::usage("etcd takes its limits on requests from flags")
+            .next("for example: --etcd-flag=--max-txn-ops=1024"));
+    }
     Ok(())
+}
+
+/// Returns the limits on requests with the values of `--set`.
+pub fn requests(
+    config: &ClusterConfig,
+    mut requests: RequestSettings,
+    settings: &[String],
+) -> Result<RequestSettings, Failure> {
+    for setting in settings {
+        let apply = |edits: Vec<Edit>| Edit::apply_to_requests(&edits, requests, config);
+        let changed = edits_of(config, setting).and_then(apply);
+        requests = changed.map_err(|error| refuse(setting, error))?;
+    }
+    Ok(requests)
 }
 
 /// Turns `SECTION={a=1,b=2}` into edits that restore the section's defaults, and set these keys.
@@ -60,7 +80,10 @@ fn edits_of(config: &ClusterConfig, setting: &str) -> Result<Vec<Edit>, EditErro
     };
     let prefix = format!("{}.", section.trim());
     let mut edits = Vec::new();
-    for old in settings::current(config).iter().filter(|it| it.key.starts_with(&prefix)) {
+    for old in settings::current(config, Default::default())
+        .iter()
+        .filter(|it| it.key.starts_with(&prefix))
+    {
         edits.push(Edit::unset(&old.key)?);
     }
     for (key, value) in table {
@@ -116,7 +139,10 @@ pub fn check_existing(
 ) -> Result<(), Failure> {
     for setting in settings {
         let existing = ClusterConfig::read(&directory.cluster_toml())?;
-        if apply(&existing, setting).map_err(|error| refuse(setting, error))? != existing {
+        let limits = RequestSettings::of_cluster(directory.path())?;
+        if apply(&existing, setting).map_err(|error| refuse(setting, error))? != existing
+            || requests(&existing, limits, std::slice::from_ref(setting))? != limits
+        {
             let why = format!("the cluster `{}` exists with another value", global.name);
             return Err(Failure::usage(format!("--set {setting}: {why}"))
                 .suggest("change it", global.command("config set").arg(setting)));

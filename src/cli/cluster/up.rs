@@ -158,7 +158,7 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     if directory.cluster_toml().exists() {
         command.engine.check_existing(&directory)?;
     } else {
-        let engine = command.engine.resolve(&mut config).await?;
+        let engine = command.engine.resolve(&mut config, &command.settings).await?;
         check_config(engine.engine(), &launch::with_requested(&config, &wanted))?;
         programs::check_present()?;
         save_engine(&directory, &engine)?;

@@ -14,10 +14,10 @@ use crate::common::etcd_connection::{EtcdConnectOptions, maintenance_client, par
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::{Encoding, JsonItem, JsonKey, parse_lease, printable};
 use crate::output::{self, Format};
-use kvraft_kv::limits::MAX_REQUEST_BYTES;
 use kvraft_kv::{
     KeyValue, Operation, OperationResult, PutRequest, RequestOp, ResponseOp, Transaction,
 };
+use kvraft_limits::LARGEST_REQUEST_BYTES;
 use kvraft_text::limited;
 use kvraft_types::{LeaseId, NodeId, Revision};
 
@@ -176,9 +176,9 @@ pub fn read_value(argument: &OsString) -> Result<Bytes, Failure> {
 
 /// Reads a source to its end. It must fit into one request.
 pub fn read_input(what: &str, source: impl Read) -> Result<Vec<u8>, Failure> {
-    limited::read_to_end(source, MAX_REQUEST_BYTES as u64).map_err(|error| match error.kind() {
+    limited::read_to_end(source, LARGEST_REQUEST_BYTES as u64).map_err(|error| match error.kind() {
         ErrorKind::FileTooLarge => Failure::usage(format!(
-            "{what} is too large: a request is limited to {MAX_REQUEST_BYTES} bytes in total"
+            "{what} is too large: a request is limited to {LARGEST_REQUEST_BYTES} bytes at most"
         )),
         _ => Failure::failed(format!("cannot read {what}: {error}")),
     })

@@ -21,6 +21,7 @@ use kvraft_grpc::proxy::{
     ApiMethod, BoundaryScanner, MAX_MESSAGE_BYTES, MAX_VALUE_BYTES, PREFIX_BYTES,
     check_transaction_size, decompress, descriptors, framed, from_json, method_at, to_json,
 };
+use kvraft_limits::Limits;
 
 /// Beginning of each line of a stream in JSON, unless the line reports an error.
 const RESULT: &str = "{\"result\":";
@@ -72,14 +73,15 @@ impl Codec {
         }
     }
 
-    /// Returns a request as protobuf, or `None` if the node is going to refuse it.
+    /// Returns a request as protobuf, or `None` if a node with the default limits refuses it.
     pub fn decode_request(self, wire: &Bytes) -> Option<Bytes> {
         let message = match self.format {
             Format::Grpc => unframed(wire)?,
             Format::Json => from_json(self.method.input, wire)?,
         };
         let is_too_large = message.len() > MAX_MESSAGE_BYTES
-            || (self.called_method() == Method::Txn && check_transaction_size(&message).is_err());
+            || (self.called_method() == Method::Txn
+                && check_transaction_size(&message, Limits::DEFAULT.max_txn_ops).is_err());
         (!is_too_large).then_some(message)
     }
 
@@ -112,7 +114,7 @@ fn unframed(wire: &Bytes) -> Option<Bytes> {
     let message = wire.slice_ref(wire.get(PREFIX_BYTES..)?);
     match wire[0] {
         0 => Some(message),
-        1 => decompress(&message).ok(),
+        1 => decompress(&message, MAX_MESSAGE_BYTES).ok(),
         _ => None,
     }
 }

@@ -36,6 +36,7 @@ use super::nodes::{Nodes, Start};
 use super::offline_log::is_unreadable;
 use super::process_faults::ProcessFaults;
 use super::tls::ClusterTls;
+use kvraft_config::requests::RequestSettings;
 use kvraft_config::{NodeDirectory, gateway_errors, rescue_directory, rescued_files, timeout_mode};
 use kvraft_control::health::DATA_MISSING;
 use kvraft_control::{Action, MembershipIntent};
@@ -99,6 +100,14 @@ impl Launcher {
             open_stderr_file(&node_directory.stderr()).and_then(|file| Ok(file.metadata()?.len()));
         let timeouts = timeout_mode::of_cluster(self.cluster.directory.path());
         let errors = gateway_errors::of_cluster(self.cluster.directory.path());
+        let requests = match RequestSettings::of_cluster(self.cluster.directory.path()) {
+            Ok(requests) => requests,
+            Err(error) => {
+                let why = error.to_string();
+                self.nodes.transition(id, |node, now| node.spawn_failed(now, &why, true));
+                return;
+            }
+        };
         let spawn = |mut command: Command| {
             command
                 .arg(self.cluster.engine.run_command())
@@ -106,6 +115,7 @@ impl Launcher {
                 .arg(node_directory.node_toml())
                 .env(timeout_mode::VARIABLE, timeouts.to_string())
                 .env(gateway_errors::VARIABLE, errors.to_string())
+                .envs(requests.variables())
                 .current_dir(node_directory.path());
             if self.cluster.state().chaos.memory_limit(id).is_some() {
                 // A backtrace without memory deadlocks, and the node cannot prevent one before

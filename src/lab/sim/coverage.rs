@@ -106,9 +106,11 @@ pub(crate) enum FurtherEvent {
     WatchProgress,
     WatchCompacted,
     EndLost,
+    CallRefused,
+    WatchOverflowed,
 }
 
-const FURTHER_EVENTS: [(FurtherEvent, &str); 17] = [
+const FURTHER_EVENTS: [(FurtherEvent, &str); 19] = [
     (FurtherEvent::SnapshotDamaged, "snapshots damaged, cut short or deleted"),
     (FurtherEvent::SnapshotFoundDamaged, "nodes that find their snapshot damaged"),
     (FurtherEvent::SnapshotRewritten, "damaged snapshots replaced by a running node"),
@@ -126,6 +128,8 @@ const FURTHER_EVENTS: [(FurtherEvent, &str); 17] = [
     (FurtherEvent::WatchProgress, "progress notifications"),
     (FurtherEvent::WatchCompacted, "watches canceled by a compaction"),
     (FurtherEvent::EndLost, "logs that have lost their end"),
+    (FurtherEvent::CallRefused, "greedy calls refused for lack of room"),
+    (FurtherEvent::WatchOverflowed, "queues of watches that overflow"),
 ];
 
 const KINDS: usize = CoverageEvent::ALL.len() + FURTHER_EVENTS.len();

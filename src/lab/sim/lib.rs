@@ -22,7 +22,8 @@
 //! Reading order: [`schedule`] (description of a run), [`swarm`] (from a seed to a schedule),
 //! [`fault_patterns`] (fault sequences that chance would not produce), [`simulation`] (event loop),
 //! [`faults`], [`clients`], [`properties`] (invariants), [`liveness`] (liveness once the faults
-//! end), `slowness` (liveness on slow links and disks), [`trace_logs`] (logs in the trace),
+//! end), `slowness` (liveness on slow links and disks), `greed` (overload),
+//! [`trace_logs`] (logs in the trace),
 //! [`saved_run`] (runs in files). The [`scenario_runner`] runs [scenarios](kvraft_scenario) written
 //! by users, and a [`script`] lets a test drive a run.
 //! Some seeds have [`users`] with different rights, and some standalone [`hosts`]. Everything that
@@ -50,6 +51,7 @@ pub mod fault_combinations;
 pub mod fault_patterns;
 pub mod faults;
 pub mod format;
+mod greed;
 pub mod hosts;
 pub mod liveness;
 mod lost_end;

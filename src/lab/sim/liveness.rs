@@ -99,9 +99,11 @@ impl<C: SimulatedCore> Simulation<C> {
         self.settle("there is a leader and no pending membership change (all nodes)")?;
         let all = self.live_members();
         self.probe(&all, "all nodes")?;
+        self.check_overload(&all)?;
         self.await_end_of_leases()?;
         self.run_until("all replicas are equal", |simulation| simulation.are_equal())?;
         self.finish_watches();
+        self.check_all_is_free()?;
         self.check_sick_minority()?;
         self.check_slowness()
     }

@@ -14,6 +14,7 @@ use kvraft_consensus::{Config, Configuration, Lease};
 use kvraft_known_bugs::PeerBug;
 use kvraft_kv::StateMachineOptions;
 use kvraft_kv::version::{FIRST_VERSION, LATEST_VERSION};
+use kvraft_limits::Limits;
 use kvraft_replica::{Event, OpenReport, Options, Output, Replica};
 use kvraft_storage::inspect::{Inspection, inspect};
 use kvraft_storage::{Crash, Identity, LogError, LogOptions, MemoryDisk, Recovered, SegmentLog};
@@ -92,6 +93,7 @@ pub struct Node<C: SimulatedCore> {
     /// Recent times at which the running process rejected a snapshot that it had asked for.
     pub(crate) refetches: Vec<Instant>,
     pub(crate) addresses: KnownAddresses,
+    pub(crate) limits: Limits,
     random: Random,
 }
 
@@ -123,6 +125,7 @@ impl<C: SimulatedCore> Node<C> {
             rejected: (LogIndex(0), 0),
             refetches: Vec::new(),
             addresses: KnownAddresses::default(),
+            limits: Limits::DEFAULT,
             random,
             born: false,
             damaged: false,
@@ -179,6 +182,8 @@ impl<C: SimulatedCore> Node<C> {
                 index_spacing_bytes: 1 << 10,
                 ..LogOptions::default()
             },
+            max_requests: self.limits.requests,
+            apply_bytes: self.limits.apply_bytes,
             log_reserve: 1 << 10,
             snapshot_log_bytes: setting.snapshot_log_bytes,
             hash_every: setting.hash_every,
@@ -198,6 +203,7 @@ impl<C: SimulatedCore> Node<C> {
         if !is_fixed && script.is_none_or(|script| script.adapt_timeouts) {
             kvraft_replica::adapt_timeouts(&mut replica);
         }
+        replica.set_limits(self.limits);
         replica.observe();
         self.repairing = replica.is_repairing();
         self.replica = Some(replica);

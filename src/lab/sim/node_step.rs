@@ -213,7 +213,7 @@ impl<C: SimulatedCore> Simulation<C> {
                 for output in outputs {
                     self.handle_output(node_index, output)?;
                 }
-                self.etcd.deliver_changes(&self.nodes[node_index]);
+                self.etcd.deliver_changes(&self.nodes[node_index], &mut self.coverage);
                 self.arrange_disk(node_index);
                 self.arrange_wake(node_index);
                 Ok(())

@@ -21,7 +21,8 @@ use super::released_scenario::Scenario;
 use crate::serde_time::{millis, millis_range};
 use kvraft_chaos::link::Policy;
 use kvraft_known_bugs::EnabledBug;
-use kvraft_types::NodeId;
+use kvraft_limits::Limits;
+use kvraft_types::{NodeId, Random};
 
 pub(crate) const SEEDS_WITH_USERS: Range<u64> = 7_000_000_000_000_000..8_000_000_000_000_000;
 
@@ -89,7 +90,8 @@ pub struct RunSettings {
 #[serde(deny_unknown_fields)]
 pub struct ClientPlan {
     /// Seed of the client's random choices. One from 5,000,000,000 to 5,999,999,999 makes it a
-    /// client of etcd's API, for which `session`, `reads` and `stale` mean nothing.
+    /// client of etcd's API, for which `session`, `reads` and `stale` mean nothing. One from
+    /// 5,900,000,000,000 to 5,999,999,999,999 makes it a greedy one, and draws the nodes' limits.
     pub seed: u64,
     /// Retries writes with an unknown outcome, under a session.
     pub session: bool,
@@ -110,6 +112,12 @@ pub struct ClientPlan {
 /// Seeds of the clients of etcd's API. The released [`ClientPlan`] has no field for its API, and
 /// the random 64 bits of a saved native client are all but certain to lie outside.
 pub(crate) const ETCD_CLIENT_SEEDS: Range<u64> = 5_000_000_000..6_000_000_000;
+
+/// Seeds of greedy clients of etcd's API.
+pub(crate) const GREEDY_CLIENT_SEEDS: Range<u64> = 5_900_000_000_000..6_000_000_000_000;
+
+/// Factor by which simulated values, and so the limits on sizes, are smaller than real ones.
+const SIZE_DIVISOR: usize = 256;
 
 /// Fault with its start and duration.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -182,6 +190,14 @@ pub enum OperatorRequest {
 impl Schedule {
     pub(crate) fn has_users(&self) -> bool {
         SEEDS_WITH_USERS.contains(&self.seed) && self.scenario.is_none()
+    }
+
+    /// Returns the limits of the nodes. Those of the log are in [`RunSettings`].
+    pub(crate) fn limits(&self) -> Limits {
+        let greedy = self.clients.iter().find(|plan| GREEDY_CLIENT_SEEDS.contains(&plan.seed));
+        let Some(greedy) = greedy else { return Limits::DEFAULT };
+        let drawn = Limits::draw(&mut Random::from_seed(greedy.seed)).scaled_down(SIZE_DIVISOR);
+        Limits { max_request_bytes: Limits::DEFAULT.max_request_bytes, ..drawn }
     }
 
     /// Checks that the schedule can be run, because one [read from a file](super::saved_run) may

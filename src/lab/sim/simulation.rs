@@ -130,6 +130,7 @@ impl<C: SimulatedCore> Simulation<C> {
         let mut nodes = Vec::with_capacity(size);
         for id in (1..=size as u64).map(NodeId) {
             let mut node = Node::new(id, schedule.seed, &schedule.setting);
+            node.limits = schedule.limits();
             if id.0 <= schedule.nodes {
                 node.create_log(Some(&initial))
                     .map_err(|error| unsound(format!("node {id} cannot be created: {error}")))?;

@@ -21,8 +21,8 @@ use super::fault_combinations::{
 use super::fault_patterns::FaultPattern;
 use super::released_scenario::{Scenario, to_released};
 use super::schedule::{
-    ClientPlan, ETCD_CLIENT_SEEDS, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule,
-    SimFault, Target,
+    ClientPlan, ETCD_CLIENT_SEEDS, Fault, FaultTrigger, GREEDY_CLIENT_SEEDS, OperatorRequest,
+    RunSettings, Schedule, SimFault, Target,
 };
 use kvraft_chaos::link::{Distribution, Policy};
 use kvraft_known_bugs::EnabledBug;
@@ -169,12 +169,20 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
         corrupt_during_power_cuts(random, &mut schedule);
     }
     // A sequence of faults needs a certain load, and runs with users have a model of their own.
-    if options.bias.script.is_none() && options.bias.idle == 0.0 && !schedule.has_users() {
+    let has_etcd_clients =
+        options.bias.script.is_none() && options.bias.idle == 0.0 && !schedule.has_users();
+    if has_etcd_clients {
         schedule.clients.extend([(); ETCD_CLIENTS].map(|()| etcd_client(random)));
     }
     let is_unbiased = options.faults && options.bias == Bias::default();
     if is_unbiased && random.chance(0.25) || options.bias.kinds == [FaultCategory::Rot] {
         lose_ends(random, &mut schedule);
+    }
+    if has_etcd_clients && options.bugs == EnabledBug::none() {
+        let seeds = GREEDY_CLIENT_SEEDS;
+        let seed = seeds.start + random.below(seeds.end - seeds.start);
+        let pause = ms(0)..options.duration / 8;
+        schedule.clients.push(ClientPlan { seed, pause, operations: 16, ..etcd_client(random) });
     }
     schedule
 }

@@ -115,7 +115,7 @@ impl Store {
         &self,
         at: Option<(Bytes, Revision)>,
     ) -> impl Iterator<Item = (&[u8], Option<&Arc<KeyVersion>>)> + '_ {
-        self.store.past_after(at).map(|(key, item)| (key, item.map(|item| self.lend(item))))
+        self.store.past_after(at).map(|(key, item)| (key, item.map(|item| self.lend(&item))))
     }
 
     /// Answers a valid query, and a range with at most `max_bytes` bytes of items.

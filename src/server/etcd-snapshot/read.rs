@@ -22,9 +22,9 @@ use super::{COMPACTION_MARKS, STORAGE_VERSION, StoredLease, open};
 use crate::bolt::reader::{Pair, Reader, damaged};
 use kvraft_access::bcrypt_hash;
 use kvraft_kv::import::Import;
-use kvraft_kv::limits::MAX_REQUEST_BYTES;
 use kvraft_kv::revision_bump::MAX_REVISION;
 use kvraft_kv::{KeyValue, StateMachine};
+use kvraft_limits::LARGEST_REQUEST_BYTES;
 use kvraft_protocol::etcd::permission;
 use kvraft_schema::pb::{authpb, etcdserverpb, mvccpb};
 use kvraft_types::{LeaseId, LogIndex, Revision, Term};
@@ -81,10 +81,10 @@ pub fn read(file: impl Read + Seek) -> io::Result<(StateMachine, EtcdFacts)> {
     }
     for pair in database.bucket("key")? {
         let change = change(pair?)?;
-        if change.key.len() + change.value.len() > MAX_REQUEST_BYTES {
+        if change.key.len() + change.value.len() > LARGEST_REQUEST_BYTES {
             facts.unsupported.get_or_insert(format!(
-                "the key `{:.200}` has more than {MAX_REQUEST_BYTES} bytes at revision {}: delete \
-                 it in etcd, and compact",
+                "the key `{:.200}` has more than {LARGEST_REQUEST_BYTES} bytes at revision {}: \
+                 delete it in etcd, and compact",
                 change.key.escape_ascii().to_string(),
                 change.mod_revision
             ));

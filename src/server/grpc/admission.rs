@@ -1,40 +1,37 @@
 //! Resources that a call holds, from its first byte until its answer is taken.
 //!
 //! # The rule
-//! Each call takes one of a limited number of slots, and [`CALL_BYTES`] of the node's
-//! [budget](kvraft_net::memory_budget). Most calls need nothing else. A larger message needs a
-//! reservation of its own:
+//! Each call needs a share of the node's [budget](kvraft_net::memory_budget). Its method, and the
+//! other calls of its connection, decide [how soon](kvraft_limits::ledger) it is refused. Most
+//! calls need nothing else. A larger message needs a reservation of its own:
 //!
 //! | message | is reserved | if there is no room |
 //! |---|---|---|
 //! | request | when its length is known | it waits, or is refused if too many do |
 //! | response to a read | when it is made | it is dropped, and made again when there is room |
-//! | result of a write | when it is made | the [outcome is unknown](crate::applied) |
+//! | result of a write | before the write, by an estimate | the write waits |
+//! | larger result than that | when it is made | the [outcome is unknown](crate::applied) |
 //! | message of a stream | before it is encoded | the stream waits |
 //!
-//! A refused call has no slot. Its response head waits in the library, limited by the number of
+//! A refused call has no share. Its response head waits in the library, limited by the number of
 //! calls that each connection may have.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Semaphore, watch};
 use tonic::Status;
 
-use super::status;
+use super::method_kind::MethodKind;
+use kvraft_limits::ledger::{CallKind, Class};
+use kvraft_limits::{Limits, max_wait};
 use kvraft_net::memory_budget::{MemoryBudget, Reservation, SMALL_BYTES};
 use kvraft_net::pacer::Pacer;
 use kvraft_net::stall_timer::tight_timeout;
 
-/// Memory of a call: its task, its state in the libraries, and messages of [`INCLUDED_BYTES`].
-const CALL_BYTES: usize = 12 << 10;
-
-/// Size up to which a message needs no reservation of its own.
-const INCLUDED_BYTES: usize = 2 << 10;
-
-/// Time for which a request waits for room. Same as the timeout of a call.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
+/// A message needs no reservation of its own up to this fraction of the memory of its call.
+const INCLUDED_DIVISOR: usize = 6;
 
 /// Number of threads that work on requests. More would only compete for the CPUs.
 const THREADS: usize = 2;
@@ -44,63 +41,114 @@ const CONNECTION_BYTES: usize = 48 << 10;
 
 /// Limits shared by all sockets of the server.
 pub struct AdmissionControl {
-    calls: Arc<Semaphore>,
     threads: Arc<Semaphore>,
     pub budget: Arc<MemoryBudget>,
     pub pacer: Pacer,
+    /// True once the server has asked its clients to leave.
+    pub is_stopping: watch::Sender<bool>,
+}
+
+/// Admission of one connection's calls.
+pub struct Admission {
+    control: Arc<AdmissionControl>,
+    /// Number of its open calls of each [`CallKind`].
+    open: [AtomicUsize; 4],
 }
 
 /// Resources held by one call. All parts of the call share them.
 pub struct CallPermit {
-    admission: Arc<AdmissionControl>,
+    connection: Arc<Admission>,
+    pub method: MethodKind,
+    /// Time for which the caller waits.
+    pub timeout: Duration,
     request: Mutex<Option<Reservation>>,
     response: Mutex<Option<Reservation>>,
     is_unary: AtomicBool,
-    _memory: Reservation,
-    _slot: OwnedSemaphorePermit,
+    memory: Reservation,
 }
 
 impl AdmissionControl {
-    /// Sets a limit of `calls` concurrent calls.
-    pub fn new(calls: usize, budget: Arc<MemoryBudget>) -> Arc<AdmissionControl> {
-        let [calls, threads] = [calls, THREADS].map(|count| Arc::new(Semaphore::new(count)));
-        Arc::new(AdmissionControl { calls, threads, budget, pacer: Pacer::default() })
+    pub fn new(budget: Arc<MemoryBudget>) -> Arc<AdmissionControl> {
+        Arc::new(AdmissionControl {
+            threads: Arc::new(Semaphore::new(THREADS)),
+            budget,
+            pacer: Pacer::default(),
+            is_stopping: watch::Sender::new(false),
+        })
     }
 
-    /// Returns the number of connections that together take twice the budget.
+    /// Returns the number of connections that together take twice the budget. There is room for
+    /// fewer lasting calls, so these cannot occupy all connections.
     pub fn max_connections(&self) -> usize {
         self.budget.limit() / CONNECTION_BYTES * 2
     }
 
-    /// Admits a call if there is room for it.
-    pub fn admit(self: &Arc<Self>) -> Result<Arc<CallPermit>, Status> {
-        let slot = Arc::clone(&self.calls).try_acquire_owned();
+    pub fn for_connection(self: &Arc<Self>) -> Arc<Admission> {
+        Arc::new(Admission { control: Arc::clone(self), open: Default::default() })
+    }
+}
+
+impl Admission {
+    pub fn limits(&self) -> &Limits {
+        &self.control.budget.limits
+    }
+
+    /// Returns the number of its open calls, and the bytes that all connections use.
+    #[cfg(test)]
+    pub fn usage(&self) -> (usize, usize) {
+        let open = self.open.iter().map(|count| count.load(Ordering::Relaxed));
+        (open.sum(), self.control.budget.used())
+    }
+
+    /// Admits a call of the method at `path` if there is room for it.
+    pub fn admit(
+        self: &Arc<Self>,
+        path: &str,
+        timeout: Duration,
+    ) -> Result<Arc<CallPermit>, Status> {
+        let method = MethodKind::of(path);
+        let open = &self.open[method.call as usize];
+        let memory = self.control.budget.admit(method.call, open.load(Ordering::Relaxed));
+        let memory = memory.ok_or_else(|| method.refusal())?;
+        open.fetch_add(1, Ordering::Relaxed);
         Ok(Arc::new(CallPermit {
-            _slot: slot.map_err(|_| status::too_many_requests())?,
-            _memory: self.budget.try_reserve(CALL_BYTES).ok_or_else(status::too_many_requests)?,
-            admission: Arc::clone(self),
+            connection: Arc::clone(self),
+            method,
+            timeout,
             request: Mutex::default(),
             response: Mutex::default(),
             is_unary: AtomicBool::new(false),
+            memory,
         }))
     }
+}
 
-    /// Returns the number of free slots and of used bytes.
-    #[cfg(test)]
-    pub fn usage(&self) -> (usize, usize) {
-        (self.calls.available_permits(), self.budget.used())
+impl Drop for CallPermit {
+    fn drop(&mut self) {
+        self.connection.open[self.method.call as usize].fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 impl CallPermit {
     pub fn budget(&self) -> &Arc<MemoryBudget> {
-        &self.admission.budget
+        &self.connection.control.budget
+    }
+
+    pub fn limits(&self) -> &Limits {
+        self.connection.limits()
+    }
+
+    /// Completes when the server stops, if the call would not end by itself.
+    pub async fn until_dismissed(&self) {
+        let lasts = matches!(self.method.call, CallKind::Lasting | CallKind::KeepAlive);
+        let mut is_stopping = self.connection.control.is_stopping.subscribe();
+        let _ = is_stopping.wait_for(|is_stopping| *is_stopping && lasts).await;
     }
 
     /// Waits for the turn of a step that handles this many bytes, unless they are few.
     pub async fn pace(&self, bytes: usize) {
         if bytes > SMALL_BYTES {
-            self.admission.pacer.turn(bytes).await;
+            self.connection.control.pacer.turn(bytes).await;
         }
     }
 
@@ -109,7 +157,9 @@ impl CallPermit {
         &self,
         step: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let thread = Arc::clone(&self.admission.threads).acquire_owned().await;
+        let thread = Arc::clone(&self.connection.control.threads).acquire_owned();
+        let thread = tokio::time::timeout(max_wait(self.timeout), thread).await;
+        let thread = thread.map_err(|_| self.method.refusal())?;
         let done = tokio::task::spawn_blocking(move || {
             let _thread = thread;
             step()
@@ -119,10 +169,7 @@ impl CallPermit {
 
     /// Reserves room for a request of this length, unless the call has it already.
     pub fn hold_request(&self, length: usize) -> Result<(), Status> {
-        match length <= INCLUDED_BYTES || self.try_grow(&self.request, length) {
-            true => Ok(()),
-            false => Err(status::too_many_requests()),
-        }
+        self.hold(&self.request, length)
     }
 
     /// Same as [`CallPermit::hold_request`], but waits for room. Up to `window` bytes of the
@@ -131,9 +178,9 @@ impl CallPermit {
         if self.hold_request(length).is_ok() {
             return Ok(());
         }
-        let arriving = self.budget().try_reserve_while_waiting(length.min(window));
-        let _arriving = arriving.ok_or_else(status::too_many_requests)?;
-        Box::pin(self.wait_for_room(&self.request, length, REQUEST_TIMEOUT)).await
+        let arriving = self.budget().try_reserve(Class::Arriving, length.min(window));
+        let _arriving = arriving.ok_or_else(|| self.method.refusal())?;
+        Box::pin(self.wait_for_room(&self.request, length)).await
     }
 
     /// Waits for the next `part` of a request of this length. Refuses a large request whose client
@@ -149,7 +196,7 @@ impl CallPermit {
         tokio::select! {
             biased;
             part = part => Ok(part),
-            () = Box::pin(tight_timeout(self.budget())) => Err(status::too_many_requests()),
+            () = Box::pin(tight_timeout(self.budget())) => Err(self.method.refusal()),
         }
     }
 
@@ -159,26 +206,32 @@ impl CallPermit {
 
     /// Reserves room for the response to a call that has had no effect.
     pub fn hold_response(&self, bytes: usize) -> Result<(), Status> {
-        match bytes <= INCLUDED_BYTES || self.try_grow(&self.response, bytes) {
-            true => Ok(()),
-            false => Err(status::too_many_requests()),
-        }
+        self.hold(&self.response, bytes)
     }
 
     /// Reserves room for the result of a write.
     pub fn hold_result(&self, bytes: usize) -> Result<(), Status> {
         if self.hold_response(bytes).is_err() {
-            let room = self.budget().try_reserve_result(bytes);
-            *lock(&self.response) = Some(room.ok_or_else(status::too_many_requests)?);
+            let room = self.budget().try_reserve(Class::Output, bytes);
+            *lock(&self.response) = Some(room.ok_or_else(|| self.method.refusal())?);
         }
         Ok(())
     }
 
+    /// Waits for room for the result of a write that has not begun.
+    pub async fn expect_result(&self, bytes: usize) -> Result<(), Status> {
+        // Such a call must not wait. Its result takes the room of its request instead.
+        let is_large = lock(&self.request).as_ref().is_some_and(|own| own.class() == Class::Large);
+        if is_large || self.hold_result(bytes).is_ok() {
+            return Ok(());
+        }
+        Box::pin(self.wait_for_room(&self.response, bytes)).await
+    }
+
     /// Returns an answer for which the call holds room. If there is none, it drops the answer,
-    /// waits for at most `timeout`, and reads again. So a read that waits takes no memory.
+    /// waits, and reads again. So a read that waits takes no memory.
     pub async fn read_with_room<A>(
         &self,
-        timeout: Duration,
         size: impl Fn(&A) -> usize,
         read: impl AsyncFn() -> Result<A, Status>,
     ) -> Result<A, Status> {
@@ -193,7 +246,7 @@ impl CallPermit {
             }
             // The range may grow in the meantime.
             let wanted = bytes + bytes / 8;
-            Box::pin(self.wait_for_room(&self.response, wanted, timeout)).await?;
+            Box::pin(self.wait_for_room(&self.response, wanted)).await?;
             has_waited = true;
         }
     }
@@ -207,19 +260,23 @@ impl CallPermit {
         self.is_unary.load(Ordering::Relaxed)
     }
 
-    fn try_grow(&self, place: &Mutex<Option<Reservation>>, bytes: usize) -> bool {
-        lock(place).get_or_insert_with(|| self.budget().nothing()).try_grow(bytes)
+    fn hold(&self, place: &Mutex<Option<Reservation>>, bytes: usize) -> Result<(), Status> {
+        let nothing = || self.budget().nothing(self.memory.class());
+        let is_included = bytes <= self.limits().call_bytes / INCLUDED_DIVISOR;
+        match is_included || lock(place).get_or_insert_with(nothing).try_grow(bytes) {
+            true => Ok(()),
+            false => Err(self.method.refusal()),
+        }
     }
 
     async fn wait_for_room(
         &self,
         place: &Mutex<Option<Reservation>>,
         bytes: usize,
-        timeout: Duration,
     ) -> Result<(), Status> {
         lock(place).take();
-        let room = tokio::time::timeout(timeout, Arc::clone(self.budget()).reserve(bytes)).await;
-        *lock(place) = Some(room.map_err(|_| status::too_many_requests())?);
+        let room = Arc::clone(self.budget()).reserve(bytes, self.timeout).await;
+        *lock(place) = Some(room.ok_or_else(|| self.method.refusal())?);
         Ok(())
     }
 }
@@ -228,10 +285,17 @@ fn lock(place: &Mutex<Option<Reservation>>) -> MutexGuard<'_, Option<Reservation
     place.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Returns the permit of a call of `method`, on a connection of its own.
+#[cfg(test)]
+pub fn permit_within(budget: &Arc<MemoryBudget>, method: &str) -> Arc<CallPermit> {
+    let connection = AdmissionControl::new(Arc::clone(budget)).for_connection();
+    connection.admit(&format!("/{method}"), Duration::from_secs(7)).unwrap()
+}
+
 /// Returns the permit of a call that has a budget to itself.
 #[cfg(test)]
 pub fn test_permit() -> Arc<CallPermit> {
-    AdmissionControl::new(1, MemoryBudget::new(1 << 30)).admit().unwrap()
+    permit_within(&MemoryBudget::new(1 << 30), "Range")
 }
 
 #[cfg(test)]
@@ -239,38 +303,62 @@ mod tests {
     use std::cell::Cell;
     use std::pin::pin;
 
+    use tonic::Code;
+
     use super::*;
 
-    const TIMEOUT: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(7);
     const MIB: usize = 1 << 20;
+
+    fn fill(budget: &Arc<MemoryBudget>, class: Class) -> Vec<Reservation> {
+        Vec::from_iter(std::iter::from_fn(|| budget.try_reserve(class, MIB)))
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_read_without_room_waits_and_reads_again() {
-        let admission = AdmissionControl::new(10, MemoryBudget::new(8 * MIB));
-        let other = admission.budget.try_reserve(4 * MIB);
-        let permit = admission.admit().unwrap();
+        let budget = MemoryBudget::new(32 * MIB);
+        let other = fill(&budget, Class::Large);
+        let permit = permit_within(&budget, "Range");
         let reads = Cell::new(0);
         let read = async || {
             reads.update(|count| count + 1);
             Ok(3 * MIB)
         };
-        let refused = permit.read_with_room(TIMEOUT, |bytes| *bytes, read).await.unwrap_err();
-        assert_eq!(refused.message(), "etcdserver: too many requests");
-        assert_eq!(admission.usage(), (9, 4 * MIB + CALL_BYTES));
-        let mut waiting = pin!(permit.read_with_room(TIMEOUT, |bytes| *bytes, read));
+        let refused = permit.read_with_room(|bytes| *bytes, read).await.unwrap_err();
+        assert_eq!(refused.code(), Code::Unavailable);
+        assert_eq!(budget.used(), other.len() * MIB + budget.limits.call_bytes);
+        let mut waiting = pin!(permit.read_with_room(|bytes| *bytes, read));
         assert!(futures::poll!(&mut waiting).is_pending());
         drop(other);
         assert_eq!((waiting.await.unwrap(), reads.get()), (3 * MIB, 3));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_write_waits_for_the_room_of_its_result_and_is_refused_as_in_etcd() {
+        let budget = MemoryBudget::new(32 * MIB);
+        let others = [Class::Large, Class::Output].map(|class| fill(&budget, class));
+        let permit = permit_within(&budget, "Txn");
+        let refused = permit.expect_result(MIB).await.unwrap_err();
+        assert_eq!(refused.message(), "etcdserver: too many requests");
+        let mut waiting = pin!(permit.expect_result(MIB));
+        assert!(futures::poll!(&mut waiting).is_pending());
+        drop(others);
+        waiting.await.unwrap();
+        let _again = [Class::Large, Class::Output].map(|class| fill(&budget, class));
+        assert!(permit.hold_result(MIB).is_ok());
+    }
+
     #[test]
-    fn small_calls_are_admitted_when_large_requests_are_refused() {
-        let admission = AdmissionControl::new(10, MemoryBudget::new(8 * MIB));
-        let permits = [0; 4].map(|_| admission.admit().unwrap());
-        let held = permits.each_ref().map(|permit| permit.hold_request(2 * MIB).is_ok());
-        assert_eq!(held, [true, true, false, false]);
-        assert!(admission.admit().unwrap().hold_request(10_000).is_ok());
-        drop(permits);
-        assert_eq!(admission.usage(), (10, 0));
+    fn a_greedy_connection_keeps_out_neither_others_nor_its_own_unlock() {
+        let control = AdmissionControl::new(MemoryBudget::new(16 * MIB));
+        let [greedy, modest] = [0; 2].map(|_| control.for_connection());
+        let flood = |path| Vec::from_iter(std::iter::from_fn(|| greedy.admit(path, TIMEOUT).ok()));
+        let held = ["/Lock", "/Put", "/LeaseKeepAlive"].map(flood);
+        assert!(greedy.admit("/Unlock", TIMEOUT).is_ok());
+        for path in ["/Range", "/Put", "/Watch", "/LeaseKeepAlive", "/Status"] {
+            assert!(modest.admit(path, TIMEOUT).is_ok(), "{path}");
+        }
+        drop(held);
+        assert_eq!(control.budget.used(), 0);
     }
 }

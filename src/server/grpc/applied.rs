@@ -104,7 +104,8 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
-    use crate::admission::AdmissionControl;
+    use crate::admission::permit_within;
+    use kvraft_limits::ledger::Class;
     use kvraft_net::memory_budget::MemoryBudget;
     use kvraft_schema::pb::{etcdserverpb as pb, mvccpb};
 
@@ -119,11 +120,11 @@ mod tests {
 
     #[test]
     fn a_result_has_room_where_a_read_has_none_and_is_never_refused() {
-        let admission = AdmissionControl::new(10, MemoryBudget::new(8 << 20));
-        let _full = [0; 2].map(|_| admission.budget.charge(3 << 20));
+        let budget = MemoryBudget::new(8 << 20);
+        let _full = [8, 8, 3].map(|parts| budget.try_reserve(Class::Large, parts << 18).unwrap());
         let previous = mvccpb::KeyValue { value: vec![0; 600 << 10].into(), ..Default::default() };
         let response = pb::PutResponse { header: None, prev_kv: Some(previous) };
-        let permits = [0; 3].map(|_| admission.admit().unwrap());
+        let permits = [0; 3].map(|_| permit_within(&budget, "Put"));
         let read = response.clone().into_response(&permits[0]).err().unwrap();
         assert_eq!(read.message(), "etcdserver: too many requests");
         assert!(Applied::new(response.clone()).into_response(&permits[1]).is_ok());

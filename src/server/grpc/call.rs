@@ -33,6 +33,7 @@ use super::request_body::{PREFIX_BYTES, RequestBody};
 use super::response::{self, Framed, GrpcResponse, Reply};
 use super::status;
 use kvraft_access::Meter;
+use kvraft_limits::ledger::Class;
 use kvraft_net::memory_budget::{MemoryBudget, SMALL_BYTES};
 use kvraft_protocol::etcd::CLUSTER_METADATA;
 use kvraft_replica::transport::write_allowance;
@@ -84,11 +85,6 @@ pub async fn reply<A>(replies: &Replies<A>, answer: A) -> Result<(), ClientGone>
 pub struct CallHead(pub Parts);
 
 impl CallHead {
-    /// Returns the time that the caller waits: its `grpc-timeout`, limited to etcd's timeout.
-    pub fn timeout(&self) -> Duration {
-        timeout(&self.0.headers).map_or(TIMEOUT, |time| time.min(TIMEOUT))
-    }
-
     /// True if the caller prefers an error to waiting for a leader.
     pub fn wants_leader(&self) -> bool {
         self.0.headers.get(&HAS_LEADER).is_some_and(|it| it == "true")
@@ -120,7 +116,7 @@ impl CallHead {
 impl Call {
     /// Answers the call with an error, without reading it.
     pub fn refuse(self, status: Status) -> GrpcResponse {
-        let status = status::for_client(status, self.head.is_since_3_6());
+        let status = for_client(status, &self.permit, self.head.is_since_3_6());
         self.tracker.finish(status.code());
         status.into_http()
     }
@@ -170,7 +166,7 @@ impl Call {
         self.unary(async move |message: M, timeout| {
             let size = |answer: &A| PREFIX_BYTES + answer.copied_bytes();
             let read = async || answer(message.clone(), timeout).await;
-            permit.read_with_room(timeout, size, read).await
+            permit.read_with_room(size, read).await
         })
         .await
     }
@@ -185,7 +181,7 @@ impl Call {
         M: prost::Message + Default + 'static,
         A: Reply + 'static,
     {
-        let timeout = self.head.timeout();
+        let timeout = self.permit.timeout;
         let received = within(self.limit, pin!(self.body.only_message())).await;
         let answered = async {
             let message: M = received.unwrap_or_else(|_| Err(status::timed_out()))?;
@@ -193,13 +189,15 @@ impl Call {
             self.meter.iter().for_each(|meter| meter.count_bytes(size.get()));
             let answer = answer(message, timeout).await?;
             self.permit.release_request();
+            self.permit.pace(answer.copied_bytes()).await;
             let answer = answer.into_response(&self.permit)?;
             self.permit.mark_unary();
             self.meter.iter().for_each(|meter| meter.count_bytes(answer.remaining()));
             Ok(response::unary(answer))
         };
-        let answered =
-            answered.await.map_err(|it| status::for_client(it, self.head.is_since_3_6()));
+        let answered = answered
+            .await
+            .map_err(|error| for_client(error, &self.permit, self.head.is_since_3_6()));
         self.tracker.finish(answered.as_ref().map_or_else(Status::code, |_| Code::Ok));
         answered.unwrap_or_else(Status::into_http)
     }
@@ -221,9 +219,10 @@ impl Call {
             let served = tokio::select! {
                 served = serving => served.unwrap_or_else(|_| Err(status::panicked())),
                 () = leaderless(&*backend), if wants_leader => Err(status::no_leader()),
+                () = permit.until_dismissed() => Err(status::stopped()),
                 () = replies.closed() => Err(Status::cancelled("the client has gone away")),
             };
-            let served = served.map_err(|it| status::for_client(it, is_since_3_6));
+            let served = served.map_err(|error| for_client(error, &permit, is_since_3_6));
             tracker.finish(served.as_ref().map_or_else(Status::code, |()| Code::Ok));
             if let Err(status) = served {
                 let _ = replies.send(Err(status)).await;
@@ -264,12 +263,14 @@ fn within_budget<A: Reply + Send>(
             let _ = last_sent.await;
         }
         let Some(message) = messages.recv().await.transpose()? else { return Ok(None) };
-        let memory = match message.copied_bytes() {
-            bytes if bytes > SMALL_BYTES => Some(Arc::clone(&budget).reserve(bytes).await),
-            _ => None,
-        };
+        let mut memory = None;
+        if let bytes @ SMALL_BYTES.. = message.copied_bytes() {
+            let room = Arc::clone(&budget).reserve(bytes, TIMEOUT).await;
+            memory = Some(room.ok_or_else(status::retry_later)?);
+        }
         let mut framed = message.framed()?;
-        framed.memory = memory.or_else(|| Some(budget.charge(framed.own_bytes())));
+        // A budget without room is tight, so the call's own memory covers its only message.
+        framed.memory = memory.or_else(|| budget.try_reserve(Class::Output, framed.own_bytes()));
         let (unsent, sent) = budget.is_tight().then(oneshot::channel).unzip();
         framed.unsent = unsent;
         Ok(Some((framed, (messages, budget, sent))))
@@ -301,6 +302,16 @@ async fn leaderless(backend: &dyn Backend) {
     }
 }
 
+/// Returns the time that the caller waits: its `grpc-timeout`, limited to etcd's timeout.
+pub fn caller_timeout(headers: &HeaderMap) -> Duration {
+    timeout(headers).map_or(TIMEOUT, |time| time.min(TIMEOUT))
+}
+
+/// Gives an error the form that its client acts on.
+fn for_client(error: Status, permit: &CallPermit, is_since_3_6: bool) -> Status {
+    status::for_client(permit.method.with_own_refusal(error), is_since_3_6)
+}
+
 /// Parses `grpc-timeout`, the caller's timeout: a number and a unit.
 fn timeout(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(&GRPC_TIMEOUT)?.to_str().ok()?;
@@ -324,15 +335,14 @@ mod tests {
     use tokio::task::LocalSet;
 
     use super::*;
-    use crate::admission::AdmissionControl;
     use crate::stub_backend;
-    use kvraft_schema::pb::etcdserverpb::RangeResponse;
+    use kvraft_schema::pb::etcdserverpb::{LeaseTimeToLiveResponse, RangeResponse};
 
-    #[tokio::test]
-    async fn a_stream_whose_service_panics_ends_with_an_error() {
-        let (head, body) = http::Request::new(tonic::body::Body::empty()).into_parts();
-        let permit = AdmissionControl::new(1, MemoryBudget::new(1 << 20)).admit().unwrap();
-        let call = Call {
+    /// Returns a call with one empty message.
+    fn new_call(permit: Arc<CallPermit>) -> Call {
+        let body = http_body_util::Full::new(bytes::Bytes::from_static(&[0; PREFIX_BYTES]));
+        let (head, body) = http::Request::new(tonic::body::Body::new(body)).into_parts();
+        Call {
             body: RequestBody::new(&head.headers, body, Arc::clone(&permit)).unwrap(),
             head: CallHead(head),
             backend: stub_backend::node(None),
@@ -340,7 +350,26 @@ mod tests {
             limit: TIMEOUT,
             permit,
             meter: None,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_large_answer_is_encoded_only_in_its_turn() {
+        let answer_after_other_work = async |keys: usize| {
+            let permit = crate::admission::test_permit();
+            permit.pace(kvraft_net::pacer::ROUND_BYTES).await;
+            let list =
+                LeaseTimeToLiveResponse { keys: vec!["key".into(); keys], ..Default::default() };
+            let answering = new_call(permit).unary(async move |(): (), _| Ok(list));
+            futures::poll!(pin!(answering)).is_ready()
         };
+        assert!(LocalSet::new().run_until(answer_after_other_work(10)).await);
+        assert!(!LocalSet::new().run_until(answer_after_other_work(100_000)).await);
+    }
+
+    #[tokio::test]
+    async fn a_stream_whose_service_panics_ends_with_an_error() {
+        let call = new_call(crate::admission::test_permit());
         let serve = async |_, replies: Replies<RangeResponse>| {
             let _ = reply(&replies, RangeResponse::default()).await;
             panic!("there is no thread for the rest");

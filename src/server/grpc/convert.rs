@@ -11,7 +11,6 @@ use tonic::Status;
 use super::list_item::{ListItem, StoredItem};
 use super::response::{Framed, ListMessage, Reply, list_bytes};
 use super::status;
-use kvraft_kv::limits::MAX_TRANSACTION_OPS;
 use kvraft_kv::store::KeyVersion;
 use kvraft_kv::{
     Answer, Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, PutRequest,
@@ -113,11 +112,7 @@ pub fn delete_range(request: pb::DeleteRangeRequest) -> Result<DeleteRangeReques
 
 /// Converts a transaction and checks it in etcd's order: the number of operations, the keys of the
 /// comparisons, then each operation. [`Transaction::validate`] finds overlaps.
-pub fn transaction(request: pb::TxnRequest) -> Result<Transaction, Status> {
-    transaction_with_budget(request, MAX_TRANSACTION_OPS)
-}
-
-fn transaction_with_budget(request: pb::TxnRequest, room: usize) -> Result<Transaction, Status> {
+pub fn transaction_within(request: pb::TxnRequest, room: usize) -> Result<Transaction, Status> {
     let pb::TxnRequest { compare: compares, success, failure } = request;
     let most = compares.len().max(success.len()).max(failure.len());
     let left = room.checked_sub(most).ok_or_else(status::too_many_operations)?;
@@ -136,7 +131,7 @@ fn request_op(operation: pb::RequestOp, left: usize) -> Result<RequestOp, Status
             RequestOp::DeleteRange(delete_range(request)?)
         }
         request_op::Request::RequestTxn(request) => {
-            RequestOp::Transaction(transaction_with_budget(request, left)?)
+            RequestOp::Transaction(transaction_within(request, left)?)
         }
     })
 }

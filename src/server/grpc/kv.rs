@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use prost::Message;
 use tonic::Status;
 
 use super::admission::CallPermit;
@@ -22,36 +23,37 @@ use super::response::{Framed, GrpcResponse, ListMessage, Reply, list_bytes};
 use super::status::{self, denied};
 use kvraft_access::{Access, Action};
 use kvraft_kv::auth::Requirement;
+use kvraft_kv::limits::RequestLimits;
+use kvraft_kv::version::LATEST_VERSION;
 use kvraft_kv::{
     Answer, Command, DeleteRangeRequest, KeyValue, Operation, OperationResult, Outcome, PutRequest,
-    Query, RangeRequest, Refusal, RequestOp, ResponseOp, Transaction, TransactionResult,
-    is_one_key,
+    Query, RangeRequest, Refusal, RequestOp, ResponseOp, StateMachine, Transaction,
+    TransactionResult, is_one_key,
 };
 use kvraft_protocol::Consistency;
 use kvraft_protocol::etcd::{signed, unsigned};
 use kvraft_schema::pb::etcdserverpb::{self as pb, request_op};
 use kvraft_types::Revision;
 
+/// Bytes that etcd adds to a request before it checks the size. They are 18 at most, depending on
+/// the member's ID.
+const PROPOSAL_BYTES: usize = 16;
+
 /// KV service of one call.
 pub struct Kv {
     pub backend: Rc<dyn Backend>,
     pub offloader: Rc<QueryOffloader>,
     pub access: Access,
+    pub permit: Arc<CallPermit>,
 }
 
 impl Kv {
     pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<GrpcResponse> {
         let kv = self;
         Some(match method {
-            "Range" => {
-                let permit = Arc::clone(&call.permit);
-                call.unary(async move |message, time| kv.range(message, time, &permit).await).await
-            }
+            "Range" => call.unary(async move |message, time| kv.range(message, time).await).await,
             "Put" => call.unary(async move |message, time| kv.put(message, time).await).await,
-            "Txn" => {
-                let permit = Arc::clone(&call.permit);
-                call.unary(async move |message, time| kv.txn(message, time, &permit).await).await
-            }
+            "Txn" => call.unary(async move |message, time| kv.txn(message, time).await).await,
             _ => return Box::pin(kv.route_rare(method, call)).await,
         })
     }
@@ -61,16 +63,14 @@ impl Kv {
         let kv = self;
         Some(match method {
             "RangeStream" => {
-                let (timeout, claim) = (call.head.timeout(), Arc::clone(&call.permit));
+                let timeout = call.permit.timeout;
                 call.server_stream(async move |message, replies| {
-                    range_stream::serve(&kv, message, timeout, &claim, &replies).await
+                    range_stream::serve(&kv, message, timeout, &replies).await
                 })
                 .await
             }
             "DeleteRange" => {
-                let permit = Arc::clone(&call.permit);
-                call.unary(async move |message, time| kv.delete_range(message, time, &permit).await)
-                    .await
+                call.unary(async move |message, time| kv.delete_range(message, time).await).await
             }
             "Compact" => {
                 call.unary(async move |message, time| kv.compact(message, time).await).await
@@ -83,7 +83,6 @@ impl Kv {
         &self,
         request: pb::RangeRequest,
         timeout: Duration,
-        permit: &CallPermit,
     ) -> Result<Framed, Status> {
         if !request.serializable && self.backend.is_learner() {
             return Err(status::not_supported_for_learner());
@@ -101,7 +100,7 @@ impl Kv {
                 None => Box::pin(self.large_range(&query, header, timeout)).await,
             }
         };
-        permit.read_with_room(timeout, Framed::remaining, read).await
+        self.permit.read_with_room(Framed::remaining, read).await
     }
 
     async fn large_range(
@@ -125,7 +124,9 @@ impl Kv {
         request: pb::PutRequest,
         timeout: Duration,
     ) -> Result<Applied<pb::PutResponse>, Status> {
+        let bytes = request.encoded_len();
         let put = convert::put(request)?;
+        self.check_size(bytes)?;
         let is_plain = put.lease.0 == 0 && !put.prev_kv && !put.ignore_value && !put.ignore_lease;
         if is_plain {
             let PutRequest { key, value, .. } = put;
@@ -159,9 +160,10 @@ impl Kv {
         &self,
         request: pb::DeleteRangeRequest,
         timeout: Duration,
-        permit: &CallPermit,
     ) -> Result<Applied<Framed>, Status> {
+        let bytes = request.encoded_len();
         let delete = convert::delete_range(request)?;
+        self.check_size(bytes)?;
         // The result may be too large for an outcome, or a long key that is named twice may make
         // the request too large. In both cases nothing was deleted.
         let too_large =
@@ -171,7 +173,7 @@ impl Kv {
             Err(status) if delete.prev_kv && is_too_large(&status) => {
                 let without_values = DeleteRangeRequest { prev_kv: false, ..delete.clone() };
                 let applied = self.delete(without_values, timeout).await?;
-                let read = async |done| self.read_deleted(delete, done, timeout, permit).await;
+                let read = async |done| self.read_deleted(delete, done, timeout).await;
                 Ok(applied.then(read).await?)
             }
             applied => Ok(applied?.try_map(Reply::framed)?),
@@ -212,7 +214,6 @@ impl Kv {
         DeleteRangeRequest { start, end, .. }: DeleteRangeRequest,
         done: pb::DeleteRangeResponse,
         timeout: Duration,
-        permit: &CallPermit,
     ) -> Result<Framed, UnknownOutcome> {
         const PREV_KVS_TAG: u32 = 3;
         if done.deleted == 0 {
@@ -241,7 +242,7 @@ impl Kv {
             let job = self.begin_job(&Query::Range(range.clone()), timeout).await?;
             job.range(range.clone(), encode).await
         };
-        let response = permit.read_with_room(timeout, Framed::remaining, read).await;
+        let response = self.permit.read_with_room(Framed::remaining, read).await;
         response.map_err(|error| match error.message() == status::compacted().message() {
             true => UnknownOutcome::explained(
                 "etcdserver: keys deleted, but their values are compacted",
@@ -277,18 +278,15 @@ impl Kv {
         })?)
     }
 
-    pub async fn txn(
-        &self,
-        request: pb::TxnRequest,
-        timeout: Duration,
-        permit: &CallPermit,
-    ) -> Result<Framed, Status> {
+    pub async fn txn(&self, request: pb::TxnRequest, timeout: Duration) -> Result<Framed, Status> {
         let consistency = consistency(&request);
-        let transaction = convert::transaction(request)?;
+        let bytes = request.encoded_len();
+        let transaction = convert::transaction_within(request, self.permit.limits().max_txn_ops)?;
         if !transaction.only_reads() {
+            self.check_size(bytes)?;
             let applied = self.transact(transaction, timeout).await?;
             let response = applied.map(|(revision, result)| self.txn_response(revision, &result));
-            return response.into_response(permit);
+            return response.into_response(&self.permit);
         }
         // A read-only transaction is a query, which needs no log entry.
         let query = Query::Transaction(transaction);
@@ -298,8 +296,8 @@ impl Kv {
             Ok(self.txn_response(answer.revision, &result))
         };
         let size = |response: &pb::TxnResponse| PREFIX_BYTES + response.copied_bytes();
-        let response = Box::pin(permit.read_with_room(timeout, size, read)).await?;
-        permit.pace(response.copied_bytes()).await;
+        let response = Box::pin(self.permit.read_with_room(size, read)).await?;
+        self.permit.pace(response.copied_bytes()).await;
         response.framed()
     }
 
@@ -336,6 +334,19 @@ impl Kv {
         self.access.connection.catch_up(timeout).await.map_err(denied)
     }
 
+    /// Refuses a write whose request has this many bytes, if etcd would.
+    fn check_size(&self, bytes: usize) -> Result<(), Status> {
+        let fits = bytes + PROPOSAL_BYTES <= self.permit.limits().max_request_bytes;
+        if fits { Ok(()) } else { Err(status::request_too_large()) }
+    }
+
+    fn request_limits(&self) -> RequestLimits {
+        // A node without a state refuses the request anyway.
+        let mut version = LATEST_VERSION;
+        self.backend.inspect(&mut |state| version = state.version());
+        RequestLimits::of_node(version, self.permit.limits())
+    }
+
     /// Writes through the log. Does not retry, because etcd's clients do so themselves.
     pub async fn write(
         &self,
@@ -343,7 +354,14 @@ impl Kv {
         timeout: Duration,
     ) -> Result<Applied<Outcome>, Status> {
         let command = Command { session: None, operation };
-        command.validate().map_err(|invalid| status::from_invalid(&invalid))?;
+        let limits = self.request_limits();
+        command.validate_for(limits).map_err(|invalid| status::from_invalid(&invalid))?;
+        let mut result_bytes = 0;
+        let estimate = |state: &StateMachine| state.expected_result_bytes(&command.operation);
+        if matches!(command.operation, Operation::Transaction(_)) {
+            self.backend.inspect(&mut |state| result_bytes = estimate(state));
+            self.permit.expect_result(result_bytes).await?;
+        }
         let encoded = command.encode();
         // The budget covers one copy of a write that waits.
         drop(command);
@@ -379,7 +397,9 @@ impl Kv {
         consistency: Consistency,
         timeout: Duration,
     ) -> Result<Option<Answer>, Status> {
-        query.validate().map_err(|invalid| status::from_invalid(&invalid))?;
+        let is_transaction = matches!(query, Query::Transaction(_));
+        let limits = if is_transaction { self.request_limits() } else { RequestLimits::LARGEST };
+        query.validate_for(limits).map_err(|invalid| status::from_invalid(&invalid))?;
         let looked = self.backend.look(query.clone(), consistency, timeout).await;
         let answer = looked.map_err(|response| status::from_response(&response))?;
         // Nothing is awaited in between, so this is the state that answered.

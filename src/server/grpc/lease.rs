@@ -4,7 +4,6 @@
 //! writes.
 
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +11,6 @@ use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use tonic::{Code, Status};
 
-use super::admission::CallPermit;
 use super::applied::Applied;
 use super::call::{Call, Replies, TIMEOUT, reply};
 use super::convert::lease_id;
@@ -66,8 +64,7 @@ impl LeaseService {
                 call.read(async move |message, time| it.time_to_live(message, time).await).await
             }
             "LeaseLeases" => {
-                let permit = Arc::clone(&call.permit);
-                call.read(async move |message, time| it.leases(message, time, &permit).await).await
+                call.read(async move |message, time| it.leases(message, time).await).await
             }
             _ => return None,
         })
@@ -218,7 +215,6 @@ impl LeaseService {
         &self,
         _: pb::LeaseLeasesRequest,
         timeout: Duration,
-        permit: &CallPermit,
     ) -> Result<pb::LeaseLeasesResponse, Status> {
         let query = Query::Leases { after: LeaseId(0) };
         self.kv
@@ -227,7 +223,7 @@ impl LeaseService {
             .await
             .map_err(denied)?;
         let count = self.kv.access.connection.inspect(StateMachine::leases).unwrap_or(0);
-        permit.pace(count as usize * LISTED_LEASE_COST).await;
+        self.kv.permit.pace(count as usize * LISTED_LEASE_COST).await;
         let (revision, leases) = self.kv.backend.leases();
         Ok(pb::LeaseLeasesResponse {
             header: Some(header(&*self.kv.backend, revision)),

@@ -48,6 +48,7 @@ mod list_item;
 mod lock;
 mod maintenance;
 mod member;
+mod method_kind;
 mod preface;
 pub mod proxy;
 mod query_offload;

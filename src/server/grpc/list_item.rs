@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use bytes::{Buf, Bytes};
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
-use kvraft_kv::store::KeyVersion;
+use kvraft_kv::store::{KeyVersion, LoggedChange};
 use kvraft_schema::pb::mvccpb;
 
 /// Size from which a key or value is shared. Below it, a copy costs less than a separate chunk.
@@ -110,34 +110,54 @@ impl ListItem for mvccpb::KeyValue {
 #[derive(Clone, Debug)]
 pub struct StoredItem<const WITH_VALUE: bool = true>(pub KeyVersion);
 
-impl<const WITH_VALUE: bool> StoredItem<WITH_VALUE> {
-    fn value(&self) -> &[u8] {
-        if WITH_VALUE { self.0.value() } else { &[] }
-    }
-}
-
 impl<const WITH_VALUE: bool> ListItem for StoredItem<WITH_VALUE> {
     fn encoded_len(&self) -> usize {
-        let of_bytes = |bytes: &[u8]| if bytes.is_empty() { 0 } else { field_len(bytes.len()) };
-        let of_number = |number| if number == 0 { 0 } else { 1 + encoded_len_varint(number) };
-        let StoredItem(stored) = self;
-        of_bytes(stored.key())
-            + of_number(stored.create_revision().0)
-            + of_number(stored.mod_revision().0)
-            + of_number(stored.version())
-            + of_bytes(self.value())
-            + of_number(stored.lease().0)
+        version_len::<WITH_VALUE>(&self.0)
     }
 
     fn encode(&self, to: &mut Chunks) {
-        let StoredItem(stored) = self;
-        to.put_bytes(1, stored.key(), || Bytes::from_owner(KeyOf(stored.clone())));
-        to.put_number(2, stored.create_revision().0);
-        to.put_number(3, stored.mod_revision().0);
-        to.put_number(4, stored.version());
-        to.put_bytes(5, self.value(), || Bytes::from_owner(ValueOf(stored.clone())));
-        to.put_number(6, stored.lease().0);
+        encode_version::<WITH_VALUE>(&self.0, to);
     }
+}
+
+/// A change is encoded as the `mvccpb.KeyValue` that it has made.
+impl ListItem for LoggedChange {
+    fn encoded_len(&self) -> usize {
+        match self.is_deletion() {
+            true => field_len(self.key().len()) + 1 + encoded_len_varint(self.at.0.0),
+            false => version_len::<true>(&self.stored),
+        }
+    }
+
+    fn encode(&self, to: &mut Chunks) {
+        if !self.is_deletion() {
+            return encode_version::<true>(&self.stored, to);
+        }
+        to.put_bytes(1, self.key(), || Bytes::from_owner(KeyOf(self.stored.clone())));
+        to.put_number(3, self.at.0.0);
+    }
+}
+
+fn version_len<const WITH_VALUE: bool>(stored: &KeyVersion) -> usize {
+    let of_bytes = |bytes: &[u8]| if bytes.is_empty() { 0 } else { field_len(bytes.len()) };
+    let of_number = |number| if number == 0 { 0 } else { 1 + encoded_len_varint(number) };
+    of_bytes(stored.key())
+        + of_number(stored.create_revision().0)
+        + of_number(stored.mod_revision().0)
+        + of_number(stored.version())
+        + of_bytes(if WITH_VALUE { stored.value() } else { &[] })
+        + of_number(stored.lease().0)
+}
+
+fn encode_version<const WITH_VALUE: bool>(stored: &KeyVersion, to: &mut Chunks) {
+    to.put_bytes(1, stored.key(), || Bytes::from_owner(KeyOf(stored.clone())));
+    to.put_number(2, stored.create_revision().0);
+    to.put_number(3, stored.mod_revision().0);
+    to.put_number(4, stored.version());
+    if WITH_VALUE {
+        to.put_bytes(5, stored.value(), || Bytes::from_owner(ValueOf(stored.clone())));
+    }
+    to.put_number(6, stored.lease().0);
 }
 
 struct KeyOf(KeyVersion);

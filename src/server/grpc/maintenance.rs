@@ -1,13 +1,11 @@
 //! `etcdserverpb.Maintenance`: status of the member, alarms, hashes, snapshots and leader transfer.
 
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tonic::Status;
 
-use super::admission::CallPermit;
 use super::backend::Backend;
 use super::call::Call;
 use super::header::{current_header, header};
@@ -50,10 +48,7 @@ impl Maintenance {
         let it = self;
         Some(match method {
             "Status" => call.unary(async move |message, _| it.status(message)).await,
-            "Alarm" => {
-                let permit = Arc::clone(&call.permit);
-                call.unary(async move |message, time| it.alarm(message, time, &permit).await).await
-            }
+            "Alarm" => call.unary(async move |message, time| it.alarm(message, time).await).await,
             "Defragment" => call.unary(async move |message, _| it.defragment(message).await).await,
             "Hash" => call.unary(async move |message, time| it.hash(message, time).await).await,
             "HashKV" => {
@@ -117,7 +112,6 @@ impl Maintenance {
         &self,
         request: pb::AlarmRequest,
         timeout: Duration,
-        permit: &CallPermit,
     ) -> Result<Framed, Status> {
         let kv = &self.kv;
         let kind = match pb::AlarmType::try_from(request.alarm) {
@@ -138,7 +132,11 @@ impl Maintenance {
                     OperationResult::Alarm { alarm } => Ok(self.alarm_response(alarm)),
                     _ => Err(unexpected_response()),
                 };
-                return kv.write(operation, timeout).await?.try_map(respond)?.into_response(permit);
+                return kv
+                    .write(operation, timeout)
+                    .await?
+                    .try_map(respond)?
+                    .into_response(&kv.permit);
             }
             // An alarm without a kind has no effect, whether it is switched on or off.
             (Some(_), None) => Vec::new(),

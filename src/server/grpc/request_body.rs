@@ -21,10 +21,16 @@ use tonic::body::Body;
 
 use super::admission::CallPermit;
 use super::{status, txn_size};
+use kvraft_limits::Limits;
 use kvraft_schema::pb::etcdserverpb::TxnRequest;
 
-/// Maximum size of a request message. Same as etcd's: its limit on a request plus 512 KiB.
-pub const MAX_MESSAGE_BYTES: usize = 2 << 20;
+/// Default of [`max_message_bytes`].
+pub const MAX_MESSAGE_BYTES: usize = max_message_bytes(&Limits::DEFAULT);
+
+/// Returns the maximum size of a request message: as in etcd, that of a request plus 512 KiB.
+pub const fn max_message_bytes(limits: &Limits) -> usize {
+    limits.max_request_bytes + (512 << 10)
+}
 
 /// Bytes of requests that a stream may send before its call reads them. A call that waits for room
 /// holds this much.
@@ -94,6 +100,7 @@ impl RequestBody {
         loop {
             let prefix = Prefix::of(self.arrived.bytes(), self.may_be_compressed)?;
             if let Some(prefix) = prefix {
+                check_length(prefix.length, max_message_bytes(self.permit.limits()))?;
                 self.permit.wait_for_request(prefix.length, STREAM_WINDOW as usize).await?;
                 if self.arrived.bytes().len() >= PREFIX_BYTES + prefix.length {
                     return Ok(Some(prefix));
@@ -130,11 +137,11 @@ impl RequestBody {
         let mut message = self.arrived.take(PREFIX_BYTES + prefix.length);
         message.advance(PREFIX_BYTES);
         if prefix.is_compressed {
-            message = decompress(&message)?;
+            message = decompress(&message, max_message_bytes(self.permit.limits()))?;
             self.permit.hold_request(message.len())?;
         }
         if TypeId::of::<M>() == TypeId::of::<TxnRequest>() {
-            txn_size::check(&message)?;
+            txn_size::check(&message, self.permit.limits().max_txn_ops)?;
         }
         M::decode(message).map_err(|error| {
             Status::internal(format!("grpc: error unmarshalling request: {error}"))
@@ -220,25 +227,22 @@ impl Prefix {
                 )));
             }
         };
-        let length = prefix.get_u32() as usize;
-        match length > MAX_MESSAGE_BYTES {
-            true => Err(status::message_too_large(length, MAX_MESSAGE_BYTES)),
-            false => Ok(Some(Prefix { is_compressed, length })),
-        }
+        Ok(Some(Prefix { is_compressed, length: prefix.get_u32() as usize }))
     }
 }
 
+fn check_length(length: usize, limit: usize) -> Result<(), Status> {
+    if length > limit { Err(status::message_too_large(length, limit)) } else { Ok(()) }
+}
+
 /// Decompresses a gzip message. Stops if the result exceeds the size limit.
-pub fn decompress(bytes: &[u8]) -> Result<Bytes, Status> {
+pub fn decompress(bytes: &[u8], limit: usize) -> Result<Bytes, Status> {
     let mut message = Vec::new();
-    let read = GzDecoder::new(bytes).take(MAX_MESSAGE_BYTES as u64 + 1).read_to_end(&mut message);
+    let read = GzDecoder::new(bytes).take(limit as u64 + 1).read_to_end(&mut message);
     read.map_err(|error| {
         Status::internal(format!("grpc: failed to decompress the received message: {error}"))
     })?;
-    match message.len() > MAX_MESSAGE_BYTES {
-        true => Err(status::message_too_large(message.len(), MAX_MESSAGE_BYTES)),
-        false => Ok(message.into()),
-    }
+    check_length(message.len(), limit).map(|()| message.into())
 }
 
 #[cfg(test)]

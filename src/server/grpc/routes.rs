@@ -66,7 +66,7 @@ impl Routes {
         let mut call = Call { head, body, backend, tracker, limit, permit, meter: None };
         let admitted = tokio::select! {
             biased;
-            admitted = self.admit(service, method, &call.head) => admitted,
+            admitted = self.admit(service, method, &call.head, call.permit.timeout) => admitted,
             // The library would keep the request of a waiting call outside the budget.
             Err(status) = call.body.receive() => Err(status),
         };
@@ -76,7 +76,7 @@ impl Routes {
         };
         call.meter.clone_from(&access.meter);
         let (backend, offloader) = (Rc::clone(&self.backend), Rc::clone(&self.offloader));
-        let kv = Rc::new(Kv { backend, offloader, access });
+        let kv = Rc::new(Kv { backend, offloader, access, permit: Arc::clone(&call.permit) });
         let answered = match service {
             "etcdserverpb.KV" => kv.route(method, call).await,
             // Boxed, so that these futures do not enlarge that of every read and write.
@@ -89,7 +89,13 @@ impl Routes {
     }
 
     /// Waits until this node can serve the call, and returns the access of its caller.
-    async fn admit(&self, service: &str, method: &str, call: &CallHead) -> Result<Access, Status> {
+    async fn admit(
+        &self,
+        service: &str,
+        method: &str,
+        call: &CallHead,
+        timeout: Duration,
+    ) -> Result<Access, Status> {
         if call.is_for_another_cluster(&*self.backend) {
             return Err(status::another_cluster());
         }
@@ -107,7 +113,7 @@ impl Routes {
         if (service, method) == ("etcdserverpb.Cluster", "MemberList") {
             self.startup_grace.wait_for_member_names(&*self.backend).await;
         }
-        self.identify(service, method, call).await.map_err(denied)
+        self.identify(service, method, call, timeout).await.map_err(denied)
     }
 
     /// Identifies the caller and checks its limits, and the rights that do not depend on the
@@ -117,6 +123,7 @@ impl Routes {
         service: &str,
         method: &str,
         call: &CallHead,
+        timeout: Duration,
     ) -> Result<Access, AccessError> {
         if call.0.extensions.get::<InternalCall>().is_some() {
             return Ok(self.access.as_system());
@@ -127,22 +134,22 @@ impl Routes {
         }
         // An operator needs these two most when there is no leader.
         if !matches!(method, "Status" | "MemberList") {
-            self.access.wait_to_serve(call.timeout()).await?;
+            self.access.wait_to_serve(timeout).await?;
         }
         let access = match call.token() {
             [] => self.access.without_token(),
-            token => self.access.identify(token, call.timeout()).await?,
+            token => self.access.identify(token, timeout).await?,
         };
         let action = Action::Call(method);
         access.admit(action)?;
         match (service, method) {
             ("etcdserverpb.Maintenance", "Status" | "Alarm") | ("etcdserverpb.Cluster", _) => {
                 // Not `require`: a node that has no state still reports its status and members.
-                access.precheck(Requirement::Login, action, call.timeout()).await?;
+                access.precheck(Requirement::Login, action, timeout).await?;
             }
             ("etcdserverpb.Maintenance", _) => {
                 let action = Action::Admin(method, None);
-                access.require(Requirement::Root, action, call.timeout()).await?;
+                access.require(Requirement::Root, action, timeout).await?;
             }
             _ => {}
         }

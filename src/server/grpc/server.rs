@@ -5,6 +5,8 @@
 //! call, the time an answer may stall, and the time a connection may stay silent. HTTP/2
 //! connections are checked with pings; HTTP/1.1 connections must send the next request in time.
 
+mod listener;
+
 use std::convert::Infallible;
 use std::io::Cursor;
 use std::pin::pin;
@@ -19,13 +21,13 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
+use tokio::sync::watch;
 use tonic::body::Body;
 
 use super::admission::AdmissionControl;
 use super::backend::{BackendReplica, Backends};
 use super::byte_counter::CountedStream;
+use super::call::caller_timeout;
 use super::call_metrics::CallMetrics;
 use super::client_socket::ClientSocket;
 use super::frames::FrameFilter;
@@ -39,11 +41,10 @@ use super::startup_grace::StartupGrace;
 use super::write_batcher::WriteBatcher;
 use kvraft_access::{AccessControl, ConnectionAccess};
 use kvraft_config::gateway_errors::GatewayErrors;
-use kvraft_net::connection_limit::{Connection, Connections};
+use kvraft_limits::Limits;
+use kvraft_net::connection_limit::Connection;
 use kvraft_net::memory_budget::MemoryBudget;
-use kvraft_net::tls::{
-    AcceptError, Acceptor, MaybeTlsStream, Protocol, Remote, is_native, until_rejected,
-};
+use kvraft_net::tls::{Acceptor, MaybeTlsStream, Protocol, Remote, is_native};
 use kvraft_net::trace;
 use kvraft_observe::origin_policy::OriginPolicy;
 use kvraft_observe::{ExtraRoutes, MetricsToken, RouteBody};
@@ -68,9 +69,6 @@ const MAX_PENDING_RESETS: usize = 4096;
 /// connection. Each costs an answer, which waits if the client does not read.
 const MAX_LOCAL_RESETS: usize = 65_536;
 
-/// Time for a connection to close in an orderly way when it has to make room.
-const GRACEFUL_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// Limits on clients of etcd's API.
 #[derive(Clone, Copy, Debug)]
 pub struct GrpcLimits {
@@ -80,12 +78,13 @@ pub struct GrpcLimits {
     /// Time without a call after which a connection may have to make room.
     pub idle: Duration,
     /// Maximum number of calls in flight on one connection. A call counts until its answer is
-    /// taken.
+    /// taken. Clients queue further calls without an error, so it should exceed `all_streams`.
     pub streams: u32,
-    /// Maximum number of calls in flight on all connections together.
+    /// Maximum number of calls in flight on all connections together. A quarter more are kept for
+    /// modest clients, and for calls that free something.
     pub all_streams: usize,
-    /// Maximum bytes of large messages, over all connections. Small ones may use a third more. A
-    /// node's server ignores this, and shares the budget of the node.
+    /// Three quarters of the memory for all connections. A node's server ignores this, and shares
+    /// the budget of the node.
     pub unread: u32,
     /// Time limit for a call, from its first byte to its answer. Also ends calls whose message
     /// remains incomplete.
@@ -107,8 +106,8 @@ impl Default for GrpcLimits {
         GrpcLimits {
             connections: 1024,
             idle: Duration::from_secs(10),
-            streams: 4096,
-            all_streams: 20_000,
+            streams: 32_768,
+            all_streams: Limits::DEFAULT.calls,
             unread: 256 << 20,
             call: Duration::from_secs(30),
             ping: Duration::from_secs(60),
@@ -137,6 +136,8 @@ pub struct Server {
     access: Rc<AccessControl>,
     native: Option<NativeServer>,
     gateway_errors: GatewayErrors,
+    /// Has a receiver for each connection that uses etcd's API.
+    clients: watch::Sender<()>,
 }
 
 /// Chooses the form of the errors that a server's gateway sends.
@@ -146,7 +147,7 @@ pub fn with_gateway_errors(server: Server, gateway_errors: GatewayErrors) -> Ser
 
 /// Makes a server share `budget` with the other parts of its node.
 pub fn with_budget(server: Server, budget: Arc<MemoryBudget>) -> Server {
-    Server { admission: AdmissionControl::new(server.limits.all_streams, budget), ..server }
+    Server { admission: AdmissionControl::new(budget), ..server }
 }
 
 impl Server {
@@ -156,8 +157,9 @@ impl Server {
         metrics: MetricsPage,
         call_metrics: Rc<CallMetrics>,
     ) -> Server {
-        let budget = MemoryBudget::new(limits.unread as usize / 3 * 4);
-        let admission = AdmissionControl::new(limits.all_streams, budget);
+        let memory_bytes = limits.unread as usize / 3 * 4;
+        let own = Limits { memory_bytes, calls: limits.all_streams, ..Limits::DEFAULT };
+        let admission = AdmissionControl::new(MemoryBudget::within(own));
         let (startup_grace, offloader) = (Rc::new(StartupGrace::start()), Rc::default());
         Server {
             limits,
@@ -173,6 +175,7 @@ impl Server {
             access: Rc::default(),
             native: None,
             gateway_errors: GatewayErrors::default(),
+            clients: watch::Sender::default(),
         }
     }
 
@@ -201,69 +204,6 @@ impl Server {
         Server { native: Some(native), ..self }
     }
 
-    /// Serves all incoming connections until it is dropped. Must run on a `LocalSet`.
-    pub async fn serve(self: Rc<Self>, listener: TcpListener) {
-        let mut open = JoinSet::new();
-        let max = (self.backends)().max_connections().unwrap_or(self.limits.connections);
-        let connections = Connections::new(max, self.limits.idle);
-        loop {
-            let accepted = tokio::select! {
-                _ = open.join_next(), if !open.is_empty() => continue,
-                accepted = listener.accept() => accepted,
-            };
-            connections.set_limit(max.min(self.admission.max_connections()));
-            match accepted {
-                Ok((stream, _)) => match connections.admit() {
-                    Some(connection) => {
-                        let _ = stream.set_nodelay(true);
-                        open.spawn_local(
-                            Rc::clone(&self).handle_connection(stream, Rc::new(connection)),
-                        );
-                    }
-                    // The client takes this for an error and waits before it retries.
-                    None => {
-                        drop(stream);
-                        tracing::warn!(target: LOG_TARGET,
-                            "closed a client's connection: all {} allowed connections are in use; \
-                             raise `max_connections` in cluster.toml or the node's memory to allow \
-                             more",
-                            connections.limit()
-                        );
-                    }
-                },
-                Err(error) => {
-                    // Usually the process has run out of file descriptors, so an idle connection
-                    // must end.
-                    tracing::warn!(target: LOG_TARGET, %error, "cannot accept a gRPC connection");
-                    connections.make_room();
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                }
-            }
-        }
-    }
-
-    /// Serves one connection. An error (the client left, or broke the protocol) affects no other
-    /// one.
-    async fn handle_connection(self: Rc<Self>, stream: TcpStream, connection: Rc<Connection>) {
-        let stream = tokio::select! {
-            accepted = self.acceptor.accept(stream) => match accepted {
-                Ok(stream) => stream,
-                Err(AcceptError::Refused(why)) => {
-                    return tracing::warn!(target: LOG_TARGET, "{why}");
-                }
-                Err(AcceptError::Silent) => return,
-            },
-            () = connection.evicted() => return,
-        };
-        tokio::select! {
-            biased;
-            why = until_rejected(stream.remote()) => {
-                tracing::warn!(target: LOG_TARGET, "closed a connection: {why}");
-            }
-            () = self.serve_stream(stream, connection) => {}
-        }
-    }
-
     async fn serve_stream(&self, mut stream: MaybeTlsStream, connection: Rc<Connection>) {
         let mut preface = Vec::with_capacity(HTTP2_PREFACE.len());
         let first = tokio::time::timeout(self.limits.head, speaks_http2(&mut stream, &mut preface));
@@ -279,6 +219,7 @@ impl Server {
             let _busy = connection.request();
             return native(preface, stream).await;
         }
+        let _counted = self.clients.subscribe();
         let scheme = stream.scheme();
         let remote = Remote { address: stream.remote_address(), certificate: stream.remote() };
         let (reader, writer) = tokio::io::split(stream);
@@ -318,9 +259,11 @@ impl Server {
         let stream = WriteBatcher::new(FrameFilter::new(stream));
         let (routes, stall_detector) =
             (self.routes("grpc", remote), Rc::new(StallDetector::default()));
+        let admission = self.admission.for_connection();
         let service = hyper::service::service_fn(|request: Request<Incoming>| {
             let (routes, stall_detector) = (Rc::clone(&routes), Rc::clone(&stall_detector));
-            let (admitted, limit) = (self.admission.admit(), self.limits.call);
+            let admitted = admission.admit(request.uri().path(), caller_timeout(request.headers()));
+            let limit = self.limits.call;
             let guard = connection.request();
             async move {
                 let (answer, permit) = match admitted {
@@ -356,7 +299,7 @@ impl Server {
             }
             () = connection.evicted() => {
                 served.as_mut().graceful_shutdown();
-                let _ = tokio::time::timeout(GRACEFUL_CLOSE_TIMEOUT, stream.drive(served)).await;
+                let _ = tokio::time::timeout(self.close_timeout(), stream.drive(served)).await;
             }
         }
     }
@@ -399,7 +342,7 @@ impl Server {
             ),
             () = connection.evicted() => {
                 served.as_mut().graceful_shutdown();
-                let _ = tokio::time::timeout(GRACEFUL_CLOSE_TIMEOUT, served).await;
+                let _ = tokio::time::timeout(self.close_timeout(), served).await;
             }
         }
         if let Some(socket) = upgrade_task.take() {
@@ -421,7 +364,7 @@ impl Server {
                 }
                 .boxed_local()
             }),
-            admission: Arc::clone(&self.admission),
+            admission: self.admission.for_connection(),
             limit: self.limits.call,
             metrics: Rc::clone(&self.metrics),
             errors: self.gateway_errors,

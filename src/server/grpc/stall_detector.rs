@@ -182,6 +182,7 @@ impl<D: Buf> Buf for TrackedChunk<D> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kvraft_limits::ledger::Class;
 
     const STALL: Duration = Duration::from_secs(60);
 
@@ -215,7 +216,7 @@ mod tests {
         let _unread = UnreadResponse::begin(&detector.all);
         let mut stalls = Box::pin(detector.stalled(STALL, &budget));
         assert!(tokio::time::timeout(10 * STALL, &mut stalls).await.is_err());
-        let _held = [0; 2].map(|_| budget.charge(400 << 10));
+        let _held = [0; 2].map(|_| budget.try_hold(Class::Large, 400 << 10).unwrap());
         assert!(tokio::time::timeout(2 * TIGHT_TIMEOUT, stalls).await.is_ok());
     }
 }

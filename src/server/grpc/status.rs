@@ -46,6 +46,8 @@ errors! {
     timed_out: Unavailable, "request timed out";
     stopped: Unavailable, "server stopped";
     too_many_requests: Unknown, "too many requests";
+    /// Go's client would replace the code of etcd's own text with one that it does not retry.
+    retry_later: Unavailable, "too many requests, retry later";
 }
 
 /// Gives the two errors that etcd 3.6 has changed the code of the client's version. Go's client

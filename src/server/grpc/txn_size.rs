@@ -18,11 +18,14 @@ const FAILURE: u32 = 3;
 const NESTED: u32 = 4;
 
 /// Refuses an encoded `TxnRequest` with too many or with empty operations, as its conversion would.
-pub fn check(message: &[u8]) -> Result<(), Status> {
-    if message.len() <= SMALL_BYTES { Ok(()) } else { check_within(message, MAX_TRANSACTION_OPS) }
+pub fn check(message: &[u8], max_operations: usize) -> Result<(), Status> {
+    if message.len() <= SMALL_BYTES { Ok(()) } else { check_within(message, max_operations, 0) }
 }
 
-fn check_within(message: &[u8], room: usize) -> Result<(), Status> {
+fn check_within(message: &[u8], room: usize, depth: usize) -> Result<(), Status> {
+    if depth > MAX_TRANSACTION_OPS {
+        return Err(status::too_many_operations());
+    }
     let mut counts = [0; 3];
     for (tag, _) in fields(message).filter(|(tag, _)| (COMPARE..=FAILURE).contains(tag)) {
         counts[tag as usize - 1] += 1;
@@ -37,7 +40,7 @@ fn check_within(message: &[u8], room: usize) -> Result<(), Status> {
             SUCCESS | FAILURE if item.is_empty() => return Err(status::key_not_found()),
             SUCCESS | FAILURE => {
                 let mut nested = fields(item).filter(|(tag, _)| *tag == NESTED);
-                nested.try_for_each(|(_, inner)| check_within(inner, left))?;
+                nested.try_for_each(|(_, inner)| check_within(inner, left, depth + 1))?;
             }
             _ => {}
         }
@@ -77,7 +80,7 @@ mod tests {
         let put = pb::PutRequest { value: vec![0; 1000].into(), ..Default::default() };
         let puts = |count| txn(Some(Request::RequestPut(put.clone())), count);
         let nest = |inner, count| txn(Some(Request::RequestTxn(inner)), count);
-        let passes = |request: pb::TxnRequest| check(&request.encode_to_vec()).is_ok();
+        let passes = |request: pb::TxnRequest| check(&request.encode_to_vec(), 128).is_ok();
         assert_eq!([puts(128), nest(puts(127), 1)].map(passes), [true; 2]);
         let bad = [txn(None, 40_000), nest(puts(128), 1), nest(nest(txn(None, 40), 40), 40)];
         assert_eq!(bad.map(passes), [false; 3]);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use prometheus::IntGauge;
 
 use super::status::NodeView;
+use kvraft_limits::Limits;
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_observe::{MetricError, Registry, memory_limit};
 use kvraft_peer::WireFormat;
@@ -25,35 +26,38 @@ const DATA_PERCENT: u64 = 70;
 /// Smallest budget. Its share for large messages holds a few of the largest requests.
 pub const MIN_CLIENT_MEMORY: usize = 16 << 20;
 
-/// Largest default. Several nodes may share a machine, and more would only make queues longer.
-const MAX_DEFAULT: usize = 1 << 30;
-
 /// Interval between two readings of the memory limit, which can change while the node runs.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the default budget of a node that has this much memory beside its data.
-fn default_for(rest: u64) -> usize {
+fn default_for(rest: u64, limits: &Limits) -> usize {
     let share = usize::try_from(rest / SHARE_OF_REST).unwrap_or(usize::MAX);
-    share.clamp(MIN_CLIENT_MEMORY, MAX_DEFAULT)
+    // One request may count as at most a quarter of the budget.
+    share.min(limits.memory_bytes).max(MIN_CLIENT_MEMORY).max(4 * limits.max_request_bytes)
 }
 
-pub fn new_budget(configured: Option<usize>) -> Arc<MemoryBudget> {
-    MemoryBudget::new(configured.unwrap_or_else(|| default_for(memory_limit())))
+pub fn new_budget(configured: Option<usize>, limits: Limits) -> Arc<MemoryBudget> {
+    let budget = MemoryBudget::within(limits);
+    budget.set_limit(configured.unwrap_or_else(|| default_for(memory_limit(1), &limits)));
+    budget
 }
 
-/// Keeps the data and a `default_budget` within the memory limit. Never returns.
+/// Keeps the data and a `default_budget` within the memory limit. In a cluster that `is_local`, all
+/// members share this machine. Never returns.
 pub async fn follow_memory_limit<C: WireFormat, D: Disk>(
     view: Rc<NodeView<C, D>>,
     default_budget: Option<Arc<MemoryBudget>>,
+    is_local: bool,
 ) {
     let mut was_nearly_full = false;
     loop {
-        let limit = memory_limit();
+        let members = || view.replica.borrow().status().consensus.configuration.members().len();
+        let limit = memory_limit(if is_local { members().max(1) as u64 } else { 1 });
         let capacity = limit / 100 * DATA_PERCENT;
         kvraft_replica::set_capacity(&mut view.replica.borrow_mut(), capacity);
         let stored = view.replica.borrow().state().map_or(0, |state| state.size());
         if let Some(budget) = &default_budget {
-            budget.set_limit(default_for(limit.saturating_sub(stored)));
+            budget.set_limit(default_for(limit.saturating_sub(stored), &budget.limits));
         }
         let is_nearly_full = stored > capacity / 10 * 9;
         if is_nearly_full && !was_nearly_full {
@@ -98,7 +102,8 @@ mod tests {
 
     #[test]
     fn the_default_is_a_quarter_of_the_rest_within_bounds() {
-        let mebibytes = [1 << 20, 1 << 30, u64::MAX].map(|limit| default_for(limit) >> 20);
+        let mebibytes =
+            [1 << 20, 1 << 30, u64::MAX].map(|limit| default_for(limit, &Limits::DEFAULT) >> 20);
         assert_eq!(mebibytes, [16, 256, 1024]);
     }
 }

@@ -18,15 +18,17 @@ use tokio::sync::Semaphore;
 use super::audited_control::ControlServices;
 use super::client_metrics::{ClientMetrics, RequestKind};
 use super::faults::Faults;
-use super::in_flight::{ConnectionShare, InFlightRequests, refused};
+use super::in_flight::{ConnectionShare, InFlightRequests, is_freeing, refused};
 use super::remote_control::{ACCESS_TIMEOUT, RemoteControl, denied};
 use kvraft_access::{Access, AccessControl, AccessError, Action, ConnectionAccess};
 use kvraft_codec::CodecError;
 use kvraft_consensus::Lie;
 use kvraft_control::health::STATUS_PROVES_NOTHING;
 use kvraft_grpc::watch::Source;
-use kvraft_kv::Query;
 use kvraft_kv::auth::{AuthError, Requirement};
+use kvraft_kv::limits::RequestLimits;
+use kvraft_kv::version::LATEST_VERSION;
+use kvraft_kv::{Query, StateMachine};
 use kvraft_net::memory_budget::Reservation;
 use kvraft_net::tls::Remote;
 use kvraft_net::trace::within;
@@ -181,7 +183,8 @@ impl ClientServer {
             false => {
                 // The request may have to wait for the replica, or for an unknown token.
                 let size = client_messages::request_size(&request) + token.len();
-                let reserved = self.services.in_flight.reserve(&self.share, size);
+                let reserved =
+                    self.services.in_flight.reserve(&self.share, size, || is_freeing(&request));
                 let _reserved = reserved.map_err(AccessError::Replica)?;
                 self.access.wait_to_serve(timeout).await?;
                 self.access.identify(&token, timeout).await?
@@ -203,7 +206,8 @@ impl ClientServer {
         match request {
             Request::Write { command } => {
                 // An anonymous write may wait for a refusal, outside the replica.
-                let reserve = || self.services.in_flight.reserve(&self.share, command.len());
+                let reserve =
+                    || self.services.in_flight.reserve(&self.share, command.len(), || false);
                 let reserved = access.is_denied(Requirement::Login).then(reserve).transpose();
                 let _reserved = reserved.map_err(AccessError::Replica)?;
                 access.write(command, timeout).await.map(Response::Written)
@@ -225,7 +229,9 @@ impl ClientServer {
         consistency: Consistency,
         timeout: Duration,
     ) -> Result<Response, AccessError> {
-        let valid = Query::decode(&query).ok().filter(|query| query.validate().is_ok());
+        let version = self.access.inspect(StateMachine::version).unwrap_or(LATEST_VERSION);
+        let limits = RequestLimits::of_node(version, &self.services.in_flight.budget.limits);
+        let valid = Query::decode(&query).ok().filter(|query| query.validate_for(limits).is_ok());
         let (Some(valid), Some(state_reader)) = (valid, &self.services.state_reader) else {
             let request = Request::Read { query, consistency };
             let asked = self.services.in_flight.submit(&self.share, request, timeout);
@@ -315,7 +321,7 @@ impl schema::Server for ClientServer {
         };
         let token = params.get()?.get_token()?;
         // The request may have to wait for an unknown token.
-        let reserved = self.services.in_flight.reserve(&self.share, token.len());
+        let reserved = self.services.in_flight.reserve(&self.share, token.len(), || true);
         let _reserved = reserved.map_err(|busy| denied(AccessError::Replica(busy)))?;
         let access = self.access.identify(token, ACCESS_TIMEOUT).await.map_err(denied)?;
         let control = RemoteControl { services, access };
@@ -334,8 +340,8 @@ impl schema::Server for ClientServer {
             (params.get_user()?.to_string()?, params.get_password()?.to_string()?);
         let timeout = client_messages::timeout_of(params.get_timeout_millis());
         // Counts as a request in flight, so that waiting logins are limited in number and bytes.
-        let token = match self.services.in_flight.reserve(&self.share, user.len() + password.len())
-        {
+        let size = user.len() + password.len();
+        let token = match self.services.in_flight.reserve(&self.share, size, || false) {
             Ok(_reserved) => self.access.log_in(user, password, timeout).await,
             Err(response) => Err(AccessError::Replica(response)),
         };

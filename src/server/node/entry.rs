@@ -11,6 +11,7 @@ use crate::run::{LOG_TARGET, Launch, RunEnd, RunOptions};
 use crate::{DirectoryLock, LogFile, NodeError, core_choice, sandbox};
 use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_config::{LogFormat, NodeConfig, TimeoutMode};
+use kvraft_limits::Limits;
 use kvraft_observe::VERSION;
 use kvraft_observe::log::{self, LogContext};
 use kvraft_storage::file_disk::rescue::resume;
@@ -26,6 +27,7 @@ pub(super) const LIBRARY: RunOptions = RunOptions {
     timeouts: TimeoutMode::Fixed,
     client_memory: None,
     gateway_errors: GatewayErrors::Etcd35,
+    limits: Limits::DEFAULT,
 };
 
 /// Runs the node that `config` describes, with fixed timeouts, until it is asked to stop or fails.

@@ -21,7 +21,7 @@
 //! load. It also ensures that a timer that fires late on a busy machine is handled after a
 //! heartbeat that arrived in time. An idle node with at most one request skips this step.
 //!
-//! A turn handles at most `MAX_EVENTS` events, so that the sockets are served in between.
+//! A turn handles a limited number of events, so that the sockets are served in between.
 //!
 //! # The timer
 //!
@@ -57,13 +57,6 @@ use kvraft_storage::Disk;
 use kvraft_types::{Instant, NodeId};
 
 const LOG_TARGET: &str = "kvraft::node::event_loop";
-
-/// Maximum number of events in one turn.
-const MAX_EVENTS: usize = 1024;
-
-/// Number of keys of deleted ranges whose bookkeeping is done after each turn. This takes a
-/// millisecond or two.
-const DELETIONS_PER_TURN: usize = 2048;
 
 /// Timer setting if there is no deadline.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -175,12 +168,13 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         let now = self.clock.now();
         #[cfg(feature = "otel")]
         let began = std::time::SystemTime::now();
+        let limits = &self.desk.budget.limits;
         let mut events = 0;
         if self.disk.take() {
             replica.handle(now, Event::Disk);
             events += 1;
         }
-        while events < MAX_EVENTS
+        while events < limits.turn_events
             && let Some(event) = self.inbox.pop()
         {
             if let Event::Peer { message: PeerMessage::Consensus(message), .. } = &event {
@@ -197,7 +191,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
             replica.handle(now, Event::Elapsed);
         }
         let outputs = replica.finish_turn(now)?;
-        if !replica.finish_deletions(DELETIONS_PER_TURN) || replica.has_more_to_apply() {
+        if !replica.finish_deletions(limits.turn_deletions) || replica.has_more_to_apply() {
             // Another turn continues this work as soon as the sockets have been served.
             self.inbox.notifier().notify_one();
         }
@@ -303,7 +297,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
     /// Begins to stop the node if requested: new requests are refused, and those in flight are
     /// answered.
     fn poll_shutdown(&self) {
-        if self.stop.is_asked() && self.stopping_since.get().is_none() {
+        if self.stop.may_refuse() && self.stopping_since.get().is_none() {
             self.stopping_since.set(Some(TokioInstant::now()));
             self.desk.close();
             self.operators.close();

@@ -8,7 +8,7 @@
 //!
 //! Within these limits, a write waits if the cluster cannot accept it yet. A large write waits for
 //! its turn (`write_gate`). Any write is submitted again if the replica reports that it is busy,
-//! which means that nothing was written. Both kinds of waiting end with the client's timeout.
+//! which means that nothing was written. Both kinds of waiting end before the client's timeout.
 //!
 //! If a client disconnects, the library drops the call. The table then informs the replica that the
 //! response is not needed, and frees the slot.
@@ -27,7 +27,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::inbox::{Arrival, Arrivals, Inbox};
-use kvraft_kv::{Query, is_one_key};
+use kvraft_consensus::SignedCommand;
+use kvraft_kv::auth::Envelope;
+use kvraft_kv::{Command, Query, is_one_key};
+use kvraft_limits::ledger::{CallKind, Class};
+use kvraft_limits::max_wait;
 use kvraft_net::memory_budget::{MemoryBudget, Reservation};
 use kvraft_net::pacer::{Pacer, ROUND_BYTES};
 use kvraft_net::trace;
@@ -71,7 +75,7 @@ const MAX_BACKOFF: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 enum Slot {
     Free,
-    Waiting(Option<Waker>),
+    Waiting { waker: Option<Waker>, is_prepaid: bool },
     Answered { response: Response, _memory: Option<Reservation> },
 }
 
@@ -97,7 +101,7 @@ pub struct InFlightRequests {
 #[derive(Debug, Default)]
 pub struct ConnectionShare {
     waiting: Cell<usize>,
-    /// True if the connection's server has reserved the memory of each request.
+    /// True if the connection's server has admitted each request, with the memory of its response.
     is_prepaid: bool,
 }
 
@@ -152,11 +156,12 @@ impl InFlightRequests {
         }
         let (memory, otherwise) = match response {
             Response::Answer(_) => (
-                self.budget.try_reserve(bytes),
+                self.budget.try_hold(Class::Modest, bytes),
                 busy("this node has no memory left for the answer"),
             ),
             Response::Written(_) => (
-                self.budget.try_reserve_result(bytes),
+                (self.budget.try_hold(Class::Modest, bytes))
+                    .or_else(|| self.budget.try_reserve(Class::Output, bytes)),
                 Response::Unknown("this node had no memory left for the write's result".into()),
             ),
             Response::Member(_) | Response::Refused { .. } | Response::Unknown(_) => {
@@ -196,27 +201,44 @@ impl InFlightRequests {
         self: &Rc<InFlightRequests>,
         share: &Rc<ConnectionShare>,
         size: usize,
+        is_freeing: impl FnOnce() -> bool,
     ) -> Result<ResponseFuture, Response> {
         if self.closed.get() {
             return Err(stopping());
         }
-        if share.waiting.get() >= self.limits.requests_of_one_connection {
-            return Err(busy("too many requests are in flight on this connection"));
-        }
-        if self.waiting.get() >= self.limits.requests || self.bytes.get() + size > self.limits.bytes
-        {
-            return Err(busy("too many requests are in flight on this node"));
-        }
-        let no_memory = || busy("this node has no memory left for the request");
         let _memory = match share.is_prepaid {
             true => None,
-            false => Some(self.budget.try_reserve(REQUEST_BYTES + size).ok_or_else(no_memory)?),
+            false => Some(self.admit(share, size, is_freeing)?),
         };
         share.waiting.set(share.waiting.get() + 1);
         self.waiting.set(self.waiting.get() + 1);
         self.bytes.set(self.bytes.get() + size);
         let (in_flight, share) = (self.clone(), share.clone());
         Ok(ResponseFuture { in_flight, share, request_id: None, size, _memory, write: None })
+    }
+
+    fn admit(
+        &self,
+        share: &ConnectionShare,
+        size: usize,
+        is_freeing: impl FnOnce() -> bool,
+    ) -> Result<Reservation, Response> {
+        let limits = &self.limits;
+        let class = Class::of_call(CallKind::Short, share.waiting.get());
+        let why = if share.waiting.get() >= limits.requests_of_one_connection {
+            "too many requests are in flight on this connection"
+        } else if self.waiting.get() >= limits.requests || self.bytes.get() + size > limits.bytes {
+            "too many requests are in flight on this node"
+        } else if let Some(memory) = self.budget.try_hold(class, REQUEST_BYTES + size) {
+            return Ok(memory);
+        } else if is_freeing()
+            && let Some(memory) = self.budget.try_hold(Class::Freeing, REQUEST_BYTES + size)
+        {
+            return Ok(memory);
+        } else {
+            "this node has no memory left for the request"
+        };
+        Err(busy(why))
     }
 
     /// Submits a request. The returned future resolves to the response. If it is dropped, the
@@ -228,45 +250,53 @@ impl InFlightRequests {
         timeout: Duration,
     ) -> Result<ResponseFuture, Response> {
         let (size, trace) = (request_size(&request), trace::current());
-        let mut answer = self.reserve(share, size)?;
+        let mut answer = self.reserve(share, size, || is_freeing(&request))?;
         answer.write = matches!(request, Request::Write { .. }).then(|| {
             let permit = (size > LARGE_WRITE_BYTES).then(|| self.write_gate.enqueue(size));
-            let (request, deadline) = (request.clone(), Instant::now() + timeout);
-            let backoff = Duration::ZERO;
-            Box::new(RetryableWrite { request, trace, deadline, permit, backoff, timer: None })
+            Box::new(RetryableWrite {
+                request: request.clone(),
+                trace,
+                deadline: Instant::now() + max_wait(timeout),
+                time_to_finish: timeout - max_wait(timeout),
+                permit,
+                backoff: Duration::ZERO,
+                timer: None,
+            })
         });
         if answer.write.as_mut().is_none_or(|write| write.may_begin(None)) {
-            answer.request_id = Some(self.enqueue(request, timeout, trace));
+            answer.request_id = Some(self.enqueue(share, request, timeout, trace));
         }
         Ok(answer)
     }
 
     fn enqueue(
         &self,
+        share: &ConnectionShare,
         request: Request,
         timeout: Duration,
         trace: Option<TraceContext>,
     ) -> RequestId {
-        let request_id = self.open_slot();
+        let request_id = self.open_slot(share.is_prepaid);
         self.inbox.push(Arrival::Client { ticket: request_id, request, timeout, trace });
         request_id
     }
 
     /// Delivers a response. The client may have disconnected.
     pub fn answer(&self, request_id: RequestId, response: Response) {
-        let (response, _memory) = self.reserve_response(response);
-        if let Some((_, slot)) =
-            self.slots.borrow_mut().get_mut(index(request_id)).filter(|(generation, slot)| {
-                *generation == generation_of(request_id) && matches!(slot, Slot::Waiting(_))
-            })
-            && let Slot::Waiting(Some(waker)) =
-                std::mem::replace(slot, Slot::Answered { response, _memory })
+        let mut slots = self.slots.borrow_mut();
+        let Some((generation, slot)) = slots.get_mut(index(request_id)) else { return };
+        if *generation == generation_of(request_id)
+            && let Slot::Waiting { waker, is_prepaid } = slot
         {
-            waker.wake();
+            let waker = waker.take();
+            let (response, _memory) =
+                if *is_prepaid { (response, None) } else { self.reserve_response(response) };
+            *slot = Slot::Answered { response, _memory };
+            waker.into_iter().for_each(Waker::wake);
         }
     }
 
-    fn open_slot(&self) -> RequestId {
+    fn open_slot(&self, is_prepaid: bool) -> RequestId {
         let mut slots = self.slots.borrow_mut();
         let at = self.free.borrow_mut().pop().unwrap_or_else(|| {
             slots.push((0, Slot::Free));
@@ -274,7 +304,7 @@ impl InFlightRequests {
         });
         let (generation, slot) = &mut slots[at as usize];
         *generation = generation.wrapping_add(1);
-        *slot = Slot::Waiting(None);
+        *slot = Slot::Waiting { waker: None, is_prepaid };
         RequestId(u64::from(*generation) << 32 | u64::from(at))
     }
 
@@ -282,25 +312,36 @@ impl InFlightRequests {
     fn take(&self, request_id: RequestId, waker: &Waker) -> Poll<Response> {
         let mut slots = self.slots.borrow_mut();
         let (_, slot) = &mut slots[index(request_id)];
-        match std::mem::replace(slot, Slot::Free) {
-            Slot::Answered { response, .. } => {
-                self.free.borrow_mut().push(index(request_id) as u32);
-                Poll::Ready(response)
-            }
-            Slot::Waiting(_) | Slot::Free => {
-                *slot = Slot::Waiting(Some(waker.clone()));
-                Poll::Pending
-            }
+        if let Slot::Waiting { waker: waiting, .. } = slot {
+            *waiting = Some(waker.clone());
+            return Poll::Pending;
         }
+        let Slot::Answered { response, .. } = std::mem::replace(slot, Slot::Free) else {
+            unreachable!("only its own request frees a slot")
+        };
+        self.free.borrow_mut().push(index(request_id) as u32);
+        Poll::Ready(response)
     }
 
     /// Frees the slot of `request_id`, whose response is not needed.
     fn forget(&self, request_id: RequestId) {
         let slot = std::mem::replace(&mut self.slots.borrow_mut()[index(request_id)].1, Slot::Free);
         self.free.borrow_mut().push(index(request_id) as u32);
-        if matches!(slot, Slot::Waiting(_)) {
+        if matches!(slot, Slot::Waiting { .. }) {
             self.inbox.push(Arrival::Forget { ticket: request_id });
         }
+    }
+}
+
+/// True if a request frees something, or keeps a lease alive.
+pub(crate) fn is_freeing(request: &Request) -> bool {
+    match request {
+        Request::Write { command } => {
+            let command = Command::decode(Envelope::open(SignedCommand::strip(command)).command);
+            command.is_ok_and(|command| command.operation.cost() == 0)
+        }
+        Request::Lease { .. } => true,
+        Request::Read { .. } | Request::Member(_) => false,
     }
 }
 
@@ -342,7 +383,9 @@ pub struct ResponseFuture {
 struct RetryableWrite {
     request: Request,
     trace: Option<TraceContext>,
+    /// End of all waiting, and the time that its client has left then.
     deadline: Instant,
+    time_to_finish: Duration,
     /// Place of a large write in the queue.
     permit: Option<WritePermit>,
     /// Last delay; zero before the first.
@@ -381,7 +424,8 @@ impl RetryableWrite {
             let is_pause = timer.deadline() < deadline;
             if timer.as_mut().poll(cx).is_pending() {
                 if !is_pause && self.may_begin(Some(cx.waker())) {
-                    return Poll::Ready(Some(deadline.saturating_duration_since(Instant::now())));
+                    let left = deadline.saturating_duration_since(Instant::now());
+                    return Poll::Ready(Some(left + self.time_to_finish));
                 }
                 return Poll::Pending;
             }
@@ -397,7 +441,7 @@ impl Future for ResponseFuture {
     type Output = Response;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Response> {
-        let ResponseFuture { in_flight, request_id, write, .. } = self.get_mut();
+        let ResponseFuture { in_flight, share, request_id, write, .. } = self.get_mut();
         loop {
             if let Some(asked) = *request_id {
                 let response = ready!(in_flight.take(asked, cx.waker()));
@@ -423,7 +467,7 @@ impl Future for ResponseFuture {
             let Some(left) = ready!(write.poll_begin(cx)) else {
                 return Poll::Ready(busy("the write timed out while waiting behind other writes"));
             };
-            *request_id = Some(in_flight.enqueue(write.request.clone(), left, write.trace));
+            *request_id = Some(in_flight.enqueue(share, write.request.clone(), left, write.trace));
         }
     }
 }

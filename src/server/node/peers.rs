@@ -34,6 +34,7 @@ use super::sender::PeerLink;
 use kvraft_chaos::link::{Class, Counters, Link, Policy, delayed_bulk, set_faults, urgent_delay};
 use kvraft_config::{Address, PeerUrls};
 use kvraft_control::LinkTraffic;
+use kvraft_limits::Limits;
 use kvraft_net::tls::Credentials;
 use kvraft_peer::{WireFormat, size};
 use kvraft_replica::PeerMessage;
@@ -122,6 +123,7 @@ pub struct Peers<C: WireFormat> {
     delivery: HistogramVec,
     /// Additional delay of each message in slow motion.
     delay: Duration,
+    limits: Limits,
     local_only: bool,
     tls: Option<Credentials>,
     keys: Option<Rc<Ed25519>>,
@@ -159,6 +161,7 @@ impl<C: WireFormat> Peers<C> {
             unroutable: 0,
             delivery,
             delay,
+            limits: Limits::DEFAULT,
             local_only: false,
             tls: None,
             keys: None,
@@ -171,6 +174,10 @@ impl<C: WireFormat> Peers<C> {
     /// Delays every message by `delay` in addition to its normal delivery time, for slow motion.
     pub fn with_delay(self, delay: Duration) -> Peers<C> {
         Peers { delay, ..self }
+    }
+
+    pub(crate) fn with_limits(self, limits: Limits) -> Peers<C> {
+        Peers { limits, ..self }
     }
 
     /// Restricts connections to this machine if no other machine can reach `own_address`.

@@ -16,7 +16,7 @@
 //! This is linearizable: each read began before its request was sent, and accesses the state after
 //! the response. The state is then at least as new as the one that the response describes.
 //!
-//! `GrpcLimits` limits the number of waiting calls, and `InFlightLimits` that of native reads.
+//! The budget of memory limits the number of waiting reads.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -50,8 +50,9 @@ impl ReadBatcher {
     /// Creates a queue whose requests go through `in_flight`. Reads are answered only while
     /// [`ReadBatcher::run`] runs.
     pub fn new(in_flight: Rc<InFlightRequests>) -> ReadBatcher {
-        let (share, waiting, notify) = Default::default();
-        ReadBatcher { in_flight, share, waiting, notify }
+        // The waiting reads have been admitted already.
+        let share = Rc::new(ConnectionShare::prepaid());
+        ReadBatcher { in_flight, share, waiting: RefCell::default(), notify: Notify::new() }
     }
 
     /// Waits until the local state contains everything that was acknowledged before this call.

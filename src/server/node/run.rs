@@ -38,6 +38,7 @@ use kvraft_consensus::{Config, Lease, Lie, Signer};
 use kvraft_grpc::CallMetrics;
 use kvraft_grpc::watch::{self, Hub, HubOptions};
 use kvraft_kv::Announcement;
+use kvraft_limits::Limits;
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_observe::log::LogContext;
 use kvraft_observe::{MetricsToken, Registry};
@@ -48,12 +49,6 @@ use kvraft_text::unix_millis;
 use kvraft_types::Random;
 
 pub(crate) const LOG_TARGET: &str = "kvraft::node::run";
-
-/// Maximum number of requests in flight in the replica, from clients and from forwarding nodes.
-const MAX_REQUESTS: usize = 32_768;
-
-/// Minimum number of messages of maximum size whose entries fit in one segment of the log.
-const MESSAGES_PER_SEGMENT: usize = 4;
 
 /// Interval between two calls of [`CoreParts::inspect`].
 const INSPECTION_INTERVAL: Duration = Duration::from_millis(100);
@@ -67,6 +62,7 @@ pub struct RunOptions {
     /// Budget in bytes for all clients. By default it follows the memory limit.
     pub client_memory: Option<usize>,
     pub gateway_errors: GatewayErrors,
+    pub limits: Limits,
 }
 
 /// Circumstances of one run of a node.
@@ -107,10 +103,10 @@ pub(super) async fn run_node<C: WireFormat>(
     let inspect = parts.inspect.take();
     let inbox = Rc::new(Inbox::<C>::default());
     let disk_waker = DiskWaker::new(inbox.notifier().clone());
-    let budget = new_budget(options.client_memory);
+    let budget = new_budget(options.client_memory, options.limits);
     let node = open(config, parts, host.as_ref(), inbox, &disk_waker, budget.clone())?;
     let default_budget = options.client_memory.is_none().then_some(budget);
-    let _memory = spawn(follow_memory_limit(node.view.clone(), default_budget));
+    let _memory = spawn(follow_memory_limit(node.view.clone(), default_budget, host.is_none()));
     if options.timeouts == TimeoutMode::Adaptive {
         kvraft_replica::adapt_timeouts(&mut node.view.replica.borrow_mut());
     }
@@ -208,13 +204,14 @@ fn open<C: WireFormat>(
     injector.set(table.disk_faults(unix_millis()));
     let announcement = announcement(&config, host);
     let client_url = announcement.client_urls.first().cloned().unwrap_or_default();
-    let options = Options { announcement: Some(announcement), ..options(&config) };
+    let options = Options { announcement: Some(announcement), ..options(&config, &budget.limits) };
     #[cfg(feature = "museum")]
     let options =
         options.with_bugs(super::known_bug::from_environment().map_err(NodeError::Museum)?);
     let consensus = options.consensus.clone();
     let (mut replica, report) = Replica::<C, _>::open(clock.now(), options, disk)
         .map_err(|source| NodeError::Log { directory, source })?;
+    replica.set_limits(budget.limits);
     if let Some(keys) = &keys {
         keys.check(&config, &replica.status().consensus.configuration)?;
     }
@@ -255,6 +252,7 @@ fn open<C: WireFormat>(
     let peers = Peers::new(config.cluster, config.node, random, addresses, delivery)
         .with_notifier(inbox.notifier().clone())
         .with_delay(delay)
+        .with_limits(budget.limits)
         .with_own_address(&config.peer)
         .with_tls(security.outgoing())
         .with_hosts(host.map(|host| host.peers.clone()))
@@ -268,9 +266,11 @@ fn open<C: WireFormat>(
     faults.on_lies(move |lies| signing.borrow_mut().set_signer(signer(&consensus, lies)));
     let view = Rc::new(NodeView { replica, clock, config: config.clone(), faults: faults.clone() });
     let changes = Rc::new(WatchSource { window: view.clone() });
-    // The budget takes the place of both limits on bytes.
-    let hub = Hub::new(changes, HubOptions { range_bytes: usize::MAX, ..HubOptions::default() });
-    let limits = InFlightLimits { bytes: usize::MAX, ..InFlightLimits::default() };
+    // The budget takes the place of the limits that are set to the maximum.
+    let watches = budget.limits.watches;
+    let hub = HubOptions { watches, range_bytes: usize::MAX, ..HubOptions::default() };
+    let hub = Hub::new(changes, hub);
+    let limits = InFlightLimits { requests: usize::MAX, bytes: usize::MAX, ..Default::default() };
     let in_flight = InFlightRequests::new(inbox.clone(), limits).with_budget(budget.clone());
     Ok(NodeParts {
         view,
@@ -294,7 +294,7 @@ fn open<C: WireFormat>(
     })
 }
 
-fn options(config: &NodeConfig) -> Options {
+fn options(config: &NodeConfig, limits: &Limits) -> Options {
     let millis = Duration::from_millis;
     let consensus = Config {
         election_timeout: millis(config.election_timeout_min_millis)
@@ -304,16 +304,20 @@ fn options(config: &NodeConfig) -> Options {
         lease: config.lease_clock_error_millis.map(|error| Lease { clock_error: millis(error) }),
         ..Config::new(config.node, rand::random())
     };
-    // A follower's log must have room for the entries of any message. Otherwise it would drop them
-    // forever.
-    let max_message_bytes =
-        consensus.max_message_bytes.min(config.segment_bytes as usize / MESSAGES_PER_SEGMENT);
-    let consensus = Config { max_message_bytes, ..consensus };
-    let log = LogOptions { segment_bytes: config.segment_bytes, ..LogOptions::default() };
+    // These two are settings as well, which only a lowered limit overrides.
+    let lowered = |field: fn(&Limits) -> usize| {
+        (field(limits) < field(&Limits::DEFAULT)).then_some(field(limits) as u64)
+    };
+    let segment_bytes = lowered(|limits| limits.segment_bytes).unwrap_or(config.segment_bytes);
+    // A follower drops an entry that exceeds a segment, and waits until it is sent again.
+    let segment_bytes = segment_bytes.max(2 * limits.max_request_bytes as u64);
+    let log = LogOptions { segment_bytes, ..LogOptions::default() };
     Options {
         log,
-        max_requests: MAX_REQUESTS,
-        snapshot_log_bytes: config.snapshot_log_bytes,
+        max_requests: limits.requests,
+        apply_bytes: limits.apply_bytes,
+        snapshot_log_bytes: lowered(|limits| limits.snapshot_log_bytes)
+            .unwrap_or(config.snapshot_log_bytes),
         keep_log_bytes: config.keep_bytes,
         retention: config.history,
         quota: config.quota,

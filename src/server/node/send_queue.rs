@@ -11,8 +11,11 @@
 //! There are two queues with a common limit. *Urgent* messages are small, and other nodes wait for
 //! them: votes, replies and heartbeats. They are sent first. *Bulk* messages carry entries or
 //! clients' requests. At the limit, the oldest bulk messages are dropped first, then the oldest
-//! urgent ones. Any message between nodes may be lost: the core sends entries again, and a
-//! forwarded request has a deadline at its origin. Dropped messages are counted.
+//! urgent ones. Any message between nodes may be lost: the core sends entries again, and a follower
+//! asks about its forward. Dropped messages are counted.
+//!
+//! Only the response to a forward cannot be made again. So it is the last bulk message to go. Its
+//! receiver limits how much it expects at one time.
 //!
 //! A heartbeat may overtake entries, because it refers only to entries that its receiver certainly
 //! has. Small requests [may overtake](may_overtake) a large one.
@@ -22,6 +25,7 @@ use std::time::Instant;
 
 use kvraft_chaos::link::Class;
 use kvraft_consensus::MessageSummary;
+use kvraft_limits::Limits;
 use kvraft_peer::{self as peer_messages, WireFormat};
 use kvraft_replica::PeerMessage;
 use kvraft_replica::transport::may_overtake;
@@ -35,7 +39,7 @@ pub struct SendQueueLimits {
 
 impl Default for SendQueueLimits {
     fn default() -> SendQueueLimits {
-        SendQueueLimits { messages: 4096, bytes: 16 << 20 }
+        SendQueueLimits { messages: 4096, bytes: Limits::DEFAULT.peer_queue_bytes }
     }
 }
 
@@ -88,6 +92,10 @@ impl<C: WireFormat> Default for OutgoingBatch<C> {
     }
 }
 
+/// Number of the largest messages so far for which a queue has room, whatever its limit. A follower
+/// may wait for one large entry, the next one, and a large result.
+const LARGEST_MESSAGES: usize = 3;
+
 /// Maximum size of an urgent reply to a forwarded request. A client waits for the reply. Behind
 /// entries on a slow link, it would arrive after the client's deadline.
 const SMALL_REPLY: usize = 1024;
@@ -134,6 +142,7 @@ impl<C: WireFormat> SendQueue<C> {
     /// Adds a message, and drops older ones if the queue is full.
     pub fn push(&mut self, queued: QueuedMessage<C>) {
         self.bytes += queued.size;
+        self.limits.bytes = self.limits.bytes.max(LARGEST_MESSAGES * queued.size);
         match is_urgent(&queued) {
             true => self.urgent.push_back(queued),
             false => self.bulk.push_back(queued),
@@ -141,7 +150,11 @@ impl<C: WireFormat> SendQueue<C> {
         while self.len() > 1
             && (self.len() > self.limits.messages || self.bytes > self.limits.bytes)
         {
-            let oldest = self.bulk.pop_front().or_else(|| self.urgent.pop_front());
+            let is_repeatable = |queued: &QueuedMessage<C>| {
+                !matches!(queued.message, PeerMessage::RelayReply { .. })
+            };
+            let repeatable = self.bulk.iter().position(is_repeatable).unwrap_or(0);
+            let oldest = self.bulk.remove(repeatable).or_else(|| self.urgent.pop_front());
             self.count_dropped(oldest.map_or(0, |message| message.size));
         }
     }
@@ -229,7 +242,8 @@ mod tests {
     use super::*;
     use kvraft_consensus::raft::{Message, Raft};
     use kvraft_consensus::{Entry, Payload};
-    use kvraft_types::{LogIndex, Term};
+    use kvraft_protocol::Response;
+    use kvraft_types::{LogIndex, RequestId, Term};
 
     fn vote(term: u64) -> PeerMessage<Message> {
         PeerMessage::Consensus(Message::RequestVoteReply { term: Term(term), granted: true })
@@ -276,6 +290,26 @@ mod tests {
         assert_eq!(left.first(), Some(&vote(1)));
         assert_eq!(left.last(), Some(&entries(1000, 1000)));
         assert_eq!(queue.dropped() as usize, 1001 - left.len());
+    }
+
+    #[test]
+    fn the_response_to_a_forward_outlasts_entries() {
+        let response = Response::Written(Bytes::from(vec![0; 100_000]));
+        let reply = PeerMessage::RelayReply { ticket: RequestId(1), response, applied: None };
+        let limits = SendQueueLimits { messages: 1000, bytes: 500_000 };
+        let mut queue = SendQueue::<Raft>::with_limits(limits);
+        queue.push(reply.clone().into());
+        (1..=10).for_each(|index| queue.push(entries(index, 100_000).into()));
+        assert!(queue.dropped() > 0 && queue.take(ALL).messages.contains(&reply));
+    }
+
+    #[test]
+    fn a_heartbeat_does_not_push_out_an_entry_that_exceeds_the_limit() {
+        let limits = SendQueueLimits { messages: 1000, bytes: 10_000 };
+        let mut queue = SendQueue::<Raft>::with_limits(limits);
+        queue.push(entries(1, 20_000).into());
+        queue.push(vote(1).into());
+        assert_eq!((queue.len(), queue.dropped()), (2, 0));
     }
 
     #[test]

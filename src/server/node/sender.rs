@@ -48,7 +48,7 @@ use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 
 use super::peer_connector::PeerConnector;
-use super::send_queue::{BatchLimits, OutgoingBatch, QueuedMessage, SendQueue};
+use super::send_queue::{BatchLimits, OutgoingBatch, QueuedMessage, SendQueue, SendQueueLimits};
 use kvraft_config::PeerUrls;
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_net::tls::{Credentials, until_rejected};
@@ -151,6 +151,13 @@ impl<C: WireFormat> PeerLink<C> {
     /// Creates a link that records its delivery times in `delivery`.
     pub fn measured_by(delivery: Histogram) -> PeerLink<C> {
         PeerLink { delivery: Some(delivery), ..PeerLink::default() }
+    }
+
+    pub(crate) fn within(self, limits: &kvraft_limits::Limits) -> PeerLink<C> {
+        // One turn can answer every request.
+        let limits =
+            SendQueueLimits { messages: 2 * limits.requests, bytes: limits.peer_queue_bytes };
+        PeerLink { queue: RefCell::new(SendQueue::with_limits(limits)), ..self }
     }
 
     /// Adds a message to the queue.

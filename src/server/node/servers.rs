@@ -195,7 +195,10 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         let (server, task) =
             serve_grpc(node, address, native, reads, metrics, probe.clone(), gateway_errors)
                 .await?;
-        servers.push(task);
+        let stop = node.stop.clone();
+        let dismissed = server.clone();
+        let dismiss = async move { stop.before_refusing(dismissed.dismiss_clients()).await };
+        servers.extend([task, spawn(dismiss)]);
         routes = Some(server);
     }
     let (token, registry) = (node.metrics_token.clone(), node.registry.clone());

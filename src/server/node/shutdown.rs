@@ -12,6 +12,9 @@ const LOG_TARGET: &str = "kvraft::node::stop";
 pub struct Shutdown {
     requested: Cell<bool>,
     started: Cell<bool>,
+    /// True until the clients of etcd's API have been sent away.
+    has_clients: Cell<bool>,
+    on_request: Notify,
     on_start: Notify,
     /// Wakes the event loop.
     notify: Arc<Notify>,
@@ -23,6 +26,8 @@ impl Shutdown {
         Shutdown {
             requested: Cell::new(false),
             started: Cell::new(false),
+            has_clients: Cell::new(false),
+            on_request: Notify::new(),
             on_start: Notify::new(),
             notify,
         }
@@ -33,7 +38,21 @@ impl Shutdown {
         if !self.requested.replace(true) {
             tracing::info!(target: LOG_TARGET, "stopping: requested by {who}");
         }
+        self.on_request.notify_one();
         self.notify.notify_one();
+    }
+
+    /// Runs `dismiss_clients` between the request and the first refusal.
+    pub(crate) async fn before_refusing(&self, dismiss_clients: impl Future<Output = ()>) {
+        self.has_clients.set(true);
+        self.on_request.notified().await;
+        dismiss_clients.await;
+        self.has_clients.set(false);
+        self.notify.notify_one();
+    }
+
+    pub(crate) fn may_refuse(&self) -> bool {
+        self.is_asked() && !self.has_clients.get()
     }
 
     /// True if a stop was requested.

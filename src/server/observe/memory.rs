@@ -14,13 +14,13 @@ pub fn available_memory() -> u64 {
     machine.unwrap_or(u64::MAX).min(resource_limit()).min(own_cgroup_limit())
 }
 
-/// Returns the bytes that this process can fill: the memory of the machine, or less if the process
-/// or its cgroup has a limit.
-pub fn memory_limit() -> u64 {
+/// Returns the bytes that this process can fill: its share of the machine or the cgroup in which
+/// `processes` like it run, or its own limit if that is lower.
+pub fn memory_limit(processes: u64) -> u64 {
     let machine = Meminfo::current().map_or(u64::MAX, |it| it.mem_total);
     // A resource limit also counts untouched pages, and the allocator rounds a size up by as much
     // as a quarter.
-    machine.min(resource_limit() / 4 * 3).min(own_cgroup_limit())
+    (machine.min(own_cgroup_limit()) / processes).min(resource_limit() / 4 * 3)
 }
 
 fn resource_limit() -> u64 {
@@ -43,15 +43,16 @@ fn own_cgroup_limit() -> u64 {
 fn cgroup_limit(root: &Path, membership: &str) -> Option<u64> {
     let limit_of = |line: &str| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        let (hierarchy, file) = match controllers {
-            "" => (root.to_owned(), "memory.max"),
-            "memory" => (root.join("memory"), "memory.limit_in_bytes"),
+        let (hierarchy, files) = match controllers {
+            // The kernel throttles a process above the second.
+            "" => (root.to_owned(), &["memory.max", "memory.high"][..]),
+            "memory" => (root.join("memory"), &["memory.limit_in_bytes"][..]),
             _ => return None,
         };
-        let read = |group: &Path| {
-            std::fs::read_to_string(hierarchy.join(group).join(file)).ok()?.trim().parse().ok()
-        };
-        Path::new(path.trim_start_matches('/')).ancestors().filter_map(read).min()
+        let groups = Path::new(path.trim_start_matches('/')).ancestors();
+        let files = groups.flat_map(|group| files.iter().map(move |file| group.join(file)));
+        let read = |file| std::fs::read_to_string(hierarchy.join(file)).ok()?.trim().parse().ok();
+        files.filter_map(read).min()
     };
     membership.lines().filter_map(limit_of).min()
 }
@@ -67,6 +68,7 @@ mod tests {
             ("system.slice/memory.max", "2000\n"),
             ("system.slice/kvraft.service/memory.max", "max\n"),
             ("system.slice/small.service/memory.max", "1000\n"),
+            ("system.slice/high.service/memory.high", "1500\n"),
             ("memory/memory.limit_in_bytes", "3000\n"),
         ] {
             let file = root.path().join(file);
@@ -76,6 +78,7 @@ mod tests {
         for (membership, limit) in [
             ("0::/system.slice/kvraft.service\n", Some(2000)),
             ("0::/system.slice/small.service\n", Some(1000)),
+            ("0::/system.slice/high.service\n", Some(1500)),
             ("0::/user.slice\n", None),
             ("5:cpu,cpuacct:/docker/a\n4:memory:/docker/a\n", Some(3000)),
         ] {

@@ -257,7 +257,7 @@ fn oversized_batches_and_requests_are_refused() {
         trace: None,
     };
     let large = Batch { messages: vec![relay], ..batch() };
-    assert!(decode(&encode(&large)).unwrap_err().to_string().contains("2097153 bytes"));
+    assert!(decode(&encode(&large)).unwrap_err().to_string().contains("16252929 bytes"));
 }
 
 /// An older program answers a forwarded request without the index that it has applied. (The

@@ -23,6 +23,7 @@ mod node_settings;
 pub mod operator;
 mod peer_urls;
 pub mod quota;
+pub mod requests;
 mod rescue;
 pub mod retention;
 pub mod settings;

@@ -13,7 +13,7 @@ use super::cluster::version;
 use super::file::{ConfigError, read_toml};
 use super::quota::Quota;
 use super::retention::Retention;
-use super::storage::{Durability, KEEP_BYTES};
+use super::storage::{Durability, KEEP_BYTES, Storage};
 use super::{Address, LogFormat, NodeSettings, NodeTls};
 use kvraft_consensus::Algorithm;
 use kvraft_types::{ClusterId, NodeId};
@@ -187,11 +187,11 @@ fn is_zero(number: &u64) -> bool {
 }
 
 fn default_segment() -> u64 {
-    64 << 20
+    Storage::default().segment_bytes
 }
 
 fn default_snapshot() -> u64 {
-    64 << 20
+    Storage::default().snapshot_log_bytes
 }
 
 fn default_keep() -> u64 {

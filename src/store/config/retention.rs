@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use kvraft_limits::Limits;
 use kvraft_text::units::parse_positive_duration;
 
 /// Old revisions that a cluster keeps when it compacts automatically, as etcd does. Written as
@@ -37,7 +38,7 @@ pub const DEFAULT_TIME: Duration = Duration::from_secs(300);
 /// values of one megabyte would exceed the memory of most machines. With
 /// [`Retention::RevisionsAndTime`] the overhead of each version counts as well, because a busy
 /// cluster creates millions of small ones in five minutes.
-pub const MAX_HISTORY_BYTES: u64 = 256 << 20;
+pub const MAX_HISTORY_BYTES: u64 = Limits::DEFAULT.history_bytes as u64;
 
 /// Largest share of the quota for old revisions, as a divisor: 256 MiB of the default of 2 GiB.
 const QUOTA_DIVISOR: u64 = 8;

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::quota::Quota;
 use crate::retention::Retention;
+use kvraft_limits::Limits;
 use kvraft_text::impl_words;
 
 /// Default of [`Storage::keep_bytes`].
@@ -30,8 +31,8 @@ pub struct Storage {
 impl Default for Storage {
     fn default() -> Storage {
         Storage {
-            segment_bytes: 64 << 20,
-            snapshot_log_bytes: 64 << 20,
+            segment_bytes: Limits::DEFAULT.segment_bytes as u64,
+            snapshot_log_bytes: Limits::DEFAULT.snapshot_log_bytes as u64,
             keep_entries: 10_000_000,
             keep_bytes: KEEP_BYTES,
             history: Retention::default(),

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::auth::{Caller, EntryResult, Envelope, Requirement};
 use crate::cluster_info::ClusterInfo;
+use crate::limits::RequestLimits;
 use crate::store::KEYS_PER_STEP;
 use crate::version::{AUTH_VERSION, CLUSTER_INFO_VERSION};
 use crate::{
@@ -46,6 +47,7 @@ pub struct Usage {
     pub compacted_revision: Revision,
     pub last_compaction: Option<Revision>,
     pub size: u64,
+    pub present_size: u64,
     pub past_size: u64,
     pub past_bytes: u64,
     pub has_garbage: bool,
@@ -73,7 +75,9 @@ impl AppliedState {
         if !store.may_need_staging() || command.len() > MAX_REVOCATION_BYTES {
             return true;
         }
-        let Ok(Some((Operation::LeaseRevoke { id }, _))) = self.decode_write(command) else {
+        let Ok(Some((Operation::LeaseRevoke { id }, _))) =
+            self.decode_write(command, RequestLimits::FIXED)
+        else {
             return true;
         };
         if !store.needs_staging(id) {
@@ -207,6 +211,7 @@ impl AppliedState {
             compacted_revision: self.machine.compacted_revision(),
             last_compaction: self.machine.last_compaction(),
             size: self.machine.size(),
+            present_size: self.machine.present_size(),
             past_size: self.machine.past_size(),
             past_bytes: self.machine.past_bytes(),
             has_garbage: self.machine.has_garbage(),
@@ -230,14 +235,18 @@ impl AppliedState {
 
     /// Validates a write. Returns its operation unless that concerns users, and whether its caller
     /// has the right to it now.
-    pub fn decode_write(&self, write: &Bytes) -> Result<Option<(Operation, bool)>, String> {
+    pub fn decode_write(
+        &self,
+        write: &Bytes,
+        limits: RequestLimits,
+    ) -> Result<Option<(Operation, bool)>, String> {
         let Envelope { caller, operation: None, command } = self.machine.open(self.unsigned(write))
         else {
             return Ok(None);
         };
         let command = Command::decode_shared(&write.slice_ref(command));
         let command = command.map_err(|error| error.to_string())?;
-        command.validate().map_err(|error| error.to_string())?;
+        command.validate_for(limits).map_err(|error| error.to_string())?;
         let allowed = self.machine.authorize(&caller, Requirement::Operation(&command.operation));
         Ok(Some((command.operation, allowed.is_ok())))
     }

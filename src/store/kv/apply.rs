@@ -2,7 +2,7 @@
 
 use super::auth::{AuthError, AuthOperation, Caller, EntryResult, Envelope, Requirement};
 use super::cluster_info::ClusterInfo;
-use super::limits::BOUNDED_WORK_VERSION;
+use super::limits::{BOUNDED_WORK_VERSION, RequestLimits};
 use super::store::Store;
 use super::version::{AUTH_VERSION, CLUSTER_INFO_VERSION, HISTORY_VERSION, PACED_SWEEP_VERSION};
 use super::{
@@ -185,6 +185,6 @@ fn decode_and_validate(bytes: &[u8], version: u16) -> Result<Command, Refusal> {
         }
         DecodeError::Malformed { .. } | DecodeError::TooLarge { .. } => Refusal::Malformed,
     })?;
-    command.validate().map_err(|_| Refusal::Malformed)?;
+    command.validate_for(RequestLimits::of_version(version)).map_err(|_| Refusal::Malformed)?;
     Ok(command)
 }

@@ -32,3 +32,10 @@ impl KeyValueRef<'_> {
         KeyValue { key, value, create_revision, mod_revision, version, lease }
     }
 }
+
+impl<'a> KeyValueRef<'a> {
+    /// Returns the deletion of `key` at `revision`.
+    pub fn tombstone(key: &'a [u8], revision: Revision) -> KeyValueRef<'a> {
+        KeyValueRef { key, mod_revision: revision, ..KeyValueRef::default() }
+    }
+}

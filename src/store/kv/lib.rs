@@ -57,6 +57,7 @@ mod prefix;
 mod query;
 pub mod refusal_text;
 mod restore;
+mod result_size;
 pub mod revision_bump;
 pub mod session;
 pub mod snapshot;

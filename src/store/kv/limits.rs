@@ -7,11 +7,60 @@
 //! that decides what is applied is part of the log's format, and may change only together with
 //! [`COMMAND_VERSION`](super::COMMAND_VERSION).
 
-/// Maximum bytes of an encoded command: etcd's limit for a request, 1.5 MiB.
+use crate::version::LARGE_REQUESTS_VERSION;
+use kvraft_limits::{LARGEST_REQUEST_BYTES, Limits};
+
+/// Default limit of a request: etcd's, 1.5 MiB. Up to version 7, it is the maximum size of an
+/// encoded command.
 pub const MAX_REQUEST_BYTES: usize = 1536 << 10;
 
-/// Maximum bytes of an encoded query. A range of one key contains the key twice, and any key that
-/// fits a command must be readable.
+/// Maximum bytes of an encoded command, outcome or answer from version 8 on. It leaves room for the
+/// encoding of the largest request, and fits into one message between nodes.
+pub const MAX_ENCODED_BYTES: usize = 15 << 20;
+
+/// Limits on one request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RequestLimits {
+    /// Counted as for [`MAX_TRANSACTION_OPS`].
+    pub operations: usize,
+    /// Bytes of keys and values. They are always fewer than etcd would measure.
+    pub payload_bytes: usize,
+    pub encoded_bytes: usize,
+}
+
+impl RequestLimits {
+    /// Limits up to version 7.
+    pub const FIXED: RequestLimits = RequestLimits {
+        operations: MAX_TRANSACTION_OPS,
+        payload_bytes: usize::MAX,
+        encoded_bytes: MAX_REQUEST_BYTES,
+    };
+
+    /// Limits that no setting exceeds.
+    pub const LARGEST: RequestLimits = RequestLimits {
+        operations: usize::MAX,
+        payload_bytes: LARGEST_REQUEST_BYTES,
+        encoded_bytes: MAX_ENCODED_BYTES,
+    };
+
+    /// Returns the limits of the log, on which all replicas agree.
+    pub fn of_version(version: u16) -> RequestLimits {
+        if version < LARGE_REQUESTS_VERSION { RequestLimits::FIXED } else { RequestLimits::LARGEST }
+    }
+
+    /// Returns the limits for the clients of a node with these settings.
+    pub fn of_node(version: u16, settings: &Limits) -> RequestLimits {
+        let of_log = RequestLimits::of_version(version);
+        RequestLimits {
+            operations: of_log.operations.min(settings.max_txn_ops),
+            payload_bytes: of_log.payload_bytes.min(settings.max_request_bytes),
+            ..of_log
+        }
+    }
+}
+
+/// Maximum bytes of an encoded query up to version 7. A range of one key contains the key twice,
+/// and any key that fits a command must be readable.
 pub const MAX_QUERY_BYTES: usize = 2 * MAX_REQUEST_BYTES;
 
 /// Maximum bytes of keys and values in one answer, plus [`ITEM_OVERHEAD_BYTES`] for each item. The
@@ -25,19 +74,18 @@ pub const ITEM_OVERHEAD_BYTES: usize = 64;
 pub const RESPONSE_OVERHEAD_BYTES: usize = 64;
 
 /// Maximum bytes of a transaction's result: keys, values and overhead. A larger result is not cut;
-/// the whole transaction is refused. The limit is twice the largest value, so that a value can
-/// always be replaced with another and returned.
+/// the whole transaction is refused. One item beyond [`MAX_REQUEST_BYTES`] does not count, so that
+/// any value can be replaced with another and returned.
 pub const MAX_RESULT_PAYLOAD_BYTES: usize = 2 * MAX_REQUEST_BYTES;
 
-/// Maximum bytes of an encoded outcome, and of a result in a snapshot.
+/// Maximum bytes of an encoded outcome without such an item.
 pub const MAX_OUTCOME_BYTES: usize = MAX_RESULT_PAYLOAD_BYTES + (64 << 10);
 
-/// Maximum bytes of an encoded answer or outcome that a client reads. It exceeds anything that a
-/// replica writes: a full payload, a single item of nearly [`MAX_REQUEST_BYTES`], or
-/// [`MAX_OUTCOME_BYTES`].
+/// Maximum bytes of an encoded answer or outcome without such an item. Clients that know only
+/// version 7 read no more.
 pub const MAX_ANSWER_BYTES: usize = 4 << 20;
 
-/// Maximum number of comparisons and operations of a transaction: etcd's limit. The longest of the
+/// Default limit of the comparisons and operations of a transaction: etcd's. The longest of the
 /// three lists counts, and a nested transaction may use what the ones around it leave.
 pub const MAX_TRANSACTION_OPS: usize = 128;
 
@@ -120,7 +168,10 @@ pub const SESSION_LIMITS: SessionLimits = SessionLimits {
 pub enum ValidationError {
     #[error("the key is empty: give a key of at least one byte")]
     EmptyKey,
-    #[error("the request is {bytes} bytes long, but the limit is {limit}: store less in one key")]
+    #[error(
+        "the request is {bytes} bytes long, but the limit is {limit}: store less in one key, or see \
+         the setting max_request_bytes"
+    )]
     TooLarge { bytes: usize, limit: usize },
     #[error("a session id must not be zero: use 128 random bits")]
     ZeroSession,
@@ -135,7 +186,10 @@ pub enum ValidationError {
     RaiseInSession,
     #[error("duplicate key given in txn request")]
     DuplicateKey,
-    #[error("too many operations in txn request: at most {MAX_TRANSACTION_OPS} are allowed")]
+    #[error(
+        "too many operations in txn request: at most {MAX_TRANSACTION_OPS} are allowed, unless the \
+         setting max_txn_ops says otherwise"
+    )]
     TooManyOps,
     #[error("the transaction is nested deeper than {MAX_TRANSACTION_DEPTH} levels")]
     TooDeep,

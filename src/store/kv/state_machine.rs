@@ -295,10 +295,13 @@ impl StateMachine {
     /// lease. Sessions have limits of their own. The deletions at the compacted revision do not
     /// count once the sweep is done: they remain only for watches.
     pub fn size(&self) -> u64 {
-        let present = self.bytes() + self.keys() * STORED_ITEM_BYTES;
         let exempt = self.store.history().map_or(0, RevisionLog::exempt_size);
-        let past = self.past_size().saturating_sub(exempt);
-        present + past + self.leases() * STORED_LEASE_BYTES
+        self.present_size() + self.past_size().saturating_sub(exempt)
+    }
+
+    /// Returns the part of the size that no compaction frees.
+    pub(crate) fn present_size(&self) -> u64 {
+        self.bytes() + self.keys() * STORED_ITEM_BYTES + self.leases() * STORED_LEASE_BYTES
     }
 
     /// Returns the alarms and what the members have published.

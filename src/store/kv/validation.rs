@@ -1,8 +1,8 @@
 //! Checks of commands and queries against the [limits](crate::limits).
 
 use crate::limits::{
-    MAX_LEASE_TTL, MAX_NAME_BYTES, MAX_QUERY_BYTES, MAX_REQUEST_BYTES, MAX_TRANSACTION_DEPTH,
-    MAX_TRANSACTION_OPS, MAX_URL_BYTES, MAX_URLS, ValidationError,
+    MAX_LEASE_TTL, MAX_NAME_BYTES, MAX_TRANSACTION_DEPTH, MAX_URL_BYTES, MAX_URLS, RequestLimits,
+    ValidationError,
 };
 use crate::{
     Announcement, Command, LeaseCheckpoint, Operation, PutRequest, Query, RequestOp, SessionStamp,
@@ -11,16 +11,25 @@ use crate::{
 use kvraft_types::{LeaseId, NodeId};
 
 impl Command {
-    /// Checks that the command may be proposed. Call it before [`Command::encode`].
+    /// Checks that any cluster accepts the command. Call it before [`Command::encode`].
     pub fn validate(&self) -> Result<(), ValidationError> {
+        self.validate_for(RequestLimits::FIXED)
+    }
+
+    #[doc(hidden)]
+    pub fn validate_for(&self, limits: RequestLimits) -> Result<(), ValidationError> {
         if let Some(stamp) = &self.session {
             stamp.validate()?;
         }
         if self.session.is_some() && matches!(self.operation, Operation::RaiseVersion { .. }) {
             return Err(ValidationError::RaiseInSession);
         }
-        self.operation.validate()?;
-        check_size(self.encoded_bytes(), MAX_REQUEST_BYTES)
+        self.operation.validate(limits)?;
+        let encoded_bytes = self.encoded_bytes();
+        if encoded_bytes > limits.payload_bytes {
+            check_size(self.operation.payload_bytes(), limits.payload_bytes)?;
+        }
+        check_size(encoded_bytes, limits.encoded_bytes)
     }
 }
 
@@ -41,12 +50,23 @@ impl SessionStamp {
 }
 
 impl Operation {
-    fn validate(&self) -> Result<(), ValidationError> {
+    fn payload_bytes(&self) -> usize {
+        match self {
+            Operation::Put { key, value } | Operation::CompareAndSwap { key, value, .. } => {
+                key.len() + value.len()
+            }
+            Operation::Delete { key } => key.len(),
+            Operation::Transaction(transaction) => transaction.payload_bytes(),
+            _ => 0,
+        }
+    }
+
+    fn validate(&self, limits: RequestLimits) -> Result<(), ValidationError> {
         match self {
             Operation::Put { key, .. }
             | Operation::Delete { key }
             | Operation::CompareAndSwap { key, .. } => non_empty(key),
-            Operation::Transaction(transaction) => transaction.validate(),
+            Operation::Transaction(transaction) => transaction.validate_for(limits),
             Operation::LeaseGrant { id, ttl } => {
                 non_zero(*id)?;
                 let possible = (1..=MAX_LEASE_TTL).contains(ttl);
@@ -84,7 +104,21 @@ impl Announcement {
 impl Transaction {
     /// Checks that the transaction is valid, whatever keys exist.
     pub fn validate(&self) -> Result<(), ValidationError> {
-        self.validate_within(MAX_TRANSACTION_OPS, MAX_TRANSACTION_DEPTH)?;
+        self.validate_for(RequestLimits::FIXED)
+    }
+
+    fn payload_bytes(&self) -> usize {
+        let of_operation = |operation: &RequestOp| match operation {
+            RequestOp::Range(range) => range.start.len(),
+            RequestOp::Put(put) => put.key.len() + put.value.len(),
+            RequestOp::DeleteRange(delete) => delete.start.len(),
+            RequestOp::Transaction(inner) => inner.payload_bytes(),
+        };
+        self.success.iter().chain(&self.failure).map(of_operation).sum()
+    }
+
+    fn validate_for(&self, limits: RequestLimits) -> Result<(), ValidationError> {
+        self.validate_within(limits.operations, MAX_TRANSACTION_DEPTH)?;
         // Last, because only a transaction within the limits has a bounded size.
         duplicates::check(self)
     }
@@ -117,17 +151,23 @@ impl PutRequest {
 impl Query {
     /// Checks that the query is valid. Call it before [`Query::encode`].
     pub fn validate(&self) -> Result<(), ValidationError> {
+        self.validate_for(RequestLimits::FIXED)
+    }
+
+    #[doc(hidden)]
+    pub fn validate_for(&self, limits: RequestLimits) -> Result<(), ValidationError> {
         match self {
             Query::Get { key } => non_empty(key)?,
             Query::Transaction(transaction) => {
-                transaction.validate()?;
+                transaction.validate_for(limits)?;
                 if !transaction.only_reads() {
                     return Err(ValidationError::NoQuery);
                 }
             }
             Query::Range(_) | Query::Lease { .. } | Query::Leases { .. } | Query::Revision => {}
         }
-        check_size(self.encoded_bytes(), MAX_QUERY_BYTES)
+        // A range of one key contains the key twice.
+        check_size(self.encoded_bytes(), 2 * limits.encoded_bytes)
     }
 }
 

@@ -39,12 +39,13 @@
 //! 6. There are users and roles, and an entry may name its caller ([`auth`](super::auth)).
 //! 7. A write sweeps only a few compacted changes for each of its puts, so that a compaction does
 //!    not slow down clients. The leader proposes entries that sweep the rest.
+//! 8. A command may be as large as any node's settings allow ([`limits`](super::limits)).
 
 /// Version of a new machine, before its log raises it.
 pub const FIRST_VERSION: u16 = 1;
 
 /// Newest version that this program supports.
-pub const LATEST_VERSION: u16 = 7;
+pub const LATEST_VERSION: u16 = 8;
 
 /// First version in which unused sessions expire.
 pub(super) const SESSION_EXPIRY_VERSION: u16 = 2;
@@ -63,3 +64,6 @@ pub const AUTH_VERSION: u16 = 6;
 
 /// First version in which a write sweeps only in proportion to its own size.
 pub const PACED_SWEEP_VERSION: u16 = 7;
+
+/// First version in which the limits on a request are settings.
+pub const LARGE_REQUESTS_VERSION: u16 = 8;

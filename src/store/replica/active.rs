@@ -156,6 +156,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         self.maintain_snapshots();
         self.driver.send_signed(&mut self.cx);
         self.keep_uncovered_entries();
+        if self.cx.wanted_room > 0 {
+            self.log.expect(std::mem::take(&mut self.cx.wanted_room));
+        }
         self.log.flush();
         self.cx.room = self.log.room();
         self.backlog.end_turn(now);
@@ -201,11 +204,16 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         for request_id in self.router.handle_leader_change(&mut self.cx, &self.driver.core) {
             self.dispatch(request_id);
         }
+        while let Some(request_id) = self.router.result_window.release(&mut self.cx) {
+            self.dispatch(request_id);
+        }
         self.router.barrier.request(&mut self.cx);
         self.run_core();
         let Self { cx, router, .. } = self;
         self.upgrade.maintain(cx);
-        self.compactor.maintain(cx, &mut router.quota.waits_for_sweep);
+        if let Some(compaction) = self.compactor.maintain(cx, &mut router.quota.pressure) {
+            router.accept(cx, compaction);
+        }
         router.quota.maintain_alarm(cx);
         self.publisher.publish(cx).into_iter().for_each(|write| router.accept(cx, write));
         router.lessor.revoke_outdated(cx).into_iter().for_each(|write| router.accept(cx, write));
@@ -247,7 +255,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         match message {
             PeerMessage::Consensus(message) => match C::log_bytes(&message) {
                 // The leader repeats the message until there is room.
-                bytes @ 1.. if !cx.has_room(bytes) => cx.counters.dropped_for_space += 1,
+                bytes @ 1.. if !cx.ask_for_room(bytes) => cx.counters.dropped_for_space += 1,
                 _ => {
                     if from != cx.id && C::is_planned_change(&message) {
                         router.forwards.note_planned_change(cx);

@@ -6,6 +6,7 @@ use super::pending::{Origin, PendingRequest};
 use super::quota::QuotaGuard;
 use kvraft_config::PeerUrls;
 use kvraft_consensus::Consensus;
+use kvraft_kv::limits::RequestLimits;
 use kvraft_kv::version::{CLUSTER_INFO_VERSION, MEMBER_URLS_VERSION};
 use kvraft_kv::{Operation, Query};
 use kvraft_protocol::{MemberRequest, RefusalReason, Request, Response, unsupported};
@@ -22,10 +23,14 @@ pub fn admit(
     if cx.stopping {
         return refused(RefusalReason::Stopping, "this node is stopping; try another node".into());
     }
-    if cx.pending.count() >= cx.options.max_requests {
+    let operation = validate(cx, pending).map_err(invalid)?;
+    // A flood of puts must not keep out reads, keep-alives and the writes that free something.
+    let needs_no_room = operation.as_ref().is_none_or(|operation| operation.cost() == 0);
+    let reserve = if needs_no_room { cx.options.max_requests / 8 } else { 0 };
+    if cx.pending.count() >= cx.options.max_requests + reserve {
         return Err(busy(format!("this node has {} requests in flight", cx.pending.count())));
     }
-    if let Some(operation) = validate(cx, pending).map_err(invalid)? {
+    if let Some(operation) = operation {
         quota.check(cx, &operation)?;
         if let Operation::LeaseRevoke { id } = operation {
             pending.revokes = Some(id);
@@ -38,7 +43,7 @@ pub fn admit(
              refused until an operator has compared them"
         );
         refused(RefusalReason::Disagreement, message)
-    } else if cx.has_room(command.len()) {
+    } else if cx.ask_for_room(command.len()) {
         Ok(())
     } else if is_disk_full() {
         let effect = "the node refuses writes until there is space again";
@@ -56,12 +61,17 @@ fn validate(
     pending: &PendingRequest,
 ) -> Result<Option<Operation>, String> {
     let capabilities = cx.capabilities();
+    // As in etcd, the settings of the node that a client asks decide.
+    let limits = match pending.origin {
+        Origin::Client { .. } => RequestLimits::of_node(cx.state.version(), &cx.limits),
+        Origin::Peer { .. } | Origin::Itself => RequestLimits::of_version(cx.state.version()),
+    };
     match &pending.request {
         Request::Write { command } => {
             if capabilities.signatures {
                 check_command(command)?;
             }
-            let Some((operation, is_allowed)) = cx.state.decode_write(command)? else {
+            let Some((operation, is_allowed)) = cx.state.decode_write(command, limits)? else {
                 return Ok(None);
             };
             check_origin(cx, &operation, pending.origin)?;
@@ -69,7 +79,7 @@ fn validate(
         }
         Request::Read { query, .. } => {
             let query = Query::decode(query).map_err(|error| error.to_string())?;
-            query.validate().map(|()| None).map_err(|error| error.to_string())
+            query.validate_for(limits).map(|()| None).map_err(|error| error.to_string())
         }
         Request::Lease { .. } if !capabilities.leases => Err(unsupported("leases")),
         Request::Member(_) if !capabilities.membership_changes => {

@@ -16,8 +16,10 @@
 //! None of this limits the size of the history. So if the retention includes a number of revisions,
 //! the leader also checks the size after everything from the last compaction has been swept. If the
 //! history is still larger than [`max_history_bytes`], the leader compacts half of its revisions,
-//! then half of the rest, and so on. This way a history that nobody requested does not use up the
-//! quota.
+//! then half of the rest, and so on.
+//!
+//! The same happens while a write lacks room, or the history takes over half of the memory that the
+//! current keys leave. Only a node itself knows its memory, so a follower asks for that too.
 //!
 //! A compaction only marks versions. The entries that follow it sweep them: see `sweeper.rs`.
 //!
@@ -31,11 +33,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::context::Context;
+use crate::pending::{Origin, PendingRequest};
 use crate::sweeper::Sweeper;
 use kvraft_config::retention::{Retention, max_history_bytes};
 use kvraft_consensus::Consensus;
-use kvraft_kv::Operation;
 use kvraft_kv::version::HISTORY_VERSION;
+use kvraft_kv::{Operation, Usage};
+use kvraft_protocol::Request;
 use kvraft_types::{Instant, Revision};
 
 /// Number of revisions recorded within the time of a retention by time.
@@ -46,6 +50,15 @@ const MIN_REVISIONS: u64 = 64;
 
 /// Time after which a proposal that has not been applied counts as lost.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Reasons to compact that only this replica knows.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Pressure {
+    /// Stored size for which this node has memory, if that is known.
+    pub capacity: Option<u64>,
+    /// A write has found no room in this turn, but would fit without the history.
+    pub write_waits: bool,
+}
 
 /// State of the automatic compaction on one replica.
 #[derive(Clone, Debug)]
@@ -114,29 +127,42 @@ impl AutoCompactor {
         [note, sweeper.next_deadline()].into_iter().flatten().min()
     }
 
-    /// Records the current revision. Proposes a compaction if this replica leads and one is due.
-    /// `write_waits` is set when a write waits for a sweep, and cleared here.
-    pub(super) fn maintain(&mut self, cx: &mut Context<impl Consensus>, write_waits: &mut bool) {
-        let history = HistoryExtent::of(cx);
+    /// Records the current revision, and proposes a compaction if one is due. A follower returns it
+    /// as a request for its leader.
+    pub(super) fn maintain(
+        &mut self,
+        cx: &mut Context<impl Consensus>,
+        pressure: &mut Pressure,
+    ) -> Option<PendingRequest> {
+        let usage = cx.state.usage();
         if let Some(time) = self.keep.time() {
-            self.sample(cx.now, time, history.revision);
+            self.sample(cx.now, time, usage.revision);
         }
-        self.sweeper.maintain(cx, write_waits);
-        let has_history = cx.state.version() >= HISTORY_VERSION;
-        if !has_history || !cx.leads() {
+        let room = pressure.capacity.map(|capacity| capacity.saturating_sub(usage.present_size));
+        let is_pressed =
+            pressure.write_waits || room.is_some_and(|room| usage.past_size > room / 2);
+        self.sweeper.maintain(cx, &mut pressure.write_waits);
+        let history = HistoryExtent::of(cx, usage, is_pressed);
+        let asks_leader = is_pressed && history.must_shrink() && cx.capabilities().stable_leader;
+        if cx.state.version() < HISTORY_VERSION || !cx.leads() && !asks_leader {
             self.proposed = None;
-            return;
+            return None;
         }
         let in_flight = |(goal, when): (Revision, Instant)| {
             goal > history.compacted && cx.now.since(when) < PROPOSAL_TIMEOUT
         };
         if self.proposed.is_some_and(in_flight) {
-            return;
+            return None;
         }
-        let Some(goal) = self.target(cx.now, history) else { return };
-        if cx.propose(Operation::Compact { revision: goal }).is_some() {
-            self.proposed = Some((goal, cx.now));
+        let revision = self.target(cx.now, history)?;
+        let compaction = Operation::Compact { revision };
+        if cx.leads() {
+            self.proposed = cx.propose(compaction).map(|_| (revision, cx.now));
+            return None;
         }
+        self.proposed = Some((revision, cx.now));
+        let request = Request::Write { command: cx.state.encode_write(compaction) };
+        Some(PendingRequest::new(cx.now, Origin::Itself, request, PROPOSAL_TIMEOUT, None))
     }
 }
 
@@ -151,13 +177,13 @@ struct HistoryExtent {
 }
 
 impl HistoryExtent {
-    fn of(cx: &Context<impl Consensus>) -> HistoryExtent {
-        let usage = cx.state.usage();
+    fn of(cx: &Context<impl Consensus>, usage: Usage, is_pressed: bool) -> HistoryExtent {
         let bytes = match cx.options.retention {
             Retention::RevisionsAndTime(..) => usage.past_size,
             Retention::All | Retention::Revisions(_) | Retention::Time(_) => usage.past_bytes,
         };
-        let too_large = bytes > max_history_bytes(cx.options.quota.bytes()) && !usage.has_garbage;
+        let limit = max_history_bytes(cx.options.quota.bytes()).min(cx.limits.history_bytes as u64);
+        let too_large = is_counted(cx) && (is_pressed || bytes > limit) && !usage.has_garbage;
         HistoryExtent { revision: usage.revision, compacted: usage.compacted_revision, too_large }
     }
 
@@ -174,10 +200,15 @@ impl HistoryExtent {
     }
 }
 
-/// True if space will become free without a request by a client.
-pub(super) fn will_free_room(cx: &Context<impl Consensus>) -> bool {
-    let is_counted = !matches!(cx.options.retention, Retention::All | Retention::Time(_));
-    cx.state.usage().has_garbage || (is_counted && HistoryExtent::of(cx).must_shrink())
+/// True if the retention includes a number of revisions. Any other is the user's explicit wish.
+fn is_counted(cx: &Context<impl Consensus>) -> bool {
+    matches!(cx.options.retention, Retention::Revisions(_) | Retention::RevisionsAndTime(..))
+}
+
+/// True if some history can go without a request by a client.
+pub(super) fn can_free_history(cx: &Context<impl Consensus>, usage: Usage) -> bool {
+    let can_compact = usage.past_size > 0 && usage.revision > usage.compacted_revision;
+    usage.has_garbage || is_counted(cx) && can_compact
 }
 
 #[cfg(test)]

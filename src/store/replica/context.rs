@@ -13,6 +13,7 @@ use crate::status::Counters;
 use crate::{Fatal, Options, Output, PeerMessage};
 use kvraft_consensus::{Capabilities, Configuration, Consensus, Input, Proposal};
 use kvraft_kv::{AppliedState, Operation, StateMachineOptions};
+use kvraft_limits::Limits;
 use kvraft_protocol::{RefusalReason, Request, Response};
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 
@@ -20,6 +21,7 @@ pub struct Context<C: Consensus> {
     pub now: Instant,
     pub id: NodeId,
     pub options: Options,
+    pub(crate) limits: Limits,
     pub state: AppliedState,
     /// The core's view after its last step.
     pub leader: Option<NodeId>,
@@ -28,6 +30,8 @@ pub struct Context<C: Consensus> {
     pub configuration: Configuration,
     /// Number of log bytes that are guaranteed to fit on the disk.
     pub room: u64,
+    /// Size of the largest write of this turn that has found no room.
+    pub(crate) wanted_room: u64,
     pub stopping: bool,
     /// Index at which the replicas' states differed and none had a majority.
     pub disagreed_at: Option<LogIndex>,
@@ -55,11 +59,13 @@ impl<C: Consensus> Context<C> {
             state: AppliedState::new(machine, C::FAULT_MODEL),
             pending: PendingRequests::starting_from(options.consensus.seed),
             options,
+            limits: Limits::DEFAULT,
             leader: None,
             proposal_target: None,
             term: Term(0),
             configuration: Configuration::default(),
             room: 0,
+            wanted_room: 0,
             stopping: false,
             disagreed_at: None,
             known_leader: None,
@@ -100,6 +106,14 @@ impl<C: Consensus> Context<C> {
         bytes as u64 + self.options.log_reserve <= self.room
     }
 
+    /// Same as [`Context::has_room`], but has the log extended if it lacks room.
+    pub(crate) fn ask_for_room(&mut self, bytes: usize) -> bool {
+        if !self.has_room(bytes) {
+            self.wanted_room = self.wanted_room.max(bytes as u64 + self.options.log_reserve);
+        }
+        self.has_room(bytes)
+    }
+
     /// Returns the member that must accept `request`. Leases and changes of membership depend on
     /// the leader's own clock and view, whichever member accepts proposals.
     pub fn handler_of(&self, request: &Request) -> Option<NodeId> {
@@ -138,7 +152,7 @@ impl<C: Consensus> Context<C> {
                 self.outputs.push(Output::Reply { ticket: request_id, response })
             }
             Origin::Peer { node, ticket: request_id } => {
-                self.recent_responses.add(node, request_id, &response);
+                self.recent_responses.add((node, request_id), &response, &self.limits);
                 self.reply(node, request_id, response);
             }
             Origin::Itself => {}

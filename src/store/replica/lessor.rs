@@ -66,6 +66,7 @@ use super::lease_deadlines::LeaseDeadlines;
 use super::pending::{Origin, PendingRequest};
 use kvraft_consensus::{Consensus, Input};
 use kvraft_known_bugs::StoreBug;
+use kvraft_kv::limits::RequestLimits;
 use kvraft_kv::{AlarmKind, LeaseCheckpoint, Operation, OperationResult, Outcome};
 use kvraft_protocol::Request;
 use kvraft_types::{Instant, LeaseId, LogIndex, RequestId, Term};
@@ -464,7 +465,8 @@ impl Lessor {
             }
         }
         if is_granted
-            && let Ok(Some((Operation::LeaseGrant { id, .. }, _))) = cx.state.decode_write(command)
+            && let Ok(Some((Operation::LeaseGrant { id, .. }, _))) =
+                cx.state.decode_write(command, RequestLimits::FIXED)
             && let Some(lease) = cx.state.lease(id)
             && let Some(deadlines) = self.known()
         {

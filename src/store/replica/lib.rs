@@ -59,6 +59,7 @@ mod recorder;
 pub mod repair;
 mod repair_decision;
 pub mod repair_responder;
+mod result_window;
 mod router;
 mod snapshot_check;
 pub mod snapshot_fetch;
@@ -90,6 +91,7 @@ use context::Context;
 use kvraft_consensus::speed::Speed;
 use kvraft_consensus::{Configuration, Consensus, GroupCommit, Signer, Timeouts};
 use kvraft_kv::StateMachine;
+use kvraft_limits::Limits;
 use kvraft_storage::lost_end::{self, OpenedLog};
 use kvraft_storage::{Disk, Identity, LogError, Recovered, SegmentLog, snapshot_repair};
 use kvraft_types::{Instant, LeaseId, LogIndex, NodeId, Revision, Term};
@@ -106,6 +108,7 @@ pub struct Replica<C: Consensus, D: Disk> {
     recorder: Option<Box<dyn Recorder<C>>>,
     signer: Option<Box<dyn Signer<C>>>,
     version_limit: u16,
+    limits: Limits,
     adapts_timeouts: bool,
 }
 
@@ -175,6 +178,7 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
             recorder: None,
             signer: None,
             version_limit: u16::MAX,
+            limits: Limits::DEFAULT,
             adapts_timeouts: false,
         };
         Ok((replica, OpenReport { last_index, tear, damaged }))
@@ -215,6 +219,7 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
                 running.driver.recorder = self.recorder.take();
                 running.driver.signer = self.signer.take();
                 running.upgrade.limit = self.version_limit;
+                running.cx.limits = self.limits;
                 outputs.extend(running.finish_turn(now)?);
                 ReplicaPhase::Running(Box::new(running))
             }
@@ -251,6 +256,15 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
         self.version_limit = version;
         if let Some(running) = self.running_mut() {
             running.upgrade.limit = version;
+        }
+    }
+
+    /// Sets the limits for which [`Options`] has no field.
+    #[doc(hidden)]
+    pub fn set_limits(&mut self, limits: Limits) {
+        self.limits = limits;
+        if let Some(running) = self.running_mut() {
+            running.cx.limits = limits;
         }
     }
 
@@ -417,7 +431,7 @@ pub fn adapt_timeouts(replica: &mut Replica<impl Consensus, impl Disk>) {
 /// Makes `replica` refuse writes that would take its stored size beyond `bytes`.
 pub fn set_capacity(replica: &mut Replica<impl Consensus, impl Disk>, bytes: u64) {
     if let Some(running) = replica.running_mut() {
-        running.router.quota.capacity = Some(bytes);
+        running.router.quota.pressure.capacity = Some(bytes);
     }
 }
 

@@ -6,6 +6,7 @@ use kvraft_config::retention::Retention;
 use kvraft_consensus::Config;
 use kvraft_known_bugs::EnabledBug;
 use kvraft_kv::{Announcement, StateMachine, StateMachineOptions};
+use kvraft_limits::Limits;
 use kvraft_storage::LogOptions;
 use kvraft_types::ClusterId;
 
@@ -16,7 +17,7 @@ pub struct Options {
     pub consensus: Config,
     pub log: LogOptions,
     /// Maximum number of requests in flight, from local clients and from forwarding nodes. Further
-    /// requests are refused as busy.
+    /// requests are refused as busy, but an eighth more may be those that store nothing.
     pub max_requests: usize,
     /// Log space in bytes that clients' writes must leave free for votes, no-ops and
     /// configurations, which keep the cluster running.
@@ -58,9 +59,9 @@ impl Options {
             log: LogOptions::default(),
             max_requests: 16_384,
             log_reserve: 64 << 10,
-            snapshot_log_bytes: 64 << 20,
+            snapshot_log_bytes: Limits::DEFAULT.snapshot_log_bytes as u64,
             keep_log_bytes: 64 << 20,
-            apply_bytes: 128 << 10,
+            apply_bytes: Limits::DEFAULT.apply_bytes,
             hash_every: 1024,
             retention: Retention::default(),
             quota: Quota::default(),

@@ -18,10 +18,9 @@
 //! A leader also raises the alarm if the stored size alone exceeds the quota, for example after a
 //! restart with a smaller quota.
 //!
-//! Compacted versions count until they are [swept](super::auto_compaction). A history that is too
-//! large and will be compacted also counts. Meanwhile the leader refuses writes as "busy" and
-//! raises no alarm. Otherwise an operator who compacts and clears the alarm at once would get it
-//! back.
+//! A write that would fit without the history is not refused for good if that history may be
+//! [compacted](super::auto_compaction), or only waits for its sweep. It is refused as "busy" until
+//! the room is free, and raises no alarm.
 //!
 //! # The memory of one node
 //! The quota may exceed what a node can hold. Such a node refuses the writes that pass through it
@@ -34,12 +33,12 @@
 
 use std::time::Duration;
 
-use crate::auto_compaction::will_free_room;
+use crate::auto_compaction::{Pressure, can_free_history};
 use crate::context::{Context, busy};
 use kvraft_config::quota::Quota;
 use kvraft_consensus::Consensus;
 use kvraft_kv::version::CLUSTER_INFO_VERSION;
-use kvraft_kv::{Alarm, AlarmKind, AlarmUpdate, Operation, Refusal};
+use kvraft_kv::{Alarm, AlarmKind, AlarmUpdate, Operation, Refusal, Usage};
 use kvraft_protocol::{RefusalReason, Response};
 use kvraft_types::Instant;
 
@@ -50,12 +49,9 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub struct QuotaGuard {
     bytes: Option<u64>,
-    /// Stored size for which this node has memory, if that is known.
-    pub(super) capacity: Option<u64>,
+    pub(super) pressure: Pressure,
     /// A write was refused since the last turn.
     is_reached: bool,
-    /// A write was refused that will fit once compacted versions are swept.
-    pub(super) waits_for_sweep: bool,
     /// Time of the last proposal of the alarm.
     proposed: Option<Instant>,
 }
@@ -64,9 +60,8 @@ impl QuotaGuard {
     pub fn of(quota: Quota) -> QuotaGuard {
         QuotaGuard {
             bytes: quota.bytes(),
-            capacity: None,
+            pressure: Pressure::default(),
             is_reached: false,
-            waits_for_sweep: false,
             proposed: None,
         }
     }
@@ -83,28 +78,32 @@ impl QuotaGuard {
         cx: &mut Context<impl Consensus>,
         operation: &Operation,
     ) -> Result<(), Response> {
-        let (cost, size) = (operation.cost(), cx.state.usage().size);
-        if let Some(capacity) = self.capacity.filter(|it| cost > 0 && size + cost > *it) {
-            let message = format!(
+        let cost = operation.cost();
+        if cost == 0 {
+            return Ok(());
+        }
+        let usage = cx.state.usage();
+        let Usage { size, present_size, past_size, .. } = usage;
+        // The deletions at the compacted revision take memory too, but only a write lets them go.
+        let in_memory = if can_free_history(cx, usage) { present_size + past_size } else { size };
+        let capacity = self.pressure.capacity.filter(|capacity| in_memory + cost > *capacity);
+        let quota = self.bytes.filter(|quota| size + cost > *quota && is_enforced(cx));
+        let Some(limit) = capacity.into_iter().chain(quota).min() else { return Ok(()) };
+        if present_size + cost <= limit && can_free_history(cx, usage) {
+            self.pressure.write_waits = true;
+            return Err(busy("compaction has not freed enough space yet"));
+        }
+        self.is_reached |= capacity.is_none();
+        let message = match capacity {
+            Some(capacity) => format!(
                 "node {} stores {size} bytes, and its memory limit allows {capacity}: delete keys \
                  and compact, or raise the limit",
                 cx.id
-            );
-            return Err(Response::Refused { why: RefusalReason::NoSpace, message });
-        }
-        let Some(quota) = self.bytes.filter(|_| cost > 0 && is_enforced(cx)) else {
-            return Ok(());
+            ),
+            None => {
+                format!("{}: {size} bytes are stored, and the quota is {limit}", Refusal::NoSpace)
+            }
         };
-        if size + cost <= quota {
-            return Ok(());
-        }
-        if will_free_room(cx) {
-            self.waits_for_sweep = true;
-            return Err(busy("compaction has not freed enough space yet"));
-        }
-        self.is_reached = true;
-        let message =
-            format!("{}: {size} bytes are stored, and the quota is {quota}", Refusal::NoSpace);
         Err(Response::Refused { why: RefusalReason::NoSpace, message })
     }
 
@@ -114,7 +113,9 @@ impl QuotaGuard {
         let Some(quota) = self.bytes.filter(|_| is_enforced(cx)) else { return };
         // An operator may clear the alarm at once, and the next refusal must raise it again.
         self.proposed.take_if(|_| cx.state.cluster_info().is_raised(AlarmKind::NoSpace));
-        let is_exceeded = cx.state.usage().size > quota && !will_free_room(cx);
+        let usage = cx.state.usage();
+        let will_fit = usage.present_size <= quota && can_free_history(cx, usage);
+        let is_exceeded = usage.size > quota && !will_fit;
         if !is_reached && !is_exceeded {
             return;
         }

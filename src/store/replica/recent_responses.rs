@@ -2,11 +2,9 @@
 
 use std::collections::VecDeque;
 
+use kvraft_limits::Limits;
 use kvraft_protocol::Response;
 use kvraft_types::{NodeId, RequestId};
-
-const MAX_RESPONSES: usize = 4096;
-const MAX_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Default)]
 pub struct RecentResponses {
@@ -15,17 +13,15 @@ pub struct RecentResponses {
 }
 
 impl RecentResponses {
-    pub fn add(&mut self, node: NodeId, request_id: RequestId, response: &Response) {
-        if size(response) > MAX_BYTES / 2 {
-            return;
-        }
+    pub fn add(&mut self, forward: (NodeId, RequestId), response: &Response, limits: &Limits) {
         self.bytes += size(response);
-        while (self.responses.len() >= MAX_RESPONSES || self.bytes > MAX_BYTES)
+        while (self.responses.len() >= limits.saved_responses
+            || self.bytes > limits.saved_response_bytes)
             && let Some((_, oldest)) = self.responses.pop_front()
         {
             self.bytes -= size(&oldest);
         }
-        self.responses.push_back(((node, request_id), response.clone()));
+        self.responses.push_back((forward, response.clone()));
     }
 
     pub fn find(&self, node: NodeId, request_id: RequestId) -> Option<&Response> {
@@ -47,12 +43,13 @@ mod tests {
 
     #[test]
     fn the_oldest_responses_make_room() {
-        for (bytes, kept) in [(1, MAX_RESPONSES), (1 << 20, 4), (MAX_BYTES, 0)] {
+        for (bytes, kept) in [(1, 4096), (1 << 20, 8), (10 << 20, 1)] {
             let mut recent = RecentResponses::default();
             let response = Response::Written(vec![0; bytes].into());
-            (0..5_000).for_each(|id| recent.add(NodeId(2), RequestId(id), &response));
+            (0..5_000)
+                .for_each(|id| recent.add((NodeId(2), RequestId(id)), &response, &Limits::DEFAULT));
             assert_eq!(recent.responses.len(), kept);
-            assert_eq!(recent.find(NodeId(2), RequestId(4_999)).is_some(), kept > 0);
+            assert!(recent.find(NodeId(2), RequestId(4_999)).is_some());
             assert_eq!(recent.find(NodeId(3), RequestId(4_999)), None);
         }
     }

@@ -13,6 +13,7 @@ use super::lessor::Lessor;
 use super::member_requests::Membership;
 use super::pending::{Origin, PendingRequest, Stage};
 use super::quota::QuotaGuard;
+use super::result_window::ResultWindow;
 use super::start_barrier::StartBarrier;
 use kvraft_consensus::{Consensus, Entry, Input, Payload, Proposal, Refusal};
 use kvraft_known_bugs::AccessBug;
@@ -26,6 +27,7 @@ pub struct Router {
     pub barrier: StartBarrier,
     pub quota: QuotaGuard,
     pub forwards: Forwards,
+    pub result_window: ResultWindow,
     pub lessor: Lessor,
     pub admin: AdminRequests,
     pub membership: Membership,
@@ -39,6 +41,7 @@ impl Router {
             barrier,
             quota: QuotaGuard::of(options.quota),
             forwards,
+            result_window: ResultWindow::default(),
             lessor,
             admin,
             membership,
@@ -115,6 +118,9 @@ impl Router {
         for request_id in cx.pending.expired(cx.now) {
             let Some(pending) = cx.pending.remove(request_id) else { continue };
             match cx.capabilities().stable_leader {
+                true if pending.stage == Stage::Waiting && self.result_window.holds(request_id) => {
+                    cx.answer(pending.origin, ResultWindow::refusal())
+                }
                 true => cx.answer(pending.origin, pending.timed_out()),
                 false => cx.answer(pending.origin, timed_out(&pending)),
             }
@@ -218,6 +224,9 @@ impl Router {
     /// Sends a request of this node to the leader `to`.
     fn forward(&mut self, cx: &mut Context<impl Consensus>, id: RequestId, to: NodeId) {
         let pending = cx.pending.get(id).expect("only a pending request is dispatched");
+        if !self.result_window.admit(cx, id, &pending.request) {
+            return cx.pending.advance(id, Stage::Waiting);
+        }
         let mut request = pending.request.clone();
         if let Request::Write { command } = &mut request
             && cx.options.consensus.bugs.has_access(AccessBug::RelayLosesCaller)

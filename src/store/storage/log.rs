@@ -284,6 +284,12 @@ impl<D: Disk> SegmentLog<D> {
         self.writer.room()
     }
 
+    /// Makes [room](Self::room) for a write of `bytes`, even if it is larger than a segment.
+    #[doc(hidden)]
+    pub fn expect(&mut self, bytes: u64) {
+        self.writer.expected = Some(bytes);
+    }
+
     /// Returns an upper bound of the bytes that a write of these entries takes, including a hard
     /// state of less than 128 bytes.
     pub fn cost<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> u64 {

@@ -77,6 +77,8 @@ pub struct LogWriter {
     next: Option<u64>,
     /// Size of the largest write since the start, in bytes.
     largest_write: u64,
+    /// Size of a write for which a caller has found no room.
+    pub expected: Option<u64>,
     /// Length of header and opening group if a segment were opened now, in bytes.
     opening_len: u64,
     /// Appended writes that are not in a group yet.
@@ -110,6 +112,7 @@ impl LogWriter {
             counts: LogStatus::default(),
             next: None,
             largest_write: 0,
+            expected: None,
             queue: VecDeque::new(),
             queue_bytes: 0,
             active: None,
@@ -264,7 +267,8 @@ impl LogWriter {
         if self.allocation.is_some() || matches!(self.purpose(), Some(Purpose::ChangeSegment(_))) {
             return;
         }
-        let waiting = self.queue.front().map(|first| first.bytes).filter(|b| !self.fits_here(*b));
+        let first = self.queue.front().map(|first| first.bytes);
+        let waiting = first.max(self.expected.take()).filter(|bytes| !self.fits_here(*bytes));
         let left = self
             .contents
             .current

@@ -37,6 +37,7 @@ const DETERMINISTIC: &[&str] = &[
     "src/store/config/user_name",
     "src/store/hosts/",
     "src/store/kv/",
+    "src/store/limits/",
     "src/store/protocol/",
     "src/store/record/",
     "src/store/replica/",

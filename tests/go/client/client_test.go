@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -158,4 +160,36 @@ func TestElection(t *testing.T) {
 	expect(t, first.Resign(ctx), nil)
 	expect(t, <-won, nil)
 	expect(t, string((<-leaders).Kvs[0].Value), "second")
+}
+
+// The client repeats no put that it has sent. So a node must send GOAWAY before it stops.
+func TestRollingRestartFailsNoPut(t *testing.T) {
+	client := connect(t)
+	var isRestarted atomic.Bool
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	defer isRestarted.Store(true)
+	for number := range 32 {
+		writers.Go(func() {
+			for !isRestarted.Load() {
+				if _, err := client.Put(t.Context(), fmt.Sprint("writer/", number), "v"); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	kvctl := func(arguments ...string) {
+		if output, err := exec.Command("kvctl", arguments...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v: %s", arguments, err, output)
+		}
+	}
+	// Each node restarts once as the leader, and once as a follower.
+	for node := range 3 {
+		kvctl("leader", "transfer", strconv.Itoa(node+1))
+		kvctl("node", "restart", strconv.Itoa((node+1)%3+1))
+		kvctl("cluster", "wait")
+		kvctl("node", "restart", strconv.Itoa(node+1))
+		kvctl("cluster", "wait")
+	}
 }

@@ -4,4 +4,5 @@ mod kv;
 mod lease;
 mod many_watchers;
 mod reads;
+mod request_limits;
 mod watch;

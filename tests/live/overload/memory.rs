@@ -76,8 +76,8 @@ fn suspended_listers_are_disconnected_to_make_room() {
         let over_json = || suspended_json_lister(address);
         for suspend in [&over_grpc as &dyn Fn() -> TcpStream, &over_json] {
             let _listers = [0; 4].map(|_| suspend());
-            small.wait_for(USED, |bytes| bytes >= 64 * MIB).await;
-            // The four leave no room for a fifth list, and keep their sockets open.
+            small.wait_for(USED, |bytes| bytes >= FULL_OF_LISTS).await;
+            // They leave no room for another list, and keep their sockets open.
             let listed = eventually("list", async || client.range(list.clone()).await.ok()).await;
             assert_eq!(listed.kvs.len(), 16);
         }
@@ -125,16 +125,14 @@ fn many_lists_of_the_keys_of_a_lease_are_answered_or_refused() {
     let small = SmallCluster::start(1);
     block_on(async {
         let client = Client::connect(&small.addresses[0]).await;
-        let grant = pb::LeaseGrantRequest { ttl: 3600, id: 7 };
-        let _: pb::LeaseGrantResponse =
-            client.call("/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
+        grant(&client, 7).await.unwrap();
         put_many(&client, &"k".repeat(1000), KEYS, 7).await.unwrap();
         let list = async |_| {
             let request = pb::LeaseTimeToLiveRequest { id: 7, keys: true };
             let listed = client.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await;
             match listed.map(|lease: pb::LeaseTimeToLiveResponse| lease.keys.len()) {
                 Ok(keys) => assert_eq!(keys, KEYS),
-                Err(error) => assert!([TOO_MANY, TIMED_OUT].contains(&error.message()), "{error}"),
+                Err(error) => assert_retried(&error),
             }
         };
         join_all((0..500).map(list)).await;

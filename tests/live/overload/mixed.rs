@@ -1,4 +1,7 @@
-//! All kinds of overload together, in an order that a seed draws. `OVERLOAD_SEED=7` runs one seed.
+//! All kinds of overload together, beside a modest client. A seed draws their order and the nodes'
+//! limits. `OVERLOAD_SEED=7` runs one seed.
+
+use std::cell::Cell;
 
 use futures::FutureExt;
 use futures::future::{LocalBoxFuture, join_all};
@@ -21,9 +24,11 @@ enum Load {
     SuspendedWatchers,
     LargeDeletion,
     LargeLease,
+    ManyCalls,
+    ManyStreams,
 }
 
-const LOADS: [Load; 7] = [
+const LOADS: [Load; 9] = [
     Load::LargePuts,
     Load::LargeResults,
     Load::Lists,
@@ -31,6 +36,8 @@ const LOADS: [Load; 7] = [
     Load::SuspendedWatchers,
     Load::LargeDeletion,
     Load::LargeLease,
+    Load::ManyCalls,
+    Load::ManyStreams,
 ];
 
 /// Key that only one write has named, and the error of that write.
@@ -61,6 +68,8 @@ impl Run {
             Load::Lists => return lists(address, count).boxed_local(),
             Load::LargeDeletion => return remove_many(address, name, false).boxed_local(),
             Load::LargeLease => return remove_many(address, name, true).boxed_local(),
+            Load::ManyCalls => return many_calls(address, name, 10 * count).boxed_local(),
+            Load::ManyStreams => return many_streams(address, 10 * count).boxed_local(),
         }
         futures::future::ready(Vec::new()).boxed_local()
     }
@@ -111,11 +120,46 @@ async fn lists(address: String, count: usize) -> Vec<Outcome> {
         let client = Client::connect(&address).await;
         match client.range(etcd_client::prefix("list/")).await {
             Ok(list) => assert_eq!(list.kvs.len(), LISTED_VALUES),
-            Err(error) => assert!([TOO_MANY, TIMED_OUT].contains(&error.message()), "{error}"),
+            Err(error) => assert_retried(&error),
         }
     };
     join_all((0..count / 4).map(list)).await;
     Vec::new()
+}
+
+async fn many_calls(address: String, name: String, count: usize) -> Vec<Outcome> {
+    let client = Client::connect(&address).await;
+    let put = async |number| {
+        let key = format!("{name}{number}");
+        let result = client.put(etcd_client::put(&key, "v")).await;
+        (key, result.err())
+    };
+    join_all((0..count).map(put)).await
+}
+
+async fn many_streams(address: String, count: usize) -> Vec<Outcome> {
+    let client = Client::connect(&address).await;
+    let watch = async |_| {
+        let mut stream = client.watch(false).await?;
+        stream.create(prefix("idle/"));
+        stream.next().await.map(|_| stream)
+    };
+    let streams = join_all((0..count).map(watch)).await;
+    streams.iter().filter_map(|stream| stream.as_ref().err()).for_each(assert_retried);
+    Vec::new()
+}
+
+/// Uses each node with one small call at a time, until `is_done`. No node may refuse such a call.
+async fn be_modest(small: &SmallCluster, is_done: &Cell<bool>) {
+    let clients = etcd_client::connect(&small.addresses).await;
+    for client in clients.iter().cycle().take_while(|_| !is_done.get()) {
+        // A busy machine can cause a timeout, and the other loads can fill the store.
+        let put = client.put(etcd_client::put("modest", "v")).await.map(drop);
+        let get = client.range(etcd_client::get("modest")).await.map(drop);
+        for error in [put, get].into_iter().filter_map(Result::err) {
+            assert!([TIMED_OUT, NO_SPACE].contains(&error.message()), "modest client: {error}");
+        }
+    }
 }
 
 /// Removes thousands of keys at one revision, by a deletion or with their lease.
@@ -123,32 +167,27 @@ async fn remove_many(address: String, name: String, is_leased: bool) -> Vec<Outc
     let client = Client::connect(&address).await;
     let mut lease = 0;
     if is_leased {
-        let grant = pb::LeaseGrantRequest { ttl: 3600, id: 0 };
-        let granted = client.call("/etcdserverpb.Lease/LeaseGrant", grant).await;
-        lease = granted.map_or(0, |granted: pb::LeaseGrantResponse| granted.id);
+        lease = grant(&client, 0).await.map_or(0, |granted| granted.id);
     }
     // The other loads may have filled the node.
     let _ = put_many(&client, &name, 5000, lease).await;
     let removed = match lease {
         0 => delete_prefix(&client, &name).await.map(drop),
-        id => {
-            let revoked =
-                client.call("/etcdserverpb.Lease/LeaseRevoke", pb::LeaseRevokeRequest { id });
-            revoked.await.map(|_: pb::LeaseRevokeResponse| ())
-        }
+        id => revoke(&client, id).await.map(drop),
     };
     if let Err(error) = removed {
-        assert!([TOO_MANY, TIMED_OUT].contains(&error.message()), "{error}");
+        assert_eq!(error.message(), TIMED_OUT, "a call that frees something must get in");
     }
     Vec::new()
 }
 
 fn run(seed: u64) {
-    println!("OVERLOAD_SEED={seed}");
-    let small = SmallCluster::start(3);
+    let mut random = Random::from_seed(seed);
+    let limits = Limits::draw(&mut random);
+    println!("OVERLOAD_SEED={seed}, with the limits {limits}");
+    let small = SmallCluster::within(3, MEMORY_LIMIT, limits);
     let addresses = small.addresses.clone();
-    let mut run =
-        Run { random: Random::from_seed(seed), addresses, suspended: Vec::new(), loads: 0 };
+    let mut run = Run { random, addresses, suspended: Vec::new(), loads: 0 };
     block_on(async {
         let client = Client::connect(&small.addresses[0]).await;
         put_list(&client, LISTED_VALUES).await;
@@ -158,7 +197,10 @@ fn run(seed: u64) {
                 let load = LOADS[run.random.below(LOADS.len() as u64) as usize];
                 run.begin(load)
             };
-            outcomes.extend(join_all((0..LOADS_PER_ROUND).map(draw)).await.into_iter().flatten());
+            let is_done = Cell::new(false);
+            let loads = join_all((0..LOADS_PER_ROUND).map(draw)).inspect(|_| is_done.set(true));
+            let (of_round, ()) = tokio::join!(loads, be_modest(&small, &is_done));
+            outcomes.extend(of_round.into_iter().flatten());
             small.assert_no_exit_or_election();
         }
         drop(run);
@@ -171,7 +213,7 @@ fn run(seed: u64) {
 }
 
 #[test]
-fn no_node_exits_and_every_refused_write_is_absent() {
+fn no_node_exits_a_modest_client_is_served_and_every_refused_write_is_absent() {
     match std::env::var("OVERLOAD_SEED") {
         Ok(seed) => run(seed.parse().expect("OVERLOAD_SEED must be a number")),
         Err(_) => (1..=kvraft_sweep::size(1, 6)).for_each(run),

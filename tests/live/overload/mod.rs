@@ -5,6 +5,7 @@ mod memory;
 mod mixed;
 mod planned_change;
 mod refusals;
+mod remedies;
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -12,8 +13,9 @@ use std::net::TcpStream;
 use bytes::Bytes;
 use kvraft::grpc::pb::etcdserverpb as pb;
 use kvraft::observe::ProcessStats;
+use kvraft_limits::Limits;
 use serde_json::Value;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::support::etcd_client::{self, Client};
 use crate::support::http::{base64, metric};
@@ -26,15 +28,19 @@ const MIB: usize = 1 << 20;
 const MEMORY_LIMIT: usize = 512 * MIB;
 const BUDGET: usize = 96 * MIB;
 
+/// Use from which the budget has no room for another list of 16 MiB.
+const FULL_OF_LISTS: usize = 48 * MIB;
+
 const USED: &str = "kvraft_client_memory_bytes";
 const LIMIT: &str = "kvraft_client_memory_limit_bytes";
 const WATCHES: &str = "kvraft_watch_watches";
 
 const TOO_MANY: &str = "etcdserver: too many requests";
+const RETRY_LATER: &str = "etcdserver: too many requests, retry later";
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 const TIMED_OUT: &str = "etcdserver: request timed out";
 
-/// Cluster whose nodes exit if they need more than [`MEMORY_LIMIT`].
+/// Cluster whose nodes exit if they need more than their resource limit.
 struct SmallCluster {
     cluster: TestCluster,
     addresses: Vec<String>,
@@ -44,14 +50,19 @@ struct SmallCluster {
 
 impl SmallCluster {
     fn start(nodes: u32) -> SmallCluster {
+        SmallCluster::within(nodes, MEMORY_LIMIT, Limits::DEFAULT)
+    }
+
+    fn within(nodes: u32, memory: usize, limits: Limits) -> SmallCluster {
         node_limit::reserve_a_core();
-        let cluster = TestCluster::builder(Kind::Local, nodes).in_memory().steady_leader().start();
+        let builder = TestCluster::builder(Kind::Local, nodes).in_memory().steady_leader();
+        let cluster = builder.limits(limits).start();
         let addresses = etcd_client::addresses(&cluster);
-        cluster.ok(&format!("chaos memory all --limit {}MiB --for 1h", MEMORY_LIMIT / MIB));
+        cluster.ok(&format!("chaos memory all --limit {}MiB --for 1h", memory / MIB));
         let nodes = cluster.status()["nodes"].as_array().unwrap().clone();
         let small = SmallCluster { cluster, addresses, nodes };
         crate::support::wait_until("the budgets do not follow the limit", || {
-            small.metrics(LIMIT).into_iter().all(|limit| limit <= BUDGET)
+            small.metrics(LIMIT).into_iter().all(|limit| limit <= memory / 4)
         });
         small
     }
@@ -138,6 +149,21 @@ fn json_request(address: &str, path: &str, body: &str) -> String {
 fn suspended_json_lister(address: &str) -> TcpStream {
     let range = format!(r#"{{"key":"{}","range_end":"{}"}}"#, base64("list/"), base64("list0"));
     suspended_json(address, "/v3/kv/range", &range)
+}
+
+async fn grant(client: &Client, id: i64) -> Result<pb::LeaseGrantResponse, Status> {
+    client.call("/etcdserverpb.Lease/LeaseGrant", pb::LeaseGrantRequest { ttl: 3600, id }).await
+}
+
+async fn revoke(client: &Client, id: i64) -> Result<pb::LeaseRevokeResponse, Status> {
+    client.call("/etcdserverpb.Lease/LeaseRevoke", pb::LeaseRevokeRequest { id }).await
+}
+
+/// Checks that a call which may be repeated has failed with a code after which clients do so.
+#[track_caller]
+fn assert_retried(error: &Status) {
+    assert_eq!(error.code(), Code::Unavailable, "{error}");
+    assert!([RETRY_LATER, TIMED_OUT].contains(&error.message()), "{error}");
 }
 
 /// Checks that an acknowledged write exists, and that a refused one does not.

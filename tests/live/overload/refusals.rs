@@ -16,7 +16,7 @@ fn the_previous_value_is_returned_beside_suspended_listers() {
         client.put(large_put("counter", &value)).await.unwrap();
         let list = |_| suspended_client::range(address, &etcd_client::prefix("list/")).unwrap();
         let _listers = Vec::from_iter((0..32).map(list));
-        small.wait_for(USED, |bytes| bytes >= 64 * MIB).await;
+        small.wait_for(USED, |bytes| bytes >= FULL_OF_LISTS).await;
         let replace = pb::PutRequest { prev_kv: true, ..etcd_client::put("counter", "small") };
         assert!(client.put(replace).await.unwrap().prev_kv.unwrap().value == value);
     });

@@ -15,6 +15,8 @@ pub struct Builder {
     has_default_timings: bool,
     options: String,
     settings: Vec<String>,
+    /// Value of `KVRAFT_LIMITS`.
+    limits: Option<String>,
     etcd: String,
     etcd_flags: String,
 }
@@ -28,6 +30,7 @@ impl Builder {
             has_default_timings: false,
             options: String::new(),
             settings: Vec::new(),
+            limits: None,
             etcd: programs::etcd(),
             etcd_flags: String::new(),
         }
@@ -58,6 +61,11 @@ impl Builder {
     pub fn setting(mut self, line: &str) -> Builder {
         self.settings.push(line.to_owned());
         self
+    }
+
+    /// Lowers limits of the nodes, such as `calls=256`.
+    pub fn limits(self, limits: impl ToString) -> Builder {
+        Builder { limits: Some(limits.to_string()), ..self }
     }
 
     pub fn quota(self, bytes: usize) -> Builder {
@@ -102,6 +110,9 @@ impl Builder {
         let mut home = if self.is_in_memory { Home::in_memory() } else { Home::new() };
         if self.has_default_timings {
             home.caller = home.without_variable("KVRAFT_DEFAULTS");
+        }
+        if let Some(limits) = &self.limits {
+            home.caller = home.with_variable("KVRAFT_LIMITS", limits);
         }
         let hosts = match self.kind {
             Kind::Standalone => {

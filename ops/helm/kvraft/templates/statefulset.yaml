@@ -54,6 +54,12 @@ spec:
             {{- else }}
             - {name: KVRAFT_INSECURE, value: "true"}
             {{- end }}
+            {{- with .Values.maxTxnOps }}
+            - {name: KVRAFT_MAX_TXN_OPS, value: {{ toJson . | trimAll "\"" | quote }} }
+            {{- end }}
+            {{- with .Values.maxRequestBytes }}
+            - {name: KVRAFT_MAX_REQUEST_BYTES, value: {{ toJson . | trimAll "\"" | quote }} }
+            {{- end }}
             {{- with .Values.maxVersion }}
             - {name: KVRAFT_MAX_VERSION, value: {{ quote . }} }
             {{- end }}

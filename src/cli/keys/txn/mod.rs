@@ -12,8 +12,8 @@ use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::Encoding;
 use crate::keys::put::read_input;
 use crate::{Global, output};
-use kvraft_kv::limits::{MAX_REQUEST_BYTES, MAX_TRANSACTION_OPS};
 use kvraft_kv::{Operation, OperationResult};
+use kvraft_limits::LARGEST_REQUEST_BYTES;
 use parse::{Part, TransactionParts};
 
 /// Compare keys, then apply one of two lists of operations, at one revision
@@ -120,10 +120,10 @@ fn prompt(encoding: Encoding) -> Result<TransactionParts, Failure> {
             eprint!("> ");
             let _ = std::io::stderr().flush();
             let mut line = String::new();
-            let limit = (MAX_REQUEST_BYTES - bytes_read) as u64;
+            let limit = (LARGEST_REQUEST_BYTES - bytes_read) as u64;
             let read = std::io::Read::take(&mut input, limit).read_line(&mut line);
             bytes_read += read.map_err(|error| Failure::failed(format!("cannot read: {error}")))?;
-            if bytes_read >= MAX_REQUEST_BYTES {
+            if bytes_read >= LARGEST_REQUEST_BYTES {
                 return Err(Failure::usage("the transaction exceeds the request size limit"));
             }
             if line.trim().is_empty() {
@@ -132,11 +132,6 @@ fn prompt(encoding: Encoding) -> Result<TransactionParts, Failure> {
             match parts.add_for_etcdctl(part, line.trim(), encoding) {
                 Ok(()) => parts.warnings.drain(..).for_each(output::warn),
                 Err(why) => output::warn(format!("{why}; enter the line again")),
-            }
-            if parts.longest() > MAX_TRANSACTION_OPS {
-                return Err(Failure::usage(format!(
-                    "each part may have at most {MAX_TRANSACTION_OPS} lines"
-                )));
             }
         }
     }

@@ -197,7 +197,7 @@ async fn configure(
         })?;
     }
     let mut config = new_config(global, command.nodes)?;
-    let settings = command.engine.resolve(&mut config).await?;
+    let settings = command.engine.resolve(&mut config, &[]).await?;
     (config.transport, config.durability) = (command.transport, command.durability);
     config.tls.mode = if command.tls { TlsMode::Require } else { TlsMode::Off };
     config.storage.quota = command.quota.unwrap_or_default();

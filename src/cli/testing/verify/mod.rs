@@ -309,7 +309,7 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     // A misspelt name is reported even if there is no cluster.
     Target::default().select(&command.faults).and(command.workload(Algorithm::default()))?;
     if let Some(mut config) = command.cluster.config(global)? {
-        let engine = command.cluster.engine.resolve(&mut config).await?;
+        let engine = command.cluster.engine.resolve(&mut config, &[]).await?;
         let runs = output_files::temporary_runs_directory(&Home::from_environment()?);
         let work = async |cluster: &TemporaryCluster, _, interrupt: &mut Interrupt| {
             let start_options = TemporaryCluster::start_options();

@@ -1,18 +1,22 @@
 //! State of a simulated client of etcd's API.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use prost::Message;
 
 use super::server::{ResponseSlot, Server, Task};
 use crate::coverage::{Coverage, FurtherEvent};
-use crate::schedule::ClientPlan;
+use crate::schedule::{ClientPlan, GREEDY_CLIENT_SEEDS};
 use crate::trace::Trace;
 use crate::transcript::Transcript;
 use kvraft_checker::history::message::{Header, Request, Response};
 use kvraft_checker::store::describe_response;
-use kvraft_grpc::direct::{DirectStream, Status};
+use kvraft_grpc::direct::{DirectCall, DirectConnection, DirectStream, Status};
 use kvraft_requests::{CallRecorder, Generator, Sink, StreamPlan};
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::request_op::Request::{RequestDeleteRange, RequestRange};
 use kvraft_types::{Instant, NodeId, Random, RequestId};
 
 /// Number of writes to its socket after which a stream must have nothing left to send.
@@ -26,25 +30,142 @@ pub struct EtcdClient {
     pub begun: u64,
     /// Time of the next action. Events for other times are obsolete.
     pub due: Option<Instant>,
-    pub call: Option<OpenCall>,
+    /// Only a greedy client has more than one.
+    pub calls: Vec<OpenCall>,
     pub stream: Option<OpenStream>,
+    pub greed: Option<Greed>,
 }
 
 impl EtcdClient {
     pub fn new(index: usize, plan: &ClientPlan) -> EtcdClient {
-        let random = Random::from_seed(plan.seed);
-        let due = Some(Instant::default());
-        EtcdClient { index, plan: plan.clone(), random, begun: 0, due, call: None, stream: None }
+        EtcdClient {
+            index,
+            plan: plan.clone(),
+            random: Random::from_seed(plan.seed),
+            begun: 0,
+            due: Some(Instant::default()),
+            calls: Vec::new(),
+            stream: None,
+            greed: GREEDY_CLIENT_SEEDS.contains(&plan.seed).then(Greed::default),
+        }
+    }
+
+    /// Makes its next action happen at `time`, or earlier.
+    pub fn wake_by(&mut self, time: Instant) {
+        self.due = Some(self.due.map_or(time, |due| due.min(time)));
+    }
+
+    pub fn begin(
+        &mut self,
+        now: Instant,
+        server: Rc<Server>,
+        admitted: DirectCall,
+        (method, message): (&'static str, Bytes),
+        purpose: Purpose,
+    ) {
+        self.begun += 1;
+        self.calls.push(OpenCall {
+            number: self.begun,
+            server,
+            task: Box::pin(admitted.clone().answer(method, message, self.plan.timeout)),
+            admitted,
+            purpose,
+            deadline: now + self.plan.timeout,
+            awaited: None,
+        });
     }
 }
 
 pub struct OpenCall {
+    /// Position among its client's calls, from 1.
+    pub number: u64,
     pub server: Rc<Server>,
     pub task: Task<Result<Bytes, Status>>,
-    pub recorder: CallRecorder<'static>,
+    pub admitted: DirectCall,
+    pub purpose: Purpose,
     pub deadline: Instant,
     /// Request to the replica for which the task waits.
     pub awaited: Option<(RequestId, ResponseSlot)>,
+}
+
+/// What becomes of the response to a call.
+pub enum Purpose {
+    Recorded(Box<CallRecorder<'static>>),
+    /// A greedy client leaves it unread.
+    Unread,
+    /// It shows that a modest client is served.
+    Probe(Probe),
+}
+
+/// What a greedy client holds, by the index of the node.
+#[derive(Default)]
+pub struct Greed {
+    pub hoards: BTreeMap<usize, Hoard>,
+    pub bursts: u64,
+    pub next_burst: Instant,
+    /// Calls of a modest client that have not succeeded yet, and are not open.
+    pub probes: Vec<Probe>,
+}
+
+impl Greed {
+    pub fn end_call(&mut self, call: &OpenCall, result: &Result<Bytes, Status>) {
+        let hoard = self.hoards.get_mut(&call.server.node);
+        match (&call.purpose, result, hoard) {
+            (Purpose::Probe(probe), Err(_), _) => self.probes.push(*probe),
+            (Purpose::Unread, Ok(bytes), Some(hoard))
+                if Rc::ptr_eq(&hoard.server, &call.server) =>
+            {
+                hoard.calls.push((call.admitted.clone(), bytes.len()));
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Connection of a greedy client.
+pub struct Hoard {
+    pub server: Rc<Server>,
+    pub connection: DirectConnection,
+    pub since: Instant,
+    /// Calls with the bytes of their unread responses.
+    pub calls: Vec<(DirectCall, usize)>,
+    pub streams: Vec<DirectStream>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Probe {
+    pub node: usize,
+    pub request: Harmless,
+}
+
+/// Request that changes nothing, so that the model need not know of it.
+#[derive(Clone, Copy, Debug)]
+pub enum Harmless {
+    ReadAll,
+    /// Transaction that goes through the log, and returns all keys.
+    WriteAndReadAll,
+    DeleteNothing,
+}
+
+impl Harmless {
+    /// Returns its method and its message.
+    pub fn encode(self) -> (&'static str, Bytes) {
+        let (key, range_end) = (Bytes::from("\0"), Bytes::from("\0"));
+        let all = pb::RangeRequest { key, range_end, ..Default::default() };
+        let nothing = pb::DeleteRangeRequest { key: "absent".into(), ..Default::default() };
+        let only = |request| vec![pb::RequestOp { request: Some(request) }];
+        let (method, message) = match self {
+            Harmless::ReadAll => ("/etcdserverpb.KV/Range", all.encode_to_vec()),
+            Harmless::DeleteNothing => ("/etcdserverpb.KV/DeleteRange", nothing.encode_to_vec()),
+            Harmless::WriteAndReadAll => {
+                let success = only(RequestRange(all));
+                let failure = only(RequestDeleteRange(nothing));
+                let write = pb::TxnRequest { compare: Vec::new(), success, failure };
+                ("/etcdserverpb.KV/Txn", write.encode_to_vec())
+            }
+        };
+        (method, message.into())
+    }
 }
 
 pub struct OpenStream {

@@ -17,8 +17,9 @@ use std::rc::Rc;
 use self::client::EtcdClient;
 use self::server::Server;
 use crate::SimulatedCore;
+use crate::coverage::{Coverage, FurtherEvent};
 use crate::node::Node;
-use crate::schedule::{ETCD_CLIENT_SEEDS, Schedule};
+use crate::schedule::{ETCD_CLIENT_SEEDS, GREEDY_CLIENT_SEEDS, Schedule};
 use kvraft_requests::{Generator, GeneratorOptions};
 use kvraft_types::NodeId;
 
@@ -32,13 +33,15 @@ pub struct EtcdApi {
     /// By their index among all clients.
     pub clients: BTreeMap<usize, EtcdClient>,
     pub generator: Generator,
-    servers: BTreeMap<NodeId, Rc<Server>>,
+    pub servers: BTreeMap<NodeId, Rc<Server>>,
 }
 
 impl EtcdApi {
     pub fn new(schedule: &Schedule, has_leases: bool) -> EtcdApi {
         let plans = schedule.clients.iter().enumerate();
-        let plans = plans.filter(|(_, plan)| ETCD_CLIENT_SEEDS.contains(&plan.seed));
+        let plans = plans.filter(|(_, plan)| {
+            ETCD_CLIENT_SEEDS.contains(&plan.seed) || GREEDY_CLIENT_SEEDS.contains(&plan.seed)
+        });
         let generator = Generator::new(GeneratorOptions {
             seed: schedule.seed,
             prefix: "e/".to_owned(),
@@ -66,9 +69,12 @@ impl EtcdApi {
     }
 
     /// Must be called after each turn of a node.
-    pub fn deliver_changes(&self, node: &Node<impl SimulatedCore>) {
-        if let Some(server) = self.servers.get(&node.id) {
-            server.deliver_changes(node);
+    pub fn deliver_changes(&self, node: &Node<impl SimulatedCore>, coverage: &mut Coverage) {
+        let Some(server) = self.servers.get(&node.id) else { return };
+        let behind = server.hub().figures().behind;
+        server.deliver_changes(node);
+        if server.hub().figures().behind > behind {
+            coverage.count_further(FurtherEvent::WatchOverflowed);
         }
     }
 }

@@ -7,13 +7,14 @@ use std::cell::{Cell, RefCell};
 use std::future::{pending, poll_fn};
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use crate::SimulatedCore;
 use crate::node::{CLUSTER, Node};
-use kvraft_grpc::direct::DirectServices;
-use kvraft_grpc::watch::{Hub, HubOptions, Source};
+use kvraft_grpc::direct::{DirectConnection, MemoryBudget};
+use kvraft_grpc::watch::{Hub, HubOptions, Source, with_budget};
 use kvraft_grpc::{Backend, Identity, SnapshotBytes};
 use kvraft_kv::{Answer, Query, StateMachine};
 use kvraft_protocol::{AdminRequest, AdminResult, Consistency, Request, Response};
@@ -36,7 +37,7 @@ pub struct Server {
     /// Index of the node.
     pub node: usize,
     life: u64,
-    pub services: DirectServices,
+    pub budget: Arc<MemoryBudget>,
     backend: Rc<SimBackend>,
     /// Revision at which the hub last looked for changes.
     delivered: Cell<Revision>,
@@ -59,9 +60,11 @@ struct SimBackend {
 impl Server {
     pub fn new(node: &Node<impl SimulatedCore>) -> Server {
         let state = Rc::new(LentState::default());
+        let budget = MemoryBudget::simulated(node.limits);
+        let options = HubOptions { watches: node.limits.watches, ..HubOptions::default() };
         let backend = Rc::new(SimBackend {
             identity: Identity { cluster: CLUSTER, node: node.id, url: String::new() },
-            hub: Rc::new(Hub::new(state.clone(), HubOptions::default())),
+            hub: Rc::new(with_budget(Hub::new(state.clone(), options), Arc::clone(&budget))),
             state,
             term: Cell::default(),
             leader: Cell::default(),
@@ -70,10 +73,18 @@ impl Server {
         Server {
             node: node.id.0 as usize - 1,
             life: node.life,
-            services: DirectServices::new(backend.clone()),
+            budget,
             backend,
             delivered: Cell::default(),
         }
+    }
+
+    pub fn connect(&self) -> DirectConnection {
+        DirectConnection::new(self.backend.clone())
+    }
+
+    pub fn hub(&self) -> &Hub {
+        &self.backend.hub
     }
 
     /// False once the node has crashed.

@@ -32,8 +32,9 @@ impl RevisionLog {
         RevisionLog { log, lent: FrozenBTreeMap::new() }
     }
 
-    fn lend(&self, (at, item): &(Position, current::KeyVersion)) -> &LentChange {
-        self.lent.insert((*at, item.hash()), Box::new((*at, KeyVersion::unpack(item))))
+    fn lend(&self, change: &current::LoggedChange) -> &LentChange {
+        let item = change.version();
+        self.lent.insert((change.at, item.hash()), Box::new((change.at, KeyVersion::unpack(&item))))
     }
 
     /// Returns the log for a change, which outdates all that was lent.

@@ -15,7 +15,7 @@ use tonic::body::Body;
 
 use super::descriptors::{MessageIndex, Method, descriptors};
 use super::json_encoder::JsonEncoder;
-use super::json_stream::{MAX_VALUE_BYTES, too_large};
+use super::json_stream::{check_length, max_value_bytes};
 use super::{Gateway, HttpResponse, InternalCall, json_decoder, success};
 use crate::admission::CallPermit;
 use crate::call::API_VERSION;
@@ -131,7 +131,7 @@ pub async fn decode(
 
 /// Reads a body when there is room for it. Until then the kernel holds the client back.
 async fn read_body(mut body: Body, permit: &CallPermit) -> Result<Vec<u8>, Status> {
-    let announced = body.size_hint().lower().min(MAX_VALUE_BYTES as u64) as usize;
+    let announced = body.size_hint().lower().min(max_value_bytes(permit.limits()) as u64) as usize;
     let mut room = permit.wait_for_request(announced, 0).await;
     let mut text = Vec::with_capacity(if room.is_ok() { announced } else { 0 });
     let mut length = 0;
@@ -140,9 +140,7 @@ async fn read_body(mut body: Body, permit: &CallPermit) -> Result<Vec<u8>, Statu
         let frame = frame.map_err(|_| Status::invalid_argument("unexpected EOF"))?;
         let Ok(data) = frame.into_data() else { continue };
         length += data.len();
-        if length > MAX_VALUE_BYTES {
-            return Err(too_large());
-        }
+        check_length(length, permit.limits())?;
         room = room.and_then(|()| permit.hold_request(length));
         if room.is_ok() {
             text.extend_from_slice(&data);
@@ -153,7 +151,7 @@ async fn read_body(mut body: Body, permit: &CallPermit) -> Result<Vec<u8>, Statu
 
 /// Encodes a message for gRPC: the flag "not compressed", its length, and the message.
 pub fn framed(message: &[u8]) -> Result<Bytes, Status> {
-    let length = u32::try_from(message.len()).map_err(|_| too_large())?;
+    let length = u32::try_from(message.len()).map_err(|_| status::request_too_large())?;
     let mut frame = BytesMut::with_capacity(PREFIX_BYTES + message.len());
     frame.put_u8(0);
     frame.put_u32(length);

@@ -83,7 +83,7 @@ impl Gateway {
         let method = method.ok_or_else(|| internal(format!("no {path} in the schema")))?;
         let body = Body::new(Full::new(framed(&request.encode_to_vec())?));
         let gateway = Gateway { is_internal: true, ..self.clone() };
-        let permit = self.admission.admit()?;
+        let permit = self.admission.admit(path, crate::call::TIMEOUT)?;
         let mut answer = gateway.call(method, &HeaderMap::new(), body, permit).await?;
         answer.advance(PREFIX_BYTES);
         A::decode(answer).map_err(internal)

@@ -11,15 +11,22 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 
 use crate::admission::CallPermit;
+use crate::request_body::max_message_bytes;
+use kvraft_limits::Limits;
 
-/// Maximum size of a value in bytes. A message of 2 MiB, the largest accepted, takes two thirds of
-/// this in base64.
-pub const MAX_VALUE_BYTES: usize = 4 << 20;
+/// Default of [`max_value_bytes`].
+pub const MAX_VALUE_BYTES: usize = max_value_bytes(&Limits::DEFAULT);
 
-/// Returns the error for a larger value.
-pub fn too_large() -> Status {
-    let text = format!("JSON larger than max (more than {MAX_VALUE_BYTES} bytes)");
-    Status::new(Code::ResourceExhausted, text)
+/// Returns the maximum size of a value. The largest message takes two thirds of it in base64.
+pub const fn max_value_bytes(limits: &Limits) -> usize {
+    2 * max_message_bytes(limits)
+}
+
+/// Refuses a larger value.
+pub fn check_length(length: usize, limits: &Limits) -> Result<(), Status> {
+    let limit = max_value_bytes(limits);
+    let text = || format!("JSON larger than max (more than {limit} bytes)");
+    if length > limit { Err(Status::new(Code::ResourceExhausted, text())) } else { Ok(()) }
 }
 
 /// JSON values of a body. See the [module](self).
@@ -46,9 +53,7 @@ impl JsonStream {
                 self.end = BoundaryScanner::default();
                 return Ok(Some(self.buffer.split_to(end).freeze()));
             }
-            if self.buffer.len() > MAX_VALUE_BYTES {
-                return Err(too_large());
-            }
+            check_length(self.buffer.len(), self.permit.limits())?;
             self.permit.hold_request(self.buffer.len())?;
             match self.permit.next_part(self.buffer.len(), self.body.frame()).await? {
                 Some(frame) => {

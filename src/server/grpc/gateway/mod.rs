@@ -41,7 +41,8 @@ use http_body_util::Full;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::admission::{AdmissionControl, CallPermit};
+use super::admission::{Admission, CallPermit};
+use super::call::caller_timeout;
 use super::response::GrpcResponse;
 use health_checks::HealthCheck;
 use kvraft_config::gateway_errors::GatewayErrors;
@@ -78,7 +79,7 @@ pub type HttpResponse = Response<Body>;
 #[derive(Clone)]
 pub struct Gateway {
     pub calls: GrpcHandler,
-    pub admission: Arc<AdmissionControl>,
+    pub admission: Arc<Admission>,
     /// Time limit for a request to arrive.
     pub limit: Duration,
     pub metrics: MetricsPage,
@@ -152,7 +153,7 @@ impl Gateway {
                 GatewayErrors::Etcd36 => self.refused(&Status::unimplemented("Method Not Allowed")),
             };
         }
-        let answered = match self.admission.admit() {
+        let answered = match self.admission.admit(&method.path, caller_timeout(request.headers())) {
             Ok(permit) if method.server_streaming => self.stream(method, request, permit).await,
             Ok(permit) => self.unary(method, request, permit).await,
             Err(refusal) => Err(refusal),

@@ -12,15 +12,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
+use crate::admission::AdmissionControl;
 use crate::call::{Call, CallHead, Replies, reply as send};
 use crate::call_metrics::{CallMetrics, CallTracker};
 use crate::request_body::RequestBody;
 use crate::server::{GrpcLimits, Server};
 use crate::stub_backend;
+use kvraft_limits::Limits;
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_schema::pb::etcdserverpb as pb;
 
-const PERMITS: usize = 3;
 const BUDGET: usize = 16 << 20;
 
 /// Creates a gateway to a single service, which answers all calls.
@@ -36,7 +37,7 @@ where
             let head = CallHead(head);
             answer(Call { head, body, backend, tracker, limit, permit, meter: None }).boxed_local()
         }),
-        admission: AdmissionControl::new(PERMITS, MemoryBudget::new(BUDGET)),
+        admission: AdmissionControl::new(MemoryBudget::new(BUDGET)).for_connection(),
         limit,
         errors: GatewayErrors::default(),
         is_internal: false,
@@ -119,7 +120,7 @@ fn a_stream_answers_each_message_at_once_and_reports_its_final_status() {
         assert_eq!(next(&mut answer).await, line(1));
         client.unbounded_send("{}} ").unwrap();
         assert_eq!(next(&mut answer).await, line(2));
-        assert_eq!(gateway.admission.usage().0, PERMITS - 1, "an open stream holds a permit");
+        assert_eq!(gateway.admission.usage().0, 1, "an open stream holds a permit");
         drop(client);
         assert_eq!(next(&mut answer).await, STOPPED);
         assert!(answer.body_mut().frame().await.is_none());
@@ -151,7 +152,7 @@ fn when_the_client_goes_away_its_stream_ends() {
         let mut answer = gateway.answer(post("/v3/watch", body)).await;
         next(&mut answer).await;
         drop(answer);
-        while gateway.admission.usage().0 < PERMITS {
+        while gateway.admission.usage().0 > 0 {
             tokio::task::yield_now().await;
         }
         assert!(client.is_closed(), "the call and its body are gone");
@@ -159,18 +160,22 @@ fn when_the_client_goes_away_its_stream_ends() {
 }
 
 #[test]
-fn the_total_number_of_calls_is_limited() {
+fn a_stream_beyond_the_limit_may_be_retried_and_a_put_is_refused_as_in_etcd() {
     locally(async {
-        let gateway = watches();
+        let budget = MemoryBudget::within(Limits { calls: 3, ..Limits::DEFAULT });
+        let admission = AdmissionControl::new(budget).for_connection();
+        let gateway = Gateway { admission, ..watches() };
         let mut open = Vec::new();
-        for _ in 0..PERMITS {
+        for _ in 0..3 {
             let (client, body) = open_body();
             client.unbounded_send("{}").unwrap();
             open.push((client, gateway.answer(post("/v3/watch", body)).await));
         }
-        let (status, why) = read_all(gateway.answer(post("/v3/kv/put", text("{}"))).await).await;
-        assert_eq!(status, 500);
-        assert!(why.contains("etcdserver: too many requests"), "{why}");
+        for (path, expected) in [("/v3/kv/put", 500), ("/v3/watch", 503)] {
+            let (status, why) = read_all(gateway.answer(post(path, text("{}"))).await).await;
+            assert_eq!(status, expected);
+            assert!(why.contains("etcdserver: too many requests"), "{why}");
+        }
     });
 }
 
@@ -194,13 +199,13 @@ fn a_large_response_arrives_complete_in_chunks() {
             let piece = frame.unwrap().into_data().unwrap();
             assert!(piece.len() < 40 << 10, "{}", piece.len());
             let (permits, bytes) = gateway.admission.usage();
-            assert!(permits == PERMITS - 1 && bytes > 2_000_000, "{bytes}");
+            assert!(permits == 1 && bytes > 2_000_000, "{bytes}");
             all.push_str(std::str::from_utf8(&piece).unwrap());
             pieces += 1;
         }
         assert!(pieces > 5, "{pieces}");
         drop(answer);
-        assert_eq!(gateway.admission.usage(), (PERMITS, 0));
+        assert_eq!(gateway.admission.usage(), (0, 0));
         let all: serde_json::Value = serde_json::from_str(&all).unwrap();
         assert_eq!(all["count"], "2000");
         let kvs = all["kvs"].as_array().unwrap();
@@ -223,7 +228,7 @@ fn a_service_sees_an_ordinary_grpc_call() {
             sees.set(Some((
                 call.head.0.uri.path().to_owned(),
                 call.head.wants_leader(),
-                call.head.timeout(),
+                call.permit.timeout,
                 header("token"),
             )));
             call.unary(async |put: pb::PutRequest, _| {
@@ -262,7 +267,7 @@ fn an_incomplete_request_times_out() {
             client.unbounded_send(r#"{"key":"#).unwrap();
             let (status, why) = read_all(gateway.answer(post(path, body)).await).await;
             assert!(status == 503 && why.contains("request timed out"), "{path}: {why}");
-            assert_eq!(gateway.admission.usage().0, PERMITS);
+            assert_eq!(gateway.admission.usage().0, 0);
         }
         let large = Body::new(Full::from(vec![b' '; 5 << 20]));
         assert_eq!(gateway.answer(post("/v3/kv/put", large)).await.status(), 429);

@@ -32,7 +32,7 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use tonic::Status;
 use tonic::body::Body;
 
-use super::json_stream::MAX_VALUE_BYTES;
+use super::json_stream::max_value_bytes;
 use super::{Gateway, HttpResponse, TEXT, paths, reply};
 
 /// Task that runs on a connection after its last HTTP response.
@@ -100,9 +100,10 @@ impl Gateway {
     }
 
     async fn serve_web_socket(&self, upgraded: Upgraded, call: Request<Body>) {
+        let max_bytes = Some(max_value_bytes(self.admission.limits()));
         let config = WebSocketConfig::default()
-            .max_message_size(Some(MAX_VALUE_BYTES))
-            .max_frame_size(Some(MAX_VALUE_BYTES))
+            .max_message_size(max_bytes)
+            .max_frame_size(max_bytes)
             .read_buffer_size(BUFFER_BYTES)
             .write_buffer_size(BUFFER_BYTES);
         let socket =

@@ -17,7 +17,6 @@ use std::time::Duration;
 use tonic::Status;
 
 use super::Kv;
-use crate::admission::CallPermit;
 use crate::call::Replies;
 use crate::header::header;
 use crate::query_offload::StoredRange;
@@ -47,7 +46,6 @@ pub async fn serve(
     kv: &Kv,
     request: pb::RangeRequest,
     timeout: Duration,
-    permit: &CallPermit,
     replies: &Replies<Framed>,
 ) -> Result<(), Status> {
     let range = convert::range(request.clone())?;
@@ -58,7 +56,7 @@ pub async fn serve(
     };
     let keys_only = range.keys_only;
     let read = async || read_range(kv, &range, consistency, timeout).await;
-    let (found, bytes) = permit.read_with_room(timeout, |(_, bytes)| *bytes, read).await?;
+    let (found, bytes) = kv.permit.read_with_room(|(_, bytes)| *bytes, read).await?;
     kv.access.count_bytes(|| bytes);
     let mut items = found.items.into_iter().peekable();
     let mut max_items = FIRST_MESSAGE_ITEMS;

@@ -124,7 +124,10 @@ impl Fixture {
         (0..keys).for_each(|number| node.put(&key(number), &value(number)));
         let (backend, large) = (Rc::clone(&node) as Rc<dyn Backend>, Rc::default());
         let access = crate::stub_backend::anonymous(&backend);
-        Fixture { node, kv: Rc::new(Kv { backend, offloader: large, access }) }
+        Fixture {
+            node,
+            kv: Rc::new(Kv { backend, offloader: large, access, permit: test_permit() }),
+        }
     }
 
     /// Sends a request and waits until its copy of the state was taken.
@@ -152,13 +155,13 @@ impl Fixture {
 }
 
 async fn range(kv: &Kv, request: pb::RangeRequest) -> Result<pb::RangeResponse, Status> {
-    let answer = response::unary(kv.range(request, TIMEOUT, &test_permit()).await?);
+    let answer = response::unary(kv.range(request, TIMEOUT).await?);
     let bytes = answer.into_body().collect().await?.to_bytes();
     Ok(pb::RangeResponse::decode(&bytes[5..]).unwrap())
 }
 
 async fn txn(kv: &Kv, request: pb::TxnRequest) -> Result<pb::TxnResponse, Status> {
-    let answer = response::unary(kv.txn(request, TIMEOUT, &test_permit()).await?);
+    let answer = response::unary(kv.txn(request, TIMEOUT).await?);
     let bytes = answer.into_body().collect().await?.to_bytes();
     Ok(pb::TxnResponse::decode(&bytes[5..]).unwrap())
 }
@@ -344,11 +347,8 @@ fn long_values_make_a_large_range() {
         let fixture = Fixture::new(0);
         (0..5).for_each(|number| fixture.node.put(&key(number), &"x".repeat(1 << 20)));
         let (kv, blocker) = (Rc::clone(&fixture.kv), ThreadBlocker::new());
-        let asked = fixture
-            .copied(spawn_local(
-                async move { kv.range(everything(), TIMEOUT, &test_permit()).await },
-            ))
-            .await;
+        let asked =
+            fixture.copied(spawn_local(async move { kv.range(everything(), TIMEOUT).await })).await;
         assert!(!asked.is_finished());
         drop(blocker);
         let answer = response::unary(asked.await.unwrap().unwrap());

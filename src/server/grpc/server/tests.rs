@@ -6,6 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use http_body_util::Full;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use prost::Message;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, LocalSet};
 
 use super::*;
@@ -52,8 +53,7 @@ impl TestServer {
     }
 
     async fn wait_until_idle(&self) {
-        let limits = self.server.limits;
-        while self.server.admission.usage() != (limits.all_streams, 0) {
+        while self.server.admission.budget.used() > 0 {
             tokio::task::yield_now().await;
         }
     }
@@ -118,7 +118,7 @@ fn refusal(answer: &Response<Incoming>) -> Option<&str> {
     Some(answer.headers().get("grpc-message")?.to_str().unwrap())
 }
 
-const TOO_MANY: Option<&str> = Some("etcdserver:%20too%20many%20requests");
+const TOO_MANY: Option<&str> = Some("etcdserver:%20too%20many%20requests,%20retry%20later");
 
 fn locally(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -143,7 +143,7 @@ fn large_answers_that_nobody_reads_are_bounded_and_others_are_served() {
                 assert_eq!(refusal(&answer), TOO_MANY, "window {window}");
             }
             assert!(length(good.range(1000).await).await > 1000);
-            assert!(length(good.range(1 << 20).await).await > 1 << 20, "there is room for that");
+            assert!(length(good.range(900 << 10).await).await > 900 << 10, "there is room for it");
             // Dropping one of the two answers frees its room.
             let [first, _second] = unread;
             drop(first);
@@ -159,13 +159,13 @@ fn large_answers_that_nobody_reads_are_bounded_and_others_are_served() {
 #[test]
 fn a_call_holds_its_permit_until_its_response_is_read() {
     locally(async {
-        let limits = GrpcLimits { all_streams: 4, ..GrpcLimits::default() };
+        let limits = GrpcLimits { all_streams: 3, ..GrpcLimits::default() };
         let test_server = TestServer::start(limits).await;
         let good = test_server.client(1 << 20).await;
         for window in [0, 1] {
             let bad = test_server.client(window).await;
             let mut unread = Vec::new();
-            for _ in 0..4 {
+            for _ in 0..3 {
                 unread.push(bad.range(10).await);
             }
             assert_eq!(refusal(&good.range(10).await), TOO_MANY, "window {window}");
@@ -203,5 +203,23 @@ fn a_stalled_unary_response_closes_the_connection_but_a_stalled_stream_does_not(
         );
         drop((stream, patient));
         test_server.wait_until_idle().await;
+    });
+}
+
+#[test]
+fn a_stopping_server_ends_streams_and_waits_until_its_clients_have_left() {
+    locally(async {
+        let test_server = TestServer::start(GrpcLimits::default()).await;
+        let mut client = test_server.client(1 << 10).await;
+        let stream = client.call("/grpc.health.v1.Health/Watch", pb::StatusRequest {}).await;
+        let unread = client.range(100_000).await;
+        let leave = async {
+            let ended = stream.into_body().collect().await.unwrap();
+            assert_eq!(ended.trailers().unwrap()["grpc-status"], "14");
+            assert!(length(unread).await > 100_000);
+            (&mut client.connection).await.unwrap();
+        };
+        tokio::join!(test_server.server.dismiss_clients(), leave);
+        assert!(TcpStream::connect(test_server.address).await.is_err());
     });
 }

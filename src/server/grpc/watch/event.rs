@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::list_item::{Chunks, ListItem, StoredItem, field_len};
 use kvraft_kv::Change;
-use kvraft_kv::store::{self, KeyVersion, Position, Store};
+use kvraft_kv::store::{KeyVersion, LoggedChange, Store};
 use kvraft_net::memory_budget::Reservation;
 use kvraft_schema::pb::mvccpb::event::EventType;
 use kvraft_types::Revision;
@@ -24,47 +24,55 @@ pub fn bytes_of(version: &KeyVersion) -> usize {
 /// Change of one key, encoded as a `mvccpb.Event`.
 #[derive(Clone, Debug)]
 pub struct Event {
-    /// Number of the change within its revision.
-    sub: u32,
-    current: StoredItem,
+    change: LoggedChange,
     previous: Option<StoredItem>,
 }
 
 impl Event {
-    pub fn new((_, sub): Position, version: &KeyVersion, previous: Option<&KeyVersion>) -> Event {
-        let previous = previous.cloned().map(StoredItem);
-        Event { sub, current: StoredItem(version.clone()), previous }
+    pub fn new(change: &LoggedChange, previous: Option<&KeyVersion>) -> Event {
+        // A deletion would keep the deleted value in memory, which is worth a copy of the key.
+        let is_long = change.stored.value().len() > VERSION_OVERHEAD_BYTES;
+        let stored = if is_long { change.version() } else { change.stored.clone() };
+        let change = LoggedChange { at: change.at, stored };
+        Event { change, previous: previous.cloned().map(StoredItem) }
     }
 
     pub fn revision(&self) -> Revision {
-        self.current.0.mod_revision()
+        self.change.at.0
+    }
+
+    /// Returns the memory of the change, without the version that it has replaced.
+    pub fn bytes(&self) -> usize {
+        bytes_of(&self.change.stored)
     }
 
     pub fn to_change(&self) -> Change {
-        store::as_change(((self.revision(), self.sub), &self.current.0))
+        self.change.to_change()
     }
 }
 
 /// Returns the version that a change has replaced, as etcd reports it.
-pub fn replaced_by<'a>(store: &'a Store, version: &KeyVersion) -> Option<&'a KeyVersion> {
+pub fn replaced_by<'a>(store: &'a Store, change: &LoggedChange) -> Option<&'a KeyVersion> {
+    let (revision, _) = change.at;
     // As in etcd, a put that creates its key replaces nothing, even if its transaction has deleted
     // that key before.
-    let creates = !version.is_tombstone() && version.create_revision() == version.mod_revision();
-    let before = version.mod_revision().0.checked_sub(1).filter(|_| !creates)?;
-    store.key_at(version.key(), Revision(before))
+    if !change.is_deletion() && change.stored.create_revision() == revision {
+        return None;
+    }
+    store.key_at(change.key(), Revision(revision.0.checked_sub(1)?))
 }
 
 impl ListItem for Event {
     fn encoded_len(&self) -> usize {
-        let kind = if self.current.0.is_tombstone() { 2 } else { 0 };
+        let kind = if self.change.is_deletion() { 2 } else { 0 };
         let previous = self.previous.as_ref().map_or(0, |it| field_len(it.encoded_len()));
-        kind + field_len(self.current.encoded_len()) + previous
+        kind + field_len(self.change.encoded_len()) + previous
     }
 
     fn encode(&self, to: &mut Chunks) {
-        let kind = if self.current.0.is_tombstone() { EventType::Delete } else { EventType::Put };
+        let kind = if self.change.is_deletion() { EventType::Delete } else { EventType::Put };
         to.put_number(1, kind as u64);
-        to.put_item(2, &self.current);
+        to.put_item(2, &self.change);
         if let Some(previous) = &self.previous {
             to.put_item(3, previous);
         }

@@ -9,6 +9,7 @@
 //!
 //! If the budget has no room for the changes that a watch has read, it drops them, waits for twice
 //! as much room, and reads them again. Watches that kept their halves could wait for each other.
+//! One that has waited too long goes to the end of the queue, so that it holds up no others.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -21,16 +22,15 @@ use super::event::{Event, EventBuffer, EventList, bytes_of, replaced_by};
 use super::hub::{Hub, WatchRefusal};
 use super::range::{EventFilter, KeyRange};
 use super::watcher::{FeedQueue, SyncState, Watcher};
+use crate::call::TIMEOUT;
 use kvraft_known_bugs::StoreBug;
-use kvraft_kv::store::Position;
+use kvraft_kv::store::{HistoryIndex, Position};
 use kvraft_kv::version::HISTORY_VERSION;
 use kvraft_kv::{StateMachine, enabled_bug};
+use kvraft_limits::ledger::Class;
 use kvraft_net::memory_budget::Reservation;
 use kvraft_net::pacer::ROUND_BYTES;
 use kvraft_types::Revision;
-
-/// Number of changes that one step reads from the history.
-const CHANGES_PER_STEP: usize = 1000;
 
 /// Maximum number of revisions in a message to a watch that catches up. Same as in etcd.
 const MAX_BATCH_REVISIONS: usize = 1000;
@@ -60,7 +60,7 @@ struct CatchUpBatch {
     previous_bytes: usize,
     memory: Option<Reservation>,
     /// Room for the next attempt, after one has had none.
-    awaited_memory: Option<BoxFuture<'static, Reservation>>,
+    awaited_memory: Option<BoxFuture<'static, Option<Reservation>>>,
 }
 
 /// Next output of a feed.
@@ -167,10 +167,19 @@ impl Feed {
             return;
         }
         if let Some(memory) = &mut self.catch_up_batch.awaited_memory {
-            self.catch_up_batch.memory = Some(memory.await);
+            self.catch_up_batch.memory = memory.await;
             self.catch_up_batch.awaited_memory = None;
         }
         self.hub.pacer.turn(ROUND_BYTES).await;
+    }
+
+    /// Same as the wait for memory in [`Feed::wait_for_turn`], for an owner without a task.
+    pub fn waits_for_memory(&mut self) -> bool {
+        let batch = &mut self.catch_up_batch;
+        if let Some(granted) = batch.awaited_memory.as_mut().and_then(FutureExt::now_or_never) {
+            *batch = CatchUpBatch { memory: granted, ..CatchUpBatch::default() };
+        }
+        batch.awaited_memory.is_some()
     }
 
     /// Returns the next output. Takes a bounded time.
@@ -194,9 +203,9 @@ impl Feed {
     /// Reads a piece of the history for the first watch that is behind.
     fn catch_up(&mut self, watch: &Rc<Watcher>) -> FeedOutput {
         let (number, catch_up_batch) = (watch.number, &mut self.catch_up_batch);
-        let Some(piece) = self.hub.peek(|machine| catch_up_batch.read(machine, watch)) else {
-            return FeedOutput::Nothing;
-        };
+        let history = &self.hub.history;
+        let read = |machine: &_| catch_up_batch.read(machine, &mut history.borrow_mut(), watch);
+        let Some(piece) = self.hub.peek(read) else { return FeedOutput::Nothing };
         if !matches!(piece, HistoryRead::Compacted(_)) && !self.reserve_or_restart(watch) {
             return FeedOutput::Later;
         }
@@ -229,11 +238,12 @@ impl Feed {
         let batch = &mut self.catch_up_batch;
         let Some(start) = batch.start else { return true };
         let bytes = batch.bytes + batch.previous_bytes;
-        if batch.memory.get_or_insert_with(|| self.hub.budget.nothing()).try_grow(bytes) {
+        let budget = &self.hub.budget;
+        if batch.memory.get_or_insert_with(|| budget.nothing(Class::Output)).try_grow(bytes) {
             return true;
         }
         watch.next.set(start);
-        let awaited_memory = Some(Arc::clone(&self.hub.budget).reserve(2 * bytes).boxed());
+        let awaited_memory = Some(Arc::clone(budget).reserve(2 * bytes, TIMEOUT).boxed());
         *batch = CatchUpBatch { awaited_memory, ..CatchUpBatch::default() };
         false
     }
@@ -272,42 +282,44 @@ impl Drop for Feed {
 
 impl CatchUpBatch {
     /// Reads a piece of the history, from the position of the watch on.
-    fn read(&mut self, machine: &StateMachine, watch: &Watcher) -> HistoryRead {
+    fn read(
+        &mut self,
+        machine: &StateMachine,
+        history: &mut HistoryIndex,
+        watch: &Watcher,
+    ) -> HistoryRead {
         let store = machine.store();
-        let Ok(changes) = store.versions(watch.next.get()) else {
+        let from = watch.next.get();
+        let Ok(found) = history.search(store, from, watch.range.bounds()) else {
             return HistoryRead::Compacted(machine.compacted_revision());
         };
-        let loses_deletions = enabled_bug(machine).has_store(StoreBug::EventLostAtCompaction);
-        let (mut current, _) = watch.next.get();
-        if machine.lacks_changes_at(current) {
-            return HistoryRead::Compacted(Revision(current.0 + 1));
+        if machine.lacks_changes_at(from.0) {
+            return HistoryRead::Compacted(Revision(from.0.0 + 1));
         }
-        for (number, (at, version)) in changes.enumerate() {
-            let is_boundary = at.0 > current || at.1 == 0;
-            if is_boundary
-                && (self.revisions >= MAX_BATCH_REVISIONS || self.bytes >= MAX_BATCH_BYTES)
-            {
-                return HistoryRead::Full;
-            }
-            if number == CHANGES_PER_STEP {
-                return HistoryRead::More;
-            }
-            current = at.0;
-            watch.next.set((at.0, at.1 + 1));
-            if loses_deletions && version.is_tombstone() && at.0 == machine.compacted_revision() {
+        let loses_deletions = enabled_bug(machine).has_store(StoreBug::EventLostAtCompaction);
+        let filter = watch.event_filter;
+        for change in found.changes {
+            let (revision, _) = change.at;
+            let is_lost = loses_deletions && revision == machine.compacted_revision();
+            if !filter.accepts(change.is_deletion()) || is_lost && change.is_deletion() {
                 continue;
             }
-            let filter = watch.event_filter;
-            if filter.accepts(version.is_tombstone()) && watch.range.contains(version.key()) {
-                let previous = filter.previous.then(|| replaced_by(store, version)).flatten();
-                self.start.get_or_insert(at);
-                self.revisions +=
-                    usize::from(self.events.last().map(Event::revision) != Some(at.0));
-                self.bytes += bytes_of(version);
-                self.previous_bytes += previous.map_or(0, bytes_of);
-                self.events.push(Event::new(at, version, previous));
+            if self.events.last().map(Event::revision) != Some(revision) {
+                if self.revisions >= MAX_BATCH_REVISIONS || self.bytes >= MAX_BATCH_BYTES {
+                    watch.next.set(change.at);
+                    return HistoryRead::Full;
+                }
+                self.revisions += 1;
             }
+            let previous = filter.previous.then(|| replaced_by(store, change)).flatten();
+            let event = Event::new(change, previous);
+            self.start.get_or_insert(change.at);
+            self.bytes += event.bytes();
+            self.previous_bytes += previous.map_or(0, bytes_of);
+            self.events.push(event);
         }
-        HistoryRead::End(machine.watchable_revision())
+        let Some(next) = found.next else { return HistoryRead::End(machine.watchable_revision()) };
+        watch.next.set(next);
+        HistoryRead::More
     }
 }

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use super::event::{Event, EventBuffer, EventList, bytes_of, replaced_by};
 use super::index::{Group, Index};
 use super::watcher::Watcher;
-use kvraft_kv::store::{KeyVersion, Position, Store};
+use kvraft_kv::store::{LoggedChange, Store};
+use kvraft_limits::ledger::Class;
 use kvraft_net::memory_budget::{MemoryBudget, Reservation};
 
 /// Group with its events. They are `None` if there was no memory, so that it must read them later.
@@ -29,16 +30,12 @@ impl Gathering {
     }
 
     /// Adds a change to the groups that it concerns, and returns their number.
-    pub fn add(
-        &mut self,
-        store: &Store,
-        index: &Index<Watcher>,
-        (at, version): (Position, &KeyVersion),
-    ) -> usize {
+    pub fn add(&mut self, store: &Store, index: &Index<Watcher>, change: &LoggedChange) -> usize {
         let mut concerned = 0;
         let mut replaced = None;
-        index.find(version.key(), |group| {
-            if !group.event_filter.accepts(version.is_tombstone()) {
+        let mut event_bytes = 0;
+        index.find(change.key(), |group| {
+            if !group.event_filter.accepts(change.is_deletion()) {
                 return;
             }
             concerned += 1;
@@ -48,13 +45,15 @@ impl Gathering {
                 return;
             }
             let previous = match group.event_filter.previous {
-                true => *replaced.get_or_insert_with(|| replaced_by(store, version)),
+                true => *replaced.get_or_insert_with(|| replaced_by(store, change)),
                 false => None,
             };
-            events.push(Event::new(at, version, previous));
+            let event = Event::new(change, previous);
+            event_bytes = event.bytes();
+            events.push(event);
         });
         if concerned > 0 {
-            self.version_bytes += bytes_of(version) + replaced.flatten().map_or(0, bytes_of);
+            self.version_bytes += event_bytes + replaced.flatten().map_or(0, bytes_of);
             self.list_bytes += concerned * size_of::<Event>();
         }
         concerned
@@ -65,9 +64,9 @@ impl Gathering {
         if self.is_empty() || self.is_out_of_memory {
             return;
         }
-        // A reservation counts as at most half of the budget. That suits the versions, which the
-        // store holds too, but not the lists of thousands of groups.
-        let memory = self.memory.get_or_insert_with(|| budget.nothing());
+        // A reservation counts as at most a quarter of the budget. That suits the versions, which
+        // the store holds too, but not the lists of thousands of groups.
+        let memory = self.memory.get_or_insert_with(|| budget.nothing(Class::Output));
         if memory.try_grow(self.version_bytes + self.list_bytes) && self.list_bytes < memory.bytes()
         {
             return;

@@ -1,9 +1,9 @@
 //! Hub, which delivers the changes of the state machine to all watches of a node.
 //!
 //! It works in small steps, each in its own turn of the event loop. However many watches there are,
-//! they block the event loop for no longer than one step: 256 changes examined, as many streams
-//! woken, or 2,048 batches for streams that are awake. (Finding the groups of one change is part of
-//! one step, however many distinct ranges contain its key.)
+//! they block the event loop for no longer than one step: by default 256 changes examined, as many
+//! streams woken, or 2,048 batches for streams that are awake. (Finding the groups of one change is
+//! part of one step, however many distinct ranges contain its key.)
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -16,26 +16,21 @@ use tokio::sync::Notify;
 use super::gathering::{Gathering, GroupEvents};
 use super::index::Index;
 use super::range::{EventFilter, KeyRange};
-use super::watcher::{FULL_BYTES, FeedQueue, SyncState, TIGHT_FULL_BYTES, Watcher};
+use super::watcher::{FeedQueue, SyncState, Watcher};
 use kvraft_known_bugs::StoreBug;
-use kvraft_kv::store::Position;
+use kvraft_kv::store::{HistoryIndex, Position};
 use kvraft_kv::{StateMachine, enabled_bug};
+use kvraft_limits::Limits;
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_net::pacer::Pacer;
 use kvraft_types::Revision;
 
-/// Maximum work of one step, in batches delivered.
-const STEP_BUDGET: usize = 2_048;
+/// While the budget is tight, a queue holds only this fraction of its bytes.
+const TIGHT_DIVISOR: usize = 128;
 
 /// Work of examining a change, and of waking a stream. Further batches leave with the same write.
 const CHANGE_COST: usize = 8;
 const WAKE_COST: usize = 8;
-
-/// Memory of a watch in the index and in its stream, without its range.
-const WATCH_BYTES: usize = 512;
-
-/// Budget of a hub that belongs to no node.
-const OWN_BUDGET_BYTES: usize = 1 << 30;
 
 /// Source of the changes.
 pub trait Source {
@@ -59,7 +54,7 @@ pub struct HubOptions {
 impl Default for HubOptions {
     fn default() -> HubOptions {
         let progress = Duration::from_secs(600);
-        HubOptions { watches: 100_000, range_bytes: 64 << 20, progress }
+        HubOptions { watches: Limits::DEFAULT.watches, range_bytes: 64 << 20, progress }
     }
 }
 
@@ -98,7 +93,8 @@ pub struct Hub {
     /// Generation of the users and roles when it was last reported.
     last_rights: Cell<(u64, bool)>,
     rights_changed: Notify,
-    pub(super) budget: Arc<MemoryBudget>,
+    pub(super) history: RefCell<HistoryIndex>,
+    pub(crate) budget: Arc<MemoryBudget>,
     /// Turns to read the history.
     pub(super) pacer: Pacer,
     feeds: Cell<u64>,
@@ -141,7 +137,7 @@ enum ScanResult {
 
 /// Makes a hub without watches share `budget` with the other parts of its node.
 pub fn with_budget(hub: Hub, budget: Arc<MemoryBudget>) -> Hub {
-    Hub { budget, ..hub }
+    Hub { history: RefCell::new(HistoryIndex::new(budget.limits.history_step)), budget, ..hub }
 }
 
 impl Hub {
@@ -155,7 +151,8 @@ impl Hub {
             idle: Notify::new(),
             last_rights: Cell::default(),
             rights_changed: Notify::new(),
-            budget: MemoryBudget::new(OWN_BUDGET_BYTES),
+            history: RefCell::new(HistoryIndex::new(Limits::DEFAULT.history_step)),
+            budget: MemoryBudget::within(Limits::DEFAULT),
             pacer: Pacer::default(),
             feeds: Cell::default(),
             behind: Cell::default(),
@@ -201,7 +198,7 @@ impl Hub {
 
     /// Does a bounded amount of work. Returns true if there is more.
     pub fn step(&self) -> bool {
-        let mut budget = STEP_BUDGET;
+        let mut budget = self.budget.limits.watch_step;
         let mut state = self.state.borrow_mut();
         loop {
             self.deliver(&mut state, &mut budget);
@@ -245,7 +242,8 @@ impl Hub {
             }
             return ScanResult::End;
         };
-        for (at, version) in changes {
+        for change in changes {
+            let at = change.at;
             if at.0 > state.at.0 && !state.gathered.is_empty() {
                 state.complete(&self.budget);
                 return ScanResult::Revision;
@@ -256,7 +254,7 @@ impl Hub {
             }
             state.at = (at.0, at.1 + 1);
             state.done = Revision(at.0.0.saturating_sub(1)).max(state.done);
-            let concerned = state.gathered.add(store, &state.index, (at, version));
+            let concerned = state.gathered.add(store, &state.index, change);
             *budget = budget.saturating_sub((1 + concerned) * CHANGE_COST);
         }
         // A revision is applied as a whole, so the last one is complete.
@@ -283,7 +281,10 @@ impl Hub {
     fn deliver(&self, state: &mut HubState, budget: &mut usize) {
         let HubState { delivery, index, done, .. } = state;
         let Some(Delivery { revision, bytes, groups, last_watch }) = delivery else { return };
-        let full_bytes = if self.budget.is_tight() { TIGHT_FULL_BYTES } else { FULL_BYTES };
+        let mut limits = self.budget.limits;
+        if self.budget.is_tight() {
+            limits.watch_queue_bytes = limits.watch_queue_bytes.div_ceil(TIGHT_DIVISOR);
+        }
         while let Some((group, events)) = groups.front() {
             if *budget == 0 {
                 return;
@@ -295,7 +296,7 @@ impl Hub {
                 if watch.next.get() > (*revision, 0) {
                     continue;
                 }
-                let push = |events| watch.queue.push(watch, *revision, events, *bytes, full_bytes);
+                let push = |events| watch.queue.push(watch, *revision, events, *bytes, &limits);
                 if events.clone().is_some_and(push) {
                     watch.next.set((Revision(revision.0 + 1), 0));
                 } else {
@@ -339,8 +340,6 @@ impl Hub {
         if state.watches >= self.options.watches || range_bytes > self.options.range_bytes {
             return Err(WatchRefusal::TooMany);
         }
-        let memory = self.budget.try_reserve(WATCH_BYTES + range.bytes());
-        let _memory = memory.ok_or(WatchRefusal::TooMany)?;
         state.watches += 1;
         state.range_bytes = range_bytes;
         state.last_number += 1;
@@ -353,7 +352,6 @@ impl Hub {
             sync_state: Cell::new(SyncState::Behind),
             next: Cell::new((from, 0)),
             queued: Cell::new(0),
-            _memory,
         });
         match from > now {
             true => state.sync(&watch, now),

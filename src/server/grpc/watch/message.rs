@@ -137,7 +137,8 @@ mod tests {
     use super::*;
     use crate::watch::event::{Event, EventBuffer};
     use kvraft_kv::KeyValue;
-    use kvraft_kv::store::KeyVersion;
+    use kvraft_kv::store::{KeyVersion, LoggedChange};
+    use kvraft_limits::ledger::Class;
     use kvraft_net::memory_budget::MemoryBudget;
     use kvraft_types::LeaseId;
 
@@ -152,9 +153,9 @@ mod tests {
                 version: 1,
                 lease: LeaseId(0),
             });
-            events.push(Event::new((Revision(2), 0), &version, None));
+            events.push(Event::new(&LoggedChange { at: (Revision(2), 0), stored: version }, None));
         }
-        let list = events.finish(Arc::new(MemoryBudget::new(0).nothing()));
+        let list = events.finish(Arc::new(MemoryBudget::new(0).nothing(Class::Output)));
         WatchMessage::new(pb::WatchResponse { watch_id: 3, ..Default::default() }, list)
     }
 

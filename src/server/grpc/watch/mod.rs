@@ -42,10 +42,10 @@
 //! [budget](kvraft_net::memory_budget). If it has no room for a revision, the watches that it
 //! concerns fall behind, and wait for room one by one.
 //!
-//! - The node accepts at most 100,000 watches. It refuses more and states the reason.
-//! - The queue of a stream holds 128 batches plus 4 for each of its watches. A batch is a handle of
-//!   some tens of bytes, for one watch and one revision. The queue takes no further revision once
-//!   it holds 2 MiB, or 16 KiB while the budget is tight.
+//! - The node's [limits](kvraft_limits::Limits) bound its watches, and the queue of each stream. A
+//!   batch in that queue is a handle of some tens of bytes, for one watch and one revision.
+//! - A watch beyond the limits ends its stream with UNAVAILABLE. It is refused for good only if
+//!   that stream alone has all watches that the node allows.
 //! - In addition, a stream holds three messages, 160 KiB of smaller ones, and the answers to 16
 //!   requests. A message has half a mebibyte of keys and values, plus one revision, plus the
 //!   replaced values if the client wants them.

@@ -25,6 +25,8 @@ use kvraft_access::{Access, AccessError, Action, WatchPermit};
 use kvraft_known_bugs::StoreBug;
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::{Refusal, StateMachine, enabled_bug};
+use kvraft_limits::ledger::Class;
+use kvraft_net::memory_budget::Reservation;
 use kvraft_protocol::etcd::signed;
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_schema::pb::etcdserverpb::watch_create_request::FilterType;
@@ -33,6 +35,9 @@ use kvraft_types::Revision;
 
 /// Number of waiting answers at which the stream stops reading requests.
 const MAX_PENDING_RESPONSES: usize = 16;
+
+/// A watch takes this fraction of the memory of a call, beside its range.
+const WATCH_DIVISOR: usize = 24;
 
 fn current_rights(hub: &Hub) -> Option<(u64, bool)> {
     hub.peek(|machine| machine.auth().generation())
@@ -69,6 +74,7 @@ struct Watch {
     /// nothing since the last one was due.
     is_silent: Option<bool>,
     _permit: Option<WatchPermit>,
+    _memory: Reservation,
 }
 
 impl WatchStream {
@@ -95,11 +101,8 @@ impl WatchStream {
     }
 
     pub fn has_more(&self) -> bool {
-        !self.outbox.is_empty()
-            || self.fragmented.is_some()
-            || self.feed.has_more()
-            || !self.due.is_empty()
-            || self.progress().is_some()
+        self.feed.has_more()
+            || self.has_other_message()
             || self.checked_rights != current_rights(&self.hub)
     }
 
@@ -163,8 +166,14 @@ impl WatchStream {
             deletes: !leaves_out(FilterType::Nodelete),
             previous: request.prev_kv,
         };
+        // A client gives up a watch that is refused, but resumes all those of a stream that fails.
+        let bytes = self.hub.budget.limits.call_bytes / WATCH_DIVISOR + range.bytes();
+        let memory = self.hub.budget.try_reserve(Class::of_watch(self.watches.len()), bytes);
+        let _memory = memory.ok_or_else(status::retry_later)?;
+        let is_alone = self.watches.len() as u64 == self.hub.figures().watches;
         let (number, now) = match self.feed.watch(range, event_filter, from) {
             Ok(watching) => watching,
+            Err(WatchRefusal::TooMany) if !is_alone => return Err(status::retry_later()),
             Err(WatchRefusal::TooMany) => {
                 return self.refuse(&format!("kvraft: {}", WatchRefusal::TooMany));
             }
@@ -178,7 +187,8 @@ impl WatchStream {
         self.outbox.push_back(pb::WatchResponse { created: true, ..created });
         self.numbers.insert(id, number);
         let is_silent = request.progress_notify.then_some(true);
-        self.watches.insert(number, Watch { id, fragment: request.fragment, is_silent, _permit });
+        let fragment = request.fragment;
+        self.watches.insert(number, Watch { id, fragment, is_silent, _permit, _memory });
         Ok(())
     }
 
@@ -231,13 +241,21 @@ impl WatchStream {
 
     /// Waits until the next message may be created.
     pub async fn wait_for_turn(&mut self) {
-        let has_other_message = self.fragmented.is_some()
-            || !self.outbox.is_empty()
-            || !self.due.is_empty()
-            || self.progress().is_some();
-        if !has_other_message {
+        if !self.has_other_message() {
             self.feed.wait_for_turn().await;
         }
+    }
+
+    pub fn waits_for_memory(&mut self) -> bool {
+        !self.has_other_message() && self.feed.reads_history_next() && self.feed.waits_for_memory()
+    }
+
+    /// True if the next message has no events from the feed.
+    fn has_other_message(&self) -> bool {
+        self.fragmented.is_some()
+            || !self.outbox.is_empty()
+            || !self.due.is_empty()
+            || self.progress().is_some()
     }
 
     /// Returns the messages that are ready, as far as they fit. Only the first reads the history.
@@ -245,7 +263,8 @@ impl WatchStream {
         let mut messages = Framed::default();
         while let Some(next) = self.next() {
             next.append_to(&mut messages)?;
-            if !messages.has_room() || self.feed.reads_history_next() {
+            let is_last = !messages.has_room() || self.feed.reads_history_next();
+            if is_last || self.feed.has_more() && self.hub.budget.is_tight() {
                 break;
             }
         }

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use super::event::EventList;
 use super::range::{EventFilter, KeyRange};
 use kvraft_kv::store::Position;
-use kvraft_net::memory_budget::Reservation;
+use kvraft_limits::Limits;
 use kvraft_types::Revision;
 
 /// Source of a watch's changes.
@@ -36,7 +36,6 @@ pub struct Watcher {
     pub next: Cell<Position>,
     /// Number of this watch's batches in the queue.
     pub queued: Cell<usize>,
-    pub _memory: Reservation,
 }
 
 /// Changes of one revision for one watch.
@@ -60,36 +59,31 @@ pub struct FeedQueue {
     pub wakeup: Notify,
 }
 
-/// Maximum number of batches in a queue: a fixed number, plus a number for each of its watches.
-/// If many watches have the same key, each of them thus has room for its changes.
-const BASE_BATCHES: usize = 128;
-const BATCHES_PER_WATCH: usize = 4;
-
-/// Bytes of changes from which a queue takes no further revision, and the same while the budget is
-/// tight. A value counts once, however many watches it concerns.
-pub const FULL_BYTES: usize = 2 << 20;
-pub const TIGHT_FULL_BYTES: usize = 16 << 10;
+/// Each watch adds this fraction of its queue's capacity. If many watches have the same key, each
+/// of them thus has room for its changes.
+const WATCH_DIVISOR: usize = 32;
 
 impl FeedQueue {
     pub fn is_empty(&self) -> bool {
         self.queue.borrow().is_empty()
     }
 
-    /// Adds changes to the queue. Returns false if it holds `full_bytes` of earlier revisions.
-    /// `bytes` is the size of all changes of this revision that concern any watch.
+    /// Adds changes to the queue. Returns false if it is full. `bytes` is the size of all changes
+    /// of this revision that concern any watch: a value counts once, however many those are.
     pub fn push(
         &self,
         watch: &Rc<Watcher>,
         revision: Revision,
         events: Arc<EventList>,
         bytes: usize,
-        full_bytes: usize,
+        limits: &Limits,
     ) -> bool {
         let mut queue = self.queue.borrow_mut();
         let is_counted = !queue.is_empty() && self.newest.get() == revision;
         let bytes = if is_counted { 0 } else { bytes };
-        let capacity = BASE_BATCHES + BATCHES_PER_WATCH * self.watches.get();
-        let is_too_much = !is_counted && self.bytes.get() >= full_bytes;
+        let batches = limits.watch_queue_batches;
+        let capacity = batches + batches.div_ceil(WATCH_DIVISOR) * self.watches.get();
+        let is_too_much = !is_counted && self.bytes.get() >= limits.watch_queue_bytes;
         if queue.len() >= capacity || is_too_much {
             return false;
         }

@@ -17,7 +17,7 @@ use futures::{FutureExt, StreamExt};
 use tokio::task::AbortHandle;
 
 use super::{Call, ClientServer, Reply, read_call};
-use crate::in_flight::ResponseFuture;
+use crate::in_flight::{ResponseFuture, is_freeing};
 use kvraft_rpc::client_messages::{request_size, response_size};
 use kvraft_schema::client_capnp::{Denial, batch as schema, call, progress};
 
@@ -56,8 +56,10 @@ impl Batch {
         let size = |call: &Call| {
             CALL_BYTES + call.as_ref().map_or(0, |it| request_size(&it.0.request) + it.1.len())
         };
-        let reserved =
-            server.services.in_flight.reserve(&server.share, calls.iter().map(size).sum());
+        let frees = |call: &Call| call.as_ref().is_ok_and(|(call, _)| is_freeing(&call.request));
+        let bytes = calls.iter().map(size).sum();
+        let in_flight = &server.services.in_flight;
+        let reserved = in_flight.reserve(&server.share, bytes, || calls.iter().all(frees));
         let begin = |(position, call)| match &reserved {
             Ok(_) => {
                 let server = Rc::clone(server);

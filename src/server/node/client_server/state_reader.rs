@@ -62,8 +62,10 @@ impl StateReader {
     ) -> Result<Response, AccessError> {
         let deadline = Instant::now() + timeout;
         // Kept until the end, so that the read counts as a request in flight.
-        let _reserved =
-            self.in_flight.reserve(share, query.encoded_bytes()).map_err(AccessError::Replica)?;
+        let _reserved = self
+            .in_flight
+            .reserve(share, query.encoded_bytes(), || false)
+            .map_err(AccessError::Replica)?;
         if StateReader::is_batched(consistency) {
             self.batcher.confirm(timeout).await.map_err(AccessError::Replica)?;
         } else {

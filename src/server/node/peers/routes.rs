@@ -133,7 +133,7 @@ impl<C: WireFormat> Peers<C> {
 
     fn start(&mut self, to: NodeId, urls: PeerUrls) -> Peer<C> {
         let delivery = self.delivery.with_label_values(&[to.to_string()]);
-        let mut link = PeerLink::measured_by(delivery);
+        let mut link = PeerLink::measured_by(delivery).within(&self.limits);
         link.notifier = self.notifier.clone();
         link.reply_to.replace(self.own_urls.clone());
         let link = Rc::new(link);

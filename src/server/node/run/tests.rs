@@ -3,10 +3,10 @@ use super::*;
 #[test]
 fn leases_are_off_unless_their_bound_is_declared() {
     let mut node = node_config();
-    assert_eq!(options(&node).consensus.lease, None);
+    assert_eq!(options(&node, &Limits::DEFAULT).consensus.lease, None);
     node.lease_clock_error_millis = Some(7);
     let lease = Lease { clock_error: Duration::from_millis(7) };
-    assert_eq!(options(&node).consensus.lease, Some(lease));
+    assert_eq!(options(&node, &Limits::DEFAULT).consensus.lease, Some(lease));
 }
 
 fn node_config() -> NodeConfig {

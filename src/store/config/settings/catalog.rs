@@ -142,6 +142,16 @@ pub static SETTINGS: &[Setting] = &[
     Setting::new("clients.limits.default.watches", "Limit of such a user's open watches.")
         .optional("1000"),
     Setting::new(
+        "requests.max_txn_ops",
+        "Limit of the operations in each branch of a transaction, like etcd's --max-txn-ops.",
+    )
+    .changed_by(Change::RestartNodes),
+    Setting::new(
+        "requests.max_request_bytes",
+        "Limit of a write's size, like etcd's --max-request-bytes; at most 10 MiB.",
+    )
+    .changed_by(Change::RestartNodes),
+    Setting::new(
         "tls.mode",
         "off or require; allow and prefer also accept plain text. `kvctl cluster tls` changes \
          it.",

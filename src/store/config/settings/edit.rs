@@ -5,11 +5,13 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 use toml_edit::{Array, DocumentMut, Item, Key, Table, TableLike, Value};
 
 use super::{SETTINGS, Setting};
 use crate::file::{edit_distance, read_text};
+use crate::requests::RequestSettings;
 use crate::{ClusterConfig, ConfigError, LockedFile, replace_file};
 use kvraft_text::units::{parse_duration, parse_size};
 
@@ -64,10 +66,38 @@ impl Edit {
     pub fn apply(&self, config: &ClusterConfig) -> Result<ClusterConfig, EditError> {
         let mut document = config.to_commented_toml().parse().map_err(invalid)?;
         self.write(&mut document)?;
-        config_of(&document)
+        from_document(&document)
+    }
+
+    /// Returns `requests` with those of the changes that concern them.
+    pub fn apply_to_requests(
+        edits: &[Edit],
+        requests: RequestSettings,
+        config: &ClusterConfig,
+    ) -> Result<RequestSettings, EditError> {
+        let mut document: DocumentMut =
+            toml::to_string(&requests).map_err(invalid)?.parse().map_err(invalid)?;
+        for edit in edits.iter().filter(|edit| edit.is_of_requests()) {
+            let name = edit.setting.name();
+            match &edit.value {
+                Some(value) => document[name] = Item::Value(value.clone()),
+                None => _ = document.remove(name),
+            }
+        }
+        let changed: RequestSettings = from_document(&document)?;
+        changed.validate(config.consensus).map_err(invalid)?;
+        Ok(changed)
+    }
+
+    /// With the section of a node or a user, such a key is an error in `cluster.toml`.
+    fn is_of_requests(&self) -> bool {
+        self.setting.limits_requests() && self.key() == self.setting.key
     }
 
     fn write(&self, document: &mut DocumentMut) -> Result<(), EditError> {
+        if self.is_of_requests() {
+            return Ok(());
+        }
         let mut table: &mut dyn TableLike = document.as_table_mut();
         for part in &self.section {
             let mut new = Table::new();
@@ -136,7 +166,7 @@ fn parse_value(setting: &Setting, text: &str) -> Value {
     }
 }
 
-fn config_of(document: &DocumentMut) -> Result<ClusterConfig, EditError> {
+fn from_document<T: DeserializeOwned>(document: &DocumentMut) -> Result<T, EditError> {
     toml::from_str(&document.to_string()).map_err(|error| invalid(error.message()))
 }
 
@@ -167,7 +197,7 @@ impl EditedFile {
     /// Applies `edits`, and returns the settings that result.
     pub fn change(&mut self, edits: &[Edit]) -> Result<ClusterConfig, EditError> {
         edits.iter().try_for_each(|edit| edit.write(&mut self.document))?;
-        let config = config_of(&self.document)?;
+        let config: ClusterConfig = from_document(&self.document)?;
         config.validate().map_err(invalid)?;
         Ok(config)
     }

@@ -12,6 +12,7 @@ mod tests;
 
 use serde_json::{Value, json};
 
+use crate::requests::RequestSettings;
 use crate::{ClusterConfig, ClusterName};
 pub use catalog::SETTINGS;
 pub use edit::{Edit, EditError, EditedFile};
@@ -64,7 +65,13 @@ impl Setting {
         if matches!(self.key, "name" | "id" | "nodes") {
             return Value::Null;
         }
-        self.value_in(&all_values(&ClusterConfig::new(ClusterName::default(), 1)))
+        let config = ClusterConfig::new(ClusterName::default(), 1);
+        self.value_in(&all_values(&config, RequestSettings::default()))
+    }
+
+    /// True if it is part of [`RequestSettings`], and so not of `cluster.toml`.
+    pub fn limits_requests(&self) -> bool {
+        self.section() == "requests"
     }
 
     /// Returns the setting with this name. No two have the same.
@@ -78,8 +85,8 @@ impl Setting {
 }
 
 /// Returns every setting, and then the values for single users and nodes.
-pub fn current(config: &ClusterConfig) -> Vec<Current> {
-    let values = all_values(config);
+pub fn current(config: &ClusterConfig, requests: RequestSettings) -> Vec<Current> {
+    let values = all_values(config, requests);
     let common = SETTINGS.iter().map(|setting| Current {
         key: setting.key.to_owned(),
         setting,
@@ -111,9 +118,10 @@ fn own_sections(values: &Value) -> Vec<(String, &Value)> {
 }
 
 /// Includes the defaults that serialisation leaves out for the sake of older releases.
-fn all_values(config: &ClusterConfig) -> Value {
+fn all_values(config: &ClusterConfig, requests: RequestSettings) -> Value {
     let mut values = serde_json::to_value(config).unwrap_or_default();
     let clients = &config.clients;
+    values["requests"] = json!(requests);
     values["consensus"] = json!(config.consensus);
     values["clients"]["allowed_origins"] = json!(clients.allowed_origins);
     values["clients"]["allowed_hosts"] = json!(clients.allowed_hosts);

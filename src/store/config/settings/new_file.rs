@@ -21,16 +21,17 @@ impl ClusterConfig {
 }
 
 fn text(config: &ClusterConfig) -> String {
-    let values = all_values(config);
+    let values = all_values(config, Default::default());
     let mut text = format!(
         "# Settings of a kvraft cluster. `kvctl config` shows them, and `kvctl config set` changes \
          them.\n{}",
         version::comment()
     );
     // Some released versions refuse this key, so a file for Raft omits it.
-    let is_omitted = |it: &&Setting| it.key == "consensus" && config.consensus.is_default();
+    let is_raft = |it: &Setting| it.key == "consensus" && config.consensus.is_default();
     let mut section = "";
-    for setting in SETTINGS.iter().filter(|it| !is_omitted(it)) {
+    for setting in SETTINGS.iter().filter(|setting| !is_raft(setting) && !setting.limits_requests())
+    {
         if setting.section() != section {
             section = setting.section();
             text += &format!("\n[{section}]\n");

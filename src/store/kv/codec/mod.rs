@@ -30,7 +30,7 @@ use capnp::serialize::{self, NoAllocSliceSegments};
 use capnp::traits::HasStructSize;
 use capnp::{data, struct_list};
 
-use super::limits::MAX_REQUEST_BYTES;
+use super::limits::{MAX_ENCODED_BYTES, RequestLimits};
 use super::version::{CLUSTER_INFO_VERSION, HISTORY_VERSION, LATEST_VERSION};
 use super::{Command, Expected, KeyValue, LeaseCheckpoint, Operation, SessionId, SessionStamp};
 use cluster_info::{
@@ -127,7 +127,7 @@ impl Command {
     /// Returns the session stamp of an encoded command; `None` if it has no session or is not a
     /// command.
     pub fn stamp(bytes: &[u8]) -> Option<SessionStamp> {
-        let stamp = decode("command", bytes, MAX_REQUEST_BYTES, |message| {
+        let stamp = decode("command", bytes, MAX_ENCODED_BYTES, |message| {
             let root = message.get_root::<schema::command::Reader<'_>>()?;
             decode_session(root.get_session())
         });
@@ -146,7 +146,7 @@ impl Command {
         version: u16,
         take: impl Fn(data::Reader<'_>) -> Bytes,
     ) -> Result<Command, DecodeError> {
-        decode("command", bytes, MAX_REQUEST_BYTES, |message| {
+        decode("command", bytes, RequestLimits::of_version(version).encoded_bytes, |message| {
             let root = message.get_root::<schema::command::Reader<'_>>()?;
             if root.get_version() != COMMAND_VERSION {
                 return Err(DecodeError::UnknownVersion { found: root.get_version() }.into());

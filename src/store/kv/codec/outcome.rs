@@ -10,7 +10,7 @@ use super::{
     DecodeError, DecodeFailure, EMPTY_ITEM_WORDS, decode, decode_item, decode_items, encode,
     encode_item, encode_items, item_words, items_words, list_words, message_bytes, struct_words,
 };
-use crate::limits::MAX_ANSWER_BYTES;
+use crate::limits::MAX_ENCODED_BYTES;
 use crate::{KeyValue, OperationResult, Outcome, Refusal, ResponseOp, TransactionResult};
 use kvraft_schema::kv_capnp as schema;
 use kvraft_types::Revision;
@@ -63,7 +63,7 @@ impl Outcome {
     /// Decodes an outcome.
     pub fn decode(bytes: &[u8]) -> Result<Outcome, DecodeError> {
         use schema::outcome::Which;
-        decode("outcome", bytes, MAX_ANSWER_BYTES, |message| {
+        decode("outcome", bytes, MAX_ENCODED_BYTES, |message| {
             let root = message.get_root::<schema::outcome::Reader<'_>>()?;
             let effect = match root.which()? {
                 Which::Put(existed) => OperationResult::Put { existed },

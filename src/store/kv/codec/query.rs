@@ -12,7 +12,7 @@ use super::{
     DecodeError, DecodeFailure, copy, decode, decode_items, encode, encode_items, items_words,
     list_words, message_bytes, struct_words, words,
 };
-use crate::limits::{MAX_ANSWER_BYTES, MAX_QUERY_BYTES};
+use crate::limits::MAX_ENCODED_BYTES;
 use crate::{Answer, LeaseStatus, Query};
 use kvraft_schema::kv_capnp as schema;
 use kvraft_types::{LeaseId, Revision};
@@ -62,7 +62,7 @@ impl Query {
     /// Decodes a query.
     pub fn decode(bytes: &[u8]) -> Result<Query, DecodeError> {
         use schema::query::Which;
-        decode("query", bytes, MAX_QUERY_BYTES, |message| {
+        decode("query", bytes, 2 * MAX_ENCODED_BYTES, |message| {
             Ok(match message.get_root::<schema::query::Reader<'_>>()?.which()? {
                 Which::Get(key) => Query::Get { key: copy(key?) },
                 Which::Range(range) => Query::Range(decode_range(range?)?),
@@ -124,7 +124,7 @@ impl Answer {
     /// Decodes an answer.
     pub fn decode(bytes: &[u8]) -> Result<Answer, DecodeError> {
         use schema::answer::refusal::Which;
-        decode("answer", bytes, MAX_ANSWER_BYTES, |message| {
+        decode("answer", bytes, MAX_ENCODED_BYTES, |message| {
             let root = message.get_root::<schema::answer::Reader<'_>>()?;
             Ok(Answer {
                 revision: Revision(root.get_revision()),

@@ -16,7 +16,7 @@ use super::SessionId;
 use super::auth::Record;
 use super::cluster_info::ClusterInfo;
 use super::encoding::FORMAT_WITHOUT_HISTORY;
-use super::limits::{BOUNDED_WORK_VERSION, MAX_OUTCOME_BYTES};
+use super::limits::{BOUNDED_WORK_VERSION, MAX_ENCODED_BYTES};
 use super::session::{SessionMetadata, Sessions};
 use super::snapshot::records::{MEMBER, OWNER, RAISED, RESULT, SESSION};
 use super::snapshot::{
@@ -33,7 +33,7 @@ use records::{alarm, boolean, change, item_ref, member, outcome};
 
 /// Maximum bytes of a part that came in pieces: it holds a single record, at most the largest
 /// result.
-const MAX_REASSEMBLED_BYTES: usize = MAX_OUTCOME_BYTES + 4096;
+const MAX_REASSEMBLED_BYTES: usize = MAX_ENCODED_BYTES;
 
 /// Machine that is being restored from a snapshot.
 #[derive(Clone, Debug)]

@@ -13,7 +13,7 @@ use crate::encoding::{
 };
 use crate::key_value_ref::KeyValueRef;
 use crate::limits::{
-    MAX_NAME_BYTES, MAX_REQUEST_BYTES, MAX_TRANSACTION_DEPTH, MAX_URL_BYTES, MAX_URLS,
+    MAX_ENCODED_BYTES, MAX_NAME_BYTES, MAX_TRANSACTION_DEPTH, MAX_URL_BYTES, MAX_URLS,
 };
 use crate::snapshot::FORMAT_WITH_CLUSTER_INFO;
 use crate::snapshot::records::{
@@ -45,7 +45,7 @@ pub fn item_ref<'a>(rest: &mut &'a [u8], format: u16) -> Result<KeyValueRef<'a>,
 
 fn string<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], PartError> {
     let length = rest.try_get_u32_le()? as usize;
-    if length > MAX_REQUEST_BYTES {
+    if length > MAX_ENCODED_BYTES {
         return Err("a string exceeds the request size limit".into());
     }
     let (string, after) = rest.split_at_checked(length).ok_or("it is truncated")?;

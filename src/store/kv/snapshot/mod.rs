@@ -341,7 +341,7 @@ impl MachineSnapshot {
                 }
                 continue;
             };
-            if last.is_some() && body.len() + item_bytes(item, format) > self.part_bytes {
+            if last.is_some() && body.len() + item_bytes(&item, format) > self.part_bytes {
                 break;
             }
             put_item(&mut body, item.fields(), format);
@@ -376,12 +376,13 @@ impl MachineSnapshot {
         let (mut body, mut last) = (empty_part(), None);
         let store = &self.machine.store;
         let mut changes = store.history().into_iter().flat_map(|it| it.log_after(after)).peekable();
-        while let Some((at, item)) = changes.next() {
+        while let Some(change) = changes.next() {
+            let (at, item) = (&change.at, &change.version());
             if last.is_some() && body.len() + change_bytes(item) > self.part_bytes {
                 break;
             }
             // Only a later change of the same revision can undo a put, so most need no search.
-            let ends_revision = changes.peek().is_none_or(|(next, _)| next.0 > at.0);
+            let ends_revision = changes.peek().is_none_or(|next| next.at.0 > at.0);
             debug_assert!(!ends_revision || item.is_tombstone() || store.is_known(item));
             put_change(&mut body, *at, item, ends_revision || store.is_known(item));
             last = Some(*at);

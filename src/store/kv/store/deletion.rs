@@ -36,8 +36,9 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::inline_key::InlineKey;
-use super::key_index::{DeletionBatch, LiveKey, TombstonedKey};
+use super::key_index::{DeletionBatch, LiveKey};
 use super::revision_log::RevisionLog;
+use super::tombstoned_key::TombstonedKey;
 use super::tree::Tree;
 use super::{ChangeCounter, KeyVersion, Lease, Store};
 use kvraft_types::LeaseId;

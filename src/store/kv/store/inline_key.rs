@@ -1,7 +1,7 @@
 //! Copy of a key for a tree's node: inside the node, if it is short.
 //!
 //! It serves where no version holds the key: as a separator, as a common prefix, and in the lists
-//! of leased and deleted keys. A short one needs no allocation, and is read without a cache miss.
+//! of leased keys. A short one needs no allocation, and is read without a cache miss.
 
 use std::cmp::Ordering;
 use std::fmt::{self, Debug, Formatter};

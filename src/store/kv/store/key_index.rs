@@ -14,6 +14,7 @@ use bytes::Bytes;
 use super::inline_key::InlineKey;
 use super::key_version::KeyVersion;
 use super::old_versions::OldVersions;
+use super::tombstoned_key::TombstonedKey;
 use super::tree::{self, Keyed, Tree};
 use crate::after;
 use kvraft_types::Revision;
@@ -40,14 +41,6 @@ pub struct LiveKey {
     pub history: OldVersions,
 }
 
-/// Key that was deleted.
-#[derive(Clone, Debug)]
-pub struct TombstonedKey {
-    /// A copy, because the entry must still be found once its last version is dropped.
-    name: InlineKey,
-    history: OldVersions,
-}
-
 /// Keys that existed when a range was deleted.
 #[derive(Clone, Debug)]
 struct PendingDeletion {
@@ -60,8 +53,10 @@ struct PendingDeletion {
 #[derive(Clone, Copy)]
 pub struct Versions<'a> {
     pub key: &'a [u8],
-    pub item: Option<&'a KeyVersion>,
-    pub history: &'a OldVersions,
+    last: &'a KeyVersion,
+    earlier: &'a OldVersions,
+    /// Set if the key no longer exists.
+    tombstoned: Option<&'a TombstonedKey>,
 }
 
 /// Range of positions in key order.
@@ -95,25 +90,26 @@ pub struct DeletionBatch {
 impl<'a> Versions<'a> {
     /// Returns the version at `revision`, if the key existed then and that is known.
     pub fn at(self, revision: Revision) -> Option<&'a KeyVersion> {
-        version_at(self.item, self.history, revision)
+        if self.tombstoned.is_some_and(|key| key.deleted_at <= revision) {
+            return None;
+        }
+        let last = Some(self.last).filter(|last| last.mod_revision() <= revision);
+        last.or_else(|| self.earlier.at(revision)).filter(|item| !item.is_tombstone())
     }
 
-    fn of_live(it: &'a LiveKey) -> Versions<'a> {
-        Versions { key: it.key(), item: Some(&it.item), history: &it.history }
+    /// Returns all versions but the current one, including deletions.
+    fn past(self) -> impl Iterator<Item = KeyVersion> + 'a {
+        let newest = self.tombstoned.into_iter().flat_map(TombstonedKey::newest);
+        self.earlier.iter().cloned().chain(newest)
     }
 
-    fn of_tombstoned(it: &'a TombstonedKey) -> Versions<'a> {
-        Versions { key: it.key(), item: None, history: &it.history }
+    fn of_live(live: &'a LiveKey) -> Versions<'a> {
+        Versions { key: live.key(), last: &live.item, earlier: &live.history, tombstoned: None }
     }
-}
 
-fn version_at<'a>(
-    item: Option<&'a KeyVersion>,
-    history: &'a OldVersions,
-    revision: Revision,
-) -> Option<&'a KeyVersion> {
-    let current = item.filter(|item| item.mod_revision() <= revision);
-    current.or_else(|| history.at(revision)).filter(|item| !item.is_tombstone())
+    fn of_tombstoned(key: &'a TombstonedKey) -> Versions<'a> {
+        Versions { key: key.key(), last: &key.last, earlier: &key.earlier, tombstoned: Some(key) }
+    }
 }
 
 fn next_key<'a, V: Keyed>(keys: &mut Peekable<tree::Iter<'a, V>>) -> Option<&'a [u8]> {
@@ -178,8 +174,8 @@ impl KeyIndex {
         let mut deleted = self.pending.iter().filter(|it| revision < it.revision);
         let live = deleted.find_map(|it| it.keys.get(key)).or_else(|| self.live.get(key));
         match live {
-            Some(LiveKey { item, history }) => version_at(Some(item), history, revision),
-            None => version_at(None, &self.tombstoned.get(key)?.history, revision),
+            Some(live) => Versions::of_live(live).at(revision),
+            None => Versions::of_tombstoned(self.tombstoned.get(key)?).at(revision),
         }
     }
 
@@ -203,7 +199,7 @@ impl KeyIndex {
         // A search costs less than preparing the tree for a change that does not happen.
         let has_tombstone = self.tombstoned.contains(&key);
         let history = if has_tombstone { self.tombstoned.remove(&key) } else { None };
-        let mut history = history.map(|it| it.history).unwrap_or_default();
+        let mut history = history.map(TombstonedKey::unpack).unwrap_or_default();
         let now = make(key, None);
         let undone = history.remove_tombstone(now.mod_revision());
         self.live.insert(LiveKey { item: now.clone(), history });
@@ -262,12 +258,17 @@ impl KeyIndex {
     }
 
     /// Returns the past versions of a key: the first part, if unfinished deletions split them.
-    pub(super) fn old_versions(&self, key: &[u8]) -> Option<&OldVersions> {
+    pub(super) fn old_versions(&self, key: &[u8]) -> Option<OldVersions> {
         let deleted = self.pending.iter().find_map(|it| it.keys.get(key));
         match deleted.or_else(|| self.live.get(key)) {
-            Some(live) => Some(&live.history),
-            None => Some(&self.tombstoned.get(key)?.history),
+            Some(live) => Some(live.history.clone()),
+            None => Some(self.tombstoned.get(key)?.clone().unpack()),
         }
+    }
+
+    /// Returns the deletion of a key at `revision` itself, if it is kept.
+    pub(super) fn tombstone_at(&self, key: &[u8], revision: Revision) -> Option<KeyVersion> {
+        self.old_versions(key)?.exactly(revision).filter(|item| item.is_tombstone()).cloned()
     }
 
     /// Drops the version that a change at `revision` replaced, and the deletion, if the change was
@@ -290,14 +291,24 @@ impl KeyIndex {
         if let Some(live) = self.live.get_mut(key) {
             return forget(&mut live.history);
         }
-        let Some(TombstonedKey { history, .. }) = self.tombstoned.get_mut(key) else {
-            return [None, None];
-        };
-        let forgotten = forget(history);
-        if history.is_empty() {
-            self.tombstoned.remove(key);
+        self.change_tombstoned(key, forget).unwrap_or_default()
+    }
+
+    /// Changes the history of a deleted key, if there is one. It is removed with its last version.
+    fn change_tombstoned<T>(
+        &mut self,
+        key: &[u8],
+        change: impl FnOnce(&mut OldVersions) -> T,
+    ) -> Option<T> {
+        let entry = self.tombstoned.get_mut(key)?;
+        let earlier = std::mem::take(&mut entry.earlier);
+        let mut history = TombstonedKey { earlier, ..entry.clone() }.unpack();
+        let result = change(&mut history);
+        match TombstonedKey::pack(history) {
+            Some(changed) => *entry = changed,
+            None => drop(self.tombstoned.remove(key)),
         }
-        forgotten
+        Some(result)
     }
 
     /// Returns every past version after this one, or all, by key and revision, each with its key.
@@ -306,15 +317,15 @@ impl KeyIndex {
     pub fn old_versions_after(
         &self,
         after: Option<(Bytes, Revision)>,
-    ) -> impl Iterator<Item = (&[u8], Option<&KeyVersion>)> + '_ {
+    ) -> impl Iterator<Item = (&[u8], Option<KeyVersion>)> + '_ {
         let (key, revision) = after.unwrap_or_default();
         let rest = self.all((Bound::Included(&key), Bound::Unbounded), Revision(u64::MAX));
         rest.flatten()
-            .flat_map(|Versions { key, history, .. }| {
-                history.iter().map(Some).chain([None]).map(move |item| (key, item))
+            .flat_map(|versions| {
+                versions.past().map(Some).chain([None]).map(move |item| (versions.key, item))
             })
             .skip_while(move |(of, item)| {
-                *of == key && item.is_some_and(|item| item.mod_revision() <= revision)
+                *of == key && item.as_ref().is_some_and(|item| item.mod_revision() <= revision)
             })
     }
 
@@ -339,10 +350,12 @@ impl KeyIndex {
             }
             return push(&mut live.history);
         }
-        if let Some(TombstonedKey { history, .. }) = self.tombstoned.get_mut(key) {
-            return push(history);
+        if let Some(pushed) = self.change_tombstoned(key, push) {
+            return pushed;
         }
-        self.tombstoned.insert(TombstonedKey { name: key.into(), history: OldVersions::One(item) });
+        if let Some(first) = TombstonedKey::pack(OldVersions::One(item)) {
+            self.tombstoned.insert(first);
+        }
         Ok(())
     }
 }
@@ -394,7 +407,7 @@ impl KeyIndex {
         let (key, revision) = (live.key(), deletion.mod_revision());
         let put_before = |later: &mut OldVersions, since: Revision| {
             let is_remembered = since > revision;
-            let mut history = live.clone().with_tombstone(deletion.clone()).history;
+            let mut history = live.clone().with_tombstone(deletion.clone()).unpack();
             if !is_remembered {
                 history.remove_tombstone(revision);
             }
@@ -402,16 +415,17 @@ impl KeyIndex {
             is_remembered
         };
         let deleted = self.pending.iter_mut().map(|it| &mut it.keys);
-        let mut trees = deleted.chain([&mut self.live]);
-        if let Some(live) = trees.find(|keys| keys.contains(key)).and_then(|it| it.get_mut(key)) {
+        let tree = deleted.chain([&mut self.live]).find(|keys| keys.contains(key));
+        if let Some(live) = tree.and_then(|keys| keys.get_mut(key)) {
             let since = live.history.first().unwrap_or(&live.item).mod_revision();
             return put_before(&mut live.history, since);
         }
-        if self.tombstoned.contains(key)
-            && let Some(TombstonedKey { history: later, .. }) = self.tombstoned.get_mut(key)
-        {
-            let since = later.first().map_or(revision, |first| first.mod_revision());
-            return put_before(later, since);
+        let merge = |later: &mut OldVersions| {
+            let since = later.first().map_or(revision, KeyVersion::mod_revision);
+            put_before(later, since)
+        };
+        if self.tombstoned.contains(key) {
+            return self.change_tombstoned(key, merge) == Some(true);
         }
         self.tombstoned.insert(live.clone().with_tombstone(deletion));
         true
@@ -424,22 +438,13 @@ impl Keyed for LiveKey {
     }
 }
 
-impl Keyed for TombstonedKey {
-    fn key(&self) -> &[u8] {
-        self.name.as_bytes()
-    }
-}
-
 impl LiveKey {
     /// Returns what remains of a key that this deletion removed.
     pub fn with_tombstone(self, deletion: KeyVersion) -> TombstonedKey {
-        let name = self.key().into();
-        let LiveKey { item, mut history } = self;
-        if item.mod_revision() < deletion.mod_revision() {
-            history.push(item);
-        }
-        history.push(deletion);
-        TombstonedKey { name, history }
+        let deleted_at = deletion.mod_revision();
+        // No reader has seen a version that came and went within one transaction.
+        let last = if self.item.mod_revision() < deleted_at { self.item } else { deletion };
+        TombstonedKey { earlier: self.history, last, deleted_at }
     }
 }
 

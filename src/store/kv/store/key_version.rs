@@ -81,7 +81,7 @@ impl KeyVersion {
 
     /// Returns the deletion of `key` at `revision`.
     pub fn tombstone(key: &[u8], revision: Revision) -> KeyVersion {
-        KeyVersion::copy_of(KeyValueRef { key, mod_revision: revision, ..KeyValueRef::default() })
+        KeyVersion::copy_of(KeyValueRef::tombstone(key, revision))
     }
 
     fn allocate(item: KeyValueRef<'_>, hash: u128, long_value: Option<Box<Bytes>>) -> KeyVersion {

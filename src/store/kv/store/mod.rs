@@ -14,17 +14,20 @@
 //! ```
 
 mod deletion;
+mod history_index;
 mod inline_key;
 mod key_index;
 mod key_version;
 mod lease;
 mod lease_keys;
+mod logged_change;
 mod old_versions;
 mod query;
 mod range;
 mod restore;
 mod revision_log;
 mod revocation;
+mod tombstoned_key;
 mod transaction;
 mod tree;
 
@@ -33,15 +36,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+pub use history_index::HistoryIndex;
 use key_index::LiveKey;
 pub use key_index::{KeyIndex, SetResult};
 pub use key_version::KeyVersion;
 pub use lease::{Lease, Leases};
 pub use lease_keys::LeaseKeys;
-pub use query::as_change;
+pub use logged_change::{LoggedChange, Position};
 pub use range::{Items, RangeResult};
 pub use restore::StoredChange;
-pub use revision_log::{Position, RevisionLog, SWEEP_PER_ENTRY, SweepBudget};
+pub use revision_log::{RevisionLog, SWEEP_PER_ENTRY, SweepBudget};
 pub(crate) use revocation::KEYS_PER_STEP;
 
 use super::hash::{self, Digest};

@@ -17,10 +17,6 @@ pub enum OldVersions {
 }
 
 impl OldVersions {
-    pub fn is_empty(&self) -> bool {
-        matches!(self, OldVersions::None)
-    }
-
     /// Returns the versions from the oldest to the newest.
     pub fn iter(&self) -> impl Iterator<Item = &KeyVersion> {
         let (one, many) = match self {
@@ -74,6 +70,14 @@ impl OldVersions {
             }
             OldVersions::Many(items) => items.push_back(item),
         }
+    }
+
+    /// Removes the newest version.
+    pub fn pop(&mut self) -> Option<KeyVersion> {
+        let OldVersions::Many(items) = self else { return self.remove_first() };
+        let last = items.pop_back();
+        self.shrink();
+        last
     }
 
     /// Inserts versions that are older than all others.
@@ -183,7 +187,6 @@ mod tests {
                 let kept: Vec<_> = past.iter().map(|item| item.mod_revision().0).collect();
                 let wanted: Vec<_> = list.iter().map(|(revision, _)| *revision).collect();
                 prop_assert_eq!(&kept, &wanted);
-                prop_assert_eq!(past.is_empty(), list.is_empty());
                 prop_assert_eq!(past.last().map(|it| it.mod_revision().0), wanted.last().copied());
                 for revision in 0..=newest + 1 {
                     let at = past.at(Revision(revision)).map(|item| item.mod_revision().0);

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::inline_key::InlineKey;
-use super::{KeyVersion, Position, RevisionLog, Store};
+use super::{LoggedChange, Position, RevisionLog, Store};
 use crate::limits::{ITEM_OVERHEAD_BYTES, MAX_ANSWER_PAYLOAD_BYTES};
 use crate::{Answer, CancelCheck, Change, KeyValue, Query, Refusal};
 use kvraft_types::{LeaseId, Revision};
@@ -95,7 +95,7 @@ impl Store {
 
     /// Returns all changes from this position on, in order.
     pub fn changes(&self, from: Position) -> Result<impl Iterator<Item = Change> + '_, Refusal> {
-        Ok(self.versions(from)?.map(as_change))
+        Ok(self.versions(from)?.map(LoggedChange::to_change))
     }
 
     /// Returns all changes from this position on, even if they are compacted. Refused only once the
@@ -104,26 +104,24 @@ impl Store {
         &self,
         from: Position,
     ) -> Result<impl Iterator<Item = Change> + '_, Refusal> {
-        Ok(self.versions_left(from)?.map(as_change))
+        Ok(self.versions_left(from)?.map(LoggedChange::to_change))
     }
 
     /// Same as [`Store::changes`], as the stored versions with their positions.
-    pub fn versions(
-        &self,
-        from: Position,
-    ) -> Result<impl Iterator<Item = (Position, &KeyVersion)>, Refusal> {
+    pub fn versions(&self, from: Position) -> Result<impl Iterator<Item = &LoggedChange>, Refusal> {
+        Ok(visible_versions(self.history_from(from)?, from))
+    }
+
+    pub(super) fn history_from(&self, from: Position) -> Result<&RevisionLog, Refusal> {
         let history = self.history.as_ref().ok_or(Refusal::UnknownVersion)?;
-        match from.0 < history.compacted() {
-            true => Err(Refusal::Compacted),
-            false => Ok(visible_versions(history, from)),
-        }
+        if from.0 < history.compacted() { Err(Refusal::Compacted) } else { Ok(history) }
     }
 
     /// Same as [`Store::changes_left`], as the stored versions with their positions.
     pub fn versions_left(
         &self,
         from: Position,
-    ) -> Result<impl Iterator<Item = (Position, &KeyVersion)>, Refusal> {
+    ) -> Result<impl Iterator<Item = &LoggedChange>, Refusal> {
         let history = self.history.as_ref().ok_or(Refusal::UnknownVersion)?;
         let is_left = history.first_change().is_some_and(|first| first <= from);
         match from.0 < history.compacted() && !is_left {
@@ -152,15 +150,7 @@ impl Store {
     }
 }
 
-fn visible_versions(
-    history: &RevisionLog,
-    from: Position,
-) -> impl Iterator<Item = (Position, &KeyVersion)> {
+fn visible_versions(history: &RevisionLog, from: Position) -> impl Iterator<Item = &LoggedChange> {
     let is_visible = |at: &Position| history.unfinished().is_none_or(|revision| at.0 < revision);
-    history.log_from(from).take_while(move |(at, _)| is_visible(at)).map(|(at, item)| (*at, item))
-}
-
-/// Converts a stored version, at its position in the history, to a change.
-pub fn as_change(((_, sub), item): (Position, &KeyVersion)) -> Change {
-    Change { sub, is_delete: item.is_tombstone(), item: item.show(true) }
+    history.log_from(from).take_while(move |change| is_visible(&change.at))
 }

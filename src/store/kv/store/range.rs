@@ -2,7 +2,7 @@
 //!
 //! Filters, order and limit are etcd's. The count covers the whole range, whatever is left out.
 //! Filters apply first, then the order, then the limit. A range in key order is answered during the
-//! walk. Any other order needs all items at once, but collects only references to them.
+//! walk. Any other order visits all items, but keeps and sorts only about as many as its limit.
 //!
 //! # Counting
 //! A client that reads a range page by page gets with each page the number of keys from there on.
@@ -16,12 +16,15 @@ use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
 
-use super::Store;
 use super::key_index::{LiveKeys, Range, Versions};
 use super::key_version::KeyVersion;
+use super::{LoggedChange, Store};
 use crate::limits::ITEM_OVERHEAD_BYTES;
 use crate::{CancelCheck, KeyValue, RangeRequest, Refusal, SortOrder, SortTarget, is_one_key};
 use kvraft_types::Revision;
+
+/// Number of items below which dropping the surplus is not worth a pass.
+const MIN_SELECTION: usize = 64;
 
 /// Result of reading a range.
 pub struct RangeResult<Item = KeyValue> {
@@ -82,14 +85,21 @@ impl Store {
                 }
             }
         } else {
+            let order = |one: &&KeyVersion, two: &&KeyVersion| request.compare(one, two);
+            // One item beyond the limit shows that there are more.
+            let needed = page.skip.saturating_add(page.limit).saturating_add(1) as usize;
             let mut wanted = Vec::new();
             for item in rest.by_ref() {
                 count += 1;
                 wanted.extend(request.matches_filters(item).then_some(item));
+                if wanted.len() / 2 > needed.max(MIN_SELECTION) {
+                    wanted.select_nth_unstable_by(needed, order);
+                    wanted.truncate(needed);
+                }
             }
             // An incomplete list needs no order: the answer is no longer needed.
             if !rest.is_cancelled {
-                wanted.sort_by(|one, two| request.compare(one, two));
+                wanted.sort_by(order);
             }
             wanted.into_iter().all(|item| page.take(item, &show));
         }
@@ -139,7 +149,7 @@ impl Store {
         if changes.len() > now / 4 {
             return None;
         }
-        let changed = changes.map(|(_, item)| item.key()).take_while(|_| keep_going());
+        let changed = changes.map(LoggedChange::key).take_while(|_| keep_going());
         let changed: BTreeSet<&[u8]> =
             changed.filter(|key| RangeBounds::<[u8]>::contains(&range, *key)).collect();
         let count = changed.into_iter().fold(now, |count, key| {
@@ -326,6 +336,7 @@ impl RangeRequest {
             SortTarget::Mod => one.mod_revision.cmp(&two.mod_revision),
             SortTarget::Value => one.value.cmp(two.value),
         };
-        if self.sort_order == SortOrder::Descend { order.reverse() } else { order }
+        let order = if self.sort_order == SortOrder::Descend { order.reverse() } else { order };
+        order.then_with(|| one.key.cmp(two.key))
     }
 }

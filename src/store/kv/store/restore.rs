@@ -7,7 +7,8 @@ use bytes::Bytes;
 
 use super::Store;
 use super::key_version::KeyVersion;
-use super::revision_log::{Position, RevisionLog};
+use super::logged_change::Position;
+use super::revision_log::RevisionLog;
 use crate::KeyValue;
 use crate::key_value_ref::KeyValueRef;
 use kvraft_types::{LeaseId, Revision};
@@ -104,7 +105,11 @@ impl Store {
         stored: StoredChange,
     ) -> Result<(), &'static str> {
         let item = match stored {
-            StoredChange::Deleted(key) => KeyVersion::tombstone(&key, at.0),
+            StoredChange::Deleted(key) => {
+                let deleted = self.keys.at(&key, Revision(at.0.0.saturating_sub(1))).cloned();
+                let kept = deleted.or_else(|| self.keys.tombstone_at(&key, at.0));
+                kept.unwrap_or_else(|| KeyVersion::tombstone(&key, at.0))
+            }
             StoredChange::Known(key) => self
                 .known(&key, at.0)
                 .cloned()
@@ -167,7 +172,7 @@ impl Store {
     pub fn past_after(
         &self,
         at: Option<(Bytes, Revision)>,
-    ) -> impl Iterator<Item = (&[u8], Option<&KeyVersion>)> + '_ {
+    ) -> impl Iterator<Item = (&[u8], Option<KeyVersion>)> + '_ {
         self.keys.old_versions_after(at)
     }
 }

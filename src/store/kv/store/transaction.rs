@@ -19,8 +19,8 @@ use std::cell::Cell;
 use super::key_version::KeyVersion;
 use super::{ChangeCounter, RevisionLog, Store};
 use crate::limits::{
-    ITEM_OVERHEAD_BYTES, MAX_RESULT_PAYLOAD_BYTES, MAX_TRANSACTION_VISITS, MAX_WALKED_KEYS,
-    RESPONSE_OVERHEAD_BYTES,
+    ITEM_OVERHEAD_BYTES, MAX_REQUEST_BYTES, MAX_RESULT_PAYLOAD_BYTES, MAX_TRANSACTION_OPS,
+    MAX_TRANSACTION_VISITS, MAX_WALKED_KEYS, RESPONSE_OVERHEAD_BYTES,
 };
 use crate::{
     CancelCheck, Compare, CompareResult, CompareTarget, DeleteRangeRequest, PutRequest,
@@ -46,6 +46,8 @@ struct Execution<'a> {
     changes: ChangeCounter,
     /// Bytes of the results so far.
     payload: usize,
+    /// Bytes of the largest item among them that only a raised limit on requests allows.
+    oversized: usize,
     visits: VisitBudget<'a>,
 }
 
@@ -111,7 +113,8 @@ impl Store {
         self.check_puts(&plan)?;
         self.check_ranges(&plan)?;
         let before = plan.may_be_refused().then(|| self.clone());
-        let mut run = Execution { changes: ChangeCounter::default(), payload: 0, visits };
+        let mut run =
+            Execution { changes: ChangeCounter::default(), payload: 0, oversized: 0, visits };
         let result = self.run(plan, &mut run);
         if let (Err(_), Some(before)) = (&result, before) {
             *self = before;
@@ -128,8 +131,10 @@ impl Store {
         if !transaction.only_reads() {
             return Err(Refusal::Malformed);
         }
+        // Counting takes no walk, and no other replica has to reach the same verdict.
+        let visits = VisitBudget { only_walked: true, ..self.visits(keep_going) };
         // The clone costs O(1) and is dropped unchanged.
-        self.clone().transact_within(transaction.clone(), self.visits(keep_going))
+        self.clone().transact_within(transaction.clone(), visits)
     }
 
     fn decide(
@@ -233,6 +238,7 @@ impl Store {
         if found.cut {
             return Err(Refusal::ResultTooLarge);
         }
+        found.items.iter().for_each(|item| run.note_item(item.key.len() + item.value.len()));
         run.add_payload(found.payload)?;
         let (items, more, count) = (found.items, found.more, found.count);
         Ok(ResponseOp::Range { items, more, count })
@@ -243,7 +249,7 @@ impl Store {
         let kept = before.filter(|_| put.ignore_value).map(|item| item.show(true).value);
         let lease = before.filter(|_| put.ignore_lease).map_or(put.lease, KeyVersion::lease);
         let prev = before.filter(|_| put.prev_kv);
-        run.add_payload(prev.map_or(0, payload))?;
+        prev.map_or(Ok(()), |item| run.add_item(item))?;
         let prev = prev.map(|item| item.show(true));
         self.set(&mut run.changes, put.key, kept.unwrap_or(put.value), lease);
         Ok(ResponseOp::Put { prev })
@@ -258,7 +264,7 @@ impl Store {
         run.visits.spend(items.left() as u64, 0)?;
         let mut prev = Vec::new();
         for item in items.take_while(|_| delete.prev_kv) {
-            run.add_payload(payload(item))?;
+            run.add_item(item)?;
             prev.push(item.show(true));
         }
         let deleted = self.delete_range(&mut run.changes, &delete.start, &delete.end);
@@ -269,21 +275,31 @@ impl Store {
 impl Execution<'_> {
     fn add_payload(&mut self, bytes: usize) -> Result<(), Refusal> {
         self.payload += bytes;
-        if self.payload > MAX_RESULT_PAYLOAD_BYTES { Err(Refusal::ResultTooLarge) } else { Ok(()) }
+        let fits = self.payload <= MAX_RESULT_PAYLOAD_BYTES + self.oversized;
+        if fits { Ok(()) } else { Err(Refusal::ResultTooLarge) }
+    }
+
+    fn add_item(&mut self, item: &KeyVersion) -> Result<(), Refusal> {
+        self.note_item(item.bytes() as usize);
+        self.add_payload(item.bytes() as usize + ITEM_OVERHEAD_BYTES)
+    }
+
+    /// Makes room for the largest item, so that any stored value can be returned.
+    fn note_item(&mut self, bytes: usize) {
+        if bytes > MAX_REQUEST_BYTES {
+            self.oversized = self.oversized.max(bytes);
+        }
     }
 }
 
-fn payload(item: &KeyVersion) -> usize {
-    item.bytes() as usize + ITEM_OVERHEAD_BYTES
-}
-
 impl TransactionPlan {
-    /// True if the transaction may be refused while it runs. A single put, or any number of puts
-    /// that return no stored data, cannot: no request is long enough for their results to exceed
-    /// the limit, and they visit no key but their own.
+    /// True if the transaction may be refused while it runs. A single put, or some puts that
+    /// return no stored data, cannot: their results stay below the limit, and they visit no key but
+    /// their own.
     fn may_be_refused(&self) -> bool {
         match &self.steps[..] {
             [TransactionStep::Put(_)] => false,
+            steps if steps.len() > MAX_TRANSACTION_OPS => true,
             steps => {
                 steps.iter().any(|step| !matches!(step, TransactionStep::Put(put) if !put.prev_kv))
             }

@@ -248,9 +248,11 @@ fn trailing_bytes_are_refused() {
 
 #[test]
 fn oversized_messages_are_refused_before_decoding() {
+    for (version, limit) in [(7, limits::MAX_REQUEST_BYTES), (8, limits::MAX_ENCODED_BYTES)] {
+        let error = Command::decode_for(&vec![0; limit + 8], version).unwrap_err();
+        assert_eq!(error, DecodeError::TooLarge { what: "command", bytes: limit + 8, limit });
+    }
     let limit = limits::MAX_REQUEST_BYTES;
-    let error = Command::decode(&vec![0; limit + 8]).unwrap_err();
-    assert_eq!(error, DecodeError::TooLarge { what: "command", bytes: limit + 8, limit });
     let overhead = unstamped(put("k", "")).encoded_bytes();
     let value = |bytes: usize| unstamped(put("k", &"x".repeat(bytes)));
     assert_eq!(value(limit - overhead).validate(), Ok(()));

@@ -320,3 +320,23 @@ proptest! {
         prop_assert_eq!(history.counts(), model.needed());
     }
 }
+
+/// The model's few keys never make a sort drop any.
+#[test]
+fn a_sort_with_a_limit_returns_the_beginning_of_the_whole_order() {
+    let mut machine = machine_with_history();
+    for number in 0..1000 {
+        apply(&mut machine, &unstamped(put(&format!("{number:04}"), &(number % 97).to_string())));
+    }
+    let store = machine.parts().0;
+    for sort_order in [SortOrder::Ascend, SortOrder::Descend] {
+        let all = RangeRequest { sort_target: SortTarget::Value, sort_order, ..Default::default() };
+        let read = |request: &RangeRequest| store.range(request, usize::MAX, &|| true).unwrap();
+        let sorted = read(&all).items;
+        for (skip, limit) in [(0, 1), (0, 100), (30, 5), (0, 999), (0, 1000)] {
+            let page = read(&RangeRequest { skip, limit, ..all.clone() });
+            assert_eq!(page.items, sorted[skip as usize..][..limit as usize]);
+            assert_eq!((page.count, page.more), (1000, limit < 1000));
+        }
+    }
+}

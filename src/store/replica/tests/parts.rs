@@ -23,7 +23,16 @@ pub fn apply(cx: &mut Context<Raft>, operation: Operation) {
 }
 
 pub fn proposed(cx: &Context<Raft>) -> Vec<Operation> {
-    cx.proposals.iter().map(|it| cx.state.decode_write(&it.command).unwrap().unwrap().0).collect()
+    cx.proposals
+        .iter()
+        .map(|it| {
+            cx.state
+                .decode_write(&it.command, kvraft_kv::limits::RequestLimits::FIXED)
+                .unwrap()
+                .unwrap()
+                .0
+        })
+        .collect()
 }
 
 fn requested_read(cx: &mut Context<Raft>) -> RequestId {

@@ -173,7 +173,7 @@ async fn run_on_new_cluster(
     interrupt: &mut Interrupt,
 ) -> Result<ScenarioRunResult, Failure> {
     let mut config = config.clone();
-    let engine = command.engine.resolve(&mut config).await?;
+    let engine = command.engine.resolve(&mut config, &[]).await?;
     on_new_cluster(&config, &engine, interrupt, async |cluster, _, interrupt| {
         let runs = output_files::temporary_runs_directory(&Home::from_environment()?);
         let start_options = TemporaryCluster::start_options();

@@ -47,7 +47,7 @@ pub async fn load_all(
         config.validate().map_err(Failure::usage)?;
         let mut engine = test.cluster.engine.clone();
         engine.add_flags(&scenario.etcd_flags);
-        engines.push(engine.resolve(&mut config).await?);
+        engines.push(engine.resolve(&mut config, &test.cluster.settings).await?);
         all.push(Given { scenario, config });
     }
     Ok((all, engines))

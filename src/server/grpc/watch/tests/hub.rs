@@ -10,6 +10,7 @@ use super::super::range::{EventFilter, KeyRange};
 use super::model::Reader;
 use super::{KEYS, TestStore, name};
 use kvraft_kv::{Operation, OperationResult, PutRequest, RequestOp};
+use kvraft_limits::ledger::Class;
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_types::Revision;
 
@@ -69,7 +70,7 @@ fn watches_without_room_for_a_revision_read_it_once_there_is_some() {
     let hub = Rc::new(with_budget(Hub::new(store.clone(), HubOptions::default()), budget.clone()));
     let mut reader = Reader::new(&hub);
     reader.watch(&store, everything(), EventFilter::ALL, None);
-    let others = [0; 2].map(|_| budget.charge(3 << 20));
+    let others = [8, 8, 3].map(|parts| budget.try_reserve(Class::Large, parts << 18).unwrap());
     store.put(0, 1 << 20);
     store.put(1, 1);
     while hub.step() {}
