@@ -24,7 +24,7 @@ use super::{status, txn_size};
 use kvraft_limits::Limits;
 use kvraft_schema::pb::etcdserverpb::TxnRequest;
 
-/// Default of [`max_message_bytes`].
+/// Maximum size of a request message with the default limits.
 pub const MAX_MESSAGE_BYTES: usize = max_message_bytes(&Limits::DEFAULT);
 
 /// Returns the maximum size of a request message: as in etcd, that of a request plus 512 KiB.

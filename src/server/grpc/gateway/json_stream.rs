@@ -14,7 +14,7 @@ use crate::admission::CallPermit;
 use crate::request_body::max_message_bytes;
 use kvraft_limits::Limits;
 
-/// Default of [`max_value_bytes`].
+/// Maximum size of a value with the default limits.
 pub const MAX_VALUE_BYTES: usize = max_value_bytes(&Limits::DEFAULT);
 
 /// Returns the maximum size of a value. The largest message takes two thirds of it in base64.

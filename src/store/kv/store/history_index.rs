@@ -21,7 +21,7 @@ const SEARCH_COST: usize = 16;
 /// Number of small blocks in a large one.
 const LARGE_BLOCK: usize = 16;
 
-/// See the [module](self).
+/// Index with which watches find the changes of their keys.
 #[derive(Debug)]
 pub struct HistoryIndex {
     block_len: usize,
