@@ -318,7 +318,7 @@ impl Raft {
         next_term: Term,
         last: (Term, LogIndex),
     ) {
-        self.ask_for_recovery(from);
+        self.ask_for_recovery(from, false);
         let granted =
             next_term > self.term() && self.is_eligible(from, last) && !self.is_loyal(now);
         let own = (self.log.last_term(), self.log.last_index());

@@ -96,11 +96,12 @@ impl Raft {
 
     /// Asks `caller`, a leader or a candidate, and the voters that have not answered. The repeated
     /// messages of the caller take the place of a timer.
-    pub(super) fn ask_for_recovery(&mut self, caller: NodeId) {
+    pub(super) fn ask_for_recovery(&mut self, caller: NodeId, is_leader: bool) {
         let Some(recovery) = &self.recovery else { return };
         let question = Named::RecoveryQuestion { nonce: recovery.nonce }.encode();
         let mut asked = self.silent_voters(recovery);
-        if self.end_of_leader(recovery, caller).is_none() {
+        // A candidate may have answered as the leader of this term, when its log was shorter.
+        if !is_leader || self.end_of_leader(recovery, caller).is_none() {
             asked.insert(caller);
         }
         for id in asked {

@@ -357,7 +357,7 @@ impl Raft {
             return;
         }
         self.become_follower(now, term, Some(from));
-        self.ask_for_recovery(from);
+        self.ask_for_recovery(from, true);
         let compacted = prev_log_index < self.log.first_index().previous();
         if !compacted && self.log.term(prev_log_index) != Some(prev_log_term) {
             // The commit index shows how much this server lacks.

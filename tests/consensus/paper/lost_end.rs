@@ -12,6 +12,7 @@ use crate::paper::server::{Server, configuration, pre_vote, request_vote, voters
 struct Group {
     servers: Vec<Server>,
     down: BTreeSet<u64>,
+    loses_entries: bool,
     starts: u64,
 }
 
@@ -28,7 +29,8 @@ impl Group {
             )
         };
         let servers = (1..=size).map(start).collect();
-        let mut group = Group { servers, down: BTreeSet::new(), starts: size };
+        let mut group =
+            Group { servers, down: BTreeSet::new(), loses_entries: false, starts: size };
         group.act(1, Server::campaign);
         assert_eq!(group.server(1).role(), Role::Leader);
         group
@@ -42,7 +44,9 @@ impl Group {
         let mut outboxes = VecDeque::from([(id, action(self.server(id)))]);
         while let Some((from, messages)) = outboxes.pop_front() {
             for (NodeId(to), message) in messages {
-                if !self.down.contains(&to) {
+                let is_lost = self.loses_entries
+                    && matches!(&message, Message::AppendEntries { entries, .. } if !entries.is_empty());
+                if !self.down.contains(&to) && !is_lost {
                     outboxes.push_back((to, self.server(to).receive(from, message)));
                 }
             }
@@ -180,6 +184,24 @@ fn one_of_two_voters_recovers_from_the_other() {
         assert!(!group.is_recovering(damaged));
         assert!(group.server(damaged).applied.contains(&acknowledged));
     }
+}
+
+#[test]
+fn one_of_two_voters_asks_again_when_the_leader_has_become_a_candidate() {
+    let mut group = Group::new(2);
+    group.lose_end(2);
+    group.loses_entries = true;
+    group.run(100);
+    assert_eq!(group.leaders(), [1]);
+    group.act(1, |leader| leader.propose("after its answer"));
+    group.down = [2].into();
+    group.run(3_000);
+    assert_eq!(group.leaders(), []);
+
+    group.down.clear();
+    group.loses_entries = false;
+    group.run(3_000);
+    assert!(!group.is_recovering(2));
 }
 
 #[test]
