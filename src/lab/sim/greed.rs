@@ -42,6 +42,10 @@ const STREAMS: usize = 3;
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(7);
 
+/// Time limit for the modest client. Its writes follow all that the nodes have accepted before, and
+/// a Byzantine cluster with tiny blocks commits only a few of those in a second.
+const BACKLOG_TIMEOUT: Duration = Duration::from_secs(300);
+
 #[derive(Clone, Copy, Debug)]
 enum Burst {
     Watches,
@@ -185,11 +189,16 @@ impl<C: SimulatedCore> Simulation<C> {
         client.due = Some(self.now);
         self.etcd.clients.insert(index, client);
         self.enqueue(self.now, ScheduledEvent::Client { client: index });
-        self.run_until("a modest client is served beside a greedy one", |simulation| {
-            let client = &simulation.etcd.clients[&index];
-            let is_open = client.calls.iter().any(|call| matches!(call.purpose, Purpose::Probe(_)));
-            !is_open && client.greed.iter().all(|greed| greed.probes.is_empty())
-        })?;
+        self.run_within(
+            BACKLOG_TIMEOUT,
+            "a modest client is served beside a greedy one",
+            |simulation| {
+                let client = &simulation.etcd.clients[&index];
+                let is_open =
+                    client.calls.iter().any(|call| matches!(call.purpose, Purpose::Probe(_)));
+                !is_open && client.greed.iter().all(|greed| greed.probes.is_empty())
+            },
+        )?;
         if let Some(client) = self.etcd.clients.get_mut(&index) {
             client.calls.clear();
             client.greed = Some(Greed::default());

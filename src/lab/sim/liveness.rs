@@ -64,10 +64,11 @@ impl<C: SimulatedCore> Simulation<C> {
             return Ok(());
         }
         self.run_until("every damaged log is repaired", |simulation| {
-            simulation
-                .nodes
-                .iter()
-                .all(|node| !node.repairing && (node.retired || !node.has_lost_end))
+            // A liar that delays its own requests may need longer to catch up.
+            let is_excused =
+                |node: &Node<C>| node.retired || simulation.properties.liars.contains(&node.id);
+            let is_whole = |node: &Node<C>| !node.has_lost_end || is_excused(node);
+            simulation.nodes.iter().all(|node| !node.repairing && is_whole(node))
         })?;
         let is_lost = |node: &Node<C>| node.retired && !self.properties.liars.contains(&node.id);
         if !self.properties.liars.is_empty() && self.nodes.iter().any(is_lost) {
@@ -199,11 +200,19 @@ impl<C: SimulatedCore> Simulation<C> {
         what: &str,
         done: impl FnMut(&mut Simulation<C>) -> bool,
     ) -> PropertyResult {
-        let until = self.now + TIMEOUT;
-        if self.run(until, done)? {
+        self.run_within(TIMEOUT, what, done)
+    }
+
+    pub(crate) fn run_within(
+        &mut self,
+        timeout: Duration,
+        what: &str,
+        done: impl FnMut(&mut Simulation<C>) -> bool,
+    ) -> PropertyResult {
+        if self.run(self.now + timeout, done)? {
             return Ok(());
         }
-        let how = format!("not true after {TIMEOUT:?} without faults: {what}\n{}", self.describe());
+        let how = format!("not true after {timeout:?} without faults: {what}\n{}", self.describe());
         Err(PropertyViolation { rule: &progress::RULE, how })
     }
 

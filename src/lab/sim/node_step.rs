@@ -105,11 +105,22 @@ impl<C: SimulatedCore> Simulation<C> {
     }
 
     /// Completes the repair of a node's log. The node takes part in the cluster from here on.
-    fn repaired(&mut self, node_index: usize) -> PropertyResult {
+    /// It has had its first turn, with these `observations`.
+    fn repaired(&mut self, node_index: usize, observations: &[Observation<C>]) -> PropertyResult {
         let node = &mut self.nodes[node_index];
         (node.repairing, node.damaged) = (false, node.has_lost_end);
         let (now, id) = (self.now, node.id);
-        let Some(status) = node.core().map(Consensus::status) else { return Ok(()) };
+        let Some(mut status) = node.core().map(Consensus::status) else { return Ok(()) };
+        let terms = node.stored_terms().map_err(|error| unreadable(id, &error))?;
+        let first_new = observations.iter().find_map(|observation| match observation {
+            Observation::Asked(persist) => persist.entries.first(),
+            _ => None,
+        });
+        if let Some(last) = first_new.map(|entry| entry.index.previous())
+            && let Some(term) = terms.get(&last)
+        {
+            (status.last_index, status.last_term) = (last, *term);
+        }
         self.coverage.count(CoverageEvent::Repaired);
         self.story.record(now, || {
             format!(
@@ -120,7 +131,6 @@ impl<C: SimulatedCore> Simulation<C> {
         if self.adopt_shortened_log(node_index).map_err(|error| unreadable(id, &error))? {
             return self.properties.started(&status, false).map(drop);
         }
-        let terms = self.nodes[node_index].stored_terms().map_err(|it| unreadable(id, &it))?;
         self.properties.restored(id, &terms)?;
         self.properties.started(&status, true).map(drop)
     }
@@ -196,7 +206,7 @@ impl<C: SimulatedCore> Simulation<C> {
             self.check_notice(node_index, notice)?;
         }
         if repair_done {
-            self.repaired(node_index)?;
+            self.repaired(node_index, &observations)?;
         }
         self.track_recovery(node_index)?;
         self.trace_commit(node_index);
