@@ -179,10 +179,10 @@ async fn largest_value(client: &Client) -> usize {
     accepted
 }
 
-/// `docs/etcd-api.md` lists both differences.
+/// `docs/etcd-api.md` lists the difference at a negative revision.
 #[test]
 #[ignore = "needs etcd"]
-fn the_known_differences_are_as_documented() {
+fn the_largest_value_is_the_same_and_the_known_difference_remains() {
     for series in REFERENCES {
         let (etcd, cluster) = start_both(series, 1);
         let nodes = addresses(&cluster);
@@ -190,7 +190,7 @@ fn the_known_differences_are_as_documented() {
             let Stores { etcd, kvraft, .. } = Stores::connect(&etcd, &nodes).await;
             // etcd's limit includes an ID of the request, whose length depends on the member.
             assert!((1_572_837..=1_572_839).contains(&largest_value(&etcd).await));
-            assert_eq!(largest_value(&kvraft[0]).await, 1_572_768);
+            assert_eq!(largest_value(&kvraft[0]).await, 1_572_839);
 
             let range = pb::RangeRequest { revision: -2, ..get("none") };
             let negative = Request::Txn(transaction([Op::RequestRange(range)]));
