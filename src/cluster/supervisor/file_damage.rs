@@ -204,6 +204,8 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let directory = temporary.path().join("log");
         write_log(&directory, writes);
+        // The marker follows a write in the background, so it may or may not name the last one.
+        kvraft_config::ignore_not_found(fs::remove_file(directory.join(END_FILE))).unwrap();
         let flipped = damage_file(&directory, &Corruption::default(), random).unwrap();
         (flipped, inspect(ReadOnlyDisk::open(&directory).unwrap(), &mut |_| {}).unwrap())
     }
