@@ -169,8 +169,8 @@ pub enum ValidationError {
     #[error("the key is empty: give a key of at least one byte")]
     EmptyKey,
     #[error(
-        "the request is {bytes} bytes long, but the limit is {limit}: store less in one key, or see \
-         the setting max_request_bytes"
+        "the request is {bytes} bytes long, but the limit is {limit}: store less in one key, or \
+         see the setting max_request_bytes"
     )]
     TooLarge { bytes: usize, limit: usize },
     #[error("a session id must not be zero: use 128 random bits")]

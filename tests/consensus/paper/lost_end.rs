@@ -44,8 +44,12 @@ impl Group {
         let mut outboxes = VecDeque::from([(id, action(self.server(id)))]);
         while let Some((from, messages)) = outboxes.pop_front() {
             for (NodeId(to), message) in messages {
-                let is_lost = self.loses_entries
-                    && matches!(&message, Message::AppendEntries { entries, .. } if !entries.is_empty());
+                let is_lost = match &message {
+                    Message::AppendEntries { entries, .. } => {
+                        self.loses_entries && !entries.is_empty()
+                    }
+                    _ => false,
+                };
                 if !self.down.contains(&to) && !is_lost {
                     outboxes.push_back((to, self.server(to).receive(from, message)));
                 }
