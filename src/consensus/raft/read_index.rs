@@ -363,7 +363,15 @@ impl Raft {
         let readers = std::mem::take(&mut self.questions.waiting);
         let again_at = now + self.read_retry_interval();
         self.questions.open = Some(ReadIndexRequest { context, readers, again_at });
-        self.send(to, Message::ReadIndex { term: self.term(), context });
+        self.send_read_index(to, context);
+    }
+
+    /// The leader takes the request as proof that this server has voted in no later term. A
+    /// [recovering](super::recovery) server knows that only when every voter has answered it.
+    fn send_read_index(&mut self, leader: NodeId, context: ReadContext) {
+        if self.recovery.as_ref().is_none_or(|recovery| self.silent_voters(recovery).is_empty()) {
+            self.send(leader, Message::ReadIndex { term: self.term(), context });
+        }
     }
 
     /// Retries the current request when it is due: it or its response may be lost.
@@ -375,7 +383,7 @@ impl Raft {
         open.again_at = now + interval;
         let context = open.context;
         if let Some(to) = leader {
-            self.send(to, Message::ReadIndex { term: self.term(), context });
+            self.send_read_index(to, context);
         }
     }
 

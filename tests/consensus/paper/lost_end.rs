@@ -132,6 +132,21 @@ fn its_responses_commit_nothing_until_every_voter_has_answered() {
 }
 
 #[test]
+fn its_own_read_is_not_confirmed_by_a_leader_that_it_has_helped_to_depose() {
+    let mut group = Group::new(3);
+    group.down = [1].into();
+    group.run(3_000);
+    assert_eq!(group.leaders().len(), 1);
+
+    group.lose_end(2);
+    group.down = [3].into();
+    group.run(100);
+    assert_eq!((group.leaders(), group.server(2).status().leader), (vec![1], Some(NodeId(1))));
+    group.act(2, Server::read);
+    assert_eq!(group.server(2).served, []);
+}
+
+#[test]
 fn it_does_not_repeat_a_vote_that_only_the_candidate_knows() {
     let mut group = Group::new(5);
     group.down = [1, 3, 4].into();
