@@ -80,10 +80,8 @@ fn edits_of(config: &ClusterConfig, setting: &str) -> Result<Vec<Edit>, EditErro
     };
     let prefix = format!("{}.", section.trim());
     let mut edits = Vec::new();
-    for old in settings::current(config, Default::default())
-        .iter()
-        .filter(|it| it.key.starts_with(&prefix))
-    {
+    let all = settings::current(config, Default::default());
+    for old in all.iter().filter(|current| current.key.starts_with(&prefix)) {
         edits.push(Edit::unset(&old.key)?);
     }
     for (key, value) in table {

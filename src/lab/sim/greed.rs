@@ -105,8 +105,11 @@ impl<C: SimulatedCore> Simulation<C> {
         }
         for probe in greed.probes.extract_if(.., |_| is_time) {
             let node = &self.nodes[probe.node];
-            // A node that has left the cluster, or has no vote, serves nobody.
-            let Some(server) = self.etcd.connect(node).filter(|_| !node.removed) else { continue };
+            // A node that has left the cluster serves nobody.
+            if node.removed {
+                continue;
+            }
+            let Some(server) = self.etcd.connect(node) else { continue };
             let (method, message) = probe.request.encode();
             let admitted = admit_modest(&server, method, PROBE_TIMEOUT)?;
             client.begin(self.now, server, admitted, (method, message), Purpose::Probe(probe));
@@ -127,7 +130,8 @@ impl<C: SimulatedCore> Simulation<C> {
         server: Rc<Server>,
         burst: Burst,
     ) -> PropertyResult {
-        let (node, timeout) = (&self.nodes[server.node], client.plan.timeout);
+        let node = &self.nodes[server.node];
+        let timeout = client.plan.timeout;
         self.story.record(self.now, || format!("a greedy client asks {}: {burst:?}", node.id));
         let hoard = greed.hoards.entry(server.node).or_insert_with(|| Hoard {
             server: server.clone(),
@@ -155,7 +159,8 @@ impl<C: SimulatedCore> Simulation<C> {
                     server.run(node, &mut open);
                 }
                 Burst::Working(request) => {
-                    let (server, call) = (server.clone(), request.encode());
+                    let server = server.clone();
+                    let call = request.encode();
                     client.begin(self.now, server, admitted, call, Purpose::Unread);
                 }
                 Burst::Idle(_) => hoard.calls.push((admitted, 0)),
@@ -209,7 +214,8 @@ impl<C: SimulatedCore> Simulation<C> {
     /// Must be called when all clients of etcd's API have left.
     pub(crate) fn check_all_is_free(&self) -> PropertyResult {
         for server in self.etcd.servers.values() {
-            let (bytes, watches) = (server.budget.used(), server.hub().figures().watches);
+            let bytes = server.budget.used();
+            let watches = server.hub().figures().watches;
             if bytes > 0 || watches > 0 {
                 let what = format!("holds {bytes} bytes and {watches} watches for nobody");
                 return Err(violation(server, what));
@@ -221,7 +227,8 @@ impl<C: SimulatedCore> Simulation<C> {
 
 /// Checks a node's account against the bytes that the client knows to be there.
 fn check_memory(Hoard { server, calls, .. }: &Hoard) -> PropertyResult {
-    let (used, limit) = (server.budget.used(), server.budget.limit());
+    let used = server.budget.used();
+    let limit = server.budget.limit();
     let unread: usize = calls.iter().map(|(_, bytes)| (*bytes).min(limit / 4)).sum();
     if unread > used || used > limit {
         let what = format!("holds {unread} unread bytes, and counts {used} of {limit}");
@@ -231,7 +238,8 @@ fn check_memory(Hoard { server, calls, .. }: &Hoard) -> PropertyResult {
 }
 
 fn watch_all() -> Vec<u8> {
-    let (key, range_end) = ("\0".into(), "\0".into());
+    let key = "\0".into();
+    let range_end = "\0".into();
     let create = pb::WatchCreateRequest { key, range_end, prev_kv: true, ..Default::default() };
     pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }.encode_to_vec()
 }

@@ -1,4 +1,4 @@
-//! What admission knows about a call from its method alone.
+//! Classification of calls by their methods, for admission.
 
 use tonic::{Code, Status};
 

@@ -80,7 +80,8 @@ fn waiters_keep_out_neither_the_unlock_nor_other_clients() {
         let key = lock(&client, WAITERS + 1).await.unwrap().key;
         let (ended, mut results) = tokio::sync::mpsc::unbounded_channel();
         for lease in 1..=WAITERS {
-            let (client, ended) = (client.clone(), ended.clone());
+            let client = client.clone();
+            let ended = ended.clone();
             tokio::task::spawn_local(async move { ended.send(lock(&client, lease).await) });
         }
         assert_retried(&results.recv().await.unwrap().unwrap_err());

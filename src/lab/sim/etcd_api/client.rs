@@ -88,7 +88,7 @@ pub struct OpenCall {
     pub awaited: Option<(RequestId, ResponseSlot)>,
 }
 
-/// What becomes of the response to a call.
+/// Use that a client makes of the response to a call.
 pub enum Purpose {
     Recorded(Box<CallRecorder<'static>>),
     /// A greedy client leaves it unread.
@@ -97,7 +97,7 @@ pub enum Purpose {
     Probe(Probe),
 }
 
-/// What a greedy client holds, by the index of the node.
+/// State of a greedy client. Its connections are by the index of the node.
 #[derive(Default)]
 pub struct Greed {
     pub hoards: BTreeMap<usize, Hoard>,
@@ -150,7 +150,8 @@ pub enum Harmless {
 impl Harmless {
     /// Returns its method and its message.
     pub fn encode(self) -> (&'static str, Bytes) {
-        let (key, range_end) = (Bytes::from("\0"), Bytes::from("\0"));
+        let key = Bytes::from("\0");
+        let range_end = Bytes::from("\0");
         let all = pb::RangeRequest { key, range_end, ..Default::default() };
         let nothing = pb::DeleteRangeRequest { key: "absent".into(), ..Default::default() };
         let only = |request| vec![pb::RequestOp { request: Some(request) }];

@@ -39,8 +39,8 @@ fn the_catalog_has_exactly_the_fields_of_the_types() {
     }
     let keys = SETTINGS
         .iter()
-        .filter(|it| !it.limits_requests())
-        .map(|it| it.key)
+        .filter(|setting| !setting.limits_requests())
+        .map(|setting| setting.key)
         .chain(["node", "clients.limits.users"]);
     assert_eq!(fields, keys.map(str::to_owned).collect());
     assert_eq!(BTreeSet::from_iter(SETTINGS.iter().map(Setting::name)).len(), SETTINGS.len());

@@ -377,7 +377,8 @@ impl MachineSnapshot {
         let store = &self.machine.store;
         let mut changes = store.history().into_iter().flat_map(|it| it.log_after(after)).peekable();
         while let Some(change) = changes.next() {
-            let (at, item) = (&change.at, &change.version());
+            let at = &change.at;
+            let item = &change.version();
             if last.is_some() && body.len() + change_bytes(item) > self.part_bytes {
                 break;
             }

@@ -113,7 +113,9 @@ mod tests {
         from: Revision,
         range: (&[u8], &[u8]),
     ) -> (Vec<Position>, usize) {
-        let (mut next, mut positions, mut steps) = (Some((from, 0)), Vec::new(), 0);
+        let mut next = Some((from, 0));
+        let mut positions = Vec::new();
+        let mut steps = 0;
         while let Some(from) = next {
             let found = index.search(store, from, range).unwrap();
             positions.extend(found.changes.iter().map(|change| change.at));
@@ -128,10 +130,12 @@ mod tests {
             block_len in 1..5_usize,
             steps in prop::collection::vec((0..8_u8, 1..12_u8, 0..12_u8), 0..120),
         ) {
-            let (mut store, mut index) = (Store::default(), HistoryIndex::new(block_len));
+            let mut store = Store::default();
+            let mut index = HistoryIndex::new(block_len);
             store.keep_history();
             for (kind, start, end) in steps {
-                let (key, now) = (vec![start].into(), store.revision());
+                let key = vec![start].into();
+                let now = store.revision();
                 let recent = Revision(now.0.saturating_sub(end.into()));
                 store.operate(match kind {
                     0 => Operation::Delete { key },
@@ -152,7 +156,8 @@ mod tests {
 
     #[test]
     fn only_the_first_watch_reads_the_whole_history() {
-        let (mut store, mut index) = (Store::default(), HistoryIndex::new(1024));
+        let mut store = Store::default();
+        let mut index = HistoryIndex::new(1024);
         store.keep_history();
         for number in 0..50 * 1024_u32 {
             let key = (number % 5000).to_be_bytes().to_vec().into();

@@ -69,7 +69,7 @@ impl RevisionLog {
     /// True if there is anything left to sweep.
     pub fn has_garbage(&self) -> bool {
         let before = self.first_change().is_some_and(|(it, _)| it < self.compacted());
-        let is_hidden = self.unfinished().is_some_and(|it| it <= self.compacted());
+        let is_hidden = self.unfinished().is_some_and(|revision| revision <= self.compacted());
         before || is_hidden || (self.clears_mark && self.next_at_mark().is_some())
     }
 
@@ -106,7 +106,7 @@ impl RevisionLog {
             Some(first) if first.at < mark => index_from(log, mark),
             _ => 0,
         };
-        let unfinished = self.unfinished.iter().take_while(|it| it.next < mark);
+        let unfinished = self.unfinished.iter().take_while(|deletion| deletion.next < mark);
         let left = |it: &UnfinishedDeletion| (it.made - it.next.1) as usize + before(&it.later);
         before(&self.log) + unfinished.map(left).sum::<usize>()
     }
