@@ -241,6 +241,12 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
         None
     }
 
+    /// Returns the number of turns that each member has missed, if the members propose in turn.
+    #[doc(hidden)]
+    fn missed_turns(&self) -> BTreeMap<NodeId, u64> {
+        BTreeMap::new()
+    }
+
     /// Returns the values against which the next step is checked.
     fn checkpoint(&self) -> Checkpoint;
 

@@ -143,6 +143,9 @@ impl Simplex {
         if view >= self.view {
             self.view = view.next();
             self.timer.enter_view();
+            if kind == Kind::Nullify {
+                self.proposer_times.count_missed_turn(self.voters.proposer(view));
+            }
         }
         certificate.votes().for_each(|vote| self.record(vote));
         if self.needs(view, kind) && !self.certificates.contains(&certificate.statement) {

@@ -19,6 +19,8 @@
 //!   than assumed.
 //! - After that it doubles every 128 views. So views succeed on any network in the end, and the
 //!   nullifications that a node must keep grow only with the logarithm of an outage.
+//! - A large request adds a second for each MiB before these doublings. Otherwise no view would
+//!   outlast the transfer of its block on a slow link.
 //! - It is zero if the proposer has not voted since its previous turn, so a dead node costs one
 //!   timeout, and not one per round. It is short for a [slow proposer](crate::slow_proposers).
 //!
@@ -31,6 +33,7 @@ use std::time::Duration;
 use kvraft_types::{Instant, NodeId};
 use serde::{Deserialize, Serialize};
 
+use crate::requests::transfer_time;
 use crate::{Kind, Simplex, Statement};
 
 /// Number of failed views that each double the timeout.
@@ -106,6 +109,8 @@ impl Simplex {
 
     pub(crate) fn timeout(&self) -> Duration {
         let doublings = self.failed_views() + self.unfinalized_views() / VIEWS_PER_DOUBLING;
-        self.config.election_timeout.start.saturating_mul(1 << doublings.min(MAX_DOUBLINGS))
+        let transfer = transfer_time(self.pool.largest_next());
+        let base = self.config.election_timeout.start + transfer;
+        base.saturating_mul(1 << doublings.min(MAX_DOUBLINGS))
     }
 }

@@ -14,10 +14,11 @@
 //! The question carries a nonce, which the answers repeat. All waiting reads share one such
 //! *round*. A read that arrives during a round waits for the next one.
 //!
-//! If a round lasts for the shortest timeout of a view, its nonce becomes a
-//! [request](crate::requests) too. A committed block with that nonce also ends the round, because
-//! the block was proposed after the reads began. This covers lost messages, and peers whose program
-//! is too old to answer. The next round then takes both ways from its start.
+//! The node repeats the question for the peers that have not answered. If a round lasts for 16
+//! timeouts of a view, its nonce becomes a [request](crate::requests) too. A committed block with
+//! that nonce also ends the round, because the block was proposed after the reads began. This
+//! covers peers whose program is too old to answer. The next round then takes both ways from its
+//! start. A shorter wait would make an idle group on slow links write for every read.
 //!
 //! # Why it is safe
 //! Suppose that an honest node had committed a block when the read began. So a quorum had signed
@@ -68,6 +69,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Block, Digest, Message, Simplex, View};
 
+/// Number of shortest timeouts after which a round goes through the log too.
+const FALLBACK_TIMEOUTS: u32 = 16;
+
 /// Reads of local clients that are not served yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Reads {
@@ -89,6 +93,7 @@ struct Round {
     tickets: Vec<RequestId>,
     /// View that each voter has named.
     views: BTreeMap<NodeId, View>,
+    asked_at: Instant,
     /// Time from which the nonce goes through the log too.
     fallback_at: Instant,
     /// True if a committed block contains the nonce.
@@ -149,16 +154,32 @@ impl Simplex {
         }
     }
 
+    /// Asks the silent peers again, because the question or the answer may have been lost.
+    pub(crate) fn repeat_question(&mut self, now: Instant) {
+        let timeout = self.config.election_timeout.start;
+        let Some(round) = &mut self.reads.round else { return };
+        if now < round.asked_at + timeout {
+            return;
+        }
+        round.asked_at = now;
+        let nonce = round.nonce;
+        let silent = Vec::from_iter(self.voters.iter().filter(|id| !round.views.contains_key(id)));
+        for peer in silent {
+            self.send(peer, Message::WhichView { nonce });
+        }
+    }
+
     fn begin_round(&mut self, now: Instant) {
         self.reads.rounds += 1;
         let numbers = [self.config.seed, self.id().0, self.reads.rounds].map(u64::to_le_bytes);
         let nonce = Digest::of("nonce", [numbers.as_flattened()]);
-        let fallback_at =
-            if self.reads.needed_log { now } else { now + self.config.election_timeout.start };
+        let fallback_delay = self.config.election_timeout.start * FALLBACK_TIMEOUTS;
+        let fallback_at = if self.reads.needed_log { now } else { now + fallback_delay };
         self.reads.round = Some(Round {
             nonce,
             tickets: std::mem::take(&mut self.reads.queued),
             views: BTreeMap::from([(self.id(), self.view)]),
+            asked_at: now,
             fallback_at,
             is_committed: false,
         });

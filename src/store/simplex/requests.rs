@@ -41,6 +41,17 @@ const REPEAT_BYTES: usize = 64 << 10;
 /// Limit of the delay between two repeats of a request, in timeouts.
 const MAX_REPEAT_DELAY: u32 = 16;
 
+/// Rate that the timeout of a view first assumes for the links. Each failed view halves it.
+const BYTES_PER_SECOND: usize = 1 << 20;
+
+/// Factor by which a link may be slower than that before a repeat follows its first copy.
+const REPEAT_MARGIN: u32 = 16;
+
+/// Returns the time that a request of this size needs at the assumed rate, in whole milliseconds.
+pub(crate) fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_millis((bytes * 1000 / BYTES_PER_SECOND) as u64)
+}
+
 /// Something that a client wants ordered.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Request {
@@ -133,6 +144,13 @@ impl Pool {
         self.sources.get(&source).map_or(0, |source| source.bytes)
     }
 
+    /// Returns the size of the largest request that may come first in the next block. Unlike the
+    /// others, that one stays in a block that has been made smaller.
+    pub fn largest_next(&self) -> usize {
+        let oldest = self.sources.values().filter_map(|source| source.queue.values().next());
+        oldest.map(|id| self.waiting[id].request.size()).max().unwrap_or_default()
+    }
+
     fn add(&mut self, now: Instant, source: NodeId, id: Digest, request: Request) -> &mut Waiting {
         self.waiting.entry(id).or_insert_with(|| {
             self.added += 1;
@@ -193,7 +211,9 @@ impl Pool {
             let mut bytes = 0;
             for id in source.queue.values() {
                 let waiting = self.waiting.get_mut(id).expect("a queued request is waiting");
-                if now >= waiting.sent + timeout * waiting.delay {
+                // A needless copy of a large request would hold up the block that contains it.
+                let transfer = transfer_time(waiting.request.size()) * REPEAT_MARGIN;
+                if now >= waiting.sent + (timeout + transfer) * waiting.delay {
                     (waiting.sent, waiting.delay) =
                         (now, (2 * waiting.delay).min(MAX_REPEAT_DELAY));
                     overdue.push(waiting.request.clone());

@@ -44,6 +44,18 @@ pub(crate) struct ProposerTimes {
     average: BTreeMap<NodeId, Duration>,
     /// Number of turns for which each proposer remains a suspect.
     suspects: BTreeMap<NodeId, u8>,
+    /// Number of each proposer's views that this node has left with a nullification.
+    missed: BTreeMap<NodeId, u64>,
+}
+
+impl ProposerTimes {
+    pub fn count_missed_turn(&mut self, proposer: NodeId) {
+        *self.missed.entry(proposer).or_default() += 1;
+    }
+
+    pub fn missed_turns(&self, proposer: NodeId) -> u64 {
+        self.missed.get(&proposer).copied().unwrap_or_default()
+    }
 }
 
 impl Simplex {

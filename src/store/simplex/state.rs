@@ -200,10 +200,14 @@ impl Consensus for Simplex {
             peers: BTreeMap::new(),
             pending_reads: self.reads.count(),
             transfer_to: None,
-            uncommitted_bytes: self.pool.bytes_from(self.id()),
+            uncommitted_bytes: self.voters.iter().map(|id| self.pool.bytes_from(id)).sum(),
             elections_started: 0,
             elections_won: 0,
         }
+    }
+
+    fn missed_turns(&self) -> BTreeMap<NodeId, u64> {
+        self.voters.iter().map(|id| (id, self.proposer_times.missed_turns(id))).collect()
     }
 
     fn group_commit(&self) -> Option<GroupCommit> {
@@ -299,6 +303,7 @@ impl Simplex {
         self.repeat_votes();
         self.report_progress();
         self.repeat_requests(now);
+        self.repeat_question(now);
         self.expire_transfers(now);
     }
 
