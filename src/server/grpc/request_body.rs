@@ -122,7 +122,9 @@ impl RequestBody {
             self.body = None;
             return Ok(false);
         };
-        if let Ok(data) = frame?.into_data()
+        // The body of a call fails only if its client has reset the stream or left.
+        let frame = frame.map_err(|error| Status::cancelled(error.message()))?;
+        if let Ok(data) = frame.into_data()
             && !data.is_empty()
         {
             self.arrived = std::mem::take(&mut self.arrived).append(data);
