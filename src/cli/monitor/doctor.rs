@@ -5,13 +5,13 @@ use serde::{Deserialize, Serialize};
 use crate::Global;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Progress};
-use kvraft_advice::Kvctl;
+use kvraft_advice::{Advice, Kvctl};
 use kvraft_doctor::{CheckStatus, DoctorCheck};
 
 /// Check this machine, or examine the kvraft or etcd at --endpoints
 ///
 /// The checks of this machine cover limits, disk, fsync, sockets, kernel, programs, certificates
-/// and leftovers, and the health of the selected cluster if it runs.
+/// and leftovers. If the selected cluster runs, they also cover its health, lag, hashes and syncs.
 ///
 /// On the host of a standalone node, the command checks that node and its disk. Run it there as
 /// root, with KVRAFT_DATA if the node has another directory than the package's.
@@ -41,8 +41,14 @@ pub async fn run(global: &Global, _: &Doctor) -> CommandResult {
     // Endpoints in the environment do not apply to these checks.
     let has_endpoints = global.remote.replaces_local_cluster();
     let kvctl = if has_endpoints { Kvctl::named(&global.name) } else { global.kvctl() };
-    let checks =
+    let mut checks =
         kvraft_doctor::check_machine(&global.name, &kvctl, global.cluster().store()).await?;
+    if !has_endpoints {
+        checks.extend(global.cluster().examine_local().await.unwrap_or_else(|error| {
+            let advice = Advice::run("check the nodes", kvctl.command("cluster status"));
+            vec![DoctorCheck::warn("store", format!("not checked: {error}"), advice)]
+        }));
+    }
     drop(progress);
     if kvraft_doctor::data_directory().is_none() && has_endpoints {
         output::note("these checks are of this machine; --endpoints or --ssh checks the cluster");

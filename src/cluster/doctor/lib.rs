@@ -3,6 +3,7 @@
 //! | function | examines |
 //! |---|---|
 //! | [`check_machine`] | this machine, and the standalone node on it |
+//! | [`check_local_store`] | the members of a cluster that runs on this machine |
 //! | [`check_standalone`] | a running kvraft on other machines |
 //! | [`check_etcd`] | a running etcd |
 
@@ -16,7 +17,7 @@ mod standalone;
 
 use std::time::Duration;
 
-pub use endpoints::{Endpoints, check_etcd};
+pub use endpoints::{Endpoints, check_etcd, check_local_store};
 pub use finding::{CheckStatus, DoctorCheck};
 pub use host::{DATA_VARIABLE, data_directory};
 pub use machine::check_machine;

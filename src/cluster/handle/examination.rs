@@ -4,7 +4,7 @@ use super::etcd_cluster::EtcdCluster;
 use super::{ClusterHandle, HandleError, Kind, etcd_api, local_etcd, supervision};
 use kvraft_advice::{Advice, Kvctl};
 use kvraft_diagnosis::remedy::{self, Store};
-use kvraft_doctor::{DoctorCheck, Endpoints, check_etcd, check_standalone};
+use kvraft_doctor::{DoctorCheck, Endpoints, check_etcd, check_local_store, check_standalone};
 use kvraft_etcd_client::survey::{Survey, SurveyedMember};
 use kvraft_etcd_client::{Options, health};
 use kvraft_types::NodeId;
@@ -28,6 +28,16 @@ pub async fn examine(cluster: &ClusterHandle) -> Result<Findings, HandleError> {
     let store = store.as_ref().map(|store| endpoints(store, kvctl, false));
     let checks = check_standalone(&report, store, kvctl, cluster.access()).await;
     Ok(Findings { checks, are_hosts_unchecked: true })
+}
+
+pub async fn examine_local(cluster: &ClusterHandle) -> Result<Vec<DoctorCheck>, HandleError> {
+    let Ok(directory) = cluster.directory() else { return Ok(Vec::new()) };
+    if !supervision::is_listening(&directory).await {
+        return Ok(Vec::new());
+    }
+    let store = at_endpoints(cluster).await?;
+    let is_etcd = matches!(cluster.kind, Kind::LocalEtcd);
+    Ok(check_local_store(endpoints(&store, &cluster.selection.kvctl, is_etcd)).await)
 }
 
 /// Returns the kind of the cluster, without asking its endpoints.

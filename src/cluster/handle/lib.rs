@@ -278,6 +278,11 @@ impl ClusterHandle {
         examination::examine(self).await
     }
 
+    /// Runs the doctor's checks of a local cluster's members. There are none unless it runs.
+    pub async fn examine_local(&self) -> Result<Vec<kvraft_doctor::DoctorCheck>, HandleError> {
+        examination::examine_local(self).await
+    }
+
     /// Returns the kind of the cluster for its remedies. Endpoints must be
     /// [attached](ClusterHandle::attach).
     pub fn store(&self) -> Store<'static> {

@@ -62,6 +62,17 @@ pub async fn check_store(cluster: Endpoints<'_>, health: &HealthReport) -> Vec<D
     check_examined(&Examination::of(cluster).await, Some(health)).await
 }
 
+/// Returns the checks of a local cluster's store that the checks of its machine do not cover.
+pub async fn check_local_store(cluster: Endpoints<'_>) -> Vec<DoctorCheck> {
+    let examination = &Examination::of(cluster).await;
+    let (lag, comparison, syncs) = tokio::join!(
+        lag::check(examination),
+        hashes::compare(examination, None),
+        syncs::check(examination),
+    );
+    vec![lag, hashes::check(examination, &comparison), syncs]
+}
+
 async fn check_examined(
     examination: &Examination<'_>,
     health: Option<&HealthReport>,
