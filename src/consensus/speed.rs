@@ -13,8 +13,6 @@ pub struct Speed {
     pub impairment: Option<Impairment>,
     /// True if the other voters report that they could commit an entry without this one.
     pub can_others_commit: bool,
-    /// A follower's round trip to its leader, or the time for which it has waited in vain.
-    pub leader_delay: Duration,
     /// Latest transfer that this member has begun without a request.
     pub handover: Option<Handover>,
     /// True if a recent handover in the group has not proved right, which holds further ones back.

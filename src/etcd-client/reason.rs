@@ -25,6 +25,7 @@ pub enum Reason {
     /// The server is older than etcd 3.7.
     NoRangeStream,
     NoLeader,
+    TooManyRequests,
     /// The cluster's version lacks the feature.
     NotCapable,
     /// The member is a learner, and does not serve the request.
@@ -35,7 +36,7 @@ pub enum Reason {
 }
 
 /// The ends of the texts.
-const ENDINGS: [(&str, Reason); 14] = [
+const ENDINGS: [(&str, Reason); 15] = [
     ("has been compacted", Reason::Compacted),
     ("future revision", Reason::FutureRevision),
     ("database space exceeded", Reason::NoSpace),
@@ -47,6 +48,7 @@ const ENDINGS: [(&str, Reason); 14] = [
     ("election: no leader", Reason::NoCandidate),
     ("unknown method RangeStream for service etcdserverpb.KV", Reason::NoRangeStream),
     ("etcdserver: no leader", Reason::NoLeader),
+    ("etcdserver: too many requests", Reason::TooManyRequests),
     ("etcdserver: not capable", Reason::NotCapable),
     ("rpc not supported for learner", Reason::Learner),
     ("in sync with leader", Reason::LearnerBehind),

@@ -76,10 +76,7 @@ impl Connections {
 
     /// Registers a new connection; returns `None` if there is no room for it and none can be made.
     pub fn admit(self: &Rc<Self>) -> Option<Connection> {
-        let limit = self.limit();
-        // Counting visits every connection.
-        let is_full = self.len() >= limit && self.len() - self.closing_count() >= limit;
-        if is_full && !self.make_room() {
+        if self.is_full() && !self.make_room() {
             return None;
         }
         let state = Rc::new(LimitState {
@@ -119,6 +116,17 @@ impl Connections {
     #[doc(hidden)]
     pub fn set_limit(&self, limit: usize) {
         self.limit.set(limit);
+    }
+
+    /// True if a new connection would be turned away.
+    #[doc(hidden)]
+    pub fn is_refusing(&self) -> bool {
+        self.is_full() && self.eviction_candidate().is_none()
+    }
+
+    fn is_full(&self) -> bool {
+        // Counting visits every connection.
+        self.len() >= self.limit() && self.len() - self.closing_count() >= self.limit()
     }
 
     fn closing_count(&self) -> usize {

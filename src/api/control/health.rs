@@ -185,6 +185,7 @@ pub fn log_progress(status: &NodeStatus) -> LogProgress {
         durable: status.durable_index,
         committed: status.commit_index,
         applied: status.applied_index,
+        awaits_block: false,
         peers: peers.collect(),
     }
 }

@@ -35,6 +35,7 @@ pub mod relay;
 pub mod released;
 mod remote;
 pub mod requests;
+pub mod service_monitor;
 mod traffic;
 mod types;
 

@@ -21,6 +21,10 @@ pub struct OwnView {
     pub impaired: BTreeMap<NodeId, bool>,
     /// True if no put can succeed on any node. A node that is out of touch cannot know that.
     pub are_writes_blocked: bool,
+    /// True if the node's clients can read and write.
+    pub is_serving: bool,
+    /// True if a quorum can count on the node.
+    pub is_working: bool,
 }
 
 impl OwnView {
@@ -38,9 +42,14 @@ impl OwnView {
         let has_problem = |node| report.problems.iter().any(|it| it.nodes.contains(&node));
         let is_impaired = |node: NodeId| (leads || node == status.node) && has_problem(node);
         let is_in_touch = leads || condition.not_ready.is_none();
+        let are_writes_blocked = is_in_touch && report.health == Health::NotReady;
+        let has_own_failure =
+            condition.not_ready.is_some() || condition.failure.is_some() || status.disk_full;
         OwnView {
             impaired: members.iter().map(|node| (*node, is_impaired(*node))).collect(),
-            are_writes_blocked: is_in_touch && report.health == Health::NotReady,
+            are_writes_blocked,
+            is_serving: !are_writes_blocked && !has_own_failure,
+            is_working: report.working.contains(&status.node),
         }
     }
 }

@@ -35,7 +35,11 @@ pub struct Condition {
     pub database: Option<DatabaseSize>,
     /// Size of a kvraft node's data, if it has a quota.
     pub stored: Option<DatabaseSize>,
-    pub obstacle: Option<Obstacle>,
+    /// True if the member has refused a write for lack of memory, and has gained no room since.
+    pub lacks_memory: bool,
+    pub failure: Option<Failure>,
+    /// True if the member has just measured that a write succeeds in time.
+    pub has_written: bool,
     pub impairment: Option<Impairment>,
     /// Latest transfer of its leadership that the member has begun without a request.
     pub handover: Option<Handover>,
@@ -97,26 +101,43 @@ pub enum Stall {
     Disk,
     /// The member does not apply committed entries.
     Apply,
-    /// The leader receives no acknowledgement from the member.
+    /// The leader receives no acknowledgement from the member. Without a leader: requests wait at
+    /// the member, and no block is committed.
     Replication,
 }
 
-/// Reason why a node cannot serve its clients.
+/// Kind of request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Obstacle {
-    FullDisk,
-    LeaderUnresponsive,
-    Lagging,
+#[serde(rename_all = "lowercase")]
+pub enum Access {
+    Read,
+    Write,
 }
 
-impl fmt::Display for Obstacle {
+/// Result of a small request that a member could not serve within a client's timeout.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    /// A member that cannot read does not try to write.
+    pub access: Access,
+    /// True if the member is busy with other requests.
+    pub is_overload: bool,
+    /// Error of the last attempt.
+    pub error: String,
+}
+
+impl Failure {
+    /// True if the member is out of touch with the others, and so of no use to clients or quorums.
+    pub fn is_isolation(&self) -> bool {
+        self.access == Access::Read && !self.is_overload
+    }
+}
+
+impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Obstacle::FullDisk => "its disk is full",
-            Obstacle::LeaderUnresponsive => "the leader does not answer it in time",
-            Obstacle::Lagging => "it lags several seconds behind the leader",
-        })
+        match self.access {
+            Access::Read => write!(f, "reads fail ({})", self.error),
+            Access::Write => write!(f, "writes fail ({})", self.error),
+        }
     }
 }
 

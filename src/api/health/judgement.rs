@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use crate::speed::describe_impairment;
 use crate::{
-    Alarm, Condition, DatabaseSize, ElectionTimeout, Health, HealthReport, Problem, ProblemKind,
-    Stall, StateSummary,
+    Access, Alarm, Condition, DatabaseSize, ElectionTimeout, Failure, Health, HealthReport,
+    Problem, ProblemKind, Stall, StateSummary,
 };
 use kvraft_consensus::FaultModel;
 use kvraft_consensus::speed::Impairment;
@@ -51,6 +51,14 @@ pub struct MemberObservation {
 }
 
 impl MemberObservation {
+    fn failure(&self) -> Option<&Failure> {
+        self.condition.as_ref()?.failure.as_ref()
+    }
+
+    fn has_written(&self) -> bool {
+        self.condition.as_ref().is_some_and(|condition| condition.has_written)
+    }
+
     fn is_over_quota(&self) -> bool {
         self.condition.as_ref().and_then(|it| it.database).is_some_and(DatabaseSize::is_full)
     }
@@ -64,7 +72,7 @@ pub fn judge(cluster: &ClusterObservation) -> HealthReport {
         problems.extend(cluster.quota_problem());
     }
     problems.extend(alarms.into_iter().map(alarm_problem));
-    let accepts_writes = problems.is_empty() && cluster.can_commit();
+    let accepts_writes = problems.is_empty() && cluster.serves_clients();
 
     problems.extend(cluster.differing_states());
     problems.extend(cluster.members.iter().filter_map(|member| cluster.member_problem(member)));
@@ -88,6 +96,7 @@ pub fn judge(cluster: &ClusterObservation) -> HealthReport {
         problems,
         grown_timeouts: cluster.grown_timeouts(),
         fullest: cluster.fullest(),
+        working: cluster.working_members(false).map(|member| member.node).collect(),
     }
 }
 
@@ -107,6 +116,10 @@ fn alarm_problem(alarm: Alarm) -> Problem {
 impl ClusterObservation {
     pub(crate) fn leader(&self) -> Option<&MemberObservation> {
         self.members.iter().find(|member| Some(member.node) == self.leader)
+    }
+
+    pub(crate) fn stable_leader(&self) -> Option<&MemberObservation> {
+        if self.model.capabilities().stable_leader { self.leader() } else { None }
     }
 
     pub(crate) fn is_quorum<'m>(
@@ -176,21 +189,40 @@ impl ClusterObservation {
         observers.find_map(|it| it.condition.as_ref()?.stalled.get(&member.node).copied())
     }
 
-    /// True if a quorum can store a write and serve a read in time, and the leader can accept and
-    /// answer them. The leader's own disk may be slow: its followers then form the quorum.
-    fn can_commit(&self) -> bool {
-        let is_blocked =
-            |it: &MemberObservation| it.is_disk_full || self.stall(it) == Some(Stall::Apply);
-        let has_stable_leader = self.model.capabilities().stable_leader;
-        if has_stable_leader && self.leader().is_some_and(is_blocked) {
+    /// Returns the members that can help with a request, if wanted with those out of sight.
+    fn working_members(&self, with_unseen: bool) -> impl Iterator<Item = &MemberObservation> {
+        self.members.iter().filter(move |member| {
+            (member.not_ready.is_none() || (with_unseen && member.silence.is_some()))
+                && !member.is_disk_full
+                && !member.failure().is_some_and(Failure::is_isolation)
+                && self.stall(member).is_none()
+                && self.slowness(member).is_none()
+        })
+    }
+
+    /// True if a client that knows all members can read and write.
+    fn serves_clients(&self) -> bool {
+        // Every write passes through a stable leader.
+        let leader = self.stable_leader();
+        let leader_failure = leader.and_then(MemberObservation::failure);
+        if leader_failure.is_some_and(|failure| failure.access == Access::Write) {
             return false;
         }
-        let is_able = |it: &&MemberObservation| {
-            !it.is_disk_full && self.stall(it).is_none() && self.slowness(it).is_none()
+        let serving = || self.ready_members().filter(|member| member.failure().is_none());
+        // A client needs one answer more than there may be liars, and so does this judgement.
+        let liars = match self.model.capabilities().signatures {
+            true => self.voters.len().saturating_sub(self.model.quorum(self.voters.len())),
+            false => 0,
         };
-        // The read has reached a quorum, which may include members that the observer cannot ask.
-        let unseen = self.members.iter().filter(|it| self.has_served_read && it.silence.is_some());
-        self.is_quorum(self.ready_members().chain(unseen).filter(is_able))
+        if serving().filter(|member| member.has_written()).count() > liars {
+            return true;
+        }
+        // The leader's own disk may be slow: its followers then form the quorum.
+        let is_leader_blocked = leader
+            .is_some_and(|leader| leader.is_disk_full || self.stall(leader) == Some(Stall::Apply));
+        // A read has reached a quorum, which may include members that the observer cannot ask.
+        let has_quorum = self.is_quorum(self.working_members(self.has_served_read));
+        serving().count() > liars && !is_leader_blocked && has_quorum
     }
 
     fn member_problem(&self, member: &MemberObservation) -> Option<Problem> {
@@ -209,8 +241,15 @@ impl ClusterObservation {
                 ),
                 None => (ProblemKind::NodeNotReady, format!("node {node} is {state}")),
             }
+        } else if member.condition.as_ref().is_some_and(|condition| condition.lacks_memory) {
+            let detail = format!("the data of node {node} has reached its memory limit");
+            (ProblemKind::OutOfMemory, detail)
+        } else if let Some(failure) = member.failure().filter(|failure| failure.is_overload) {
+            (ProblemKind::Overloaded, format!("node {node} is overloaded: {failure}"))
         } else if let Some(detail) = self.describe_stall(member) {
             (ProblemKind::Stalled, detail)
+        } else if let Some(failure) = member.failure() {
+            (ProblemKind::Failing, format!("node {node} shows no cause, but its {failure}"))
         } else {
             // The status shows sooner that a full disk has room again.
             let impairment = member.condition.as_ref()?.impairment;
@@ -222,15 +261,16 @@ impl ClusterObservation {
 
     fn describe_stall(&self, member: &MemberObservation) -> Option<String> {
         let node = member.node;
-        let obstacle = member.condition.as_ref().and_then(|it| it.obstacle);
-        let of_obstacle = |obstacle| format!("node {node} cannot serve its clients: {obstacle}");
         Some(match self.stall(member) {
             Some(Stall::Disk) => format!("the disk of node {node} does not finish its writes"),
             Some(Stall::Apply) => format!("node {node} does not apply the committed entries"),
+            Some(Stall::Replication) if !self.model.capabilities().stable_leader => {
+                format!("requests wait at node {node}, and no block commits them")
+            }
             Some(Stall::Replication) => {
                 format!("the leader gets no acknowledgement from node {node}")
             }
-            None => self.slowness(member).or(obstacle.map(of_obstacle))?,
+            None => self.slowness(member)?,
         })
     }
 

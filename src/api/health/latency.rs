@@ -41,8 +41,7 @@ impl ClusterObservation {
     pub(crate) fn slowness(&self, member: &MemberObservation) -> Option<String> {
         let node = member.node;
         let disk = member.condition.as_ref().map_or(0, |it| it.disk_latency_millis);
-        let leader = self.leader().filter(|_| self.model.capabilities().stable_leader);
-        let (trip, partner) = match leader {
+        let (trip, partner) = match self.stable_leader() {
             Some(leader) if leader.node != node => (round_trip(leader, member), "the leader"),
             _ => (self.confirmation_time(member), "a quorum"),
         };

@@ -7,36 +7,38 @@
 //! log may hold different data.
 //!
 //! # The rule
-//! Each member reports a [`Condition`] beside its status. [`judge`] turns these observations into
-//! one [`HealthReport`], whichever engine the members run and however they were reached. Every
-//! command, page, event and metric shows that report.
+//! Each member measures whether its clients can read and write, and reports a [`Failure`] in the
+//! [`Condition`] beside its status. [`judge`] turns these observations into one [`HealthReport`],
+//! whichever engine the members run and however they were reached. Every command, page, event and
+//! metric shows that report.
+//!
+//! Known causes explain a failure. They also stand in for a result that does not exist, because an
+//! idle cluster writes nothing. A write that has just succeeded overrules such a prediction.
 //!
 //! An observer on another machine may reach only some members, as through a tunnel. It reports the
 //! others as down only if their peers confirm that [`Silence`], and accepts a linearizable read as
 //! proof of a quorum.
 //!
 //! # Caveats
-//! The judgement writes nothing, so it knows only what has happened. A disk that fails or hangs in
-//! an idle cluster shows with the next write, unless an injected delay is the cause.
+//! A disk that fails or hangs in an idle cluster shows with the next write, unless an injected
+//! delay is the cause.
 //!
 //! A member's own readiness, which routes traffic to it, is not this judgement. It ignores that a
-//! whole cluster is full, because an operator must reach the cluster to repair it.
+//! whole cluster is full or overloaded, because an operator must reach it for the repair.
 
 mod condition;
 mod judgement;
 mod lag;
 mod latency;
 mod report;
-mod service;
 mod speed;
 mod stalls;
 pub mod timeouts;
 
-pub use condition::{Alarm, Condition, DatabaseSize, Obstacle, Stall, StateSummary};
+pub use condition::{Access, Alarm, Condition, DatabaseSize, Failure, Stall, StateSummary};
 pub use judgement::{ClusterObservation, MemberObservation, Silence, judge};
 pub use lag::assumed_match;
 pub use report::{Health, HealthReport, Problem, ProblemKind};
-pub use service::ServiceCheck;
 pub use speed::describe_handover;
 pub use stalls::{LogProgress, PeerProgress, StallDetector};
 pub use timeouts::ElectionTimeout;

@@ -15,7 +15,7 @@ pub enum Health {
     Ready,
     /// Reads and writes are served, but some nodes are not ready.
     Degraded { ready: usize, nodes: usize },
-    /// No put is acknowledged: there is no leader with a quorum, or the cluster refuses writes.
+    /// Puts or gets fail at every node.
     NotReady,
 }
 
@@ -59,6 +59,10 @@ pub struct HealthReport {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fullest: Option<crate::DatabaseSize>,
+    /// Members that follow a leader and can store entries, so that a quorum can count on them.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub working: Vec<NodeId>,
 }
 
 impl HealthReport {
@@ -123,6 +127,12 @@ pub enum ProblemKind {
     Unreachable = 10,
     /// A node serves its clients, but is much slower than another one.
     Slow = 11,
+    /// A node refuses writes, because its data has reached its memory limit.
+    OutOfMemory = 12,
+    /// A node is so busy that it fails the requests of a modest client.
+    Overloaded = 13,
+    /// Requests fail at a node, and no known cause explains it.
+    Failing = 14,
     /// Problem that only a newer version knows. It keeps its released number.
     #[serde(other)]
     Other = 8,
@@ -142,6 +152,9 @@ impl ProblemKind {
         ProblemKind::OverQuota,
         ProblemKind::Unreachable,
         ProblemKind::Slow,
+        ProblemKind::OutOfMemory,
+        ProblemKind::Overloaded,
+        ProblemKind::Failing,
     ];
 
     /// Returns the word used in JSON and in metrics.
@@ -158,6 +171,9 @@ impl ProblemKind {
             ProblemKind::OverQuota => "over-quota",
             ProblemKind::Unreachable => "unreachable",
             ProblemKind::Slow => "slow",
+            ProblemKind::OutOfMemory => "out-of-memory",
+            ProblemKind::Overloaded => "overloaded",
+            ProblemKind::Failing => "failing",
             ProblemKind::Other => "other",
         }
     }
@@ -174,6 +190,9 @@ impl ProblemKind {
             ProblemKind::OverQuota => Some("over quota"),
             ProblemKind::Unreachable => Some("not all nodes can be seen from here"),
             ProblemKind::Slow => Some("slow"),
+            ProblemKind::OutOfMemory => Some("out of memory"),
+            ProblemKind::Overloaded => Some("overloaded"),
+            ProblemKind::Failing => Some("requests fail"),
             ProblemKind::Other => Some("other problem"),
         }
     }

@@ -15,7 +15,7 @@ const MIN_LIMIT: Duration = Duration::from_secs(3);
 /// Number of election timeouts that count as a stall, in a cluster that is set up to be slow.
 const ELECTION_TIMEOUTS: u32 = 3;
 
-pub(crate) fn stall_limit(election_timeout: Duration) -> Duration {
+fn stall_limit(election_timeout: Duration) -> Duration {
     MIN_LIMIT.max(election_timeout * ELECTION_TIMEOUTS)
 }
 
@@ -27,6 +27,8 @@ pub struct LogProgress {
     pub durable: LogIndex,
     pub committed: LogIndex,
     pub applied: LogIndex,
+    /// True if requests wait for a block, in a cluster without a leader.
+    pub awaits_block: bool,
     /// Empty unless the member leads.
     pub peers: Vec<PeerProgress>,
 }
@@ -42,11 +44,11 @@ pub struct PeerProgress {
 
 /// Entry that waits for a step, and the time at which it was first seen waiting.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Backlog(Option<(LogIndex, Duration)>);
+struct Backlog(Option<(LogIndex, Duration)>);
 
 impl Backlog {
     /// Returns the time for which the oldest known entry has waited.
-    pub fn observe(&mut self, now: Duration, done: LogIndex, wanted: LogIndex) -> Duration {
+    fn observe(&mut self, now: Duration, done: LogIndex, wanted: LogIndex) -> Duration {
         // An entry beyond `wanted` was removed from the log.
         let waiting = self.0.filter(|(entry, _)| done < *entry && *entry <= wanted);
         self.0 = waiting.or((done < wanted).then_some((wanted, now)));
@@ -60,6 +62,7 @@ pub struct StallDetector {
     limit: Duration,
     disk: Backlog,
     apply: Backlog,
+    commit: Backlog,
     peers: BTreeMap<NodeId, Backlog>,
 }
 
@@ -69,6 +72,7 @@ impl StallDetector {
             limit: stall_limit(election_timeout),
             disk: Backlog::default(),
             apply: Backlog::default(),
+            commit: Backlog::default(),
             peers: BTreeMap::new(),
         }
     }
@@ -76,6 +80,10 @@ impl StallDetector {
     /// Returns the members that have stalled. `now` is the time since any fixed moment.
     pub fn observe(&mut self, now: Duration, log: &LogProgress) -> BTreeMap<NodeId, Stall> {
         let mut stalled = BTreeMap::new();
+        let awaited = if log.awaits_block { log.committed.next() } else { log.committed };
+        if self.commit.observe(now, log.committed, awaited) > self.limit {
+            stalled.insert(log.node, Stall::Replication);
+        }
         if self.disk.observe(now, log.durable, log.last) > self.limit {
             stalled.insert(log.node, Stall::Disk);
         }

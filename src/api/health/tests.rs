@@ -101,7 +101,9 @@ fn a_steady_backlog_is_no_stall() {
     let mut observe = |seconds, durable, last| {
         let (durable, last) = (LogIndex(durable), LogIndex(last));
         let (node, committed, applied) = (NodeId(1), durable, durable);
-        let log = LogProgress { node, last, durable, committed, applied, peers: Vec::new() };
+        let peers = Vec::new();
+        let log =
+            LogProgress { node, last, durable, committed, applied, awaits_block: false, peers };
         detector.observe(Duration::from_secs(seconds), &log)
     };
     for second in 0..=10 {

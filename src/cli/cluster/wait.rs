@@ -8,8 +8,8 @@ use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Exit, Failure, explanation};
 use crate::output::{self, Format, Progress};
 use kvraft_config::{HostPort, PEER_PORT};
+use kvraft_control::SupervisorClient;
 use kvraft_control::health::{ClusterReport, cluster_report};
-use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_handle::{StatusView, Unready, WaitError};
 use kvraft_supervisor::launch::Until;
 use kvraft_types::NodeId;
@@ -111,7 +111,7 @@ async fn wait_until_spare(
     let deadline = tokio::time::Instant::now() + timeout;
     loop {
         let report = cluster_report(supervisor).await?;
-        if !is_needed(&report.status, node) {
+        if !is_needed(&report, node) {
             return Ok(report);
         }
         if tokio::time::Instant::now() >= deadline {
@@ -123,8 +123,8 @@ async fn wait_until_spare(
 }
 
 /// True if stopping `node` would end a quorum, and waiting for the other members could prevent it.
-fn is_needed(status: &ClusterStatus, node: NodeId) -> bool {
-    let is_ready = |id: &NodeId| status.node(*id).is_some_and(|it| it.is_ready());
+fn is_needed(ClusterReport { status, health, .. }: &ClusterReport, node: NodeId) -> bool {
+    let is_ready = |id: &NodeId| health.working.contains(id);
     let Some(report) = status.node(node).and_then(|it| it.report.as_ref()) else { return false };
     let others = report.voters.iter().filter(|id| **id != node && is_ready(id)).count();
     is_ready(&node)

@@ -21,21 +21,14 @@ pub struct Headline {
     nodes: String,
     /// For example, "writes continue".
     writes: &'static str,
-    severity: Severity,
+    /// The health, as a word of JSON.
+    severity: &'static str,
     /// Nodes that are behind for a reason that the headline does not give.
     #[serde(skip)]
     vague: Vec<NodeId>,
     /// Size of the quorum and number of the voters, if no quorum is possible.
     #[serde(skip)]
     missing_quorum: Option<(usize, usize)>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-enum Severity {
-    Ready,
-    Degraded,
-    NotReady,
 }
 
 /// Problem of a node. The headline lists them in this order.
@@ -52,6 +45,9 @@ enum Trouble {
     Slow,
     StateDiffers,
     OverQuota,
+    OutOfMemory,
+    Overloaded,
+    Failing,
     WithoutLeader,
     Behind,
 }
@@ -66,6 +62,7 @@ struct Situation {
     nodes: BTreeMap<NodeId, Option<Trouble>>,
     /// Pairs of nodes between which an injected fault lets no message pass, in either direction.
     cuts: Vec<[NodeId; 2]>,
+    health: Health,
     has_quorum: bool,
     /// Fate of a write that reaches a quorum, unless it succeeds.
     obstacle: Option<&'static str>,
@@ -75,14 +72,18 @@ const CONTINUE: &str = "writes continue";
 const NO_QUORUM: &str = "writes fail without a quorum";
 
 fn obstacle(health: &HealthReport) -> Option<&'static str> {
-    let words = if health.has(ProblemKind::AlarmCorrupt) {
+    let words = if health.has(ProblemKind::AlarmCorrupt) || health.has(ProblemKind::Overloaded) {
         "writes fail"
     } else if health.has(ProblemKind::AlarmNospace) || health.has(ProblemKind::OverQuota) {
         "puts fail, because the quota is full"
     } else if health.has(ProblemKind::DiskFull) {
         "writes fail for lack of disk space"
-    } else {
+    } else if health.has(ProblemKind::OutOfMemory) {
+        "puts fail for lack of memory"
+    } else if health.has(ProblemKind::Stalled) {
         "writes time out, because the quorum is too slow"
+    } else {
+        "writes fail"
     };
     (health.health == Health::NotReady).then_some(words)
 }
@@ -113,6 +114,7 @@ impl Headline {
             voters: status.view().voters.into_iter().collect(),
             nodes: ids().map(|node| (node, own_trouble(report, model, node))).collect(),
             cuts,
+            health: health.health,
             has_quorum: health.has_quorum(),
             obstacle: obstacle(health),
         };
@@ -126,21 +128,14 @@ impl Headline {
             1 => "one node has a problem".to_owned(),
             count => format!("{count} nodes have problems"),
         };
-        let (writes, severity) = match obstacle(health) {
-            _ if !health.has_quorum() => (NO_QUORUM, Severity::NotReady),
-            Some(words) => (words, Severity::NotReady),
-            None if affected.is_empty() => (CONTINUE, Severity::Ready),
-            None => (CONTINUE, Severity::Degraded),
-        };
+        let writes =
+            if health.has_quorum() { obstacle(health).unwrap_or(CONTINUE) } else { NO_QUORUM };
+        let severity = health.health.as_str();
         Headline { nodes, writes, severity, vague: Vec::new(), missing_quorum: None }
     }
 
-    pub(crate) fn is_ready(&self) -> bool {
-        self.severity == Severity::Ready
-    }
-
     pub fn accepts_writes(&self) -> bool {
-        self.severity != Severity::NotReady
+        self.severity != Health::NotReady.as_str()
     }
 
     pub(crate) fn is_vague_about(&self, node: NodeId) -> bool {
@@ -169,6 +164,9 @@ fn own_trouble(report: &ClusterReport, model: FaultModel, id: NodeId) -> Option<
             ProblemKind::Slow => Trouble::Slow,
             ProblemKind::StatesDiffer => Trouble::StateDiffers,
             ProblemKind::OverQuota => Trouble::OverQuota,
+            ProblemKind::OutOfMemory => Trouble::OutOfMemory,
+            ProblemKind::Overloaded => Trouble::Overloaded,
+            ProblemKind::Failing => Trouble::Failing,
             _ if lacks_leader => Trouble::WithoutLeader,
             _ => Trouble::Behind,
         },
@@ -194,24 +192,20 @@ impl Situation {
         // A leader needs an election timeout to notice that it is cut off.
         let has_lost_leader = self.leader.is_some_and(|leader| !self.reaches_quorum(leader));
         let is_possible = self.voters.iter().any(|it| self.is_up(*it) && self.reaches_quorum(*it));
-        let (writes, severity) = if !is_possible {
-            (NO_QUORUM, Severity::NotReady)
+        let writes = if !is_possible {
+            NO_QUORUM
         } else if has_lost_leader || !self.has_quorum {
             let has_leaders = self.model.capabilities().stable_leader;
-            let words = if has_leaders { "writes wait for a leader" } else { "writes wait" };
-            (words, Severity::NotReady)
-        } else if let Some(words) = self.obstacle {
-            (words, Severity::NotReady)
+            if has_leaders { "writes wait for a leader" } else { "writes wait" }
         } else {
-            let severity = if groups.is_empty() { Severity::Ready } else { Severity::Degraded };
-            (CONTINUE, severity)
+            self.obstacle.unwrap_or(CONTINUE)
         };
         let vague = groups.range(Trouble::WithoutLeader..).flat_map(|(_, nodes)| nodes);
         let voters = self.voters.len();
         Headline {
             nodes: parts.join(", "),
             writes,
-            severity,
+            severity: self.health.as_str(),
             vague: vague.copied().collect(),
             missing_quorum: (!is_possible).then(|| (self.model.quorum(voters), voters)),
         }
@@ -268,6 +262,9 @@ impl Situation {
             Trouble::Slow => ["is slow", "are slow"],
             Trouble::StateDiffers => ["has different data", "have different data"],
             Trouble::OverQuota => ["is over its quota", "are over their quota"],
+            Trouble::OutOfMemory => ["is out of memory", "are out of memory"],
+            Trouble::Overloaded => ["is overloaded", "are overloaded"],
+            Trouble::Failing => ["fails requests", "fail requests"],
             Trouble::WithoutLeader => ["has no leader", "have no leader"],
             Trouble::Behind => ["is behind", "are behind"],
         };
@@ -297,6 +294,7 @@ mod tests {
             nodes: voters.iter().map(|node| (*node, None)).collect(),
             cuts: pairs.filter(|[a, b]| group_of(a) != group_of(b)).collect(),
             voters,
+            health: Health::Ready,
             has_quorum: true,
             obstacle: None,
         }
@@ -320,7 +318,7 @@ mod tests {
     fn one_direction_of_one_link_matters_only_at_the_leader() {
         let cut = |from, to| Situation { cuts: vec![[NodeId(from), NodeId(to)]], ..split(1, &[]) };
         assert_eq!(words(&cut(2, 1)), "node 2 cannot reach the leader; writes continue");
-        assert_eq!(cut(2, 3).headline().severity, Severity::Ready);
+        assert_eq!(words(&cut(2, 3)), "all 5 nodes are running; writes continue");
     }
 
     #[test]
@@ -330,7 +328,7 @@ mod tests {
         let expected = "nodes 1 and 2 are cut off, node 5 is down; writes fail without a quorum";
         assert_eq!(words(&situation), expected);
         situation.voters.drain(..2);
-        assert!(situation.headline().accepts_writes(), "learners do not count");
+        assert!(words(&situation).ends_with(CONTINUE), "learners do not count");
     }
 
     #[test]

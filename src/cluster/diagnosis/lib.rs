@@ -13,7 +13,7 @@ use std::fmt;
 use kvraft_advice::{Advice, Kvctl};
 use kvraft_control::health::{ClusterReport, DATA_MISSING};
 use kvraft_control::{ClusterStatus, NodeState, State};
-use kvraft_health::{DatabaseSize, HealthReport, Problem, ProblemKind};
+use kvraft_health::{DatabaseSize, Health, HealthReport, Problem, ProblemKind};
 use kvraft_text::units::short_size;
 use kvraft_types::NodeId;
 use remedy::Store;
@@ -102,7 +102,7 @@ impl Diagnosis {
 
     /// Returns true if there is neither a problem nor a fault.
     pub fn is_healthy(&self) -> bool {
-        self.health.problems.is_empty() && self.headline.is_ready() && self.lines().len() == 1
+        self.health.health == Health::Ready && self.lines().len() == 1
     }
 
     pub fn lines(&self) -> Vec<String> {

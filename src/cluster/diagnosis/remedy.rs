@@ -46,6 +46,15 @@ pub(crate) fn of_problem(
             Advice::by_hand("check the links, CPUs and disks of those nodes")
                 .with_runbook("slow-commit")
         }
+        ProblemKind::OutOfMemory => {
+            let commands = [kvctl.command("du"), kvctl.command("compact")];
+            let text = "give the nodes more memory, or delete keys and discard the history";
+            Advice::new(text, commands).with_runbook("not-ready")
+        }
+        ProblemKind::Overloaded => {
+            Advice::by_hand("reduce the load, or stop the clients that cause it")
+                .with_runbook("not-ready")
+        }
         _ => return None,
     })
 }

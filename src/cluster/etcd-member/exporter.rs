@@ -12,14 +12,14 @@ use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 
-use crate::metrics::{CallKind, Metrics};
+use crate::metrics::{CallKind, Metrics, outcome};
 use crate::status::Member;
 use kvraft_consensus::FaultModel;
 use kvraft_control::health::NodeReport;
 use kvraft_control::own_view::OwnView;
 use kvraft_control::{NodeStatus, Role};
 use kvraft_etcd_client::scrape::Sample;
-use kvraft_health::{Alarm, Condition, assumed_match};
+use kvraft_health::{Alarm, Condition, Failure, assumed_match};
 use kvraft_observe::{ExtraRoutes, HttpLimits, HttpServer, ProbeSource, Registry, RouteBody};
 
 pub fn start(address: SocketAddr, member: Rc<Member>) -> Result<HttpServer> {
@@ -63,7 +63,9 @@ async fn page(member: &Member, path: &str) -> Result<String> {
     let seen = member.observe().await?;
     let NodeReport { status, condition } = member.report(&seen);
     let condition = condition.unwrap_or_default();
-    Ok(match (path, &condition.not_ready) {
+    let isolation = condition.failure.clone().filter(Failure::is_isolation);
+    let not_ready = condition.not_ready.clone().or(isolation.map(|failure| failure.to_string()));
+    Ok(match (path, not_ready) {
         ("/health", _) => "live\n".to_owned(),
         ("/ready", None) => "ready\n".to_owned(),
         ("/ready", Some(why)) => anyhow::bail!("not ready: {why}"),
@@ -81,6 +83,8 @@ fn health(status: &NodeStatus, condition: &Condition) -> Vec<String> {
     let mut lines = vec![
         format!("kvraft_member_info{{member=\"{}\"}} 1", status.node),
         format!("kvraft_writes_blocked {}", u8::from(view.are_writes_blocked)),
+        format!("kvraft_serving {}", u8::from(view.is_serving)),
+        format!("kvraft_working {}", u8::from(view.is_working)),
     ];
     for (member, is_impaired) in view.impaired {
         let value = u8::from(is_impaired);
@@ -127,12 +131,7 @@ fn equivalents(status: &NodeStatus, alarms: &BTreeSet<Alarm>, metrics: &Metrics)
             && let Some(sample) = Sample::parse(line)
             && let Some(kind) = CallKind::of(&sample)
         {
-            let outcome = match sample.label("grpc_code").unwrap_or_default() {
-                "OK" => "ok",
-                "ResourceExhausted" => "busy",
-                "Unavailable" | "DeadlineExceeded" | "Canceled" | "Unknown" => "unknown",
-                _ => "invalid",
-            };
+            let outcome = outcome(&sample);
             let labels = format!("kind=\"{kind}\",outcome=\"{outcome}\"");
             lines.push(format!("kvraft_client_requests_total{{{labels},{rest}"));
         }

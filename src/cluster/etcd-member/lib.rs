@@ -14,6 +14,7 @@
 //! again.
 
 mod admin;
+mod client_probe;
 mod command;
 mod condition;
 mod control_server;
@@ -107,6 +108,7 @@ async fn sidecar(
     let proxy = Rc::new(proxy::Proxy::new(node, peers.clone(), faults.subscribe()));
     let member = Rc::new(status::Member::new(&config, pid, peers, faults, proxy.clone())?);
     let _exporter = exporter::start(config.http, member.clone())?;
+    spawn_local(client_probe::run(member.clone()));
     let limits = Limits::default();
     let options = ServerOptions { whom: "operators", max_connections: 64, limits };
     let mut control = Server::new(listen(&config.control)?, options);

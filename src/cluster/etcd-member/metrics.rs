@@ -1,6 +1,7 @@
 //! Figures that etcd reports only in its metrics.
 
 use kvraft_control::ServedRequests;
+use kvraft_control::service_monitor::Activity;
 use kvraft_etcd_client::scrape::Sample;
 
 #[derive(Default)]
@@ -14,6 +15,7 @@ pub struct Metrics {
     /// Zero if there is no quota.
     pub quota_bytes: u64,
     pub served: ServedRequests,
+    pub activity: Activity,
 }
 
 impl Metrics {
@@ -39,7 +41,13 @@ impl Metrics {
             "etcd_mvcc_db_total_size_in_bytes" => self.database_bytes = count,
             "etcd_server_quota_backend_bytes" => self.quota_bytes = count,
             "etcd_network_snapshot_receive_success" => self.snapshots_received += count,
+            "grpc_server_started_total" if is_write() => self.activity.writes_begun += count,
             "grpc_server_handled_total" => {
+                if is_write() {
+                    self.activity.writes_ended += count;
+                    let is_served = matches!(outcome(sample), "ok" | "invalid");
+                    self.activity.writes_served += if is_served { count } else { 0 };
+                }
                 match (CallKind::of(sample), sample.label("grpc_code")) {
                     (Some(CallKind::Read), Some("OK")) => served.reads += count,
                     (Some(CallKind::Write), Some("OK")) => served.writes += count,
@@ -53,6 +61,16 @@ impl Metrics {
             }
             _ => {}
         }
+    }
+}
+
+/// Returns the outcome of the calls that a sample counts, as kvraft's own metrics name it.
+pub fn outcome(sample: &Sample<'_>) -> &'static str {
+    match sample.label("grpc_code").unwrap_or_default() {
+        "OK" => "ok",
+        "ResourceExhausted" => "busy",
+        "Unavailable" | "DeadlineExceeded" | "Canceled" | "Unknown" => "unknown",
+        _ => "invalid",
     }
 }
 

@@ -23,6 +23,7 @@ use crate::proxy::Proxy;
 use kvraft_config::etcd::NAME_PREFIX;
 use kvraft_config::{Durability, NodeConfig};
 use kvraft_control::health::{NodeReport, log_progress};
+use kvraft_control::service_monitor::ServiceMonitor;
 use kvraft_control::{NodeStatus, PeerStatus, Role, ServedRequests};
 use kvraft_health::{DatabaseSize, StallDetector};
 use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
@@ -34,7 +35,7 @@ const STARTUP_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Times for which answers are reused. A scrape costs etcd about 15 ms.
 const STATUS_INTERVAL: Duration = Duration::from_millis(50);
-const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
+pub const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Member {
     pub client: SocketAddr,
@@ -50,6 +51,7 @@ pub struct Member {
     seen: Mutex<Observation>,
     condition: SharedCondition,
     stalls: RefCell<StallDetector>,
+    pub service: ServiceMonitor,
 }
 
 /// Latest answers of etcd.
@@ -127,6 +129,7 @@ impl Member {
             seen,
             condition: condition::start(client)?,
             stalls: RefCell::new(StallDetector::new(election_timeout)),
+            service: ServiceMonitor::new(election_timeout),
         })
     }
 
@@ -157,6 +160,14 @@ impl Member {
         Ok(seen)
     }
 
+    /// Same as [`Member::observe`], but returns the earlier answers if etcd gives no new ones.
+    pub async fn latest_observation(&self) -> MutexGuard<'_, Observation> {
+        match self.observe().await {
+            Ok(seen) => seen,
+            Err(_) => self.seen.lock().await,
+        }
+    }
+
     fn node_of(&self, member: &ListedMember) -> Option<NodeId> {
         match member.name.strip_prefix(NAME_PREFIX) {
             Some(number) => number.parse().ok().map(NodeId),
@@ -181,7 +192,7 @@ impl Member {
             Some(_) => Some("etcd does not serve its clients yet".to_owned()),
             None => Some("no leader is known".to_owned()),
         };
-        NodeReport { status, condition: Some(condition) }
+        NodeReport { status, condition: Some(self.service.complete(condition)) }
     }
 
     /// Returns the status. Its `links` are the incoming ones, which the supervisor turns around.

@@ -42,7 +42,7 @@ use super::write_batcher::WriteBatcher;
 use kvraft_access::{AccessControl, ConnectionAccess};
 use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_limits::Limits;
-use kvraft_net::connection_limit::Connection;
+use kvraft_net::connection_limit::{Connection, Connections};
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_net::tls::{Acceptor, MaybeTlsStream, Protocol, Remote, is_native};
 use kvraft_net::trace;
@@ -136,6 +136,7 @@ pub struct Server {
     access: Rc<AccessControl>,
     native: Option<NativeServer>,
     gateway_errors: GatewayErrors,
+    connections: Rc<Connections>,
     /// Has a receiver for each connection that uses etcd's API.
     clients: watch::Sender<()>,
 }
@@ -162,6 +163,7 @@ impl Server {
         let admission = AdmissionControl::new(MemoryBudget::within(own));
         let (startup_grace, offloader) = (Rc::new(StartupGrace::start()), Rc::default());
         Server {
+            connections: Connections::new(limits.connections, limits.idle),
             limits,
             backends,
             admission,

@@ -145,6 +145,10 @@ impl ClientMetrics {
         self.record(kind, NO_LEADER, Duration::ZERO);
     }
 
+    pub(crate) fn linearizable_reads(&self) -> u64 {
+        self.requests[RequestKind::Read as usize][OK].get()
+    }
+
     /// Returns the numbers of successful reads, successful writes and failed requests.
     pub fn served(&self) -> ServedRequests {
         let ok = |kind: RequestKind| self.requests[kind as usize][OK].get();

@@ -12,14 +12,15 @@ use super::hosting::ReadinessCheck;
 use super::peers::Peers;
 use super::status::NodeView;
 use super::timeout_metrics::TimeoutMetrics;
-use kvraft_consensus::speed::Speed;
+use kvraft_consensus::speed::{Impairment, Speed};
 use kvraft_control::health::log_progress;
 use kvraft_control::own_view::OwnView;
+use kvraft_control::service_monitor::ServiceMonitor;
 use kvraft_control::{NodeStatus, ServedRequests};
 use kvraft_health::timeouts::{TimeoutChanges, election_timeout};
 use kvraft_health::{
-    Alarm, Condition, DatabaseSize, ElectionTimeout, Obstacle, ServiceCheck, Stall, StallDetector,
-    StateSummary, describe_handover,
+    Alarm, Condition, DatabaseSize, ElectionTimeout, Failure, Stall, StallDetector, StateSummary,
+    describe_handover,
 };
 use kvraft_kv::{AlarmKind, StateMachine};
 use kvraft_observe::{MetricError, Registry};
@@ -37,7 +38,7 @@ pub(crate) struct ConditionMonitor<C: WireFormat, D: Disk> {
     peers: Rc<RefCell<Peers<C>>>,
     readiness: ReadinessCheck,
     stalls: RefCell<StallDetector>,
-    service: RefCell<ServiceCheck>,
+    pub service: Rc<ServiceMonitor>,
     alarm_gauges: IntGaugeVec,
     timeout_metrics: TimeoutMetrics,
     health_metrics: HealthMetrics,
@@ -61,7 +62,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             peers,
             readiness,
             stalls,
-            service: RefCell::new(ServiceCheck::new(election_timeout)),
+            service: Rc::new(ServiceMonitor::new(election_timeout)),
             alarm_gauges,
             timeout_metrics,
             health_metrics,
@@ -75,7 +76,6 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
         loop {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
             self.stalled(&self.view.node_status(Vec::new(), ServedRequests::default()));
-            self.obstacle();
             if let Some(handover) =
                 self.speed().handover.filter(|it| logged.replace(*it) != Some(*it))
             {
@@ -91,7 +91,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
     /// Returns the condition that belongs to the current `status`.
     pub fn condition(&self, status: &NodeStatus) -> Condition {
         let speed = self.speed();
-        Condition {
+        self.service.complete(Condition {
             not_ready: (self.readiness)().err(),
             alarms: self.alarms(),
             stalled: self.stalled(status),
@@ -100,28 +100,22 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             election_timeout: self.election_timeout(),
             link_latency_millis: self.link_latencies(),
             disk_latency_millis: self.view.faults.disk_delay_millis(),
-            database: None,
             stored: self.stored(),
-            obstacle: self.obstacle(),
+            lacks_memory: kvraft_replica::memory_shortage(&self.view.replica.borrow()).is_some(),
             impairment: speed.impairment,
             handover: speed.handover,
-        }
+            ..Condition::default()
+        })
     }
 
-    pub fn obstacle(&self) -> Option<Obstacle> {
-        // Without a leader, the commit index may be a liar's.
-        if !C::FAULT_MODEL.capabilities().stable_leader {
-            return None;
+    /// Returns the reason why clients would be better off at another node. A cluster that is full
+    /// or overloaded as a whole must stay reachable, for what it still serves and for its repair.
+    pub fn obstacle(&self) -> Option<String> {
+        let speed = self.speed();
+        if speed.impairment == Some(Impairment::FullDisk) && speed.can_others_commit {
+            return Some("its disk is full".to_owned());
         }
-        let replica = self.view.replica.borrow();
-        let applied = replica.state()?.applied_index();
-        let committed = replica.group_commit()?.index;
-        self.service.borrow_mut().observe(
-            self.view.clock.uptime(),
-            applied,
-            committed,
-            self.speed(),
-        )
+        self.service.failure().filter(Failure::is_isolation).map(|failure| failure.to_string())
     }
 
     fn stored(&self) -> Option<DatabaseSize> {
@@ -153,6 +147,9 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
         self.timeout_metrics.refresh(self.configured_timeout(), self.view.timeouts().as_ref());
         let status = self.view.node_status(Vec::new(), ServedRequests::default());
         let condition = self.condition(&status);
+        if let Some(turns) = kvraft_replica::missed_turns(&self.view.replica.borrow()) {
+            self.health_metrics.refresh_turns(&turns);
+        }
         self.health_metrics.refresh(status.node, &OwnView::of(C::FAULT_MODEL, &status, &condition));
         for alarm in Alarm::ALL {
             let gauge = self.alarm_gauges.with_label_values(&[alarm.as_str()]);
@@ -176,6 +173,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
         if !C::FAULT_MODEL.capabilities().stable_leader {
             // Without a leader, no node acknowledges entries to another.
             log.peers.clear();
+            log.awaits_block = self.view.status().consensus.uncommitted_bytes > 0;
         }
         self.stalls.borrow_mut().observe(self.view.clock.uptime(), &log)
     }

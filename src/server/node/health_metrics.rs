@@ -1,8 +1,10 @@
 //! Metrics from which a query can tell the cluster's health without a supervisor.
 
-use prometheus::{IntGauge, IntGaugeVec};
+use std::collections::BTreeMap;
 
-use crate::metric_set::metrics;
+use prometheus::{IntCounterVec, IntGauge, IntGaugeVec};
+
+use crate::metric_set::{metrics, set_total};
 use kvraft_control::own_view::OwnView;
 use kvraft_observe::{MetricError, Registry};
 use kvraft_types::NodeId;
@@ -13,10 +15,17 @@ metrics! {
         info: IntGaugeVec = gauges("kvraft_member_info",
             "Always 1; the label holds this node's ID.", &["member"]);
         impaired: IntGaugeVec = gauges("kvraft_member_impaired",
-            "1 if the member is not ready, has a full disk, has stalled or is slow. Only a \
+            "1 if the member has a problem that `kvctl cluster status` would name. Only a \
              leader judges other members.", &["member"]);
         writes_blocked: IntGauge = gauge("kvraft_writes_blocked",
             "1 if this node leads or is ready, and knows that the cluster cannot serve a put.");
+        serving: IntGauge = gauge("kvraft_serving",
+            "1 if this node's clients can read and write.");
+        working: IntGauge = gauge("kvraft_working",
+            "1 if this node is in touch with the others and can store entries.");
+        missed_turns: IntCounterVec = counters("kvraft_missed_turns_total",
+            "Views of a Byzantine cluster that were skipped while the member was their proposer.",
+            &["member"]);
     }
 }
 
@@ -29,5 +38,13 @@ impl HealthMetrics {
             self.impaired.with_label_values(&[member.to_string()]).set((*is_impaired).into());
         }
         self.writes_blocked.set(view.are_writes_blocked.into());
+        self.serving.set(view.is_serving.into());
+        self.working.set(view.is_working.into());
+    }
+
+    pub fn refresh_turns(&self, missed: &BTreeMap<NodeId, u64>) {
+        for (member, turns) in missed {
+            set_total(&self.missed_turns.with_label_values(&[member.to_string()]), *turns);
+        }
     }
 }

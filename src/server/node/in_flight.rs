@@ -40,9 +40,11 @@ use kvraft_protocol::{RefusalReason, Request, Response};
 use kvraft_rpc::client_messages::{request_size, response_size};
 use kvraft_types::{RequestId, Term, TraceContext};
 use own_sessions::OwnSessions;
+use write_counts::WriteCounts;
 use write_gate::{LARGE_WRITE_BYTES, WriteGate, WritePermit};
 
 mod own_sessions;
+mod write_counts;
 mod write_gate;
 
 /// Limits for the requests in flight, including writes that wait.
@@ -92,6 +94,7 @@ pub struct InFlightRequests {
     pub(crate) pacer: Pacer,
     write_gate: Rc<WriteGate>,
     closed: Cell<bool>,
+    pub(crate) writes: WriteCounts,
     pub(crate) own_sessions: OwnSessions,
     /// Term of the known leader, for the clients that wait for a new one.
     pub(crate) leader_term: watch::Sender<Option<Term>>,
@@ -125,6 +128,7 @@ impl InFlightRequests {
             pacer: Pacer::default(),
             write_gate: Rc::default(),
             closed: Cell::new(false),
+            writes: WriteCounts::default(),
             own_sessions: OwnSessions::default(),
             leader_term: watch::Sender::default(),
         }
@@ -252,6 +256,7 @@ impl InFlightRequests {
         let (size, trace) = (request_size(&request), trace::current());
         let mut answer = self.reserve(share, size, || is_freeing(&request))?;
         answer.write = matches!(request, Request::Write { .. }).then(|| {
+            self.writes.begun.update(|count| count + 1);
             let permit = (size > LARGE_WRITE_BYTES).then(|| self.write_gate.enqueue(size));
             Box::new(RetryableWrite {
                 request: request.clone(),
@@ -456,6 +461,7 @@ impl Future for ResponseFuture {
                         {
                             permit.on_success();
                         }
+                        in_flight.writes.count(&response);
                         return Poll::Ready(response);
                     }
                 }
@@ -478,6 +484,7 @@ impl Drop for ResponseFuture {
         self.share.waiting.set(self.share.waiting.get() - 1);
         in_flight.waiting.set(in_flight.waiting.get() - 1);
         in_flight.bytes.set(in_flight.bytes.get() - self.size);
+        in_flight.writes.ended.update(|count| count + u64::from(self.write.is_some()));
         self.request_id.into_iter().for_each(|request_id| in_flight.forget(request_id));
     }
 }

@@ -44,6 +44,7 @@ mod audited_control;
 mod auth_metrics;
 mod client_memory;
 pub mod client_metrics;
+mod client_probe;
 pub mod client_server;
 pub mod clock;
 mod condition;

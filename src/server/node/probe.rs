@@ -65,7 +65,9 @@ impl<C: WireFormat, D: Disk> ProbeSource for NodeProbe<C, D> {
 
     fn ready(&self) -> Result<(), String> {
         (self.readiness)()?;
-        let obstacle = self.condition.obstacle();
-        obstacle.map_or(Ok(()), |it| Err(format!("this node cannot serve its clients: {it}")))
+        match self.condition.obstacle() {
+            Some(obstacle) => Err(format!("this node cannot serve its clients: {obstacle}")),
+            None => Ok(()),
+        }
     }
 }

@@ -16,6 +16,7 @@ use super::audited_control::{AuditedControl, ControlServices};
 use super::auth_metrics::AuthMetrics;
 use super::client_memory::MemoryMetrics;
 use super::client_metrics::ClientMetrics;
+use super::client_probe::ClientProbe;
 use super::client_server::{ClientServer, ClientServices, StateReader};
 use super::condition::ConditionMonitor;
 use super::control_server::ControlServer;
@@ -170,6 +171,7 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     let for_connection = move |remote| ClientServer::within_budget(shared.clone(), remote);
     servers.push(spawn(rpc::run_server(client, for_connection)));
 
+    let monitor = condition.service.clone();
     let probe = NodeProbe {
         readiness,
         condition,
@@ -189,18 +191,29 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         sockets,
     };
     let probe: Rc<dyn ProbeSource> = Rc::new(probe);
-    let mut routes: Option<Rc<dyn ExtraRoutes>> = None;
+    let mut grpc = None;
     if let Some(address) = node.config.grpc {
         let native = native_server(services.clone());
-        let (server, task) =
-            serve_grpc(node, address, native, reads, metrics, probe.clone(), gateway_errors)
-                .await?;
+        let (server, task) = serve_grpc(
+            node,
+            address,
+            native,
+            reads,
+            metrics.clone(),
+            probe.clone(),
+            gateway_errors,
+        )
+        .await?;
         let stop = node.stop.clone();
         let dismissed = server.clone();
         let dismiss = async move { stop.before_refusing(dismissed.dismiss_clients()).await };
         servers.extend([task, spawn(dismiss)]);
-        routes = Some(server);
+        grpc = Some(server);
     }
+    let routes = grpc.clone().map(|server| server as Rc<dyn ExtraRoutes>);
+    let client =
+        ClientProbe { view: node.view.clone(), in_flight: node.in_flight.clone(), metrics, grpc };
+    servers.push(spawn(client.run(monitor, node.stop.clone())));
     let (token, registry) = (node.metrics_token.clone(), node.registry.clone());
     let http = serve_http(&node.config, &node.security, token, registry, probe, routes).await?;
     // Last, because the supervisor takes an answer there as proof that the node has started.

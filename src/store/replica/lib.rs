@@ -435,6 +435,13 @@ pub fn set_capacity(replica: &mut Replica<impl Consensus, impl Disk>, bytes: u64
     }
 }
 
+/// Returns the puts that `replica` refuses because of that limit.
+pub fn memory_shortage(
+    replica: &Replica<impl Consensus, impl Disk>,
+) -> Option<quota::MemoryShortage> {
+    replica.running().and_then(|running| running.router.quota.memory_shortage(&running.cx))
+}
+
 /// Returns the current timeouts of the core, if it adapts them.
 pub fn timeouts(replica: &Replica<impl Consensus, impl Disk>) -> Option<Timeouts> {
     replica.running()?.core().timeouts()
@@ -443,6 +450,13 @@ pub fn timeouts(replica: &Replica<impl Consensus, impl Disk>) -> Option<Timeouts
 /// Returns the speed of the core, if it measures that.
 pub fn speed(replica: &Replica<impl Consensus, impl Disk>) -> Option<Speed> {
     replica.running().and_then(|running| running.core().speed(running.cx.now))
+}
+
+/// See [`Consensus::missed_turns`].
+pub fn missed_turns(
+    replica: &Replica<impl Consensus, impl Disk>,
+) -> Option<std::collections::BTreeMap<NodeId, u64>> {
+    replica.running().map(|running| running.core().missed_turns())
 }
 
 /// True if clients may be served from the local state of `replica`.

@@ -45,6 +45,14 @@ use kvraft_types::Instant;
 /// Time after which a proposed alarm that has not been applied counts as lost.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Puts that a replica refuses for lack of memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemoryShortage {
+    /// The last refused write would still not fit.
+    LargePuts,
+    AllPuts,
+}
+
 /// State of the quota on one replica.
 #[derive(Clone, Debug)]
 pub struct QuotaGuard {
@@ -52,6 +60,8 @@ pub struct QuotaGuard {
     pub(super) pressure: Pressure,
     /// A write was refused since the last turn.
     is_reached: bool,
+    /// Cost of the last write that was refused for lack of memory.
+    refused_cost: u64,
     /// Time of the last proposal of the alarm.
     proposed: Option<Instant>,
 }
@@ -62,6 +72,7 @@ impl QuotaGuard {
             bytes: quota.bytes(),
             pressure: Pressure::default(),
             is_reached: false,
+            refused_cost: 0,
             proposed: None,
         }
     }
@@ -94,6 +105,7 @@ impl QuotaGuard {
             return Err(busy("compaction has not freed enough space yet"));
         }
         self.is_reached |= capacity.is_none();
+        self.refused_cost = if capacity.is_some() { cost } else { 0 };
         let message = match capacity {
             Some(capacity) => format!(
                 "node {} stores {size} bytes, and its memory limit allows {capacity}: delete keys \
@@ -105,6 +117,15 @@ impl QuotaGuard {
             }
         };
         Err(Response::Refused { why: RefusalReason::NoSpace, message })
+    }
+
+    pub(super) fn memory_shortage(&self, cx: &Context<impl Consensus>) -> Option<MemoryShortage> {
+        let usage = cx.state.usage();
+        let needed = if can_free_history(cx, usage) { usage.present_size } else { usage.size };
+        match self.pressure.capacity?.checked_sub(needed) {
+            None => Some(MemoryShortage::AllPuts),
+            Some(room) => (room < self.refused_cost).then_some(MemoryShortage::LargePuts),
+        }
     }
 
     /// Proposes the alarm if the quota is exceeded and no alarm is raised or proposed.

@@ -134,7 +134,7 @@ impl CommitMeter {
     }
 
     /// Returns the time for which `peer` has answered no probe, if that is several periods.
-    pub fn lasting_silence(&self, now: Instant, peer: NodeId) -> Option<Duration> {
+    fn lasting_silence(&self, now: Instant, peer: NodeId) -> Option<Duration> {
         let silence = self.links.get(&peer)?.silence(now);
         (silence >= self.heartbeat * SILENCE_HEARTBEATS).then_some(silence)
     }

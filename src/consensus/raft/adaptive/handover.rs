@@ -371,17 +371,12 @@ impl Raft {
         let measured = self.measured.as_ref()?;
         let HandoverState { commits, disk, last, .. } = measured.handover;
         let meter = &measured.meter;
-        // An older leader, which sends no reports, may not answer probes either.
-        let leader = self.known_leader().filter(|id| meter.report_of(*id).is_some());
-        let delay =
-            |id| meter.lasting_silence(now, id).unwrap_or(measured.latency_of(id).round_trip);
         let full_disk = meter.stays_full(now).then_some(Impairment::FullDisk);
         // Slowness that comes and goes matters only in a leader.
         let recurring = self.leading().and(commits.lasting(self.min_slow_periods()));
         Some(Speed {
             impairment: full_disk.or(disk.steady).or(commits.steady).or(recurring),
             can_others_commit: meter.can_others_commit(self.log.configuration()),
-            leader_delay: leader.map_or(Duration::ZERO, delay),
             handover: last.map(|(handover, _)| handover),
             remembers_trial: measured.handover.baseline().is_some(),
         })

@@ -14,18 +14,24 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 use super::{LOG_TARGET, Server};
-use kvraft_net::connection_limit::{Connection, Connections};
+use kvraft_net::connection_limit::Connection;
 use kvraft_net::tls::{AcceptError, until_rejected};
 
 /// Time for a connection to close in an orderly way.
 const GRACEFUL_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Server {
+    /// True if a new client would be turned away.
+    #[doc(hidden)]
+    pub fn refuses_connections(&self) -> bool {
+        self.connections.is_refusing()
+    }
+
     /// Serves all incoming connections until it is dropped. Must run on a `LocalSet`.
     pub async fn serve(self: Rc<Self>, listener: TcpListener) {
         let mut open = JoinSet::new();
         let max = (self.backends)().max_connections().unwrap_or(self.limits.connections);
-        let connections = Connections::new(max, self.limits.idle);
+        let connections = &self.connections;
         let mut is_stopping = self.admission.is_stopping.subscribe();
         loop {
             let accepted = tokio::select! {
@@ -57,6 +63,7 @@ impl Server {
                     // Usually the process has run out of file descriptors, so an idle connection
                     // must end.
                     tracing::warn!(target: LOG_TARGET, %error, "cannot accept a gRPC connection");
+                    connections.set_limit(connections.len());
                     connections.make_room();
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }

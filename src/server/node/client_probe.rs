@@ -1,0 +1,121 @@
+//! The node as a client of its own, for the [measurement of its health](ServiceMonitor).
+//!
+//! A probe passes the limits of both APIs, as the only request of a new connection. It appears in
+//! no metric of clients, and in no audit log.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::client_metrics::ClientMetrics;
+use super::in_flight::InFlightRequests;
+use super::shutdown::Shutdown;
+use super::status::NodeView;
+use kvraft_control::service_monitor::{Activity, PROBE_KEY, ProbeError, Service, ServiceMonitor};
+use kvraft_health::Access;
+use kvraft_kv::auth::Caller;
+use kvraft_kv::{Command, Operation, PutRequest, Query, RequestOp, StateMachine, Transaction};
+use kvraft_limits::ledger::CallKind;
+use kvraft_peer::WireFormat;
+use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
+use kvraft_replica::quota::MemoryShortage;
+use kvraft_storage::Disk;
+
+pub struct ClientProbe<C: WireFormat, D: Disk> {
+    pub view: Rc<NodeView<C, D>>,
+    pub in_flight: Rc<InFlightRequests>,
+    pub metrics: Rc<ClientMetrics>,
+    pub grpc: Option<Rc<kvraft_grpc::Server>>,
+}
+
+impl<C: WireFormat, D: Disk> ClientProbe<C, D> {
+    /// Runs until the node stops, which would otherwise wait for the probe.
+    pub async fn run(self, monitor: Rc<ServiceMonitor>, stop: Rc<Shutdown>) {
+        // In slow motion, people watch each message, and should see only those that they cause.
+        if self.view.config.link_delay_millis == 0 {
+            tokio::select! {
+                () = monitor.run(&self) => {}
+                () = stop.taken() => {}
+            }
+        }
+    }
+
+    async fn submit(&self, request: Request, timeout: Duration) -> Response {
+        match self.in_flight.submit(&Rc::default(), request, timeout) {
+            Ok(response) => response.await,
+            Err(response) => response,
+        }
+    }
+
+    async fn write(&self, timeout: Duration) -> Response {
+        let mut command = unreachable_put();
+        let mut session = None;
+        if let Some(machine) = self.view.replica.borrow().state() {
+            if machine.auth().is_enabled() {
+                command = Caller::System.wrap(&command);
+            } else if C::FAULT_MODEL.capabilities().signatures
+                && let Some((own, signed)) = self.in_flight.own_sessions.sign(&command, machine)
+            {
+                session = Some(own);
+                command = signed;
+            }
+        }
+        let response = self.submit(Request::Write { command }, timeout).await;
+        match session {
+            Some(session) => self.in_flight.own_sessions.finish(session, response),
+            None => response,
+        }
+    }
+}
+
+/// Returns a transaction that needs the room of a put, but never takes the branch that has it.
+fn unreachable_put() -> Bytes {
+    let put = PutRequest { key: PROBE_KEY.into(), ..PutRequest::default() };
+    let transaction = Transaction { failure: vec![RequestOp::Put(put)], ..Transaction::default() };
+    Command { session: None, operation: Operation::Transaction(transaction) }.encode()
+}
+
+impl<C: WireFormat, D: Disk> Service for ClientProbe<C, D> {
+    const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
+
+    async fn activity(&self) -> Activity {
+        let replica = self.view.replica.borrow();
+        let has_alarm = |machine: &StateMachine| machine.cluster_info().alarms().next().is_some();
+        let writes = &self.in_flight.writes;
+        Activity {
+            writes_begun: writes.begun.get(),
+            writes_ended: writes.ended.get(),
+            writes_served: writes.served.get(),
+            reads_served: self.metrics.linearizable_reads(),
+            is_out_of_memory: kvraft_replica::memory_shortage(&replica)
+                == Some(MemoryShortage::AllPuts),
+            refuses_writes: replica.state().is_some_and(has_alarm) || replica.status().log.full,
+        }
+    }
+
+    async fn probe(&self, access: Access, timeout: Duration) -> Result<(), ProbeError> {
+        let busy = |error: &str| Err(ProbeError::Busy(error.to_owned()));
+        if self.grpc.as_ref().is_some_and(|server| server.refuses_connections()) {
+            return busy("all allowed connections are in use");
+        }
+        let Some(_call) = self.in_flight.budget.admit(CallKind::Short, 0) else {
+            return busy("too many requests");
+        };
+        let response = match access {
+            Access::Read => {
+                let query = Query::Revision.encode();
+                let consistency = Consistency::Linearizable;
+                self.submit(Request::Read { query, consistency }, timeout).await
+            }
+            Access::Write => self.write(timeout).await,
+        };
+        match response {
+            Response::Refused { why: RefusalReason::Busy { .. }, message } => busy(&message),
+            Response::Refused { message, .. } | Response::Unknown(message) => {
+                Err(ProbeError::Failed(message))
+            }
+            Response::Answer(_) | Response::Written(_) | Response::Member(_) => Ok(()),
+        }
+    }
+}
