@@ -1,7 +1,8 @@
 # Alerts for kvraft.
 #
-# Severity `page` wakes someone up: clients are affected or soon will be, or data is at risk.
-# Severity `ticket` can wait until morning. Every alert has a runbook in ops/runbooks/.
+# Severity `page` wakes someone up: clients fail, one more failure would end the quorum, or answers
+# may be wrong. Severity `ticket` can wait until morning. The trouble of a single node is a ticket,
+# because it pages through its effect on the quorum. Every alert has a runbook in ops/runbooks/.
 #
 # The annotations do not mention time windows, so they stay correct when the windows are shortened
 # for a rehearsal.
@@ -15,6 +16,19 @@
 groups:
   - name: kvraft.quorum
     rules:
+      # The symptom, whatever its cause. The other alerts that fire with it name the cause.
+      - alert: KvraftNotReady
+        expr: cluster:kvraft_serving:bool == 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: Clients cannot use cluster {{ $labels.cluster }}.
+          description: >-
+            Puts or gets fail in cluster {{ $labels.cluster }}. `kvctl cluster status` says why, and
+            what to do.
+          runbook: ops/runbooks/not-ready.md
+
       - alert: KvraftNoLeader
         expr: cluster:kvraft_leaders:sum == 0
         for: 1m
@@ -55,20 +69,20 @@ groups:
             commit anything until a majority is back.
           runbook: ops/runbooks/quorum-loss.md
 
-      # A bare quorum responds, and some voters do not. A healthy cluster of two never has a spare
+      # A bare quorum works, and some voters do not. A healthy cluster of two never has a spare
       # voter, so it does not trigger this alert.
       - alert: KvraftQuorumAtRisk
         expr: |
-          cluster:kvraft_voters_answering:sum == cluster:kvraft_quorum:max
-            and cluster:kvraft_voters_answering:sum < cluster:kvraft_voters:max
+          cluster:kvraft_voters_working:sum == cluster:kvraft_quorum:max
+            and cluster:kvraft_voters_working:sum < cluster:kvraft_voters:max
         for: 5m
         labels:
           severity: page
         annotations:
           summary: Cluster {{ $labels.cluster }} is one failure away from losing its quorum.
           description: >-
-            Only {{ $value }} voters in cluster {{ $labels.cluster }} are responding, which is the
-            minimum for a majority.
+            Only {{ $value }} voters in cluster {{ $labels.cluster }} work, which is the minimum
+            for a quorum. The others are down, cut off or cannot store entries.
           runbook: ops/runbooks/member-down.md
 
       # A term has at most one leader. Two nodes that claim the same term at different times are
@@ -117,26 +131,32 @@ groups:
       # as running (for two seconds), and a node whose supervisor is dead has no state. All states
       # except `running` count as down, because a node that alternates between `starting` and
       # `backing-off` is down throughout. Both conditions yield the same labels, so the alert does
-      # not reset when one replaces the other.
+      # not reset when one replaces the other. The third finds a member that has left the targets,
+      # as a pod does that cannot be scheduled.
       - alert: KvraftMemberDown
         expr: |
           max by (cluster, node) (up{job="kvraft-node"}) == 0
             or max by (cluster, node) (kvraft_supervisor_node_state{state="running"}) == 0
+            or 0 * cluster_node:kvraft_members:group
+              unless on (cluster, node)
+                label_replace(cluster_peer:kvraft_answering:group, "node", "$1", "peer", "(.+)")
+              and on (cluster) count by (cluster) (cluster_node:kvraft_members:group)
+                > count by (cluster) (up{job="kvraft-node"})
         for: 1m
         labels:
           severity: ticket
         annotations:
           summary: Node {{ $labels.node }} of {{ $labels.cluster }} is down.
           description: >-
-            Node {{ $labels.node }} of cluster {{ $labels.cluster }} is not responding, or the
-            supervisor reports that it is not running.
+            Node {{ $labels.node }} of cluster {{ $labels.cluster }} is not responding, has left
+            the targets, or is not running according to the supervisor.
           runbook: ops/runbooks/member-down.md
 
       - alert: KvraftCrashLooping
         expr: max by (cluster, node) (kvraft_supervisor_node_state{state="crash-looping"}) == 1
         for: 1m
         labels:
-          severity: page
+          severity: ticket
         annotations:
           summary: The supervisor gave up on node {{ $labels.node }} of {{ $labels.cluster }}.
           description: >-
@@ -282,7 +302,7 @@ groups:
         expr: max by (cluster, node) (kvraft_log_repair_missing_entries) > 0
         for: 5m
         labels:
-          severity: page
+          severity: ticket
         annotations:
           summary: Node {{ $labels.node }} of {{ $labels.cluster }} cannot repair its log.
           description: >-
@@ -336,7 +356,7 @@ groups:
         expr: max by (cluster, node) (kvraft_disk_full) == 1
         for: 1m
         labels:
-          severity: page
+          severity: ticket
         annotations:
           summary: The disk of node {{ $labels.node }} of {{ $labels.cluster }} is full.
           description: >-
@@ -408,7 +428,7 @@ groups:
           summary: Requests to cluster {{ $labels.cluster }} are failing.
           description: >-
             {{ $value | humanizePercentage }} of the requests to cluster {{ $labels.cluster }} were
-            refused or had an unknown outcome. Invalid requests are not counted.
+            refused or had an unknown outcome. Invalid and busy requests are not counted.
           runbook: ops/runbooks/request-errors.md
 
       # A healthy node responds within milliseconds, so 1,000 requests in flight would mean several

@@ -42,6 +42,32 @@ groups:
           cluster:kvraft_voters_answering:sum >= bool cluster:kvraft_quorum:max
             or 0 * count by (cluster) (up{job="kvraft-node"})
 
+      # Voters on which a quorum can count. Nodes of an older version report only their readiness.
+      - record: cluster:kvraft_voters_working:sum
+        expr: |
+          sum by (cluster) (
+            (kvraft_working or kvraft_ready) unless etcd_server_is_learner == 1 unless up == 0
+          ) or 0 * count by (cluster) (up{job="kvraft-node"})
+
+      # 1 unless `kvctl cluster status` says "not ready". Without a supervisor, the nodes' own
+      # results decide: one serves its clients, a quorum works, and none knows of blocked writes.
+      - record: cluster:kvraft_serving:bool
+        expr: |
+          1 - max by (cluster) (
+            kvraft_supervisor_cluster_health{health="not-ready"} unless ignoring (health) up == 0
+          )
+          or group by (cluster) ((kvraft_serving or kvraft_ready) == 1 unless up == 0)
+            and cluster:kvraft_voters_working:sum >= cluster:kvraft_quorum:max
+            unless on (cluster) (kvraft_writes_blocked == 1 unless up == 0)
+          or 0 * count by (cluster) (up{job="kvraft-node"})
+
+      # Members that a ready node lists, under the label `node`.
+      - record: cluster_node:kvraft_members:group
+        expr: |
+          group by (cluster, node) (label_replace(
+            kvraft_member_impaired and on (cluster, instance) (kvraft_ready == 1 unless up == 0),
+            "node", "$1", "member", "(.+)"))
+
       # Nodes that respond, under the ID by which their peers know them. The label `node` may be a
       # host's name instead, so it serves only for nodes of an older version.
       - record: cluster_peer:kvraft_answering:group
@@ -91,15 +117,16 @@ groups:
       - record: cluster_kind_outcome:kvraft_client_requests:rate5m
         expr: sum by (cluster, kind, outcome) (rate(kvraft_client_requests_total[5m]))
 
-      # Share of valid requests that failed. Invalid requests are the client's fault, so they count
-      # neither as errors nor towards the total. Without requests the result is NaN, which exceeds
-      # no threshold.
+      # Share of requests that failed. Invalid requests, and those refused as busy, count neither as
+      # errors nor towards the total: one client can cause any number of them. An overload that
+      # harms the others shows in the health. Without requests the result is NaN, which exceeds no
+      # threshold.
       - record: cluster:kvraft_client_request_errors:ratio_rate5m
         expr: |
           sum by (cluster) (
-            cluster_kind_outcome:kvraft_client_requests:rate5m{outcome!~"ok|invalid"}
+            cluster_kind_outcome:kvraft_client_requests:rate5m{outcome!~"ok|invalid|busy"}
           ) / sum by (cluster) (
-            cluster_kind_outcome:kvraft_client_requests:rate5m{outcome!="invalid"}
+            cluster_kind_outcome:kvraft_client_requests:rate5m{outcome!~"invalid|busy"}
           )
 
   - name: kvraft.space

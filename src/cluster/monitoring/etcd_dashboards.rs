@@ -38,7 +38,7 @@ const EQUIVALENTS: [(&str, &str); 12] = [
 ];
 
 /// Beginnings of the names after `kvraft_` that the supervisor or a member's sidecar exports.
-const EXPORTED: [&str; 21] = [
+const EXPORTED: [&str; 23] = [
     "alarm_raised{",
     "applied_index{",
     "byzantine{",
@@ -54,11 +54,13 @@ const EXPORTED: [&str; 21] = [
     "ready{",
     "revision{",
     "role{",
+    "serving{",
     "snapshots_installed_total{",
     "supervisor_",
     "term{",
     "verify_",
     "voters{",
+    "working{",
     "writes_blocked{",
 ];
 
