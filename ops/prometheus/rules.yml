@@ -51,6 +51,8 @@ groups:
 
       # 1 unless `kvctl cluster status` says "not ready". Without a supervisor, the nodes' own
       # results decide: one serves its clients, a quorum works, and none knows of blocked writes.
+      # The last clause is for a cluster whose nodes have all left the targets. Only a supervisor
+      # removes them on purpose.
       - record: cluster:kvraft_serving:bool
         expr: |
           1 - max by (cluster) (
@@ -60,6 +62,8 @@ groups:
             and cluster:kvraft_voters_working:sum >= cluster:kvraft_quorum:max
             unless on (cluster) (kvraft_writes_blocked == 1 unless up == 0)
           or 0 * count by (cluster) (up{job="kvraft-node"})
+          or 0 * count by (cluster) (last_over_time(up{job="kvraft-node"}[30m]))
+            unless on (cluster) last_over_time(up{job="kvraft-supervisor"}[30m])
 
       # Members that a ready node lists, under the label `node`.
       - record: cluster_node:kvraft_members:group
@@ -119,12 +123,15 @@ groups:
 
       # Share of requests that failed. Invalid requests, and those refused as busy, count neither as
       # errors nor towards the total: one client can cause any number of them. An overload that
-      # harms the others shows in the health. Without requests the result is NaN, which exceeds no
-      # threshold.
+      # harms the others shows in the health. For the same reason, timeouts are no errors while
+      # every node serves in time. Without requests the result is NaN, which exceeds no threshold.
       - record: cluster:kvraft_client_request_errors:ratio_rate5m
         expr: |
           sum by (cluster) (
-            cluster_kind_outcome:kvraft_client_requests:rate5m{outcome!~"ok|invalid|busy"}
+            cluster_kind_outcome:kvraft_client_requests:rate5m{outcome!~"ok|invalid|busy"} unless (
+              cluster_kind_outcome:kvraft_client_requests:rate5m{outcome=~"unknown|timed_out"}
+                and on (cluster) min by (cluster) (min_over_time(kvraft_serving[5m])) == 1
+            )
           ) / sum by (cluster) (
             cluster_kind_outcome:kvraft_client_requests:rate5m{outcome!~"invalid|busy"}
           )

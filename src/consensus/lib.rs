@@ -53,6 +53,7 @@ use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 mod algorithm;
 mod config;
 mod deprecated;
+mod entry;
 mod fault_model;
 pub mod known_bugs;
 mod lie;
@@ -71,6 +72,7 @@ pub mod types;
 
 pub use algorithm::Algorithm;
 pub use config::{Config, Lease};
+pub use entry::{Entry, Payload};
 pub use fault_model::{Capabilities, FaultModel};
 pub use lie::Lie;
 pub use message_summary::{EntrySpan, MessageSummary};
@@ -241,10 +243,10 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
         None
     }
 
-    /// Returns the number of turns that each member has missed, if the members propose in turn.
+    /// Returns the number of turns that a member has missed, if the members propose in turn.
     #[doc(hidden)]
-    fn missed_turns(&self) -> BTreeMap<NodeId, u64> {
-        BTreeMap::new()
+    fn missed_turns(&self, _member: NodeId) -> u64 {
+        0
     }
 
     /// Returns the values against which the next step is checked.
@@ -359,47 +361,6 @@ pub struct Persist<H> {
     pub truncate_from: Option<LogIndex>,
     /// Consecutive entries to append to the rest of the log.
     pub entries: Vec<Entry>,
-}
-
-/// Entry of the replicated log.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Entry {
-    /// Term of the leader that created the entry.
-    pub term: Term,
-    /// Position in the log.
-    pub index: LogIndex,
-    /// Content of the entry.
-    pub payload: Payload,
-}
-
-/// Content of a log entry.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Payload {
-    /// No content: the first entry of a new leader.
-    Noop,
-    /// Command for the state machine, opaque to consensus.
-    Command(Bytes),
-    /// Members of the group, starting with this entry.
-    Configuration(Configuration),
-}
-
-impl Entry {
-    /// Upper bound of the bytes that an entry needs in the log and in messages, besides its
-    /// payload.
-    pub const OVERHEAD: usize = 64;
-
-    /// Returns the size that counts towards limits. It includes the overhead, so that a message
-    /// with many small entries also fits into a follower's log.
-    pub fn size(&self) -> usize {
-        let payload = match &self.payload {
-            Payload::Noop => 0,
-            Payload::Command(bytes) => bytes.len(),
-            Payload::Configuration(configuration) => {
-                configuration.addresses.values().map(|a| a.len() + 16).sum()
-            }
-        };
-        payload + Entry::OVERHEAD
-    }
 }
 
 /// Command of a client for the log.

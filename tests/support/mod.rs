@@ -14,6 +14,7 @@ pub mod node_limit;
 pub mod programs;
 pub mod prometheus;
 pub mod runbook;
+pub mod steady_clients;
 pub mod suggestions;
 pub mod suspended_client;
 pub mod terminal;

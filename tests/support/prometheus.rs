@@ -80,9 +80,18 @@ impl Prometheus {
 
     /// Returns the names of the firing alerts.
     pub fn firing(&self) -> BTreeSet<String> {
+        self.firing_with(|_| true)
+    }
+
+    /// Returns the names of the firing alerts that wake someone up.
+    pub fn pages(&self) -> BTreeSet<String> {
+        self.firing_with(|labels| labels["severity"] == "page")
+    }
+
+    fn firing_with(&self, is_wanted: impl Fn(&Value) -> bool) -> BTreeSet<String> {
         let alerts = self.get("/api/v1/alerts");
-        let firing = alerts["alerts"].as_array().unwrap().iter();
-        let firing = firing.filter(|alert| alert["state"] == "firing");
+        let all = alerts["alerts"].as_array().unwrap().iter();
+        let firing = all.filter(|alert| alert["state"] == "firing" && is_wanted(&alert["labels"]));
         firing.map(|alert| alert["labels"]["alertname"].as_str().unwrap().to_owned()).collect()
     }
 

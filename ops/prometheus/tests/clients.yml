@@ -69,7 +69,7 @@ tests:
               summary: Requests to cluster demo are failing.
               description: >-
                 10% of the requests to cluster demo were refused or had an unknown outcome. Invalid
-                requests are not counted.
+                and busy requests are not counted.
               runbook: ops/runbooks/request-errors.md
 
   - name: requests that pile up, and load that is merely heavy

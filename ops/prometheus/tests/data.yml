@@ -43,7 +43,7 @@ tests:
       - eval_time: 10m
         alertname: KvraftRepairStuck
         exp_alerts:
-          - exp_labels: {severity: page, cluster: demo, node: "3"}
+          - exp_labels: {severity: ticket, cluster: demo, node: "3"}
             exp_annotations:
               summary: Node 3 of demo cannot repair its log.
               description: >-

@@ -50,7 +50,7 @@ tests:
       - eval_time: 8m
         alertname: KvraftDiskFull
         exp_alerts:
-          - exp_labels: {severity: page, cluster: demo, node: "1"}
+          - exp_labels: {severity: ticket, cluster: demo, node: "1"}
             exp_annotations:
               summary: The disk of node 1 of demo is full.
               description: >-

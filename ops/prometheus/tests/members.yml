@@ -21,8 +21,8 @@ tests:
             exp_annotations:
               summary: Node 3 of demo is down.
               description: >-
-                Node 3 of cluster demo is not responding, or the supervisor reports that it is not
-                running.
+                Node 3 of cluster demo is not responding, has left the targets, or is not running
+                according to the supervisor.
               runbook: ops/runbooks/member-down.md
 
   # The node alternates between starting and backing off, but is up whenever Prometheus scrapes it.
@@ -45,8 +45,8 @@ tests:
             exp_annotations:
               summary: Node 3 of demo is down.
               description: >-
-                Node 3 of cluster demo is not responding, or the supervisor reports that it is not
-                running.
+                Node 3 of cluster demo is not responding, has left the targets, or is not running
+                according to the supervisor.
               runbook: ops/runbooks/member-down.md
 
   - name: a brief pause, and a restart on another port
@@ -81,7 +81,7 @@ tests:
       - eval_time: 10m
         alertname: KvraftCrashLooping
         exp_alerts:
-          - exp_labels: {severity: page, cluster: demo, node: "3"}
+          - exp_labels: {severity: ticket, cluster: demo, node: "3"}
             exp_annotations:
               summary: The supervisor gave up on node 3 of demo.
               description: >-
@@ -131,3 +131,34 @@ tests:
                 The supervisor of cluster demo is not responding. The nodes keep running, but will
                 not be restarted if they crash.
               runbook: ops/runbooks/supervisor-down.md
+
+  - name: a member leaves the targets
+    interval: 1m
+    input_series:
+      - series: 'up{job="kvraft-node", instance="h1", cluster="demo", node="h1"}'
+        values: '1x20'
+      - series: 'kvraft_ready{job="kvraft-node", instance="h1", cluster="demo", node="h1"}'
+        values: '1x20'
+      - series: 'kvraft_member_info{job="kvraft-node", instance="h1", cluster="demo", node="h1", member="1"}'
+        values: '1x20'
+      - series: 'kvraft_member_impaired{job="kvraft-node", instance="h1", cluster="demo", node="h1", member="1"}'
+        values: '0x20'
+      - series: 'kvraft_member_impaired{job="kvraft-node", instance="h1", cluster="demo", node="h1", member="2"}'
+        values: '0x20'
+      - series: 'up{job="kvraft-node", instance="h2", cluster="demo", node="h2"}'
+        values: '1x5 stale'
+      - series: 'kvraft_member_info{job="kvraft-node", instance="h2", cluster="demo", node="h2", member="2"}'
+        values: '1x5 stale'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: KvraftMemberDown
+      - eval_time: 9m
+        alertname: KvraftMemberDown
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: demo, node: "2"}
+            exp_annotations:
+              summary: Node 2 of demo is down.
+              description: >-
+                Node 2 of cluster demo is not responding, has left the targets, or is not running
+                according to the supervisor.
+              runbook: ops/runbooks/member-down.md

@@ -144,10 +144,16 @@ tests:
         values: '1x5 0x35'
       - series: 'etcd_server_is_learner{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
         values: '0x40'
+      - series: 'kvraft_ready{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '1x40'
       - series: 'etcd_server_is_learner{job="kvraft-node", instance="n2", cluster="demo", node="2"}'
         values: '0x20 stale'
+      - series: 'kvraft_ready{job="kvraft-node", instance="n2", cluster="demo", node="2"}'
+        values: '1x20 stale'
       - series: 'etcd_server_is_learner{job="kvraft-node", instance="n3", cluster="demo", node="3"}'
         values: '0x5 stale'
+      - series: 'kvraft_ready{job="kvraft-node", instance="n3", cluster="demo", node="3"}'
+        values: '1x5 stale'
       - series: 'kvraft_voters{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
         values: '3x40'
     alert_rule_test:
@@ -160,7 +166,8 @@ tests:
             exp_annotations:
               summary: Cluster demo is one failure away from losing its quorum.
               description: >-
-                Only 2 voters in cluster demo are responding, which is the minimum for a majority.
+                Only 2 voters in cluster demo work, which is the minimum for a quorum. The others
+                are down, cut off or cannot store entries.
               runbook: ops/runbooks/member-down.md
       # Two of three are a quorum.
       - eval_time: 15m
@@ -372,3 +379,68 @@ tests:
               summary: The hosts of cluster demo disagree on its history.
               description: A host reports foreign data. Acknowledged writes may be missing.
               runbook: ops/runbooks/hosts-disagree.md
+
+  - name: a node stops serving, then recovers, and then leaves the targets
+    interval: 1m
+    input_series:
+      - series: 'up{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '1x15 stale'
+      - series: 'kvraft_voters{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '1x15 stale'
+      - series: 'kvraft_working{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '1x15 stale'
+      - series: 'kvraft_serving{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '1x4 0x4 1x5 stale'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: KvraftNotReady
+      - eval_time: 8m
+        alertname: KvraftNotReady
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: demo}
+            exp_annotations:
+              summary: Clients cannot use cluster demo.
+              description: >-
+                Puts or gets fail in cluster demo. `kvctl cluster status` says why, and what to do.
+              runbook: ops/runbooks/not-ready.md
+      - eval_time: 12m
+        alertname: KvraftNotReady
+      - eval_time: 20m
+        alertname: KvraftNotReady
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: demo}
+            exp_annotations:
+              summary: Clients cannot use cluster demo.
+              description: >-
+                Puts or gets fail in cluster demo. `kvctl cluster status` says why, and what to do.
+              runbook: ops/runbooks/not-ready.md
+      - eval_time: 50m
+        alertname: KvraftNotReady
+
+  - name: the supervisor's judgement counts, and its cluster may be taken down
+    interval: 1m
+    input_series:
+      - series: 'up{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '1x10 stale'
+      - series: 'kvraft_voters{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '1x10 stale'
+      - series: 'kvraft_ready{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '1x10 stale'
+      - series: 'up{job="kvraft-supervisor", instance="s", cluster="demo"}'
+        values: '1x10 stale'
+      - series: 'kvraft_supervisor_cluster_health{job="kvraft-supervisor", instance="s", cluster="demo", health="not-ready"}'
+        values: '0x4 1x5 stale'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: KvraftNotReady
+      - eval_time: 8m
+        alertname: KvraftNotReady
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: demo}
+            exp_annotations:
+              summary: Clients cannot use cluster demo.
+              description: >-
+                Puts or gets fail in cluster demo. `kvctl cluster status` says why, and what to do.
+              runbook: ops/runbooks/not-ready.md
+      - eval_time: 15m
+        alertname: KvraftNotReady

@@ -147,10 +147,9 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
         self.timeout_metrics.refresh(self.configured_timeout(), self.view.timeouts().as_ref());
         let status = self.view.node_status(Vec::new(), ServedRequests::default());
         let condition = self.condition(&status);
-        if let Some(turns) = kvraft_replica::missed_turns(&self.view.replica.borrow()) {
-            self.health_metrics.refresh_turns(&turns);
-        }
-        self.health_metrics.refresh(status.node, &OwnView::of(C::FAULT_MODEL, &status, &condition));
+        let view = OwnView::of(C::FAULT_MODEL, &status, &condition);
+        let missed = |member| kvraft_replica::missed_turns(&self.view.replica.borrow(), member);
+        self.health_metrics.refresh(status.node, &view, missed);
         for alarm in Alarm::ALL {
             let gauge = self.alarm_gauges.with_label_values(&[alarm.as_str()]);
             gauge.set(condition.alarms.contains(&alarm).into());

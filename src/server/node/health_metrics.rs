@@ -1,7 +1,5 @@
 //! Metrics from which a query can tell the cluster's health without a supervisor.
 
-use std::collections::BTreeMap;
-
 use prometheus::{IntCounterVec, IntGauge, IntGaugeVec};
 
 use crate::metric_set::{metrics, set_total};
@@ -30,21 +28,17 @@ metrics! {
 }
 
 impl HealthMetrics {
-    pub fn refresh(&self, node: NodeId, view: &OwnView) {
+    pub fn refresh(&self, node: NodeId, view: &OwnView, missed_turns: impl Fn(NodeId) -> u64) {
         self.info.with_label_values(&[node.to_string()]).set(1);
         // Series of removed members must disappear.
         self.impaired.reset();
         for (member, is_impaired) in &view.impaired {
-            self.impaired.with_label_values(&[member.to_string()]).set((*is_impaired).into());
+            let labels = [member.to_string()];
+            self.impaired.with_label_values(&labels).set((*is_impaired).into());
+            set_total(&self.missed_turns.with_label_values(&labels), missed_turns(*member));
         }
         self.writes_blocked.set(view.are_writes_blocked.into());
         self.serving.set(view.is_serving.into());
         self.working.set(view.is_working.into());
-    }
-
-    pub fn refresh_turns(&self, missed: &BTreeMap<NodeId, u64>) {
-        for (member, turns) in missed {
-            set_total(&self.missed_turns.with_label_values(&[member.to_string()]), *turns);
-        }
     }
 }

@@ -453,10 +453,8 @@ pub fn speed(replica: &Replica<impl Consensus, impl Disk>) -> Option<Speed> {
 }
 
 /// See [`Consensus::missed_turns`].
-pub fn missed_turns(
-    replica: &Replica<impl Consensus, impl Disk>,
-) -> Option<std::collections::BTreeMap<NodeId, u64>> {
-    replica.running().map(|running| running.core().missed_turns())
+pub fn missed_turns(replica: &Replica<impl Consensus, impl Disk>, member: NodeId) -> u64 {
+    replica.running().map_or(0, |running| running.core().missed_turns(member))
 }
 
 /// True if clients may be served from the local state of `replica`.

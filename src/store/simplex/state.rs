@@ -206,8 +206,8 @@ impl Consensus for Simplex {
         }
     }
 
-    fn missed_turns(&self) -> BTreeMap<NodeId, u64> {
-        self.voters.iter().map(|id| (id, self.proposer_times.missed_turns(id))).collect()
+    fn missed_turns(&self, member: NodeId) -> u64 {
+        self.proposer_times.missed_turns(member)
     }
 
     fn group_commit(&self) -> Option<GroupCommit> {

@@ -15,7 +15,7 @@ fn losing_members_one_by_one_fires_quorum_alerts() {
     let second = (1..=3).find(|id| *id != first && *id != cluster.leader()).unwrap();
     let _load = start_load(&cluster, 4);
     cluster.ok(&format!("chaos kill {second} --yes"));
-    prometheus.wait_for_alerts(&["QuorumLost", "NoLeader", "RequestErrors"]);
+    prometheus.wait_for_alerts(&["NotReady", "QuorumLost", "NoLeader", "RequestErrors"]);
     cluster.ok("chaos heal");
     prometheus.wait_until_clear();
 }

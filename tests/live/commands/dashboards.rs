@@ -220,6 +220,45 @@ fn every_variable_has_values_and_every_annotation_is_valid() {
     }
 }
 
+/// Returns the times of the steps at which Grafana draws an annotation in the last minute.
+fn marked_steps(prometheus: &Prometheus, annotation: &Value) -> Vec<u64> {
+    let step = text(&annotation["step"], "step");
+    let seconds: u64 = step.strip_suffix('s').unwrap().parse().unwrap();
+    // Grafana takes a query's own step as the scrape interval, and a rate covers four of those.
+    let query = text(&annotation["expr"], "expr")
+        .replace("$__rate_interval", &format!("{}s", 4 * seconds))
+        .replace("$__interval", step);
+    let series = prometheus.query(&format!("sum({})[1m:{step}]", substitute_variables(&query)));
+    let points = series[0]["values"].as_array().into_iter().flatten();
+    points.map(|point| point[0].as_f64().unwrap() as u64).collect()
+}
+
+#[test]
+#[ignore = "needs Prometheus"]
+fn each_fault_and_each_election_is_one_mark() {
+    let cluster = TestCluster::builder(Kind::Local, 3).steady_leader().start();
+    let prometheus = Prometheus::attach(&cluster);
+    let now = || prometheus.query("time()")[0].as_f64().unwrap() as u64;
+    let annotations = dashboards()["overview.json"]["annotations"]["list"].clone();
+    for (file, dashboard) in dashboards() {
+        assert_eq!(dashboard["annotations"]["list"], annotations, "{file}");
+    }
+    let wait_for_new_steps = || {
+        let began = now();
+        wait_until("the time stands still", || now() > began + 5);
+    };
+    wait_for_new_steps();
+    for count in 1..=2 {
+        cluster.ok("chaos delay 1ms");
+        cluster.ok("leader transfer");
+        wait_for_new_steps();
+        for annotation in annotations.as_array().unwrap() {
+            let steps = marked_steps(&prometheus, annotation);
+            assert_eq!(steps.len(), count, "{}: {steps:?}", annotation["name"]);
+        }
+    }
+}
+
 #[test]
 #[ignore = "needs Prometheus"]
 fn every_rule_and_alert_evaluates_without_an_error() {

@@ -250,7 +250,8 @@ fn no_query_looks_back_for_a_fixed_time() {
     };
     let fixed = json!("increase(events_total[15s])");
     check(items("/annotations/list", "name"), &[("/target/expr", fixed.clone())], |annotation| {
-        follows_the_range(text(&annotation["target"]["expr"]))
+        let query = text(&annotation["target"]["expr"]);
+        !query.contains('[') && query.contains(" offset $__interval")
     });
     check(panels(&TYPES), &[("/targets/0/expr", fixed)], |panel| {
         queries(panel).all(follows_the_range)

@@ -3,7 +3,6 @@
 //! A real Prometheus scrapes a cluster under load, and Grafana's library turns its answers into the
 //! texts and colours of the panels. No real Grafana takes part.
 
-mod clients;
 mod grafana;
 mod scene;
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::clients::{Clients, Experience};
 use super::grafana::{Colour, DASHBOARDS, DEFAULT_RANGE, Grafana, Screen};
 use crate::support::background::kill_process;
 use crate::support::prometheus::{Prometheus, host_label};
+use crate::support::steady_clients::{Clients, Experience};
 use crate::support::{Caller, Kind, TestCluster, node_limit, wait_for, wait_until};
 
 /// Looks in a row that must be right, so that a state that the cluster only passes through does not
@@ -28,7 +28,8 @@ const FINEST_BUCKET_OF_ETCD: f64 = 0.005;
 pub const LATENCY_ALERTS: [&str; 2] = ["SlowCommit", "SlowFsync"];
 
 /// Alerts that claim that clients cannot write.
-const OUTAGE_ALERTS: [&str; 3] = ["KvraftNoLeader", "KvraftQuorumLost", "KvraftQuotaExhausted"];
+const OUTAGE_ALERTS: [&str; 4] =
+    ["KvraftNotReady", "KvraftNoLeader", "KvraftQuorumLost", "KvraftQuotaExhausted"];
 
 /// The numbers are those of the first tile's query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,6 +94,7 @@ impl Look {
         require!(self.overview.0[0].title == "Health" && self.shows("Health", text, colour));
         if health == Health::NotReady {
             require!(self.clients.successes == 0 && self.clients.failures > 0);
+            require!(self.fires(&["NotReady"]));
         } else {
             require!(self.clients.successes > 0);
             require!(OUTAGE_ALERTS.iter().all(|name| !self.alerts.contains(*name)));

@@ -10,7 +10,7 @@ use crate::support::http::{HttpClient, scrape};
 use crate::support::terminal::Terminal;
 use crate::support::{Kind, TestCluster, block_on, wait_until};
 
-fn fill(cluster: &TestCluster) {
+pub(super) fn fill(cluster: &TestCluster) {
     let value = [b'x'; 200_000];
     wait_until("the quota is not reached", || {
         cluster.run_with(&["put", &format!("big/{}", rand::random::<u32>()), "-"], &value);
@@ -18,7 +18,7 @@ fn fill(cluster: &TestCluster) {
     });
 }
 
-fn raise_corrupt(cluster: &TestCluster) {
+pub(super) fn raise_corrupt(cluster: &TestCluster) {
     block_on(async {
         let client = Client::new(cluster.endpoints(), Options::default()).unwrap();
         let member_id = client.status().await.unwrap().header.unwrap().member_id;

@@ -1,8 +1,11 @@
 //! The judgement of health, compared with what a client really gets.
 
+mod agreement;
 mod alarms;
-mod faults;
+mod cases;
+mod idle;
 mod sick_nodes;
+mod witness;
 
 use serde_json::Value;
 
@@ -29,17 +32,6 @@ fn serves(cluster: &TestCluster) -> bool {
 
 /// Waits until the status says `health`, and real requests agree with it. Returns that status.
 fn assert_health(cluster: &TestCluster, options: &str, health: &str, cause: &str) -> Value {
-    assert_health_while(cluster, options, health, cause, || ())
-}
-
-/// Same as [`assert_health`], but calls `keep_cause` after each look that disagrees.
-fn assert_health_while(
-    cluster: &TestCluster,
-    options: &str,
-    health: &str,
-    cause: &str,
-    mut keep_cause: impl FnMut(),
-) -> Value {
     wait_for(|| {
         let serves = serves(cluster);
         let status = status(cluster, options);
@@ -47,7 +39,6 @@ fn assert_health_while(
             assert!(serves || status["ready"] == false, "{cause}: {status:#}");
             return Ok(status);
         }
-        keep_cause();
         let said = &status["health"];
         let problems = &status["problems"];
         Err(format!("{cause}: expected {health}, but got {said} and serves={serves}: {problems:#}"))

@@ -248,7 +248,7 @@ fn a_read_counts_each_voter_once_and_only_for_its_own_round() {
 fn slow_reads_leave_only_one_nonce_for_a_stalled_log() {
     let mut node = node();
     for round in 0..10 {
-        let [begin, end] = [round, round + 1].map(|it| Instant::from_millis(it * 1000));
+        let [begin, end] = [round, round + 1].map(|it| Instant::from_millis(it * 3000));
         let nonce = begin_read(&mut node, begin, round);
         node.step(end, Input::Elapsed);
         assert!(is_served_after(&mut node, end, nonce, &[(2, 2), (3, 2)]));
