@@ -160,7 +160,9 @@ fn a_full_quota(kind: Kind) {
     scene.expect_health(Health::NotReady, |look| {
         require!(look.names_the_leader() && look.shows("Nodes up", "3", Green));
         require!(look.colour_of_errors("refused") == Some(Yellow));
-        require!(look.fires(&["QuotaExhausted", "QuotaNearlyUsed", "RequestErrors"]));
+        require!(look.fires(&["QuotaExhausted", "QuotaNearlyUsed", "NotReady"]));
+        // etcd's metrics do not tell this refusal from that of a busy member.
+        require!(kind.is_etcd() || look.fires(&["RequestErrors"]));
         Ok(())
     });
     let expect_storage = |scene: &mut Scene, quota_colours: &[_]| {
