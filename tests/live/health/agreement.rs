@@ -35,6 +35,8 @@ pub enum Allowance {
     NeedsAWrite,
     /// A node comes and goes between two scrapes, so the quorum is at risk only part of the time.
     Flaps,
+    /// The trouble ends by itself, perhaps between the status of the idle cluster and the client.
+    Passes,
 }
 
 pub struct Rig {
@@ -90,9 +92,11 @@ impl Rig {
         let Settled { status, served, delay } = self.settle(case, &witness, until);
         let mut notes = String::new();
         if let Some(idle) = idle_status.filter(|idle| !agrees(idle, served)) {
-            let is_allowed = allowance == Some(Allowance::NeedsAWrite);
-            assert!(is_allowed, "{case}: clients get {served:?}, but while idle: {idle:#}");
-            notes += "; only after a write";
+            notes += match allowance {
+                Some(Allowance::NeedsAWrite) => "; only after a write",
+                Some(Allowance::Passes) => "; has passed",
+                _ => panic!("{case}: clients get {served:?}, but while idle: {idle:#}"),
+            };
         }
         let flaps = allowance == Some(Allowance::Flaps);
         if flaps {

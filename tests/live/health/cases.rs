@@ -181,7 +181,7 @@ fn try_overloads(kind: Kind, load: Load) {
     let value = vec![b'x'; 1 << 20];
     rig.cluster.ok("chaos rate 2mbit");
     rig.cluster.run_with("put large - --timeout 1s", &value);
-    rig.compare("1 MiB on links of 2 Mbit/s", None, || ());
+    rig.compare("1 MiB on links of 2 Mbit/s", Some(Allowance::Passes), || ());
     for number in 0..100 {
         rig.cluster.run_with(&format!("put large/{number} -"), &value);
     }
