@@ -115,7 +115,7 @@ struct Run {
           default_value = "1536KiB")]
     max_request_bytes: usize,
     /// Lower limits, with which tests reach them.
-    #[arg(long, value_name = "NAME=N,…", env = "KVRAFT_LIMITS")]
+    #[arg(long, value_name = "NAME=N,…", env = kvraft_config::lowered_limits::VARIABLE)]
     limits: Option<Limits>,
     /// Version of etcd whose errors the JSON gateway sends.
     #[arg(long, value_name = "3.5|3.6", env = gateway_errors::VARIABLE, default_value_t)]

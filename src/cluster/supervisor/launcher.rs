@@ -37,7 +37,9 @@ use super::offline_log::is_unreadable;
 use super::process_faults::ProcessFaults;
 use super::tls::ClusterTls;
 use kvraft_config::requests::RequestSettings;
-use kvraft_config::{NodeDirectory, gateway_errors, rescue_directory, rescued_files, timeout_mode};
+use kvraft_config::{
+    NodeDirectory, gateway_errors, lowered_limits, rescue_directory, rescued_files, timeout_mode,
+};
 use kvraft_control::health::DATA_MISSING;
 use kvraft_control::{Action, MembershipIntent};
 use kvraft_process::lifecycle::{EXIT_REFUSED, LifecycleAction, StartReason};
@@ -100,6 +102,7 @@ impl Launcher {
             open_stderr_file(&node_directory.stderr()).and_then(|file| Ok(file.metadata()?.len()));
         let timeouts = timeout_mode::of_cluster(self.cluster.directory.path());
         let errors = gateway_errors::of_cluster(self.cluster.directory.path());
+        let limits = lowered_limits::of_cluster(self.cluster.directory.path());
         let requests = match RequestSettings::of_cluster(self.cluster.directory.path()) {
             Ok(requests) => requests,
             Err(error) => {
@@ -116,6 +119,7 @@ impl Launcher {
                 .env(timeout_mode::VARIABLE, timeouts.to_string())
                 .env(gateway_errors::VARIABLE, errors.to_string())
                 .envs(requests.variables())
+                .envs(limits.iter().map(|limits| (lowered_limits::VARIABLE, limits)))
                 .current_dir(node_directory.path());
             if self.cluster.state().chaos.memory_limit(id).is_some() {
                 // A backtrace without memory deadlocks, and the node cannot prevent one before

@@ -296,21 +296,24 @@ fn open<C: WireFormat>(
 
 fn options(config: &NodeConfig, limits: &Limits) -> Options {
     let millis = Duration::from_millis;
+    // Two limits are settings as well, which only a lowered limit overrides.
+    let lowered = |field: fn(&Limits) -> usize| {
+        (field(limits) < field(&Limits::DEFAULT)).then_some(field(limits) as u64)
+    };
+    // A follower drops a message that exceeds its room in the log, and waits for a repetition.
+    let segment_bytes = lowered(|limits| limits.segment_bytes)
+        .unwrap_or(config.segment_bytes.max(2 * limits.max_request_bytes as u64));
     let consensus = Config {
         election_timeout: millis(config.election_timeout_min_millis)
             ..millis(config.election_timeout_max_millis),
         heartbeat_interval: millis(config.heartbeat_millis),
         keep_entries: config.keep_entries,
         lease: config.lease_clock_error_millis.map(|error| Lease { clock_error: millis(error) }),
+        max_message_bytes: limits.message_bytes.min(segment_bytes as usize / 4),
+        snapshot_chunk_bytes: limits.snapshot_chunk_bytes,
+        cache_bytes: limits.cache_bytes,
         ..Config::new(config.node, rand::random())
     };
-    // These two are settings as well, which only a lowered limit overrides.
-    let lowered = |field: fn(&Limits) -> usize| {
-        (field(limits) < field(&Limits::DEFAULT)).then_some(field(limits) as u64)
-    };
-    let segment_bytes = lowered(|limits| limits.segment_bytes).unwrap_or(config.segment_bytes);
-    // A follower drops an entry that exceeds a segment, and waits until it is sent again.
-    let segment_bytes = segment_bytes.max(2 * limits.max_request_bytes as u64);
     let log = LogOptions { segment_bytes, ..LogOptions::default() };
     Options {
         log,

@@ -17,6 +17,7 @@ pub mod json_file;
 mod layout;
 mod locked_file;
 mod log_format;
+pub mod lowered_limits;
 mod members;
 mod node;
 mod node_settings;

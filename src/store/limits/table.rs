@@ -78,10 +78,15 @@ limits! {
     saved_responses: 1, 4096;
     saved_response_bytes: KIB, 8 * MIB;
     /// Size of a file of the log, and of the log between two snapshots.
-    segment_bytes: 4 * MIB, 64 * MIB;
+    segment_bytes: 256 * KIB, 64 * MIB;
     snapshot_log_bytes: 64 * KIB, 64 * MIB;
     /// Size of the old revisions, if a number of them is kept.
     history_bytes: MIB, 256 * MIB;
+    /// Size of the entries in one message to a peer, and of one part of a snapshot.
+    message_bytes: 16 * KIB, MIB;
+    snapshot_chunk_bytes: 16 * KIB, 256 * KIB;
+    /// Size of the applied entries that stay in memory for followers.
+    cache_bytes: 4 * KIB, 4 * MIB;
     /// etcd's limits on one request. Clients depend on them, so tests do not lower them.
     max_txn_ops: 128, 128;
     max_request_bytes: 1536 * KIB, 1536 * KIB;
@@ -97,6 +102,17 @@ impl Limits {
             *field(&mut limits) = [*tiny, between, *default][random.below(3) as usize];
         }
         limits
+    }
+
+    /// Draws each limit three times, and takes the lowest. A short run reaches only low limits.
+    pub fn draw_low(random: &mut Random) -> Limits {
+        let mut lowest = Limits::DEFAULT;
+        for mut drawn in [(); 3].map(|()| Limits::draw(random)) {
+            for Row { field, .. } in ROWS {
+                *field(&mut lowest) = (*field(&mut lowest)).min(*field(&mut drawn));
+            }
+        }
+        lowest
     }
 
     /// Divides all sizes, for a simulation whose values are that much smaller than real ones.
