@@ -205,6 +205,20 @@ pub fn known_match(leader: &NodeStatus, node: &NodeState) -> Option<LogIndex> {
 
 /// Requests the status and the health of a cluster.
 pub async fn cluster_report(supervisor: &SupervisorClient) -> Result<ClusterReport, ControlError> {
+    let (status, health) = status_and_health(supervisor).await?;
+    let mut faults = Vec::new();
+    if status.faults > 0 {
+        // A newer supervisor may have faults that this version cannot read.
+        faults = requests::faults(supervisor).await.unwrap_or_default();
+        faults.retain(|fault| !fault.blind);
+    }
+    Ok(ClusterReport { status, health, faults })
+}
+
+/// Like [`cluster_report`], without the second request for the faults.
+pub async fn status_and_health(
+    supervisor: &SupervisorClient,
+) -> Result<(ClusterStatus, HealthReport), ControlError> {
     let request = supervisor.supervisor().status_request();
     let response = supervisor.call(SHORT_TIMEOUT, request.send().promise).await?;
     let malformed = ControlError::malformed("status");
@@ -213,13 +227,7 @@ pub async fn cluster_report(supervisor: &SupervisorClient) -> Result<ClusterRepo
     // A supervisor of an older version sends only the status.
     let health =
         from_json(results.get_health()).unwrap_or_else(|| judge(&status, &BTreeMap::new()));
-    let mut faults = Vec::new();
-    if status.faults > 0 {
-        // A newer supervisor may have faults that this version cannot read.
-        faults = requests::faults(supervisor).await.unwrap_or_default();
-        faults.retain(|fault| !fault.blind);
-    }
-    Ok(ClusterReport { status, health, faults })
+    Ok((status, health))
 }
 
 /// Requests the status and the condition of a node.

@@ -43,6 +43,8 @@ pub struct Condition {
     pub impairment: Option<Impairment>,
     /// Latest transfer of its leadership that the member has begun without a request.
     pub handover: Option<Handover>,
+    #[serde(skip_serializing_if = "crate::RarePaths::is_zero")]
+    pub rare_paths: crate::RarePaths,
 }
 
 /// Size of a member's database file, and the quota that limits it.

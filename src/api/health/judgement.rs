@@ -97,7 +97,13 @@ pub fn judge(cluster: &ClusterObservation) -> HealthReport {
         grown_timeouts: cluster.grown_timeouts(),
         fullest: cluster.fullest(),
         working: cluster.working_members(false).map(|member| member.node).collect(),
+        rare_paths: cluster.members.iter().filter_map(rare_paths).collect(),
     }
+}
+
+fn rare_paths(member: &MemberObservation) -> Option<(NodeId, crate::RarePaths)> {
+    let paths = member.condition.as_ref()?.rare_paths;
+    (!paths.is_zero()).then_some((member.node, paths))
 }
 
 fn alarm_problem(alarm: Alarm) -> Problem {

@@ -63,6 +63,10 @@ pub struct HealthReport {
     #[doc(hidden)]
     #[serde(default)]
     pub working: Vec<NodeId>,
+    /// Counters of the members that have taken a rare path.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rare_paths: Vec<(NodeId, crate::RarePaths)>,
 }
 
 impl HealthReport {

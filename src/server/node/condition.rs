@@ -17,10 +17,11 @@ use kvraft_control::health::log_progress;
 use kvraft_control::own_view::OwnView;
 use kvraft_control::service_monitor::ServiceMonitor;
 use kvraft_control::{NodeStatus, ServedRequests};
+use kvraft_grpc::watch::Hub;
 use kvraft_health::timeouts::{TimeoutChanges, election_timeout};
 use kvraft_health::{
-    Alarm, Condition, DatabaseSize, ElectionTimeout, Failure, Stall, StallDetector, StateSummary,
-    describe_handover,
+    Alarm, Condition, DatabaseSize, ElectionTimeout, Failure, RarePaths, Stall, StallDetector,
+    StateSummary, describe_handover,
 };
 use kvraft_kv::{AlarmKind, StateMachine};
 use kvraft_observe::{MetricError, Registry};
@@ -36,6 +37,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) struct ConditionMonitor<C: WireFormat, D: Disk> {
     view: Rc<NodeView<C, D>>,
     peers: Rc<RefCell<Peers<C>>>,
+    hub: Rc<Hub>,
+    has_started_damaged: bool,
     readiness: ReadinessCheck,
     stalls: RefCell<StallDetector>,
     pub service: Rc<ServiceMonitor>,
@@ -48,6 +51,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
     pub fn new(
         view: Rc<NodeView<C, D>>,
         peers: Rc<RefCell<Peers<C>>>,
+        hub: Rc<Hub>,
         readiness: ReadinessCheck,
         registry: &Registry,
     ) -> Result<Self, MetricError> {
@@ -57,9 +61,12 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
         let alarm_gauges = registry.gauges("kvraft_alarm_raised", help, &["alarm"])?;
         let timeout_metrics = TimeoutMetrics::new(registry)?;
         let health_metrics = HealthMetrics::new(registry)?;
+        let has_started_damaged = view.replica.borrow().is_repairing();
         Ok(ConditionMonitor {
             view,
             peers,
+            hub,
+            has_started_damaged,
             readiness,
             stalls,
             service: Rc::new(ServiceMonitor::new(election_timeout)),
@@ -104,6 +111,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             lacks_memory: kvraft_replica::memory_shortage(&self.view.replica.borrow()).is_some(),
             impairment: speed.impairment,
             handover: speed.handover,
+            rare_paths: self.rare_paths(),
             ..Condition::default()
         })
     }
@@ -116,6 +124,20 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             return Some("its disk is full".to_owned());
         }
         self.service.failure().filter(Failure::is_isolation).map(|failure| failure.to_string())
+    }
+
+    fn rare_paths(&self) -> RarePaths {
+        let counters = self.view.status().counters;
+        let (segment_changes, segment_deletions) = self.view.replica.borrow().segment_turnover();
+        RarePaths {
+            truncations: counters.removals,
+            segment_changes,
+            segment_deletions,
+            watch_overflows: self.hub.overflows(),
+            lease_expiries: counters.leases_expired,
+            repairs: self.has_started_damaged.into(),
+            rejected_messages: counters.peers_rejected,
+        }
     }
 
     fn stored(&self) -> Option<DatabaseSize> {

@@ -140,8 +140,13 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         Some(host) => host.readiness.clone(),
         None => Rc::new(move || view.readiness(&view.status())),
     };
-    let (view, peers) = (node.view.clone(), node.peers.clone());
-    let condition = Rc::new(ConditionMonitor::new(view, peers, readiness.clone(), &node.registry)?);
+    let condition = Rc::new(ConditionMonitor::new(
+        node.view.clone(),
+        node.peers.clone(),
+        node.hub.clone(),
+        readiness.clone(),
+        &node.registry,
+    )?);
     servers.push(spawn(condition.clone().run()));
     let control = Rc::new(control_services(node, host, metrics.clone(), condition.clone())?);
     let reads = Rc::new(ReadBatcher::new(node.in_flight.clone()));

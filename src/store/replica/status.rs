@@ -1,8 +1,9 @@
 //! Status of a replica for other components.
 
+use super::Replica;
 use super::pending::Stage;
-use kvraft_consensus::{self as consensus, Configuration, Role};
-use kvraft_storage::{DamagedEntry, LogStatus, TornTail};
+use kvraft_consensus::{self as consensus, Configuration, Consensus, Role};
+use kvraft_storage::{DamagedEntry, Disk, LogStatus, TornTail};
 use kvraft_types::{LogIndex, NodeId, Revision, Term, TraceContext};
 
 /// Counters since the start of the replica.
@@ -119,6 +120,14 @@ pub struct RepairStatus {
     pub first: LogIndex,
     /// Description of the repair's state for operators.
     pub waits_for: String,
+}
+
+impl<C: Consensus, D: Disk> Replica<C, D> {
+    /// Returns the numbers of log segments begun and deleted since the start.
+    #[doc(hidden)]
+    pub fn segment_turnover(&self) -> (u64, u64) {
+        self.running().map(|running| running.log.segment_turnover()).unwrap_or_default()
+    }
 }
 
 impl ReplicaStatus {

@@ -56,6 +56,7 @@ pub struct SegmentLog<D: Disk> {
     pub(super) is_damaged: bool,
     /// Entries that peers supplied for damaged ones.
     pub(super) repaired: BTreeMap<LogIndex, Entry>,
+    segment_deletions: u64,
     timings: Vec<WriteTimings>,
     failure: Option<LogError>,
 }
@@ -143,6 +144,7 @@ impl<D: Disk> SegmentLog<D> {
             reader: EntryReader::default(),
             is_damaged,
             repaired: BTreeMap::new(),
+            segment_deletions: 0,
             timings: Vec::new(),
             failure: None,
         };
@@ -265,10 +267,17 @@ impl<D: Disk> SegmentLog<D> {
             self.reader.forget_before(contents.metadata.first_index());
             for segment in segments.into_values() {
                 counts.compacted_bytes += segment.end;
+                self.segment_deletions += 1;
                 self.snapshots.background.delete(segment.name);
             }
             self.start_background();
         }
+    }
+
+    /// Returns the numbers of segments begun and deleted since the start.
+    #[doc(hidden)]
+    pub fn segment_turnover(&self) -> (u64, u64) {
+        (self.writer.segment_changes, self.segment_deletions)
     }
 
     pub fn status(&self) -> LogStatus {

@@ -73,6 +73,7 @@ pub struct LogWriter {
     pub options: LogOptions,
     pub contents: LogContents,
     pub counts: LogStatus,
+    pub segment_changes: u64,
     /// Size of `next.tmp`, the file of the next segment, if it exists.
     next: Option<u64>,
     /// Size of the largest write since the start, in bytes.
@@ -110,6 +111,7 @@ impl LogWriter {
             options,
             contents,
             counts: LogStatus::default(),
+            segment_changes: 0,
             next: None,
             largest_write: 0,
             expected: None,
@@ -452,6 +454,7 @@ impl LogWriter {
                     .insert(segment.sequence, SegmentFile { name, length, end: 0 });
                 self.data_end = segment.offset;
                 self.contents.current = segment;
+                self.segment_changes += 1;
                 // The new header states where the old segment ends: nothing is left to prove.
                 self.idle_at = None;
             }

@@ -99,6 +99,7 @@ pub struct Hub {
     pub(super) pacer: Pacer,
     feeds: Cell<u64>,
     behind: Cell<u64>,
+    overflows: Cell<u64>,
     events: Cell<u64>,
 }
 
@@ -156,8 +157,15 @@ impl Hub {
             pacer: Pacer::default(),
             feeds: Cell::default(),
             behind: Cell::default(),
+            overflows: Cell::default(),
             events: Cell::default(),
         }
+    }
+
+    /// Returns the number of times that the events for a watch have found no room.
+    #[doc(hidden)]
+    pub fn overflows(&self) -> u64 {
+        self.overflows.get()
     }
 
     pub fn options(&self) -> &HubOptions {
@@ -302,6 +310,7 @@ impl Hub {
                 } else {
                     index.remove(&watch.range, watch.event_filter, watch.number);
                     self.fall_behind(watch, *revision);
+                    self.overflows.set(self.overflows.get() + 1);
                 }
             }
             match members.last() {
