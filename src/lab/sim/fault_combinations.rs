@@ -85,6 +85,55 @@ pub(crate) fn lose_ends(random: &mut Random, schedule: &mut Schedule) {
     }
 }
 
+/// Adds rounds in which the nodes' logs and disks differ before an election. Independent faults
+/// rarely do that, because a leader that is cut off seldom gets a write before it steps down.
+///
+/// 1. A minority is cut off, so that the leader needs all the others.
+/// 2. The leader's disk is slow, or its messages get nowhere while its clients write.
+/// 3. It crashes. The minority returns, and a follower of the old majority may leave.
+/// 4. The next leaders fail soon after their elections, each with entries of its own term.
+pub(crate) fn diverge_logs(random: &mut Random, schedule: &mut Schedule) {
+    let nodes = schedule.nodes;
+    let mut add = |when, lasts, what| schedule.faults.push(Fault::new(when, lasts, what));
+    let target = Target::Leader;
+    for _ in 0..2 + random.below(6) {
+        let begin = random.duration(ms(300)..schedule.duration.max(ms(400)));
+        let before = random.duration(ms(20)..ms(250));
+        let after = random.duration(ms(200)..ms(800));
+        let at = |offset| FaultTrigger::At(begin + offset);
+        for nth in 0..(nodes - 1) / 2 {
+            add(at(ms(0)), before, SimFault::Isolate { target: Target::Follower(nth) });
+        }
+        if random.chance(0.5) {
+            add(at(ms(0)), before, SimFault::SlowDisk { target, latency: before..before * 2 });
+            add(at(before), ms(10), SimFault::Crash { target, loss: CrashLoss::Unsynced });
+            for nth in (nodes - 1) / 2..nodes - 1 {
+                add(at(before - ms(1)), after, SimFault::Isolate { target: Target::Follower(nth) });
+            }
+        } else {
+            add(at(ms(0)), before + after, SimFault::Mute { target });
+            add(at(before + after), after, SimFault::Isolate { target });
+        }
+    }
+    let first = 1 + random.below(10);
+    for nth in first..first + random.below(12) {
+        let longest = ms([5, 30, 150][random.below(3) as usize]);
+        let when = FaultTrigger::AfterElection { nth, wait: random.duration(ms(0)..longest) };
+        add(when, random.duration(ms(200)..ms(700)), SimFault::Mute { target });
+    }
+}
+
+/// Adds power cuts right after snapshots have replaced the segments of the log.
+pub(crate) fn cut_power_after_snapshots(random: &mut Random, schedule: &mut Schedule) {
+    use_large_values(&mut schedule.setting);
+    schedule.setting.keep_entries = 0;
+    schedule.setting.snapshot_log_bytes = 10_000;
+    for _ in 0..1 + random.below(4) {
+        let at = FaultTrigger::At(random.duration(schedule.duration / 4..schedule.duration));
+        schedule.faults.push(Fault::new(at, ms(50), SimFault::PowerCut { loss: loss(random) }));
+    }
+}
+
 /// Adds damage to snapshots, with the circumstances that decide how a node repairs it: whether its
 /// log still has the first entry, whether its peers have recent snapshots or can take one, and
 /// whether a follower needs the file just then.

@@ -16,7 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::fault_combinations::{
-    combine, corrupt_during_power_cuts, damage_snapshots, lose_ends, loss, ms,
+    combine, corrupt_during_power_cuts, cut_power_after_snapshots, damage_snapshots, diverge_logs,
+    lose_ends, loss, ms,
 };
 use super::fault_patterns::FaultPattern;
 use super::released_scenario::{Scenario, to_released};
@@ -183,6 +184,12 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
         let seed = seeds.start + random.below(seeds.end - seeds.start);
         let pause = ms(0)..options.duration / 8;
         schedule.clients.push(ClientPlan { seed, pause, operations: 16, ..etcd_client(random) });
+    }
+    if is_unbiased && nodes > 2 && random.chance(0.5) {
+        diverge_logs(random, &mut schedule);
+    }
+    if is_unbiased && random.chance(0.1) {
+        cut_power_after_snapshots(random, &mut schedule);
     }
     schedule
 }
