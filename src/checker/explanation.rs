@@ -263,6 +263,11 @@ pub fn format_value(value: &Option<Bytes>) -> String {
     value.as_ref().map_or_else(|| "nothing".to_owned(), |it| quote(it))
 }
 
+/// Reason of a contradiction that has no more specific one.
+#[doc(hidden)]
+pub const NO_ORDER: &str = "No order of these operations, each taking effect between its call and \
+                            its response, explains the responses.";
+
 /// Returns the reason why the operations on one key contradict each other.
 pub fn violation_reason(
     history: &History,
@@ -281,9 +286,7 @@ pub fn violation_reason(
             history.keys[key]
         ),
         (_, [only]) => single_operation_reason(history, key, only),
-        _ => "No order of these operations, each taking effect between its call and its response, \
-              explains the responses."
-            .to_owned(),
+        _ => NO_ORDER.to_owned(),
     }
 }
 

@@ -231,8 +231,7 @@ impl SubjectChecker<'_> {
             SearchVerdict::Undecided => SubjectVerdict::Unknown(UnknownReason::Steps),
             SearchVerdict::Violated { .. } => {
                 let part = if self.should_shrink { shrink(items, go_on) } else { items };
-                let why = "No order of these operations, each taking effect between its call and \
-                           its response, explains the responses.";
+                let why = crate::explanation::NO_ORDER;
                 self.violated(self.property(&part), &explained_operations(&part), why.to_owned())
             }
         }

@@ -114,7 +114,12 @@ fn terminal_width() -> Option<u16> {
 
 /// Prints prose, which a terminal gets broken between its words.
 pub fn line(text: impl AsRef<str>) -> Result<(), Failure> {
-    styled_line(wrapped(&escaped(text), PARAGRAPH_INDENT))
+    styled_line(paragraph(text))
+}
+
+/// Returns what [`line()`] prints.
+pub fn paragraph(text: impl AsRef<str>) -> String {
+    wrapped(&escaped(text), PARAGRAPH_INDENT)
 }
 
 /// Breaks `text` for a terminal, and indents the continued lines.

@@ -32,10 +32,12 @@ pub struct Untested {
 #[derive(Clone, Debug, Default)]
 pub struct Coverage {
     pub exposure: Exposure,
-    /// Requested kinds of fault that never took effect.
+    /// Kinds of fault that never took effect, or that the run left out.
     pub missed_faults: Vec<Untested>,
     /// Nodes that the final checks had to leave out.
     pub omitted_nodes: Option<Untested>,
+    /// Final check that a user's faults kept from finishing.
+    pub hindered_check: Option<Untested>,
     /// True if the final checks found no second replica to compare the first with.
     pub has_one_replica: bool,
 }

@@ -43,6 +43,7 @@ const LEASE_EXPIRY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+const LEASES: &str = "leases";
 const NO_NODE: &str = "no node can be reached";
 
 /// Reports a history that lacks requests or responses. Returns `None` if it is complete.
@@ -65,6 +66,8 @@ pub struct CheckedNodes {
     pub count: usize,
     /// Nodes that a user keeps from being checked.
     pub omitted: Option<Untested>,
+    /// Check that a user has kept from finishing, and that the verdict does without.
+    pub hindered: Option<Untested>,
 }
 
 /// Performs the final checks, after the last fault has ended:
@@ -106,12 +109,20 @@ pub async fn run_final_checks(
     let may_lie = !load.connector.credentials.witnesses.is_empty();
     let mut nodes = running(supervisor).await.unwrap_or_else(|| known.to_vec());
     nodes.retain(|it| !omitted.contains(&it.node));
-    let checked = CheckedNodes { count: nodes.len(), omitted: untested };
+    let mut checked = CheckedNodes { count: nodes.len(), omitted: untested, hindered: None };
     let objects = load.objects.clone();
     let connector = load.connector.clone();
     let mut checks = stop_and_read(load, nodes, history_handle, monitor, can_see).await;
     checks.expectations.insert(0, recovery);
     let seen = interference().await;
+    // Each new leader renews all leases, so faults that go on may keep them alive for ever.
+    let is_hindered = |check: &mut TrialCheck| {
+        check.name == LEASES && check.held != ExpectationResult::Yes && !seen.is_empty()
+    };
+    checked.hindered = checks.expectations.extract_if(.., is_hindered).next().map(|_| Untested {
+        name: "expiry of all leases at the end".to_owned(),
+        why: format!("left out because of {}", obstacles::describe(&seen)),
+    });
     for check in checks.expectations.iter_mut().filter(|it| it.held == ExpectationResult::No) {
         *check = TrialCheck::new(check.name, Err(obstacles::timeout(&check.detail, &seen)));
     }
@@ -172,7 +183,7 @@ pub(super) async fn stop_and_read(
     expectations.extend(service);
     if has_leases {
         expectations.push(TrialCheck::new(
-            "leases",
+            LEASES,
             check_leases_expire(&prefixes, &voters, connector, history_handle).await,
         ));
     }

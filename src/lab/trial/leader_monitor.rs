@@ -22,11 +22,13 @@ use super::check::{TrialCheck, Unmet};
 use super::disruptions::Disruptions;
 use super::disturbances::{ActionKind, Disturbances};
 use super::history_handle::HistoryHandle;
+use super::node_counters::NodeCounters;
 use super::node_endpoints::NodeEndpoints;
 use super::node_exits::NodeExits;
 use super::obstacles::Obstacle;
 use super::wording::counted;
 use kvraft_config::Address;
+use kvraft_control::health::status_and_health;
 use kvraft_control::{ClusterStatus, ControlError, Event, Role, SupervisorClient, requests};
 use kvraft_etcd_client::survey::{Contact, leadership};
 use kvraft_types::{NodeId, Term};
@@ -55,6 +57,7 @@ struct LeaderObservations {
     leaderships: Vec<Leadership>,
     claims: LeaderClaims,
     disruptions: Disruptions,
+    counters: NodeCounters,
     exits: NodeExits,
     calm: CalmPeriods,
     disturbances: Disturbances,
@@ -148,6 +151,10 @@ impl LeaderMonitor {
         self.seen.borrow().disruptions.clone()
     }
 
+    pub(crate) fn counters(&self) -> NodeCounters {
+        self.seen.borrow().counters.clone()
+    }
+
     pub(crate) fn calm_periods(&self) -> Vec<Range<u64>> {
         self.seen.borrow().calm.all()
     }
@@ -234,7 +241,8 @@ async fn poll_supervisor(
     loop {
         let began = history_handle.now();
         let leaderships = seen.borrow().leaderships.len();
-        let status = supervisor.status().await?;
+        let (status, health) = status_and_health(&supervisor).await?;
+        seen.borrow_mut().counters.record(&status, &health, history_handle.now());
         let faults = requests::faults(&supervisor).await?;
         if status.consensus().capabilities().stable_leader {
             seen.borrow_mut().record_leader(&status, history_handle.now());

@@ -82,6 +82,7 @@ pub mod lock_service;
 pub mod maintenance;
 pub mod memory_limit;
 pub mod nemesis;
+mod node_counters;
 pub mod node_endpoints;
 mod node_exits;
 pub mod obstacles;

@@ -1,9 +1,13 @@
-//! Compaction and defragmentation through etcd's API, for the nemesis and for scenarios.
+//! Compaction, defragmentation and bursts through etcd's API, for the nemesis and for scenarios.
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures::future::join_all;
+
 use super::credentials::ClientCredentials;
 use super::kubernetes::Compaction;
+use kvraft_client::prefix_end;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_control::{ClusterStatus, ControlError};
 use kvraft_etcd_client::{Client, Options, Reason, pb};
@@ -13,7 +17,14 @@ use kvraft_scenario::{Scenario, Step};
 use kvraft_supervisor::remote::ClientAccess;
 use kvraft_types::NodeId;
 
-/// Node to compact through, or to defragment.
+/// A burst has more entries than the clients write during an election, and about the size of a
+/// small segment. Its keys are so many that a store deletes them in steps.
+const BURST_ENTRIES: usize = 200;
+const BURST_KEYS_PER_ENTRY: usize = 6;
+const BURST_VALUE_BYTES: usize = 256;
+const BURST_PREFIX: &str = "verify/burst/";
+
+/// Node to compact through, to defragment, or to send a burst to.
 pub struct Target {
     node: NodeId,
     client: Client,
@@ -40,6 +51,25 @@ impl Target {
             Err(error) if !Reason::Compacted.caused(&error) => Err(error.to_string()),
             _ => Ok(format!("the history before revision {revision} is compacted")),
         }
+    }
+
+    /// Deletes the keys of the last burst, and writes them again with many requests at once. Waits
+    /// for those until the timeout.
+    pub(crate) async fn burst(&self) {
+        let key = Bytes::from(BURST_PREFIX);
+        let range_end = prefix_end(&key);
+        let deletion =
+            self.client.delete_range(pb::DeleteRangeRequest { key, range_end, prev_kv: true });
+        let value = Bytes::from(vec![b'x'; BURST_VALUE_BYTES]);
+        let write = |entry| {
+            let puts = (0..BURST_KEYS_PER_ENTRY).map(|number| {
+                let key = format!("{BURST_PREFIX}{number}/{entry}").into();
+                let put = pb::PutRequest { key, value: value.clone(), ..Default::default() };
+                pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }
+            });
+            self.client.txn(pb::TxnRequest { success: puts.collect(), ..Default::default() })
+        };
+        let _ = tokio::join!(deletion, join_all((0..BURST_ENTRIES).map(write)));
     }
 
     pub async fn defragment(&self) -> Result<String, String> {
@@ -111,7 +141,7 @@ impl MaintenanceTask {
                 };
                 result.unwrap_or_else(|why| format!("not done: {why}"))
             });
-            futures::future::join_all(results).await.join("; ")
+            join_all(results).await.join("; ")
         })
     }
 }

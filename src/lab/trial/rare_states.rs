@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::node_counters::NodeCounters;
 use super::probes::Probes;
 use super::workload::{Workload, WorkloadKind};
 use kvraft_config::etcd::Version;
@@ -25,15 +26,18 @@ pub(crate) enum SnapshotSource {
     Etcd(Option<Version>),
 }
 
+/// An etcd has no `counters`, so only its clients tell what it has reached.
 pub(crate) fn rare_states(
     workload: &Workload,
     probes: &Probes,
     snapshots: u64,
     source: SnapshotSource,
+    counters: &NodeCounters,
 ) -> Vec<RareState> {
     let needs =
         |kind, missing| if workload.kinds.contains(&kind) { "a longer run" } else { missing };
-    vec![
+    let is_etcd = matches!(source, SnapshotSource::Etcd(_));
+    let mut states = vec![
         RareState {
             name: "snapshot install",
             reached: snapshots,
@@ -64,8 +68,31 @@ pub(crate) fn rare_states(
         },
         RareState {
             name: "slow watcher",
-            reached: probes.slow_reads.get(),
+            reached: match is_etcd {
+                true => probes.slow_reads.get(),
+                false => counters.sum(|paths| paths.watch_overflows),
+            },
             needs: needs(WorkloadKind::Watch, "the workload watch"),
         },
+    ];
+    if !is_etcd {
+        states.extend(counted_by_nodes(workload, counters));
+    }
+    states
+}
+
+fn counted_by_nodes(workload: &Workload, counters: &NodeCounters) -> [RareState; 5] {
+    const SMALL_SEGMENTS: &str = "--up, whose segments are small, or a longer run";
+    let state = |name, counter, needs| RareState { name, reached: counters.sum(counter), needs };
+    let leases = match workload.kinds.iter().any(|kind| kind.needs_leases()) {
+        true => "a longer run",
+        false => "a store with leases, and the workload lease",
+    };
+    [
+        state("log truncation", |paths| paths.truncations, "a leader that is cut off under load"),
+        state("segment change", |paths| paths.segment_changes, SMALL_SEGMENTS),
+        state("segment deletion", |paths| paths.segment_deletions, SMALL_SEGMENTS),
+        state("repair of files", |paths| paths.repairs, "the fault corrupt"),
+        state("lease expiry", |paths| paths.lease_expiries, leases),
     ]
 }

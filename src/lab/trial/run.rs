@@ -52,6 +52,8 @@ pub struct TrialOptions {
     pub evidence_beside: Option<PathBuf>,
     /// True to give each node a reader, and to use nodes that join.
     pub covers_every_node: bool,
+    /// True if nothing but faults can harm the nodes, because nobody else knows the cluster.
+    pub checks_soundness: bool,
     /// The default lets the clients fill the store.
     pub quota: QuotaGuard,
 }
@@ -69,6 +71,7 @@ impl TrialOptions {
             compaction,
             evidence_beside: None,
             covers_every_node: false,
+            checks_soundness: false,
             quota: QuotaGuard::default(),
         }
     }
@@ -243,7 +246,7 @@ impl Trial {
             Target::Foreign(etcd) => {
                 // The operator may have stopped a member, so its silence is no violation.
                 let nodes = nodes.clone();
-                let checked = CheckedNodes { count: nodes.len(), omitted: None };
+                let checked = CheckedNodes { count: nodes.len(), omitted: None, hindered: None };
                 let mut done =
                     final_checks::stop_and_read(load, nodes, &history_handle, &monitor, false)
                         .await;
@@ -270,20 +273,29 @@ impl Trial {
         let mut checks = Vec::from_iter(faults.healing);
         checks.extend(final_checks);
         checks.extend(final_checks::check_history_complete(&recording));
+        let counters = monitor.counters();
+        if options.checks_soundness {
+            checks.extend(counters.check_soundness(&disturbances));
+        }
         checks.extend(faults.unfired);
         checks.extend(quota_guard.try_join_next().and_then(Result::ok));
         let ids = Vec::from_iter(nodes.iter().map(|it| it.node));
         let coverage = Coverage {
             exposure: Exposure::of(&recording.history, &disturbances, &ids),
-            missed_faults: exposure::missed_faults(&faults.requested, &faults.injected, ids.len()),
+            missed_faults: [
+                exposure::missed_faults(&faults.requested, &faults.injected, ids.len()),
+                faults.omitted,
+            ]
+            .concat(),
             omitted_nodes: checked.omitted,
+            hindered_check: checked.hindered,
             has_one_replica: checked.count == 1,
         };
         Ok(TrialRecording {
             coverage,
             first_broken_check: monitor.first_violation(),
             seed: options.seed,
-            rare_states: rare_states(&options.workload, &probes, installed, snapshots),
+            rare_states: rare_states(&options.workload, &probes, installed, snapshots, &counters),
             watcher_lanes: LoadGenerator::lanes(&options.workload, &nodes).1,
             workload: options.workload,
             allowed_faults: faults.allowed,

@@ -64,6 +64,19 @@ fn the_timeline_every_guarantee_and_the_verdict_stay_on_the_screen() {
 
 #[test]
 #[ignore = "needs tmux"]
+fn a_violation_stays_on_the_screen_from_its_timeline_to_its_reason() {
+    let cluster = TestCluster::local(3);
+    cluster.ok("chaos isolate minority");
+    let verify = "verify --duration 3s --rate 100 --faults none --reads stale 2>/dev/null";
+    let terminal = Terminal::run(&cluster, verify, "");
+    let screen = terminal.until("the command does not end", |text| text.contains("ended with 4"));
+    for text in ["█ fault", "VIOLATED", "is violated:", "report: ", "violation: "] {
+        assert!(screen.contains(text), "{screen}");
+    }
+}
+
+#[test]
+#[ignore = "needs tmux"]
 fn long_help_goes_to_the_pager_with_its_prose_wrapped() {
     let home = Home::new();
     let pager = "PAGER='cat >$KVRAFT_HOME/paged'";

@@ -191,25 +191,48 @@ fn print_violations(printed: &CheckJson<'_>) -> Result<(), Failure> {
 
 /// Prints the contradiction of one subject, and the known bugs among all.
 pub fn print_violation_of(subject: Option<usize>, printed: &CheckJson<'_>) -> Result<(), Failure> {
-    let mut found = printed.violations.iter().filter(|it| Some(it.subject) == subject);
-    found.try_for_each(print_violation)?;
+    printed.violation_of(subject).into_iter().try_for_each(print_violation)?;
     print_known_bugs(printed)
 }
 
-fn print_violation(found: &ViolationJson<'_>) -> Result<(), Failure> {
-    output::line(format!("\n{} of `{}` is violated:", found.property, found.key))?;
-    found.story.iter().try_for_each(|line| output::line(format!("  {line}")))?;
-    output::line(format!("  {}", found.why))?;
-    match found.known_bug {
-        Some(bug) => output::line(format!("  This matches the known bug {}.", bug.name)),
-        None => Ok(()),
+impl<'a> CheckJson<'a> {
+    pub fn violation_of(&self, subject: Option<usize>) -> Option<&ViolationJson<'a>> {
+        self.violations.iter().find(|found| Some(found.subject) == subject)
+    }
+
+    /// Describes the known bugs that match, ready to be printed.
+    pub fn describe_known_bugs(&self) -> Vec<String> {
+        let describe = |bug: &&BugMatch| format!("\n{}\n  {}", bug.note, bug.summary);
+        self.known_bugs.iter().map(describe).map(output::paragraph).collect()
     }
 }
 
-fn print_known_bugs(printed: &CheckJson<'_>) -> Result<(), Failure> {
-    for bug in &printed.known_bugs {
-        output::line(format!("\n{}\n  {}", bug.note, bug.summary))?;
+impl ViolationJson<'_> {
+    /// Returns the story, ready to be printed. Beyond `max_steps`, it has only the last steps.
+    pub fn describe(&self, max_steps: usize) -> String {
+        let mut lines = vec![format!("\n{} of `{}` is violated:", self.property, self.key)];
+        let skipped = self.story.len().saturating_sub(max_steps);
+        lines.extend((skipped > 0).then(|| "  The report has the earlier steps.".to_owned()));
+        lines.extend(self.story[skipped..].iter().map(|step| format!("  {step}")));
+        lines.push(format!("  {}", self.why));
+        lines.extend(
+            self.known_bug.map(|bug| format!("  This matches the known bug {}.", bug.name)),
+        );
+        Vec::from_iter(lines.iter().map(output::paragraph)).join("\n")
     }
+}
+
+fn print_violation(found: &ViolationJson<'_>) -> Result<(), Failure> {
+    output::styled_line(found.describe(usize::MAX))
+}
+
+fn print_known_bugs(printed: &CheckJson<'_>) -> Result<(), Failure> {
+    printed.describe_known_bugs().iter().try_for_each(output::styled_line)?;
+    suggest_accepting(printed);
+    Ok(())
+}
+
+pub fn suggest_accepting(printed: &CheckJson<'_>) {
     let open = printed.known_bugs.iter().filter(|bug| !bug.accepted);
     let open: Vec<_> = open.map(|bug| bug.name).collect();
     if !open.is_empty() {
@@ -218,7 +241,6 @@ fn print_known_bugs(printed: &CheckJson<'_>) -> Result<(), Failure> {
             open.join(",")
         ));
     }
-    Ok(())
 }
 
 /// Returns the status of a violation's test case. That of an accepted bug is skipped.

@@ -11,37 +11,35 @@ use kvraft_trial::summary::{Guarantee, Summary};
 const NAME_WIDTH: usize = 19;
 
 pub fn print_guarantees(summary: &Summary) -> Result<(), Failure> {
-    for Guarantee { name, status, sentence, .. } in &summary.guarantees {
-        let mark = match status {
-            PropertyStatus::Held | PropertyStatus::NotTested => "",
-            PropertyStatus::Violated => "VIOLATED: ",
-            PropertyStatus::Unknown => "UNKNOWN: ",
-        };
-        print_row(name, &format!("{mark}{sentence}"))?;
-    }
-    Ok(())
+    summary.guarantees.iter().map(guarantee_row).try_for_each(output::styled_line)
 }
 
-/// Prints only the names.
-pub fn print_untested_briefly(label: &str, all: &[Untested]) -> Result<(), Failure> {
-    if all.is_empty() {
-        return Ok(());
-    }
-    print_row(label, &Vec::from_iter(all.iter().map(|it| it.name.as_str())).join(", "))
+pub fn guarantee_row(Guarantee { name, status, sentence, .. }: &Guarantee) -> String {
+    let mark = match status {
+        PropertyStatus::Held | PropertyStatus::NotTested => "",
+        PropertyStatus::Violated => "VIOLATED: ",
+        PropertyStatus::Unknown => "UNKNOWN: ",
+    };
+    row(name, &format!("{mark}{sentence}"))
 }
 
-/// Prints a row for each reason.
-pub fn print_untested(label: &str, all: &[Untested]) -> Result<(), Failure> {
-    for group in all.chunk_by(|one, other| one.why == other.why) {
-        let names = Vec::from_iter(group.iter().map(|it| it.name.as_str())).join(", ");
-        print_row(label, &format!("{names} ({})", group[0].why))?;
-    }
-    Ok(())
+/// Returns a row with only the names, or nothing if there are none.
+pub fn brief_untested_row(label: &str, all: &[Untested]) -> String {
+    if all.is_empty() { String::new() } else { row(label, &names(all)) }
 }
 
-fn print_row(name: &str, text: &str) -> Result<(), Failure> {
-    let row = output::escaped(format!("{name:NAME_WIDTH$}{text}"));
-    output::styled_line(output::wrapped(&row, NAME_WIDTH))
+/// Returns a row for each reason.
+pub fn untested_rows(label: &str, all: &[Untested]) -> Vec<String> {
+    let groups = all.chunk_by(|one, other| one.why == other.why);
+    groups.map(|group| row(label, &format!("{} ({})", names(group), group[0].why))).collect()
+}
+
+fn names(all: &[Untested]) -> String {
+    Vec::from_iter(all.iter().map(|untested| untested.name.as_str())).join(", ")
+}
+
+pub fn row(name: &str, text: &str) -> String {
+    output::wrapped(&output::escaped(format!("{name:NAME_WIDTH$}{text}")), NAME_WIDTH)
 }
 
 /// Returns the end of a verdict's line, which names the bugs that the verdict ignores.

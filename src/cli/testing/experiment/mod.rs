@@ -14,9 +14,7 @@ use crate::common::interrupt::Interrupt;
 use crate::common::temporary_cluster::TemporaryCluster;
 use crate::failure::{Exit, Failure};
 use kvraft_advice::Command;
-use kvraft_config::ClusterConfig;
 use kvraft_control::ClusterStatus;
-use kvraft_supervisor::engine::EngineSettings;
 use kvraft_trial::quota::NoRoom;
 use kvraft_trial::{TrialError, TrialVerdict};
 
@@ -25,16 +23,15 @@ pub use terminal::{Terminal, Wording};
 /// Time allowed for a new cluster to become ready.
 pub const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Does `work` on a new cluster, which is removed afterwards.
+/// Starts a new cluster, does `work` on it, and removes it.
 pub async fn on_new_cluster<T>(
-    config: &ClusterConfig,
-    engine: &EngineSettings,
+    cluster: TemporaryCluster,
+    nodes: u32,
     interrupt: &mut Interrupt,
     work: impl AsyncFnOnce(&TemporaryCluster, ClusterStatus, &mut Interrupt) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let cluster = TemporaryCluster::new(config, engine)?;
     let started = tokio::select! {
-        started = cluster.start(config.nodes, READY_TIMEOUT) => started,
+        started = cluster.start(nodes, READY_TIMEOUT) => started,
         () = interrupt.wait() => Err(Failure::new(Exit::Interrupted, "interrupted")),
     };
     let outcome = match started {

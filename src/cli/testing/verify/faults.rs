@@ -13,6 +13,8 @@ use kvraft_trial::nemesis::random_faults::Selection;
 /// Names of sets. A set omits the kinds that the cluster cannot take.
 pub const SETS: [&str; 3] = ["default", "all", "none"];
 
+const UNFIT: &str = "not for this cluster";
+
 /// Properties of a cluster that limit its faults.
 #[derive(Clone, Copy)]
 pub struct Target {
@@ -26,6 +28,8 @@ pub struct Target {
     pub keeps_history: bool,
     /// True if leaders serve reads by lease. Only a named `clock` then breaks their assumption.
     pub trusts_clocks: bool,
+    /// True if the cluster is kvraft's, and exists only for this run.
+    pub is_own: bool,
     /// Access to the nodes, if they run on other machines.
     pub remote: Option<Remote>,
 }
@@ -40,6 +44,7 @@ impl Default for Target {
             is_protected: false,
             keeps_history: false,
             trusts_clocks: false,
+            is_own: false,
             remote: None,
         }
     }
@@ -63,8 +68,8 @@ impl Target {
     /// Fails if a name is unknown, or names a kind that the cluster cannot take.
     pub fn select(self, names: &[String]) -> Result<Selection, Failure> {
         let liar = random_liar(self.algorithm);
-        let tolerates_liar = self.algorithm.capabilities().signatures && !self.has_liar;
-        let mut selection = Selection { is_aimed: true, ..Selection::default() };
+        let mut selection =
+            Selection { is_aimed: true, owns_cluster: self.is_own, ..Selection::default() };
         for name in names.iter().map(String::as_str) {
             let refuse = |why| Failure::usage(format!("cannot inject `{name}`: {why}"));
             match name {
@@ -72,23 +77,42 @@ impl Target {
                 "none" => {
                     return Err(Failure::usage("`none` cannot be combined with other faults"));
                 }
-                "default" | "all" => {
-                    let kinds = random_faults().chain(tolerates_liar.then_some(liar));
-                    let kinds = kinds
-                        .filter(|it| it.name != FaultKind::Clock.name() || !self.trusts_clocks);
-                    selection.kinds.extend(kinds.flat_map(|kind| self.fit(kind)));
-                    let kinds = AdminFaultKind::ALL.into_iter().filter(|_| name == "all");
-                    let kinds =
-                        kinds.filter(|it| *it != AdminFaultKind::Compact || !self.keeps_history);
-                    selection.admin_kinds.extend(kinds.flat_map(|kind| self.fit_admin(kind)));
-                }
+                "default" | "all" => self.add_set(name == "all", &mut selection),
                 _ if let Some(kind) = random_faults().chain([liar]).find(|it| it.name == name) => {
                     selection.kinds.push(self.fit(kind).map_err(refuse)?);
                 }
                 _ => selection.admin_kinds.push(self.fit_admin(admin_kind(name)?).map_err(refuse)?),
             }
         }
+        let selected = selection.names();
+        selection.omitted.retain(|omitted| !selected.contains(&omitted.name));
+        selection.omitted.sort_by(|one, other| one.why.cmp(&other.why));
         Ok(selection)
+    }
+
+    /// Adds the set `default` or `all`, and notes each kind that the set leaves out.
+    fn add_set(self, is_all: bool, selection: &mut Selection) {
+        let liar = random_liar(self.algorithm);
+        let tolerates_liar = self.algorithm.capabilities().signatures && !self.has_liar;
+        for kind in random_faults().chain([liar]) {
+            let breaks_assumption = (kind.name == liar.name && !tolerates_liar)
+                || (kind.name == FaultKind::Clock.name() && self.trusts_clocks);
+            match self.fit(kind) {
+                Ok(kind) if !breaks_assumption => selection.kinds.push(kind),
+                _ => selection.omit(kind.name, UNFIT),
+            }
+        }
+        for kind in AdminFaultKind::ALL {
+            let is_unfit = self.fit_admin(kind).is_err()
+                || (kind == AdminFaultKind::Compact && self.keeps_history);
+            if is_unfit {
+                selection.omit(kind.name(), UNFIT);
+            } else if is_all || self.is_own {
+                selection.admin_kinds.push(kind);
+            } else {
+                selection.omit(kind.name(), "needs --faults all");
+            }
+        }
     }
 
     fn fit(self, kind: &'static RandomFault) -> Result<&'static dyn FaultSource, String> {
@@ -154,6 +178,10 @@ mod tests {
         assert_eq!(admin(local, "default"), Some(vec![]));
         assert_eq!(admin(local, "default,compact"), Some(vec![Compact]));
         assert_eq!(admin(local, "all"), Some(AdminFaultKind::ALL.to_vec()));
+        assert_eq!(admin(Target { is_own: true, ..local }, "default"), admin(local, "all"));
+        let omitted = select(local, "default,compact").unwrap().omitted;
+        let omitted = Vec::from_iter(omitted.iter().map(|kind| kind.name.as_str()));
+        assert_eq!(omitted, ["defrag", "member", "liar"]);
         let archive = Target { keeps_history: true, ..local };
         assert!(!admin(archive, "all").unwrap().contains(&Compact));
         assert_eq!(admin(archive, "compact"), Some(vec![Compact]));

@@ -7,6 +7,7 @@ mod faults;
 mod new_cluster;
 mod own_keys;
 mod render;
+mod screen;
 mod timeline;
 
 use std::collections::BTreeMap;
@@ -48,6 +49,7 @@ use kvraft_trial::nemesis::random_faults::{RandomFaultOptions, RandomFaults, Sel
 use kvraft_trial::users::{LOGIN_FILE, UserTrial};
 use kvraft_trial::workload::with_default;
 use kvraft_trial::{Trial, TrialError, TrialOptions, Workload, WorkloadKind, WorkloadReads};
+use kvraft_types::Random;
 
 /// Inject random faults while clients use the cluster, and verify its guarantees
 ///
@@ -98,6 +100,10 @@ can take. all adds compact (discards the past revisions of ALL keys), defrag and
 joins and is removed again; it stays if this command is killed). none selects no fault. Most faults
 outlast the cluster's election timeout, and some also a lease.
 
+With --up, the seed also lowers the limits of kvraft's nodes, unless KVRAFT_LIMITS is set. default
+then includes compact, defrag and member, leaves out a few other kinds, and implies --users for
+every fourth seed.
+
 A cluster with --engine etcd cannot take loss, dup, reorder, clock, corrupt, power-cut or liar. Its
 disk faults are slow, stalled and failing syncs. A violation that matches a known bug of that
 version says so. With --accept, it is still reported, but the verdict ignores it.
@@ -112,9 +118,10 @@ with --up to .verify/… next to the clusters. The files of the last five runs a
 Exit codes: 0 valid; 4 a contradiction, or a failed expectation (no recovery, a lease that survives
 without keep-alives, a watch that does not reach the last revision, an unanswered final read,
 replicas that differ, two leaders in one term, a convicted honest node, a wrong decision about a
-right, a node that exits without a fault, requests that stop working); 5 unknown (no acknowledged
-write, a kind of request that keeps failing, out of time or steps, too little room in the quota, no
-quorum because of your own fault, or the cluster is gone).
+right, a node that exits without a fault, requests that stop working, and with --up a damaged file
+or an invalid message between nodes that no fault explains); 5 unknown (no acknowledged write, a
+kind of request that keeps failing, out of time or steps, too little room in the quota, no quorum
+because of your own fault, or the cluster is gone).
 
 JSON fields: schema_version, verdict (valid, violation, unknown), interrupted, seed, workload:
 clients, kinds, rate, keys, operations_per_key, timeout_millis, reads, read_percent;
@@ -196,17 +203,23 @@ pub enum ReadConsistencyArg {
 /// Time allowed for the cluster to become ready before the trial.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// On a temporary cluster, one in this many seeds has users without `--users`.
+const SEEDS_PER_RUN_WITH_USERS: u64 = 4;
+
 const USE_TEMPORARY_CLUSTER: &str = "or add --up, which starts a temporary cluster for the run";
 
 impl Verify {
-    /// Chooses the seed and creates the files of the run. Also returns the history's writer.
-    fn create_files(&self, runs: &Path) -> Result<(u64, OutputFiles, Box<dyn Write>), Failure> {
-        let seed = self.seed.unwrap_or_else(|| rand::random::<u32>().into());
+    /// Creates the files of the run. Also returns the history's writer.
+    fn create_files(
+        &self,
+        runs: &Path,
+        seed: u64,
+    ) -> Result<(OutputFiles, Box<dyn Write>), Failure> {
         let files = OutputFiles::choose(&self.files, runs, seed)?;
         output::note(format!("seed {seed}, history in {}", files.history.display()));
         let history = files.create_files()?;
         self.junit.iter().try_for_each(|path| output_files::create(path).map(drop))?;
-        Ok((seed, files, history))
+        Ok((files, history))
     }
 
     fn workload(&self, algorithm: Algorithm) -> Result<Workload, Failure> {
@@ -288,6 +301,7 @@ impl Verify {
                 .is_some_and(|it| it.storage.history == Retention::All),
             trusts_clocks: cluster_config(status)
                 .is_some_and(|it| it.timings.lease_clock_error_millis.is_some()),
+            is_own: self.cluster.up && engine::of_status(status).supports(Feature::NodeSettings),
             remote: global.cluster().hosts().map(|it| Remote { can_inject: it.accept_faults() }),
         };
         let selection = target.select(&self.faults)?;
@@ -308,18 +322,20 @@ impl Verify {
 pub async fn run(global: &Global, command: Verify) -> CommandResult {
     // A misspelt name is reported even if there is no cluster.
     Target::default().select(&command.faults).and(command.workload(Algorithm::default()))?;
-    if let Some(mut config) = command.cluster.config(global)? {
-        let engine = command.cluster.engine.resolve(&mut config, &[]).await?;
+    let seed = command.seed.unwrap_or_else(|| rand::random::<u32>().into());
+    if let Some(config) = command.cluster.config(global)? {
+        let nodes = config.nodes;
+        let cluster = command.cluster.create(config, seed).await?;
         let runs = output_files::temporary_runs_directory(&Home::from_environment()?);
         let work = async |cluster: &TemporaryCluster, _, interrupt: &mut Interrupt| {
             let start_options = TemporaryCluster::start_options();
             let watchdog = SupervisorWatchdog { directory: &cluster.directory, start_options };
-            verify(global, &command, watchdog, &runs, interrupt).await
+            verify(global, &command, seed, watchdog, &runs, interrupt).await
         };
-        return on_new_cluster(&config, &engine, &mut Interrupt::new()?, work).await;
+        return on_new_cluster(cluster, nodes, &mut Interrupt::new()?, work).await;
     }
     if let TrialScope::OwnKeys(access) = global.cluster().trial_scope().await? {
-        return own_keys::run(global, &access, command).await;
+        return own_keys::run(global, &access, command, seed).await;
     }
     let directory = global.cluster().directory()?;
     let running = global.cluster().supervisor().await;
@@ -327,13 +343,14 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     let watchdog =
         SupervisorWatchdog { directory: &directory, start_options: StartOptions::default() };
     let runs = output_files::runs_directory(&directory);
-    verify(global, &command, watchdog, &runs, &mut Interrupt::new()?).await
+    verify(global, &command, seed, watchdog, &runs, &mut Interrupt::new()?).await
 }
 
 /// Runs the experiment on the watchdog's cluster. `runs` is the directory for the files of runs.
 async fn verify(
     global: &Global,
     command: &Verify,
+    seed: u64,
     watchdog: SupervisorWatchdog<'_>,
     runs: &Path,
     interrupt: &mut Interrupt,
@@ -344,8 +361,15 @@ async fn verify(
     let status = supervisor.status().await?;
     let algorithm = status.consensus();
     let workload = command.workload(algorithm)?;
-    let selection = command.select_faults(global, &supervisor, &status).await?;
-    if command.users {
+    let mut selection = command.select_faults(global, &supervisor, &status).await?;
+    let is_up_to_seed = selection.owns_cluster && command.faults == ["default"];
+    if is_up_to_seed {
+        selection.leave_out_some(&mut Random::from_seed(seed));
+    }
+    let can_have_users = is_up_to_seed && algorithm.capabilities().users;
+    let has_users =
+        command.users || (can_have_users && seed.is_multiple_of(SEEDS_PER_RUN_WITH_USERS));
+    if has_users {
         engine::of_status(&status).require(Feature::UserTrials, "--users")?;
     }
     if command.users && !algorithm.capabilities().users {
@@ -355,17 +379,22 @@ async fn verify(
         ready = start::wait_until_writable(global, &supervisor, READY_TIMEOUT) => ready?,
         () = interrupt.signalled() => return Err(Failure::new(Exit::Interrupted, "interrupted")),
     }
-    let (seed, files, history) = command.create_files(runs)?;
-    let users = match command.users {
+    let (files, history) = command.create_files(runs, seed)?;
+    let users = match has_users {
         true => Some(start_users(global, directory, &supervisor.status().await?, seed).await?),
         false => None,
     };
+    if has_users && !command.cluster.up {
+        let recovery = directory.path().join(LOGIN_FILE);
+        output::note(format!("if this command is killed, log in with {}", recovery.display()));
+    }
     let login =
         users.as_ref().map_or_else(|| global.login.get(), |users| Ok(Some(users.admin())))?;
     let options = TrialOptions {
         joins: selection.joins(),
         compaction: selection.compaction(),
         covers_every_node: true,
+        checks_soundness: selection.owns_cluster && !command.cluster.loses_writes(),
         ..TrialOptions::new(seed, workload, Some(history))
     };
     let fault_options =
@@ -418,11 +447,8 @@ async fn start_users(
 ) -> Result<UserTrial, Failure> {
     let operator = global.login.get()?;
     let recovery = directory.path().join(LOGIN_FILE);
-    let progress = Progress::spinner("setting up users");
-    let users = UserTrial::start(status, operator, &recovery, seed).await?;
-    drop(progress);
-    output::note(format!("if this command is killed, log in with {}", recovery.display()));
-    Ok(users)
+    let _progress = Progress::spinner("setting up users");
+    Ok(UserTrial::start(status, operator, &recovery, seed).await?)
 }
 
 /// Converts the verdict into the form that the supervisor expects. Its violations raise an alert,

@@ -6,12 +6,18 @@ use crate::Global;
 use crate::cluster::engine_options::EngineOptions;
 use crate::cluster::settings::new_config;
 use crate::cluster::up::initial_nodes;
+use crate::common::temporary_cluster::TemporaryCluster;
 use crate::failure::Failure;
-use kvraft_config::{ClusterConfig, Durability, MAX_NODES};
+use kvraft_config::{ClusterConfig, Durability, MAX_NODES, lowered_limits};
 use kvraft_consensus::Algorithm;
+use kvraft_limits::Limits;
+use kvraft_supervisor::engine::Feature;
+use kvraft_types::Random;
 
 const HEADING: &str = "Temporary cluster";
 const DEFAULT_NODES: u32 = 5;
+/// A run writes only a few megabytes, and must fill several segments.
+const MAX_SEGMENT_BYTES: usize = 512 << 10;
 
 #[derive(Debug, clap::Args)]
 pub struct NewCluster {
@@ -46,6 +52,34 @@ impl NewCluster {
         config.durability = self.durability.unwrap_or_default();
         config.validate().map_err(Failure::usage)?;
         Ok(Some(config))
+    }
+
+    /// Creates the cluster. The seed lowers the limits of kvraft's nodes, unless the user does.
+    pub async fn create(
+        &self,
+        mut config: ClusterConfig,
+        seed: u64,
+    ) -> Result<TemporaryCluster, Failure> {
+        let engine = self.engine.resolve(&mut config, &[]).await?;
+        if !engine.engine().supports(Feature::NodeSettings)
+            || std::env::var_os(lowered_limits::VARIABLE).is_some()
+        {
+            return TemporaryCluster::new(&config, &engine);
+        }
+        let mut random = Random::from_seed(seed ^ u64::from_le_bytes(*b"limits!!"));
+        let kept = [0, 100, config.storage.keep_entries];
+        config.storage.keep_entries = kept[random.below(kept.len() as u64) as usize];
+        let cluster = TemporaryCluster::new(&config, &engine)?;
+        let mut limits = Limits::draw_low(&mut random);
+        limits.segment_bytes = limits.segment_bytes.min(MAX_SEGMENT_BYTES);
+        lowered_limits::save(cluster.directory.path(), &limits).map_err(|error| {
+            Failure::failed(format!("cannot save the cluster's limits: {error}"))
+        })?;
+        Ok(cluster)
+    }
+
+    pub fn loses_writes(&self) -> bool {
+        self.durability == Some(Durability::None)
     }
 
     /// clap's `requires` would not count the `--up` that `--engine` implies.

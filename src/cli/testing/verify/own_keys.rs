@@ -19,7 +19,12 @@ use kvraft_trial::experiment::Experiment;
 use kvraft_trial::foreign_etcd::{ForeignEtcd, NoFaults, OwnKeys, danger, numbered_voters};
 use kvraft_trial::{Trial, TrialCheck, TrialOptions, Workload};
 
-pub async fn run(global: &Global, access: &KeyAccess<'_>, command: Verify) -> CommandResult {
+pub async fn run(
+    global: &Global,
+    access: &KeyAccess<'_>,
+    command: Verify,
+    seed: u64,
+) -> CommandResult {
     if let Some(name) = command.faults.iter().find(|name| !SETS.contains(&name.as_str())) {
         global.cluster().require_supervisor(&format!("the fault `{name}`"))?;
     }
@@ -41,7 +46,7 @@ pub async fn run(global: &Global, access: &KeyAccess<'_>, command: Verify) -> Co
     let cluster = ForeignEtcd::new(&survey, keys.clone(), credentials);
     let quota = cluster.guard_quota(workload.rate).await?;
     let runs = temporary_runs_directory(&Home::from_environment()?);
-    let (seed, files, history) = command.create_files(&runs)?;
+    let (files, history) = command.create_files(&runs, seed)?;
     let unusable = |error| Failure::from(error).with_context(format!("the keys {}…", keys.prefix));
     keys.test().await.map_err(unusable)?;
     announce(&survey, &keys);

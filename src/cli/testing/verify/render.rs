@@ -6,6 +6,7 @@ use std::time::Duration;
 use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
 use serde::Serialize;
 
+use super::screen::{Importance, Screen};
 use super::{OutputFiles, timeline};
 use crate::Global;
 use crate::common::units::{short_duration, timestamp};
@@ -14,7 +15,7 @@ use crate::output::{self, Format, Table};
 use crate::testing::check::{CheckResult, render};
 use crate::testing::experiment::Wording;
 use crate::testing::experiment::guarantees::{
-    describe_accepted, print_guarantees, print_untested, print_untested_briefly,
+    brief_untested_row, describe_accepted, guarantee_row, row, untested_rows,
 };
 use kvraft_advice::Command;
 use kvraft_checker::history::Count;
@@ -24,6 +25,7 @@ use kvraft_trial::disruptions::DisruptionTotals;
 use kvraft_trial::exposure::Exposure;
 use kvraft_trial::history_writer::TrialProgress;
 use kvraft_trial::known_bugs::BugMatch;
+use kvraft_trial::properties::PropertyStatus;
 use kvraft_trial::rare_states::RareState;
 use kvraft_trial::statistics::{FaultKindStatistics, Spread};
 use kvraft_trial::summary::Summary;
@@ -34,6 +36,8 @@ use kvraft_types::NodeId;
 
 /// Rows from which a terminal has room for the statistics. The report always has them.
 const ROWS_FOR_STATISTICS: u16 = 50;
+/// Steps of a long story that a small terminal shows.
+const LAST_STEPS: usize = 2;
 
 /// Data to print.
 pub struct TrialSummary<'a> {
@@ -172,25 +176,68 @@ impl TrialSummary<'_> {
             self.print_setup()?;
             output::line("")?;
         }
+        let mut screen = Screen::default();
         if let Some((columns, _)) = terminal {
-            output::verbatim(
-                timeline::lines(self.record, self.statistics, columns.into()).join("\n"),
-            )?;
+            let timeline = timeline::lines(self.record, self.statistics, columns.into());
+            screen.add(Importance::Timeline, timeline.join("\n"));
         }
-        print_guarantees(self.summary)?;
-        let print_missed = if has_room { print_untested } else { print_untested_briefly };
-        print_missed("not tested", &self.summary.not_tested)?;
-        print_missed("not injected", &self.summary.not_injected)?;
-        render::print_violation_of(self.summary.subject, &check)?;
+        self.add_guarantees(&mut screen, has_room);
+        if let Some(found) = check.violation_of(self.summary.subject) {
+            let story = found.describe(usize::MAX);
+            screen.add_with_short_form(Importance::Evidence, story, found.describe(LAST_STEPS));
+        }
+        for bug in check.describe_known_bugs() {
+            screen.add(Importance::Evidence, bug);
+        }
         if has_room {
-            self.print_history_file()?;
+            screen.add(Importance::Background, output::paragraph(self.describe_history_file()));
         }
         if self.summary.subject.is_some() {
-            output::line(format!("check it again: {}", self.check_again()))?;
+            let again = format!("check it again: {}", self.check_again());
+            screen.add(Importance::Context, output::paragraph(again));
         }
+        let report = output::paragraph(format!("report: {}", self.output_files.report.display()));
+        let end = format!("{report}\n{}", output::paragraph(self.verdict_line(&check)));
+        // The shell's prompt needs one row.
+        let rows = match terminal {
+            Some((_, rows)) if !has_room => rows.into(),
+            _ => usize::MAX,
+        };
+        screen.print(rows.saturating_sub(end.lines().count() + 1))?;
+        render::suggest_accepting(&check);
         render::print_hints(&check, &self.check_again());
-        output::line(format!("report: {}", self.output_files.report.display()))?;
-        output::line(self.verdict_line(&check))
+        output::styled_line(end)
+    }
+
+    fn add_guarantees(&self, screen: &mut Screen, has_room: bool) {
+        // Beside a violation, it matters little what held or was not tested.
+        let importance = match self.verdict {
+            TrialVerdict::Violation => Importance::Background,
+            _ => Importance::Essential,
+        };
+        for guarantee in &self.summary.guarantees {
+            let text = guarantee_row(guarantee);
+            match guarantee.status {
+                PropertyStatus::Violated => {
+                    let short = row(guarantee.name, "VIOLATED");
+                    screen.add_with_short_form(Importance::Timeline, text, short);
+                }
+                _ => screen.add(importance, text),
+            }
+        }
+        let reached = self.record.rare_states.iter().filter(|state| state.reached > 0);
+        let reached = reached.map(|state| format!("{} ({})", state.name, state.reached));
+        let reached = Vec::from_iter(reached).join(", ");
+        if !reached.is_empty() {
+            screen.add(Importance::Background, row("rare states", &reached));
+        }
+        let Summary { not_tested, not_injected, .. } = self.summary;
+        for (label, all) in [("not tested", not_tested), ("not injected", not_injected)] {
+            match has_room {
+                true => screen.add(importance, untested_rows(label, all).join("\n")),
+                false => screen.add(importance, brief_untested_row(label, all)),
+            }
+        }
     }
 
     fn print_statistics(&self) -> Result<(), Failure> {
@@ -291,11 +338,11 @@ impl TrialSummary<'_> {
         Ok(())
     }
 
-    fn print_history_file(&self) -> Result<(), Failure> {
+    fn describe_history_file(&self) -> String {
         let recording = &self.record.recording;
         let lines = recording.lines;
         let history = self.output_files.history.display();
-        output::line(format!("\nhistory: {history} ({lines} lines, XXH3 {})", recording.hash))
+        format!("\nhistory: {history} ({lines} lines, XXH3 {})", recording.hash)
     }
 
     fn verdict_line(&self, check: &render::CheckJson<'_>) -> String {

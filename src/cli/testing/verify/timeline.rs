@@ -9,6 +9,8 @@ use kvraft_trial::{InjectedFault, Statistics, TrialRecording};
 /// Width of the rows' names.
 const NAME_WIDTH: usize = 8;
 
+const LEGEND: &str = "█ fault   2 node 2 leads   · none   ▁▄▇ write rate";
+
 /// Returns rows of `width` characters, for the time in which the clients worked.
 pub fn lines(record: &TrialRecording, statistics: &Statistics, width: usize) -> Vec<String> {
     let cells = width.saturating_sub(NAME_WIDTH).max(1);
@@ -20,7 +22,10 @@ pub fn lines(record: &TrialRecording, statistics: &Statistics, width: usize) -> 
     };
 
     let end = short_duration(record.worked);
-    let mut lines = vec![format!("{:NAME_WIDTH$}0s{end:>1$}", "", cells.saturating_sub(2))];
+    // The legend shares its row with the times, because a small terminal has none to spare.
+    let room = cells.saturating_sub("0s".len() + end.len());
+    let legend = if room > LEGEND.chars().count() { LEGEND } else { "" };
+    let mut lines = vec![format!("{:NAME_WIDTH$}0s{legend:^room$}{end}", "")];
     let (of_users, own): (Vec<_>, Vec<_>) =
         record.injected_faults.iter().filter(|it| it.refused.is_none()).partition(|it| it.is_users);
     let mark = |faults: &[&InjectedFault], start, end| {

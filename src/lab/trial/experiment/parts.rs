@@ -109,6 +109,8 @@ pub struct FaultLog {
     pub allowed: Vec<String>,
     /// Kinds that should have occurred, each with the number of nodes that it needs.
     pub requested: BTreeMap<&'static str, usize>,
+    /// Kinds that the run left out, although the user did not exclude them.
+    pub omitted: Vec<crate::exposure::Untested>,
     pub injected: Vec<InjectedFault>,
     /// Further periods in which the run has acted on nodes or members as an operator would.
     pub operated: Vec<Range<u64>>,

@@ -7,13 +7,15 @@ use std::time::Duration;
 use futures::future::select_all;
 use tokio::time::{sleep, timeout};
 
+use super::admin_faults::AdminFaultKind;
 use super::plan::{PlannedFault, PlannedSequence, shuffle};
 use super::sequences::{Moment, Step, Voters};
 use super::{RETRY_DELAY, Shared, forced_snapshots};
 use crate::leader_monitor::Leadership;
+use crate::maintenance::Target;
 use kvraft_chaos::{FaultSpec, NodeSelector};
 use kvraft_control::{ClusterStatus, ControlError, NodeClient, NodeState, NodeStatus, Role, State};
-use kvraft_types::{NodeId, Random};
+use kvraft_types::{NodeId, Random, Term};
 
 /// Time after which a sequence continues without its moment, with default timings.
 const MOMENT_TIMEOUT: Duration = Duration::from_millis(2_500);
@@ -23,13 +25,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(15);
 /// Number of writes that make a [`Moment::Acknowledgement`]. A single one may be older than the
 /// last step, or may only grant a lease.
 const ACKNOWLEDGED_WRITES: u64 = 4;
+/// Time for which a burst or a compaction waits. A leader that is cut off never answers.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Sequence in progress.
 struct Aim<'a> {
     nemesis: &'a Shared,
     /// The cluster at the start.
     before: ClusterStatus,
+    /// Last leader that the sequence has seen, and its term.
     leader: NodeId,
+    term: Term,
     can_force_snapshots: bool,
 }
 
@@ -45,16 +51,24 @@ impl Shared {
         }
         shuffle(&mut voters.followers, &mut random);
         let can_force_snapshots = self.credentials.remote.is_none();
-        let mut aim = Aim { nemesis: self, before, leader: voters.leader, can_force_snapshots };
+        let term = before.term;
+        let mut aim =
+            Aim { nemesis: self, before, leader: voters.leader, term, can_force_snapshots };
         for step in (planned.sequence.steps)(&voters, &mut random) {
             if *self.stopped.borrow() {
                 return true;
             }
-            if !matches!(&step, Step::Inject(kind, _) if !planned.allowed.contains(kind)) {
+            let is_allowed = match &step {
+                Step::Inject(kind, _) => planned.allowed.contains(kind),
+                Step::Compact => planned.allowed.contains(&AdminFaultKind::Compact.name()),
+                Step::Burst | Step::SnapshotDuringBurst => planned.may_burst,
+                _ => true,
+            };
+            if is_allowed {
                 aim.perform(step).await;
             }
         }
-        aim.perform(Step::Heal).await;
+        let _ = self.heal_except(&[]).await;
         true
     }
 
@@ -107,19 +121,47 @@ impl Aim<'_> {
             Step::Snapshot(limit) => {
                 let _ = timeout(limit, forced_snapshots::discard_logs(&self.before)).await;
             }
+            Step::Burst => self.burst().await,
+            Step::SnapshotDuringBurst => {
+                let snapshot = async {
+                    sleep(REQUEST_TIMEOUT / 2).await;
+                    forced_snapshots::discard_logs(&self.before).await;
+                };
+                tokio::join!(self.burst(), snapshot);
+            }
+            Step::Compact => {
+                if let Ok(leader) = self.leader_as_target() {
+                    let _ = leader.compact(0).await;
+                }
+            }
             // A fault that cannot be healed ends by itself.
             Step::HealEarlier => {
-                let last = nemesis.injected.borrow().last().and_then(|it| it.id);
-                let _ = nemesis.heal_except(last).await;
+                let last = nemesis.injected.borrow().last().and_then(|fault| fault.id);
+                let _ = nemesis.heal_except(last.as_slice()).await;
             }
-            Step::Heal => {
-                let _ = nemesis.heal_except(None).await;
+            Step::Heal(kind) => {
+                let mut others = nemesis.injected.borrow().clone();
+                others.retain(|fault| fault.kind != kind);
+                let kept = Vec::from_iter(others.iter().filter_map(|fault| fault.id));
+                let _ = nemesis.heal_except(&kept).await;
             }
         }
     }
 
+    async fn burst(&self) {
+        if let Ok(leader) = self.leader_as_target() {
+            leader.burst().await;
+        }
+    }
+
+    fn leader_as_target(&self) -> Result<Target, String> {
+        Target::new(self.leader, &self.before, &self.nemesis.credentials, REQUEST_TIMEOUT)
+    }
+
     async fn inject(&self, kind: &'static str, mut wish: FaultSpec) {
-        if let FaultSpec::Node { nodes, .. } = &mut wish
+        if let FaultSpec::Node { nodes, .. }
+        | FaultSpec::Isolate { nodes }
+        | FaultSpec::OneWay { from: nodes, .. } = &mut wish
             && nodes[..] == [NodeSelector::Leader]
         {
             *nodes = vec![NodeSelector::Node(self.leader)];
@@ -134,17 +176,19 @@ impl Aim<'_> {
     }
 
     async fn wait_for(&mut self, moment: Moment) {
-        let term = self.before.term;
+        let term = self.term;
         match moment {
             Moment::Acknowledgement => self.nemesis.acknowledgements(ACKNOWLEDGED_WRITES).await,
             Moment::Vote => {
                 let has_voted = |it: &NodeStatus| it.voted_for.is_some_and(|id| id != it.node);
-                self.first_report(|it| it.term > term && has_voted(it)).await;
+                let voter = self.first_report(|it| it.term > term && has_voted(it)).await;
+                self.leader = voter.voted_for.unwrap_or(self.leader);
             }
             Moment::NewLeader => {
                 let leader =
                     self.first_report(|it| it.term > term && it.role == Role::Leader).await;
                 self.leader = leader.node;
+                self.term = leader.term;
                 self.nemesis.leaders.borrow_mut().push(Leadership {
                     since: self.nemesis.history_handle.now(),
                     leader: Some(leader.node),

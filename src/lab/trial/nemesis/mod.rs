@@ -42,7 +42,9 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay between two attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Number of sequences before the first random round.
-const OPENING_SEQUENCES: usize = 2;
+const OPENING_SEQUENCES: usize = 3;
+/// Number of sequences before each later round. A minute then has time for all of them.
+const SEQUENCES_PER_ROUND: usize = 2;
 
 /// Injects faults until it is stopped. If it is dropped, it begins no more faults.
 pub struct Nemesis {
@@ -121,7 +123,7 @@ impl Nemesis {
         if let Some(task) = self.task.take() {
             let _ = task.await;
         }
-        self.shared.heal_except(None).await?;
+        self.shared.heal_except(&[]).await?;
         self.shared.clock_faults.borrow_mut().clear();
         self.shared.remove_extra_voter(|| false).await
     }
@@ -140,7 +142,7 @@ impl Shared {
         let mut sequences = plan.sequences().peekable();
         let mut due_sequences = OPENING_SEQUENCES;
         while let Some((round, admin_faults)) = plan.next_with_admin() {
-            for _ in 0..std::mem::replace(&mut due_sequences, 1) {
+            for _ in 0..std::mem::replace(&mut due_sequences, SEQUENCES_PER_ROUND) {
                 if let Some(sequence) = sequences.peek()
                     && self.run_sequence(sequence).await
                 {
@@ -157,11 +159,11 @@ impl Shared {
         }
     }
 
-    async fn heal_except(&self, kept: Option<FaultId>) -> Result<(), ControlError> {
-        heal(&self.supervisor, |fault| fault.by == self.by && Some(fault.id) != kept).await?;
+    async fn heal_except(&self, kept: &[FaultId]) -> Result<(), ControlError> {
+        heal(&self.supervisor, |fault| fault.by == self.by && !kept.contains(&fault.id)).await?;
         let now = self.history_handle.now();
         for record in &mut *self.injected.borrow_mut() {
-            if kept.is_none() || record.id != kept {
+            if record.id.is_none_or(|id| !kept.contains(&id)) {
                 record.ended = record.ended.min(now.max(record.begun));
             }
         }

@@ -3,14 +3,13 @@
 //! A round has one fault, or two that overlap, and some faults have two parts. A short pause
 //! precedes each round, so that the effects of the previous one can be seen. Most faults are short,
 //! because failures occur when faults begin or end. One in ten is long enough for leases to expire.
-//! Every kind has its turn before any has another. Aimed sequences alternate with
-//! these rounds.
+//! Every kind has its turn before any has another. Aimed sequences run between these rounds.
 
 use std::time::Duration;
 
 use super::admin_faults::{AdminFaultKind, PlannedAdminFault};
 use super::pace::Pace;
-use super::sequences::{SEQUENCES, Sequence};
+use super::sequences::{KINDS, SEQUENCES, Sequence};
 use kvraft_chaos::FaultSpec;
 use kvraft_chaos::catalog::FaultSource;
 use kvraft_config::Timings;
@@ -40,6 +39,7 @@ pub(super) struct PlannedSequence {
     pub seed: u64,
     /// Names of the kinds that it may inject.
     pub allowed: Vec<&'static str>,
+    pub may_burst: bool,
 }
 
 /// Endless sequence of rounds.
@@ -50,7 +50,9 @@ pub struct NemesisPlan {
     /// Kinds that have not had their turn yet, the next one last.
     due_kinds: Vec<&'static dyn FaultSource>,
     sequences: Vec<&'static Sequence>,
+    may_burst: bool,
     admin_kinds: Vec<AdminFaultKind>,
+    is_first_round: bool,
     nodes: Vec<NodeId>,
     pub(super) pace: Pace,
 }
@@ -86,28 +88,33 @@ impl NemesisPlan {
             kinds: fault_kinds,
             due_kinds: Vec::new(),
             sequences: Vec::new(),
+            may_burst: false,
             admin_kinds: Vec::new(),
+            is_first_round: true,
             nodes: nodes.to_vec(),
             pace: Pace::default(),
         }
     }
 
     /// Adds the sequences that the kinds and the number of nodes allow.
-    pub(crate) fn with_sequences(self) -> NemesisPlan {
+    pub(crate) fn with_sequences(self, may_burst: bool) -> NemesisPlan {
         let is_allowed = |name: &&str| self.kinds.iter().any(|kind| kind.name() == *name);
         let fits =
             |it: &&Sequence| it.min_nodes <= self.nodes.len() && it.needs.iter().all(is_allowed);
-        NemesisPlan { sequences: SEQUENCES.iter().filter(fits).collect(), ..self }
+        NemesisPlan { sequences: SEQUENCES.iter().filter(fits).collect(), may_burst, ..self }
     }
 
     /// Returns the sequences in turn, without end. Their number does not change the rounds.
     pub(super) fn sequences(&self) -> impl Iterator<Item = PlannedSequence> + use<> {
         let mut random = Random::from_seed(self.random.clone().bits());
-        let allowed = Vec::from_iter(self.kinds.iter().map(|kind| kind.name()));
+        let mut allowed = Vec::from_iter(self.kinds.iter().map(|kind| kind.name()));
+        allowed.extend(self.admin_kinds.iter().map(|kind| kind.name()));
+        let may_burst = self.may_burst;
         self.sequences.clone().into_iter().cycle().map(move |sequence| PlannedSequence {
             sequence,
             seed: random.bits(),
             allowed: allowed.clone(),
+            may_burst,
         })
     }
 
@@ -116,7 +123,7 @@ impl NemesisPlan {
             self.due_kinds = self.kinds.clone();
             shuffle(&mut self.due_kinds, &mut self.random);
             // The kinds that sequences inject anyway can wait.
-            let is_in_sequence = |name| self.sequences.iter().any(|it| it.needs.contains(&name));
+            let is_in_sequence = |name| !self.sequences.is_empty() && KINDS.contains(&name);
             self.due_kinds.sort_by_key(|kind| !is_in_sequence(kind.name()));
         }
         self.due_kinds.pop().expect("a plan without kinds has no rounds")
@@ -141,10 +148,12 @@ impl NemesisPlan {
         };
         let span = round.faults.first().map_or(round.calm, |fault| fault.lasts);
         let share = 1.0 / (self.kinds.len() + self.admin_kinds.len()) as f64;
+        // With sequences between them, a run has only few rounds.
+        let is_due = std::mem::take(&mut self.is_first_round) && !self.sequences.is_empty();
         let random = &mut self.random;
         let admin_faults = self.admin_kinds.iter().filter_map(|&kind| {
             let least = if kind == AdminFaultKind::Compact { COMPACT_PROBABILITY } else { 0.0 };
-            random.chance(share.max(least)).then(|| PlannedAdminFault {
+            (random.chance(share.max(least)) || is_due).then(|| PlannedAdminFault {
                 kind,
                 after: random.duration(Duration::ZERO..span),
                 node: self.nodes[random.below(self.nodes.len() as u64) as usize],

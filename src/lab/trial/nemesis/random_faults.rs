@@ -6,9 +6,10 @@ use tokio::task::JoinSet;
 
 use super::admin_faults::AdminFaultKind;
 use super::plan::NemesisPlan;
-use super::{Nemesis, forced_snapshots};
+use super::{Nemesis, forced_snapshots, sequences};
 use crate::experiment::cluster::{RunningCluster, cluster_config};
 use crate::experiment::{ExperimentError, FaultLog, Faults};
+use crate::exposure::Untested;
 use crate::healing::check_healing;
 use crate::history_handle::HistoryHandle;
 use crate::kubernetes::Compaction;
@@ -16,6 +17,9 @@ use crate::scenario_runner::TimedMessage;
 use crate::wording::counted;
 use kvraft_chaos::catalog::FaultSource;
 use kvraft_config::Address;
+use kvraft_types::Random;
+
+const OMISSION_PROBABILITY: f64 = 0.3;
 
 /// Kinds of faults that a nemesis may inject.
 #[derive(Default)]
@@ -24,6 +28,10 @@ pub struct Selection {
     pub admin_kinds: Vec<AdminFaultKind>,
     /// True to add aimed sequences. These know only the kinds of the catalog.
     pub is_aimed: bool,
+    /// True if the cluster exists only for this run, so that sequences may fill its logs.
+    pub owns_cluster: bool,
+    /// Kinds that are left out, although the user did not exclude them.
+    pub omitted: Vec<Untested>,
 }
 
 impl Selection {
@@ -40,7 +48,22 @@ impl Selection {
         }
     }
 
-    fn names(&self) -> Vec<String> {
+    pub fn omit(&mut self, name: &str, why: &str) {
+        self.omitted.push(Untested { name: name.to_owned(), why: why.to_owned() });
+    }
+
+    /// Leaves out some of the kinds that no sequence uses, so that the others occur more often.
+    pub fn leave_out_some(&mut self, random: &mut Random) {
+        for kind in std::mem::take(&mut self.kinds) {
+            if sequences::KINDS.contains(&kind.name()) || !random.chance(OMISSION_PROBABILITY) {
+                self.kinds.push(kind);
+            } else {
+                self.omit(kind.name(), "needs another seed");
+            }
+        }
+    }
+
+    pub fn names(&self) -> Vec<String> {
         let admin_names = self.admin_kinds.iter().map(|kind| kind.name());
         self.kinds.iter().map(|kind| kind.name()).chain(admin_names).map(String::from).collect()
     }
@@ -83,7 +106,7 @@ impl RandomFaults {
             .with_timings(&config.map(|config| config.timings).unwrap_or_default())
             .with_admin_kinds(&selection.admin_kinds);
         if is_allowed && selection.is_aimed && cluster.can_aim_faults() {
-            plan = plan.with_sequences();
+            plan = plan.with_sequences(selection.owns_cluster);
         }
         let supervisor = cluster.supervisor.clone();
         let owner = format!("verify, seed {seed}");
@@ -122,6 +145,7 @@ impl Faults for RandomFaults {
         FaultLog {
             allowed: self.options.selection.names(),
             requested: kinds.chain(admin_kinds.iter().map(|kind| (kind.name(), 1))).collect(),
+            omitted: self.options.selection.omitted.clone(),
             injected: self.nemesis.injected_faults(),
             leaders: self.nemesis.shared.leaders.take(),
             healing: Some(check_healing(healed, &self.supervisor).await),

@@ -8,7 +8,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use self::Step::{Await, Heal, HealEarlier, Inject, Snapshot, Wait};
+use self::Step::{
+    Await, Burst, Compact, Heal, HealEarlier, Inject, Snapshot, SnapshotDuringBurst, Wait,
+};
 use kvraft_chaos::catalog::{Corruption, Damage};
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{ClockFault, FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
@@ -30,7 +32,8 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) enum Moment {
     /// Clients have had writes acknowledged since the previous step.
     Acknowledgement,
-    /// A node has voted for another one, in a later term than the sequence began in.
+    /// A node has voted for another one, in a later term than that of the last leader. From then
+    /// on, the candidate counts as the last leader.
     Vote,
     /// A node leads such a term.
     NewLeader,
@@ -40,17 +43,23 @@ pub(super) enum Moment {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Step {
-    /// Injects a fault if `--faults` has this name. In a fault of nodes, `leader` is the last
-    /// leader that the sequence has seen.
+    /// Injects a fault if `--faults` has this name. `leader` is the last leader that the
+    /// sequence has seen.
     Inject(&'static str, FaultSpec),
     Await(Moment),
     Wait(Duration),
     /// Makes all nodes take a snapshot, and waits at most this long for them.
     Snapshot(Duration),
+    /// Sends many writes to the last leader, if the run owns its cluster.
+    Burst,
+    /// Makes all nodes take a snapshot, while a burst moves their logs on to further segments.
+    SnapshotDuringBurst,
+    /// Discards the past revisions, if `--faults` has `compact`.
+    Compact,
     /// Ends all faults except the last one.
     HealEarlier,
-    /// Ends all faults, as the end of the sequence does.
-    Heal,
+    /// Ends the faults with this name. The end of the sequence ends all.
+    Heal(&'static str),
 }
 
 /// Running voters at the start of a sequence.
@@ -79,41 +88,135 @@ pub(super) struct Sequence {
     pub steps: fn(&Voters, &mut Random) -> Vec<Step>,
 }
 
-/// A run begins with these in this order, so that even a short one tests reads and durability.
+/// Names of all kinds of fault that the sequences inject.
+pub(super) const KINDS: &[&str] = &[
+    "partition",
+    "isolate",
+    "one-way",
+    "pause",
+    "kill",
+    "power-cut",
+    "corrupt",
+    "disk",
+    "clock",
+    "delay",
+    "reorder",
+];
+
+/// A run begins with these in this order, so that even a short one has a partition, a pause and a
+/// power cut.
 pub(super) static SEQUENCES: &[Sequence] = &[
-    Sequence { needs: &["isolate"], min_nodes: 3, steps: isolate_leader },
+    Sequence { needs: &["partition"], min_nodes: 3, steps: leave_leader_in_minority },
+    Sequence { needs: &["pause"], min_nodes: 3, steps: pause_leader },
     Sequence { needs: &["power-cut"], min_nodes: 1, steps: cut_power_after_acknowledgement },
     Sequence { needs: &["kill"], min_nodes: 3, steps: kill_leader_after_acknowledgement },
-    Sequence { needs: &["power-cut"], min_nodes: 3, steps: cut_power_after_election },
     Sequence { needs: &["isolate", "kill"], min_nodes: 3, steps: kill_after_snapshot },
-    Sequence { needs: &["partition"], min_nodes: 3, steps: change_majority },
+    Sequence { needs: &["power-cut"], min_nodes: 3, steps: cut_power_after_election },
+    Sequence { needs: &["partition", "power-cut"], min_nodes: 3, steps: cut_power_of_slow_leader },
+    Sequence { needs: &["partition", "isolate"], min_nodes: 3, steps: elect_beside_stale_log },
+    Sequence { needs: &["power-cut"], min_nodes: 1, steps: cut_power_after_log_is_shortened },
+    Sequence { needs: &["partition"], min_nodes: 3, steps: replace_stale_log_by_snapshot },
     Sequence { needs: &["partition", "corrupt"], min_nodes: 3, steps: shorten_common_log },
+    Sequence { needs: &["partition"], min_nodes: 3, steps: change_majority },
     Sequence { needs: &["power-cut", "disk"], min_nodes: 1, steps: cut_power_after_failed_sync },
-    Sequence { needs: &["partition"], min_nodes: 3, steps: leave_leader_in_minority },
+    Sequence {
+        needs: &["partition", "reorder"],
+        min_nodes: 3,
+        steps: change_majority_after_old_messages,
+    },
+    Sequence {
+        needs: &["partition", "isolate", "one-way", "delay"],
+        min_nodes: 3,
+        steps: elect_rivals_in_turn,
+    },
     Sequence { needs: &["power-cut"], min_nodes: 1, steps: cut_power_during_snapshot },
     Sequence { needs: &["power-cut"], min_nodes: 3, steps: cut_power_after_vote },
 ];
 
-fn isolate_leader(voters: &Voters, _: &mut Random) -> Vec<Step> {
-    let isolate = FaultSpec::Isolate { nodes: select(&[voters.leader]) };
-    depose(voters.leader, Inject("isolate", isolate))
-}
-
-/// The minority collects entries that it must never apply, and must replace afterwards.
+/// A deposed leader must not answer. With a stopped clock, it does not even step down. Its minority
+/// collects entries that it must never apply, and must replace afterwards.
 fn leave_leader_in_minority(voters: &Voters, _: &mut Random) -> Vec<Step> {
     let (dispensable, _) = voters.split_followers();
-    depose(voters.leader, partition(&[&[voters.leader], &dispensable[1..]].concat()))
-}
-
-/// A deposed leader must not answer. With a stopped clock, it does not even step down.
-fn depose(leader: NodeId, cut: Step) -> Vec<Step> {
     vec![
-        Inject("clock", on(&[leader], NodeFault::Clock(ClockFault::Stop))),
-        cut,
+        Inject("clock", on(&[voters.leader], NodeFault::Clock(ClockFault::Stop))),
+        partition(&[&[voters.leader], &dispensable[1..]].concat()),
         Await(Moment::NewLeader),
         Await(Moment::Acknowledgement),
         Wait(READING_TIME),
     ]
+}
+
+/// A leader that wakes up must not answer the requests that have waited for it.
+fn pause_leader(voters: &Voters, _: &mut Random) -> Vec<Step> {
+    vec![
+        Inject("pause", on(&[voters.leader], NodeFault::Pause)),
+        Await(Moment::NewLeader),
+        Await(Moment::Acknowledgement),
+    ]
+}
+
+/// Leaves the leader with the longest log, and the other nodes with entries of a later term.
+fn leave_stale_log(voters: &Voters) -> Vec<Step> {
+    vec![
+        partition(&[voters.leader]),
+        Burst,
+        Await(Moment::NewLeader),
+        Await(Moment::Acknowledgement),
+    ]
+}
+
+/// Pauses as many followers as the cluster can do without, except one.
+fn pause_spare_followers(voters: &Voters) -> Vec<Step> {
+    let (dispensable, _) = voters.split_followers();
+    let spare = &dispensable[1..];
+    Vec::from_iter((!spare.is_empty()).then(|| Inject("pause", on(spare, NodeFault::Pause))))
+}
+
+/// An election needs the vote of the node with the longest log, which must not win it.
+fn elect_beside_stale_log(voters: &Voters, _: &mut Random) -> Vec<Step> {
+    let election = vec![
+        isolate_last_leader(),
+        Heal("partition"),
+        Await(Moment::NewLeader),
+        Await(Moment::Acknowledgement),
+    ];
+    [pause_spare_followers(voters), leave_stale_log(voters), election].concat()
+}
+
+/// A snapshot ends in the middle of its receiver's log, whose later entries were never committed.
+fn replace_stale_log_by_snapshot(voters: &Voters, _: &mut Random) -> Vec<Step> {
+    let install =
+        vec![Snapshot(SNAPSHOT_TIMEOUT), Heal("partition"), Await(Moment::SnapshotInstall)];
+    [leave_stale_log(voters), install].concat()
+}
+
+/// Figure 8 of the paper, on slow links that give the nemesis time to act.
+fn elect_rivals_in_turn(voters: &Voters, _: &mut Random) -> Vec<Step> {
+    let delay = Duration::from_millis(80);
+    let policy = Policy { delay, rate: Some(400 << 10), ..Policy::default() };
+    let mute = FaultSpec::OneWay { from: vec![NodeSelector::Leader], to: vec![NodeSelector::All] };
+    let steps = vec![
+        Inject("delay", FaultSpec::Link { links: Links::All, policy }),
+        // The leader is cut off, and collects entries that take a second to send.
+        partition(&[voters.leader]),
+        Burst,
+        // Its rival wins the election, but its first entry arrives nowhere.
+        Await(Moment::Vote),
+        Inject("one-way", mute),
+        Await(Moment::NewLeader),
+        isolate_last_leader(),
+        // The first one leads again, and replicates only some of its old entries.
+        Heal("partition"),
+        Await(Moment::NewLeader),
+        Wait(delay * 8),
+        // The rival returns without it, and may replace those entries.
+        partition(&[voters.leader]),
+        Heal("one-way"),
+        Heal("isolate"),
+        Await(Moment::NewLeader),
+        Wait(delay * 4),
+    ];
+    [pause_spare_followers(voters), steps].concat()
 }
 
 /// An acknowledged write must be on a majority of disks, so the followers alone must have it.
@@ -138,12 +241,10 @@ fn cut_power_after_acknowledgement(voters: &Voters, random: &mut Random) -> Vec<
 fn kill_leader_after_acknowledgement(voters: &Voters, random: &mut Random) -> Vec<Step> {
     let delay_millis = between(SHORT_DELAY_MILLIS, random);
     let slow_disk = DiskFaultPolicy { delay_millis, ..DiskFaultPolicy::default() };
-    let from = NodeSelector::Node(voters.leader);
-    let links = Links::These(vec![LinkSelector { from, to: NodeSelector::All, both: false }]);
     let policy = Policy { delay: Duration::from_millis(2 * delay_millis), ..Policy::default() };
     vec![
         Inject("disk", on(&voters.followers, NodeFault::Disk(slow_disk))),
-        Inject("delay", FaultSpec::Link { links, policy }),
+        Inject("delay", links_from(voters.leader, NodeSelector::All, policy)),
         Await(Moment::Acknowledgement),
         Await(Moment::Acknowledgement),
         Inject("kill", on(&[voters.leader], NodeFault::Kill)),
@@ -177,15 +278,18 @@ fn cut_power_after_vote(voters: &Voters, random: &mut Random) -> Vec<Step> {
     ]
 }
 
-/// A snapshot must hold the whole state, both for its receiver and for the node that took it.
+/// A snapshot must hold the whole state, both for its receiver and for the node that took it. The
+/// receiver's watches must not skip the changes in between.
 fn kill_after_snapshot(voters: &Voters, _: &mut Random) -> Vec<Step> {
     let (lagging, others) = voters.split_followers();
     vec![
         Inject("isolate", FaultSpec::Isolate { nodes: select(lagging) }),
         Await(Moment::Acknowledgement),
+        Compact,
         Snapshot(SNAPSHOT_TIMEOUT),
-        Heal,
+        Heal("isolate"),
         Await(Moment::SnapshotInstall),
+        Wait(RESPONSE_TIME),
         Inject("kill", on(&[voters.leader, lagging[0], others[0]], NodeFault::Kill)),
     ]
 }
@@ -199,6 +303,11 @@ fn cut_power_during_snapshot(voters: &Voters, random: &mut Random) -> Vec<Step> 
     ]
 }
 
+/// Once segments are deleted, the snapshot alone holds their entries. Later entries must stay.
+fn cut_power_after_log_is_shortened(voters: &Voters, random: &mut Random) -> Vec<Step> {
+    vec![forgetful_disks(2..10, random), SnapshotDuringBurst, cut_power(&voters.all())]
+}
+
 /// Two majorities have only one node in common. It must pass the writes of the first on to the
 /// second, even after a restart, and must not vote if damage has made it lose them.
 fn change_majority(voters: &Voters, random: &mut Random) -> Vec<Step> {
@@ -206,6 +315,44 @@ fn change_majority(voters: &Voters, random: &mut Random) -> Vec<Step> {
         true => restart_common_node(voters, "corrupt", NodeFault::Corrupt(Corruption::default())),
         false => restart_common_node(voters, "kill", NodeFault::Kill),
     }
+}
+
+/// The same with the leader as the common node. It must not count its own copy of an entry while
+/// only its disk is behind.
+fn cut_power_of_slow_leader(voters: &Voters, random: &mut Random) -> Vec<Step> {
+    let (lagging, others) = voters.split_followers();
+    vec![
+        partition(lagging),
+        Await(Moment::Acknowledgement),
+        forgetful_disks_of(select(&[voters.leader]), STALLED_SYNC_MILLIS, random),
+        Wait(RESPONSE_TIME),
+        cut_power(&[voters.leader]),
+        partition(others),
+        HealEarlier,
+        Await(Moment::Acknowledgement),
+    ]
+}
+
+/// The same without a restart. The common node must keep what it has acknowledged, although older
+/// messages arrive again and late.
+fn change_majority_after_old_messages(voters: &Voters, _: &mut Random) -> Vec<Step> {
+    let (lagging, others) = voters.split_followers();
+    let (common, left_behind) = others.split_at(1);
+    let policy = Policy {
+        duplicate: 1.0,
+        reorder: 0.5,
+        reorder_hold: RESPONSE_TIME / 4,
+        ..Policy::default()
+    };
+    vec![
+        partition(lagging),
+        Inject("reorder", links_from(voters.leader, NodeSelector::Node(common[0]), policy)),
+        Await(Moment::Acknowledgement),
+        Await(Moment::Acknowledgement),
+        partition(&[&[voters.leader], left_behind].concat()),
+        HealEarlier,
+        Await(Moment::Acknowledgement),
+    ]
 }
 
 /// The same with a log that loses its end, as in Jepsen's test of NATS 2.12.1.
@@ -240,13 +387,21 @@ fn cut_power_after_failed_sync(voters: &Voters, random: &mut Random) -> Vec<Step
 }
 
 fn forgetful_disks(delay_millis: Range<u64>, random: &mut Random) -> Step {
+    forgetful_disks_of(vec![NodeSelector::All], delay_millis, random)
+}
+
+fn forgetful_disks_of(
+    nodes: Vec<NodeSelector>,
+    delay_millis: Range<u64>,
+    random: &mut Random,
+) -> Step {
     let fault = NodeFault::Disk(DiskFaultPolicy {
         lose_unsynced: true,
         torn: random.chance(0.5),
         delay_millis: between(delay_millis, random),
         ..DiskFaultPolicy::default()
     });
-    Inject("power-cut", FaultSpec::Node { nodes: vec![NodeSelector::All], fault })
+    Inject("power-cut", FaultSpec::Node { nodes, fault })
 }
 
 fn cut_power(nodes: &[NodeId]) -> Step {
@@ -255,6 +410,15 @@ fn cut_power(nodes: &[NodeId]) -> Step {
 
 fn partition(side: &[NodeId]) -> Step {
     Inject("partition", FaultSpec::Partition { groups: vec![select(side)] })
+}
+
+fn isolate_last_leader() -> Step {
+    Inject("isolate", FaultSpec::Isolate { nodes: vec![NodeSelector::Leader] })
+}
+
+fn links_from(node: NodeId, to: NodeSelector, policy: Policy) -> FaultSpec {
+    let from = NodeSelector::Node(node);
+    FaultSpec::Link { links: Links::These(vec![LinkSelector { from, to, both: false }]), policy }
 }
 
 fn on(nodes: &[NodeId], fault: NodeFault) -> FaultSpec {
@@ -291,6 +455,7 @@ mod tests {
                 for step in (sequence.steps)(&voters, &mut random) {
                     let Inject(name, wish) = step else { continue };
                     assert!(random_faults().any(|it| it.name == name), "{name}");
+                    assert!(KINDS.contains(&name), "{name}");
                     names.push(name);
                     let by = String::new();
                     let injection =

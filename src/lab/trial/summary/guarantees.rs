@@ -7,6 +7,7 @@ use crate::check::TrialCheck;
 use crate::exposure::Exposure;
 use crate::final_checks::EQUAL_REPLICAS;
 use crate::known_bugs::{BugMatch, BugMatches};
+use crate::node_counters::SOUND_NODES;
 use crate::node_exits::NO_CRASH;
 use crate::properties::{FoundViolation, PropertyResult, PropertyStatus, promise};
 use crate::verdict::TrialRecording;
@@ -21,7 +22,8 @@ const ONE_LEADER: &str = "one leader a term";
 const OF_THE_RUN: [&str; 4] = ["healing", "writes", "users removed", "clean-up"];
 
 /// Checks whose failure explains that of others, the most basic one first.
-const CAUSES: [&str; 6] = ["quota", "history", ONE_LEADER, NO_CRASH, RECOVERY, "writes"];
+const CAUSES: [&str; 7] =
+    ["quota", "history", ONE_LEADER, NO_CRASH, SOUND_NODES, RECOVERY, "writes"];
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Guarantee {

@@ -1,5 +1,6 @@
 //! The verdict on a trial in plain sentences. The terminal and the report show the same ones.
 
+mod contradiction;
 mod guarantees;
 mod reason;
 
@@ -26,7 +27,7 @@ pub struct Summary {
     pub first_violation_seconds: Option<f64>,
     pub guarantees: Vec<Guarantee>,
     pub not_tested: Vec<Untested>,
-    /// Requested kinds of fault that never took effect.
+    /// Kinds of fault that never took effect, or that the run left out.
     pub not_injected: Vec<Untested>,
 }
 
@@ -77,6 +78,7 @@ fn first_violation(record: &TrialRecording, violations: &[FoundViolation<'_>]) -
 
 fn not_tested(record: &TrialRecording, properties: &[PropertyResult]) -> Vec<Untested> {
     let mut all = Vec::from_iter(record.coverage.omitted_nodes.clone());
+    all.extend(record.coverage.hindered_check.clone());
     let mut add = |name: &str, needs: &str| {
         all.push(Untested { name: name.to_owned(), why: format!("needs {needs}") });
     };

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use super::contradiction;
 use crate::properties::FoundViolation;
 use kvraft_checker::evidence::stores_value;
 use kvraft_checker::history::{Call, Found, History, Operation, Outcome, TxnAction};
@@ -83,7 +84,8 @@ pub(crate) fn common_name(violation: &Violation, history: &History) -> Option<&'
 
 pub(super) fn sentence(violation: &Violation, history: &History) -> String {
     let Some(MissedChange { symptom, node, age }) = MissedChange::of(violation, history) else {
-        return as_clause(&violation.story.why);
+        return contradiction::describe(violation, history)
+            .unwrap_or_else(|| as_clause(&violation.story.why));
     };
     let node = node.map_or("a node".to_owned(), |node| format!("node {node}"));
     let what = match symptom {

@@ -174,7 +174,8 @@ async fn run_on_new_cluster(
 ) -> Result<ScenarioRunResult, Failure> {
     let mut config = config.clone();
     let engine = command.engine.resolve(&mut config, &[]).await?;
-    on_new_cluster(&config, &engine, interrupt, async |cluster, _, interrupt| {
+    let cluster = TemporaryCluster::new(&config, &engine)?;
+    on_new_cluster(cluster, config.nodes, interrupt, async |cluster, _, interrupt| {
         let runs = output_files::temporary_runs_directory(&Home::from_environment()?);
         let start_options = TemporaryCluster::start_options();
         let watchdog = SupervisorWatchdog { directory: &cluster.directory, start_options };
@@ -250,6 +251,7 @@ async fn run_scenario(
         },
         workload,
         covers_every_node: false,
+        checks_soundness: false,
         history: Some(output_files.create_files()?),
         prefix: "scenario/",
         joins: scenario.joins(),

@@ -8,7 +8,7 @@ use crate::common::units::short_duration;
 use crate::failure::Failure;
 use crate::output::{self, Format, Table};
 use crate::testing::check::{CheckResult, render};
-use crate::testing::experiment::guarantees::{describe_accepted, print_guarantees, print_untested};
+use crate::testing::experiment::guarantees::{describe_accepted, print_guarantees, untested_rows};
 use kvraft_scenario::Finding;
 use kvraft_trial::experiment::judgement::Judgement;
 use kvraft_trial::known_bugs::BugMatch;
@@ -111,7 +111,9 @@ pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
     }
     table.print()?;
     print_guarantees(summary)?;
-    print_untested("not tested", record.coverage.omitted_nodes.as_slice())?;
+    let untested = record.coverage.omitted_nodes.iter().chain(&record.coverage.hindered_check);
+    let untested = Vec::from_iter(untested.cloned());
+    untested_rows("not tested", &untested).iter().try_for_each(output::styled_line)?;
     if let Some((step, why)) = never_began {
         let line = scenario.steps.get(*step).map_or(0, |step| step.line);
         output::line(format!("{}:{line}: this step never began: {why}", scenario.file))?;
