@@ -8,7 +8,7 @@ ARGS ?=
 export PREFIX NAME N ETCD FEATURES
 
 .PHONY: install up down ops test lint test-system dashboards soak operator museum fuzz watch-tests
-.PHONY: bench-links bench-engine instructions recipes grafana
+.PHONY: coverage bench-links bench-engine instructions recipes grafana
 .PHONY: clients bench otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
 .PHONY: clean-machines controllers lessons ci stress test-full publish pictures api-docs
 .PHONY: test-share which-share storage-suite porcupine etcd-3.6 envtest odd-caller
@@ -106,6 +106,9 @@ clean-machines: ## Follow the README on minimal Debians (SUITES=trixie STEPS="re
 
 museum: ## Measure how often kvctl verify catches known bugs in real nodes (BUGS="…")
 	@bash ops/make/test/museum.sh $(ARGS)
+
+coverage: ## List the lines of the store that verify --up and sim do not execute (ARGS=--help)
+	@bash ops/make/test/coverage.sh $(ARGS)
 
 otel: ## Test the export of traces to OpenTelemetry
 	@bash ops/make/test/otel.sh

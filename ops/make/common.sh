@@ -148,6 +148,23 @@ need_component() {
     rustup component add "$2"
 }
 
+# need_llvm_tools PURPOSE: puts tools that read the compiler's profiles first on the path.
+need_llvm_tools() {
+    local tools version
+    tools=$(dirname "$(rustc --print target-libdir)")/bin
+    version=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
+    local place=$target/llvm-$version
+    PATH=$tools:$place/bin:$PATH
+    if [ -x "$tools/llvm-profdata" ] || [ -x "$place/bin/llvm-profdata" ]; then
+        return
+    fi
+    have rustup && rustup component add llvm-tools 2>/dev/null && return
+    have micromamba || die "$1 needs the tools of LLVM
+next: run \`rustup component add llvm-tools\`, or install micromamba"
+    rm -rf "$place"
+    micromamba create --quiet --yes --prefix "$place" --channel conda-forge "llvm-tools=$version"
+}
+
 commit() {
     local id
     id=$(git rev-parse --short=12 HEAD 2>/dev/null) || {

@@ -17,23 +17,6 @@ host=$(rustc -vV | sed -n 's/^host: //p')
 node=$place/$host/dist/kvnode
 mkdir -p "$place"
 
-# Puts an llvm-profdata that reads the compiler's profiles first on the path.
-need_profdata() {
-    local tools llvm
-    tools=$(rustc --print sysroot)/lib/rustlib/$host/bin
-    llvm=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
-    PATH=$tools:$place/llvm-$llvm/bin:$PATH
-    if [ -x "$tools/llvm-profdata" ] || [ -x "$place/llvm-$llvm/bin/llvm-profdata" ]; then
-        return
-    fi
-    have rustup && rustup component add llvm-tools 2>/dev/null && return
-    have micromamba || die "profile-guided optimisation needs llvm-profdata
-next: run \`rustup component add llvm-tools\`, or install micromamba, or build with PGO=0"
-    rm -rf "$place/llvm-$llvm"
-    micromamba create --quiet --yes --prefix "$place/llvm-$llvm" --channel conda-forge \
-        "llvm-tools=$llvm"
-}
-
 # build_node FLAG [RUSTC_OPTION...]: every crate gets the flag, and only kvnode's gets the options.
 # --target keeps the flag away from macros and build scripts.
 build_node() {
@@ -93,7 +76,7 @@ train() (
     mv "$profile.tmp" "$profile"
 )
 
-need_profdata
+need_llvm_tools "profile-guided optimisation (PGO=0 does without)"
 # The training must not fail for lack of its load generator after the long build.
 build_benchmark against_etcd
 step "an instrumented kvnode" build_instrumented_node "$@"

@@ -5,17 +5,14 @@
 # The programs are built with `--features museum`, and copied to their own directory.
 #
 # Judging by the code, the bugs that a run can miss need these coincidences:
-# - `snapshot-keeps-suffix`: a follower has conflicting entries beyond the snapshot.
 # - `old-leader-revokes-lease`: a lease is renewed past the old leader's deadline.
 # - `commit-past-match`: a commit index reaches a conflicting entry before its replacement does.
 # - `corruption-cut`: the damaged node has the only copy in the next majority.
 # - `vote-before-disk`: two candidates ask for one term, before and after a power cut.
 # - `read-before-noop`: a read is confirmed before the new leader's first entry commits.
-# - `sync-retried`: a majority loses the same write in a failed sync, and then its power.
-# - `short-append-truncates`: an old message overtakes newer ones, and then the leader fails.
+# - `short-append-truncates`: an old message arrives between an acknowledgement and the news of
+#   its commit, and the leader is cut off before the next one.
 # - `old-snapshot-installed`: a whole snapshot arrives after the entries that follow it.
-# - `compaction-gap`: the power fails between a compaction and the sync of its snapshot.
-# - `figure-8`: three leaders fail in turn, each at one exact message.
 # shellcheck source=ops/make/common.sh
 . "$(dirname "$0")/../common.sh"
 
