@@ -1,6 +1,7 @@
 //! Past versions of one key: all but its latest.
 
 use imbl::Vector;
+use triomphe::Arc;
 
 use super::key_version::KeyVersion;
 use kvraft_types::Revision;
@@ -13,7 +14,8 @@ pub enum OldVersions {
     #[default]
     None,
     One(KeyVersion),
-    Many(Box<Vector<KeyVersion>>),
+    /// Shared, because a write to a tree that has a copy clones all keys of a leaf.
+    Many(Arc<Vector<KeyVersion>>),
 }
 
 impl OldVersions {
@@ -66,16 +68,16 @@ impl OldVersions {
         match self {
             OldVersions::None => *self = OldVersions::One(item),
             OldVersions::One(first) => {
-                *self = OldVersions::Many(Box::new([first.clone(), item].into_iter().collect()));
+                *self = OldVersions::Many(Arc::new([first.clone(), item].into_iter().collect()));
             }
-            OldVersions::Many(items) => items.push_back(item),
+            OldVersions::Many(items) => Arc::make_mut(items).push_back(item),
         }
     }
 
     /// Removes the newest version.
     pub fn pop(&mut self) -> Option<KeyVersion> {
         let OldVersions::Many(items) = self else { return self.remove_first() };
-        let last = items.pop_back();
+        let last = Arc::make_mut(items).pop_back();
         self.shrink();
         last
     }
@@ -111,7 +113,7 @@ impl OldVersions {
         match self {
             OldVersions::Many(items) => {
                 let index = items.binary_search_by(|item| item.mod_revision().cmp(&revision));
-                let removed = items.remove(index.ok()?);
+                let removed = Arc::make_mut(items).remove(index.ok()?);
                 self.shrink();
                 Some(removed)
             }
@@ -123,7 +125,7 @@ impl OldVersions {
     fn remove_first(&mut self) -> Option<KeyVersion> {
         match self {
             OldVersions::Many(items) => {
-                let first = items.pop_front();
+                let first = Arc::make_mut(items).pop_front();
                 self.shrink();
                 first
             }
@@ -139,7 +141,7 @@ impl OldVersions {
         if let OldVersions::Many(items) = self
             && items.len() == 1
         {
-            *self = items.pop_front().map_or(OldVersions::None, OldVersions::One);
+            *self = Arc::make_mut(items).pop_front().map_or(OldVersions::None, OldVersions::One);
         }
     }
 }
