@@ -9,6 +9,7 @@ use clap::{Args, Parser, Subcommand, value_parser};
 
 use kvraft::config::{ConfigError, Members, NodeConfig};
 use kvraft::node::{self, EXIT_CONFIGURATION, NodeError};
+use kvraft_config::client_threads;
 use kvraft_config::gateway_errors::{self, GatewayErrors};
 use kvraft_config::requests::{self, RequestSettings};
 use kvraft_config::{TimeoutMode, timeout_mode};
@@ -106,6 +107,10 @@ struct Run {
     /// Memory for all clients [default: a quarter of what the data leaves, at most 1GiB].
     #[arg(long, value_name = "SIZE", env = "KVRAFT_CLIENT_MEMORY", value_parser = client_memory)]
     client_memory: Option<usize>,
+    /// Threads that serve etcd's API [default: one for each core, at most 8; none on one core].
+    #[arg(long, value_name = "N", env = client_threads::VARIABLE,
+          value_parser = value_parser!(u16).range(..=client_threads::MAX))]
+    client_threads: Option<u16>,
     /// Limit of the operations in each branch of a transaction, as in etcd.
     #[arg(long, value_name = "N", env = requests::OPERATIONS_VARIABLE,
           default_value_t = Limits::DEFAULT.max_txn_ops)]
@@ -271,13 +276,21 @@ fn execute(command: Command) -> Result<(), Failure> {
 
 fn run(arguments: Run) -> Result<(), Failure> {
     let Run { max_version, timeouts, client_memory, gateway_errors, host, .. } = arguments;
-    let Run { config, max_txn_ops, max_request_bytes, limits, .. } = arguments;
+    let Run { config, max_txn_ops, max_request_bytes, limits, client_threads, .. } = arguments;
     let check_requests = |consensus| {
         let valid = RequestSettings { max_txn_ops, max_request_bytes }.validate(consensus);
         valid.map_err(HostError::Refused)
     };
     let limits = Limits { max_txn_ops, max_request_bytes, ..limits.unwrap_or(Limits::DEFAULT) };
-    let options = RunOptions { max_version, timeouts, client_memory, gateway_errors, limits };
+    let options = RunOptions {
+        max_version,
+        timeouts,
+        client_memory,
+        gateway_errors,
+        limits,
+        client_threads: client_threads.map(usize::from),
+        owns_process: true,
+    };
     let Some(file) = config else {
         check_requests(Default::default())?;
         return Ok(standalone::run_with(host.into_options()?, options)?);

@@ -19,13 +19,15 @@
 //! that it can shut down in an orderly way. Up to [`MAX_CLOSING`] such connections may exist in
 //! addition to the limit.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
+
+use crate::sync::lock;
 
 /// Time that a new connection has for its first request before it may be closed.
 pub const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(5);
@@ -33,156 +35,168 @@ pub const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(5);
 /// Maximum number of connections that are shutting down at the same time.
 pub const MAX_CLOSING: usize = 64;
 
-/// Open connections of a listener. See the [module](self).
+/// Open connections of a listener. See the [module](self). Clones share them.
+#[derive(Clone, Debug)]
+pub struct Connections(Arc<Mutex<Table>>);
+
 #[derive(Debug)]
-pub struct Connections {
-    limit: Cell<usize>,
+struct Table {
+    limit: usize,
     idle: Duration,
     /// Open connections in the order in which they were accepted.
-    open: RefCell<BTreeMap<u64, Rc<LimitState>>>,
-    next_number: Cell<u64>,
+    open: BTreeMap<u64, Arc<Slot>>,
+    /// Connections among them that have been asked to close.
+    closing: BTreeSet<u64>,
+    next_number: u64,
 }
 
 #[derive(Debug)]
-struct LimitState {
-    /// Start of the current idle time. Only valid while `requests` is zero.
-    idle_since: Cell<Instant>,
-    was_used: Cell<bool>,
-    /// Number of requests in progress.
-    requests: Cell<usize>,
-    is_closing: Cell<bool>,
+struct Slot {
+    usage: Mutex<Usage>,
     eviction: Notify,
 }
 
-/// Open connection. Dropping it frees its slot.
+#[derive(Clone, Copy, Debug)]
+struct Usage {
+    /// Start of the current idle time. Only valid while `requests` is zero.
+    idle_since: Instant,
+    was_used: bool,
+    /// Number of requests in progress.
+    requests: usize,
+}
+
+/// Open connection, which any thread may serve. Dropping it frees its slot.
 #[derive(Debug)]
 pub struct Connection {
     number: u64,
-    state: Rc<LimitState>,
-    connections: Rc<Connections>,
+    slot: Arc<Slot>,
+    connections: Connections,
 }
 
 /// Request in progress, which ends when this is dropped. Meanwhile the connection is not idle.
 #[derive(Debug)]
-pub struct RequestGuard(Rc<LimitState>);
+pub struct RequestGuard(Arc<Slot>);
 
 impl Connections {
     /// Creates a limit of `limit` connections. A connection may be closed once it has had no
     /// request for `idle`.
     pub fn new(limit: usize, idle: Duration) -> Rc<Connections> {
-        let (open, begun) = (RefCell::default(), Cell::new(0));
-        Rc::new(Connections { limit: Cell::new(limit), idle, open, next_number: begun })
+        let table =
+            Table { limit, idle, open: BTreeMap::new(), closing: BTreeSet::new(), next_number: 0 };
+        Rc::new(Connections(Arc::new(Mutex::new(table))))
     }
 
     /// Registers a new connection; returns `None` if there is no room for it and none can be made.
     pub fn admit(self: &Rc<Self>) -> Option<Connection> {
-        if self.is_full() && !self.make_room() {
+        let mut table = lock(&self.0);
+        if table.is_full() && !table.make_room() {
             return None;
         }
-        let state = Rc::new(LimitState {
-            idle_since: Cell::new(Instant::now()),
-            was_used: Cell::new(false),
-            requests: Cell::new(0),
-            is_closing: Cell::new(false),
-            eviction: Notify::new(),
-        });
-        let number = self.next_number.get();
-        self.next_number.set(number + 1);
-        self.open.borrow_mut().insert(number, Rc::clone(&state));
-        Some(Connection { number, state, connections: Rc::clone(self) })
+        let usage = Usage { idle_since: Instant::now(), was_used: false, requests: 0 };
+        let slot = Arc::new(Slot { usage: Mutex::new(usage), eviction: Notify::new() });
+        let number = table.next_number;
+        table.next_number += 1;
+        table.open.insert(number, Arc::clone(&slot));
+        Some(Connection { number, slot, connections: Connections::clone(self) })
     }
 
     /// Asks the connection that is needed least to close. Returns false if all are needed.
     pub fn make_room(&self) -> bool {
-        let least_needed = self.eviction_candidate().filter(|_| self.closing_count() < MAX_CLOSING);
-        if let Some(connection) = &least_needed {
-            connection.is_closing.set(true);
-            connection.eviction.notify_one();
-        }
-        least_needed.is_some()
+        lock(&self.0).make_room()
     }
 
     /// Asks all connections to close.
     #[doc(hidden)]
     pub fn close_all(&self) {
-        self.open.borrow().values().for_each(|connection| connection.eviction.notify_one());
+        lock(&self.0).open.values().for_each(|slot| slot.eviction.notify_one());
     }
 
     pub fn limit(&self) -> usize {
-        self.limit.get()
+        lock(&self.0).limit
     }
 
     /// Changes the limit for new connections.
     #[doc(hidden)]
     pub fn set_limit(&self, limit: usize) {
-        self.limit.set(limit);
+        lock(&self.0).limit = limit;
     }
 
     /// True if a new connection would be turned away.
     #[doc(hidden)]
     pub fn is_refusing(&self) -> bool {
-        self.is_full() && self.eviction_candidate().is_none()
-    }
-
-    fn is_full(&self) -> bool {
-        // Counting visits every connection.
-        self.len() >= self.limit() && self.len() - self.closing_count() >= self.limit()
-    }
-
-    fn closing_count(&self) -> usize {
-        self.open.borrow().values().filter(|it| it.is_closing.get()).count()
+        let table = lock(&self.0);
+        table.is_full() && table.eviction_candidate().is_none()
     }
 
     /// Returns the number of open connections.
     pub fn len(&self) -> usize {
-        self.open.borrow().len()
+        lock(&self.0).open.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.open.borrow().is_empty()
+        self.len() == 0
+    }
+}
+
+impl Table {
+    fn is_full(&self) -> bool {
+        self.open.len() - self.closing.len() >= self.limit
     }
 
-    fn eviction_candidate(&self) -> Option<Rc<LimitState>> {
-        let open = self.open.borrow();
-        let quiet = open.values().filter(|it| {
-            let least = if it.was_used.get() { self.idle } else { FIRST_REQUEST_GRACE };
-            let is_idle = it.requests.get() == 0 && it.idle_since.get().elapsed() >= least;
-            is_idle && !it.is_closing.get()
+    fn make_room(&mut self) -> bool {
+        if self.closing.len() >= MAX_CLOSING {
+            return false;
+        }
+        let Some(number) = self.eviction_candidate() else { return false };
+        self.closing.insert(number);
+        self.open[&number].eviction.notify_one();
+        true
+    }
+
+    fn eviction_candidate(&self) -> Option<u64> {
+        let usages = self.open.iter().map(|(number, slot)| (*number, *lock(&slot.usage)));
+        let quiet = usages.filter(|(number, usage)| {
+            let least = if usage.was_used { self.idle } else { FIRST_REQUEST_GRACE };
+            let is_idle = usage.requests == 0 && usage.idle_since.elapsed() >= least;
+            is_idle && !self.closing.contains(number)
         });
-        quiet.min_by_key(|it| (it.was_used.get(), it.idle_since.get())).cloned()
+        quiet.min_by_key(|(_, usage)| (usage.was_used, usage.idle_since)).map(|(number, _)| number)
     }
 }
 
 impl Connection {
     /// Begins a request, which lasts until the returned value is dropped.
     pub fn request(&self) -> RequestGuard {
-        self.state.was_used.set(true);
-        self.state.requests.set(self.state.requests.get() + 1);
-        RequestGuard(Rc::clone(&self.state))
+        let mut usage = lock(&self.slot.usage);
+        usage.was_used = true;
+        usage.requests += 1;
+        RequestGuard(Arc::clone(&self.slot))
     }
 
     /// Records activity of the client on a connection whose requests are not counted.
     pub fn record_activity(&self) {
-        self.state.was_used.set(true);
-        self.state.idle_since.set(Instant::now());
+        drop(self.request());
     }
 
     /// Completes when this connection must close to make room for another.
     pub async fn evicted(&self) {
-        self.state.eviction.notified().await;
+        self.slot.eviction.notified().await;
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.connections.open.borrow_mut().remove(&self.number);
+        let mut table = lock(&self.connections.0);
+        table.open.remove(&self.number);
+        table.closing.remove(&self.number);
     }
 }
 
 impl Drop for RequestGuard {
     fn drop(&mut self) {
-        self.0.requests.set(self.0.requests.get() - 1);
-        self.0.idle_since.set(Instant::now());
+        let mut usage = lock(&self.0.usage);
+        usage.requests -= 1;
+        usage.idle_since = Instant::now();
     }
 }
 

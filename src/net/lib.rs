@@ -11,5 +11,6 @@ pub mod pacer;
 pub mod rate_limit;
 pub mod resolver;
 pub mod stall_timer;
+pub mod sync;
 pub mod tls;
 pub mod trace;

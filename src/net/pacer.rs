@@ -1,8 +1,8 @@
 //! Limit on the bulk work that runs between two turns of everything else.
 //!
 //! # The problem
-//! A node has one thread, which runs all ready tasks in order. It is not enough that each task
-//! works in short steps:
+//! Each thread of a node runs all its ready tasks in order. It is not enough that each task works
+//! in short steps:
 //!
 //! 1. One put wakes a thousand watchers, and each sends a quarter of a megabyte in its step.
 //! 2. A heartbeat arrives, and its task waits behind all of them.
@@ -14,14 +14,16 @@
 //! polled its sockets and run all other ready tasks.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::oneshot;
+
+use crate::sync::lock;
 
 /// Cost of the steps in one round. Copying this much takes well under a millisecond.
 pub const ROUND_BYTES: usize = 512 << 10;
 
-/// Queue for steps of bulk work. Clones share it. It must be used on a `LocalSet`.
+/// Queue for steps of bulk work. Clones share it. It must be used on one `LocalSet`.
 #[derive(Clone, Debug, Default)]
 pub struct Pacer(Arc<Mutex<Round>>);
 
@@ -42,7 +44,7 @@ impl Pacer {
 
     /// Returns `None` if a step of this cost may run now, and otherwise the signal for its turn.
     pub fn enqueue(&self, cost: usize) -> Option<oneshot::Receiver<()>> {
-        let mut round = self.round();
+        let mut round = lock(&self.0);
         if round.waiting.is_empty() {
             if round.spent < ROUND_BYTES {
                 round.spent += cost;
@@ -58,7 +60,7 @@ impl Pacer {
     async fn run_rounds(self) {
         loop {
             tokio::task::yield_now().await;
-            let mut round = self.round();
+            let mut round = lock(&self.0);
             round.spent = 0;
             while round.spent < ROUND_BYTES {
                 let Some((cost, step)) = round.waiting.pop_front() else { break };
@@ -70,10 +72,6 @@ impl Pacer {
                 return;
             }
         }
-    }
-
-    fn round(&self) -> MutexGuard<'_, Round> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -29,6 +29,11 @@ pub fn within<W: Future>(
     CONTEXT.scope(context, work)
 }
 
+/// Same as [`within`], for a function.
+pub fn during<T>(context: Option<TraceContext>, work: impl FnOnce() -> T) -> T {
+    CONTEXT.sync_scope(context, work)
+}
+
 /// Returns the trace context of the current task.
 pub fn current() -> Option<TraceContext> {
     CONTEXT.try_with(|context| *context).ok().flatten()

@@ -38,7 +38,8 @@ use super::process_faults::ProcessFaults;
 use super::tls::ClusterTls;
 use kvraft_config::requests::RequestSettings;
 use kvraft_config::{
-    NodeDirectory, gateway_errors, lowered_limits, rescue_directory, rescued_files, timeout_mode,
+    NodeDirectory, client_threads, gateway_errors, lowered_limits, rescue_directory, rescued_files,
+    timeout_mode,
 };
 use kvraft_control::health::DATA_MISSING;
 use kvraft_control::{Action, MembershipIntent};
@@ -103,6 +104,7 @@ impl Launcher {
         let timeouts = timeout_mode::of_cluster(self.cluster.directory.path());
         let errors = gateway_errors::of_cluster(self.cluster.directory.path());
         let limits = lowered_limits::of_cluster(self.cluster.directory.path());
+        let threads = client_threads::of_cluster(self.cluster.directory.path());
         let requests = match RequestSettings::of_cluster(self.cluster.directory.path()) {
             Ok(requests) => requests,
             Err(error) => {
@@ -120,6 +122,7 @@ impl Launcher {
                 .env(gateway_errors::VARIABLE, errors.to_string())
                 .envs(requests.variables())
                 .envs(limits.iter().map(|limits| (lowered_limits::VARIABLE, limits)))
+                .envs(threads.iter().map(|count| (client_threads::VARIABLE, count)))
                 .current_dir(node_directory.path());
             if self.cluster.state().chaos.memory_limit(id).is_some() {
                 // A backtrace without memory deadlocks, and the node cannot prevent one before

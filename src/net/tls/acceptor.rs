@@ -1,12 +1,13 @@
 //! Server side of the handshake.
 //!
-//! Handshakes run on the node's own thread, so their number and their duration are limited. An
+//! Handshakes share a thread with other work, so their number and their duration are limited. An
 //! unfinished handshake counts as one of the port's connections, and has a deadline. Each port has
 //! its own [`Pacer`], so that a crowd of clients delays neither heartbeats nor the handshakes of
 //! peers.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -68,7 +69,7 @@ pub struct Acceptor {
     alpn: &'static [&'static [u8]],
     tls: RefCell<Option<ServerTls>>,
     pacer: Pacer,
-    refused: Cell<u64>,
+    refused: Arc<AtomicU64>,
 }
 
 /// Refused connection, with the reason for the log and the last bytes for the client.
@@ -85,8 +86,15 @@ impl Acceptor {
             alpn: protocol.alpn(),
             tls: RefCell::new(tls),
             pacer: Pacer::new(),
-            refused: Cell::new(0),
+            refused: Arc::default(),
         }
+    }
+
+    /// Returns an acceptor for the same port on another thread. Both count their refusals together.
+    #[doc(hidden)]
+    pub fn for_another_thread(&self) -> Acceptor {
+        let refused = Arc::clone(&self.refused);
+        Acceptor { tls: self.tls.clone(), pacer: Pacer::new(), refused, ..*self }
     }
 
     /// Changes the settings for future connections.
@@ -100,7 +108,7 @@ impl Acceptor {
 
     /// Number of connections that were refused.
     pub fn refused(&self) -> u64 {
-        self.refused.get()
+        self.refused.load(Ordering::Relaxed)
     }
 
     /// Performs the handshake of a new connection, if there is to be one.
@@ -128,7 +136,7 @@ impl Acceptor {
             let why = format!("it sent plain text, but {TLS_REQUIRED}");
             Refusal { socket, why, reply: self.protocol.tls_required(&first) }.send().await
         };
-        self.refused.set(self.refused.get() + 1);
+        self.refused.fetch_add(1, Ordering::Relaxed);
         Err(AcceptError::Refused(format!("refused a connection from {client}: {why}")))
     }
 

@@ -1,6 +1,7 @@
 //! TCP connection with or without TLS.
 
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -45,6 +46,17 @@ impl MaybeTlsStream {
             Inner::Tls(stream) => stream.get_ref().0,
         };
         socket.peer_addr().map(|address| address.to_string()).unwrap_or_default()
+    }
+
+    /// Makes the current thread's runtime wait for the socket, instead of the one that has so far.
+    #[doc(hidden)]
+    pub fn move_to_this_thread(&mut self) -> io::Result<()> {
+        let socket = match &mut self.inner {
+            Inner::Plain(socket) => socket,
+            Inner::Tls(stream) => stream.get_mut().0,
+        };
+        *socket = TcpStream::from_std(socket.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
     }
 
     pub fn is_tls(&self) -> bool {

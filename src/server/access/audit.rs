@@ -56,7 +56,7 @@ impl AuditLog {
 }
 
 /// Destination of audit records. It must not block.
-pub trait AuditSink {
+pub trait AuditSink: Send + Sync {
     fn record(&self, log: AuditLog, record: AuditRecord);
 }
 

@@ -1,6 +1,7 @@
 //! Checks, writes and audit records on behalf of the caller of one call.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,13 +23,13 @@ use kvraft_types::{LeaseId, LogIndex};
 #[derive(Clone)]
 pub struct Access {
     pub connection: Rc<ConnectionAccess>,
-    caller: Rc<Caller>,
+    caller: Arc<Caller>,
     /// Usage of the caller, if it has limits.
-    pub meter: Option<Rc<Meter>>,
+    pub meter: Option<Arc<Meter>>,
 }
 
 impl Access {
-    pub(super) fn new(connection: &Rc<ConnectionAccess>, caller: Rc<Caller>) -> Access {
+    pub(super) fn new(connection: &Rc<ConnectionAccess>, caller: Arc<Caller>) -> Access {
         let user = caller.user().filter(|user| !user.is_empty());
         let meter = user.and_then(|user| connection.control.meters.of(user));
         // A token of a deleted user must not use up the limits of a new one with that name.

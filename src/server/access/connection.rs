@@ -1,11 +1,12 @@
 //! A connection's way to the replica.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{AccessControl, AccessError, LocalReplica};
+use super::{AccessControl, AccessError, LocalReplica, ThreadAccess};
 use kvraft_kv::StateMachine;
 use kvraft_kv::auth::{Caller, Receipt};
 use kvraft_net::tls::Remote;
@@ -14,27 +15,29 @@ use kvraft_types::LogIndex;
 
 /// Access control of one connection.
 pub struct ConnectionAccess {
-    pub(super) control: Rc<AccessControl>,
+    pub(super) control: Arc<AccessControl>,
+    thread: Rc<ThreadAccess>,
     pub(super) replica: Box<dyn LocalReplica>,
     /// Protocol and address, for the audit log.
     pub(super) api: &'static str,
     pub(super) address: String,
     /// Caller of requests without a token.
-    pub(crate) default_caller: Rc<Caller>,
+    pub(crate) default_caller: Arc<Caller>,
 }
 
 impl ConnectionAccess {
     pub fn new(
-        control: Rc<AccessControl>,
+        thread: Rc<ThreadAccess>,
         replica: impl LocalReplica + 'static,
         api: &'static str,
         remote: Remote,
     ) -> Rc<ConnectionAccess> {
         let user = remote.certificate.and_then(|certificate| certificate.user.clone());
         let default_caller =
-            Rc::new(user.map_or(Caller::Anonymous, |user| Caller::Certificate { user }));
+            Arc::new(user.map_or(Caller::Anonymous, |user| Caller::Certificate { user }));
         let (replica, address) = (Box::new(replica), remote.address);
-        Rc::new(ConnectionAccess { control, replica, api, address, default_caller })
+        let control = Arc::clone(&thread.control);
+        Rc::new(ConnectionAccess { control, thread, replica, api, address, default_caller })
     }
 
     /// Waits until the local state contains every acknowledged write.
@@ -44,7 +47,7 @@ impl ConnectionAccess {
 
     /// True once the replica has caught up after its start.
     pub fn may_serve(&self) -> bool {
-        (self.control.may_serve)()
+        (self.thread.may_serve)()
     }
 
     /// Waits until the node [may serve](Self::may_serve).

@@ -32,9 +32,9 @@ mod login;
 mod password;
 mod tokens;
 
-use std::cell::Cell;
 use std::fmt;
-use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
@@ -102,9 +102,9 @@ pub const REFUSAL_REASONS: [&str; 5] =
 /// Metrics of access control.
 #[derive(Debug, Default)]
 pub struct AccessCounters {
-    pub logins: Cell<u64>,
+    pub logins: AtomicU64,
     /// Refused requests, by [reason](REFUSAL_REASONS).
-    pub refusals: [Cell<u64>; REFUSAL_REASONS.len()],
+    pub refusals: [AtomicU64; REFUSAL_REASONS.len()],
 }
 
 impl AccessCounters {
@@ -118,8 +118,21 @@ impl AccessCounters {
             AccessError::Limit(_) => 4,
             _ => return false,
         };
-        self.refusals[reason].update(|count| count + 1);
+        self.refusals[reason].fetch_add(1, Ordering::Relaxed);
         true
+    }
+}
+
+/// Access control as one thread of a node uses it.
+pub struct ThreadAccess {
+    pub control: Arc<AccessControl>,
+    /// Returns false until the state that this thread sees has caught up after the node's start.
+    pub may_serve: Box<dyn Fn() -> bool>,
+}
+
+impl Default for ThreadAccess {
+    fn default() -> ThreadAccess {
+        ThreadAccess { control: Arc::default(), may_serve: Box::new(|| true) }
     }
 }
 
@@ -130,15 +143,13 @@ pub struct AccessControl {
     passwords: password::PasswordHasher,
     meters: limits::Meters,
     audit_level: AuditLevel,
-    audit: Option<Rc<dyn AuditSink>>,
+    audit: Option<Arc<dyn AuditSink>>,
     pub counters: AccessCounters,
-    /// Returns false until the replica has caught up after its start.
-    pub may_serve: Box<dyn Fn() -> bool>,
 }
 
 impl AccessControl {
     /// Creates the access control of a node. Fails if its key for JWTs cannot be used.
-    pub fn new(config: &NodeConfig, audit: Rc<dyn AuditSink>) -> Result<AccessControl, TlsError> {
+    pub fn new(config: &NodeConfig, audit: Arc<dyn AuditSink>) -> Result<AccessControl, TlsError> {
         let TokenSettings { ttl_seconds, jwt_key } = &config.clients.tokens;
         let key = jwt_key.as_deref().map(jwt::JwtKey::read).transpose()?;
         Ok(AccessControl {
@@ -163,7 +174,6 @@ impl Default for AccessControl {
             audit_level: AuditLevel::Off,
             audit: None,
             counters: AccessCounters::default(),
-            may_serve: Box::new(|| true),
         }
     }
 }

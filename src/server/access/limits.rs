@@ -4,15 +4,16 @@
 //! afterwards, so the bucket of bytes may go into debt, and the user's next request waits for that
 //! to be paid off.
 
-use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
-use std::rc::Rc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use kvraft_config::{LimitSettings, UserLimits};
 use kvraft_net::rate_limit::TokenBucket;
+use kvraft_net::sync::lock;
 
 /// Number of meters from which those without a call are dropped. It exceeds the number of users,
 /// but certificates may have any names.
@@ -32,24 +33,24 @@ pub struct LimitExceeded {
 #[derive(Default)]
 pub(super) struct Meters {
     settings: LimitSettings,
-    by_user: RefCell<HashMap<String, Rc<Meter>>>,
+    by_user: Mutex<HashMap<String, Arc<Meter>>>,
 }
 
 impl Meters {
     pub fn new(settings: LimitSettings) -> Meters {
-        Meters { settings, by_user: RefCell::default() }
+        Meters { settings, by_user: Mutex::default() }
     }
 
-    pub fn of(&self, user: &str) -> Option<Rc<Meter>> {
+    pub fn of(&self, user: &str) -> Option<Arc<Meter>> {
         let limits = self.settings.of(user)?;
-        let mut by_user = self.by_user.borrow_mut();
+        let mut by_user = lock(&self.by_user);
         if let Some(meter) = by_user.get(user) {
-            return Some(Rc::clone(meter));
+            return Some(Arc::clone(meter));
         }
         if by_user.len() >= MAX_METERS {
-            by_user.retain(|_, meter| Rc::strong_count(meter) > 1);
+            by_user.retain(|_, meter| Arc::strong_count(meter) > 1);
         }
-        Some(Rc::clone(by_user.entry(user.to_owned()).or_insert(Rc::new(Meter::new(limits)))))
+        Some(Arc::clone(by_user.entry(user.to_owned()).or_insert(Arc::new(Meter::new(limits)))))
     }
 }
 
@@ -59,18 +60,21 @@ pub struct Meter {
     requests: Option<Rate>,
     bytes: Option<Rate>,
     max_watches: Option<u32>,
-    watches: Cell<u32>,
+    watches: AtomicU32,
 }
 
 impl Meter {
     fn new(limits: UserLimits) -> Meter {
-        let bucket =
-            |rate, unit| Rate { rate, unit, bucket: TokenBucket::full(Duration::from_secs(1)) };
+        let bucket = |rate, unit| Rate {
+            rate,
+            unit,
+            bucket: TokenBucket::full(Duration::from_secs(1)).into(),
+        };
         Meter {
             requests: limits.requests_per_second.map(|it| bucket(it, "requests per second")),
             bytes: limits.bytes_per_second.map(|it| bucket(it, "bytes per second")),
             max_watches: limits.watches,
-            watches: Cell::new(0),
+            watches: AtomicU32::new(0),
         }
     }
 
@@ -100,22 +104,24 @@ impl Meter {
         self.bytes.iter().for_each(|bucket| bucket.take(bytes));
     }
 
-    pub(super) fn open_watch(self: &Rc<Meter>) -> Result<WatchPermit, LimitExceeded> {
-        if let Some(limit) = self.max_watches.filter(|limit| self.watches.get() >= *limit) {
+    pub(super) fn open_watch(self: &Arc<Meter>) -> Result<WatchPermit, LimitExceeded> {
+        let limit = self.max_watches.unwrap_or(u32::MAX);
+        let others = self.watches.fetch_add(1, Ordering::Relaxed);
+        let permit = WatchPermit(Arc::clone(self));
+        if others >= limit {
             return Err(LimitExceeded { limit, unit: "watches", retry_after: Duration::ZERO });
         }
-        self.watches.update(|count| count + 1);
-        Ok(WatchPermit(Rc::clone(self)))
+        Ok(permit)
     }
 }
 
 /// Counts a watch of a user until it is dropped.
 #[derive(Debug)]
-pub struct WatchPermit(Rc<Meter>);
+pub struct WatchPermit(Arc<Meter>);
 
 impl Drop for WatchPermit {
     fn drop(&mut self) {
-        self.0.watches.update(|count| count - 1);
+        self.0.watches.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -123,20 +129,20 @@ impl Drop for WatchPermit {
 struct Rate {
     rate: u32,
     unit: &'static str,
-    bucket: TokenBucket,
+    bucket: Mutex<TokenBucket>,
 }
 
 impl Rate {
     /// Checks that the bucket has at least one unit.
     fn check(&self) -> Result<(), LimitExceeded> {
-        match self.bucket.time_until(Instant::now().into_std(), self.time_for(1)) {
+        match lock(&self.bucket).time_until(Instant::now().into_std(), self.time_for(1)) {
             Duration::ZERO => Ok(()),
             retry_after => Err(LimitExceeded { limit: self.rate, unit: self.unit, retry_after }),
         }
     }
 
     fn take(&self, units: usize) {
-        self.bucket.take(Instant::now().into_std(), self.time_for(units));
+        lock(&self.bucket).take(Instant::now().into_std(), self.time_for(units));
     }
 
     fn time_for(&self, units: usize) -> Duration {

@@ -1,6 +1,8 @@
 //! Identification of the callers on a connection, and logins.
 
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,12 +21,12 @@ const EXTENSION_TIMEOUT: Duration = Duration::from_secs(5);
 impl ConnectionAccess {
     /// Returns the access of a call without a token.
     pub fn without_token(self: &Rc<Self>) -> Access {
-        Access::new(self, Rc::clone(&self.default_caller))
+        Access::new(self, Arc::clone(&self.default_caller))
     }
 
     /// Returns the access of a call that the node makes itself, such as a health check.
     pub fn as_system(self: &Rc<Self>) -> Access {
-        Access::new(self, Rc::new(Caller::System))
+        Access::new(self, Arc::new(Caller::System))
     }
 
     /// Returns the access of a call with this token, which may be empty. An invalid token is no
@@ -54,7 +56,7 @@ impl ConnectionAccess {
             // No user has an empty name.
             return Ok(Access::new(
                 self,
-                Rc::new(Caller::Token { user: String::new(), revision: 0 }),
+                Arc::new(Caller::Token { user: String::new(), revision: 0 }),
             ));
         };
         if let Some(extension) = extension {
@@ -88,9 +90,9 @@ impl ConnectionAccess {
             true => self.issue_token(name, revision, timeout).await,
             false => Err(AuthError::LoginFailed.into()),
         };
-        self.control.counters.logins.update(|count| count + u64::from(token.is_ok()));
+        self.control.counters.logins.fetch_add(token.is_ok().into(), Ordering::Relaxed);
         let (access, action) =
-            (Access::new(self, Rc::new(caller)), Action::Admin("Authenticate", None));
+            (Access::new(self, Arc::new(caller)), Action::Admin("Authenticate", None));
         access.audit(action, AuditLog::Requests, Some(index), token.as_ref().err());
         token
     }

@@ -7,9 +7,8 @@
 //! A *JWT* is signed, needs no log entry, and expires at a fixed time. Nodes accept simple tokens
 //! even if they issue JWTs, so a cluster can switch node by node.
 
-use std::cell::RefCell;
 use std::collections::HashMap;
-use std::rc::Rc;
+use std::sync::{Arc, Mutex};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -17,6 +16,7 @@ use sha2::{Digest, Sha256};
 
 use super::jwt::{Claims, JwtKey};
 use kvraft_kv::auth::{AuthOperation, AuthStore, Caller, Token};
+use kvraft_net::sync::lock;
 use kvraft_types::ClusterId;
 
 /// Length of a simple token: 32 bytes in Base64.
@@ -31,16 +31,16 @@ pub(super) struct Tokens {
     key: Option<JwtKey>,
     /// Callers by token, each with the time from which the token must be examined again. The state
     /// machine checks each caller anyway, so a changed password takes effect at once.
-    cache: RefCell<HashMap<Box<[u8]>, CachedCaller>>,
+    cache: Mutex<HashMap<Box<[u8]>, CachedCaller>>,
 }
 
-type CachedCaller = (Rc<Caller>, u64);
+type CachedCaller = (Arc<Caller>, u64);
 
 /// Result of examining a token.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Lookup {
     /// The token names this caller. The operation, if any, extends the token's life.
-    Valid(Rc<Caller>, Option<AuthOperation>),
+    Valid(Arc<Caller>, Option<AuthOperation>),
     /// The token may have been issued or extended by an entry that this node has not applied.
     Unknown,
     Invalid,
@@ -48,7 +48,7 @@ pub(super) enum Lookup {
 
 impl Tokens {
     pub fn new(cluster: ClusterId, ttl_seconds: u64, key: Option<JwtKey>) -> Tokens {
-        Tokens { cluster: cluster.0.to_string(), ttl_seconds, key, cache: RefCell::default() }
+        Tokens { cluster: cluster.0.to_string(), ttl_seconds, key, cache: Mutex::default() }
     }
 
     /// Creates a token for a user whose password was checked at `revision`. It is valid once the
@@ -79,9 +79,9 @@ impl Tokens {
         Sha256::new().chain_update(token).chain_update(&self.cluster).finalize().into()
     }
 
-    pub fn cached(&self, token: &[u8], now: u64) -> Option<Rc<Caller>> {
-        let cache = self.cache.borrow();
-        cache.get(token).filter(|(_, until)| now < *until).map(|(caller, _)| Rc::clone(caller))
+    pub fn cached(&self, token: &[u8], now: u64) -> Option<Arc<Caller>> {
+        let cache = lock(&self.cache);
+        cache.get(token).filter(|(_, until)| now < *until).map(|(caller, _)| Arc::clone(caller))
     }
 
     pub fn look_up(&self, token: &[u8], auth: &AuthStore, now: u64) -> Lookup {
@@ -114,12 +114,12 @@ impl Tokens {
         Lookup::Valid(self.remember(token, Caller::Token { user, revision }, until), extension)
     }
 
-    fn remember(&self, token: &[u8], caller: Caller, until: u64) -> Rc<Caller> {
-        let (mut cache, caller) = (self.cache.borrow_mut(), Rc::new(caller));
+    fn remember(&self, token: &[u8], caller: Caller, until: u64) -> Arc<Caller> {
+        let (mut cache, caller) = (lock(&self.cache), Arc::new(caller));
         if cache.len() >= MAX_CACHED {
             cache.clear();
         }
-        cache.insert(token.into(), (Rc::clone(&caller), until));
+        cache.insert(token.into(), (Arc::clone(&caller), until));
         caller
     }
 }

@@ -17,7 +17,7 @@
 //! calls that each connection may have.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
@@ -29,6 +29,7 @@ use kvraft_limits::{Limits, max_wait};
 use kvraft_net::memory_budget::{MemoryBudget, Reservation, SMALL_BYTES};
 use kvraft_net::pacer::Pacer;
 use kvraft_net::stall_timer::tight_timeout;
+use kvraft_net::sync::lock;
 
 /// A message needs no reservation of its own up to this fraction of the memory of its call.
 const INCLUDED_DIVISOR: usize = 6;
@@ -40,6 +41,7 @@ const THREADS: usize = 2;
 const CONNECTION_BYTES: usize = 48 << 10;
 
 /// Limits shared by all sockets of the server.
+#[derive(Clone)]
 pub struct AdmissionControl {
     threads: Arc<Semaphore>,
     pub budget: Arc<MemoryBudget>,
@@ -75,6 +77,11 @@ impl AdmissionControl {
             pacer: Pacer::default(),
             is_stopping: watch::Sender::new(false),
         })
+    }
+
+    /// Returns a control with the same limits, and with the pacer of another thread.
+    pub fn for_another_thread(&self) -> Arc<AdmissionControl> {
+        Arc::new(AdmissionControl { pacer: Pacer::default(), ..self.clone() })
     }
 
     /// Returns the number of connections that together take twice the budget. There is room for
@@ -279,10 +286,6 @@ impl CallPermit {
         *lock(place) = Some(room.ok_or_else(|| self.method.refusal())?);
         Ok(())
     }
-}
-
-fn lock(place: &Mutex<Option<Reservation>>) -> MutexGuard<'_, Option<Reservation>> {
-    place.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns the permit of a call of `method`, on a connection of its own.

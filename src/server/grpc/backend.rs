@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::LocalBoxFuture;
+use futures::future::{LocalBoxFuture, ready};
 use futures::{FutureExt, TryFutureExt};
 
 use super::watch::hub::Hub;
@@ -23,7 +23,7 @@ pub trait Backend {
 
     /// Answers a valid query from the local state. A linearizable query first waits until the state
     /// is known to be recent enough, but no longer than `timeout`. Returns `None` if the state is
-    /// recent enough, but the query is too expensive for the node's thread. The caller can then
+    /// recent enough, but the query is too expensive for this thread. The caller can then
     /// query a [copy](Backend::state) on another thread.
     fn look(
         &self,
@@ -71,6 +71,17 @@ pub trait Backend {
     /// Returns all leases that this node knows, and the revision of its state. The leader sorts
     /// them by expiry, soonest first; other nodes sort them by ID.
     fn leases(&self) -> (Revision, Vec<LeaseId>);
+
+    /// Same as [`Backend::leases`], for a backend that must ask another thread for their order.
+    #[doc(hidden)]
+    fn leases_in_order(&self) -> LocalBoxFuture<'_, (Revision, Vec<LeaseId>)> {
+        ready(self.leases()).boxed_local()
+    }
+
+    /// Brings a backend that answers from a copy up to date. The services call this for each call
+    /// and each request of a stream, so no client misses a change that another has been told of.
+    #[doc(hidden)]
+    fn refresh(&self) {}
 
     fn identity(&self) -> &Identity;
 

@@ -23,8 +23,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for CountedStream<S> {
     ) -> Poll<io::Result<()>> {
         let before = into.filled().len();
         ready!(Pin::new(&mut self.socket).poll_read(cx, into))?;
-        let received = (into.filled().len() - before) as u64;
-        self.metrics.received_bytes.set(self.metrics.received_bytes.get() + received);
+        self.metrics.count_received((into.filled().len() - before) as u64);
         Poll::Ready(Ok(()))
     }
 }
@@ -36,7 +35,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CountedStream<S> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let sent = ready!(Pin::new(&mut self.socket).poll_write(cx, bytes))?;
-        self.metrics.sent_bytes.set(self.metrics.sent_bytes.get() + sent as u64);
+        self.metrics.count_sent(sent as u64);
         Poll::Ready(Ok(sent))
     }
 

@@ -67,7 +67,7 @@ pub struct Call {
     pub limit: Duration,
     pub permit: Arc<CallPermit>,
     /// Usage of the caller, if it has limits.
-    pub meter: Option<Rc<Meter>>,
+    pub meter: Option<Arc<Meter>>,
 }
 
 /// Sender of a stream's answers.

@@ -4,15 +4,19 @@
 //! Every method of the schema has its counters from the start, at zero. A call is counted when it
 //! begins, and again with its status code when it ends. If the client went away, the code is
 //! `Canceled`.
+//!
+//! All threads count in the same [`Totals`]. The public cells are copies of them.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tonic::Code;
 
 use super::gateway::descriptors;
+use kvraft_net::sync::lock;
 
 /// Names of the status codes in etcd's metrics, by number.
 pub const CODES: [&str; 17] = [
@@ -38,14 +42,22 @@ pub const CODES: [&str; 17] = [
 /// Metrics of one node, over all connections.
 #[derive(Debug)]
 pub struct CallMetrics {
-    /// Metrics of the methods, by path.
-    methods: BTreeMap<String, Rc<MethodMetrics>>,
+    totals: Arc<Totals>,
+    methods: Vec<MethodMetrics>,
     pub received_bytes: Cell<u64>,
     pub sent_bytes: Cell<u64>,
 }
 
+#[derive(Debug, Default)]
+struct Totals {
+    /// Metrics of the methods, by path.
+    methods: BTreeMap<String, Arc<Mutex<MethodMetrics>>>,
+    received_bytes: AtomicU64,
+    sent_bytes: AtomicU64,
+}
+
 /// Metrics of one method.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct MethodMetrics {
     pub service: String,
     pub name: String,
@@ -58,12 +70,19 @@ pub struct MethodMetrics {
 }
 
 /// Histogram of the duration of calls.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct DurationHistogram {
     /// Number of calls in each bucket. Its bound in [`CallMetrics::HANDLING_BUCKETS`] is the
     /// longest duration that it includes. The last bucket counts the calls that exceed all bounds.
     pub buckets: [Cell<u64>; CallMetrics::HANDLING_BUCKETS.len() + 1],
     pub sum_micros: Cell<u64>,
+}
+
+impl MethodMetrics {
+    fn cells(&self) -> impl Iterator<Item = &Cell<u64>> {
+        let DurationHistogram { buckets, sum_micros } = &self.durations;
+        self.handled.iter().chain(buckets).chain([&self.started, sum_micros])
+    }
 }
 
 impl DurationHistogram {
@@ -79,7 +98,7 @@ impl DurationHistogram {
 #[derive(Debug)]
 pub struct CallTracker {
     /// `None` after the end of the call, or if the call is not counted.
-    method: Option<Rc<MethodMetrics>>,
+    method: Option<Arc<Mutex<MethodMetrics>>>,
     since: Instant,
 }
 
@@ -111,24 +130,48 @@ impl CallMetrics {
                 handled: Default::default(),
                 durations: DurationHistogram::default(),
             };
-            Some((path.clone(), Rc::new(method)))
+            Some((path.clone(), Arc::new(Mutex::new(method))))
         });
+        CallMetrics::of(Arc::new(Totals { methods: methods.collect(), ..Totals::default() }))
+    }
+
+    fn of(totals: Arc<Totals>) -> CallMetrics {
         CallMetrics {
-            methods: methods.collect(),
+            methods: totals.methods.values().map(|method| lock(method).clone()).collect(),
+            totals,
             received_bytes: Cell::default(),
             sent_bytes: Cell::default(),
         }
     }
 
+    pub(crate) fn for_another_thread(&self) -> CallMetrics {
+        CallMetrics::of(Arc::clone(&self.totals))
+    }
+
+    /// Brings all public numbers up to date, and returns those of the methods.
     pub fn methods(&self) -> impl Iterator<Item = &MethodMetrics> {
-        self.methods.values().map(|method| &**method)
+        self.count_received(0);
+        self.count_sent(0);
+        for (copy, total) in self.methods.iter().zip(self.totals.methods.values()) {
+            let total = lock(total);
+            copy.cells().zip(total.cells()).for_each(|(to, from)| to.set(from.get()));
+        }
+        self.methods.iter()
+    }
+
+    pub(crate) fn count_received(&self, bytes: u64) {
+        self.received_bytes.set(self.totals.received_bytes.fetch_add(bytes, Relaxed) + bytes);
+    }
+
+    pub(crate) fn count_sent(&self, bytes: u64) {
+        self.sent_bytes.set(self.totals.sent_bytes.fetch_add(bytes, Relaxed) + bytes);
     }
 
     /// Counts the start of a call. Ignores unknown methods.
     pub fn begins(&self, path: &str) -> CallTracker {
-        let method = self.methods.get(path).cloned();
+        let method = self.totals.methods.get(path).cloned();
         if let Some(method) = &method {
-            method.started.set(method.started.get() + 1);
+            lock(method).started.update(|count| count + 1);
         }
         CallTracker { method, since: Instant::now() }
     }
@@ -148,6 +191,7 @@ impl CallTracker {
 
     fn record(&mut self, code: Code) {
         let Some(method) = self.method.take() else { return };
+        let method = lock(&method);
         method.durations.add(self.since.elapsed());
         if let Some(count) = method.handled.get(code as usize) {
             count.set(count.get() + 1);
@@ -168,9 +212,14 @@ mod tests {
     #[test]
     fn a_call_is_counted_once_and_a_dropped_call_as_canceled() {
         let metrics = CallMetrics::new();
-        let of = |path: &str| metrics.methods[path].clone();
+        let of = |path: &str| {
+            metrics
+                .methods()
+                .find(|method| path.ends_with(&format!("/{}/{}", method.service, method.name)))
+                .unwrap()
+        };
         metrics.begins("/etcdserverpb.KV/Range").finish(Code::Ok);
-        metrics.begins("/etcdserverpb.KV/Range").finish(Code::OutOfRange);
+        metrics.for_another_thread().begins("/etcdserverpb.KV/Range").finish(Code::OutOfRange);
         drop(metrics.begins("/etcdserverpb.KV/Range"));
         drop(metrics.begins("/etcdserverpb.KV/Nope"));
         let range = of("/etcdserverpb.KV/Range");

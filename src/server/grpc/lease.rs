@@ -134,6 +134,7 @@ impl LeaseService {
             tokio::select! {
                 request = requests.message(), if is_open && in_flight.len() < MAX_IN_FLIGHT => {
                     let request: Option<pb::LeaseKeepAliveRequest> = request?;
+                    self.kv.backend.refresh();
                     match request {
                         Some(request) => in_flight.push_back(self.renew(request.id)),
                         None => is_open = false,
@@ -224,7 +225,7 @@ impl LeaseService {
             .map_err(denied)?;
         let count = self.kv.access.connection.inspect(StateMachine::leases).unwrap_or(0);
         self.kv.permit.pace(count as usize * LISTED_LEASE_COST).await;
-        let (revision, leases) = self.kv.backend.leases();
+        let (revision, leases) = self.kv.backend.leases_in_order().await;
         Ok(pb::LeaseLeasesResponse {
             header: Some(header(&*self.kv.backend, revision)),
             leases: leases.into_iter().map(|id| pb::LeaseStatus { id: id.0 as i64 }).collect(),

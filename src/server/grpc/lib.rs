@@ -21,9 +21,9 @@
 //! queries of `kv` run on a thread of their own (`query_offload`).
 //!
 //! # Why not generated servers
-//! A node is single-threaded. Generated services require futures that can move between threads, so
-//! every request would have to be passed to the node's thread and back. The lower layers of tonic
-//! have no such requirement; only the table of methods (`routes.rs`) is written by hand.
+//! A connection stays on one thread, so the services share their data through `Rc`, without locks.
+//! Generated services require futures that can move between threads. The lower layers of tonic have
+//! no such requirement; only the table of methods (`routes.rs`) is written by hand.
 
 mod admission;
 mod applied;
@@ -75,5 +75,6 @@ pub use call::TIMEOUT as CALL_TIMEOUT;
 pub use call_metrics::{CODES, CallMetrics, MethodMetrics};
 pub use gateway::MetricsPage;
 pub use maintenance::ETCD_VERSION;
-pub use server::{GrpcLimits, NativeServer, Server, with_budget, with_gateway_errors};
+pub use server::{Accepted, GrpcLimits, NativeServer, Server, ThreadParts};
+pub use server::{with_budget, with_gateway_errors};
 pub use unvectored::Unvectored;

@@ -1,17 +1,17 @@
 //! Expensive queries, answered on a separate thread.
 //!
 //! # The problem
-//! A node is single-threaded. Counting, sorting and encoding a million keys takes seconds. The
-//! thread would neither send nor receive heartbeats in that time, and the other nodes would elect a
-//! new leader.
+//! Counting, sorting and encoding a million keys takes seconds. A client thread would serve none of
+//! its other connections in that time. A node without client threads would neither send nor receive
+//! heartbeats, and the other nodes would elect a new leader.
 //!
 //! # The rule
-//! The node's thread tries each query first. It answers queries that visit few keys and return
+//! The connection's thread tries each query first. It answers those that visit few keys and return
 //! little data ([`StateMachine::query_small`](kvraft_kv::StateMachine::query_small)), which
 //! most do. It abandons any other query, which then waits for one of [`MAX_CONCURRENT`] permits.
 //! With a permit, the query gets a copy of the state, at a cost of O(1), and a thread of its own.
-//! That thread counts once, sorts once, and finds the size of the answer. The node's thread then
-//! encodes it [one chunk at a time](super::response).
+//! That thread counts once, sorts once, and finds the size of the answer. The connection's thread
+//! then encodes it [one chunk at a time](super::response).
 //!
 //! The copy is taken after the read was confirmed, so it is recent enough. Later writes and
 //! compactions do not change it, so items and count belong to the same revision.
@@ -40,7 +40,7 @@ use kvraft_kv::{Answer, CancelCheck, Query, RangeRequest, StateMachine};
 pub const MAX_CONCURRENT: usize = 2;
 
 /// Expensive queries of one node, over all connections. See the [module](self).
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct QueryOffloader {
     permits: Arc<Semaphore>,
 }

@@ -49,6 +49,7 @@ impl Routes {
         limit: Duration,
         permit: Arc<CallPermit>,
     ) -> GrpcResponse {
+        self.backend.refresh();
         // Cheap: both share the same bytes.
         let uri = request.uri().clone();
         let path = uri.path();

@@ -1,4 +1,4 @@
-//! Server socket: HTTP/2 for gRPC, and HTTP/1.1 for the gateway, on the node's own thread.
+//! Server socket: HTTP/2 for gRPC, and HTTP/1.1 for the gateway.
 //!
 //! The server limits everything that clients can make it hold: connections, calls per connection
 //! and in total, the bytes of each message, the memory of all (`admission.rs`), the duration of a
@@ -6,6 +6,7 @@
 //! connections are checked with pings; HTTP/1.1 connections must send the next request in time.
 
 mod listener;
+mod threads;
 
 use std::convert::Infallible;
 use std::io::Cursor;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::LocalBoxFuture;
+use futures::future::{LocalBoxFuture, ready};
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -31,7 +32,7 @@ use super::call::caller_timeout;
 use super::call_metrics::CallMetrics;
 use super::client_socket::ClientSocket;
 use super::frames::FrameFilter;
-use super::gateway::{Gateway, MetricsPage, UpgradeTask};
+use super::gateway::{Gateway, MetricsPage, RenderMetrics, UpgradeTask};
 use super::preface::{HTTP2_PREFACE, speaks_http2};
 use super::query_offload::QueryOffloader;
 use super::request_body::STREAM_WINDOW;
@@ -39,7 +40,7 @@ use super::routes::Routes;
 use super::stall_detector::{StallDetector, TrackedBody};
 use super::startup_grace::StartupGrace;
 use super::write_batcher::WriteBatcher;
-use kvraft_access::{AccessControl, ConnectionAccess};
+use kvraft_access::{ConnectionAccess, ThreadAccess};
 use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_limits::Limits;
 use kvraft_net::connection_limit::{Connection, Connections};
@@ -48,6 +49,8 @@ use kvraft_net::tls::{Acceptor, MaybeTlsStream, Protocol, Remote, is_native};
 use kvraft_net::trace;
 use kvraft_observe::origin_policy::OriginPolicy;
 use kvraft_observe::{ExtraRoutes, MetricsToken, RouteBody};
+
+pub use threads::{Accepted, ThreadParts};
 
 const LOG_TARGET: &str = "kvraft::grpc::server";
 
@@ -126,14 +129,14 @@ pub struct Server {
     limits: GrpcLimits,
     backends: Backends,
     admission: Arc<AdmissionControl>,
-    metrics: MetricsPage,
+    metrics: RenderMetrics,
     call_metrics: Rc<CallMetrics>,
     startup_grace: Rc<StartupGrace>,
     offloader: Rc<QueryOffloader>,
     policy: OriginPolicy,
     metrics_token: MetricsToken,
     acceptor: Rc<Acceptor>,
-    access: Rc<AccessControl>,
+    access: Rc<ThreadAccess>,
     native: Option<NativeServer>,
     gateway_errors: GatewayErrors,
     connections: Rc<Connections>,
@@ -167,7 +170,7 @@ impl Server {
             limits,
             backends,
             admission,
-            metrics,
+            metrics: Rc::new(move || ready(metrics()).boxed_local()),
             call_metrics,
             startup_grace,
             offloader,
@@ -197,7 +200,7 @@ impl Server {
     }
 
     /// Uses the node's tokens, limits and audit log. The rights of users apply in any case.
-    pub fn with_access(self, access: Rc<AccessControl>) -> Server {
+    pub fn with_access(self, access: Rc<ThreadAccess>) -> Server {
         Server { access, ..self }
     }
 

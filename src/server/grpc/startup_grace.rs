@@ -38,6 +38,7 @@ fn required_version(call: (&str, &str)) -> Option<u16> {
 }
 
 /// Startup phase of a node, shared by all its connections. See the [module](self).
+#[derive(Clone)]
 pub struct StartupGrace {
     started_at: Instant,
     /// Last version that a call saw. It spares later calls a copy of the state.

@@ -100,7 +100,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WriteBatcher<S> {
     ) -> Poll<io::Result<usize>> {
         let mut this = self.0.borrow_mut();
         if this.buffer.len() == BUFFER_BYTES {
-            // The turn ends here, or a quick client would keep the node's thread for a whole list.
+            // The turn ends here, or a quick client would keep its thread for a whole list.
             ready!(this.poll_send(cx))?;
             ready!(pin!(tokio::task::yield_now()).poll(cx));
         }

@@ -1,15 +1,14 @@
 //! Files of the audit log.
 //!
-//! The node's thread only queues a record. Another thread writes the queue, at most every few
+//! A request only queues its record. Another thread writes the queue, at most every few
 //! milliseconds and without a sync, so neither a slow nor a full disk delays a request. A killed
 //! node therefore loses its last records. Records that do not fit into the queue or onto the disk
 //! are counted, and their number is the next record of that log.
 
-use std::cell::{Cell, RefCell};
 use std::io;
 use std::path::PathBuf;
-use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
@@ -18,6 +17,7 @@ use super::file_watch::create_directory;
 use super::rotating_file::RotatingFile;
 use kvraft_access::{AuditLog, AuditRecord, AuditSink};
 use kvraft_config::{AuditSettings, NodeConfig};
+use kvraft_net::sync::lock;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
@@ -32,10 +32,10 @@ const CHUNK_BYTES: usize = 8 << 10;
 
 /// Both audit logs of a node.
 pub struct AuditFiles {
-    queues: RefCell<[Queue; 2]>,
+    queues: Mutex<[Queue; 2]>,
     wakeup: Notify,
     writers: Arc<Mutex<[Writer; 2]>>,
-    lost: Cell<u64>,
+    lost: AtomicU64,
 }
 
 #[derive(Default)]
@@ -56,20 +56,20 @@ impl AuditFiles {
             checked: Instant::now(),
         };
         AuditFiles {
-            queues: RefCell::default(),
+            queues: Mutex::default(),
             wakeup: Notify::new(),
             writers: Arc::new(Mutex::new(AuditLog::ALL.map(writer))),
-            lost: Cell::new(0),
+            lost: AtomicU64::new(0),
         }
     }
 
     /// Returns the number of records that were not written.
     pub fn lost(&self) -> u64 {
-        self.lost.get()
+        self.lost.load(Ordering::Relaxed)
     }
 
     /// Writes records as they come. Never returns.
-    pub async fn run(self: Rc<Self>) {
+    pub async fn run(self: Arc<Self>) {
         loop {
             self.wakeup.notified().await;
             self.flush().await;
@@ -79,19 +79,20 @@ impl AuditFiles {
 
     /// Writes the queued records.
     pub async fn flush(&self) {
-        let (queues, writers) = (self.queues.take(), Arc::clone(&self.writers));
+        let queues = std::mem::take(&mut *lock(&self.queues));
+        let writers = Arc::clone(&self.writers);
         let written = tokio::task::spawn_blocking(move || {
-            let mut writers = writers.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut writers = lock(&writers);
             writers.iter_mut().zip(queues).map(|(writer, queue)| writer.write(queue)).sum::<u64>()
         });
         let lost = written.await.unwrap_or_default();
-        self.lost.update(|count| count + lost);
+        self.lost.fetch_add(lost, Ordering::Relaxed);
     }
 }
 
 impl AuditSink for AuditFiles {
     fn record(&self, log: AuditLog, record: AuditRecord) {
-        let queue = &mut self.queues.borrow_mut()[log as usize];
+        let queue = &mut lock(&self.queues)[log as usize];
         match queue.records.len() {
             MAX_QUEUED.. => return queue.dropped += 1,
             0 => self.wakeup.notify_one(),

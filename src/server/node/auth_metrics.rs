@@ -1,6 +1,7 @@
 //! Metrics of logins, refusals and the audit log.
 
-use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use prometheus::{IntCounter, IntGauge};
 
@@ -9,8 +10,8 @@ use kvraft_access::{AccessControl, REFUSAL_REASONS};
 use kvraft_observe::{MetricError, Registry};
 
 pub struct AuthMetrics {
-    control: Rc<AccessControl>,
-    audit: Rc<AuditFiles>,
+    control: Arc<AccessControl>,
+    audit: Arc<AuditFiles>,
     enabled: IntGauge,
     logins: IntCounter,
     refusals: [IntCounter; REFUSAL_REASONS.len()],
@@ -20,8 +21,8 @@ pub struct AuthMetrics {
 impl AuthMetrics {
     pub fn new(
         registry: &Registry,
-        control: Rc<AccessControl>,
-        audit: Rc<AuditFiles>,
+        control: Arc<AccessControl>,
+        audit: Arc<AuditFiles>,
     ) -> Result<AuthMetrics, MetricError> {
         let refusals = registry.counters(
             "kvraft_auth_refusals_total",
@@ -45,8 +46,10 @@ impl AuthMetrics {
         let set = |counter: &IntCounter, to: u64| counter.inc_by(to.saturating_sub(counter.get()));
         let counters = &self.control.counters;
         self.enabled.set(is_enabled.into());
-        set(&self.logins, counters.logins.get());
-        self.refusals.iter().zip(&counters.refusals).for_each(|(it, count)| set(it, count.get()));
+        set(&self.logins, counters.logins.load(Relaxed));
+        for (counter, count) in self.refusals.iter().zip(&counters.refusals) {
+            set(counter, count.load(Relaxed));
+        }
         set(&self.lost_records, self.audit.lost());
     }
 }

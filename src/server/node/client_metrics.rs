@@ -97,7 +97,7 @@ fn outcome_of_write(result: &[u8]) -> usize {
 }
 
 /// Metrics of clients' requests.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ClientMetrics {
     requests: Vec<Vec<IntCounter>>,
     durations: Vec<Histogram>,
@@ -141,7 +141,8 @@ impl ClientMetrics {
     }
 
     /// Records a request that was refused on arrival, because this node knows no leader.
-    pub(crate) fn refused_without_leader(&self, kind: RequestKind) {
+    pub(crate) fn refused_without_leader(&self, is_read: bool) {
+        let kind = if is_read { RequestKind::Read } else { RequestKind::Write };
         self.record(kind, NO_LEADER, Duration::ZERO);
     }
 

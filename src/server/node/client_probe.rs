@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::client_metrics::ClientMetrics;
+use super::client_threads::ClientThreads;
 use super::in_flight::InFlightRequests;
 use super::shutdown::Shutdown;
 use super::status::NodeView;
@@ -27,6 +28,7 @@ pub struct ClientProbe<C: WireFormat, D: Disk> {
     pub in_flight: Rc<InFlightRequests>,
     pub metrics: Rc<ClientMetrics>,
     pub grpc: Option<Rc<kvraft_grpc::Server>>,
+    pub threads: Rc<ClientThreads>,
 }
 
 impl<C: WireFormat, D: Disk> ClientProbe<C, D> {
@@ -42,10 +44,7 @@ impl<C: WireFormat, D: Disk> ClientProbe<C, D> {
     }
 
     async fn submit(&self, request: Request, timeout: Duration) -> Response {
-        match self.in_flight.submit(&Rc::default(), request, timeout) {
-            Ok(response) => response.await,
-            Err(response) => response,
-        }
+        self.in_flight.request(&Rc::default(), request, timeout).await
     }
 
     async fn write(&self, timeout: Duration) -> Response {
@@ -102,6 +101,9 @@ impl<C: WireFormat, D: Disk> Service for ClientProbe<C, D> {
         let Some(_call) = self.in_flight.budget.admit(CallKind::Short, 0) else {
             return busy("too many requests");
         };
+        if tokio::time::timeout(timeout, self.threads.ping()).await.is_err() {
+            return Err(ProbeError::Failed("a client thread does not respond".to_owned()));
+        }
         let response = match access {
             Access::Read => {
                 let query = Query::Revision.encode();

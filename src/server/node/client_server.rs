@@ -20,7 +20,7 @@ use super::client_metrics::{ClientMetrics, RequestKind};
 use super::faults::Faults;
 use super::in_flight::{ConnectionShare, InFlightRequests, is_freeing, refused};
 use super::remote_control::{ACCESS_TIMEOUT, RemoteControl, denied};
-use kvraft_access::{Access, AccessControl, AccessError, Action, ConnectionAccess};
+use kvraft_access::{Access, AccessError, Action, ConnectionAccess, ThreadAccess};
 use kvraft_codec::CodecError;
 use kvraft_consensus::Lie;
 use kvraft_control::health::STATUS_PROVES_NOTHING;
@@ -50,7 +50,7 @@ pub struct ClientServices {
     /// Without it, all reads run on the node's thread, and only anonymous ones are possible.
     pub state_reader: Option<StateReader>,
     pub state: Rc<dyn Source>,
-    pub access: Rc<AccessControl>,
+    pub access: Rc<ThreadAccess>,
     pub greeting: HelloSource,
     pub metrics: Rc<ClientMetrics>,
     /// True if nodes of this cluster may lie.

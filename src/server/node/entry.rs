@@ -7,7 +7,8 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 
 use crate::file_watch::Rescue;
-use crate::run::{LOG_TARGET, Launch, RunEnd, RunOptions};
+use crate::run::{LOG_TARGET, Launch, RunEnd};
+use crate::run_options::RunOptions;
 use crate::{DirectoryLock, LogFile, NodeError, core_choice, sandbox};
 use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_config::{LogFormat, NodeConfig, TimeoutMode};
@@ -28,6 +29,8 @@ pub(super) const LIBRARY: RunOptions = RunOptions {
     client_memory: None,
     gateway_errors: GatewayErrors::Etcd35,
     limits: Limits::DEFAULT,
+    client_threads: Some(0),
+    owns_process: false,
 };
 
 /// Runs the node that `config` describes, with fixed timeouts, until it is asked to stop or fails.

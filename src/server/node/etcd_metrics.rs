@@ -197,6 +197,7 @@ impl EtcdMetrics {
         gauges.into_iter().for_each(|(gauge, value)| gauge.set(value as i64));
         // With 0, etcd's alerts would always fire, because they divide by the quota.
         series.quota.set(quota.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX)));
+        self.count_calls();
         let totals = [
             (&series.committed, core.commit_index.0),
             (&series.applied, core.applied_index.0),
@@ -209,7 +210,6 @@ impl EtcdMetrics {
             let peer = series.peers_sent.with_label_values(&[etcd_id(id)]);
             set_total(&peer, link.sent_bytes.get());
         }
-        self.count_calls();
     }
 
     /// Copies the counts of calls. The rows have the order in which [`EtcdMetrics::new`] created

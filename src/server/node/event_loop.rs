@@ -66,7 +66,7 @@ const STOP_GRACE: Duration = Duration::from_secs(3);
 
 /// Delay before the loop ends. The last responses reach their sockets, and requests that are still
 /// arriving learn that the node is stopping.
-const LINGER: Duration = Duration::from_millis(20);
+pub(crate) const LINGER: Duration = Duration::from_millis(20);
 
 /// Minimum interval between two log lines about the same kind of problem.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
@@ -215,6 +215,9 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         self.paths.borrow_mut().turn(began, &replica);
         self.desk.report_leader(leader.map(|_| replica.term()));
         drop(replica);
+        if let Some(after_turn) = self.inbox.after_turn.0.get() {
+            after_turn();
+        }
         self.chronicle.borrow_mut().turn(position);
         self.metrics.turn(events as u64, &samples, leader);
         notices.iter().for_each(|notice| self.report_snapshot(notice));

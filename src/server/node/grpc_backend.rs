@@ -1,10 +1,7 @@
-//! Access to the node for etcd's services.
+//! Access to the node for etcd's services on the replica's thread.
 //!
 //! A write goes through the [`InFlightRequests`] like a write of `client.capnp`. It is counted in
-//! the same metrics and has the same limits, and each connection has its own share. A query is
-//! answered directly from the current state, without a turn of the event loop. A linearizable query
-//! first waits for [`ReadBatcher`]. An expensive query is counted here as soon as it is known to be
-//! expensive, and is then answered from a copy of the state elsewhere.
+//! the same metrics and has the same limits.
 
 mod connection_limit;
 
@@ -17,7 +14,8 @@ use futures::future::LocalBoxFuture;
 use super::admin_log;
 use super::admin_requests::InFlightAdminRequests;
 use super::client_metrics::{ClientMetrics, PendingRequest, RequestKind};
-use super::in_flight::{ConnectionShare, InFlightRequests, refused};
+use super::in_flight::{ConnectionShare, InFlightRequests};
+use super::local_reads::{LocalReads, look};
 use super::read_batcher::ReadBatcher;
 use super::snapshot_file::SnapshotFile;
 use super::status::NodeView;
@@ -25,6 +23,7 @@ use kvraft_config::quota::Quota;
 use kvraft_grpc::watch::{Hub, Source};
 use kvraft_grpc::{Backend, CALL_TIMEOUT, Identity, SnapshotBytes};
 use kvraft_kv::{Answer, Query, StateMachine};
+use kvraft_net::pacer::Pacer;
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_peer::WireFormat;
 use kvraft_protocol::{AdminRequest, AdminResult, Consistency, RefusalReason, Request, Response};
@@ -33,15 +32,10 @@ use kvraft_replica::transport::write_allowance;
 use kvraft_rpc::client_messages::MAX_TIMEOUT;
 use kvraft_storage::Disk;
 use kvraft_types::{LeaseId, NodeId, Revision, Term};
-#[cfg(feature = "otel")]
-use std::time::SystemTime;
-
-#[cfg(feature = "otel")]
-use kvraft_net::trace;
 
 const LOG_TARGET: &str = "kvraft::node::grpc_backend";
 
-/// Backend of one connection.
+/// Backend of the connections on the replica's thread.
 pub struct GrpcBackend<C: WireFormat, D: Disk> {
     pub desk: Rc<InFlightRequests>,
     pub share: Rc<ConnectionShare>,
@@ -83,13 +77,10 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
             (session, *command) = (Some((own, Rc::clone(&self.desk))), signed);
         }
         let timeout = timeout + self.allowance(&request, timeout);
-        let asked = self.desk.submit(&self.share, request, timeout);
+        let asked = self.desk.request(&self.share, request, timeout);
         let throttle = Rc::clone(&self.complaint);
         let answered = async move {
-            let mut response = match asked {
-                Ok(answer) => answer.await,
-                Err(response) => response,
-            };
+            let mut response = asked.await;
             if let Some((session, in_flight)) = session {
                 response = in_flight.own_sessions.finish(session, response);
             }
@@ -106,49 +97,17 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
         consistency: Consistency,
         timeout: Duration,
     ) -> LocalBoxFuture<'static, Result<Option<Answer>, Response>> {
-        let kind = match consistency {
-            Consistency::Linearizable => RequestKind::Read,
-            Consistency::Stale => RequestKind::StaleRead,
+        let reads = ReplicaReads {
+            batcher: Rc::clone(&self.reads),
+            view: Rc::clone(&self.window),
+            in_flight: Rc::clone(&self.desk),
+            share: Rc::clone(&self.share),
         };
-        let pending = PendingRequest::new(&self.metrics, kind);
-        let (reads, view) = (Rc::clone(&self.reads), Rc::clone(&self.window));
-        let (in_flight, share) = (Rc::clone(&self.desk), Rc::clone(&self.share));
-        #[cfg(feature = "otel")]
-        let traced = (self.identity.node, trace::current(), SystemTime::now());
-        let result = async move {
-            let confirmed = match consistency {
-                Consistency::Linearizable => reads.confirm(timeout).await.map(Some),
-                Consistency::Stale if in_flight.is_closed() => Ok(None),
-                Consistency::Stale => Ok(Some(())),
-            };
-            #[cfg(feature = "otel")]
-            let confirmed_at = SystemTime::now();
-            in_flight.pace(&query).await;
-            let result = match confirmed.map(|may| may.and_then(|()| view.look(&query))) {
-                Ok(Some(answer)) => Ok(answer),
-                // There is no state here, or the node is stopping. A regular request returns the
-                // reason.
-                Ok(None) => {
-                    Box::pin(query_replica(&in_flight, &share, &query, consistency, timeout))
-                        .await
-                        .map(|answer| (!query.is_cut_by(&answer)).then_some(answer))
-                }
-                Err(response) => Err(response),
-            };
-            pending.looked(&result);
-            #[cfg(feature = "otel")]
-            if kind == RequestKind::Read {
-                let (node, parent, from) = traced;
-                super::request_tracing::trace_read(node, parent, from, confirmed_at);
-            }
-            result
-        };
-        result.boxed_local()
+        look(reads, &self.metrics, self.identity.node, query, consistency, timeout)
     }
 
     fn count_refusal_without_leader(&self, is_read: bool) {
-        let kind = if is_read { RequestKind::Read } else { RequestKind::Write };
-        self.metrics.refused_without_leader(kind);
+        self.metrics.refused_without_leader(is_read);
     }
 
     fn status(&self) -> ReplicaStatus {
@@ -255,18 +214,32 @@ impl<C: WireFormat, D: Disk> Source for WatchSource<C, D> {
     }
 }
 
-/// Returns the answer of the replica itself to a query.
-async fn query_replica(
-    in_flight: &Rc<InFlightRequests>,
-    share: &Rc<ConnectionShare>,
-    query: &Query,
-    consistency: Consistency,
-    timeout: Duration,
-) -> Result<Answer, Response> {
-    let request = Request::Read { query: query.encode(), consistency };
-    match in_flight.submit(share, request, timeout)?.await {
-        Response::Answer(bytes) => Answer::decode(&bytes)
-            .map_err(|error| refused(RefusalReason::Invalid, &error.to_string())),
-        other => Err(other),
+/// Reads of the replica's own state.
+struct ReplicaReads<C: WireFormat, D: Disk> {
+    batcher: Rc<ReadBatcher>,
+    view: Rc<NodeView<C, D>>,
+    in_flight: Rc<InFlightRequests>,
+    share: Rc<ConnectionShare>,
+}
+
+impl<C: WireFormat, D: Disk + 'static> LocalReads for ReplicaReads<C, D> {
+    fn batcher(&self) -> &ReadBatcher {
+        &self.batcher
+    }
+
+    fn pacer(&self) -> &Pacer {
+        &self.in_flight.pacer
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.in_flight.is_closed()
+    }
+
+    fn query_small(&self, query: &Query) -> Option<Option<Answer>> {
+        self.view.look(query)
+    }
+
+    fn submit(&self, request: Request, timeout: Duration) -> LocalBoxFuture<'static, Response> {
+        self.in_flight.request(&self.share, request, timeout).boxed_local()
     }
 }

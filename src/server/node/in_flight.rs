@@ -23,17 +23,18 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
+use futures::future::Either;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::inbox::{Arrival, Arrivals, Inbox};
 use kvraft_consensus::SignedCommand;
+use kvraft_kv::Command;
 use kvraft_kv::auth::Envelope;
-use kvraft_kv::{Command, Query, is_one_key};
 use kvraft_limits::ledger::{CallKind, Class};
 use kvraft_limits::max_wait;
 use kvraft_net::memory_budget::{MemoryBudget, Reservation};
-use kvraft_net::pacer::{Pacer, ROUND_BYTES};
+use kvraft_net::pacer::Pacer;
 use kvraft_net::trace;
 use kvraft_peer::WireFormat;
 use kvraft_protocol::{RefusalReason, Request, Response};
@@ -66,9 +67,6 @@ const RETRY_AFTER_MILLIS: u32 = 20;
 
 /// Memory of a request besides its bytes, and the size up to which that covers its response.
 const REQUEST_BYTES: usize = 2 << 10;
-
-/// Cost of a query that may visit many keys. It can take half a millisecond.
-const RANGE_COST: usize = ROUND_BYTES / 4;
 
 /// Maximum delay before a write is submitted again. The replica determines the first delay, and
 /// each further one is twice as long.
@@ -136,19 +134,6 @@ impl InFlightRequests {
 
     pub(crate) fn with_budget(self, budget: Arc<MemoryBudget>) -> InFlightRequests {
         InFlightRequests { budget, ..self }
-    }
-
-    /// Waits for the turn of a query. One confirmation can release thousands of them at once.
-    pub(crate) async fn pace(&self, query: &Query) {
-        let may_visit_many = match query {
-            Query::Range(range) => !is_one_key(&range.start, &range.end),
-            Query::Lease { keys, .. } => *keys,
-            Query::Leases { .. } | Query::Transaction(_) => true,
-            Query::Get { .. } | Query::Revision => false,
-        };
-        if may_visit_many {
-            self.pacer.turn(RANGE_COST).await;
-        }
     }
 
     /// Reserves the memory of a response. If there is none, returns the response that says so. That
@@ -272,6 +257,19 @@ impl InFlightRequests {
             answer.request_id = Some(self.enqueue(share, request, timeout, trace));
         }
         Ok(answer)
+    }
+
+    /// Same as [`InFlightRequests::submit`], with a refusal as the response.
+    pub(crate) fn request(
+        self: &Rc<InFlightRequests>,
+        share: &Rc<ConnectionShare>,
+        request: Request,
+        timeout: Duration,
+    ) -> impl Future<Output = Response> + use<> {
+        match self.submit(share, request, timeout) {
+            Ok(response) => Either::Left(response),
+            Err(refusal) => Either::Right(std::future::ready(refusal)),
+        }
     }
 
     fn enqueue(

@@ -11,8 +11,9 @@
 //! Requests enter through a queue that does not depend on the core, so that the servers of clients
 //! and operators are compiled only once.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
+use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,12 +76,13 @@ pub struct Inbox<C: WireFormat> {
     emptied: Notify,
     /// Keeps the event loop from taking events.
     pub(crate) gate: Rc<Gate>,
+    pub(crate) after_turn: TurnHook,
 }
 
 impl<C: WireFormat> Default for Inbox<C> {
     fn default() -> Inbox<C> {
-        let (arrivals, others, peer_bytes, emptied, gate) = Default::default();
-        Inbox { arrivals, others, peer_bytes, emptied, gate }
+        let (arrivals, others, peer_bytes, emptied, gate, after_turn) = Default::default();
+        Inbox { arrivals, others, peer_bytes, emptied, gate, after_turn }
     }
 }
 
@@ -160,6 +162,16 @@ impl<C: WireFormat> Inbox<C> {
     /// True if no event waits.
     pub fn is_empty(&self) -> bool {
         self.arrivals.queue.borrow().is_empty()
+    }
+}
+
+/// Function that the event loop calls after each turn, before any of its replies leaves.
+#[derive(Default)]
+pub(crate) struct TurnHook(pub OnceCell<Box<dyn Fn()>>);
+
+impl fmt::Debug for TurnHook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TurnHook")
     }
 }
 

@@ -7,20 +7,29 @@
 //! data from the sockets and the results of the disk, and carries out their outputs. It must be
 //! fast, and no outside input may harm the node.
 //!
-//! # One thread
+//! # The threads
 //!
 //! ```text
-//!   peers ◄──────── sender (per peer) ◄── send queue ◄──┐
-//!   peers ───► peer server ───┐                         │
-//!   clients ─► client server ─┼─► inbox ─► event loop ──┼──► in flight ─► client server ─► clients
-//!   operators ► control server ─(admin, status) ─┘ ▲     │
-//!   Prometheus ► http ─ ─ ─ ─ ─ ─ ─(metrics)─ ─ ─ ┘     └──► the log ──► disk's thread
-//!                                                                          └─(wake)─► event loop
+//!  client threads (none or more)        the replica's thread                 the disk's thread
+//! ┌─────────────────────────────┐      ┌───────────────────────────────┐    ┌─────────────────┐
+//! │ TLS, HTTP/2, JSON, protobuf │writes│                               │    │                 │
+//! │ etcd's services ────────────┼─────►│ in flight ─► inbox ─► event ──┼───►│ write and sync  │
+//! │   ▲          ▲   ◄──────────┼──────┼─ replies ◄──── ▲ ──── loop ◄──┼────┤ the log         │
+//! │ queries    watches          │      │                │       │ │    │    └─────────────────┘
+//! │   └─ copy of the state ◄────┼──────┼─ after each turn ◄─────┘ ▼    │
+//! └──────────────▲──────────────┘      │ servers ───────┘   send queues│
+//!                │                     └────▲─────────────────────┼────┘
+//!          etcd's clients                   │                     ▼
+//!                            peers, native clients, operators   peers
 //! ```
 //!
-//! Cap'n Proto requires a single thread, and consensus has a single state. So both run on the same
-//! thread and exchange plain values instead of using locks. Only the disk has a thread of its own,
-//! because a sync blocks. Large answers are built on separate threads, from copies of the state.
+//! Consensus has a single state, and Cap'n Proto requires a single thread. So both run on the
+//! replica's thread, and exchange plain values instead of using locks. The disk has a thread of its
+//! own, because a sync blocks. Client threads (`client_threads`) take the work for etcd's clients,
+//! and exchange requests and replies with the replica's thread in batches. Without them, the same
+//! services run on the replica's thread. A step that cannot be divided, such as a large sort, runs
+//! on a temporary thread, so that it delays neither heartbeats nor other connections.
+//!
 //! [`event_loop`] explains how work is batched. [`send_queue`] and [`in_flight`] describe the
 //! limits for waiting data, and [`peer_server`] and [`client_server`] the input that is refused on
 //! arrival.
@@ -29,8 +38,8 @@
 //!
 //! - *On request* (SIGTERM, SIGINT, `shutdown`): the node refuses new requests, answers those in
 //!   flight, and makes its log durable. Exit code 0.
-//! - *After a disk failure or a broken invariant*: the node stops at once and writes the reason to
-//!   `node.log`. Exit code 1. Continuing could break a guarantee, and the other nodes continue
+//! - *After a disk failure, or a panic in any thread*: the node stops at once and writes the reason
+//!   to `node.log`. Exit code 1. Continuing could break a guarantee, and the other nodes continue
 //!   without it.
 //! - *After another program has disturbed its log or its directory*: the node stops serving, and
 //!   writes its data again from memory (`file_watch`). Exit code 1, so that it is started again.
@@ -46,6 +55,7 @@ mod client_memory;
 pub mod client_metrics;
 mod client_probe;
 pub mod client_server;
+mod client_threads;
 pub mod clock;
 mod condition;
 pub mod control_server;
@@ -56,6 +66,7 @@ mod directory_lock;
 mod entry;
 mod error;
 pub mod etcd_metrics;
+mod etcd_port;
 pub mod event_loop;
 pub mod faults;
 mod file_watch;
@@ -71,9 +82,11 @@ mod keys;
 #[cfg(feature = "museum")]
 mod known_bug;
 pub mod link_metrics;
+mod local_reads;
 mod log_file;
 pub mod metric_set;
 pub mod metrics;
+mod node_parts;
 mod panic_report;
 pub mod peer_connector;
 pub mod peer_server;
@@ -86,6 +99,7 @@ mod remote_control;
 pub mod request_tracing;
 mod rotating_file;
 mod run;
+mod run_options;
 pub mod sandbox;
 mod saved_faults;
 pub mod send_queue;
@@ -107,7 +121,7 @@ pub use entry::{run, run_in_sandbox, run_up_to_version, run_with};
 pub use error::{EXIT_CONFIGURATION, NodeError};
 pub use init::{init, join};
 pub use log_file::{LogFile, reopen_log};
-pub use run::RunOptions;
+pub use run_options::RunOptions;
 pub use start_record::{LostLog, StartRecord};
 
 #[cfg(test)]

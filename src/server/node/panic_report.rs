@@ -3,8 +3,17 @@
 use std::io::{Write, stderr};
 
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
+use tokio::sync::SetOnce;
 
 const LOG_TARGET: &str = "kvraft::node::run";
+
+/// Message of the first panic in this process. Tokio would otherwise only end the task.
+static FIRST_PANIC: SetOnce<String> = SetOnce::const_new();
+
+/// Waits until any thread has panicked, and returns the message.
+pub async fn first_panic() -> String {
+    FIRST_PANIC.wait().await.clone()
+}
 
 /// Installs the hook that reports panics.
 ///
@@ -21,6 +30,7 @@ pub fn install() {
         } else {
             previous_hook(panic);
         }
+        let _ = FIRST_PANIC.set(panic.payload_as_str().unwrap_or("a thread panicked").to_owned());
     }));
 }
 
@@ -38,6 +48,9 @@ mod tests {
     use nix::sys::resource::setrlimit;
 
     use super::*;
+    use crate::entry::LIBRARY;
+    use crate::{NodeError, RunOptions};
+    use kvraft_config::NodeConfig;
 
     /// The test runs itself in another process, because limits and hooks apply to all threads.
     #[test]
@@ -63,5 +76,41 @@ mod tests {
         child.kill().unwrap();
         let output = String::from_utf8(child.wait_with_output().unwrap().stderr).unwrap();
         assert!(has_ended && output.contains("the reason"), "{output}");
+    }
+
+    #[test]
+    fn a_panic_in_a_task_of_another_thread_stops_the_node() {
+        const DIRECTORY: &str = "KVRAFT_TEST_NODE";
+        let Ok(directory) = std::env::var(DIRECTORY) else {
+            let directory = tempfile::tempdir().unwrap();
+            let child = Command::new(std::env::current_exe().unwrap())
+                .arg("a_panic_in_a_task_of_another_thread_stops_the_node")
+                .env(DIRECTORY, directory.path())
+                .output()
+                .unwrap();
+            let log = std::fs::read_to_string(directory.path().join("node.log")).unwrap();
+            assert!(child.status.success() && log.contains("stopped: an invariant"), "{log}");
+            return;
+        };
+        // A socket's path must be short.
+        std::env::set_current_dir(&directory).unwrap();
+        let config: NodeConfig = toml::from_str(&format!(
+            "cluster_name = 'a'\ncluster = 1\nnode = 1\ndirectory = '{directory}'\n\
+             peer = 'unix:/proc/self/cwd/p'\nclient = 'unix:/proc/self/cwd/c'\n\
+             control = 'unix:/proc/self/cwd/o'\nhttp = '127.0.0.1:0'\ngrpc = '127.0.0.1:0'"
+        ))
+        .unwrap();
+        crate::join(&config).unwrap();
+        std::thread::spawn(|| {
+            let has_started = |log: String| log.contains("client threads: 2");
+            while !std::fs::read_to_string("node.log").is_ok_and(has_started) {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+            let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+            runtime.block_on(runtime.spawn(async { panic!("the reason") }))
+        });
+        let options = RunOptions { client_threads: Some(2), owns_process: true, ..LIBRARY };
+        let error = crate::run_with(config, options).unwrap_err();
+        assert!(matches!(&error, NodeError::Panicked(reason) if reason == "the reason"), "{error}");
     }
 }

@@ -16,12 +16,17 @@
 //! This is linearizable: each read began before its request was sent, and accesses the state after
 //! the response. The state is then at least as new as the one that the response describes.
 //!
+//! Each client thread gathers its own reads, and each of its batches waits here like a single read.
+//!
 //! The budget of memory limits the number of waiting reads.
 
 use std::cell::RefCell;
+use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
 use tokio::sync::{Notify, oneshot};
 
 use super::in_flight::{ConnectionShare, InFlightRequests, refused};
@@ -32,10 +37,9 @@ use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 type Confirmation = Result<(), Response>;
 
 /// Linearizable reads that wait for a confirmation.
-#[derive(Debug)]
 pub struct ReadBatcher {
-    in_flight: Rc<InFlightRequests>,
-    share: Rc<ConnectionShare>,
+    /// Obtains one confirmation within a timeout.
+    request: Box<dyn Fn(Duration) -> LocalBoxFuture<'static, Confirmation>>,
     waiting: RefCell<Vec<WaitingRead>>,
     notify: Notify,
 }
@@ -46,13 +50,35 @@ struct WaitingRead {
     answer: oneshot::Sender<Confirmation>,
 }
 
+impl fmt::Debug for ReadBatcher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ReadBatcher").field("waiting", &self.waiting).finish_non_exhaustive()
+    }
+}
+
 impl ReadBatcher {
     /// Creates a queue whose requests go through `in_flight`. Reads are answered only while
     /// [`ReadBatcher::run`] runs.
     pub fn new(in_flight: Rc<InFlightRequests>) -> ReadBatcher {
         // The waiting reads have been admitted already.
         let share = Rc::new(ConnectionShare::prepaid());
-        ReadBatcher { in_flight, share, waiting: RefCell::default(), notify: Notify::new() }
+        let query = Query::Revision.encode();
+        ReadBatcher::through(move |timeout| {
+            let consistency = Consistency::Linearizable;
+            let read = Request::Read { query: query.clone(), consistency };
+            let confirmation = |response| match response {
+                Response::Answer(_) => Ok(()),
+                refusal => Err(refusal),
+            };
+            in_flight.request(&share, read, timeout).map(confirmation).boxed_local()
+        })
+    }
+
+    pub(crate) fn through(
+        request: impl Fn(Duration) -> LocalBoxFuture<'static, Confirmation> + 'static,
+    ) -> ReadBatcher {
+        let request = Box::new(request);
+        ReadBatcher { request, waiting: RefCell::default(), notify: Notify::new() }
     }
 
     /// Waits until the local state contains everything that was acknowledged before this call.
@@ -74,7 +100,6 @@ impl ReadBatcher {
 
     /// Sends requests for the waiting reads, one at a time.
     pub async fn run(self: Rc<ReadBatcher>) {
-        let query = Query::Revision.encode();
         loop {
             let mut readers = self.waiting.take();
             readers.retain(|reader| !reader.answer.is_closed());
@@ -82,16 +107,7 @@ impl ReadBatcher {
                 self.notify.notified().await;
                 continue;
             };
-            let consistency = Consistency::Linearizable;
-            let request = Request::Read { query: query.clone(), consistency };
-            let response = match self.in_flight.submit(&self.share, request, timeout) {
-                Ok(answer) => answer.await,
-                Err(response) => response,
-            };
-            let confirmed = match response {
-                Response::Answer(_) => Ok(()),
-                other => Err(other),
-            };
+            let confirmed = (self.request)(timeout).await;
             for reader in readers {
                 let _ = reader.answer.send(confirmed.clone());
             }

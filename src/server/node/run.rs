@@ -22,17 +22,18 @@ use super::in_flight::{InFlightLimits, InFlightRequests};
 use super::inbox::Inbox;
 use super::keys::NodeKeys;
 use super::metrics::NodeMetrics;
+use super::node_parts::{NodeParts, spawn};
+use super::panic_report::first_panic;
 use super::peer_server::PeerServer;
 use super::peers::Peers;
 use super::recorder::{self, Recorder};
-use super::servers::{NodeParts, serve, spawn};
+use super::servers::serve;
 use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
 use super::status::NodeView;
 use super::tls::{NodeSecurity, unusable_file};
-use super::{LogFile, NodeError};
-use kvraft_access::AccessControl;
-use kvraft_config::gateway_errors::GatewayErrors;
+use super::{LogFile, NodeError, RunOptions};
+use kvraft_access::{AccessControl, ThreadAccess};
 use kvraft_config::{NodeConfig, TimeoutMode};
 use kvraft_consensus::{Config, Lease, Lie, Signer};
 use kvraft_grpc::CallMetrics;
@@ -52,18 +53,6 @@ pub(crate) const LOG_TARGET: &str = "kvraft::node::run";
 
 /// Interval between two calls of [`CoreParts::inspect`].
 const INSPECTION_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Options of `kvnode run` that are not part of a node's configuration.
-#[derive(Clone, Copy, Debug)]
-pub struct RunOptions {
-    /// Version above which the cluster's state machine must not rise.
-    pub max_version: Option<u16>,
-    pub timeouts: TimeoutMode,
-    /// Budget in bytes for all clients. By default it follows the memory limit.
-    pub client_memory: Option<usize>,
-    pub gateway_errors: GatewayErrors,
-    pub limits: Limits,
-}
 
 /// Circumstances of one run of a node.
 pub(super) struct Launch {
@@ -118,8 +107,7 @@ pub(super) async fn run_node<C: WireFormat>(
     let services = host.map(|host| (host.start)(node.handle()));
     let (replica, directory) = (&node.view.replica, &node.config.directory);
     let mut files = FileWatch::new(replica.clone(), directory, rescue, log_file, &node.registry)?;
-    let (servers, http) =
-        serve(&node, services.as_ref(), &mut files.sockets, options.gateway_errors).await?;
+    let (servers, http) = serve(&node, services.as_ref(), &mut files.sockets, &options).await?;
     let _faults = spawn(node.faults.clone().run());
     let _monitor = node.security.credentials.clone().map(|it| spawn(it.monitor()));
     let _inspection = inspect.map(|it| spawn(inspect_core(node.view.clone(), it)));
@@ -147,9 +135,14 @@ pub(super) async fn run_node<C: WireFormat>(
     // A separate task, so that a panic in it can be distinguished from all other errors.
     let mut turns = tokio::task::spawn_local(event_loop.run());
     let (result, noticed) = tokio::select! {
+        biased;
         ended = &mut turns => {
             let ended = ended.map_err(|error| NodeError::Panicked(error.to_string()));
             (ended.and_then(|result| Ok(result?)), None)
+        }
+        panic = first_panic(), if options.owns_process => {
+            turns.abort();
+            (Err(NodeError::Panicked(panic)), None)
         }
         noticed = files.run() => {
             turns.abort();
@@ -190,9 +183,9 @@ fn open<C: WireFormat>(
     budget: Arc<MemoryBudget>,
 ) -> Result<NodeParts<C, FileDisk>, NodeError> {
     let security = NodeSecurity::load(&config, host.map(|it| &it.host))?;
-    let audit = Rc::new(AuditFiles::new(&config));
+    let audit = Arc::new(AuditFiles::new(&config));
     let access = AccessControl::new(&config, audit.clone());
-    let mut access = access.map_err(|error| unusable_file(&config, "issue tokens at", error))?;
+    let access = access.map_err(|error| unusable_file(&config, "issue tokens at", error))?;
     let metrics_token = MetricsToken::read(&config.clients)
         .map_err(|error| unusable_file(&config, "serve metrics at", error))?;
     let clock = Clock::start();
@@ -262,7 +255,7 @@ fn open<C: WireFormat>(
     let peer_server = PeerServer::new(config.cluster, config.node, inbox.clone(), peers.clone());
     let replica = Rc::new(RefCell::new(replica));
     let (signing, serving) = (replica.clone(), replica.clone());
-    access.may_serve = Box::new(move || kvraft_replica::has_passed_barrier(&serving.borrow()));
+    let may_serve = Box::new(move || kvraft_replica::has_passed_barrier(&serving.borrow()));
     faults.on_lies(move |lies| signing.borrow_mut().set_signer(signer(&consensus, lies)));
     let view = Rc::new(NodeView { replica, clock, config: config.clone(), faults: faults.clone() });
     let changes = Rc::new(WatchSource { window: view.clone() });
@@ -279,7 +272,7 @@ fn open<C: WireFormat>(
         config,
         client_url,
         security,
-        access: Rc::new(access),
+        access: Rc::new(ThreadAccess { control: Arc::new(access), may_serve }),
         audit,
         metrics_token,
         in_flight: Rc::new(in_flight),

@@ -1,17 +1,13 @@
 //! The sockets of a node, and the servers behind them.
 
-use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use tokio::task::AbortHandle;
 
 use super::admin_metrics::AdminMetrics;
-use super::admin_requests::InFlightAdminRequests;
-use super::audit_files::AuditFiles;
 use super::audited_control::{AuditedControl, ControlServices};
 use super::auth_metrics::AuthMetrics;
 use super::client_memory::MemoryMetrics;
@@ -20,37 +16,25 @@ use super::client_probe::ClientProbe;
 use super::client_server::{ClientServer, ClientServices, StateReader};
 use super::condition::ConditionMonitor;
 use super::control_server::ControlServer;
-use super::event_loop::log_throttle;
-use super::faults::Faults;
-use super::grpc_backend::{GrpcBackend, ServedState};
+use super::etcd_port::EtcdPort;
+use super::grpc_backend::ServedState;
 use super::host_metrics::HostMetrics;
-use super::hosting::{HostServices, NodeHandle, ReadinessCheck};
-use super::in_flight::{ConnectionShare, InFlightRequests};
-use super::inbox::Inbox;
-use super::metrics::NodeMetrics;
-use super::peer_server::PeerServer;
-use super::peers::Peers;
+use super::hosting::{HostServices, ReadinessCheck};
+use super::node_parts::{AbortOnDrop, LISTEN_TIMEOUT, NodeParts, spawn};
 use super::probe::NodeProbe;
 use super::read_batcher::ReadBatcher;
 use super::saved_faults::SavedFaults;
 use super::sender::PEER_LIMITS;
-use super::shutdown::Shutdown;
-use super::status::NodeView;
 use super::tls::NodeSecurity;
 use super::watch_metrics::WatchMetrics;
-use super::{NodeError, hold};
-use kvraft_access::AccessControl;
-use kvraft_config::gateway_errors::GatewayErrors;
+use super::{NodeError, RunOptions, hold};
 use kvraft_config::{Address, NodeConfig};
 use kvraft_control::ServedRequests;
-use kvraft_grpc::watch::Hub;
-use kvraft_grpc::{
-    self as grpc, Backends, CallMetrics, GrpcLimits, Identity, MetricsPage, NativeServer,
-};
+use kvraft_grpc::NativeServer;
 use kvraft_net::tls::Remote;
 use kvraft_observe::{
-    self as observe, ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer, MetricsToken,
-    ProbeSource, Registry, TlsMetrics,
+    ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer, MetricsToken, ProbeSource,
+    Registry, TlsMetrics,
 };
 use kvraft_peer::WireFormat;
 use kvraft_replica::transport::has_removed;
@@ -59,64 +43,17 @@ use kvraft_storage::Disk;
 
 const LOG_TARGET: &str = "kvraft::node::servers";
 
-/// Time for which an occupied address is retried, because its previous owner may be exiting.
-const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// Maximum numbers of open connections, by socket.
 const MAX_CLIENTS: usize = 1024;
 const MAX_PEERS: usize = 128;
 const MAX_OPERATORS: usize = 32;
-
-/// Components that the parts of a node share.
-pub struct NodeParts<C: WireFormat, D: Disk> {
-    pub config: NodeConfig,
-    /// URL of etcd's API, as clients should use it.
-    pub client_url: String,
-    pub security: NodeSecurity,
-    pub view: Rc<NodeView<C, D>>,
-    pub inbox: Rc<Inbox<C>>,
-    pub in_flight: Rc<InFlightRequests>,
-    pub operators: Rc<InFlightAdminRequests>,
-    pub peers: Rc<RefCell<Peers<C>>>,
-    pub peer_server: Rc<PeerServer<C>>,
-    pub faults: Rc<Faults>,
-    pub stop: Rc<Shutdown>,
-    pub registry: Rc<Registry>,
-    pub metrics: Rc<NodeMetrics>,
-    pub calls: Rc<CallMetrics>,
-    pub hub: Rc<Hub>,
-    pub access: Rc<AccessControl>,
-    pub audit: Rc<AuditFiles>,
-    pub metrics_token: MetricsToken,
-}
-
-impl<C: WireFormat, D: Disk + 'static> NodeParts<C, D> {
-    pub fn handle(&self) -> NodeHandle {
-        let view = self.view.clone();
-        NodeHandle {
-            state: Box::new(move || view.state()),
-            operators: self.operators.clone(),
-            in_flight: self.in_flight.clone(),
-            stop: self.stop.clone(),
-        }
-    }
-}
-
-/// Task that is aborted when this value is dropped.
-pub struct AbortOnDrop(AbortHandle);
-
-impl Drop for AbortOnDrop {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
 
 /// Opens every socket, and adds those that are files to `kept`.
 pub async fn serve<C: WireFormat, D: Disk + 'static>(
     node: &NodeParts<C, D>,
     host: Option<&HostServices>,
     kept: &mut Vec<KeptSocket>,
-    gateway_errors: GatewayErrors,
+    options: &RunOptions,
 ) -> Result<(Vec<AbortOnDrop>, HttpServer), NodeError> {
     let mut servers = Vec::new();
     let mut sockets = Vec::new();
@@ -188,7 +125,11 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         watch_metrics: WatchMetrics::new(&node.registry)?,
         memory_metrics: MemoryMetrics::new(&node.registry, node.in_flight.budget.clone())?,
         tls_metrics: TlsMetrics::new(&node.registry, node.security.acceptors())?,
-        auth_metrics: AuthMetrics::new(&node.registry, node.access.clone(), node.audit.clone())?,
+        auth_metrics: AuthMetrics::new(
+            &node.registry,
+            node.access.control.clone(),
+            node.audit.clone(),
+        )?,
         host_metrics: HostMetrics::new(
             &node.registry,
             host.map(|it| it.known.clone()).unwrap_or_default(),
@@ -197,27 +138,22 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     };
     let probe: Rc<dyn ProbeSource> = Rc::new(probe);
     let mut grpc = None;
+    let mut threads = Rc::default();
     if let Some(address) = node.config.grpc {
         let native = native_server(services.clone());
-        let (server, task) = serve_grpc(
-            node,
-            address,
-            native,
-            reads,
-            metrics.clone(),
-            probe.clone(),
-            gateway_errors,
-        )
-        .await?;
-        let stop = node.stop.clone();
-        let dismissed = server.clone();
-        let dismiss = async move { stop.before_refusing(dismissed.dismiss_clients()).await };
-        servers.extend([task, spawn(dismiss)]);
+        let port = EtcdPort { node, native, reads, metrics: metrics.clone(), probe: probe.clone() };
+        let server;
+        (server, threads) = port.serve(address, options, host.is_none(), &mut servers).await?;
         grpc = Some(server);
     }
     let routes = grpc.clone().map(|server| server as Rc<dyn ExtraRoutes>);
-    let client =
-        ClientProbe { view: node.view.clone(), in_flight: node.in_flight.clone(), metrics, grpc };
+    let client = ClientProbe {
+        view: node.view.clone(),
+        in_flight: node.in_flight.clone(),
+        metrics,
+        grpc,
+        threads,
+    };
     servers.push(spawn(client.run(monitor, node.stop.clone())));
     let (token, registry) = (node.metrics_token.clone(), node.registry.clone());
     let http = serve_http(&node.config, &node.security, token, registry, probe, routes).await?;
@@ -298,10 +234,6 @@ pub async fn bind_native(at: SocketAddr, security: &NodeSecurity) -> Result<Serv
     Ok(server.with_tls(security.client.clone()))
 }
 
-pub fn spawn(server: impl Future<Output = ()> + 'static) -> AbortOnDrop {
-    AbortOnDrop(tokio::task::spawn_local(server).abort_handle())
-}
-
 async fn bind(
     address: &Address,
     whom: &'static str,
@@ -310,52 +242,6 @@ async fn bind(
 ) -> Result<Server, NodeError> {
     let listener = listen_within(address, LISTEN_TIMEOUT).await?;
     Ok(Server::new(listener, ServerOptions { whom, max_connections, limits }))
-}
-
-/// Serves etcd's API on a socket of its own. The HTTP port also serves its gateway.
-async fn serve_grpc<C: WireFormat, D: Disk + 'static>(
-    node: &NodeParts<C, D>,
-    address: SocketAddr,
-    native: NativeServer,
-    reads: Rc<ReadBatcher>,
-    metrics: Rc<ClientMetrics>,
-    probe: Rc<dyn ProbeSource>,
-    gateway_errors: GatewayErrors,
-) -> Result<(Rc<grpc::Server>, AbortOnDrop), NodeError> {
-    let listener = listen_within(&Address::Tcp(address), LISTEN_TIMEOUT).await?;
-    let no_tcp = || std::io::Error::other(format!("{address} is not a TCP address"));
-    let listener = listener.into_tcp().ok_or_else(no_tcp)?;
-    let identity = Rc::new(Identity {
-        cluster: node.config.cluster,
-        node: node.config.node,
-        url: node.client_url.clone(),
-    });
-    let (in_flight, view, hub) = (node.in_flight.clone(), node.view.clone(), node.hub.clone());
-    let operators = node.operators.clone();
-    let throttle = Rc::new(log_throttle());
-    let backends: Backends = Rc::new(move || {
-        Rc::new(GrpcBackend {
-            desk: in_flight.clone(),
-            share: Rc::new(ConnectionShare::prepaid()),
-            reads: reads.clone(),
-            window: view.clone(),
-            operators: operators.clone(),
-            metrics: metrics.clone(),
-            identity: identity.clone(),
-            hub: hub.clone(),
-            complaint: throttle.clone(),
-        })
-    });
-    let registry = node.registry.clone();
-    let page: MetricsPage = Rc::new(move || observe::metrics(&registry, &*probe));
-    let server = grpc::Server::new(GrpcLimits::default(), backends, page, node.calls.clone());
-    let server = grpc::with_budget(server, node.in_flight.budget.clone());
-    let server = grpc::with_gateway_errors(server, gateway_errors);
-    let server = server.with_policy(node.security.origin_policy(&node.config)).with_native(native);
-    let server =
-        server.with_access(node.access.clone()).with_metrics_token(node.metrics_token.clone());
-    let server = Rc::new(server.with_tls(node.security.grpc.clone()));
-    Ok((server.clone(), spawn(server.serve(listener))))
 }
 
 /// Starts the HTTP server. Like the other sockets, it retries an occupied address for a while.

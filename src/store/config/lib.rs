@@ -5,6 +5,7 @@
 mod access;
 mod address;
 pub mod applied;
+pub mod client_threads;
 pub mod clients;
 mod cluster;
 mod disk_fault;

@@ -156,10 +156,15 @@ impl LeaseDeadlines {
         (remaining > 0).then_some(LeaseCheckpoint { id, remaining })
     }
 
+    /// Returns all leases with their ends.
+    #[doc(hidden)]
+    pub fn ends(&self) -> Vec<(Duration, LeaseId)> {
+        self.timers.iter().map(|(id, lifetime)| (lifetime.end, *id)).collect()
+    }
+
     /// Returns all leases, earliest end first.
     pub fn in_order(&self) -> Vec<LeaseId> {
-        let mut all: Vec<_> =
-            self.timers.iter().map(|(id, lifetime)| (lifetime.end, *id)).collect();
+        let mut all = self.ends();
         all.sort_unstable();
         all.into_iter().map(|(_, id)| id).collect()
     }

@@ -4,7 +4,7 @@ use super::Replica;
 use super::pending::Stage;
 use kvraft_consensus::{self as consensus, Configuration, Consensus, Role};
 use kvraft_storage::{DamagedEntry, Disk, LogStatus, TornTail};
-use kvraft_types::{LogIndex, NodeId, Revision, Term, TraceContext};
+use kvraft_types::{LeaseId, LogIndex, NodeId, Revision, Term, TraceContext};
 
 /// Counters since the start of the replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -123,6 +123,12 @@ pub struct RepairStatus {
 }
 
 impl<C: Consensus, D: Disk> Replica<C, D> {
+    /// Returns the end of each lease if this replica leads, so that another thread can sort them.
+    #[doc(hidden)]
+    pub fn lease_ends(&self) -> Option<Vec<(std::time::Duration, LeaseId)>> {
+        self.running()?.router.lessor.deadlines.as_ref().map(|deadlines| deadlines.ends())
+    }
+
     /// Returns the numbers of log segments begun and deleted since the start.
     #[doc(hidden)]
     pub fn segment_turnover(&self) -> (u64, u64) {

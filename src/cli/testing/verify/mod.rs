@@ -100,9 +100,9 @@ can take. all adds compact (discards the past revisions of ALL keys), defrag and
 joins and is removed again; it stays if this command is killed). none selects no fault. Most faults
 outlast the cluster's election timeout, and some also a lease.
 
-With --up, the seed also lowers the limits of kvraft's nodes, unless KVRAFT_LIMITS is set. default
-then includes compact, defrag and member, leaves out a few other kinds, and implies --users for
-every fourth seed.
+With --up, the seed also lowers the limits of kvraft's nodes and chooses their number of client
+threads, unless KVRAFT_LIMITS or KVRAFT_CLIENT_THREADS is set. default then includes compact, defrag
+and member, leaves out a few other kinds, and implies --users for every fourth seed.
 
 A cluster with --engine etcd cannot take loss, dup, reorder, clock, corrupt, power-cut or liar. Its
 disk faults are slow, stalled and failing syncs. A violation that matches a known bug of that

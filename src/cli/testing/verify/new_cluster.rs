@@ -8,7 +8,7 @@ use crate::cluster::settings::new_config;
 use crate::cluster::up::initial_nodes;
 use crate::common::temporary_cluster::TemporaryCluster;
 use crate::failure::Failure;
-use kvraft_config::{ClusterConfig, Durability, MAX_NODES, lowered_limits};
+use kvraft_config::{ClusterConfig, Durability, MAX_NODES, client_threads, lowered_limits};
 use kvraft_consensus::Algorithm;
 use kvraft_limits::Limits;
 use kvraft_supervisor::engine::Feature;
@@ -18,6 +18,7 @@ const HEADING: &str = "Temporary cluster";
 const DEFAULT_NODES: u32 = 5;
 /// A run writes only a few megabytes, and must fill several segments.
 const MAX_SEGMENT_BYTES: usize = 512 << 10;
+const CLIENT_THREADS: [u16; 3] = [0, 1, 3];
 
 #[derive(Debug, clap::Args)]
 pub struct NewCluster {
@@ -54,27 +55,34 @@ impl NewCluster {
         Ok(Some(config))
     }
 
-    /// Creates the cluster. The seed lowers the limits of kvraft's nodes, unless the user does.
+    /// Creates the cluster. The seed lowers the limits of kvraft's nodes and chooses the number of
+    /// their client threads, unless the user does.
     pub async fn create(
         &self,
         mut config: ClusterConfig,
         seed: u64,
     ) -> Result<TemporaryCluster, Failure> {
         let engine = self.engine.resolve(&mut config, &[]).await?;
-        if !engine.engine().supports(Feature::NodeSettings)
-            || std::env::var_os(lowered_limits::VARIABLE).is_some()
-        {
-            return TemporaryCluster::new(&config, &engine);
-        }
+        let is_open = |variable| {
+            engine.engine().supports(Feature::NodeSettings) && std::env::var_os(variable).is_none()
+        };
         let mut random = Random::from_seed(seed ^ u64::from_le_bytes(*b"limits!!"));
-        let kept = [0, 100, config.storage.keep_entries];
-        config.storage.keep_entries = kept[random.below(kept.len() as u64) as usize];
+        if is_open(lowered_limits::VARIABLE) {
+            let kept = [0, 100, config.storage.keep_entries];
+            config.storage.keep_entries = kept[random.below(kept.len() as u64) as usize];
+        }
         let cluster = TemporaryCluster::new(&config, &engine)?;
-        let mut limits = Limits::draw_low(&mut random);
-        limits.segment_bytes = limits.segment_bytes.min(MAX_SEGMENT_BYTES);
-        lowered_limits::save(cluster.directory.path(), &limits).map_err(|error| {
-            Failure::failed(format!("cannot save the cluster's limits: {error}"))
-        })?;
+        let directory = cluster.directory.path();
+        let unsaved = |error| Failure::failed(format!("cannot save the nodes' settings: {error}"));
+        if is_open(lowered_limits::VARIABLE) {
+            let mut limits = Limits::draw_low(&mut random);
+            limits.segment_bytes = limits.segment_bytes.min(MAX_SEGMENT_BYTES);
+            lowered_limits::save(directory, &limits).map_err(unsaved)?;
+        }
+        if is_open(client_threads::VARIABLE) {
+            let count = CLIENT_THREADS[seed as usize % CLIENT_THREADS.len()];
+            client_threads::save(directory, count).map_err(unsaved)?;
+        }
         Ok(cluster)
     }
 

@@ -68,7 +68,7 @@ fn a_jwt_is_valid_only_unchanged_in_time_and_in_its_cluster() {
     let look_up = |token: &str, now| tokens.look_up(token.as_bytes(), machine.auth(), now);
 
     let token = issue(&tokens, revision);
-    let root = Rc::new(Caller::Token { user: ROOT.into(), revision });
+    let root = Arc::new(Caller::Token { user: ROOT.into(), revision });
     assert_eq!(look_up(&token, TTL), Lookup::Valid(root, None));
     assert_eq!(tokens.cached(token.as_bytes(), TTL + 1), None);
     assert_eq!(look_up(&token, TTL + 1), Lookup::Invalid);

@@ -1,7 +1,7 @@
 //! Conversion of messages from the wire format to JSON, piece by piece.
 //!
 //! # Why in pieces
-//! A range may take gigabytes, and a node is single-threaded. The caller therefore specifies how
+//! A range may take gigabytes, and connections share a thread. The caller therefore specifies how
 //! much JSON it wants at a time, and an explicit stack holds the remaining work. Nothing is decoded
 //! early. A long message is read field by field while it is written, and a long value piece by
 //! piece, so a client that stops reading holds no copy of either.

@@ -34,6 +34,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
@@ -72,6 +73,9 @@ const CORS_HEADERS: [(&str, &str); 3] = [
 pub type GrpcHandler =
     Rc<dyn Fn(Request<Body>, Duration, Arc<CallPermit>) -> LocalBoxFuture<'static, GrpcResponse>>;
 
+/// Function that gets the page `/metrics` from the node.
+pub type RenderMetrics = Rc<dyn Fn() -> LocalBoxFuture<'static, Response<Full<Bytes>>>>;
+
 /// HTTP response with any body.
 pub type HttpResponse = Response<Body>;
 
@@ -82,7 +86,7 @@ pub struct Gateway {
     pub admission: Arc<Admission>,
     /// Time limit for a request to arrive.
     pub limit: Duration,
-    pub metrics: MetricsPage,
+    pub metrics: RenderMetrics,
     pub errors: GatewayErrors,
     /// True only in the copy that makes the calls of a health check.
     pub is_internal: bool,
@@ -122,7 +126,7 @@ impl Gateway {
         let is_page = checks.is_some() || matches!(path, "/health" | "/version");
         let mut answer = match path {
             _ if request.method() == Method::OPTIONS => Response::new(Body::empty()),
-            "/metrics" => (self.metrics)().map(Body::new),
+            "/metrics" => (self.metrics)().await.map(Body::new),
             _ if is_page && request.method() != Method::GET => {
                 let mut refusal = not_allowed();
                 refusal.headers_mut().insert(http::header::ALLOW, HeaderValue::from_static("GET"));

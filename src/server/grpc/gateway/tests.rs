@@ -41,7 +41,7 @@ where
         limit,
         errors: GatewayErrors::default(),
         is_internal: false,
-        metrics: Rc::new(|| Response::new(Full::from("figures\n"))),
+        metrics: Rc::new(|| async { Response::new(Full::from("figures\n")) }.boxed_local()),
     }
 }
 

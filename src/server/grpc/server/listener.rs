@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use super::{LOG_TARGET, Server};
+use super::{Accepted, LOG_TARGET, Server};
 use kvraft_net::connection_limit::Connection;
 use kvraft_net::tls::{AcceptError, until_rejected};
 
@@ -30,27 +30,32 @@ impl Server {
     /// Serves all incoming connections until it is dropped. Must run on a `LocalSet`.
     pub async fn serve(self: Rc<Self>, listener: TcpListener) {
         let mut open = JoinSet::new();
+        self.serve_by(listener, |Accepted { socket, connection }| {
+            while open.try_join_next().is_some() {}
+            open.spawn_local(Rc::clone(&self).handle_connection(socket, Rc::new(connection)));
+        })
+        .await;
+        while open.join_next().await.is_some() {}
+    }
+
+    /// Passes all incoming connections to `serve`, until the server stops.
+    #[doc(hidden)]
+    pub async fn serve_by(&self, listener: TcpListener, mut serve: impl FnMut(Accepted)) {
         let max = (self.backends)().max_connections().unwrap_or(self.limits.connections);
         let connections = &self.connections;
         let mut is_stopping = self.admission.is_stopping.subscribe();
         loop {
             let accepted = tokio::select! {
                 _ = is_stopping.wait_for(|is_stopping| *is_stopping) => break,
-                _ = open.join_next(), if !open.is_empty() => continue,
                 accepted = listener.accept() => accepted,
             };
             connections.set_limit(max.min(self.admission.max_connections()));
             match accepted {
-                Ok((stream, _)) => match connections.admit() {
-                    Some(connection) => {
-                        let _ = stream.set_nodelay(true);
-                        open.spawn_local(
-                            Rc::clone(&self).handle_connection(stream, Rc::new(connection)),
-                        );
-                    }
+                Ok((socket, _)) => match connections.admit() {
+                    Some(connection) => serve(Accepted { socket, connection }),
                     // The client takes this for an error and waits before it retries.
                     None => {
-                        drop(stream);
+                        drop(socket);
                         tracing::warn!(target: LOG_TARGET,
                             "closed a client's connection: all {} allowed connections are in use; \
                              raise `max_connections` in cluster.toml or the node's memory to allow \
@@ -71,12 +76,16 @@ impl Server {
         }
         drop(listener);
         connections.close_all();
-        while open.join_next().await.is_some() {}
     }
 
     /// Serves one connection. An error (the client left, or broke the protocol) affects no other
     /// one.
-    async fn handle_connection(self: Rc<Self>, stream: TcpStream, connection: Rc<Connection>) {
+    pub(super) async fn handle_connection(
+        self: Rc<Self>,
+        stream: TcpStream,
+        connection: Rc<Connection>,
+    ) {
+        let _ = stream.set_nodelay(true);
         let stream = tokio::select! {
             accepted = self.acceptor.accept(stream) => match accepted {
                 Ok(stream) => stream,

@@ -1,4 +1,4 @@
-//! Hub, which delivers the changes of the state machine to all watches of a node.
+//! Hub, which delivers the changes of the state machine to all watches of a thread.
 //!
 //! It works in small steps, each in its own turn of the event loop. However many watches there are,
 //! they block the event loop for no longer than one step: by default 256 changes examined, as many
@@ -8,7 +8,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use super::gathering::{Gathering, GroupEvents};
 use super::index::Index;
 use super::range::{EventFilter, KeyRange};
+use super::totals::{HubStats, Totals};
 use super::watcher::{FeedQueue, SyncState, Watcher};
 use kvraft_known_bugs::StoreBug;
 use kvraft_kv::store::{HistoryIndex, Position};
@@ -23,6 +24,7 @@ use kvraft_kv::{StateMachine, enabled_bug};
 use kvraft_limits::Limits;
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_net::pacer::Pacer;
+use kvraft_net::sync::lock;
 use kvraft_types::Revision;
 
 /// While the budget is tight, a queue holds only this fraction of its bytes.
@@ -69,19 +71,7 @@ pub enum WatchRefusal {
     NoHistory,
 }
 
-/// Metrics of a hub.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HubStats {
-    pub watches: u64,
-    /// Clients' streams, and watchers inside the node.
-    pub feeds: u64,
-    /// Watches that are catching up.
-    pub behind: u64,
-    /// Events sent to clients.
-    pub events: u64,
-}
-
-/// Delivers the changes of the state machine to all watches of a node.
+/// Delivers the changes of the state machine to all watches of a thread.
 pub struct Hub {
     source: Rc<dyn Source>,
     options: HubOptions,
@@ -97,18 +87,16 @@ pub struct Hub {
     pub(crate) budget: Arc<MemoryBudget>,
     /// Turns to read the history.
     pub(super) pacer: Pacer,
+    /// Number of feeds of this hub, and the signal that one has opened.
     feeds: Cell<u64>,
-    behind: Cell<u64>,
-    overflows: Cell<u64>,
-    events: Cell<u64>,
+    opened: Notify,
+    totals: Arc<Mutex<Totals>>,
 }
 
 #[derive(Default)]
 struct HubState {
     /// Synced watches.
     index: Index<Watcher>,
-    watches: usize,
-    range_bytes: usize,
     last_number: u64,
     /// Position of the next change to examine.
     at: Position,
@@ -156,16 +144,32 @@ impl Hub {
             budget: MemoryBudget::within(Limits::DEFAULT),
             pacer: Pacer::default(),
             feeds: Cell::default(),
-            behind: Cell::default(),
-            overflows: Cell::default(),
-            events: Cell::default(),
+            opened: Notify::new(),
+            totals: Arc::default(),
+        }
+    }
+
+    /// Returns a function that creates the hub of another thread. Both share limits and metrics.
+    #[doc(hidden)]
+    pub fn for_another_thread(&self) -> impl FnOnce(Rc<dyn Source>) -> Hub + Send + use<> {
+        let options = self.options;
+        let budget = Arc::clone(&self.budget);
+        let totals = Arc::clone(&self.totals);
+        move |source| Hub { totals, ..with_budget(Hub::new(source, options), budget) }
+    }
+
+    /// Waits until something watches through this hub.
+    #[doc(hidden)]
+    pub async fn until_used(&self) {
+        while self.feeds.get() == 0 {
+            self.opened.notified().await;
         }
     }
 
     /// Returns the number of times that the events for a watch have found no room.
     #[doc(hidden)]
     pub fn overflows(&self) -> u64 {
-        self.overflows.get()
+        lock(&self.totals).overflows
     }
 
     pub fn options(&self) -> &HubOptions {
@@ -310,7 +314,7 @@ impl Hub {
                 } else {
                     index.remove(&watch.range, watch.event_filter, watch.number);
                     self.fall_behind(watch, *revision);
-                    self.overflows.set(self.overflows.get() + 1);
+                    lock(&self.totals).overflows += 1;
                 }
             }
             match members.last() {
@@ -332,7 +336,7 @@ impl Hub {
         watch.sync_state.set(SyncState::Behind);
         watch.queue.behind.borrow_mut().push_back(Rc::clone(watch));
         watch.queue.wakeup.notify_one();
-        self.behind.set(self.behind.get() + 1);
+        lock(&self.totals).stats.behind += 1;
     }
 
     /// Adds a watch that begins at a revision. `now` is the current revision of the machine.
@@ -344,13 +348,8 @@ impl Hub {
         from: Revision,
         now: Revision,
     ) -> Result<Rc<Watcher>, WatchRefusal> {
+        self.count_watch(&range)?;
         let mut state = self.state.borrow_mut();
-        let range_bytes = state.range_bytes + range.bytes();
-        if state.watches >= self.options.watches || range_bytes > self.options.range_bytes {
-            return Err(WatchRefusal::TooMany);
-        }
-        state.watches += 1;
-        state.range_bytes = range_bytes;
         state.last_number += 1;
         queue.watches.set(queue.watches.get() + 1);
         let watch = Rc::new(Watcher {
@@ -369,10 +368,22 @@ impl Hub {
         Ok(watch)
     }
 
+    fn count_watch(&self, range: &KeyRange) -> Result<(), WatchRefusal> {
+        let mut totals = lock(&self.totals);
+        let range_bytes = totals.range_bytes + range.bytes();
+        let watches = totals.stats.watches + 1;
+        if watches > self.options.watches as u64 || range_bytes > self.options.range_bytes {
+            return Err(WatchRefusal::TooMany);
+        }
+        totals.stats.watches = watches;
+        totals.range_bytes = range_bytes;
+        Ok(())
+    }
+
     /// Makes a watch synced after it has read everything up to `now`, the current revision of the
     /// machine.
     pub(super) fn mark_synced(&self, watch: &Rc<Watcher>, now: Revision) {
-        self.behind.set(self.behind.get() - 1);
+        lock(&self.totals).stats.behind -= 1;
         self.state.borrow_mut().sync(watch, now);
     }
 
@@ -383,12 +394,13 @@ impl Hub {
             SyncState::Synced => state.index.remove(&watch.range, watch.event_filter, watch.number),
             SyncState::Behind => {
                 watch.queue.behind.borrow_mut().retain(|it| it.number != watch.number);
-                self.behind.set(self.behind.get() - 1);
+                lock(&self.totals).stats.behind -= 1;
             }
             SyncState::Removed => return,
         }
-        state.watches -= 1;
-        state.range_bytes -= watch.range.bytes();
+        let mut totals = lock(&self.totals);
+        totals.stats.watches -= 1;
+        totals.range_bytes -= watch.range.bytes();
         watch.queue.watches.set(watch.queue.watches.get() - 1);
     }
 
@@ -415,24 +427,22 @@ impl Hub {
 
     pub(super) fn feed_opened(&self) {
         self.feeds.set(self.feeds.get() + 1);
+        self.opened.notify_waiters();
+        lock(&self.totals).stats.feeds += 1;
     }
 
     pub(super) fn feed_closed(&self) {
         self.feeds.set(self.feeds.get() - 1);
+        lock(&self.totals).stats.feeds -= 1;
     }
 
     /// Counts events that were sent to a client.
     pub(super) fn count_events(&self, events: usize) {
-        self.events.set(self.events.get() + events as u64);
+        lock(&self.totals).stats.events += events as u64;
     }
 
     pub fn figures(&self) -> HubStats {
-        HubStats {
-            watches: self.state.borrow().watches as u64,
-            feeds: self.feeds.get(),
-            behind: self.behind.get(),
-            events: self.events.get(),
-        }
+        lock(&self.totals).stats
     }
 }
 

@@ -12,7 +12,7 @@
 //! Events come from the history of the state machine
 //! ([`StateMachine::changes`](kvraft_kv::StateMachine::changes)). Every node has this
 //! history, so it serves watches from its own state machine, a follower a moment later than the
-//! leader. One [`Hub`] per node examines each new change once, finds the watches that it concerns
+//! leader. One [`Hub`] per thread examines each change once, finds the watches that it concerns
 //! (`index.rs`), and puts a handle to the change into the queues of their streams. It works in
 //! small steps between the turns of the event loop.
 //!
@@ -68,10 +68,12 @@ pub(crate) mod stream;
 mod subscription;
 #[cfg(test)]
 mod tests;
+mod totals;
 mod watcher;
 
 pub(crate) use event::EventList;
-pub use hub::{Hub, HubOptions, HubStats, Source, WatchRefusal, with_budget};
+pub use hub::{Hub, HubOptions, Source, WatchRefusal, with_budget};
 pub use range::KeyRange;
 pub use service::WatchService;
 pub use subscription::{Changes, Compacted, Subscription};
+pub use totals::HubStats;

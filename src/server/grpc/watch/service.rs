@@ -52,7 +52,7 @@ async fn serve(
     replies: Replies<Framed>,
 ) -> Result<(), Status> {
     let mut inputs = inputs(incoming, &*backend);
-    let mut stream = WatchStream::new(backend, access.clone());
+    let mut stream = WatchStream::new(Rc::clone(&backend), access.clone());
     let began_without_login = !access.connection.is_enabled();
     loop {
         let has_room = stream.has_room();
@@ -75,6 +75,7 @@ async fn serve(
             Some(input) = inputs.next(), if has_room => match input {
                 Input::Request(request) => {
                     let request = request.map_err(with_etcd_message)?;
+                    backend.refresh();
                     prepare(&access, &request).await;
                     stream.handle_request(request)?;
                 }

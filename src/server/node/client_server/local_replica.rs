@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{LocalBoxFuture, ready};
+use futures::future::LocalBoxFuture;
 
 use crate::in_flight::{ConnectionShare, InFlightRequests};
 use kvraft_access::LocalReplica;
@@ -20,10 +20,7 @@ pub struct NodeReplica {
 
 impl LocalReplica for NodeReplica {
     fn ask(&self, request: Request, timeout: Duration) -> LocalBoxFuture<'static, Response> {
-        match self.in_flight.submit(&self.share, request, timeout) {
-            Ok(response) => response.boxed_local(),
-            Err(response) => ready(response).boxed_local(),
-        }
+        self.in_flight.request(&self.share, request, timeout).boxed_local()
     }
 
     fn catch_up(&self, timeout: Duration) -> LocalBoxFuture<'static, Result<(), Response>> {

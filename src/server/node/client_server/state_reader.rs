@@ -22,6 +22,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::in_flight::{ConnectionShare, InFlightRequests, refused};
+use crate::local_reads::pace;
 use crate::read_batcher::ReadBatcher;
 use kvraft_access::{Access, AccessError, Action};
 use kvraft_kv::auth::Requirement;
@@ -76,7 +77,7 @@ impl StateReader {
                 other => return Ok(other),
             }
         }
-        self.in_flight.pace(&query).await;
+        pace(&self.in_flight.pacer, &query).await;
         access.check(Requirement::Query(&query), Action::Query(&query))?;
         match access.connection.inspect(|state| state.query_small(&query))? {
             Some(answer) => {

@@ -146,17 +146,3 @@ fn new_requests_are_refused_after_closing() {
     let response = ask(&in_flight, &share).unwrap_err();
     assert!(matches!(response, Response::Refused { why: RefusalReason::Stopping, .. }));
 }
-
-#[tokio::test]
-async fn only_a_few_queries_of_many_keys_run_in_one_turn() {
-    let range = Query::Range(kvraft_kv::RangeRequest::default());
-    let lease = Query::Lease { id: kvraft_types::LeaseId(7), keys: true, after: Bytes::new() };
-    let count = async {
-        for (query, expected) in [(range, 4), (lease, 4), (Query::Get { key: "k".into() }, 100)] {
-            let (_inbox, in_flight, _) = fixture(InFlightLimits::default());
-            let at_once = (0..100).filter_map(|_| in_flight.pace(&query).now_or_never());
-            assert_eq!(at_once.count(), expected, "{query:?}");
-        }
-    };
-    tokio::task::LocalSet::new().run_until(count).await;
-}

@@ -1,7 +1,7 @@
 //! Records the inputs of the consensus core in the node's directory (`cluster up --record`).
 //!
 //! # The problem
-//! The core runs on the node's only thread, so time spent on recording delays every write.
+//! The core runs on the replica's thread, so time spent on recording delays every write.
 //! Recording must cost little, never wait for a disk, and never fill one.
 //!
 //! # The rule

@@ -24,7 +24,8 @@ use tokio::sync::watch;
 use tokio::task::LocalSet;
 
 use super::entry::{LIBRARY, install_log};
-use super::run::{Launch, RunEnd, RunOptions};
+use super::run::{Launch, RunEnd};
+use super::run_options::RunOptions;
 use super::{NodeError, core_choice, sandbox};
 use host::Host;
 use kvraft_config::in_use;
