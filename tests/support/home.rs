@@ -1,5 +1,6 @@
 //! Temporary `KVRAFT_HOME`.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Deref;
 use std::path::Path;
 use std::process::Command;
@@ -33,6 +34,7 @@ impl Home {
         let caller = Caller::default()
             .with_variable("KVRAFT_HOME", directory.path())
             .with_variable("KVRAFT_DEFAULTS", timings::as_defaults())
+            .with_variable("KVRAFT_CLIENT_THREADS", client_threads())
             .with_variable("PATH", programs::search_path(&directory.path().join(TOOLS)))
             .with_variable("no_proxy", "*");
         Home { directory: directory.into(), caller }
@@ -61,6 +63,17 @@ impl Home {
         command.args(["sh", "-ec", &format!("ip link set lo up\n{code}"), "sh"]);
         command
     }
+}
+
+/// Returns `CLIENT_THREADS`, or else none, one or several, depending on the test's name.
+fn client_threads() -> String {
+    std::env::var("CLIENT_THREADS").unwrap_or_else(|_| {
+        let mut hasher = DefaultHasher::new();
+        // cargo-nextest passes the name as an argument, and `cargo test` gives it to the thread.
+        std::env::args().skip(1).for_each(|argument| argument.hash(&mut hasher));
+        std::thread::current().name().hash(&mut hasher);
+        ["0", "1", "3"][hasher.finish() as usize % 3].to_owned()
+    })
 }
 
 impl Deref for Home {

@@ -1,5 +1,6 @@
 //! Calls etcd's API on real clusters.
 
+mod client_threads;
 mod kv;
 mod lease;
 mod many_watchers;

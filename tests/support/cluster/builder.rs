@@ -15,8 +15,7 @@ pub struct Builder {
     has_default_timings: bool,
     options: String,
     settings: Vec<String>,
-    /// Value of `KVRAFT_LIMITS`.
-    limits: Option<String>,
+    variables: Vec<(&'static str, String)>,
     etcd: String,
     etcd_flags: String,
 }
@@ -30,7 +29,7 @@ impl Builder {
             has_default_timings: false,
             options: String::new(),
             settings: Vec::new(),
-            limits: None,
+            variables: Vec::new(),
             etcd: programs::etcd(),
             etcd_flags: String::new(),
         }
@@ -65,7 +64,13 @@ impl Builder {
 
     /// Lowers limits of the nodes, such as `calls=256`.
     pub fn limits(self, limits: impl ToString) -> Builder {
-        Builder { limits: Some(limits.to_string()), ..self }
+        self.variable("KVRAFT_LIMITS", limits)
+    }
+
+    /// Sets a variable for all commands, and so for the nodes.
+    pub fn variable(mut self, name: &'static str, value: impl ToString) -> Builder {
+        self.variables.push((name, value.to_string()));
+        self
     }
 
     pub fn quota(self, bytes: usize) -> Builder {
@@ -111,8 +116,8 @@ impl Builder {
         if self.has_default_timings {
             home.caller = home.without_variable("KVRAFT_DEFAULTS");
         }
-        if let Some(limits) = &self.limits {
-            home.caller = home.with_variable("KVRAFT_LIMITS", limits);
+        for (name, value) in &self.variables {
+            home.caller = home.with_variable(name, value);
         }
         let hosts = match self.kind {
             Kind::Standalone => {
