@@ -50,7 +50,11 @@ impl Drop for KvraftCluster {
 
 /// Runs kvctl on the cluster under `home`. An error includes its standard error.
 fn kvctl(home: &Path, arguments: &[&str]) -> Result<String> {
-    let output = Command::new(binary())
+    run_kvctl(Command::new(binary()), home, arguments)
+}
+
+fn run_kvctl(mut command: Command, home: &Path, arguments: &[&str]) -> Result<String> {
+    let output = command
         .args(arguments)
         .args(["--name", NAME])
         .env("KVRAFT_HOME", home)
@@ -144,6 +148,16 @@ impl KvraftCluster {
     pub fn create(directory: &Path) -> Result<KvraftCluster> {
         let home = tempfile::Builder::new().prefix("kvraft-").tempdir_in(directory)?;
         Ok(KvraftCluster { home, started_in: Duration::ZERO, running: true })
+    }
+
+    /// Starts nodes with this many client threads, and with these options of `cluster up`.
+    pub fn with_threads(count: usize, options: &[&str], directory: &Path) -> Result<KvraftCluster> {
+        let cluster = KvraftCluster::create(directory)?;
+        let mut command = Command::new(binary());
+        command.env("KVRAFT_CLIENT_THREADS", count.to_string());
+        let up = [&["cluster", "up", "--transport", "tcp"], options].concat();
+        run_kvctl(command, cluster.home.path(), &up)?;
+        Ok(cluster)
     }
 
     /// Runs kvctl on this cluster.

@@ -19,6 +19,7 @@
 //! and otherwise its own defaults. Its election timeout is 1 s and kvraft's is 150–300 ms, which
 //! explains most of the difference in failover.
 
+mod client_threads;
 mod compaction;
 mod etcd;
 mod faults;
@@ -139,7 +140,7 @@ pub struct Options {
     /// Measure only the cost of the relay for named clients.
     #[arg(long)]
     relay: bool,
-    /// Workloads of the part `third-party`.
+    /// Workloads of the parts `third-party` and `client-threads`.
     #[arg(long, value_delimiter = ',', value_enum)]
     #[arg(default_values_t = workloads::Workload::value_variants().to_vec())]
     workloads: Vec<workloads::Workload>,
@@ -219,6 +220,8 @@ enum Part {
     Basic,
     /// Each of --workloads, through the crate etcd-client.
     ThirdParty,
+    /// Some of --workloads with and without client threads, and gets over TLS from h2load.
+    ClientThreads,
     /// Bytes between the members, for a put and for an idle second.
     PeerBytes,
     /// Fail-over of both stores in each of --cases.
@@ -379,6 +382,7 @@ async fn run_part(
             Protocol::Grpc => run_basic::<OverGrpc>(options, directory, report).await,
         },
         Part::ThirdParty => third_party::run(options, directory.path(), report).await,
+        Part::ClientThreads => client_threads::run(options, directory.path(), report).await,
         Part::PeerBytes => peer_bytes::run(options, directory.path(), report).await,
         Part::Faults => faults.compare_engines(report).await,
         Part::SickNodes => sick_nodes::run(options, directory.path(), report).await,

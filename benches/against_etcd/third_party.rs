@@ -30,13 +30,13 @@ const HEADINGS: [&str; 9] =
 
 /// Figures of a round, or medians or ratios of them.
 #[derive(Clone, Copy, Serialize)]
-struct Figures {
-    operations_per_second: f64,
+pub struct Figures {
+    pub operations_per_second: f64,
     p50_ms: f64,
     p99_ms: f64,
-    cpu_us_per_operation: f64,
-    busiest_node_us: f64,
-    busiest_thread_us: f64,
+    pub cpu_us_per_operation: f64,
+    pub busiest_node_us: f64,
+    pub busiest_thread_us: f64,
     slowest_other_read_ms: f64,
     resident_mib: f64,
 }
@@ -91,14 +91,18 @@ impl Members {
 
 /// The rounds of one workload on one cluster.
 #[derive(Default)]
-struct Rounds {
+pub struct Rounds {
     figures: Vec<Figures>,
-    errors: u64,
+    pub errors: u64,
     elections: u64,
 }
 
 impl Rounds {
-    async fn measure(&mut self, load: Load, Members { addresses, pids }: &Members) -> Result<()> {
+    pub async fn measure(
+        &mut self,
+        load: Load,
+        Members { addresses, pids }: &Members,
+    ) -> Result<()> {
         let other = Connection::open(&addresses[0]).await?;
         let term = async || other.status().await.map(|it| it.raft_term).map_err(Error::msg);
         let first_term = term().await?;
@@ -138,10 +142,14 @@ impl Rounds {
         json!({ "median": middle, "rounds": figures, "errors": errors, "elections": elections })
     }
 
+    /// Returns the median of a figure that each pair of neighbouring rounds gives.
+    pub fn median(&self, other: &Rounds, figure: impl Fn(&Figures, &Figures) -> f64) -> f64 {
+        median(self.figures.iter().zip(&other.figures).map(|(own, other)| figure(own, other)))
+    }
+
     /// Prints the ratios to `etcd`, and returns the main ones as JSON.
     fn report_ratios(&self, etcd: &Rounds) -> Value {
-        let pairs = || self.figures.iter().zip(&etcd.figures);
-        let ratio = Figures::compute(|of| median(pairs().map(|(own, etcd)| of(own) / of(etcd))));
+        let ratio = Figures::compute(|of| self.median(etcd, |own, etcd| of(own) / of(etcd)));
         println!("{}", ratio.row("/ etcd"));
         json!({
             "operations_per_second": ratio.operations_per_second,

@@ -98,6 +98,11 @@ pub struct LoadResult {
 }
 
 impl Load {
+    /// Spreads the clients over at least `count` connections.
+    pub fn with_connections(self, count: usize) -> Load {
+        Load { connections: self.connections.max(count), ..self }
+    }
+
     /// Writes the keys that this load reads.
     pub async fn fill(self, system: &impl System, options: &Options) -> Result<()> {
         let Load { keys, value_bytes, .. } = self;

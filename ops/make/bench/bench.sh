@@ -27,10 +27,11 @@ if [ -n "${PROGRAMS:-}" ]; then
 fi
 if [ "$benchmark" = against_etcd ]; then
     # The figures of the README.
-    [ $# != 0 ] || set -- --parts basic,third-party,faults,sick-nodes,overload,compaction \
-        --ops put,get --clients 64 --starts 0 --failovers 5
+    [ $# != 0 ] || set -- --ops put,get --clients 64 --starts 0 --failovers 5 \
+        --parts basic,third-party,client-threads,faults,sick-nodes,overload,compaction
     need_newest_etcd
-    [[ ! $* =~ third-party|peer-bytes || -n ${ETCDLOAD:-} ]] || build_etcdload
+    [[ ! $* =~ third-party|client-threads|peer-bytes || -n ${ETCDLOAD:-} ]] || build_etcdload
+    [[ $* != *client-threads* ]] || have h2load || apt_install nghttp2-client
     [[ $* != *peer-bytes* ]] || have ss || apt_install iproute2
 fi
 
