@@ -56,7 +56,16 @@ impl TemporaryCluster {
     /// Stops and removes the cluster. Returns `outcome`, the outcome of its use, unless the removal
     /// fails.
     pub async fn tear_down<T>(self, outcome: Result<T, Failure>) -> Result<T, Failure> {
-        let down = take_down(&self.directory).await;
+        self.tear_down_within(None, outcome).await
+    }
+
+    /// Kills the nodes that have not stopped after `grace`.
+    pub async fn tear_down_within<T>(
+        self,
+        grace: Option<Duration>,
+        outcome: Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let down = take_down(&self.directory, grace).await;
         if self.is_kept {
             let home = self.temp_dir.keep();
             let home = kvraft_advice::quote(&home.to_string_lossy()).into_owned();
@@ -75,9 +84,9 @@ impl TemporaryCluster {
     }
 }
 
-async fn take_down(directory: &ClusterDirectory) -> Result<(), Failure> {
+async fn take_down(directory: &ClusterDirectory, grace: Option<Duration>) -> Result<(), Failure> {
     let _progress = Progress::spinner("taking the cluster down");
-    match launch::down(directory, None).await {
+    match launch::down(directory, grace).await {
         Ok(receipt) if receipt.left.is_clean() => Ok(()),
         Ok(receipt) => {
             let left = &receipt.left;

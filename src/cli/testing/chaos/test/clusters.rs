@@ -33,7 +33,10 @@ const IDLE_SAMPLES: u32 = 3;
 /// Number of clusters without an API server that start ahead. A start mostly waits for an election.
 const SPARES: usize = 3;
 
-/// Number of clusters that may be stopping. That can take seconds, without any CPU time.
+/// Nobody needs the data of a used cluster, but the next run may wait for its ports.
+const GRACE: Duration = Duration::from_millis(1);
+
+/// Number of clusters that may be stopping.
 const MAX_REMOVALS: usize = 16;
 
 pub struct Clusters {
@@ -117,7 +120,9 @@ impl Clusters {
             work(&spare.cluster, started, interrupt).await
         };
         let outcome = outcome.await;
-        self.removals.borrow_mut().push_back(spawn_local(spare.cluster.tear_down(Ok(()))));
+        self.removals
+            .borrow_mut()
+            .push_back(spawn_local(spare.cluster.tear_down_within(Some(GRACE), Ok(()))));
         outcome
     }
 
@@ -185,7 +190,7 @@ impl Spare {
         if let Ok(Ok(Started { server: Some(server), .. })) = self.start.await {
             server.stop().await;
         }
-        self.cluster.tear_down(Ok(())).await
+        self.cluster.tear_down_within(Some(GRACE), Ok(())).await
     }
 }
 
