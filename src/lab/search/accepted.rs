@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use regex::Regex;
+use regex::{Captures, Regex};
 use serde::{Deserialize, Serialize};
 
 use crate::classification::FailureKind;
 use crate::complaint::{Complaint, complaints};
-use crate::findings::{Finding, FindingKind};
+use crate::findings::{self, Finding, FindingKind};
 use crate::record::RunRecord;
 use crate::scenarios::fault_kinds;
 use kvraft_scenario::Scenario;
@@ -61,6 +61,8 @@ pub struct Observed {
     faults: BTreeSet<String>,
     kind: EntryKind,
     cause: Option<FindingKind>,
+    /// Kinds of all findings. Which of them explains a failure best depends on the length of a run.
+    findings: Vec<FindingKind>,
     complaint: Option<Complaint>,
 }
 
@@ -70,7 +72,7 @@ impl Observed {
         scenario: &Scenario,
         run: &RunRecord,
         kind: FailureKind,
-        cause: Option<FindingKind>,
+        findings: &[Finding],
     ) -> Vec<Observed> {
         let observe = |complaint: Complaint| Observed {
             test: complaint.test.clone().or(scenario.test.clone()),
@@ -80,7 +82,8 @@ impl Observed {
                 FailureKind::Hang => EntryKind::Hang,
                 FailureKind::WrongResult => EntryKind::WrongResult,
             },
-            cause,
+            cause: findings::cause(findings).map(|finding| finding.kind),
+            findings: findings.iter().map(|finding| finding.kind).collect(),
             complaint: (kind != FailureKind::Hang).then_some(complaint),
         };
         complaints(run).into_iter().map(observe).collect()
@@ -92,18 +95,22 @@ impl Observed {
             faults: fault_kinds(scenario),
             kind: EntryKind::Finding,
             cause: Some(finding.kind),
+            findings: vec![finding.kind],
             complaint: None,
         }
     }
 
     /// Returns the entry that accepts this, once the user has added a reason.
-    fn to_entry(&self) -> Entry {
+    fn to_entry(&self, repeated: &[String]) -> Entry {
         Entry {
             test: self.test.clone(),
             faults: self.faults.clone(),
             kind: self.kind,
             cause: self.cause.map(|kind| kind.to_string()),
-            message: self.complaint.as_ref().map(|complaint| as_pattern(&complaint.headline)),
+            message: self
+                .complaint
+                .as_ref()
+                .map(|complaint| as_pattern(&complaint.headline, repeated)),
             reason: String::new(),
         }
     }
@@ -125,9 +132,11 @@ impl AcceptedFailures {
         Ok(accepted)
     }
 
-    /// Returns a file with an entry for each of `observed`.
-    pub fn text_for(observed: &[Observed]) -> String {
-        let entries = observed.iter().map(Observed::to_entry).collect();
+    /// Returns a file with an entry for each of `observed`, which also fits the `repeated` ones.
+    pub fn text_for(observed: &[Observed], repeated: &[String]) -> String {
+        // With several failed tests, a repetition's complaint may be that of another.
+        let repeated = if observed.len() == 1 { repeated } else { &[] };
+        let entries = observed.iter().map(|failure| failure.to_entry(repeated)).collect();
         toml::to_string(&AcceptedFailures { entries }).unwrap_or_default()
     }
 
@@ -139,7 +148,7 @@ impl AcceptedFailures {
 
 impl Entry {
     fn accepts(&self, observed: &Observed) -> bool {
-        let Observed { test, faults, kind, cause, complaint } = observed;
+        let Observed { test, faults, kind, findings, complaint, .. } = observed;
         let has_message = |pattern: &String| match complaint {
             // An empty message would be a part of every complaint.
             Some(complaint) if pattern.is_empty() => complaint.headline.is_empty(),
@@ -153,22 +162,34 @@ impl Entry {
             (Some(saved), Some(test)) => is_name_of(saved, test),
             (saved, test) => saved == test,
         };
+        // Versions of kvctl differ in which of these two they call the same complaint.
+        let has_complaint = |kind| matches!(kind, EntryKind::GaveUp | EntryKind::WrongResult);
+        let is_same_kind = self.kind == *kind
+            || (has_complaint(self.kind) && has_complaint(*kind) && self.message.is_some());
         is_same_test
             && self.faults.is_superset(faults)
-            && self.kind == *kind
-            && self.cause.as_deref().is_none_or(|own| cause.is_some_and(|it| it.as_str() == own))
+            && is_same_kind
+            && self
+                .cause
+                .as_deref()
+                .is_none_or(|own| findings.iter().any(|kind| kind.as_str() == own))
             && self.message.as_ref().is_none_or(has_message)
     }
 }
 
 /// Replaces the parts of a message that differ in each run: times, ports, addresses and IDs. The
-/// numbers of lines change with each edit.
-fn as_pattern(message: &str) -> String {
+/// numbers of lines change with each edit. Random names show only in the `repeated` messages.
+fn as_pattern(message: &str, repeated: &[String]) -> String {
     let varying =
         r"[0-9]+\.[0-9]+[mµ]?s|[0-9:]{7,}[0-9.]*|(0x)?[0-9a-f]{12,}|0x[0-9a-f]+|\([0-9]{3,}\)";
     let lines = Regex::new(r"(\.[a-z]{2}:)[0-9]+").expect("it is valid");
     let without_lines = lines.replace_all(message, "$1*");
     let pattern = Regex::new(varying).expect("it is valid").replace_all(&without_lines, "*");
+    let pattern =
+        Regex::new(r"\w+").expect("it is valid").replace_all(&pattern, |word: &Captures| {
+            let is_stable = repeated.iter().all(|other| other.contains(&word[0]));
+            if is_stable { word[0].to_owned() } else { "*".to_owned() }
+        });
     if pattern.contains(char::is_alphabetic) { pattern.into_owned() } else { message.to_owned() }
 }
 
@@ -193,7 +214,8 @@ mod tests {
         let scenario = read(Source { name: "", text }).unwrap();
         let mut run = sample("b Put k 2");
         run.add_line(None, line.to_owned());
-        Observed::failures(&scenario, &run, FailureKind::WrongResult, Some(cause))
+        let finding = Finding { kind: cause, text: String::new(), suspicious: true, micros: 0 };
+        Observed::failures(&scenario, &run, FailureKind::WrongResult, &[finding])
     }
 
     #[test]
@@ -210,7 +232,7 @@ mod tests {
         ] {
             let observed = observe(test, fault, cause, line);
             assert_eq!(accepted.matching(&observed).is_some(), is_accepted, "{fault}: {line}");
-            let printed = AcceptedFailures::text_for(&observed);
+            let printed = AcceptedFailures::text_for(&observed, &[]);
             assert!(AcceptedFailures::parse(&printed).unwrap_err().to_string().contains("reason"));
             let filled = printed.replace("reason = \"\"", "reason = 'known'");
             assert!(AcceptedFailures::parse(&filled).unwrap().matching(&observed).is_some());
@@ -219,9 +241,13 @@ mod tests {
 
     #[test]
     fn a_printed_entry_allows_another_line_and_duration_but_no_other_value() {
-        let pattern = as_pattern("a_test.go:7: Timed out after 1.001s. Expected 2");
+        let pattern = as_pattern("a_test.go:7: Timed out after 1.001s. Expected 2", &[]);
         assert!(contains_pattern("a_test.go:18: Timed out after 1.020s. Expected 2", &pattern));
         assert!(!contains_pattern("a_test.go:7: Timed out after 1.001s. Expected 0", &pattern));
+        assert_eq!(
+            as_pattern("no job in ns-qhxw", &["no job in ns-bzrt".to_owned()]),
+            "no job in ns-*"
+        );
     }
 
     #[test]

@@ -2,14 +2,13 @@
 //!
 //! A test that was not written for faults grants a lease for a second and then reads its key, or
 //! sleeps until its watch has surely begun. Any slow fault breaks such a test, although the program
-//! is correct. So a test of a suite that uses leases or watches first gets only immediate errors.
-//! It gets the other faults once it has shown that it is meant to cope: it has passed although a
-//! renewal failed, or after it has opened a broken watch again.
+//! is correct. So a test of a suite that uses leases or watches gets slow faults only once it has
+//! shown that it is meant to cope: it has passed without its lease, or with a watch that it has
+//! opened again. A test that waits for a lease to expire never gets them.
 
+use crate::findings::lost_keys;
 use crate::record::RunRecord;
 use kvraft_chaos::client::Method;
-use kvraft_control::call_record::CallRecord;
-use kvraft_trial::program_link::is_successful;
 
 #[derive(Default)]
 pub struct Assumptions {
@@ -36,10 +35,14 @@ impl Assumptions {
 
     /// Drops the assumptions without which a run has passed.
     pub fn learn(&mut self, passed: &RunRecord, reference: &RunRecord) {
-        let is_failed_renewal = |call: &CallRecord| {
-            call.method == Method::LeaseKeepAlive && call.fault.is_some() && !is_successful(call)
+        let is_by_a_call = |revision| {
+            reference.calls.iter().any(|call| call.is_applied && call.revision == revision)
         };
-        self.leases_last &= !passed.calls.iter().any(is_failed_renewal);
+        let has_expiry = reference
+            .changes
+            .iter()
+            .any(|change| change.is_delete && !is_by_a_call(change.revision));
+        self.leases_last &= has_expiry || lost_keys(passed).next().is_none();
         self.watches_are_prompt &= count(passed, Method::Watch) <= count(reference, Method::Watch);
     }
 

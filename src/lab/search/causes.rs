@@ -1,13 +1,17 @@
 //! Causes of failures, and the runs that share one.
 
+use std::mem::discriminant;
+
 use crate::classification::FailureKind;
 use crate::findings::Finding;
+use crate::questions::Advice;
 use kvraft_scenario::Scenario;
 
 #[derive(Clone)]
 pub enum Cause {
     /// The command has stopped at an injected error.
     GaveUp,
+    Advice(Advice),
     /// The runtime has reported a panic or a data race.
     Crash(String),
     Finding(Finding),
@@ -15,6 +19,8 @@ pub enum Cause {
     Unknown {
         failure: FailureKind,
         fault: String,
+        /// What the fault has broken, and what the program did about it.
+        observed: Option<String>,
     },
     /// A service has exited under a fault, and was started again.
     ServiceExit {
@@ -28,10 +34,11 @@ impl Cause {
     fn is_like(&self, other: &Cause) -> bool {
         match (self, other) {
             (Cause::GaveUp, Cause::GaveUp) | (Cause::Crash(_), Cause::Crash(_)) => true,
+            (Cause::Advice(own), Cause::Advice(other)) => discriminant(own) == discriminant(other),
             (Cause::Finding(own), Cause::Finding(other)) => own.kind == other.kind,
             (
-                Cause::Unknown { failure, fault },
-                Cause::Unknown { failure: other_failure, fault: other_fault },
+                Cause::Unknown { failure, fault, .. },
+                Cause::Unknown { failure: other_failure, fault: other_fault, .. },
             ) => failure == other_failure && fault == other_fault,
             (
                 Cause::ServiceExit { service, code, .. },
@@ -57,6 +64,9 @@ pub struct Group {
     pub file: Option<String>,
     /// Line with which the test has reported its failure.
     pub message: Option<String>,
+    /// The calls at the fault, and the last output.
+    pub calls: Vec<String>,
+    pub output: Vec<String>,
     /// Reason why the runs do not fail the test.
     pub remark: Option<String>,
     pub scenario: Scenario,
@@ -66,8 +76,13 @@ pub struct Group {
 
 impl Group {
     pub fn is_like(&self, other: &Group) -> bool {
-        // Most tests of a suite give up, and all meet the same services.
-        let spans_tests = matches!(self.cause, Cause::GaveUp | Cause::ServiceExit { .. });
+        // Most tests of a suite give up, and all meet the same services through the same client.
+        let spans_tests = matches!(
+            self.cause,
+            Cause::GaveUp
+                | Cause::ServiceExit { .. }
+                | Cause::Advice(Advice::MissingKeepalive | Advice::RevokedLease)
+        );
         self.cause.is_like(&other.cause)
             && (spans_tests || self.test == other.test)
             && (&self.file, &self.remark) == (&other.file, &other.remark)

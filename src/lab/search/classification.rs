@@ -1,9 +1,8 @@
 //! Kind of a failure. A program that stops at an injected error has not computed anything wrong.
 //!
-//! `--allow-giving-up` lets such a run pass, so a wrong guess would hide a bug. A test's words
-//! prove nothing: clients log the errors that they survive, and a wait for a correct count also
-//! ends with "timed out". So the calls decide, up to the first failure if the runner says when that
-//! was. A test has given up if all of this holds:
+//! Where a runner has a hook, [three questions](crate::questions) decide. Other commands show only
+//! their calls and their output. A client logs the errors that it survives, so the calls decide. A
+//! command has given up if all of this holds:
 //!
 //! 1. It has not crashed, unless it has only panicked with the error.
 //! 2. A fault has made one of its calls fail, or has kept it from reaching the relay.
@@ -23,6 +22,7 @@ use crate::failed_calls::{
 };
 use crate::kubernetes::request::has_verb;
 use crate::kubernetes::silence::has_ended_too_soon;
+use crate::questions::{Answer, answer};
 use crate::record::{FaultRecord, RunRecord};
 use kvraft_chaos::client::{Method, Verb};
 use kvraft_control::call_record::{CallRecord, range_contains};
@@ -67,6 +67,13 @@ pub fn classify(run: &RunRecord, reference: &RunRecord) -> Option<FailureKind> {
     if run.has_passed() {
         return None;
     }
+    if let Some(answer) = answer(run, reference) {
+        let has_given_up = answer == Answer::GaveUp;
+        return Some(if has_given_up { FailureKind::GaveUp } else { FailureKind::WrongResult });
+    }
+    if run.is_hooked && run.exit_code.is_none() {
+        return Some(FailureKind::Hang);
+    }
     let is_shared = reference.results.iter().flatten().any(|it| single_tests(it).count() > 1);
     let shortened = run.until_first_failure();
     let calls = Calls { run: shortened.as_ref().unwrap_or(run), reference, is_shared };
@@ -83,11 +90,8 @@ pub fn classify(run: &RunRecord, reference: &RunRecord) -> Option<FailureKind> {
 
 /// Returns the runtime's report of a crash, unless the test has merely panicked with an error.
 pub fn crash(run: &RunRecord) -> Option<&str> {
+    let has_client_error = |report: &str| CLIENT_ERRORS.iter().any(|part| report.contains(part));
     run.first_failure.crash.as_deref().filter(|report| !has_client_error(report))
-}
-
-fn has_client_error(text: &str) -> bool {
-    CLIENT_ERRORS.iter().any(|part| text.contains(part))
 }
 
 struct Calls<'r> {
@@ -107,7 +111,6 @@ impl Calls<'_> {
         let has_failed_work =
             failed.iter().any(|it| is_work(it.call) && !it.call.is_to_api_server());
         self.has_stopped_at_any(&failed)
-            || (has_failed_work && self.has_one_thread_given_up(&failed))
             || (!has_failed_work
                 && own_faults(run).any(|it| is_outage(it) && self.has_stopped_in(it)))
     }
@@ -119,20 +122,6 @@ impl Calls<'_> {
         let stops = later.rev().chain(failed.first()).filter(|it| self.has_stopped_at(it));
         let needed = if self.is_shared { self.run.failed_tests().count().max(1) } else { 1 };
         stops.take(needed).count() == needed
-    }
-
-    /// The calls of threads that work on look like the retries of the one that has given up. Only
-    /// here, the test's first complaint tells them apart.
-    fn has_one_thread_given_up(&self, failed: &[FailedCall<'_>]) -> bool {
-        let overlap = |run| {
-            let work = Vec::from_iter(answered(run).filter(|it| is_work(it)));
-            work.windows(2).any(|pair| pair[1].began_micros < pair[0].ended_micros)
-        };
-        let is_soon =
-            |it: &FailedCall<'_>| self.has_ended_by(it.noticed + self.reference.lasted + EXIT_TIME);
-        (overlap(self.reference) || overlap(self.run))
-            && has_client_error(&self.run.first_failure.message)
-            && failed.iter().any(|it| !it.has_remedy && is_soon(it))
     }
 
     fn has_stopped_at(&self, failed: &FailedCall<'_>) -> bool {

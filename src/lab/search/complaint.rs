@@ -2,7 +2,7 @@
 
 use crate::failed_calls::NODE_FAULT_MICROS;
 use crate::record::RunRecord;
-use kvraft_suite::go_summary;
+use kvraft_suite::{go_line, go_summary};
 
 /// Longest pause between two lines of one report.
 const PAUSE_MICROS: u64 = 300_000;
@@ -18,11 +18,17 @@ pub struct Complaint {
 
 /// Returns a complaint for each failed test, or else one for the whole command.
 pub fn complaints(run: &RunRecord) -> Vec<Complaint> {
-    let of_tests = Vec::from_iter(run.failed_tests().map(|(test, failure)| Complaint {
+    let mut of_tests = Vec::from_iter(run.failed_tests().map(|(test, failure)| Complaint {
         test: Some(test.to_string()),
-        reason: format!("{}\n{}", failure.kind, failure.reason()),
+        reason: format!("{}\n{}\n{}", failure.kind, failure.reason(), failure.summary()),
         headline: failure.summary(),
     }));
+    // A test of Go may log much after its first failure, and different lines in each run.
+    let first = &run.first_failure;
+    if let ([only], Some(place)) = (&mut of_tests[..], &first.place) {
+        only.headline =
+            format!("{place}: {}", go_line(first.crash.as_ref().unwrap_or(&first.message)));
+    }
     if of_tests.is_empty() { vec![of_command(run)] } else { of_tests }
 }
 

@@ -7,8 +7,9 @@
 //! 2. The first run of a case has no faults, and shows the phases of each client (`phases.rs`).
 //! 3. The catalogue has a plan for each fault that can meet a phase (`catalogue/`), and one table
 //!    decides their order (`order.rs`).
-//! 4. After a failure, further runs show that a fault is to blame (`search/examination.rs`).
-//! 5. The reduction removes the steps that the failure does not need (`reduction.rs`).
+//! 4. A test that fails is held, to see whether its program recovers (`questions.rs`).
+//! 5. After a failure, further runs show that a fault is to blame (`search/examination.rs`).
+//! 6. The reduction removes the steps that the failure does not need (`reduction.rs`).
 //!
 //! The program's own result is the verdict, because only the program knows what it must guarantee.
 //! The [`FailureKind`], each [`Finding`] and the [`Report`] help to explain it.
@@ -31,6 +32,7 @@ mod complaint;
 mod endpoint_variable;
 mod failed_calls;
 mod findings;
+mod hold;
 mod kubernetes;
 mod operator;
 mod options;
@@ -40,7 +42,9 @@ mod plan;
 mod planner;
 mod preparation;
 mod program;
+mod questions;
 mod record;
+mod recovery;
 mod reduction;
 mod report;
 mod results;
@@ -65,12 +69,13 @@ pub use options::SearchOptions;
 pub use plan::PlannedKind;
 pub use planner::Coverage;
 pub use preparation::{PreparationError, TestProgram, Variables};
+pub use questions::Advice;
 pub use record::{Ending, Outcome, RunRecord};
 pub use report::Report;
-pub use results::{CaseResult, Conclusion, Counts, Results, Verdict};
+pub use results::{CaseResult, Conclusion, Counts, Results, TimeUp, Verdict};
 pub use run::{Application, run};
-pub use runner::{Progress, RunName, RunRequest, Runner};
+pub use runner::{MAX_WAITING, Progress, RunName, RunRequest, Runner};
 pub use scenarios::{InvalidScenario, check_services, describe, empty_scenario, fault_kinds};
 pub use search::search;
-pub use shown_run::{Reproduced, ShownRun};
+pub use shown_run::{Reproduced, SHOWN_LINES, ShownRun};
 pub use standing::{Skip, Standing};

@@ -22,12 +22,14 @@ pub struct SearchOptions {
     pub services: Vec<String>,
     /// Time after which a run counts as hung. By default, it follows from the first run.
     pub timeout: Option<Duration>,
-    /// Time after which no further run begins.
+    /// Time at which the search ends, even in the middle of a run.
     pub time: Option<Duration>,
     /// Number of runs with faults. By default, each plan runs once.
     pub runs: Option<u32>,
     /// Number of runs at the same time.
     pub jobs: u32,
+    /// True if no run may begin beside one that only waits, because both need a port or a file.
+    pub is_exclusive: bool,
     /// Number of runs that measure how often a reduced failure reproduces. With none, a failure
     /// counts without having come again.
     pub repeat: u32,

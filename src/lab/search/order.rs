@@ -7,7 +7,7 @@
 
 use crate::phases::Phase::{self, Acquiring, Connecting, Holding, Releasing, Watching, Writing};
 use crate::plan::Form::{self, *};
-use crate::plan::Plan;
+use crate::plan::{Plan, PlannedKind};
 
 /// Kind of fault, phases and form. An empty list stands for any phase, and `None` for any form.
 type Row = (&'static str, &'static [Phase], Option<Form>);
@@ -61,9 +61,31 @@ const ORDER: &[Row] = &[
 /// Number of the first rows, whose faults change what a client may believe.
 const PROMISING_ROWS: usize = 16;
 
-/// Returns true if a suite should try the plan before it turns to other kinds.
-pub fn is_promising(plan: &Plan) -> bool {
-    row(plan) < PROMISING_ROWS
+/// All tests of a suite run the plans of one stage before any of them begins the next.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// An error at each write, the loss of the leases, and a compaction under the watches.
+    First,
+    Promising,
+    Immediate,
+    Slow,
+    /// A client sees little of these that the earlier stages have not shown it.
+    Nodes,
+}
+
+pub fn stage(plan: &Plan) -> Stage {
+    match (plan.kind().name(), plan.variant.form) {
+        _ if plan.faults.len() > 1 && plan.is_immediate() => Stage::Promising,
+        _ if plan.faults.len() > 1 => Stage::Slow,
+        ("error", EachWrite) if plan.variant.is_deferred => Stage::Promising,
+        ("error", EachWrite) | ("revoke-leases" | "expire-leases" | "compact-watch", _) => {
+            Stage::First
+        }
+        _ if matches!(plan.kind(), PlannedKind::Store(_)) => Stage::Nodes,
+        (_, form) if form == EachWrite || row(plan) < PROMISING_ROWS => Stage::Promising,
+        _ if plan.is_immediate() => Stage::Immediate,
+        _ => Stage::Slow,
+    }
 }
 
 /// Returns the number of the plan's row.
@@ -78,7 +100,7 @@ pub fn row(plan: &Plan) -> usize {
         _ if plan.resource.is_some() && plan.phase == Connecting => ORDER.len() + 2,
         // Many clients fail under this fault, and each run takes long.
         _ if plan.kind().name() == "half-open" => ORDER.len() + 1,
-        FailedRecovery => 0,
+        FailedRecovery | EachWrite => 0,
         _ => ORDER.iter().position(fits).unwrap_or(ORDER.len()),
     }
 }
@@ -86,7 +108,6 @@ pub fn row(plan: &Plan) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::PlannedKind;
 
     #[test]
     fn each_row_names_a_kind_and_no_earlier_row_hides_it() {

@@ -17,6 +17,9 @@ use kvraft_trial::program_link::is_successful;
 /// Longest lease that a fault outlasts. A longer one is revoked instead.
 pub const MAX_TTL: Duration = Duration::from_secs(10);
 
+/// Longest lease that a suite revokes. The test is held until its client's next renewal.
+pub const MAX_REVOKED_TTL: Duration = Duration::from_secs(60);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Phase {

@@ -41,6 +41,8 @@ pub enum Form {
     Endless,
     /// It acts once, and makes nobody wait.
     Once,
+    /// The same, for each write of a test in a suite.
+    EachWrite,
     /// It also fails the first retries of a call.
     InARow,
     /// It resets the connection of one call.
@@ -75,14 +77,6 @@ impl Form {
     }
 }
 
-/// Calls that a plan aims at, in terms that the tests of a suite share.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct AimedCalls {
-    phase: Phase,
-    method: Option<String>,
-    keys: Option<String>,
-}
-
 impl Plan {
     pub fn main_fault(&self) -> &PlannedFault {
         self.faults.last().expect("a plan has a fault")
@@ -98,7 +92,7 @@ impl Plan {
             matches!(spec.kind, ClientFaultKind::Reset | ClientFaultKind::Refuse)
         };
         match self.variant.form {
-            Form::Once | Form::InARow | Form::Reset | Form::Creation => true,
+            Form::Once | Form::EachWrite | Form::InARow | Form::Reset | Form::Creation => true,
             // The program has shown that it copes with the wait, if there is any.
             Form::FailedRecovery => true,
             Form::Brief => matches!(&self.main_fault().fault, Fault::Client(spec) if breaks(spec)),
@@ -106,14 +100,13 @@ impl Plan {
         }
     }
 
-    pub fn aimed_calls(&self) -> AimedCalls {
-        let PlannedFault { start, fault, .. } = self.main_fault();
-        let trigger = start.calls.as_ref().and_then(|calls| calls.method.as_ref());
-        let (method, keys) = match fault {
-            Fault::Client(spec) => (spec.method.clone(), spec.key.clone().or(spec.prefix.clone())),
-            _ => (None, None),
+    /// Returns the number of times that the faults hit the program. An outage counts once.
+    pub fn errors(&self) -> u32 {
+        let count = |planned: &PlannedFault| match &planned.fault {
+            Fault::Client(spec) => spec.count.unwrap_or(1) as u32,
+            Fault::Service(_) | Fault::Store(..) => 1,
         };
-        AimedCalls { phase: self.phase, method: method.or(trigger.map(ToString::to_string)), keys }
+        self.faults.iter().map(count).sum()
     }
 
     /// Returns true if the plans differ at most in the calls and times that they aim at.

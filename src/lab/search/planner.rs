@@ -14,9 +14,9 @@ use serde::Serialize;
 use crate::assumptions::Assumptions;
 use crate::catalogue::{self, BRIEF, Setting};
 use crate::kubernetes::locks::{Lock, locks};
-use crate::order;
+use crate::order::{self, Stage};
 use crate::phases::{Keys, Phase, condition_for};
-use crate::plan::{AimedCalls, Fault, Form, Plan, PlannedFault, PlannedKind, Start};
+use crate::plan::{Fault, Form, Plan, PlannedFault, PlannedKind, Start};
 use crate::record::{Outcome, RunRecord};
 use kvraft_chaos::client::{self, ClientFaultKind, ClientFaultSpec, Method, TransientError};
 use kvraft_control::call_record::CallRecord;
@@ -91,43 +91,6 @@ impl Coverage {
     }
 }
 
-/// Faults that the tests of a suite have had.
-#[derive(Default)]
-pub struct SuiteCoverage {
-    /// Calls that a fault has met, with the kinds of those faults.
-    calls: BTreeMap<AimedCalls, BTreeSet<&'static str>>,
-    runs_of_kind: BTreeMap<&'static str, u32>,
-    immediate_time: Duration,
-    slow_time: Duration,
-}
-
-impl SuiteCoverage {
-    pub fn add(&mut self, plan: &Plan, run: &RunRecord) {
-        let kind = plan.kind().name();
-        if run.has_fired() {
-            self.calls.entry(plan.aimed_calls()).or_default().insert(kind);
-        }
-        *self.runs_of_kind.entry(kind).or_default() += 1;
-        match plan.is_immediate() {
-            true => self.immediate_time += run.lasted,
-            false => self.slow_time += run.lasted,
-        }
-    }
-
-    /// One slow fault takes as long as dozens of immediate ones, so each sort gets half the time.
-    pub fn has_time_for_slow_faults(&self) -> bool {
-        self.slow_time < self.immediate_time
-    }
-}
-
-/// Wishes of a suite for the next plan of one of its tests.
-#[derive(Clone, Copy)]
-pub struct Preference<'c> {
-    pub covered: &'c SuiteCoverage,
-    /// True if a slow fault would keep the other tests waiting for too long.
-    pub prefers_quick: bool,
-}
-
 pub struct Planner {
     /// Latest run that no fault has affected.
     reference: RunRecord,
@@ -185,7 +148,29 @@ impl Planner {
     /// Returns those plans with their positions in the queue.
     fn available(&self) -> impl Iterator<Item = (usize, &Plan)> {
         let allows_all = self.assumptions.allow_slow_faults();
-        self.queue.iter().enumerate().filter(move |(_, plan)| allows_all || plan.is_immediate())
+        let suits = move |plan: &Plan| {
+            allows_all || plan.is_immediate() || order::stage(plan) == Stage::First
+        };
+        self.queue.iter().enumerate().filter(move |(_, plan)| suits(plan))
+    }
+
+    fn stage_of(&self, plan: &Plan) -> Stage {
+        if self.setting.has_stages { order::stage(plan) } else { Stage::Promising }
+    }
+
+    /// Returns the stage of the next plan.
+    pub fn stage(&self) -> Option<Stage> {
+        self.available().map(|(_, plan)| self.stage_of(plan)).min()
+    }
+
+    /// Returns the share of the first stage that has run.
+    pub fn progress(&self) -> f64 {
+        let is_first = |plan: &&Plan| self.stage_of(plan) == Stage::First;
+        let done = self.done.iter().map(|(plan, _)| plan).filter(is_first).count();
+        match done + self.queue.iter().filter(is_first).count() {
+            0 => f64::from(!self.done.is_empty() || self.remaining() == 0),
+            all => done as f64 / all as f64,
+        }
     }
 
     /// Queues all plans, aimed at other calls than before where there is a choice.
@@ -216,29 +201,15 @@ impl Planner {
     }
 
     /// Returns the best plan of a kind that has had the fewest turns.
-    pub fn take_next(&mut self, preference: Preference<'_>) -> Option<Plan> {
+    pub fn take_next(&mut self) -> Option<Plan> {
         let position = |(_, plan): &(usize, &Plan)| {
             let kind = plan.kind().name();
             let turns = self.turns.get(kind).copied().unwrap_or_default();
-            let is_too_slow = preference.prefers_quick && !plan.is_immediate();
-            let tried_kinds = preference.covered.calls.get(&plan.aimed_calls());
-            let is_tried = tried_kinds.is_some_and(|kinds| kinds.contains(kind));
-            let is_covered = tried_kinds.is_some();
             // Among equal plans, one for another client may show what an earlier kind has missed.
             let is_alike = |done: &Plan| done.client == plan.client && done.phase == plan.phase;
             let alike = self.done.iter().filter(|(done, _)| is_alike(done)).count();
             let in_table = (order::row(plan), plan.variant.is_deferred);
-            (
-                self.postponed.contains(kind),
-                is_too_slow,
-                turns,
-                preference.prefers_quick && !order::is_promising(plan),
-                preference.covered.runs_of_kind.get(kind),
-                is_tried,
-                in_table,
-                is_covered,
-                alike,
-            )
+            (self.postponed.contains(kind), self.stage_of(plan), turns, in_table, alike)
         };
         let (index, _) = self.available().min_by_key(position)?;
         let plan = self.queue.remove(index);

@@ -80,8 +80,8 @@ impl TestProgram {
     }
 
     /// Lets the command compile Go's tests, which from then on run without it. Returns the names of
-    /// their packages.
-    pub async fn compile_go(&mut self) -> Result<Vec<String>, PreparationError> {
+    /// their packages, and warns of those without a hook.
+    pub async fn compile_go(&mut self, warn: fn(&[&str])) -> Result<Vec<String>, PreparationError> {
         let names = Vec::from_iter(self.endpoint_variables.iter().map(|it| it.name.as_str()));
         let path = path_with_kvctl().unwrap_or_default();
         let mut tests =
@@ -103,6 +103,7 @@ impl TestProgram {
         if self.redirects_client && !tests.is_redirected() {
             return Err(PreparationError::NotRedirected);
         }
+        warn(&tests.without_hook());
         self.suite.selection = Selection::Go(tests);
         Ok(packages)
     }
@@ -157,7 +158,7 @@ impl TestProgram {
             program(name, Some(&ports.map_err(PreparationError::Control)?), words)
         };
         let invocation = self.suite.invocation(request.test.as_ref(), directory);
-        let Invocation { words, variables, results } =
+        let Invocation { words, variables, results, hook } =
             invocation.map_err(PreparationError::Command)?;
         let command = tested(&self.client, words).await?;
         let final_check = self.final_check.as_deref().map(in_shell);
@@ -171,10 +172,9 @@ impl TestProgram {
             command: command.with(variables),
             client: self.client.clone(),
             results,
-            expected_end: request.expected_end.clone(),
+            hook,
             show_silence: self.show_silence,
             final_check,
-            timeout: request.timeout,
             uses_kubernetes: server.is_some(),
         })
     }

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::kubernetes::record::KubernetesRecord;
 use crate::kubernetes::resource::Resource;
-use kvraft_chaos::client::{ClientFaultKind, ClientFaultSpec};
+use kvraft_chaos::client::{ClientFault, ClientFaultKind, ClientFaultSpec};
 use kvraft_control::call_record::{CallRecord, unix_micros};
 use kvraft_suite::{FirstFailure, ResultsError, TestFailure, TestId, TestResult};
 use kvraft_text::units::short_duration;
@@ -29,6 +29,10 @@ pub struct RunRecord {
     /// Results that the runner has written. `None` if the exit code is the only result.
     pub results: Option<Result<Vec<TestResult>, ResultsError>>,
     pub first_failure: FirstFailure,
+    /// True if a hook could hold the test, and its own process is the program under test.
+    pub is_hooked: bool,
+    /// True if the search has stopped the run before its end.
+    pub is_cut: bool,
     /// True if the command has passed, and the exit code is that of the final check.
     pub has_reached_final_check: bool,
     pub services: Vec<String>,
@@ -133,6 +137,17 @@ pub struct FaultRecord {
 }
 
 impl FaultRecord {
+    pub(crate) fn of_client(fault: &ClientFault) -> FaultRecord {
+        let ended = fault.ended_millis.map_or_else(unix_micros, |millis| millis * 1000);
+        FaultRecord {
+            what: fault.to_string(),
+            fired: fault.fired > 0,
+            span: Some((fault.since_millis * 1000, ended)),
+            of_client: Some(fault.spec.clone()),
+            is_of_service: false,
+        }
+    }
+
     pub(crate) fn is_half_open(&self) -> bool {
         self.of_client.as_ref().is_some_and(|spec| spec.kind == ClientFaultKind::HalfOpen)
     }
@@ -197,9 +212,11 @@ impl RunRecord {
     /// cannot have caused the command's result, and would hide that a service had fallen behind.
     pub(crate) fn cut_at_the_end(&mut self) {
         let end = self.ended_micros();
-        self.calls.retain(|call| call.began_micros <= end);
+        let late_calls = self.calls.extract_if(.., |call| call.began_micros > end);
+        // The change that a later call makes may arrive just as soon as one from before the end.
+        let noticed = late_calls.map(|call| call.began_micros).fold(end + NOTICE_MICROS, u64::min);
         let last_seen = self.calls.iter().map(|call| call.revision).max().unwrap_or_default();
-        let is_in_time = |it: &Change| it.revision <= last_seen || it.micros < end + NOTICE_MICROS;
+        let is_in_time = |it: &Change| it.revision <= last_seen || it.micros < noticed;
         self.late_changes = self.changes.split_off(self.changes.partition_point(is_in_time));
     }
 
@@ -214,8 +231,13 @@ impl RunRecord {
         Some(run)
     }
 
+    /// Returns the duration of the run without the time for which its failed test was held.
+    pub fn own_time(&self) -> Duration {
+        self.first_failure.micros.map_or(self.lasted, |micros| self.offset(micros))
+    }
+
     pub fn ending(&self) -> Ending {
-        Ending { outcome: self.outcome(), exit_code: self.exit_code, lasted: self.lasted }
+        Ending { outcome: self.outcome(), exit_code: self.exit_code, lasted: self.own_time() }
     }
 
     pub fn add_line(&mut self, service: Option<String>, text: String) {

@@ -54,6 +54,8 @@ pub struct Counts {
     pub passed: u32,
     /// Runs in which the command has stopped at an injected error, as the options allow.
     pub gave_up: u32,
+    /// Runs whose failure is only a reason for advice.
+    pub advised: u32,
     pub accepted: u32,
     pub unconfirmed: u32,
     pub failed: u32,
@@ -67,6 +69,7 @@ impl Counts {
             Standing::NoFailure if run.outcome() == Outcome::Passed => &mut self.passed,
             Standing::NoFailure => &mut self.not_fired,
             Standing::Allowed => &mut self.gave_up,
+            Standing::Advice => &mut self.advised,
             Standing::Accepted(_) => &mut self.accepted,
             Standing::Unconfirmed(_) => &mut self.unconfirmed,
             Standing::Confirmed => &mut self.failed,
@@ -76,7 +79,7 @@ impl Counts {
 
     /// Returns true if some run shows how the program behaves under a fault.
     pub fn has_met_a_fault(&self) -> bool {
-        self.passed + self.gave_up + self.accepted + self.failed > 0
+        self.passed + self.gave_up + self.advised + self.accepted + self.failed > 0
     }
 }
 
@@ -89,6 +92,22 @@ pub struct CaseResult {
     pub counts: Counts,
 }
 
+/// State of a search whose time has ended before each test had its first faults.
+#[derive(Clone, Copy)]
+pub struct TimeUp {
+    pub unfinished: usize,
+    /// Number of tests that may make calls.
+    pub tests: usize,
+    /// Average share of their first faults that they have had.
+    pub progress: f64,
+}
+
+impl TimeUp {
+    pub fn has_tested_almost_nothing(self) -> bool {
+        self.progress < 0.1
+    }
+}
+
 /// Results of the runs so far. They stay valid if the search ends early.
 pub struct Results<'o> {
     pub options: &'o SearchOptions,
@@ -96,6 +115,7 @@ pub struct Results<'o> {
     pub counts: Counts,
     pub cases: Vec<CaseResult>,
     pub failures: Groups,
+    pub advice: Groups,
     pub accepted: Groups,
     pub unconfirmed: Groups,
     pub suspicious: Groups,
@@ -107,6 +127,9 @@ pub struct Results<'o> {
     pub has_connected: bool,
     /// True if a failure has ended the search before its time.
     pub has_stopped_early: bool,
+    pub time_up: Option<TimeUp>,
+    /// Number of listings that the time did not allow to finish.
+    pub unlisted: usize,
     /// `None` while further runs can change it.
     conclusion: Option<Conclusion>,
 }
@@ -119,6 +142,7 @@ impl<'o> Results<'o> {
             counts: Counts::default(),
             cases: Vec::new(),
             failures: Groups::default(),
+            advice: Groups::default(),
             accepted: Groups::default(),
             unconfirmed: Groups::default(),
             suspicious: Groups::default(),
@@ -127,6 +151,8 @@ impl<'o> Results<'o> {
             coverage: None,
             has_connected: false,
             has_stopped_early: false,
+            time_up: None,
+            unlisted: 0,
             conclusion: None,
         }
     }
@@ -162,7 +188,9 @@ impl<'o> Results<'o> {
     }
 
     fn is_tested(&self) -> bool {
-        self.counts.has_met_a_fault() && self.untested_files().is_empty()
+        self.counts.has_met_a_fault()
+            && self.untested_files().is_empty()
+            && !self.time_up.is_some_and(TimeUp::has_tested_almost_nothing)
     }
 
     /// Returns the given scenarios that have tested nothing. Some planned faults are bound to miss,
@@ -202,7 +230,7 @@ impl<'o> Results<'o> {
             }
             Standing::Confirmed => {}
             // Their findings belong to a failure that does not count.
-            Standing::Accepted(_) | Standing::Unconfirmed(_) => {
+            Standing::Advice | Standing::Accepted(_) | Standing::Unconfirmed(_) => {
                 added.failure = None;
                 added.findings.clear();
             }
@@ -225,6 +253,7 @@ impl<'o> Results<'o> {
 
     fn add_failure(&mut self, group: Group, standing: &Standing) {
         match standing {
+            Standing::Advice => self.advice.add(group),
             Standing::Accepted(entries) => self.add_accepted(group, entries),
             Standing::Unconfirmed(doubt) => {
                 self.unconfirmed.add(Group { remark: Some(doubt.to_string()), ..group });

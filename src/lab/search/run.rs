@@ -14,12 +14,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::client_processes::{self, ClientProcesses};
-use crate::findings::EndState;
+use crate::failed_calls::EXIT_TIME;
+use crate::hold::HeldTest;
 use crate::kubernetes::record::KubernetesRecord;
 use crate::kubernetes::resource::concerns_tested_object;
 use crate::kubernetes::silence;
 use crate::program::{Program, RunningProgram};
 use crate::record::{FaultRecord, RunRecord, parse_calls};
+use crate::runner::RunRequest;
 use crate::services::{Service, Services};
 use crate::{operator, store_changes};
 use kvraft_chaos::client::{ClientFault, ClientFaultKind};
@@ -32,7 +34,7 @@ use kvraft_kube_apiserver::CLIENT;
 use kvraft_scenario::Scenario;
 use kvraft_scenario::action::StepAction;
 use kvraft_scenario::program::{ServiceFault, ServiceFaultKind};
-use kvraft_suite::ResultsSource;
+use kvraft_suite::{Hook, ResultsSource};
 use kvraft_supervisor::launch::{self, StartOptions};
 use kvraft_trial::experiment::cluster::RunningCluster;
 use kvraft_trial::experiment::{
@@ -64,14 +66,11 @@ pub struct Application {
     /// Name of the command's own client.
     pub client: String,
     pub results: Option<ResultsSource>,
-    /// State that the services get time to reach after the command has passed.
-    pub expected_end: Option<Rc<RefCell<EndState>>>,
+    pub hook: Option<Hook>,
     /// Shows the last lines of a program that has made no call for some time.
     pub show_silence: fn(Duration, &[String]),
     /// Runs after the command has passed and the faults have ended, while the services still run.
     pub final_check: Option<Program>,
-    /// Time limit of the command, and of the final check.
-    pub timeout: Duration,
     /// True if the programs use an API server that is already running.
     pub uses_kubernetes: bool,
 }
@@ -90,6 +89,7 @@ impl Application {
 /// Program under test, as the workload of an experiment.
 struct ApplicationLoad<'a> {
     application: &'a Application,
+    request: &'a RunRequest,
     directory: &'a ClusterDirectory,
     start_options: &'a StartOptions,
     command: Option<RunningProgram>,
@@ -109,11 +109,12 @@ struct ApplicationLoad<'a> {
 pub async fn run(
     directory: &ClusterDirectory,
     start_options: &StartOptions,
-    scenario: &Arc<Scenario>,
+    request: &RunRequest,
     application: &Application,
     frontend: &impl Frontend,
     interrupt: impl AsyncFnMut(),
 ) -> Result<RunRecord, ExperimentError> {
+    let scenario = &Arc::new(request.scenario.clone());
     let cluster = RunningCluster::connect(&directory.supervisor_address(), None).await?;
     let endpoints = cluster.status.nodes.iter().filter_map(|node| Some(node.grpc?.to_string()));
     let store = Client::with_tls(endpoints, Options::default(), cluster.credentials.tls.as_ref());
@@ -140,6 +141,8 @@ pub async fn run(
 
     let began = Instant::now();
     let mut record = RunRecord { began_micros: unix_micros(), services, ..RunRecord::default() };
+    record.is_hooked =
+        application.hook.is_some() && record.services.is_empty() && !application.uses_kubernetes;
     let mut watcher = JoinSet::new();
     if application.uses_kubernetes {
         record.kubernetes = Some(KubernetesRecord::default());
@@ -156,9 +159,13 @@ pub async fn run(
     ));
     let services =
         Services::start(&application.services, scenario.starts_first.as_deref(), &link, &record)?;
+    if record.borrow().is_hooked && !scenario.steps.is_empty() {
+        application.hook.iter().try_for_each(Hook::hold)?;
+    }
     let command = Some(application.command.start(None, &record)?);
     let load = ApplicationLoad {
         application,
+        request,
         directory,
         start_options,
         command,
@@ -253,6 +260,31 @@ impl ApplicationLoad<'_> {
         }
     }
 
+    fn holds(&self) -> bool {
+        self.has_faults && self.record.borrow().is_hooked
+    }
+
+    fn usual_time(&self) -> Duration {
+        self.request.reference.as_ref().map_or(self.request.timeout, |reference| reference.lasted)
+    }
+
+    async fn until_first_failure(&self, hook: Option<&Hook>) {
+        while hook.is_none_or(|hook| hook.read().micros.is_none()) {
+            sleep(Self::POLL_INTERVAL).await;
+        }
+    }
+
+    /// Waits for the limit of the search. Meanwhile, it gives up the job of a run that is overdue.
+    async fn until_cut(&self) {
+        while self.request.limit.get().is_none_or(|limit| Instant::now() < limit) {
+            if self.began.elapsed() > self.usual_time().saturating_add(EXIT_TIME) {
+                self.request.job.take();
+            }
+            sleep(Self::POLL_INTERVAL).await;
+        }
+        self.record.borrow_mut().is_cut = true;
+    }
+
     /// Shows the output of a program that makes no call, because it may wait for minutes otherwise.
     async fn report_silence(&self) -> Infallible {
         sleep(SILENCE).await;
@@ -271,13 +303,16 @@ impl ApplicationLoad<'_> {
 
     /// Gives the services time to react to what the faults have held back.
     async fn let_services_catch_up(&self) {
-        let Application { services, uses_kubernetes, expected_end, .. } = self.application;
+        let Application { services, uses_kubernetes, .. } = self.application;
         // The end states of runs without faults are what the others are compared with.
         if *uses_kubernetes || (!services.is_empty() && !self.has_faults) {
             store_changes::settle(&self.link).await;
         }
         let can_change = !services.is_empty() && self.record.borrow().has_passed();
-        let Some(expected) = expected_end.as_ref().filter(|_| can_change) else { return };
+        let Some(expected) = &self.request.expected_end else { return };
+        if !can_change {
+            return;
+        }
         let caught_up = async {
             while expected.borrow().compare(&self.record.borrow()).is_some() {
                 sleep(CATCH_UP_INTERVAL).await;
@@ -297,8 +332,15 @@ impl Load for ApplicationLoad<'_> {
     async fn run(&mut self) -> Result<(), ExperimentError> {
         let Some(command) = &self.command else { return Ok(()) };
         let has_service_exited = || !self.record.borrow().service_exits.is_empty();
+        let hook = self.application.hook.as_ref();
+        let mut is_held = false;
         let exit_code = tokio::select! {
-            ended = timeout(self.application.timeout, command.ended()) => ended.ok().transpose()?,
+            ended = timeout(self.request.timeout, command.ended()) => ended.ok().transpose()?,
+            () = self.until_cut() => None,
+            () = self.until_first_failure(hook), if self.holds() => {
+                is_held = true;
+                Some(1)
+            }
             () = self.link.changes.wait_for(has_service_exited), if !self.has_faults => Some(1),
             failed = self.pause_clients(command) => match failed? {},
             never = self.note_client_processes(command), if !self.has_faults => match never {},
@@ -306,6 +348,25 @@ impl Load for ApplicationLoad<'_> {
         };
         self.record.borrow_mut().exit_code = exit_code;
         self.record.borrow_mut().lasted = self.began.elapsed();
+        if let (true, Some(hook)) = (is_held, hook) {
+            let held = HeldTest {
+                request: self.request,
+                record: &self.record,
+                supervisor: self.supervisor,
+                calls_file: calls_file(self.directory),
+                hook,
+            };
+            tokio::select! {
+                () = held.wait_for_recovery() => {}
+                () = self.until_cut() => {}
+                _ = command.ended() => {}
+            }
+            self.record.borrow_mut().lasted = self.began.elapsed();
+            hook.release()?;
+            // The test has its verdict, and only its report is still missing.
+            let ended = timeout(self.usual_time() + EXIT_TIME, command.ended()).await;
+            self.record.borrow_mut().exit_code = ended.ok().transpose()?.or(exit_code);
+        }
         if exit_code != Some(0) && self.application.uses_kubernetes {
             silence::observe(self.supervisor, &calls_file(self.directory), &self.record).await;
         }
@@ -321,7 +382,7 @@ impl Load for ApplicationLoad<'_> {
 
     /// The user's final check has the same time limit as the command.
     fn observation_limit(&self) -> Duration {
-        STAGE_LIMIT.saturating_add(self.application.timeout)
+        STAGE_LIMIT.saturating_add(self.request.timeout)
     }
 
     async fn observe(mut self, _: FaultLog) -> Result<Self::Observations, ExperimentError> {
@@ -333,11 +394,12 @@ impl Load for ApplicationLoad<'_> {
         if let Some(source) = &self.application.results {
             let mut record = self.record.borrow_mut();
             record.results = Some(source.read(&output));
-            record.first_failure = source.first_failure(self.directory.path(), &output);
+            record.first_failure = source.first_failure(self.application.hook.as_ref(), &output);
         }
         let has_passed = self.record.borrow().has_passed();
         if let Some(check) = self.application.final_check.as_ref().filter(|_| has_passed) {
             self.record.borrow_mut().has_reached_final_check = true;
+            self.record.borrow_mut().is_hooked = false;
             self.command = Some(check.start(None, &self.record)?);
             self.run().await?;
             self.stop().await;
@@ -383,13 +445,7 @@ fn fault_records(
             of_client: None,
         })
         .collect();
-    faults.extend(of_clients.iter().map(|it| FaultRecord {
-        what: it.to_string(),
-        fired: it.fired > 0,
-        span: it.ended_millis.map(|end| (it.since_millis * 1000, end * 1000)),
-        of_client: Some(it.spec.clone()),
-        is_of_service: false,
-    }));
+    faults.extend(of_clients.iter().map(FaultRecord::of_client));
     faults.sort_by_key(|fault| fault.span);
     let (next, why) = runner.waits_for().unwrap_or((usize::MAX, String::new()));
     for (index, step) in scenario.steps.iter().enumerate() {

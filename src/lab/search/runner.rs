@@ -1,24 +1,31 @@
 //! Interface between the search and its caller, who starts the clusters and shows the progress.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+
 use crate::classification::FailureKind;
 use crate::findings::EndState;
+use crate::questions::Advice;
 use crate::record::RunRecord;
 use crate::scenarios::InvalidScenario;
 use crate::standing::{Skip, Standing};
 use kvraft_scenario::Scenario;
 use kvraft_suite::TestId;
 
+/// Number of runs that may only wait, beside those that have a job.
+pub const MAX_WAITING: u32 = 8;
+
 /// Runs the program, each time on a new cluster.
 #[allow(async_fn_in_trait, reason = "experiments run on one thread")]
 pub trait Runner {
     type Error: From<InvalidScenario>;
 
-    /// The search makes no more runs at the same time than the options allow.
+    /// The search makes at most [`MAX_WAITING`] more runs at the same time than it has jobs.
     async fn run(&self, request: &RunRequest) -> Result<RunRecord, Self::Error>;
 }
 
@@ -31,6 +38,14 @@ pub struct RunRequest {
     pub scenario: Scenario,
     /// Time after which the run counts as hung.
     pub timeout: Duration,
+    /// Time for which a test is held at its first failure.
+    pub hold: Duration,
+    /// The first run of the test, if this one has faults.
+    pub reference: Option<Rc<RunRecord>>,
+    /// Time at which the search stops the run. It may change.
+    pub limit: Rc<Cell<Option<Instant>>>,
+    /// A run that only waits gives this up, so that the next one can begin.
+    pub job: Cell<Option<OwnedSemaphorePermit>>,
     /// State that the services get time to reach after the command has passed.
     pub expected_end: Option<Rc<RefCell<EndState>>>,
 }
@@ -84,6 +99,7 @@ pub enum Progress<'a> {
         request: &'a RunRequest,
         run: &'a RunRecord,
         failure: Option<FailureKind>,
+        advice: Option<Advice>,
     },
     /// That run counts for the results, and is not only the examination of another.
     Counted {

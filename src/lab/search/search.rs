@@ -1,42 +1,39 @@
 //! The search: its cases, and the share of the time that each of them gets.
 //!
-//! A suite may have more tests than there is time for. So each test first gets one quick fault, in
-//! an order that the seed decides. After that, the next run goes to the test that has had the least
-//! time. It prefers the kinds and calls that the other tests have not had, and slow faults get
-//! half of the time. With `--keep-going`, a test retires at its first wrong result or hang, which
-//! the search confirms when the time is over.
-//!
-//! A new run begins as soon as one ends. The further runs that examine a failure need a quiet
-//! machine, so they wait until the others have ended.
+//! A suite may have more tests than there is time for. So its tests take turns, in an order that
+//! the seed decides, and go through the [stages](crate::order::Stage) together. After the first
+//! stage, a test gets runs in proportion to its calls. With `--keep-going`, it retires at its first
+//! bug.
 
 mod examination;
+mod jobs;
 mod listing;
 #[cfg(test)]
 mod tests;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 
-use crate::case::{Case, Given};
+use crate::case::{Case, FAULT_ALLOWANCE, Given};
 use crate::classification::FailureKind;
 use crate::plan::Plan;
-use crate::planner::{Coverage, Preference, SuiteCoverage};
+use crate::planner::Coverage;
+use crate::questions::Advice;
 use crate::record::{Outcome, RunRecord};
-use crate::results::{CaseResult, Conclusion, Counts, Results};
+use crate::results::{CaseResult, Conclusion, Counts, Results, TimeUp};
 use crate::runner::{Progress, RunName, RunRequest, Runner};
 use crate::scenarios::{InvalidScenario, with_steps};
 use crate::shown_run::ShownRun;
 use crate::standing::{Skip, Standing};
+use jobs::{Ended, Jobs};
 use kvraft_suite::TestId;
 
+/// Time after which no further run begins, unless the user sets a limit.
 const DEFAULT_TIME: Duration = Duration::from_secs(300);
-
-/// Number of runs in which a test may be missed by its faults before the next test has its turn.
-const FIRST_ATTEMPTS: u32 = 3;
 
 /// Receiver of the progress. Its error ends the search.
 type Show<'a, E> = &'a mut dyn FnMut(Progress<'_>) -> Result<(), E>;
@@ -51,46 +48,57 @@ pub async fn search<R: Runner>(
     let options = results.options;
     let is_bounded = options.runs.is_some() || options.has_given_faults;
     let time = options.time.or((!is_bounded).then_some(DEFAULT_TIME));
+    let after = |time: Option<Duration>| Instant::now().checked_add(time?);
     let mut search = Search {
-        runner,
+        jobs: Jobs::new(runner, options),
         show,
         results,
         cases: Vec::new(),
-        covered: SuiteCoverage::default(),
-        deadline: time.and_then(|time| Instant::now().checked_add(time)),
+        deadline: after(time),
+        limit: Rc::new(Cell::new(after(options.time))),
         runs: 0,
         listed: BTreeSet::new(),
-        pending: Vec::new(),
         postponed: Vec::new(),
     };
-    if !options.runs_single_tests {
-        given.iter().enumerate().for_each(|given| search.add_case(given, None));
-    } else if let Some(tests) = search.list_tests(&given[0]).await? {
-        given.iter().enumerate().for_each(|given| search.add_tests(given, &tests));
-    } else {
-        return Ok(());
+    let searched = search.run(given, after(time.map(|time| time / 2))).await;
+    // Even after an error, the other runs must end, and remove their clusters.
+    search.stop_runs().await;
+    let given_up = search.give_up_postponed();
+    search.note_time_up();
+    match searched {
+        Err(Halt::Error(error)) => Err(error),
+        Ok(()) | Err(Halt::TimeUp) => given_up,
     }
-    // A listing runs Go's tests, so a slow suite or one that hangs could use up all of the time.
-    let rest = time.and_then(|time| Instant::now().checked_add(time / 2));
-    search.deadline = search.deadline.max(rest);
-    let searched = search.run().await;
-    searched.and(search.give_up_postponed())
 }
 
+/// Reason why a search ends in the middle of a step.
+enum Halt<E> {
+    Error(E),
+    TimeUp,
+}
+
+impl<E> From<E> for Halt<E> {
+    fn from(error: E) -> Halt<E> {
+        Halt::Error(error)
+    }
+}
+
+type Step<T, R> = Result<T, Halt<<R as Runner>::Error>>;
+
 struct Search<'a, 'o, R: Runner> {
-    runner: &'a R,
+    jobs: Jobs<'a, R>,
     show: Show<'a, R::Error>,
     results: &'a mut Results<'o>,
     /// In the same order as in the results.
     cases: Vec<Case<'a>>,
-    covered: SuiteCoverage,
+    /// Time after which no further plan begins.
     deadline: Option<Instant>,
+    /// Time at which all runs are stopped.
+    limit: Rc<Cell<Option<Instant>>>,
     /// Number of runs with faults that have begun.
     runs: u32,
     /// All tests of the suite, including those that have subtests.
     listed: BTreeSet<TestId>,
-    /// Runs that are examined as soon as no other is under way.
-    pending: Vec<Unexamined>,
     /// Failures that are examined when the search ends.
     postponed: Vec<Unexamined>,
 }
@@ -117,31 +125,56 @@ impl<'a, R: Runner> Search<'a, '_, R> {
             skip: None,
             counts: Counts::default(),
         });
-        self.cases.push(Case::new(given, test, options));
+        self.cases.push(Case::new(given, test, options, self.limit.clone()));
     }
 
-    async fn run(&mut self) -> Result<(), R::Error> {
+    /// Go's packages list their tests only until `halfway`, because that runs them.
+    async fn run(&mut self, given: &'a [Given], halfway: Option<Instant>) -> Step<(), R> {
+        if !self.results.options.runs_single_tests {
+            given.iter().enumerate().for_each(|given| self.add_case(given, None));
+        } else if let Some(tests) = self.list_tests(&given[0], halfway).await? {
+            given.iter().enumerate().for_each(|given| self.add_tests(given, &tests));
+        } else {
+            return Ok(());
+        }
         let mut next = Next::Continue;
         while next == Next::Continue {
-            next = self.run_plans().await?;
-            // A test whose postponed failure is unconfirmed then gets the rest of the time.
-            if self.pending.is_empty() && next == Next::Continue {
-                if self.postponed.is_empty() {
-                    break;
-                }
-                self.pending.push(self.postponed.remove(0));
-            }
-            while next == Next::Continue && !self.pending.is_empty() {
-                let (index, request, run) = self.pending.remove(0);
-                next = self.examine(index, request, run).await?;
-            }
+            next = if let Some(ended) = self.run_plans().await? {
+                self.take(ended).await?
+            } else if !self.postponed.is_empty() {
+                // If the failure is unconfirmed, the plans get the rest of the time.
+                let (index, request, run) = self.postponed.remove(0);
+                self.examine(index, request, run).await?
+            } else {
+                break;
+            };
         }
         self.results.has_stopped_early = next == Next::Stop && self.next_case().is_some();
         if next == Next::Abandon {
             return Ok(());
         }
+        self.stop_runs().await;
         self.results.conclude(self.conclusion());
         self.reduce().await
+    }
+
+    async fn stop_runs(&mut self) {
+        let limit = self.limit.replace(Some(Instant::now()));
+        self.jobs.wait_for_all().await;
+        self.limit.set(limit);
+    }
+
+    /// Notes which tests lack their first faults, if the time has ended the search.
+    fn note_time_up(&mut self) {
+        let is_late = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
+        let cases = self.cases.iter().zip(&self.results.cases);
+        let open = cases.filter(|(_, result)| result.skip.is_none());
+        let shares = Vec::from_iter(open.map(|(case, _)| case.progress()));
+        let unfinished = shares.iter().filter(|share| **share < 1.0).count();
+        if (is_late && unfinished > 0) || self.results.unlisted > 0 {
+            let progress = shares.iter().sum::<f64>() / shares.len().max(1) as f64;
+            self.results.time_up = Some(TimeUp { unfinished, tests: shares.len(), progress });
+        }
     }
 
     fn conclusion(&self) -> Conclusion {
@@ -154,39 +187,32 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         }
     }
 
-    /// Keeps all jobs busy, until no plan or no time is left, or a run must be examined.
-    async fn run_plans(&mut self) -> Result<Next, R::Error> {
-        let runner = self.runner;
-        let mut running = FuturesUnordered::new();
-        let mut next = Ok(Next::Continue);
+    /// Keeps all jobs busy until a run ends. Returns `None` if no plan or no time is left.
+    async fn run_plans(&mut self) -> Result<Option<Ended<R>>, R::Error> {
         loop {
-            while matches!(next, Ok(Next::Continue))
-                && running.len() < self.results.options.jobs as usize
-                && self.pending.is_empty()
-                && self.has_time()
-                && let Some(index) = self.next_case()
-            {
-                let (request, plan) = match self.cases[index].baseline {
-                    Some(_) => self.next_run(index)?,
-                    None => (self.cases[index].request_without_faults(RunName::Reference), None),
-                };
-                self.cases[index].running += 1;
-                running.push(async move { (runner.run(&request).await, index, plan, request) });
-            }
-            // Even after an error, the other runs must end by themselves, and remove their
-            // clusters.
-            let Some((run, index, plan, request)) = running.next().await else { return next };
-            self.cases[index].running -= 1;
-            if matches!(next, Ok(Next::Continue)) {
-                next = async { self.take(index, plan, request, run?).await }.await;
-            }
+            let wants_job = self.has_time() && self.next_case().is_some();
+            let job = match self.jobs.next(wants_job).await {
+                Ok(job) => job,
+                Err(ended) => return Ok(ended),
+            };
+            let Some(index) = self.next_case().filter(|_| self.has_time()) else { continue };
+            let (request, plan) = match self.cases[index].baseline {
+                Some(_) => self.next_run(index)?,
+                None => (self.cases[index].request_without_faults(RunName::Reference), None),
+            };
+            self.cases[index].running += 1;
+            self.jobs.start(job, index, plan, request);
         }
     }
 
     fn has_time(&self) -> bool {
-        // Even a short time allows one run.
-        let is_late = self.runs > 0 && self.deadline.is_some_and(|it| Instant::now() >= it);
-        !is_late && self.results.options.runs.is_none_or(|limit| self.runs < limit)
+        // A postponed failure needs a run without faults and a repetition before the limit.
+        let reserve = match self.postponed.first() {
+            Some((_, _, run)) if self.limit.get().is_some() => run.lasted * 2,
+            _ => Duration::ZERO,
+        };
+        self.deadline.is_none_or(|deadline| Instant::now() + reserve < deadline)
+            && self.results.options.runs.is_none_or(|limit| self.runs < limit)
     }
 
     fn next_case(&self) -> Option<usize> {
@@ -207,15 +233,10 @@ impl<'a, R: Runner> Search<'a, '_, R> {
                 u32::from(result.skip == Some(Skip::NoCall));
         }
         let position = |(_, case): &(usize, &Case<'_>)| {
-            let has_had_its_turn = case.has_met_a_fault || case.runs >= FIRST_ATTEMPTS;
-            let time_spent = has_had_its_turn.then_some(case.time_spent);
-            (
-                has_had_its_turn,
-                case.remaining() == 0,
-                case.running,
-                time_spent,
-                without_calls[&case.class()],
-            )
+            let (stage, runs) = case.position();
+            let is_exhausted = case.baseline.is_some() && case.remaining() == 0;
+            let is_new = case.baseline.is_none();
+            (is_exhausted, stage, case.running, runs, is_new, without_calls[&case.class()])
         };
         self.cases.iter().enumerate().filter(can_run).min_by_key(position).map(|(index, _)| index)
     }
@@ -225,15 +246,12 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         let planned = || self.runs + self.cases.iter().map(Case::remaining).sum::<u32>();
         let is_known = options.has_given_faults || !options.runs_single_tests;
         let total = options.runs.or(is_known.then(planned));
-        let has_others = self.cases.len() > 1;
         let case = &mut self.cases[index];
-        let prefers_quick =
-            has_others && !(case.has_met_a_fault && self.covered.has_time_for_slow_faults());
         let plan = case.planner.as_mut().and_then(|planner| {
             if planner.remaining() == 0 {
                 planner.refill();
             }
-            planner.take_next(Preference { covered: &self.covered, prefers_quick })
+            planner.take_next()
         });
         let mut scenario = match &plan {
             Some(plan) => with_steps(&case.scenario, plan.steps())?,
@@ -245,58 +263,64 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         self.runs += 1;
         case.runs += 1;
         let mut request = case.request(RunName::WithFaults { number: self.runs, total }, scenario);
-        if let Some(plan) = plan.as_ref().filter(|it| it.is_immediate())
-            && has_others
-            && options.repeat > 0
-        {
-            // A fault that waits in vain for its compaction holds an event until its own end.
-            let held = plan.main_fault().lasts.unwrap_or_default();
-            request.timeout = request.timeout.min(case.short_timeout.saturating_add(held));
+        if let (Some(plan), Some(_), None) = (&plan, &request.test, options.timeout) {
+            // A correct program may back off after each error.
+            request.timeout += FAULT_ALLOWANCE * (plan.errors() - 1);
         }
         Ok((request, plan))
     }
 
-    /// Learns from a run, and counts it unless that needs further runs.
-    async fn take(
-        &mut self,
-        index: usize,
-        plan: Option<Plan>,
-        request: RunRequest,
-        run: RunRecord,
-    ) -> Result<Next, R::Error> {
-        let has_others = self.cases.len() > 1;
-        let case = &mut self.cases[index];
-        case.time_spent += run.lasted;
+    /// Learns from a run, and examines it now or later.
+    async fn take(&mut self, ended: Ended<R>) -> Step<Next, R> {
+        let Ended { index, plan, request, run, was_accompanied } = ended;
+        self.cases[index].running -= 1;
+        let run = self.jobs.repeat_if_disturbed(&request, run?, was_accompanied).await?;
         self.results.has_connected |= !run.clients.is_empty();
-        if request.name == RunName::Reference {
-            return self.take_reference(index, request, run);
+        if run.is_cut {
+            // Its hold was too short to show that the program does not recover.
+            if run.has_fired() && run.first_failure.micros.is_some() {
+                self.show_ended(index, &request, &run)?;
+                self.count_unfinished(index, &request, run)?;
+            }
+            return Ok(Next::Continue);
         }
-        case.has_met_a_fault |= run.has_fired();
-        let failure = case.classify(&run);
-        let is_serious = plan.is_some() && failure > Some(FailureKind::GaveUp);
+        if request.name == RunName::Reference {
+            return Ok(self.take_reference(index, request, run)?);
+        }
+        let options = self.results.options;
+        if self.cases[index].advice(&run, options) == Some(Advice::MissingKeepalive) {
+            // All tests use the same client.
+            let planners = self.cases.iter_mut().filter_map(|case| case.planner.as_mut());
+            planners.for_each(|planner| planner.postponed.extend(["half-open"]));
+        }
+        let case = &mut self.cases[index];
+        let is_serious = plan.is_some() && case.classify(&run) > Some(FailureKind::GaveUp);
         let is_slow = is_serious && case.is_slow(&run);
         if let Some((planner, plan)) = case.planner.as_mut().zip(plan) {
             planner.postponed.extend(is_slow.then(|| plan.kind().name()));
-            if has_others {
-                self.covered.add(&plan, &run);
-            }
             planner.learn(plan, &run);
             let planners = self.cases.iter().filter_map(|case| case.planner.as_ref());
             self.results.coverage = Some(Coverage::of(planners));
         }
-        (self.show)(Progress::Ended { request: &request, run: &run, failure })?;
-        if !self.needs_further_runs(index, &request, &run) {
+        self.show_ended(index, &request, &run)?;
+        if !is_slow {
             return self.examine(index, request, run).await;
         }
-        // One finding is enough for a test, and the other tests can use its time.
-        let retires = is_serious && has_others && self.results.options.keep_going;
-        if !retires && !is_slow {
-            self.pending.push((index, request, run));
-            return Ok(Next::Continue);
-        }
-        self.cases[index].is_retired = retires;
         self.postponed.push((index, request, run));
-        (self.show)(Progress::Postponed).map(|()| Next::Continue)
+        (self.show)(Progress::Postponed)?;
+        Ok(Next::Continue)
+    }
+
+    fn show_ended(
+        &mut self,
+        index: usize,
+        request: &RunRequest,
+        run: &RunRecord,
+    ) -> Result<(), R::Error> {
+        let case = &self.cases[index];
+        let failure = case.classify(run).filter(|_| !request.scenario.steps.is_empty());
+        let advice = case.advice(run, self.results.options);
+        (self.show)(Progress::Ended { request, run, failure, advice })
     }
 
     fn take_reference(
@@ -384,7 +408,7 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         request: &RunRequest,
         run: &RunRecord,
     ) -> Result<(), R::Error> {
-        (self.show)(Progress::Ended { request, run, failure: None })?;
+        (self.show)(Progress::Ended { request, run, failure: None, advice: None })?;
         let standing = &Standing::NoFailure;
         (self.show)(Progress::Counted { request, run, failure: None, standing })
     }

@@ -7,12 +7,18 @@ use crate::causes::{Cause, Group};
 use crate::classification::{FailureKind, crash};
 use crate::complaint::complaints;
 use crate::findings::{self, Finding};
+use crate::questions::Advice;
 use crate::record::RunRecord;
+use crate::recovery;
 use crate::runner::RunName;
 use crate::scenarios::describe;
 use crate::timeline;
 use kvraft_scenario::Scenario;
 use kvraft_scenario::action::StepAction;
+
+/// Numbers of the calls and of the lines of output that explain a failure.
+const SHOWN_CALLS: usize = 6;
+pub const SHOWN_LINES: usize = 10;
 
 #[derive(Clone, Copy, Default, Serialize)]
 pub struct Reproduced {
@@ -32,7 +38,10 @@ pub struct ShownRun {
     pub findings: Vec<Finding>,
     /// In the results, this is set only if the run fails the test.
     pub failure: Option<FailureKind>,
+    pub advice: Option<Advice>,
     pub reproduced: Option<Reproduced>,
+    /// The test's complaints in the repetitions, which show what differs from run to run.
+    pub(crate) repeated_headlines: Vec<String>,
 }
 
 impl ShownRun {
@@ -59,11 +68,17 @@ impl ShownRun {
     pub fn cause(&self) -> Option<Cause> {
         Some(match (self.failure?, findings::cause(&self.findings)) {
             (FailureKind::GaveUp, _) => Cause::GaveUp,
+            _ if let Some(advice) = self.advice => Cause::Advice(advice),
             _ if let Some(report) = crash(&self.run) => Cause::Crash(report.to_owned()),
             (_, Some(finding)) => Cause::Finding(finding.clone()),
             (failure, None) => {
                 let words = self.scenario.steps.first()?.text.split(' ').take(2);
-                Cause::Unknown { failure, fault: Vec::from_iter(words).join(" ") }
+                let observed = self.run.kubernetes.is_none().then(|| recovery::describe(&self.run));
+                Cause::Unknown {
+                    failure,
+                    fault: Vec::from_iter(words).join(" "),
+                    observed: observed.flatten(),
+                }
             }
         })
     }
@@ -80,13 +95,17 @@ impl ShownRun {
             let suspicious = self.findings.iter().filter(|finding| finding.suspicious);
             return suspicious.map(|finding| Observed::finding(&self.scenario, finding)).collect();
         };
-        let cause = findings::cause(&self.findings).filter(|_| failure != FailureKind::GaveUp);
-        let cause = cause.map(|finding| finding.kind);
-        Observed::failures(&self.scenario, &self.run, failure, cause)
+        let findings = if failure == FailureKind::GaveUp { &[][..] } else { &self.findings };
+        Observed::failures(&self.scenario, &self.run, failure, findings)
     }
 
-    /// Returns a line for each of the `count` calls around the first one that a fault has met.
-    pub fn calls_at_the_fault(&self, count: usize) -> Vec<String> {
+    /// Returns the entries that accept the run, once they have a reason.
+    pub fn entry(&self) -> String {
+        AcceptedFailures::text_for(&self.observed(), &self.repeated_headlines)
+    }
+
+    /// Returns a line for each of the calls around the first one that a fault has met.
+    pub fn calls_at_the_fault(&self) -> Vec<String> {
         let Some(hit) = self.run.first_hit() else { return Vec::new() };
         let mut entries = timeline::entries(&self.run);
         entries.sort_by_key(|entry| entry.ended_micros);
@@ -94,7 +113,12 @@ impl ShownRun {
         let line = |entry: &timeline::Entry<'_>| {
             format!("{:.2}s {}", self.run.offset(entry.ended_micros).as_secs_f64(), entry.text)
         };
-        entries[first..].iter().take(count).map(line).collect()
+        entries[first..].iter().take(SHOWN_CALLS).map(line).collect()
+    }
+
+    /// Returns the first complaint of a Go test, which may have logged much more since then.
+    pub fn first_complaint(&self) -> Option<String> {
+        self.run.first_failure.place.is_some().then(|| complaints(&self.run).remove(0).headline)
     }
 
     /// Returns a group with only this run.
@@ -109,9 +133,11 @@ impl ShownRun {
             test: self.test(),
             file: self.file.clone(),
             message: complaint.map(|it| it.headline).filter(|line| !line.is_empty()),
+            calls: self.calls_at_the_fault(),
+            output: self.run.last_lines(None, SHOWN_LINES),
             remark: None,
             scenario: self.scenario.clone(),
-            entry: AcceptedFailures::text_for(&self.observed()),
+            entry: self.entry(),
         }
     }
 }

@@ -8,6 +8,7 @@ pub enum Standing {
     NoFailure,
     /// The command has stopped at an injected error, as the options allow.
     Allowed,
+    Advice,
     /// The entries at these positions accept the failure.
     Accepted(BTreeSet<usize>),
     Unconfirmed(Doubt),

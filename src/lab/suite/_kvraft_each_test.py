@@ -18,6 +18,10 @@ TEST = os.environ.get("KVRAFT_PYTEST_TEST")
 FILE = os.environ.get("KVRAFT_PYTEST_FILE")
 FIRST_FAILURE = os.environ.pop("KVRAFT_FIRST_FAILURE", None)
 
+# Exceptions that come from a wrong or missing value, and not from an error of the store.
+ABOUT_VALUES = (AssertionError, AttributeError, LookupError, TypeError, pytest.fail.Exception)
+MAX_CAUSES = 10
+
 SUITE = ElementTree.Element("testsuite")
 
 
@@ -57,10 +61,20 @@ def pytest_collectreport(report: pytest.CollectReport) -> None:
         add_failure(ElementTree.SubElement(SUITE, "testcase", name=TEST), report.longrepr)
 
 
-def pytest_exception_interact() -> None:
-    """Notes the time of the first failure, before the fixtures clean up."""
-    if FIRST_FAILURE is not None and not Path(FIRST_FAILURE).exists():
-        Path(FIRST_FAILURE).write_text(f"{time.time_ns() // 1000} false", encoding="utf-8")
+def pytest_exception_interact(call: pytest.CallInfo[object]) -> None:
+    """Notes the first failure, and holds the test before its fixtures clean up."""
+    if FIRST_FAILURE is None or call.excinfo is None or Path(FIRST_FAILURE).exists():
+        return
+    error: BaseException | None = call.excinfo.value
+    kind = "failure" if isinstance(error, ABOUT_VALUES) else "error"
+    lines = [f"{time.time_ns() // 1000} {kind}"]
+    while error is not None and len(lines) <= MAX_CAUSES:
+        lines.append(f"{type(error).__name__}: {error}")
+        # A wrong value in an `except` block is not the error that the block has handled.
+        error = error.__cause__ or (error.__context__ if kind == "error" else None)
+    Path(FIRST_FAILURE).write_text("\n".join(lines), encoding="utf-8", errors="replace")
+    while Path(FIRST_FAILURE + ".hold").exists():
+        time.sleep(0.005)
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:

@@ -61,9 +61,12 @@ pub fn go_summary(output: &str) -> Option<String> {
         .partition(|it| it.get(1).is_none_or(|file| file.as_str().ends_with("_test.go")));
     let messages = if own.is_empty() { others } else { own };
     let last = messages.rchunks(MAX_GO_MESSAGES).next()?.iter();
-    let lines =
-        last.map(|it| one_line(it[0].lines().filter(|it| !begins_with(it, &TESTIFY_PLACES))));
-    Some(Vec::from_iter(lines).join(" "))
+    Some(Vec::from_iter(last.map(|message| go_line(&message[0]))).join(" "))
+}
+
+/// Returns a message of a Go test in one line.
+pub fn go_line(message: &str) -> String {
+    one_line(message.lines().filter(|line| !begins_with(line, &TESTIFY_PLACES)))
 }
 
 fn begins_with(line: &str, beginnings: &[&str]) -> bool {

@@ -14,8 +14,8 @@ mod suite;
 mod template;
 mod test_id;
 
-pub use failure::{TestFailure, go_summary};
-pub use first_failure::FirstFailure;
+pub use failure::{TestFailure, go_line, go_summary};
+pub use first_failure::{FailureSource, FirstFailure, Hook};
 pub use go::{GoTests, REDIRECT_VARIABLE};
 pub use junit::{JunitError, parse};
 pub use results_file::{ResultsError, ResultsFile};

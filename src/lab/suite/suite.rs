@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-use crate::first_failure::{self, FirstFailure};
+use crate::first_failure::{FirstFailure, Hook};
 use crate::go::{GoResults, GoTests};
 use crate::results_file::{ResultsError, ResultsFile};
 use crate::template::{RESULTS, Template, fill};
@@ -38,14 +38,14 @@ pub struct Invocation {
     pub variables: Vec<(&'static str, OsString)>,
     /// `None` if the exit code is the only result.
     pub results: Option<ResultsSource>,
+    /// `None` if the runner has no hook for its first failure.
+    pub hook: Option<Hook>,
 }
 
 pub enum ResultsSource {
     Junit(ResultsFile),
     Go(GoResults),
 }
-
-const FIRST_FAILURE_FILE: &str = "first-failure";
 
 impl ResultsSource {
     /// Returns the results of a command that has ended with this output.
@@ -56,9 +56,9 @@ impl ResultsSource {
         }
     }
 
-    /// Returns what is known of the first failure of the run that has had `directory`.
-    pub fn first_failure(&self, directory: &Path, output: &str) -> FirstFailure {
-        let first = FirstFailure::read(&directory.join(FIRST_FAILURE_FILE));
+    /// Returns what is known of the first failure of a command that has ended with this output.
+    pub fn first_failure(&self, hook: Option<&Hook>, output: &str) -> FirstFailure {
+        let first = hook.map(Hook::read).unwrap_or_default();
         if matches!(self, ResultsSource::Go(_)) { first.with_go_output(output) } else { first }
     }
 }
@@ -84,8 +84,10 @@ impl Suite {
             (Selection::Go(tests), Some(test)) => {
                 let (words, results) = tests.prepare(test, directory)?;
                 let results = Some(ResultsSource::Go(results));
-                let variables = vec![first_failure_variable(directory)];
-                return Ok(Invocation { words, variables, results });
+                let is_hooked = !tests.without_hook().contains(&test.class.as_str());
+                let hook = is_hooked.then(|| Hook::in_directory(directory));
+                let variables = hook.iter().map(Hook::variable).collect();
+                return Ok(Invocation { words, variables, results, hook });
             }
             (Selection::Template(template), Some(_)) => (&template.words, test),
             _ => (&self.command, None),
@@ -95,6 +97,7 @@ impl Suite {
         Ok(Invocation {
             words: fill(words, test_in_words, &path),
             variables: Vec::new(),
+            hook: None,
             results: has_results.then(|| ResultsSource::Junit(ResultsFile::before_run(path, test))),
         })
     }
@@ -109,23 +112,20 @@ impl Suite {
         let modules = directory.join("pytest");
         fs::create_dir_all(&modules)?;
         fs::write(modules.join(format!("{PLUGIN_MODULE}.py")), PLUGIN_SOURCE)?;
+        let hook = Hook::in_directory(directory);
         let mut variables = vec![
             ("PYTHONPATH", appended("PYTHONPATH", ":", modules.into())),
             ("PYTEST_PLUGINS", appended("PYTEST_PLUGINS", ",", PLUGIN_MODULE.into())),
             ("KVRAFT_PYTEST_RESULTS", results.clone().into()),
-            first_failure_variable(directory),
+            hook.variable(),
         ];
         if let Some(test) = test {
             variables.push(("KVRAFT_PYTEST_TEST", test.name.as_str().into()));
             variables.push(("KVRAFT_PYTEST_FILE", test.file.as_str().into()));
         }
         let results = Some(ResultsSource::Junit(ResultsFile::before_run(results, test)));
-        Ok(Invocation { words: self.command.clone(), variables, results })
+        Ok(Invocation { words: self.command.clone(), variables, results, hook: Some(hook) })
     }
-}
-
-fn first_failure_variable(directory: &Path) -> (&'static str, OsString) {
-    (first_failure::VARIABLE, directory.join(FIRST_FAILURE_FILE).into())
 }
 
 /// Returns the list in an environment variable with one more item.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{BRIEF, Builder, EXPIRY_MARGIN, MIN_TIME_TO_MEET, TRIGGER_DELAY};
-use crate::phases::{ClientProfile, Hold, IdleTime, MAX_TTL, Phase};
+use crate::phases::{ClientProfile, Hold, IdleTime, MAX_REVOKED_TTL, MAX_TTL, Phase};
 use crate::plan::{Fault, Form, PlannedFault, Start};
 use kvraft_chaos::client::{ClientFaultKind as Kind, ClientFaultSpec};
 
@@ -33,11 +33,17 @@ fn cut(client: &str) -> Fault {
 impl Builder<'_> {
     pub(super) fn add_holding(&mut self, hold: &Hold, is_deferred: bool) {
         let start = self.start_at(hold.call);
-        let kind = match (hold.ttl > MAX_TTL, hold.has_long_lease) {
-            (true, _) => Some(Kind::RevokeLeases).filter(|_| hold.lasted > MIN_TIME_TO_MEET),
-            (false, false) => Some(Kind::ExpireLeases).filter(|_| hold.lasted > hold.ttl + BRIEF),
-            // An outage ends the short leases first, and the long cut does just that.
-            (false, true) => None,
+        let can_expire = hold.ttl <= MAX_TTL && hold.lasted > hold.ttl + BRIEF;
+        // A test of a suite rarely outlasts even a short lease.
+        let needs_revocation = match self.setting.has_stages {
+            true => hold.ttl <= MAX_REVOKED_TTL,
+            false => hold.ttl > MAX_TTL,
+        };
+        let kind = if can_expire {
+            // With a long lease too, an outage ends the short ones first, and a long cut does that.
+            (!hold.has_long_lease).then_some(Kind::ExpireLeases)
+        } else {
+            (needs_revocation && hold.lasted > MIN_TIME_TO_MEET).then_some(Kind::RevokeLeases)
         };
         if let Some(kind) = kind {
             let fault = Fault::Client(self.spec(kind));

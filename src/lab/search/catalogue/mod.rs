@@ -66,12 +66,17 @@ const ERRORS_IN_A_ROW: u64 = 3;
 /// Number of groups of calls per client and phase that get faults.
 const MAX_GROUPS: usize = 4;
 
+/// Number of similar writes that each get an error. Further ones probably come from a loop.
+const MAX_SIMILAR_WRITES: usize = 3;
+
 /// Facts about the cluster and the program that the calls do not show.
 pub struct Setting {
     pub nodes: u32,
     /// Time that outlasts an election. `None` if the store has no leader to select.
     pub election: Option<Duration>,
     pub services: Vec<String>,
+    /// True for one test of a suite, whose plans run in [stages](crate::order::Stage).
+    pub has_stages: bool,
     /// Clients that have used another node than the first in some run, and so know several.
     pub with_failover: BTreeSet<String>,
 }
@@ -99,6 +104,9 @@ pub fn plans(reference: &RunRecord, setting: &Setting, random: &mut Random) -> V
         let earlier = &profiles[..index];
         let plans = &mut plans;
         let mut builder = Builder { reference, setting, profile, earlier, long, random, plans };
+        if setting.has_stages {
+            builder.add_each_write();
+        }
         builder.add_connecting();
         builder.add_failing_node();
         builder.add_expired_token();
@@ -308,6 +316,35 @@ impl Builder<'_> {
         }
     }
 
+    /// Adds an error before each write, and the loss of its response.
+    fn add_each_write(&mut self) {
+        let error = Kind::Error { error: TransientError::NoLeader };
+        let writes = |group: &&CallGroup| {
+            matches!(group.phase, Phase::Acquiring | Phase::Writing | Phase::Releasing)
+                && group.method.is_proposal()
+                && group.method.is_selectable()
+        };
+        for group in self.profile.groups.iter().filter(writes) {
+            // Many clients repeat the grant and the revocation of a lease by themselves.
+            let is_of_lease = matches!(group.method, Method::LeaseGrant | Method::LeaseRevoke);
+            let variant = Form::EachWrite.deferred_if(is_of_lease);
+            for index in group.calls.iter().take(MAX_SIMILAR_WRITES) {
+                for kind in [error, Kind::LoseResponse { reset: true }] {
+                    self.add_counted(group.phase, variant, self.aimed_at(kind, group, *index));
+                }
+            }
+        }
+    }
+
+    /// Returns a fault for call `index`, which belongs to `group`.
+    fn aimed_at(&self, kind: Kind, group: &CallGroup, index: usize) -> ClientFaultSpec {
+        let earlier = self.profile.calls[..index].iter();
+        let skip = earlier.filter(|it| it.method == group.method && group.keys.selects(it)).count();
+        let mut spec = self.selecting(kind, &group.keys, skip);
+        spec.method = Some(group.method.to_string());
+        spec
+    }
+
     fn add_groups(&mut self) {
         let groups = &self.profile.groups;
         for (position, group) in groups.iter().enumerate() {
@@ -382,11 +419,8 @@ impl Builder<'_> {
                 (late(self.long), Form::Long),
             ]);
         }
-        let earlier = self.profile.calls[..index].iter();
-        let skip = earlier.filter(|it| it.method == group.method && group.keys.selects(it)).count();
         for (kind, form) in kinds {
-            let mut spec = self.selecting(kind, &group.keys, skip);
-            spec.method = Some(group.method.to_string());
+            let mut spec = self.aimed_at(kind, group, index);
             if form == Form::InARow {
                 spec.count = Some(ERRORS_IN_A_ROW);
             }

@@ -231,19 +231,3 @@ fn a_crash_is_no_giving_up_unless_it_is_the_error() {
         assert_eq!(kind(&run), expected, "{report}");
     }
 }
-
-#[test]
-fn a_complaint_about_the_error_excuses_later_calls_only_if_threads_overlap() {
-    for (overlaps, message, expected) in [
-        (true, "etcdserver: no leader", GaveUp),
-        (true, "counted 3", WrongResult),
-        (false, "etcdserver: no leader", WrongResult),
-    ] {
-        let mut run = failed(RESET, "a Put! k 2; a Put k 3; a Put k 4");
-        run.first_failure.message = message.to_owned();
-        if overlaps {
-            run.calls[2].began_micros = run.calls[1].began_micros - 1;
-        }
-        assert_eq!(kind(&run), expected, "{message}");
-    }
-}

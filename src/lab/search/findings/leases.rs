@@ -56,7 +56,7 @@ pub fn losses(run: &RunRecord, reference: &RunRecord) -> Vec<Finding> {
 }
 
 /// Returns the first deletion for each lease that a client meant to keep, and lost.
-fn lost_keys(run: &RunRecord) -> impl Iterator<Item = (i64, &Change)> {
+pub fn lost_keys(run: &RunRecord) -> impl Iterator<Item = (i64, &Change)> {
     let held = held_leases(&run.calls);
     let deletes = |it: &CallRecord| {
         matches!(it.method, Method::DeleteRange | Method::Txn | Method::Unlock | Method::Resign)

@@ -22,6 +22,7 @@ use crate::record::{FaultRecord, RunRecord};
 pub use end_state::EndState;
 pub use kind::FindingKind;
 use kvraft_control::call_record::{CallRecord, range_contains};
+pub use leases::lost_keys;
 
 /// Maximum number of findings of each pattern.
 const MAX_FINDINGS: usize = 10;

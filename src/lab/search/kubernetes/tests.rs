@@ -118,14 +118,19 @@ impl Run {
 
     fn planner(&self, allowed: &[PlannedKind]) -> Planner {
         let services = self.0.services.clone();
-        let setting =
-            Setting { nodes: 3, election: None, services, with_failover: BTreeSet::new() };
+        let setting = Setting {
+            nodes: 3,
+            election: None,
+            services,
+            has_stages: false,
+            with_failover: BTreeSet::new(),
+        };
         Planner::new(&self.0, setting, 1, allowed)
     }
 
     fn plans(&self, allowed: &[PlannedKind]) -> Vec<String> {
         let mut planner = self.planner(allowed);
-        let described = std::iter::from_fn(|| planner.next_alone()).map(|plan| {
+        let described = std::iter::from_fn(|| planner.take_next()).map(|plan| {
             let scenario = with_steps(&empty_scenario(3), plan.steps()).unwrap();
             assert_reads_back(&scenario);
             Vec::from_iter(scenario.steps.iter().map(describe)).join("; ")
@@ -212,11 +217,11 @@ fn a_leader_starts_first_and_its_renewal_hangs_whatever_its_lock_is() {
         assert_eq!(plans[0], format!("{hang}, after 1 get call by b"));
         assert!(plans.contains(&format!("{hang} --skip 2")), "{plans:#?}");
         let mut planner = run.planner(&[]);
-        let plan = planner.next_alone().unwrap();
+        let plan = planner.take_next().unwrap();
         assert!(planner.needs_to_lead(&plan));
     }
     let mut planner = reconciliation(&["operator"]).planner(&[]);
-    let plan = planner.next_alone().unwrap();
+    let plan = planner.take_next().unwrap();
     assert!(!planner.needs_to_lead(&plan));
 }
 

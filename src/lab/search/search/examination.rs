@@ -4,20 +4,21 @@
 //! fired, the test still passes without faults, and the failure comes again with them. Each sign of
 //! flakiness raises the number of runs that must agree.
 //!
-//! A hang, a failure under `half-open` and a very slow failure are examined only when the search
-//! ends, so that they hide no quicker one.
+//! Outside of a suite, a hang, a failure under `half-open` and a very slow failure are examined
+//! only when the search ends, so that they hide no quicker one.
 
 use std::time::Duration;
 
-use super::{Next, Search};
+use super::{Halt, Next, Search, Step};
 use crate::classification::FailureKind;
+use crate::complaint::complaints;
 use crate::findings::{Finding, FindingKind};
 use crate::record::RunRecord;
 use crate::reduction;
 use crate::runner::{Progress, RunName, RunRequest, Runner};
 use crate::shown_run::{Reproduced, ShownRun};
 use crate::standing::{Doubt, Standing};
-use kvraft_scenario::{Scenario, Step};
+use kvraft_scenario::Scenario;
 
 /// Number of repetitions that may pass before a failure counts as unconfirmed.
 const ALLOWED_MISSES: u32 = 2;
@@ -29,6 +30,9 @@ const MAX_DOUBTS: u32 = 4;
 /// so has many chances to fail twice by accident.
 const SHORT_FAILURE: Duration = Duration::from_secs(2);
 
+/// Time beyond its usual one after which a test of a suite has hung again.
+const REPEATED_HANG: Duration = Duration::from_secs(5);
+
 /// Run without faults that has failed.
 type FailedControl = Option<(RunRequest, RunRecord)>;
 
@@ -38,7 +42,7 @@ impl<R: Runner> Search<'_, '_, R> {
         index: usize,
         request: RunRequest,
         run: RunRecord,
-    ) -> Result<Next, R::Error> {
+    ) -> Step<Next, R> {
         let mut shown = self.describe(index, &request, run);
         let failure = shown.failure;
         let mut failed_control = None;
@@ -52,47 +56,37 @@ impl<R: Runner> Search<'_, '_, R> {
             (Err(_), Some(_)) => Standing::Unconfirmed(Doubt::Unfinished),
             (Err(_), None) => Standing::NoFailure,
         };
-        judged.and(self.count(&request, shown, &standing))?;
+        let counted = self.count(&request, shown, &standing);
+        judged?;
+        counted?;
         match failed_control {
-            Some((request, run)) => self.take_failure_without_faults(index, request, run),
+            Some((request, run)) => Ok(self.take_failure_without_faults(index, request, run)?),
             None => Ok(self.next_after(index, failure, &standing)),
-        }
-    }
-
-    /// Returns false if [`Self::examine`] can judge the run at once.
-    pub(super) fn needs_further_runs(
-        &self,
-        index: usize,
-        request: &RunRequest,
-        run: &RunRecord,
-    ) -> bool {
-        let shown = self.describe(index, request, run.clone());
-        match shown.failure {
-            Some(kind) => !run.has_fired() || self.known_standing(&shown, kind).is_none(),
-            None => shown
-                .findings
-                .iter()
-                .any(|it| it.suspicious || it.kind == FindingKind::EndStateDiffers),
         }
     }
 
     /// Counts the failures that the search has not come back to.
     pub(super) fn give_up_postponed(&mut self) -> Result<(), R::Error> {
-        self.postponed.append(&mut self.pending);
-        for (index, request, run) in std::mem::take(&mut self.postponed) {
-            let shown = self.describe(index, &request, run);
-            let known = shown.failure.and_then(|kind| self.known_standing(&shown, kind));
-            let accepted = known.filter(|standing| *standing != Standing::Confirmed);
-            let reported = std::mem::take(&mut self.results.shown);
-            let counted = self.count(
-                &request,
-                shown,
-                &accepted.unwrap_or(Standing::Unconfirmed(Doubt::Unfinished)),
-            );
-            self.results.shown = reported;
-            counted?;
-        }
-        Ok(())
+        let postponed = std::mem::take(&mut self.postponed);
+        postponed
+            .into_iter()
+            .try_for_each(|(index, request, run)| self.count_unfinished(index, &request, run))
+    }
+
+    pub(super) fn count_unfinished(
+        &mut self,
+        index: usize,
+        request: &RunRequest,
+        run: RunRecord,
+    ) -> Result<(), R::Error> {
+        let shown = self.describe(index, request, run);
+        let known = shown.failure.and_then(|kind| self.known_standing(&shown, kind));
+        let harmless = known.filter(|standing| *standing != Standing::Confirmed);
+        let standing = harmless.unwrap_or(Standing::Unconfirmed(Doubt::Unfinished));
+        let reported = std::mem::take(&mut self.results.shown);
+        let counted = self.count(request, shown, &standing);
+        self.results.shown = reported;
+        counted
     }
 
     fn describe(&self, index: usize, request: &RunRequest, run: RunRecord) -> ShownRun {
@@ -103,8 +97,9 @@ impl<R: Runner> Search<'_, '_, R> {
             scenario: request.scenario.clone(),
             findings: self.findings(index, &run),
             failure: self.cases[index].classify(&run),
+            advice: self.cases[index].advice(&run, self.results.options),
             run,
-            reproduced: None,
+            ..ShownRun::default()
         }
     }
 
@@ -131,9 +126,12 @@ impl<R: Runner> Search<'_, '_, R> {
         standing: &Standing,
     ) -> Next {
         let options = self.results.options;
+        let has_others = self.cases.len() > 1;
         let case = &mut self.cases[index];
         case.doubts += u32::from(matches!(standing, Standing::Unconfirmed(_)));
-        case.is_retired &= *standing == Standing::Confirmed;
+        // One bug is enough for a test, and the other tests can use its time.
+        let is_bug = *standing == Standing::Confirmed && failure > Some(FailureKind::GaveUp);
+        case.is_retired |= is_bug && has_others && case.planner.is_some();
         if *standing != Standing::Confirmed || options.keep_going {
             Next::Continue
         } else if options.has_given_faults {
@@ -156,7 +154,7 @@ impl<R: Runner> Search<'_, '_, R> {
         shown: &mut ShownRun,
         kind: FailureKind,
         failed_control: &mut FailedControl,
-    ) -> Result<Standing, R::Error> {
+    ) -> Step<Standing, R> {
         if shown.run.has_fired()
             && let Some(standing) = self.known_standing(shown, kind)
         {
@@ -177,7 +175,7 @@ impl<R: Runner> Search<'_, '_, R> {
 
         let case = &self.cases[shown.case];
         let doubts = case.doubts.min(MAX_DOUBTS);
-        let is_short = shown.run.lasted < SHORT_FAILURE && kind != FailureKind::GaveUp;
+        let is_short = shown.run.own_time() < SHORT_FAILURE && kind != FailureKind::GaveUp;
         let needed = 1 + u32::from(is_short) + doubts / 2;
         let mut reproduced = Reproduced::default();
         while reproduced.failures < needed {
@@ -185,9 +183,7 @@ impl<R: Runner> Search<'_, '_, R> {
                 return Ok(Standing::Unconfirmed(Doubt::NotRepeated));
             }
             let run = self.repeat(shown.case, &shown.scenario, kind, &mut reproduced).await?;
-            if let Some(standing) = self.replace_hang(shown, run) {
-                return Ok(standing);
-            }
+            shown.repeated_headlines.extend(run.map(|run| complaints(&run).remove(0).headline));
         }
         shown.reproduced = Some(reproduced);
         let misses = reproduced.runs - reproduced.failures;
@@ -199,24 +195,12 @@ impl<R: Runner> Search<'_, '_, R> {
         })
     }
 
-    /// A first try with little time may stop a test before it reports its wrong result. This takes
-    /// a repetition with that report instead, and returns its standing if that is known.
-    fn replace_hang(&self, shown: &mut ShownRun, repetition: RunRecord) -> Option<Standing> {
-        let kind = self.cases[shown.case].classify(&repetition)?;
-        let says_more =
-            shown.failure == Some(FailureKind::Hang) && kind == FailureKind::WrongResult;
-        if !says_more || !repetition.has_fired() {
-            return None;
-        }
-        shown.failure = Some(kind);
-        shown.findings = self.findings(shown.case, &repetition);
-        shown.run = repetition;
-        self.known_standing(shown, kind)
-    }
-
     /// Returns the standing of a failure that needs no further run.
     fn known_standing(&self, shown: &ShownRun, kind: FailureKind) -> Option<Standing> {
         let options = self.results.options;
+        if shown.advice.is_some() {
+            return Some(Standing::Advice);
+        }
         if options.allows(kind) {
             return Some(Standing::Allowed);
         }
@@ -231,7 +215,7 @@ impl<R: Runner> Search<'_, '_, R> {
         &mut self,
         shown: &mut ShownRun,
         failed_control: &mut FailedControl,
-    ) -> Result<Standing, R::Error> {
+    ) -> Step<Standing, R> {
         let index = shown.case;
         let has_control = self.cases[index].baseline.as_ref().is_some_and(|it| it.has_control);
         if !has_control && shown.findings.iter().any(|finding| finding.suspicious) {
@@ -248,7 +232,8 @@ impl<R: Runner> Search<'_, '_, R> {
         }
         // The services may still have been at work, or the run may differ by chance.
         shown.findings.retain(|finding| !is_difference(finding));
-        let run = self.run_aside(index, RunName::CatchingUp, shown.scenario.clone()).await?;
+        let request = self.cases[index].request(RunName::CatchingUp, shown.scenario.clone());
+        let run = self.run_aside(index, &request).await?;
         let difference = self.findings(index, &run).into_iter().find(is_difference);
         if let Some((difference, baseline)) = difference.zip(self.cases[index].baseline.as_mut()) {
             shown.findings.push(Finding { micros: shown.run.ended_micros(), ..difference });
@@ -258,24 +243,20 @@ impl<R: Runner> Search<'_, '_, R> {
     }
 
     /// Makes and shows a run that does not count for the results.
-    async fn run_aside(
-        &mut self,
-        index: usize,
-        name: RunName,
-        scenario: Scenario,
-    ) -> Result<RunRecord, R::Error> {
-        let request = self.cases[index].request(name, scenario);
-        let run = self.runner.run(&request).await?;
-        let failure = self.cases[index].classify(&run).filter(|_| run.has_fired());
-        (self.show)(Progress::Ended { request: &request, run: &run, failure })?;
+    async fn run_aside(&mut self, index: usize, request: &RunRequest) -> Step<RunRecord, R> {
+        let run = self.jobs.run_quietly(request).await?;
+        if run.is_cut {
+            return Err(Halt::TimeUp);
+        }
+        self.show_ended(index, request, &run)?;
         Ok(run)
     }
 
     /// Runs the test without faults `count` times, or until it fails.
-    async fn control(&mut self, index: usize, count: u32) -> Result<FailedControl, R::Error> {
+    async fn control(&mut self, index: usize, count: u32) -> Step<FailedControl, R> {
         for _ in 0..count {
             let request = self.cases[index].request_without_faults(RunName::Control);
-            let run = self.run_aside(index, RunName::Control, request.scenario.clone()).await?;
+            let run = self.run_aside(index, &request).await?;
             if run.outcome().is_failure() {
                 return Ok(Some((request, run)));
             }
@@ -284,18 +265,28 @@ impl<R: Runner> Search<'_, '_, R> {
         Ok(None)
     }
 
+    /// Returns the repetition if it has failed again.
     async fn repeat(
         &mut self,
         index: usize,
         scenario: &Scenario,
         kind: FailureKind,
         reproduced: &mut Reproduced,
-    ) -> Result<RunRecord, R::Error> {
+    ) -> Step<Option<RunRecord>, R> {
         let name = RunName::Repetition { number: reproduced.runs + 1 };
-        let run = self.run_aside(index, name, scenario.clone()).await?;
+        let mut request = self.cases[index].request(name, scenario.clone());
+        // The first failure has shown that the program does not recover.
+        request.hold = Duration::ZERO;
+        if let (FailureKind::Hang, Some(_), Some(usual)) = (kind, &request.test, &request.reference)
+        {
+            let faults: Duration = scenario.steps.iter().filter_map(|step| step.lasts).sum();
+            request.timeout = request.timeout.min(usual.lasted * 2 + faults + REPEATED_HANG);
+        }
+        let run = self.run_aside(index, &request).await?;
+        let has_failed = self.fails_alike(index, &run, kind);
         reproduced.runs += 1;
-        reproduced.failures += u32::from(self.fails_alike(index, &run, kind));
-        Ok(run)
+        reproduced.failures += u32::from(has_failed);
+        Ok(has_failed.then_some(run))
     }
 
     /// Returns true if a fault has fired, and the run has failed as seriously as with `kind`. The
@@ -303,11 +294,13 @@ impl<R: Runner> Search<'_, '_, R> {
     fn fails_alike(&self, index: usize, run: &RunRecord, kind: FailureKind) -> bool {
         let has_given_up = |kind| kind == FailureKind::GaveUp;
         let failure = self.cases[index].classify(run);
-        run.has_fired() && failure.is_some_and(|it| has_given_up(it) == has_given_up(kind))
+        run.has_fired()
+            && failure.is_some_and(|it| has_given_up(it) == has_given_up(kind))
+            && self.cases[index].advice(run, self.results.options).is_none()
     }
 
     /// Removes the steps without which the shown failure still occurs, and repeats the rest.
-    pub(super) async fn reduce(&mut self) -> Result<(), R::Error> {
+    pub(super) async fn reduce(&mut self) -> Step<(), R> {
         let ShownRun { case, scenario, failure: Some(kind), .. } = &self.results.shown else {
             return Ok(());
         };
@@ -324,30 +317,23 @@ impl<R: Runner> Search<'_, '_, R> {
 }
 
 impl<R: Runner> reduction::Runner for Search<'_, '_, R> {
-    type Error = R::Error;
+    type Error = Halt<R::Error>;
 
     async fn fails_without(
         &mut self,
-        removed: &Step,
+        removed: &kvraft_scenario::Step,
         smaller: &Scenario,
-    ) -> Result<bool, R::Error> {
+    ) -> Step<bool, R> {
         let index = self.results.shown.case;
         let name = RunName::Without { step: removed.text.clone() };
-        let run = self.run_aside(index, name, smaller.clone()).await?;
+        let request = self.cases[index].request(name, smaller.clone());
+        let run = self.run_aside(index, &request).await?;
         let kind = self.results.shown.failure;
         if !kind.is_some_and(|kind| self.fails_alike(index, &run, kind)) {
             return Ok(false);
         }
-        let reduced = ShownRun {
-            name: self.results.shown.name.clone(),
-            case: index,
-            file: self.results.shown.file.clone(),
-            scenario: smaller.clone(),
-            findings: self.findings(index, &run),
-            failure: self.cases[index].classify(&run),
-            run,
-            reproduced: None,
-        };
+        let name = self.results.shown.name.clone();
+        let reduced = ShownRun { name, ..self.describe(index, &request, run) };
         // The smaller scenario may show only a known failure.
         let is_new = self.results.options.accepted.matching(&reduced.observed()).is_none();
         if is_new {

@@ -1,8 +1,12 @@
 //! The runs that name the tests of a suite.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
-use super::Search;
+use tokio::time::Instant;
+
+use super::{Halt, Search, Step};
 use crate::case::{Case, Given};
 use crate::record::RunRecord;
 use crate::runner::{Progress, RunName, RunRequest, Runner};
@@ -18,7 +22,8 @@ impl<'a, R: Runner> Search<'a, '_, R> {
     pub(super) async fn list_tests(
         &mut self,
         given: &Given,
-    ) -> Result<Option<Vec<Listed>>, R::Error> {
+        halfway: Option<Instant>,
+    ) -> Step<Option<Vec<Listed>>, R> {
         let options = self.results.options;
         let parts = match &options.packages[..] {
             [] => vec![None],
@@ -29,18 +34,28 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         // Run that explains a suite without tests: the last one that has failed, or else the first.
         let mut shown = None;
         for package in parts {
-            let case = Case::new((0, given), None, options);
+            let limit =
+                if package.is_some() { Rc::new(Cell::new(halfway)) } else { self.limit.clone() };
+            if limit.get().is_some_and(|limit| Instant::now() >= limit) {
+                self.results.unlisted += 1;
+                continue;
+            }
+            let case = Case::new((0, given), None, options, limit);
             let request = RunRequest {
                 test: package.clone(),
                 ..case.request_without_faults(RunName::Listing)
             };
-            let run = self.runner.run(&request).await?;
+            let run = self.jobs.run_quietly(&request).await?;
+            self.results.unlisted += usize::from(run.is_cut);
             self.results.has_connected |= !run.clients.is_empty();
             tests.extend(self.take_listing(package, &run));
             failed.extend(run.failed_tests().map(|(test, _)| test.clone()));
             if shown.is_none() || !run.has_passed() {
                 shown = Some((request, run));
             }
+        }
+        if self.listed.is_empty() && self.results.unlisted > 0 {
+            return Err(Halt::TimeUp);
         }
         if let Some((request, run)) = shown.filter(|_| self.listed.is_empty()) {
             self.show_without_faults(&request, &run)?;
@@ -70,7 +85,8 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         let singles = BTreeSet::from_iter(single_tests(results).map(|it| &it.id));
         let mut tests = Vec::from_iter(singles.into_iter().map(|it| (it.clone(), skip(it))));
         // The package stands for the tests that it has not reached.
-        if !is_complete || run.exit_code.is_none() || run.first_failure.crash.is_some() {
+        let has_broken_off = !is_complete || run.exit_code.is_none();
+        if (has_broken_off && !run.is_cut) || run.first_failure.crash.is_some() {
             tests.extend(package.map(|it| (it, Some(Skip::FailsWithoutFaults))));
         }
         tests

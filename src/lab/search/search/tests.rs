@@ -1,6 +1,6 @@
 //! Searches with made-up programs.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::time::Duration;
 
 use super::*;
@@ -9,7 +9,9 @@ use crate::options::SearchOptions;
 use crate::record::{FaultRecord, sample};
 use crate::results::Verdict;
 use crate::scenarios::empty_scenario;
+use kvraft_chaos::client::{ClientFaultKind, ClientFaultSpec};
 use kvraft_config::ClusterConfig;
+use kvraft_scenario::action::StepAction;
 use kvraft_suite::TestResult;
 
 const CALLS: &str = "a Put k 2; a Put k 3";
@@ -28,8 +30,14 @@ impl<F: Fn(&RunRequest, usize) -> RunRecord> Runner for Scripted<F> {
         let run = (self.make)(request, self.log.borrow().len());
         let test = request.scenario.test.as_ref().map_or(String::new(), |it| format!("{it}: "));
         self.log.borrow_mut().push(format!("{test}{}", request.name));
-        tokio::time::sleep(run.lasted).await;
-        Ok(run)
+        let end = Instant::now() + run.lasted;
+        if let Some(failure) = run.first_failure.micros {
+            tokio::time::sleep(run.offset(failure)).await;
+            request.job.take();
+        }
+        let limit = request.limit.get().unwrap_or(end);
+        tokio::time::sleep_until(end.min(limit)).await;
+        Ok(RunRecord { is_cut: limit < end, ..run })
     }
 }
 
@@ -196,10 +204,12 @@ fn passed(name: &str) -> TestResult {
 }
 
 #[test]
-fn each_test_meets_a_fault_before_the_time_is_shared() {
+fn a_test_gets_runs_for_its_calls_and_not_for_its_speed() {
     let options = SearchOptions { runs_single_tests: true, ..options(6) };
     let (results, log) = search_with(&options, |request, _| {
-        let mut run = fired(request, CALLS, 0);
+        let is_slow = request.scenario.test.as_deref() == Some("slow");
+        let writes = "a Put a 2; a Put b 3; a Put c 4; a Put d 5; a Put e 6";
+        let mut run = fired(request, if is_slow { writes } else { "a Range k 1" }, 0);
         match request.scenario.test.as_deref() {
             None => run.results = Some(Ok(["quick", "slow", "idle", "broken"].map(passed).into())),
             Some("slow") => run.lasted *= 10,
@@ -212,7 +222,7 @@ fn each_test_meets_a_fault_before_the_time_is_shared() {
     let case = |name| results.cases.iter().find(|it| it.test.as_deref() == Some(name)).unwrap();
     assert_eq!(case("idle").skip, Some(Skip::NoCall));
     assert_eq!(case("broken").skip, Some(Skip::FailsWithoutFaults));
-    assert_eq!((case("slow").counts.all, case("quick").counts.all), (1, 5), "{log:#?}");
+    assert_eq!((case("slow").counts.all, case("quick").counts.all), (5, 1), "{log:#?}");
     assert_eq!(results.verdict(), Verdict::Passed);
 }
 
@@ -232,70 +242,149 @@ fn a_quick_test_does_not_use_up_the_runs_while_a_slow_one_runs_without_faults() 
     assert_eq!(results.counts.all, 3);
 }
 
-#[test]
-fn a_slow_listing_leaves_half_of_the_time_for_faults() {
-    let time = Some(Duration::from_secs(20));
-    let options = SearchOptions { runs_single_tests: true, time, ..options(100) };
-    let (results, log) = search_with(&options, |request, _| {
-        let mut run = fired(request, CALLS, 0);
-        if request.scenario.test.is_none() {
-            run.results = Some(Ok(vec![passed("only")]));
-            run.lasted = Duration::from_secs(300);
-        }
-        run
-    });
-    // Each run takes two seconds, and the first has no faults.
-    assert_eq!(results.counts.all, 4, "{log:#?}");
+fn listing(names: &[&str]) -> RunRecord {
+    RunRecord { results: Some(Ok(names.iter().copied().map(passed).collect())), ..sample(CALLS) }
+}
+
+fn suite(runs: u32) -> SearchOptions {
+    SearchOptions { runs_single_tests: true, keep_going: true, ..options(runs) }
 }
 
 #[test]
-fn a_test_is_not_taken_for_hung_while_a_fault_holds_its_event() {
-    let options = SearchOptions { runs_single_tests: true, ..options(30) };
-    let held = Cell::new(0);
-    search_with(&options, |request, _| {
-        let mut run = fired(request, "a Watch k 1; a Put k 2; a WatchEvents k 2; a Put k 3", 0);
-        run.lasted = Duration::from_millis(100);
-        if request.scenario.test.is_none() {
-            run.results = Some(Ok(["first", "second"].map(passed).into()));
-        }
-        if let [step] = &request.scenario.steps[..]
-            && step.text.contains("compact-watch")
-        {
-            assert!(request.timeout > step.lasts.unwrap());
-            held.set(held.get() + 1);
-        }
-        run
-    });
-    assert!(held.get() > 0);
+fn the_time_is_a_limit_and_a_search_that_has_tested_almost_nothing_does_not_pass() {
+    let names = Vec::from_iter((0..20).map(|number| number.to_string()));
+    let names = Vec::from_iter(names.iter().map(String::as_str));
+    for (seconds, verdict, is_time_up) in [
+        (1, Verdict::NotTested, true),
+        (8, Verdict::NotTested, true),
+        (60, Verdict::Passed, true),
+        (200, Verdict::Passed, false),
+    ] {
+        let time = Duration::from_secs(seconds);
+        let options = SearchOptions { time: Some(time), ..suite(1000) };
+        let began = RefCell::new(Vec::new());
+        let (results, _) = search_with(&options, |request, _| {
+            began.borrow_mut().push(Instant::now());
+            if request.test.is_none() { listing(&names) } else { fired(request, CALLS, 0) }
+        });
+        assert_eq!(
+            (results.verdict(), results.time_up.is_some()),
+            (verdict, is_time_up),
+            "{seconds}"
+        );
+        assert!(began.borrow().iter().all(|start| *start < began.borrow()[0] + time));
+    }
 }
 
 #[test]
-fn a_test_that_fails_with_more_time_is_not_reported_as_hung() {
-    let options = options(1);
-    let (results, _) = search_with(&options, |request, index| RunRecord {
-        exit_code: (index != 1).then_some(request.scenario.steps.len() as i32),
-        ..fired(request, CALLS, 0)
-    });
-    assert_eq!(results.verdict(), Verdict::Failed);
-    assert_eq!(results.shown.failure, Some(FailureKind::WrongResult));
-    assert_eq!(results.shown.run.exit_code, Some(1));
+fn the_time_limit_also_ends_a_confirmation() {
+    let options = SearchOptions { time: Some(Duration::from_secs(7)), ..options(1) };
+    let (results, _) = with_exit_codes(&options, &[0, 1, 0, 1]);
+    assert_eq!((results.verdict(), results.unconfirmed.runs()), (Verdict::NotTested, 1));
+}
+
+/// Returns a run whose test is held in vain for half a minute.
+fn held(request: &RunRequest) -> RunRecord {
+    let mut run = RunRecord { is_hooked: true, ..fired(request, CALLS, 1) };
+    run.first_failure.micros = Some(run.ended_micros());
+    run.lasted += request.hold;
+    run
 }
 
 #[test]
-fn a_test_retires_at_its_first_failure_which_is_confirmed_at_the_end() {
-    let options = SearchOptions { runs_single_tests: true, keep_going: true, ..options(6) };
-    let (results, log) =
-        search_with(&options, |request, _| match request.scenario.test.as_deref() {
-            None => {
-                RunRecord { results: Some(Ok(["good", "bad"].map(passed).into())), ..sample(CALLS) }
-            }
-            Some(test) => {
-                fired(request, CALLS, (test == "bad" && !request.scenario.steps.is_empty()).into())
+fn a_hold_runs_beside_other_runs_unless_they_share_something() {
+    for is_exclusive in [false, true] {
+        let options = SearchOptions { is_exclusive, ..suite(2) };
+        let began = RefCell::new(Vec::new());
+        let (results, _) = search_with(&options, |request, _| match request.name {
+            RunName::Listing => listing(&["a", "b"]),
+            RunName::Reference | RunName::Control => fired(request, CALLS, 0),
+            _ => {
+                began.borrow_mut().push(Instant::now());
+                held(request)
             }
         });
+        let gap = began.borrow()[1] - began.borrow()[0];
+        assert_eq!((gap > Duration::from_secs(30), results.counts.failed), (is_exclusive, 2));
+    }
+}
+
+#[test]
+fn a_test_whose_port_a_held_one_has_taken_runs_again_alone() {
+    let taken_until = RefCell::new(None);
+    let options = suite(2);
+    let (results, log) = search_with(&options, |request, _| {
+        let is_taken = taken_until.borrow().is_some_and(|end| Instant::now() < end);
+        match request.name {
+            RunName::Listing => listing(&["a", "b"]),
+            _ if is_taken => RunRecord { exit_code: Some(1), ..sample(CALLS) },
+            RunName::Reference | RunName::Control => fired(request, CALLS, 0),
+            _ => {
+                taken_until.replace(Some(Instant::now() + held(request).lasted));
+                held(request)
+            }
+        }
+    });
+    assert_eq!(results.counts.failed, 2, "{log:#?}");
+}
+
+#[test]
+fn a_test_retires_at_its_first_bug() {
+    let options = suite(6);
+    let (results, log) = search_with(&options, |request, _| match &request.scenario.test {
+        None => listing(&["good", "bad"]),
+        Some(test) => {
+            fired(request, CALLS, (test == "bad" && !request.scenario.steps.is_empty()).into())
+        }
+    });
     assert_eq!(log.iter().filter(|it| it.starts_with("bad: run")).count(), 1, "{log:#?}");
-    assert_eq!(log[log.len() - 2..], ["bad: again without faults", "bad: repetition 1"]);
     assert_eq!((results.verdict(), results.counts.passed), (Verdict::Failed, 5));
+}
+
+#[test]
+fn a_revocation_shows_a_bug_only_if_a_held_test_lacks_a_key_that_is_no_lock() {
+    for (method, is_hooked, verdict) in [
+        ("Put", true, Verdict::Failed),
+        ("Txn", true, Verdict::Passed),
+        ("Put", false, Verdict::Passed),
+    ] {
+        let calls = &format!("a LeaseGrant - 1 7; a {method} k 2 7; a LeaseKeepAlive - 2 7");
+        let options = suite(2);
+        let (results, log) = search_with(&options, |request, _| {
+            if request.test.is_none() {
+                return listing(&["a"]);
+            }
+            let mut run = RunRecord { is_hooked, ..fired(request, calls, 0) };
+            run.calls[0].ttl = 15;
+            if request.scenario.steps.iter().any(|step| step.text.contains("revoke-leases")) {
+                run.faults[0].of_client =
+                    Some(ClientFaultSpec::new("a", ClientFaultKind::RevokeLeases));
+                run.first_failure.micros = Some(run.ended_micros());
+                run.exit_code = Some(1);
+            }
+            run
+        });
+        assert_eq!((results.verdict(), results.counts.passed), (verdict, 1), "{log:#?}");
+    }
+}
+
+#[test]
+fn a_missing_keepalive_is_one_piece_of_advice() {
+    let options = suite(400);
+    let (results, _) = search_with(&options, |request, _| {
+        if request.test.is_none() {
+            return listing(&["a", "b"]);
+        }
+        let mut run = fired(request, "a Watch k 1; a Put k 2; a WatchEvents k 2; a Put k 3", 0);
+        let action = request.scenario.steps.first().map(|step| &step.action);
+        if let Some(StepAction::ClientFault(injection)) = action {
+            run.faults[0].of_client = Some(injection.clients[0].clone());
+            run.exit_code = Some(run.faults[0].is_half_open().into());
+            run.calls.push(run.calls[0].clone());
+        }
+        run
+    });
+    assert_eq!((results.verdict(), results.advice.iter().count()), (Verdict::Passed, 1));
 }
 
 #[test]

@@ -11,13 +11,16 @@ case " $* " in
 *) exec go "$@" ;;
 esac
 
+of_tests=
 flags="-vet=off '-exec=sh \"$here/keep.sh\"'"
 case "${GOFLAGS-} $*" in
 *-toolexec*) ;; # Go takes only one.
 *)
     flags="$flags '-toolexec=sh \"$here/compile.sh\"'"
-    # The flag marks a package for compile.sh. It also keeps the result apart in Go's cache.
+    # The flag marks the tested packages and the runners for compile.sh. It also keeps the result
+    # apart in Go's cache.
     version=$(cat "$here/compile.sh" "$here"/*.go | cksum | cut -d ' ' -f 1)
+    of_tests=-gcflags=-I=/kvraft-$version
     for package in $KVRAFT_GO_HOOKED; do flags="$flags -gcflags=$package=-I=/kvraft-$version"; done
     ;;
 esac
@@ -34,4 +37,5 @@ for word; do
     previous=$word
 done
 
-GOFLAGS="$(go env GOFLAGS) $flags" exec go "$@"
+# The last -gcflags wins, and the tests may need the user's own.
+GOFLAGS="$of_tests $(go env GOFLAGS) $flags" exec go "$@"

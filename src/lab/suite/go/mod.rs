@@ -62,13 +62,12 @@ impl GoTests {
         fs::set_permissions(at(WRAPPER), fs::Permissions::from_mode(0o700))?;
         let path = env::join_paths([at("bin")].into_iter().chain(env::split_paths(&path)));
         // For a script that calls Go by its full path. Its tests then lack the hooks.
-        let flags =
-            format!("{} '-exec=sh \"{}\"'", configured_flags().trim(), at("keep.sh").display());
+        let flags = format!("'-exec=sh \"{}\"'", at("keep.sh").display());
         let hooked = if redirects { format!("{RUNNERS} {CLIENTS}") } else { RUNNERS.to_owned() };
         let mut variables = Vec::from(
             [
                 ("PATH", path.map_err(io::Error::other)?),
-                ("GOFLAGS", flags.into()),
+                add_flags(&flags, at("env"))?,
                 ("KVRAFT_GO_HOOKED", hooked.into()),
                 ("KVRAFT_HOME", directory.path().into()),
                 ("KUBECONFIG", at("no-cluster").into()),
@@ -84,7 +83,9 @@ impl GoTests {
 
     /// Finds the packages that the command has compiled, and returns their names.
     pub fn collect(&mut self) -> io::Result<Vec<String>> {
-        let ignored = Vec::from_iter(self.variables.iter().map(|(name, _)| name.as_str()));
+        let mut ignored = Vec::from_iter(self.variables.iter().map(|(name, _)| name.as_str()));
+        ignored.retain(|name| *name != "PATH");
+        ignored.push("GOFLAGS");
         for entry in self.directory.path().join(PACKAGES).read_dir()? {
             self.packages.push(Package::read(&entry?.path(), &ignored)?);
         }
@@ -100,6 +101,12 @@ impl GoTests {
     /// Returns true if etcd's client has its hook in any of the programs.
     pub fn is_redirected(&self) -> bool {
         self.packages.iter().any(|it| it.is_redirected)
+    }
+
+    /// Returns the names of the packages whose runner lacks its hook.
+    pub fn without_hook(&self) -> Vec<&str> {
+        let packages = self.packages.iter().filter(|package| !package.is_hooked);
+        packages.map(|package| package.name.as_str()).collect()
     }
 
     /// Returns the command that runs `test`, or lists its package, and the place of its results.
@@ -118,12 +125,20 @@ impl GoTests {
     }
 }
 
-/// Returns the user's own flags. The variable would replace those of `go env -w`.
-fn configured_flags() -> String {
-    env::var("GOFLAGS").unwrap_or_else(|_| {
-        let printed = Command::new("go").args(["env", "GOFLAGS"]).output().map(|it| it.stdout);
-        String::from_utf8_lossy(&printed.unwrap_or_default()).into_owned()
-    })
+/// Returns the variable that adds `flags` to the user's own. It sets `GOFLAGS` only if the user
+/// has, because a Makefile's `GOFLAGS ?= …` would then assign nothing.
+fn add_flags(flags: &str, settings: PathBuf) -> io::Result<(&'static str, OsString)> {
+    let printed = Command::new("go").args(["env", "GOENV", "GOFLAGS"]).output();
+    let printed = printed.map(|output| output.stdout).unwrap_or_default();
+    let printed = String::from_utf8_lossy(&printed);
+    let (own_settings, own_flags) = printed.split_once('\n').unwrap_or_default();
+    let flags = format!("{} {flags}", own_flags.trim());
+    if env::var_os("GOFLAGS").is_some_and(|own| !own.is_empty()) {
+        return Ok(("GOFLAGS", flags.into()));
+    }
+    let own = fs::read_to_string(own_settings).unwrap_or_default();
+    fs::write(&settings, format!("{own}\nGOFLAGS={flags}\n"))?;
+    Ok(("GOENV", settings.into()))
 }
 
 pub struct GoResults {

@@ -26,6 +26,7 @@ pub struct Package {
     /// Each variable that Go or a script around it has set, as `NAME=VALUE`.
     variables: Vec<String>,
     uses_ginkgo: bool,
+    pub is_hooked: bool,
     pub is_redirected: bool,
 }
 
@@ -49,6 +50,7 @@ impl Package {
         };
         Ok(Package {
             name,
+            is_hooked: place.join("hooked").exists(),
             is_redirected: place.join("redirected").exists(),
             program: place.join(original.file_name().unwrap_or_default()),
             arguments: arguments.collect(),

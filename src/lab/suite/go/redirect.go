@@ -3,13 +3,21 @@
 package hook
 
 import (
-	"os"
 	"strings"
+	_ "unsafe"
 )
 
+// A hook can import only what its package does, and clients before 3.5 do not import os.
+//
+//go:linkname kvraftEnvironment syscall.runtime_envs
+func kvraftEnvironment() []string
+
 func kvraftEndpoints(own []string) []string {
-	if endpoints := os.Getenv("KVRAFT_GO_REDIRECT"); endpoints != "" {
-		return strings.Split(endpoints, ",")
+	const prefix = "KVRAFT_GO_REDIRECT="
+	for _, variable := range kvraftEnvironment() {
+		if strings.HasPrefix(variable, prefix) {
+			return strings.Split(variable[len(prefix):], ",")
+		}
 	}
 	return own
 }

@@ -11,6 +11,10 @@ mod wording;
 
 pub use options::Test;
 
+use std::convert::Infallible;
+use std::io::{IsTerminal, stderr};
+use std::time::Duration;
+
 use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output;
@@ -29,9 +33,9 @@ pub async fn run(global: &Global, test: Test) -> CommandResult {
     let (given, engines) = given::load_all(global, &test, &options.services).await?;
     let mut program = test.program();
     if test.go {
-        let _progress = output::Progress::spinner("compiling the tests");
         tokio::select! {
-            compiled = program.compile_go() => options.packages = compiled?,
+            compiled = program.compile_go(warn_without_hook) => options.packages = compiled?,
+            never = report_compilation() => match never {},
             () = interrupts[0].wait() => return Err(Failure::new(Exit::Interrupted, "interrupted")),
         }
     }
@@ -71,4 +75,28 @@ pub async fn run(global: &Global, test: Test) -> CommandResult {
         Verdict::FailsWithoutFaults => Exit::Failed as u8,
         Verdict::NotTested => Exit::Undecided as u8,
     })
+}
+
+/// Shows a spinner, or else a line now and then for the log of a CI.
+async fn report_compilation() -> Infallible {
+    const INTERVAL: Duration = Duration::from_secs(15);
+    let _progress = output::Progress::spinner("compiling the tests");
+    let mut elapsed = Duration::ZERO;
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        elapsed += INTERVAL;
+        if !stderr().is_terminal() {
+            output::note(format!("still compiling the tests after {}s", elapsed.as_secs()));
+        }
+    }
+}
+
+fn warn_without_hook(packages: &[&str]) {
+    let Some(first) = packages.first() else { return };
+    output::warn(format!(
+        "kvctl cannot see the first failure in {} package(s), such as {first}, so only their calls \
+         decide whether a test has given up",
+        packages.len()
+    ));
+    output::note("call the `go` on the PATH, without -toolexec or -gcflags=all=…, or update kvctl");
 }

@@ -35,7 +35,9 @@ const MAX_ACCEPTED_BYTES: u64 = 1 << 20;
 /// failure counts if its fault has fired, the command still passes without faults, and the failure
 /// comes again. kvctl then saves the needed faults as a scenario.
 ///
-/// With --pytest, --go or --each-test, each test is searched alone, and they share the time.
+/// With --pytest, --go or --each-test, each test is searched alone, and they share the time. With
+/// --pytest or --go, a test that fails without the injected error is held for up to 30s. If its
+/// program recovers meanwhile, kvctl only gives advice.
 ///
 /// To tell several programs apart, start each as a --service, or with `kvctl env --client NAME`.
 ///
@@ -59,18 +61,19 @@ By default, the files go to .verify/… next to the clusters, which keeps the la
 report shows the reduced failure, or else the first run with a finding, or else the last run.
 
 Exit codes: 0 passed; 4 the command failed or hung under faults; 1 it failed or hung without faults;
-5 nothing was tested, because it never connected, the faults never fired, or the API server exited.
+5 nothing was tested, because it never connected, the faults never fired, the time was far too
+short, or the API server exited.
 
 JSON fields: schema_version, verdict (passed, failed, fails-without-faults, not-tested), summary,
 seed, runs (each: name, test, outcome: passed, failed, hung, never-connected or not-fired; failure,
 standing: confirmed, unconfirmed, accepted or allowed; exit_code, seconds, faults: what, fired),
 failure (wrong-result, hang or gave-up), test, cause, faults (of the saved scenario), reproduced
-(failures, runs), findings (of the report's run; each: kind, text, suspicious), failures, accepted,
-unconfirmed, suspicious and service_exits (of all runs, grouped; each: kind, text, runs, faults,
-test, scenario, message, remark), bugs (each: test, scenario, accept), tests (each: test, scenario,
-runs, met_a_fault, skipped: no-call, no-fault-applies, no-result, fails-without-faults, not-in-suite
-or needs-other-tests), coverage (phases: client, phase, resource with --kubernetes, planned, tried;
-untried_kinds), scenario, report, junit")]
+(failures, runs), findings (of the report's run; each: kind, text, suspicious), failures, advice,
+accepted, unconfirmed, suspicious and service_exits (of all runs, grouped; each: kind, text, runs,
+faults, test, scenario, message, remark, calls, output), bugs (each: test, scenario, accept), tests
+(each: test, scenario, runs, met_a_fault, skipped: no-call, no-fault-applies, no-result,
+fails-without-faults, not-in-suite or needs-other-tests), coverage (phases: client, phase, resource
+with --kubernetes, planned, tried; untried_kinds), scenario, report, junit")]
 pub struct Test {
     /// Run this shell command beside COMMAND, as the client NAME; can be repeated
     #[arg(long = "service", value_name = "NAME=COMMAND", value_parser = parse_service,
@@ -128,8 +131,8 @@ pub struct Test {
     #[arg(long, value_name = "PATH", help_heading = SUITE)]
     pub results: Option<PathBuf>,
 
-    /// Time after which no further run begins; listing a suite's tests counts for at most half of
-    /// it [default: 5m, or none with --runs or --scenario]
+    /// Time limit of the search, without the compilation [default: no new fault after 5m; none with
+    /// --runs or --scenario]
     #[arg(long, value_name = "TIME", value_parser = parse_positive_duration, help_heading = SEARCH)]
     pub time: Option<Duration>,
 
@@ -295,6 +298,7 @@ impl Test {
             time: self.time,
             runs: self.runs,
             jobs: self.jobs,
+            is_exclusive: !self.client_ports.is_empty() || self.results.is_some(),
             repeat: self.repeat,
             keep_going: self.keep_going,
             fail_on_findings: self.fail_on_findings,

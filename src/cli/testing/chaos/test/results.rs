@@ -17,17 +17,13 @@ use crate::testing::experiment::output_files;
 use kvraft_scenario::Scenario;
 use kvraft_scenario::write::steps_to_toml;
 use kvraft_search::{
-    AcceptedFailures, CaseResult, Cause, Conclusion, Counts, FailureKind, Finding, Group, Groups,
-    Outcome, Report, Results, RunName, ShownRun, Skip, Verdict,
+    CaseResult, Cause, Conclusion, Counts, FailureKind, Finding, Group, Groups, Outcome, Report,
+    Results, RunName, SHOWN_LINES, ShownRun, Skip, Verdict,
 };
 use kvraft_suite::go_summary;
 
-/// Number of a failed command's last lines that are printed.
-const SHOWN_LINES: usize = 10;
-
-/// Numbers of the failed tests and of the calls that are printed.
+/// Number of the failed tests that are printed.
 const SHOWN_TESTS: usize = 3;
-const SHOWN_CALLS: usize = 6;
 
 /// Label and text of something that a reader needs first.
 type Fact = (&'static str, String);
@@ -55,8 +51,11 @@ impl Publication<'_> {
         let summary = wording::summary(self.results, self.early_end);
         let facts = self.facts();
         let Counts { all, gave_up, not_fired, .. } = self.results.counts;
-        let warning = (gave_up > 0 && gave_up + not_fired == all).then_some(wording::NO_RECOVERY);
-        let whole = warning.map_or(summary.clone(), |warning| format!("{summary} {warning}"));
+        let has_only_given_up = gave_up > 0 && gave_up + not_fired == all;
+        let no_recovery = has_only_given_up.then(|| wording::NO_RECOVERY.to_owned());
+        let warnings =
+            Vec::from_iter(no_recovery.into_iter().chain(wording::time_up(self.results)));
+        let whole = [std::slice::from_ref(&summary), &warnings].concat().join(" ");
         let gaps = self.gaps();
         let bugs = self.save_bugs()?;
         self.write_files(&whole, &[&facts[..], &gaps].concat())?;
@@ -65,14 +64,14 @@ impl Publication<'_> {
             Format::Name => output::verbatim(self.results.verdict().as_str()),
             Format::Table => {
                 self.print(&summary, facts, &bugs, gaps)?;
-                warning.map_or(Ok(()), output::line)
+                warnings.iter().try_for_each(output::line)
             }
         }
     }
 
     /// Saves the scenario of each bug, beginning with that of the report.
     fn save_bugs(&self) -> Result<Vec<Bug<'_>>, Failure> {
-        let Results { shown, failures, options, .. } = self.results;
+        let Results { shown, .. } = self.results;
         if self.results.verdict() != Verdict::Failed {
             return Ok(Vec::new());
         }
@@ -80,19 +79,26 @@ impl Publication<'_> {
             output_files::write(&file, &steps_to_toml(scenario))?;
             Ok::<_, Failure>(Bug { scenario, file, entry })
         };
-        let entry = AcceptedFailures::text_for(&shown.observed());
-        let mut bugs = vec![save(&shown.scenario, self.files.scenario(&shown.scenario), entry)?];
+        let mut bugs =
+            vec![save(&shown.scenario, self.files.scenario(&shown.scenario), shown.entry())?];
         if self.test.keep_going || self.test.scenario.is_some() {
-            let of_report = shown.cause().map(|cause| shown.group(cause));
-            for group in failures.iter() {
-                let is_allowed = options.allows_giving_up && matches!(group.cause, Cause::GaveUp);
-                if !is_allowed && !of_report.as_ref().is_some_and(|it| it.is_like(group)) {
-                    let file = self.files.further_scenario(&group.scenario);
-                    bugs.push(save(&group.scenario, file, group.entry.clone())?);
-                }
+            for group in self.results.failures.iter().filter(|group| self.is_further_bug(group)) {
+                let file = self.files.further_scenario(&group.scenario);
+                bugs.push(save(&group.scenario, file, group.entry.clone())?);
             }
         }
         Ok(bugs)
+    }
+
+    fn is_allowed(&self, group: &Group) -> bool {
+        self.results.options.allows_giving_up && matches!(group.cause, Cause::GaveUp)
+    }
+
+    /// Returns true if these failures fail the search, and are not those of the report.
+    fn is_further_bug(&self, group: &Group) -> bool {
+        let shown = &self.results.shown;
+        let of_report = shown.cause().map(|cause| shown.group(cause));
+        !self.is_allowed(group) && !of_report.is_some_and(|reported| reported.is_like(group))
     }
 
     /// Returns the groups of failures and of findings that the facts list, each with its label.
@@ -101,8 +107,10 @@ impl Publication<'_> {
             self.results;
         let mut groups = Vec::new();
         if failures.runs() > 1 {
-            groups.extend(failures.iter().map(|group| ("failure", group)));
+            let label = |group| if self.is_allowed(group) { "allowed" } else { "failure" };
+            groups.extend(failures.iter().map(|group| (label(group), group)));
         }
+        groups.extend(self.results.advice.iter().map(|group| ("advice", group)));
         if shown.failure.is_none() || self.test.keep_going {
             groups.extend(suspicious.iter().map(|group| ("finding", group)));
         }
@@ -139,6 +147,12 @@ impl Publication<'_> {
         }
         for (label, group) in self.listed_groups() {
             facts.push((label, wording::group(group)));
+            if label == "failure" && self.is_further_bug(group) {
+                facts.extend([
+                    ("calls", group.calls.join("\n")),
+                    ("output", group.output.join("\n")),
+                ]);
+            }
         }
         if shown.failure <= Some(FailureKind::GaveUp) || self.test.keep_going {
             facts.extend(self.results.coverage.iter().flat_map(wording::coverage));
@@ -151,14 +165,15 @@ impl Publication<'_> {
         let shown = &self.results.shown;
         let mut facts = Vec::new();
         if shown.failure.is_some() {
-            facts.push(("calls", shown.calls_at_the_fault(SHOWN_CALLS).join("\n")));
+            facts.push(("calls", shown.calls_at_the_fault().join("\n")));
         }
         for (test, failure) in shown.run.failed_tests().take(SHOWN_TESTS) {
             if shown.scenario.test.is_none() {
                 facts.push(("test", test.to_string()));
             }
             let reason = Vec::from_iter(failure.reason().lines().take(SHOWN_LINES)).join("\n");
-            facts.push(("message", go_summary(failure.reason()).unwrap_or(reason)));
+            let summary = shown.first_complaint().or_else(|| go_summary(failure.reason()));
+            facts.push(("message", summary.unwrap_or(reason)));
         }
         let results_error = shown.run.results_error().filter(|_| shown.run.exit_code.is_some());
         facts.extend(results_error.map(|error| ("results", error.to_string())));
@@ -264,6 +279,7 @@ impl Publication<'_> {
             "runs": self.log.json, "failure": shown.failure, "cause": cause, "faults": faults,
             "test": saved.and(shown.test()), "reproduced": shown.reproduced,
             "findings": shown.findings, "tests": Vec::from_iter(cases.iter().map(case_to_json)),
+            "advice": groups_to_json(&self.results.advice),
             "accepted": groups_to_json(&self.results.accepted),
             "unconfirmed": groups_to_json(&self.results.unconfirmed),
             "service_exits": groups_to_json(&self.results.service_exits),
@@ -313,10 +329,22 @@ impl Publication<'_> {
 }
 
 fn groups_to_json(groups: &Groups) -> Vec<Value> {
-    let to_json = |Group { cause, runs, faults, test, file, message, remark, .. }: &Group| {
+    let to_json = |Group {
+                       cause,
+                       runs,
+                       faults,
+                       test,
+                       file,
+                       message,
+                       remark,
+                       calls,
+                       output,
+                       ..
+                   }: &Group| {
         json!({
             "kind": wording::cause_kind(cause), "text": wording::cause(cause), "runs": runs,
             "faults": faults, "test": test, "scenario": file, "message": message, "remark": remark,
+            "calls": calls, "output": output,
         })
     };
     groups.iter().map(to_json).collect()

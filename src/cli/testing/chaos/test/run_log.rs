@@ -7,7 +7,7 @@ use super::wording;
 use crate::failure::Failure;
 use crate::output::{self, Format};
 use kvraft_search::{
-    FailureKind, Outcome, Progress, RunName, RunRecord, RunRequest, SearchOptions, Standing,
+    FailureKind, Outcome, Progress, RunName, RunRecord, RunRequest, SearchOptions, Skip, Standing,
 };
 
 pub struct RunLog {
@@ -35,7 +35,17 @@ impl RunLog {
     pub fn add(&mut self, progress: Progress<'_>) -> Result<(), Failure> {
         match progress {
             Progress::Listed { tests } => self.print(format!("tests in the suite: {tests}")),
-            Progress::Ended { request, run, failure } => self.print_run(request, run, failure),
+            // The results name all tests without calls in one line.
+            Progress::Ended { request, run, .. } if is_idle_test(request, run) => Ok(()),
+            Progress::Skipped(Skip::NoCall) => Ok(()),
+            Progress::Ended { request, run, failure, advice } => {
+                let label = match (advice, failure) {
+                    (Some(_), _) => " (see the advice below)".to_owned(),
+                    (None, None | Some(FailureKind::Hang)) => String::new(),
+                    (None, Some(kind)) => format!(" ({kind})"),
+                };
+                self.print_run(request, run, &label)
+            }
             Progress::Counted { request, run, failure, standing } => {
                 self.add_counted(request, run, failure, standing);
                 match standing {
@@ -55,14 +65,12 @@ impl RunLog {
         &mut self,
         request: &RunRequest,
         run: &RunRecord,
-        failure: Option<FailureKind>,
+        label: &str,
     ) -> Result<(), Failure> {
         if self.test != request.scenario.test {
             self.test = request.scenario.test.clone();
             self.print(format!("\ntest {}", self.test.as_deref().unwrap_or_default()))?;
         }
-        let label = failure.filter(|kind| *kind != FailureKind::Hang);
-        let label = label.map_or(String::new(), |kind| format!(" ({kind})"));
         let mut details = String::new();
         if matches!(request.name, RunName::WithFaults { .. }) {
             details = fault_lines(run);
@@ -85,7 +93,7 @@ impl RunLog {
         let test = &request.scenario.test;
         let standing_name = match standing {
             Standing::NoFailure => None,
-            Standing::Allowed => Some("allowed"),
+            Standing::Allowed | Standing::Advice => Some("allowed"),
             Standing::Accepted(_) => Some("accepted"),
             Standing::Unconfirmed(_) => Some("unconfirmed"),
             Standing::Confirmed => Some("confirmed"),
@@ -126,4 +134,8 @@ impl RunLog {
 
 fn fault_lines(run: &RunRecord) -> String {
     run.faults.iter().map(|fault| format!("\n    {}", fault.what)).collect()
+}
+
+fn is_idle_test(request: &RunRequest, run: &RunRecord) -> bool {
+    request.scenario.test.is_some() && run.outcome() == Outcome::NeverConnected
 }

@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::future::pending;
-use std::sync::Arc;
 
 use super::clusters::{Clusters, Started, Wanted};
 use super::options::Test;
@@ -17,8 +16,8 @@ use crate::testing::experiment::{Terminal, Wording};
 use kvraft_control::ClusterStatus;
 use kvraft_kube_apiserver::ApiServer;
 use kvraft_search::{
-    Application, Given, InvalidScenario, PreparationError, RunRecord, RunRequest, Runner,
-    TestProgram, Variables, run,
+    Application, Given, InvalidScenario, MAX_WAITING, PreparationError, RunRecord, RunRequest,
+    Runner, TestProgram, Variables, run,
 };
 use kvraft_supervisor::engine::EngineSettings;
 use kvraft_supervisor::launch;
@@ -59,7 +58,7 @@ impl Runner for Session<'_> {
 impl Session<'_> {
     /// Starts to handle Ctrl-C.
     pub fn interrupts(test: &Test) -> Result<Vec<Interrupt>, Failure> {
-        (0..test.jobs).map(|_| Interrupt::new()).collect()
+        (0..=test.jobs + MAX_WAITING).map(|_| Interrupt::new()).collect()
     }
 
     async fn run_on(
@@ -70,7 +69,7 @@ impl Session<'_> {
         request: &RunRequest,
         interrupt: &mut Interrupt,
     ) -> Result<RunRecord, Failure> {
-        let RunRequest { name, scenario, .. } = request;
+        let name = &request.name;
         let application = tokio::select! {
             prepared = self.prepare(cluster, status, server.as_ref(), request) => prepared?,
             () = interrupt.wait() => return Err(Failure::new(Exit::Interrupted, "interrupted")),
@@ -83,7 +82,7 @@ impl Session<'_> {
         let record = run(
             &cluster.directory,
             &TemporaryCluster::start_options(),
-            &Arc::new(scenario.clone()),
+            request,
             &application,
             &terminal,
             async || tokio::select! { () = interrupt.wait() => {}, () = server_exit() => {} },

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::failure::Failure;
 use kvraft_search::{
-    CaseResult, Cause, Conclusion, Counts, Coverage, FailureKind, Group, Reproduced, Results,
-    RunName, ShownRun, Skip,
+    Advice, CaseResult, Cause, Conclusion, Counts, Coverage, FailureKind, Group, Reproduced,
+    Results, RunName, ShownRun, Skip, TimeUp,
 };
 use kvraft_text::units::short_duration;
 
@@ -69,6 +69,18 @@ pub fn summary(results: &Results<'_>, early_end: Option<EarlyEnd<'_>>) -> String
     }
 }
 
+/// Returns the last line of a search that has not had enough time.
+pub fn time_up(results: &Results<'_>) -> Option<String> {
+    let time_up @ TimeUp { unfinished, tests, .. } = results.time_up?;
+    let gap = match (results.unlisted, results.options.runs_single_tests) {
+        (0, false) => "the command had met a fault".to_owned(),
+        (0, true) => format!("{unfinished} of {tests} tests had met all of their first faults"),
+        _ => "all tests were listed".to_owned(),
+    };
+    let extent = if time_up.has_tested_almost_nothing() { "almost nothing" } else { "only a part" };
+    Some(format!("The time ended before {gap}, so {extent} was tested. Raise --time."))
+}
+
 fn without_faults(ShownRun { name, run, .. }: &ShownRun, counts: Counts) -> String {
     let when = match name {
         RunName::Control => "In a later run without any fault",
@@ -97,10 +109,13 @@ fn without_faults(ShownRun { name, run, .. }: &ShownRun, counts: Counts) -> Stri
 }
 
 fn counts(counts: Counts) -> String {
-    let Counts { all, passed, gave_up, accepted, unconfirmed, not_fired, .. } = counts;
+    let Counts { all, passed, gave_up, advised, accepted, unconfirmed, not_fired, .. } = counts;
     let mut text = format!("The command passed {passed} of {all} runs with faults.");
     if gave_up > 0 {
         text += &format!(" In {gave_up}, it gave up at the injected error.");
+    }
+    if advised > 0 {
+        text += &format!(" In {advised}, it failed without a bug; see the advice.");
     }
     if accepted > 0 {
         text += &format!(" In {accepted}, it had a known failure.");
@@ -118,9 +133,12 @@ fn counts(counts: Counts) -> String {
 pub fn cause_kind(cause: &Cause) -> String {
     match cause {
         Cause::GaveUp => "gave-up".to_owned(),
+        Cause::Advice(Advice::SlowRecovery { .. }) => "slow-recovery".to_owned(),
+        Cause::Advice(Advice::RevokedLease) => "revoked-lease".to_owned(),
+        Cause::Advice(Advice::MissingKeepalive) => "missing-keepalive".to_owned(),
         Cause::Crash(_) => "crash".to_owned(),
         Cause::Finding(finding) => finding.kind.to_string(),
-        Cause::Unknown { failure, fault } => format!("{failure} after {fault}"),
+        Cause::Unknown { failure, fault, .. } => format!("{failure} after {fault}"),
         Cause::ServiceExit { .. } => "service-exit".to_owned(),
     }
 }
@@ -130,6 +148,21 @@ pub fn cause(cause: &Cause) -> String {
         Cause::GaveUp => "the command stopped at an injected error".to_owned(),
         Cause::Crash(report) => format!("the program has crashed: {report}"),
         Cause::Finding(finding) => finding.text.clone(),
+        Cause::Advice(Advice::SlowRecovery { test_waited, program_needed }) => format!(
+            "the program recovered {:.1}s after the fault, but the test failed after {:.1}s; let \
+             it wait for a condition",
+            program_needed.as_secs_f64(),
+            test_waited.as_secs_f64()
+        ),
+        Cause::Advice(Advice::RevokedLease) => {
+            "the test failed after its lease was revoked, which \
+            no client notices at once; to test an expiry, keep the lease for longer than its TTL"
+                .to_owned()
+        }
+        Cause::Advice(Advice::MissingKeepalive) => "the client did not notice a half-open \
+            connection; enable its keepalive, such as DialKeepAliveTime in Go"
+            .to_owned(),
+        Cause::Unknown { observed: Some(observed), .. } => observed.clone(),
         Cause::Unknown { failure, .. } => {
             format!("{failure} after the fault; the calls show no known pattern")
         }
