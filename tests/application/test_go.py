@@ -9,6 +9,7 @@ from test_examples import chaos_test
 
 SEARCH = ["-n", "1", "--seed=1", "--faults=lose-response", "--allow-giving-up"]
 VARIABLE = "--endpoint-variable=STORE_ADDRESS"
+NEWEST_GO = "go1.27.1"
 
 
 @pytest.fixture(autouse=True)
@@ -41,13 +42,16 @@ def test_only_the_bugs_are_wrong_results():
         "store::TestStore/stops_at_'a/b'_$(too)": "gave-up",
         "store::TestStore/writes_once": "wrong-result",
     }, found
-    assert len(found["tests"]) == 7, found
+    # The parent of a skipped subtest is added if the search gets that far.
+    assert sum(not test["test"].endswith("::TestStore") for test in found["tests"]) == 8, found
     assert len(found["bugs"]) == 2, found
     for bug in found["bugs"]:
         assert chaos_test("--scenario", bug["scenario"], *go)["test"] == bug["test"]
 
 
-def test_a_test_is_judged_at_its_first_failure():
+@pytest.mark.parametrize("toolchain", ["auto", NEWEST_GO])
+def test_a_test_is_judged_at_its_first_failure(toolchain, monkeypatch):
+    monkeypatch.setenv("GOTOOLCHAIN", toolchain)
     go = [VARIABLE, "--go", "--", "go", "test", "./reports", "-skip=Watches"]
     found = chaos_test(*SEARCH, "--runs=5", "--keep-going", "--jobs=2", *go)
     assert failures(found) == {
@@ -58,6 +62,32 @@ def test_a_test_is_judged_at_its_first_failure():
         "reports::TestBugWritesTwiceAndLogsMuch": "wrong-result",
     }, found
     assert sorted(it["kind"] for it in found["failures"]) == ["applied-twice", "crash", "gave-up"]
+    assert all(failure["calls"] and failure["output"] for failure in found["failures"]), found
+
+
+def test_only_a_program_that_never_recovers_is_blamed():
+    options = "-n 1 --seed=1 --allow-giving-up --keep-going --faults=error,revoke-leases --runs=10"
+    found = chaos_test(*options.split(), VARIABLE, "--go", "--", "go", "test", "./recovery")
+    blamed = [short(bug["test"]) for bug in found["bugs"]]
+    assert blamed == ["recovery::TestBugDropsTheError"], found
+    assert "Put of `leader` failed (etcdserver: no leader)" in found["cause"], found
+    assert {short(advice["test"]) for advice in found["advice"]} == {
+        "recovery::TestRetriesAfterThreeSeconds",
+        "recovery::TestPanicsAtAMissingRegistration",
+    }, found
+
+
+def test_the_time_limit_ends_a_hold_and_blames_nobody():
+    go = [VARIABLE, "--go", "--", "go", "test", "./recovery", "-run=Bug"]
+    found = chaos_test("-n", "1", "--time=15s", "--runs=1", *go)
+    assert found["verdict"] == "not-tested", found
+    assert "ended before" in found["unconfirmed"][0]["remark"], found
+
+
+def test_a_missing_hook_is_reported():
+    go = [VARIABLE, "--", "go", "test", "./store", "-run=/stops"]
+    assert "cannot see the first failure" not in printed(*go, code=0)
+    assert "cannot see the first failure" in printed(*go, "-gcflags=testing=", code=0)
 
 
 def test_an_awaited_event_is_compacted():
@@ -80,6 +110,15 @@ def test_a_makefile_may_replace_goflags_and_copy_the_address(tmp_path, monkeypat
     (tmp_path / "Makefile").write_text(f"GOFLAGS := -v\ntest:\n\t{recipe}\n")
     printed("--endpoint-variable=OWN", "--", "make", "-f", tmp_path / "Makefile", code=4)
     assert profile.read_text() == "earlier results"
+
+
+def test_a_makefile_keeps_its_default_flags_and_its_path(tmp_path, monkeypatch):
+    monkeypatch.delenv("GOFLAGS", raising=False)
+    (tmp_path / "store-tool").symlink_to("/bin/true")
+    variables = f"GOFLAGS ?= -run=TestNeedsATool\nexport PATH := {tmp_path}:$(PATH)"
+    (tmp_path / "Makefile").write_text(f"{variables}\ntest:\n\tgo test $(GOFLAGS) ./store\n")
+    found = chaos_test(*SEARCH, VARIABLE, "--go", "--", "make", "-f", tmp_path / "Makefile")
+    assert set(failures(found)) == {"store::TestNeedsATool"}, found
 
 
 def test_a_pattern_selects_one_spec():

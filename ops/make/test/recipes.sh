@@ -14,6 +14,7 @@ if [ -z "${WHEEL:-}" ]; then
 fi
 need_etcd
 need_go_modules
+{ have mvn && have javac; } || apt_install maven default-jdk-headless
 npm_install "$target/clients/node" tests/clients/node
 pip_install "$place/venv" tests/application/requirements.txt
 "$place/venv/bin/pip" install --quiet --disable-pip-version-check --no-index "$WHEEL"

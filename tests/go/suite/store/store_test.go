@@ -3,6 +3,7 @@ package store
 
 import (
 	"os"
+	"os/exec"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -45,4 +46,12 @@ func TestStore(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, 1, found.Kvs[0].Version)
 	})
+}
+
+func TestNeedsATool(t *testing.T) {
+	if _, err := exec.LookPath("store-tool"); err != nil {
+		t.Skip(err)
+	}
+	_, err := connect(t).Put(t.Context(), "c", "")
+	require.NoError(t, err)
 }
