@@ -22,13 +22,20 @@ fn an_idle_cluster_writes_nothing(kind: Kind) {
         _ => TestCluster::builder(kind, 3).steady_leader().start(),
     };
     assert_health(&cluster, "", "ready", "at the start");
-    cluster.ok("chaos delay 100ms");
     // The writes of the start may still be under way, but a probe would spoil every attempt.
     wait_for(|| {
         let before = last_indexes(&cluster);
+        cluster.ok("chaos delay 100ms");
         let began = Instant::now();
         wait_until("the time stands still", || began.elapsed() > TWO_PROBES);
         let after = last_indexes(&cluster);
+        // On such links, Simplex follows any write with empty blocks until they are fast again.
+        cluster.ok("chaos heal");
+        let mut last = None;
+        wait_until("the log still grows", || {
+            let indexes = last_indexes(&cluster);
+            last.replace(indexes.clone()) == Some(indexes)
+        });
         (before == after && !after.is_empty()).then_some(()).ok_or(format!("{before:?} {after:?}"))
     });
 }
