@@ -207,7 +207,12 @@ impl Rig {
         others.retain(|node| !has_problem(node));
         others.sort_by_key(|node| status["leader"] == *node);
         others.into_iter().any(|victim| {
-            let paused = self.cluster.json(&format!("chaos pause {victim}"));
+            let paused = self.cluster.run(&format!("chaos pause {victim} -o json"));
+            // A slowed node may have no problem, but it takes no second fault of its process.
+            if paused.code != 0 && (paused.out.clone() + &paused.err).contains("is slowed down") {
+                return false;
+            }
+            let paused: Value = serde_json::from_str(&paused.out).expect(&paused.err);
             // The first round may fall into an election.
             let has_failed = (0..2).all(|_| block_on(try_all(&self.endpoints)) == Served::None);
             self.cluster.ok(&format!("chaos heal {}", paused["fault"]["id"]));
