@@ -1,4 +1,4 @@
-//! What client threads gain. Two cores cannot show all of it, so there are two measurements.
+//! The gain from client threads. Two cores cannot show all of it, so there are two measurements.
 //!
 //! The first estimates the gain on many cores from the CPU time of the busiest thread. The second
 //! measures a rate directly: one node and a light client leave some of the two cores free.

@@ -116,7 +116,7 @@ impl<'g> Case<'g> {
     }
 
     pub fn request(&self, name: RunName, scenario: Scenario) -> RunRequest {
-        let baseline = self.baseline.as_ref().filter(|_| !scenario.steps.is_empty());
+        let baseline = if scenario.steps.is_empty() { None } else { self.baseline.as_ref() };
         let settled = baseline.filter(|baseline| baseline.has_control);
         let reference = baseline.map(|baseline| baseline.reference.clone());
         let mut timeout = self.timeout;

@@ -19,7 +19,7 @@ pub enum Cause {
     Unknown {
         failure: FailureKind,
         fault: String,
-        /// What the fault has broken, and what the program did about it.
+        /// Description of the broken work, and of the program's reaction.
         observed: Option<String>,
     },
     /// A service has exited under a fault, and was started again.

@@ -1,6 +1,6 @@
 //! Kind of a failure. A program that stops at an injected error has not computed anything wrong.
 //!
-//! Where a runner has a hook, [three questions](crate::questions) decide. Other commands show only
+//! [Three questions](crate::questions) decide if the runner has a hook. Other commands show only
 //! their calls and their output. A client logs the errors that it survives, so the calls decide. A
 //! command has given up if all of this holds:
 //!

@@ -216,7 +216,7 @@ impl RunRecord {
         // The change that a later call makes may arrive just as soon as one from before the end.
         let noticed = late_calls.map(|call| call.began_micros).fold(end + NOTICE_MICROS, u64::min);
         let last_seen = self.calls.iter().map(|call| call.revision).max().unwrap_or_default();
-        let is_in_time = |it: &Change| it.revision <= last_seen || it.micros < noticed;
+        let is_in_time = |change: &Change| change.revision <= last_seen || change.micros < noticed;
         self.late_changes = self.changes.split_off(self.changes.partition_point(is_in_time));
     }
 

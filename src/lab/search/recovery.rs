@@ -1,4 +1,4 @@
-//! What the faults of a run have broken, and whether the program has redone it.
+//! The work that the faults of a run have broken, and its repetition by the program.
 
 use crate::failed_calls::{FailedCall, own_calls};
 use crate::findings::lost_keys;

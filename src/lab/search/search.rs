@@ -195,7 +195,11 @@ impl<'a, R: Runner> Search<'a, '_, R> {
                 Ok(job) => job,
                 Err(ended) => return Ok(ended),
             };
-            let Some(index) = self.next_case().filter(|_| self.has_time()) else { continue };
+            // The time may have ended during the wait for the job.
+            if !self.has_time() {
+                continue;
+            }
+            let Some(index) = self.next_case() else { continue };
             let (request, plan) = match self.cases[index].baseline {
                 Some(_) => self.next_run(index)?,
                 None => (self.cases[index].request_without_faults(RunName::Reference), None),
@@ -318,7 +322,7 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         run: &RunRecord,
     ) -> Result<(), R::Error> {
         let case = &self.cases[index];
-        let failure = case.classify(run).filter(|_| !request.scenario.steps.is_empty());
+        let failure = if request.scenario.steps.is_empty() { None } else { case.classify(run) };
         let advice = case.advice(run, self.results.options);
         (self.show)(Progress::Ended { request, run, failure, advice })
     }

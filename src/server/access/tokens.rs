@@ -115,7 +115,8 @@ impl Tokens {
     }
 
     fn remember(&self, token: &[u8], caller: Caller, until: u64) -> Arc<Caller> {
-        let (mut cache, caller) = (lock(&self.cache), Arc::new(caller));
+        let mut cache = lock(&self.cache);
+        let caller = Arc::new(caller);
         if cache.len() >= MAX_CACHED {
             cache.clear();
         }

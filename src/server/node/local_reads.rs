@@ -52,7 +52,9 @@ pub fn look(
     };
     let pending = PendingRequest::new(metrics, kind);
     #[cfg(feature = "otel")]
-    let (parent, began) = (kvraft_net::trace::current(), SystemTime::now());
+    let parent = kvraft_net::trace::current();
+    #[cfg(feature = "otel")]
+    let began = SystemTime::now();
     let result = async move {
         let may_read = match consistency {
             Consistency::Linearizable => reads.batcher().confirm(timeout).await.map(|()| true),

@@ -1,4 +1,4 @@
-//! What all servers of a node are built from.
+//! The parts that all servers of a node share.
 
 use std::cell::RefCell;
 use std::rc::Rc;

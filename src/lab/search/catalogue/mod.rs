@@ -339,7 +339,8 @@ impl Builder<'_> {
     /// Returns a fault for call `index`, which belongs to `group`.
     fn aimed_at(&self, kind: Kind, group: &CallGroup, index: usize) -> ClientFaultSpec {
         let earlier = self.profile.calls[..index].iter();
-        let skip = earlier.filter(|it| it.method == group.method && group.keys.selects(it)).count();
+        let alike = earlier.filter(|call| call.method == group.method && group.keys.selects(call));
+        let skip = alike.count();
         let mut spec = self.selecting(kind, &group.keys, skip);
         spec.method = Some(group.method.to_string());
         spec

@@ -295,7 +295,7 @@ impl<R: Runner> Search<'_, '_, R> {
         let has_given_up = |kind| kind == FailureKind::GaveUp;
         let failure = self.cases[index].classify(run);
         run.has_fired()
-            && failure.is_some_and(|it| has_given_up(it) == has_given_up(kind))
+            && failure.is_some_and(|failure| has_given_up(failure) == has_given_up(kind))
             && self.cases[index].advice(run, self.results.options).is_none()
     }
 

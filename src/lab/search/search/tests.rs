@@ -337,7 +337,7 @@ fn a_test_retires_at_its_first_bug() {
             fired(request, CALLS, (test == "bad" && !request.scenario.steps.is_empty()).into())
         }
     });
-    assert_eq!(log.iter().filter(|it| it.starts_with("bad: run")).count(), 1, "{log:#?}");
+    assert_eq!(log.iter().filter(|line| line.starts_with("bad: run")).count(), 1, "{log:#?}");
     assert_eq!((results.verdict(), results.counts.passed), (Verdict::Failed, 5));
 }
 
