@@ -336,7 +336,7 @@ fn known_bugs_of_simplex_break_their_properties() {
         (ByzantineBug::CommitOnNotarization, "State Machine Safety"),
         (ByzantineBug::AnnouncedHeightBelieved, "progress"),
     ] {
-        let plan = with_liars(EnabledBug::only_byzantine(bug));
+        let plan = with_liars(EnabledBug::with(bug));
         catching_seed(&format!("sim/{bug:?}"), 0..100, |seed| {
             Algorithm::Bft.run(seed, &plan).broken.is_some_and(|(it, _)| it.rule.name == property)
         });

@@ -1,76 +1,60 @@
 //! Known bugs of Byzantine consensus. They take effect only in the Simplex core.
 
-use super::BugDescription;
+family! {
+    /// Known bug of Byzantine consensus. The chapter with the rule that it breaks explains it.
+    #[non_exhaustive]
+    ByzantineBug in "src/store/simplex" seen "other Byzantine-fault-tolerant systems";
 
-/// Declares the bugs: the name on the command line, the chapter, the bug, and the broken rule.
-macro_rules! byzantine_bugs {
-    ($($name:ident $slug:literal $chapter:literal $what:literal $rule:literal,)*) => {
-        /// Known bug of Byzantine consensus. The chapter with the rule that it breaks explains it.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-        #[non_exhaustive]
-        pub enum ByzantineBug {
-            $(#[doc = $what] $name,)*
-        }
-
-        impl ByzantineBug {
-            pub const ALL: &'static [ByzantineBug] = &[$(ByzantineBug::$name,)*];
-
-            /// Returns its name on the command line.
-            pub fn slug(self) -> &'static str {
-                match self { $(ByzantineBug::$name => $slug,)* }
-            }
-
-            pub fn describe(self) -> BugDescription {
-                let (what, rule, section) = match self {
-                    $(ByzantineBug::$name => {
-                        ($what, $rule, concat!("src/store/simplex/", $chapter))
-                    })*
-                };
-                let seen = "other Byzantine-fault-tolerant systems";
-                BugDescription { what, rule, section, seen }
-            }
-        }
-    };
-}
-
-byzantine_bugs! {
-    FinalizeAfterNullify "finalize-after-nullify" "finalization.rs"
+    201 FinalizeAfterNullify "finalize-after-nullify"
         "A node signs Finalize for a view that it has voted to nullify."
-        "a node signs at most one of Finalize and Nullify in a view",
-    SkipUnproven "skip-unproven" "notarization.rs"
+        rule "a node signs at most one of Finalize and Nullify in a view"
+        in "src/store/simplex/finalization.rs",
+    202 SkipUnproven "skip-unproven"
         "A block may skip a view without its nullification."
-        "a block shows a nullification of every view that it skips",
-    NotarizationIgnored "notarization-ignored" "certificates.rs"
+        rule "a block shows a nullification of every view that it skips"
+        in "src/store/simplex/notarization.rs",
+    203 NotarizationIgnored "notarization-ignored"
         "A node that has voted to nullify a view ignores that view's notarization."
-        "any certificate of a view ends that view",
-    NullifyForgotten "nullify-forgotten" "restart.rs"
+        rule "any certificate of a view ends that view"
+        in "src/store/simplex/certificates.rs",
+    204 NullifyForgotten "nullify-forgotten"
         "A node's own Nullify is not written to disk."
-        "a statement is signed only after it is durable",
-    CertificatesKept "certificates-kept" "certificates.rs"
+        rule "a statement is signed only after it is durable"
+        in "src/store/simplex/restart.rs",
+    205 CertificatesKept "certificates-kept"
         "The certificate that ends a view is not passed on."
-        "a node passes on the certificate that ends its view",
-    UnverifiedVote "unverified-vote" "keys.rs"
+        rule "a node passes on the certificate that ends its view"
+        in "src/store/simplex/certificates.rs",
+    206 UnverifiedVote "unverified-vote"
         "A vote is not verified if its signer has a verified vote of that kind in that view."
-        "every signature is verified before it counts",
-    CommitOnNotarization "commit-on-notarization" "finalization.rs"
+        rule "every signature is verified before it counts"
+        in "src/store/simplex/keys.rs",
+    207 CommitOnNotarization "commit-on-notarization"
         "A block is committed, and its clients are answered, as soon as it is notarized."
-        "only a finalization commits a block",
-    LockedOnVote "locked-on-vote" "notarization.rs"
+        rule "only a finalization commits a block"
+        in "src/store/simplex/finalization.rs",
+    208 LockedOnVote "locked-on-vote"
         "A node votes only for descendants of the block that it last voted for."
-        "a node votes for the first valid proposal of its view",
-    ConsecutiveViewsNeeded "consecutive-views-needed" "finalization.rs"
+        rule "a node votes for the first valid proposal of its view"
+        in "src/store/simplex/notarization.rs",
+    209 ConsecutiveViewsNeeded "consecutive-views-needed"
         "A block is finalized only after four successful views in a row."
-        "one successful view finalizes its block",
-    BadProofHidesGood "bad-proof-hides-good" "keys.rs"
+        rule "one successful view finalizes its block"
+        in "src/store/simplex/finalization.rs",
+    210 BadProofHidesGood "bad-proof-hides-good"
         "After a forged certificate, valid ones for the same statement are refused too."
-        "an invalid signature changes nothing",
-    DistantViewsRefused "distant-views-refused" "certificates.rs"
+        rule "an invalid signature changes nothing"
+        in "src/store/simplex/keys.rs",
+    211 DistantViewsRefused "distant-views-refused"
         "Certificates for views far ahead are refused."
-        "a certificate is accepted however far ahead it is",
-    AnnouncedHeightBelieved "announced-height-believed" "catch_up.rs"
+        rule "a certificate is accepted however far ahead it is"
+        in "src/store/simplex/certificates.rs",
+    212 AnnouncedHeightBelieved "announced-height-believed"
         "A node stops voting until it has reached the view that a peer claims to have finalized."
-        "a node believes only certificates",
-    ReadWithoutQuorum "read-without-quorum" "reads.rs"
+        rule "a node believes only certificates"
+        in "src/store/simplex/catch_up.rs",
+    213 ReadWithoutQuorum "read-without-quorum"
         "A node serves a read once f + 1 nodes have confirmed that it misses no block."
-        "a quorum confirms a read",
+        rule "a quorum confirms a read"
+        in "src/store/simplex/reads.rs",
 }

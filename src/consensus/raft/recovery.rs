@@ -83,8 +83,8 @@ impl Raft {
         let (entry_term, index) = entry;
         let has_it = index < self.log.first_index() || self.log.term(index) == Some(entry_term);
         // This witness would hide each of these bugs.
-        let is_ignored = self.config.bugs.has_repair(RepairBug::LostEndIgnored)
-            || self.config.bugs.has_host(HostBug::OldCopyUnnoticed)
+        let is_ignored = self.config.bugs.is(RepairBug::LostEndIgnored)
+            || self.config.bugs.is(HostBug::OldCopyUnnoticed)
             || self.has_bug(Bug::ShortAppendTruncates);
         if has_it || term != self.term() || self.recovery.is_some() || is_ignored {
             return;

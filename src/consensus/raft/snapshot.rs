@@ -355,7 +355,7 @@ impl Raft {
                 self.replicate_to(now, from);
             }
             SnapshotResult::Received { bytes } => {
-                let persists = self.config.bugs.has_repair(RepairBug::RejectedSnapshotResent);
+                let persists = self.config.bugs.is(RepairBug::RejectedSnapshotResent);
                 if let Some(sending) = self.sending(from).filter(|it| it.index == index) {
                     match bytes {
                         0 if !persists => sending.start_over(now),

@@ -373,7 +373,7 @@ impl Raft {
 
     /// Returns true if the known bug is enabled, which only happens in simulations and tests.
     pub(super) fn has_bug(&self, bug: Bug) -> bool {
-        self.config.bugs.has(bug)
+        self.config.bugs.is(bug)
     }
 
     pub(super) fn leading(&self) -> Option<&Leader> {

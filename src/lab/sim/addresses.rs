@@ -43,7 +43,7 @@ impl KnownAddresses {
     }
 
     pub fn learn_sender(&mut self, sender: NodeId) {
-        if !self.bugs.has_peer(PeerBug::NewMemberUnanswered) {
+        if !self.bugs.is(PeerBug::NewMemberUnanswered) {
             self.book.announce(sender, ());
         }
     }
@@ -65,7 +65,7 @@ impl KnownAddresses {
         if self.book.configured(to).is_some() {
             return true;
         }
-        let is_removed = is_removed() && !self.bugs.has_peer(PeerBug::RemovedMemberAnswered);
+        let is_removed = is_removed() && !self.bugs.is(PeerBug::RemovedMemberAnswered);
         self.book.route(to, self.given.contains(&to).then_some(()), is_removed).is_some()
     }
 

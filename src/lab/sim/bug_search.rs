@@ -38,7 +38,7 @@ pub struct BugSearch {
 
 /// Returns the search plan for a bug of access control. It needs [seeds with users](super::users).
 pub fn search_for_access(bug: AccessBug) -> BugSearch {
-    let (bugs, duration) = (EnabledBug::only_access(bug), Duration::from_secs(10));
+    let (bugs, duration) = (EnabledBug::with(bug), Duration::from_secs(10));
     let (bias, description) = match bug {
         AccessBug::RightsLostInRestore => (
             Bias { snapshots: true, kinds: SNAPSHOTS, ..Bias::default() },
@@ -68,7 +68,7 @@ pub fn search_for_peer(bug: PeerBug) -> BugSearch {
             "members and leaders change while nodes are cut off",
         ),
     };
-    let (bugs, duration) = (EnabledBug::only_peer(bug), Duration::from_secs(10));
+    let (bugs, duration) = (EnabledBug::with(bug), Duration::from_secs(10));
     let nodes = WITH_MINORITY;
     let plan = SimulationOptions { nodes, duration, bugs, bias, ..SimulationOptions::default() };
     BugSearch { plan, seeds, bias: description }
@@ -79,7 +79,7 @@ pub fn search_for_store(bug: StoreBug) -> BugSearch {
     let plan = SimulationOptions {
         nodes: WITH_MINORITY,
         duration: Duration::from_secs(10),
-        bugs: EnabledBug::only_store(bug),
+        bugs: EnabledBug::with(bug),
         ..SimulationOptions::default()
     };
     BugSearch { plan, seeds: 1_000, bias: "" }
@@ -129,7 +129,7 @@ pub fn search_for_repair(bug: RepairBug) -> BugSearch {
         ),
         _ => (3, damaged_snapshots, "three nodes, whose snapshots are damaged"),
     };
-    let (bugs, duration) = (EnabledBug::only_repair(bug), Duration::from_secs(10));
+    let (bugs, duration) = (EnabledBug::with(bug), Duration::from_secs(10));
     let nodes = (nodes, nodes);
     let plan = SimulationOptions { nodes, duration, bugs, bias, ..SimulationOptions::default() };
     BugSearch { plan, seeds: 2_000, bias: description }

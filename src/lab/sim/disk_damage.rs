@@ -106,7 +106,7 @@ impl<C: SimulatedCore> Simulation<C> {
     /// loses it permanently, so only one node may be damaged at a time. A cluster that needs all of
     /// its nodes gets only damage that it can repair.
     pub fn damage(&mut self, node_index: usize, corrupt_at: Option<f64>) {
-        let bug = self.schedule.setting.bugs.has(Bug::WipedNodeReturns);
+        let bug = self.schedule.setting.bugs.is(Bug::WipedNodeReturns);
         let is_intact = |node: &Node<C>| !node.damaged && !node.has_snapshot_damage();
         if !(bug || self.nodes.iter().all(is_intact)) || !self.nodes[node_index].born {
             return;

@@ -112,7 +112,7 @@ impl<C: SimulatedCore> Simulation<C> {
     /// `bug` is the one that the check must find.
     pub(crate) fn promises_speed(&self, bug: PeerBug) -> bool {
         let setting = &self.schedule.setting;
-        let bugs = [EnabledBug::none(), EnabledBug::only_peer(bug)];
+        let bugs = [EnabledBug::none(), EnabledBug::with(bug)];
         let has_old_program = self.nodes.iter().any(|node| node.is_up() && node.is_old());
         self.schedule.scenario.is_none()
             && !self.schedule.faults.is_empty()

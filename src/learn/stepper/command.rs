@@ -84,7 +84,7 @@ pub struct Cluster {
 impl Cluster {
     /// Returns the settings with the bug, and with explanations.
     pub fn full_setup(&self) -> Setup {
-        let bugs = self.bug.map_or(EnabledBug::none(), EnabledBug::only);
+        let bugs = self.bug.map_or(EnabledBug::none(), EnabledBug::with);
         Setup { bugs, explains: true, ..self.setup }
     }
 }

@@ -4,7 +4,7 @@
 //! variable names the bug, and a supervisor passes it on to its nodes: `KVRAFT_BUG=ack-before-disk
 //! kvctl cluster up`.
 
-use kvraft_known_bugs::{EnabledBug, RepairBug, StoreBug};
+use kvraft_known_bugs::{EnabledBug, KnownBug};
 
 const LOG_TARGET: &str = "kvraft::node::museum";
 
@@ -18,16 +18,12 @@ pub const VARIABLE: &str = "KVRAFT_BUG";
 pub fn from_environment() -> Result<EnabledBug, String> {
     let Some(name) = std::env::var_os(VARIABLE) else { return Ok(EnabledBug::none()) };
     let name = name.to_string_lossy();
-    let of_store = StoreBug::ALL.iter().find(|bug| bug.slug() == name);
-    let of_repair = RepairBug::ALL.iter().find(|bug| bug.slug() == name);
-    let bug = match (of_store, of_repair) {
-        (Some(bug), _) => EnabledBug::only_store(*bug),
-        (_, Some(bug)) => EnabledBug::only_repair(*bug),
-        _ => EnabledBug::only(name.parse()?),
+    let Some(bug) = KnownBug::named(&name) else {
+        return Err(format!("`{name}` is not a known bug; `kvctl sim --help` lists them"));
     };
     tracing::warn!(
         target: LOG_TARGET,
         "the known bug `{name}` is deliberately enabled on this node"
     );
-    Ok(bug)
+    Ok(EnabledBug::with(bug))
 }

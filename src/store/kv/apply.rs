@@ -23,7 +23,7 @@ impl StateMachine {
     pub fn apply_entry(&mut self, index: LogIndex, entry: &[u8]) -> EntryResult {
         self.advance(index);
         let Envelope { mut caller, operation, command } = self.open(entry);
-        if self.options.bugs.has_access(AccessBug::QuotaSkipsCheck)
+        if self.options.bugs.is(AccessBug::QuotaSkipsCheck)
             && self.cluster_info.is_raised(AlarmKind::NoSpace)
         {
             caller = Caller::System;
@@ -129,7 +129,7 @@ impl StateMachine {
     }
 
     fn has_bug(&self, bug: Bug) -> bool {
-        self.options.bugs.has(bug)
+        self.options.bugs.is(bug)
     }
 
     /// Raises a new machine to `version` without entries of the log.

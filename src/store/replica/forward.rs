@@ -147,7 +147,7 @@ impl Forwards {
         // This also marks the forward as seen. The follower will send the write under a new ID, so
         // the old one must have no effect if it arrives after all.
         let never_arrived = self.filters.entry(node).or_default().is_new(id);
-        if never_arrived || cx.options.consensus.bugs.has_peer(PeerBug::ForwardAppliedTwice) {
+        if never_arrived || cx.options.consensus.bugs.is(PeerBug::ForwardAppliedTwice) {
             let message = format!("the request did not reach node {}; nothing was written", cx.id);
             cx.answer(origin, Response::Refused { why: RefusalReason::TimedOut, message });
         } else if let Some(response) = cx.recent_responses.find(node, id).cloned() {

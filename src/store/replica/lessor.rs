@@ -258,7 +258,7 @@ impl Lessor {
         if self.term != term {
             let Lessor { waiting, deadlines, .. } =
                 std::mem::replace(self, Lessor { term, ..Lessor::default() });
-            if cx.options.consensus.bugs.has_store(StoreBug::OldLeaderRevokesLease) {
+            if cx.options.consensus.bugs.is(StoreBug::OldLeaderRevokesLease) {
                 self.outdated = deadlines;
             }
             for request_id in waiting.into_values().flatten() {

@@ -303,7 +303,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             LogEvent::SnapshotReceived { snapshot } => self.adopt(snapshot),
             LogEvent::SnapshotRejected { index, why } => {
                 self.notices.push(SnapshotNotice::Rejected { index, why });
-                match self.options.consensus.bugs.has_repair(RepairBug::RejectedSnapshotRefetched) {
+                match self.options.consensus.bugs.is(RepairBug::RejectedSnapshotRefetched) {
                     true => self.fetch.over(),
                     false => self.fetch.rejected(),
                 }
@@ -415,7 +415,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             match action {
                 RepairAction::Repair(entry) => self.repair_entry(entry),
                 RepairAction::RepairAsLast(entry) => {
-                    if self.options.consensus.bugs.has_repair(RepairBug::UncommittedSuccessorKept) {
+                    if self.options.consensus.bugs.is(RepairBug::UncommittedSuccessorKept) {
                         return;
                     }
                     if let Err(why) = kvraft_storage::cut_after(&mut self.log, index) {

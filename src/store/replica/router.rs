@@ -229,7 +229,7 @@ impl Router {
         }
         let mut request = pending.request.clone();
         if let Request::Write { command } = &mut request
-            && cx.options.consensus.bugs.has_access(AccessBug::RelayLosesCaller)
+            && cx.options.consensus.bugs.is(AccessBug::RelayLosesCaller)
             && let Envelope { operation: None, command: bare, .. } = Envelope::open(command)
         {
             *command = command.slice_ref(bare);

@@ -69,7 +69,7 @@ impl SnapshotCheck {
         if self.next_piece.take_if(|due| *due <= cx.now).is_some() {
             snapshot_repair::check_next_piece(log, newest);
         }
-        if newest > LogIndex(0) && !bugs.has_repair(RepairBug::SnapshotNeverChecked) {
+        if newest > LogIndex(0) && !bugs.is(RepairBug::SnapshotNeverChecked) {
             self.next_piece.get_or_insert(cx.now + CHECK_INTERVAL);
         }
         while let Some(unusable) = snapshot_repair::take_damage(log) {
@@ -85,6 +85,6 @@ impl SnapshotCheck {
         }
         damaged == newest
             && self.next_replacement <= cx.now
-            && !bugs.has_repair(RepairBug::SnapshotNotRewritten)
+            && !bugs.is(RepairBug::SnapshotNotRewritten)
     }
 }

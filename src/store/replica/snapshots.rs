@@ -190,7 +190,7 @@ impl Snapshots {
         if !cx.capabilities().independent_snapshots {
             self.common.count(cx, entry);
         }
-        if cx.options.consensus.bugs.has(Bug::SnapshotAheadOfState) {
+        if cx.options.consensus.bugs.is(Bug::SnapshotAheadOfState) {
             self.remember(cx.state.machine().clone());
         }
     }

@@ -37,7 +37,7 @@ impl StartBarrier {
 
     pub(super) fn is_passed(&self, cx: &Context<impl Consensus>) -> bool {
         matches!(*self, StartBarrier::At(at) if at <= cx.state.index())
-            || cx.options.consensus.bugs.has_host(HostBug::ServesWhileReplaying)
+            || cx.options.consensus.bugs.is(HostBug::ServesWhileReplaying)
     }
 
     pub(super) fn request(&mut self, cx: &mut Context<impl Consensus>) {

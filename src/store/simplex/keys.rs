@@ -220,7 +220,7 @@ impl<S: Scheme> Keyring<S> {
                 continue;
             }
             let verdict = vote.verify(&self.scheme);
-            if verdict.is_err() && self.bugs.has_byzantine(ByzantineBug::BadProofHidesGood) {
+            if verdict.is_err() && self.bugs.is(ByzantineBug::BadProofHidesGood) {
                 self.invalid.insert(statement);
             }
             verdict?;
@@ -232,7 +232,7 @@ impl<S: Scheme> Keyring<S> {
     fn is_known(&self, vote: &Vote) -> bool {
         let slot = |vote: &Vote| (vote.signer, vote.statement.view(), vote.statement.kind());
         self.valid.contains(vote)
-            || (self.bugs.has_byzantine(ByzantineBug::UnverifiedVote)
+            || (self.bugs.is(ByzantineBug::UnverifiedVote)
                 && self.order.iter().any(|known| slot(known) == slot(vote)))
     }
 

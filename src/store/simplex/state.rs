@@ -328,7 +328,7 @@ impl Simplex {
 
     /// Returns true if the known bug is enabled, which only happens in simulations and tests.
     pub(crate) fn has_bug(&self, bug: ByzantineBug) -> bool {
-        self.config.bugs.has_byzantine(bug)
+        self.config.bugs.is(bug)
     }
 
     pub(crate) fn effect(&mut self, effect: Effect<Simplex>) {

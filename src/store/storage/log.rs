@@ -257,7 +257,7 @@ impl<D: Disk> SegmentLog<D> {
     /// mark covers always stay.
     pub fn compact(&mut self, to: LogIndex) {
         let LogWriter { contents, options, counts, .. } = &mut self.writer;
-        let to = match options.bugs.has(Bug::CompactionGap) {
+        let to = match options.bugs.is(Bug::CompactionGap) {
             true => contents.tail.last_index,
             false => to.min(contents.durable_mark),
         };

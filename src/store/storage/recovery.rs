@@ -106,7 +106,7 @@ pub fn open<D: Disk>(
     let Some(oldest) = segments.first() else { return Err(LogError::NotInitialised) };
     let mut metadata = LogMetadata::empty(oldest.header.first_index, options.index_spacing_bytes);
     let mut damage = DamageReport::new(tolerate);
-    let cut_corruption = options.bugs.has(Bug::CorruptionCut);
+    let cut_corruption = options.bugs.is(Bug::CorruptionCut);
     let mut end = None;
     for (position, segment) in segments.iter().enumerate() {
         let previous_end = segments.get(position + 1).map(|next| next.header.previous_end);
@@ -125,8 +125,8 @@ pub fn open<D: Disk>(
     let found = LogEnd { sequence: last.header.sequence, offset: end.offset };
     let recorded = required.iter().copied().chain(marker.map(|marker| marker.end)).max();
     let ignores_loss = cut_corruption
-        || options.bugs.has(Bug::SyncRetried)
-        || options.bugs.has_repair(RepairBug::LostEndIgnored);
+        || options.bugs.is(Bug::SyncRetried)
+        || options.bugs.is(RepairBug::LostEndIgnored);
     let was_longer =
         marker.is_some_and(|it| it.end.sequence == found.sequence && it.length > last.length);
     if !ignores_loss && let Some(what) = lost_end_evidence(last, &end, recorded, was_longer) {

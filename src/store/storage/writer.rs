@@ -211,7 +211,7 @@ impl LogWriter {
             }
             Err(error)
                 if error.kind == DiskErrorKind::SyncFailed
-                    && self.options.bugs.has(Bug::SyncRetried) =>
+                    && self.options.bugs.is(Bug::SyncRetried) =>
             {
                 // Reintroduced bug, common before "fsyncgate": the second sync succeeds and syncs
                 // nothing.
@@ -328,7 +328,7 @@ impl LogWriter {
         }
         let bytes = buffer.len() as u64;
         self.write_group(io, buffer.freeze(), Purpose::Group { seq, persists, bytes, mark });
-        if self.options.bugs.has(Bug::AckBeforeDisk) {
+        if self.options.bugs.is(Bug::AckBeforeDisk) {
             io.events.push(LogEvent::Durable(seq));
         }
     }
@@ -434,7 +434,7 @@ impl LogWriter {
                 self.counts.group_bytes += bytes;
                 self.counts.persists += persists;
                 self.contents.durable_mark = mark.unwrap_or(self.contents.durable_mark);
-                if !self.options.bugs.has(Bug::AckBeforeDisk) {
+                if !self.options.bugs.is(Bug::AckBeforeDisk) {
                     io.events.push(LogEvent::Durable(seq));
                 }
                 self.idle_at = Some(io.now + self.options.idle_mark_after);

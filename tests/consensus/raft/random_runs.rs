@@ -217,7 +217,7 @@ fn random_runs_catch_known_bugs() {
         (Bug::SingleServerChange, 400),
     ];
     for (bug, runs) in within {
-        let catches = |seed| run_seed(seed, EnabledBug::only(bug)).is_err();
+        let catches = |seed| run_seed(seed, EnabledBug::with(bug)).is_err();
         kvraft_sweep::catching_seed(&format!("raft/{bug:?}"), 0..runs, catches);
     }
 }

@@ -13,7 +13,7 @@ use crate::spec::trace;
 /// Checks that `bug` violates `property` within `bounds`. The core's own invariants are not
 /// checked.
 fn assert_violates(bug: Bug, property: &str, mut bounds: Bounds) {
-    bounds.setup.bugs = EnabledBug::only(bug);
+    bounds.setup.bugs = EnabledBug::with(bug);
     bounds.setup.properties_only = true;
     let (report, mut space) = explore(bounds);
     println!("{bug}: {}", report.line());

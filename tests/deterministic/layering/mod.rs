@@ -145,7 +145,7 @@ fn no_node_can_be_given_a_bug() {
     let broken: Vec<String> = files.iter().flat_map(|(name, text)| bugs(name, text)).collect();
     assert!(broken.is_empty(), "bugs where none may be:\n{}", broken.join("\n"));
     let honoured = |(name, text): &(String, String)| {
-        HONOUR_BUGS.iter().any(|module| name.starts_with(module)) && text.contains("has(Bug::")
+        HONOUR_BUGS.iter().any(|module| name.starts_with(module)) && text.contains("is(Bug::")
     };
     assert!(files.iter().any(honoured), "the test must find the lines that honour bugs");
     let of = |wanted: &str| files.iter().find(|(name, _)| name == wanted).unwrap().1.as_str();
@@ -180,18 +180,12 @@ fn bugs(name: &str, text: &str) -> Vec<String> {
         return Vec::new();
     }
     let honours = HONOUR_BUGS.iter().any(|module| name.starts_with(module));
+    let question = regex::Regex::new(r"(?-u)\b(is|has_bug)\(\w*Bug::").unwrap();
     let is_wrong = |line: &&str| {
         let code = line.split("//").next().unwrap_or_default();
-        let code = code.replace("has_access(AccessBug::", "has(Bug::");
-        let code = code.replace("has_byzantine(", "has(").replace("ByzantineBug::", "Bug::");
-        let code = code.replace("has_host(HostBug::", "has(Bug::");
-        let code = code.replace("has_repair(RepairBug::", "has(Bug::");
-        let code = code.replace("has_peer(PeerBug::", "has(Bug::");
-        let code = code.replace("has_store(StoreBug::", "has(Bug::");
-        let asked =
-            if honours { code.replace("has_bug(", "has(").matches("has(Bug::").count() } else { 0 };
+        let asked = if honours { question.find_iter(code).count() } else { 0 };
         let named = code.matches("Bug::").count() - code.matches("EnabledBug::").count();
-        code.contains("EnabledBug::only") || named > asked
+        code.contains("EnabledBug::with") || code.contains("EnabledBug::only") || named > asked
     };
     let lines = text.lines().enumerate().filter(|(_, line)| is_wrong(line));
     lines.map(|(at, line)| format!("{name}:{}: {}", at + 1, line.trim())).collect()
@@ -338,8 +332,8 @@ mod the_test_itself {
 
     #[test]
     fn bugs_are_chosen_in_few_places_and_honoured_in_few_more() {
-        let honest = "if self.has(Bug::CommitOldTerm) {}\n// EnabledBug::only(Bug::NoSessions)";
-        let chosen = "let bugs = EnabledBug::only(bug);";
+        let honest = "if self.is(Bug::CommitOldTerm) {}\n// EnabledBug::with(Bug::NoSessions)";
+        let chosen = "let bugs = EnabledBug::with(bug);";
         assert!(bugs("src/consensus/raft/safety.rs", honest).is_empty());
         assert_eq!(bugs("src/consensus/raft/safety.rs", "let b = Bug::NoSessions;").len(), 1);
         assert_eq!(bugs("src/store/replica/mod.rs", chosen).len(), 1);

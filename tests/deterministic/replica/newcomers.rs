@@ -55,7 +55,7 @@ fn serves(world: &mut World, node: NodeId) -> TestResult<bool> {
 
 #[test]
 fn a_node_that_knows_no_member_votes_catches_up_and_forwards() -> TestResult {
-    let bug = EnabledBug::only_peer(PeerBug::NewMemberUnanswered);
+    let bug = EnabledBug::with(PeerBug::NewMemberUnanswered);
     for bugs in [EnabledBug::none(), bug] {
         let mut world = cluster(1, bugs)?;
         let isolation = isolate(&mut world, STALE)?;

@@ -217,7 +217,7 @@ fn divergence_without_a_majority_stops_writes_but_not_reads() -> TestResult {
 
 /// Restarts every replica with a bug that makes odd-numbered ones differ from even-numbered ones.
 fn diverge(world: &mut World) -> TestResult {
-    world.settings().bugs = EnabledBug::only(Bug::DivergentApply);
+    world.settings().bugs = EnabledBug::with(Bug::DivergentApply);
     world.script().allow_divergence = true;
     for id in world.ids() {
         world.crash(id)?;
@@ -286,7 +286,7 @@ fn known_bugs_are_detected() {
         let noticed = (0..60u64).find(|seed| {
             let life = || {
                 let mut world = World::new(3, *seed)?;
-                world.settings().bugs = EnabledBug::only(bug);
+                world.settings().bugs = EnabledBug::with(bug);
                 for id in world.ids() {
                     world.crash(id)?;
                     world.start(id)?;

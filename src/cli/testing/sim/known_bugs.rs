@@ -8,132 +8,41 @@ use crate::common::interrupt::Interrupt;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
 use kvraft_consensus::raft::Raft;
-use kvraft_known_bugs::{
-    AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug, PeerBug, RepairBug, StoreBug,
-};
+use kvraft_known_bugs::{EnabledBug, KnownBug, RepairBug, Row};
 use kvraft_sim::bug_search::{
     BugSearch, search_for_access, search_for_peer, search_for_repair, search_for_store,
 };
 use kvraft_sim::{Algorithm, Simulate, SimulatedCore, SimulationOptions, hosts, users};
 use kvraft_simplex::Simplex;
 
-/// Known bug of Raft and storage, of access control, of Byzantine consensus, of hosts, of
-/// repair, in what nodes know of their peers, or of watches and leases.
-#[derive(Clone, Copy, Debug)]
-pub enum KnownBug {
-    Raft(Bug),
-    Access(AccessBug),
-    Byzantine(ByzantineBug),
-    Host(HostBug),
-    Repair(RepairBug),
-    Peer(PeerBug),
-    Store(StoreBug),
+/// Returns the algorithm with which `bug` is searched.
+fn algorithm_of(bug: KnownBug) -> Algorithm {
+    match bug {
+        KnownBug::Byzantine(_) | KnownBug::Repair(RepairBug::SimplexSnapshotRefetched) => {
+            Algorithm::Bft
+        }
+        _ => Algorithm::Raft,
+    }
 }
 
-/// Number of the first bug of access control.
-const FIRST_ACCESS_NUMBER: u32 = 101;
-
-/// Number of the first bug of Byzantine consensus.
-const FIRST_BYZANTINE_NUMBER: u32 = 201;
-
-/// Number of the first bug of hosts.
-const FIRST_HOST_NUMBER: u32 = 301;
-
-/// Number of the first bug of repair.
-const FIRST_REPAIR_NUMBER: u32 = 401;
-
-/// Number of the first bug in what nodes know of their peers.
-const FIRST_PEER_NUMBER: u32 = 501;
-
-/// Number of the first bug of watches and leases.
-const FIRST_STORE_NUMBER: u32 = 601;
-
-impl KnownBug {
-    pub fn all() -> impl Iterator<Item = KnownBug> {
-        let access = AccessBug::ALL.iter().copied().map(KnownBug::Access);
-        let byzantine = ByzantineBug::ALL.iter().copied().map(KnownBug::Byzantine);
-        let hosts = HostBug::ALL.iter().copied().map(KnownBug::Host);
-        let repair = RepairBug::ALL.iter().copied().map(KnownBug::Repair);
-        let peers = PeerBug::ALL.iter().copied().map(KnownBug::Peer);
-        let store = StoreBug::ALL.iter().copied().map(KnownBug::Store);
-        let raft = Bug::ALL.iter().copied().map(KnownBug::Raft);
-        raft.chain(access).chain(byzantine).chain(hosts).chain(repair).chain(peers).chain(store)
+fn search_for(bug: KnownBug) -> BugSearch {
+    match bug {
+        KnownBug::Raft(bug) => Raft::search_for(bug),
+        KnownBug::Access(bug) => search_for_access(bug),
+        KnownBug::Byzantine(bug) => Simplex::search_for(bug),
+        KnownBug::Host(bug) => hosts::search_for(bug),
+        KnownBug::Repair(bug) => search_for_repair(bug),
+        KnownBug::Peer(bug) => search_for_peer(bug),
+        KnownBug::Store(bug) => search_for_store(bug),
     }
+}
 
-    /// Returns the algorithm with which the bug is searched.
-    fn algorithm(self) -> Algorithm {
-        match self {
-            KnownBug::Byzantine(_) | KnownBug::Repair(RepairBug::SimplexSnapshotRefetched) => {
-                Algorithm::Bft
-            }
-            KnownBug::Raft(_)
-            | KnownBug::Access(_)
-            | KnownBug::Host(_)
-            | KnownBug::Repair(_)
-            | KnownBug::Peer(_)
-            | KnownBug::Store(_) => Algorithm::Raft,
-        }
-    }
-
-    pub fn slug(self) -> &'static str {
-        match self {
-            KnownBug::Raft(bug) => bug.slug(),
-            KnownBug::Access(bug) => bug.slug(),
-            KnownBug::Byzantine(bug) => bug.slug(),
-            KnownBug::Host(bug) => bug.slug(),
-            KnownBug::Repair(bug) => bug.slug(),
-            KnownBug::Peer(bug) => bug.slug(),
-            KnownBug::Store(bug) => bug.slug(),
-        }
-    }
-
-    fn number(self) -> u32 {
-        match self {
-            KnownBug::Raft(bug) => bug.number(),
-            KnownBug::Access(bug) => FIRST_ACCESS_NUMBER + bug as u32,
-            KnownBug::Byzantine(bug) => FIRST_BYZANTINE_NUMBER + bug as u32,
-            KnownBug::Host(bug) => FIRST_HOST_NUMBER + bug as u32,
-            KnownBug::Repair(bug) => FIRST_REPAIR_NUMBER + bug as u32,
-            KnownBug::Peer(bug) => FIRST_PEER_NUMBER + bug as u32,
-            KnownBug::Store(bug) => FIRST_STORE_NUMBER + bug as u32,
-        }
-    }
-
-    fn describe(self) -> BugDescription {
-        match self {
-            KnownBug::Raft(bug) => kvraft_known_bugs::describe(bug),
-            KnownBug::Access(bug) => bug.describe(),
-            KnownBug::Byzantine(bug) => bug.describe(),
-            KnownBug::Host(bug) => bug.describe(),
-            KnownBug::Repair(bug) => bug.describe(),
-            KnownBug::Peer(bug) => bug.describe(),
-            KnownBug::Store(bug) => bug.describe(),
-        }
-    }
-
-    fn search(self) -> BugSearch {
-        match self {
-            KnownBug::Raft(bug) => Raft::search_for(bug),
-            KnownBug::Access(bug) => search_for_access(bug),
-            KnownBug::Byzantine(bug) => Simplex::search_for(bug),
-            KnownBug::Host(bug) => hosts::search_for(bug),
-            KnownBug::Repair(bug) => search_for_repair(bug),
-            KnownBug::Peer(bug) => search_for_peer(bug),
-            KnownBug::Store(bug) => search_for_store(bug),
-        }
-    }
-
-    /// Returns the first seed of the search.
-    fn first_seed(self, command: &Sim) -> u64 {
-        match self {
-            KnownBug::Raft(_)
-            | KnownBug::Byzantine(_)
-            | KnownBug::Repair(_)
-            | KnownBug::Peer(_)
-            | KnownBug::Store(_) => command.from,
-            KnownBug::Access(_) => super::seed_in(users::SEEDS, command.from),
-            KnownBug::Host(_) => super::seed_in(hosts::SEEDS, command.from),
-        }
+/// Returns the first seed of the search.
+fn first_seed(bug: KnownBug, command: &Sim) -> u64 {
+    match bug {
+        KnownBug::Access(_) => super::seed_in(users::SEEDS, command.from),
+        KnownBug::Host(_) => super::seed_in(hosts::SEEDS, command.from),
+        _ => command.from,
     }
 }
 
@@ -169,19 +78,20 @@ async fn find_bug(
     bug: KnownBug,
     search: &BugSearch,
 ) -> Result<(SearchResult, bool), Failure> {
-    let from = bug.first_seed(command);
+    let from = first_seed(bug, command);
     let seeds = match command.seed {
         Some(seed) => seed..seed.saturating_add(1),
         None => from..from.saturating_add(search.seeds),
     };
     let from = seeds.start;
-    let (plan, jobs, what) = (&search.plan, command.jobs(), bug.slug());
-    let totals = pool::run(interrupt, bug.algorithm(), seeds, plan, jobs, what, true).await?;
-    let text = bug.describe();
+    let Row { number, slug, text } = bug.row();
+    let algorithm = algorithm_of(bug);
+    let jobs = command.jobs();
+    let totals = pool::run(interrupt, algorithm, seeds, &search.plan, jobs, slug, true).await?;
     let first = totals.violations.first();
     let result = SearchResult {
-        bug: bug.slug(),
-        number: bug.number(),
+        bug: slug,
+        number,
         caught: first.is_some(),
         seed: first.map(|report| report.seed),
         tried: first.map_or(totals.seeds, |report| report.seed - from + 1),
@@ -222,12 +132,12 @@ pub async fn check_all(global: &Global, command: &Sim) -> CommandResult {
     let mut results = Vec::new();
     let mut interrupt = Interrupt::new()?;
     let interrupt = &mut interrupt;
-    let bugs = || KnownBug::all().filter(|bug| bug.algorithm() == command.consensus);
+    let bugs = || KnownBug::all().filter(|bug| algorithm_of(*bug) == command.consensus);
     for bug in bugs() {
-        let search = bug.search();
+        let search = search_for(bug);
         let (mut result, mut interrupted) = find_bug(interrupt, command, bug, &search).await?;
         if !interrupted {
-            let from = bug.first_seed(command);
+            let from = first_seed(bug, command);
             interrupted = run_without_bug(interrupt, command, from, &mut result, &search).await?;
         }
         if interrupted {
@@ -275,7 +185,7 @@ impl SearchResult {
 
 /// Shows one bug: its description, and the smallest run in which it does harm.
 pub async fn show_one(global: &Global, command: &Sim, bug: KnownBug) -> CommandResult {
-    let mut search = bug.search();
+    let mut search = search_for(bug);
     if let Some(duration) = command.duration {
         search.plan.duration = duration;
     }
@@ -297,8 +207,8 @@ pub async fn show_one(global: &Global, command: &Sim, bug: KnownBug) -> CommandR
             return Ok(code);
         }
     }
-    let algorithm = bug.algorithm();
-    let (text, number, bug) = (bug.describe(), bug.number(), bug.slug());
+    let algorithm = algorithm_of(bug);
+    let Row { number, slug: bug, text } = bug.row();
     output::line(format!("{bug} (bug {number} of the list)\n\n{}\n", text.what))?;
     output::line(format!("The rule that it breaks: {} ({}).", text.rule, text.section))?;
     output::line(format!("Seen in: {}.", text.seen))?;

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
-use self::known_bugs::KnownBug;
 use crate::Global;
 use crate::common::interrupt::Interrupt;
 use crate::common::units;
@@ -19,6 +18,7 @@ use kvraft_advice::Command;
 use kvraft_sim::bug_search::WITH_MINORITY;
 use kvraft_sim::saved_run::SavedRun;
 use kvraft_sim::scenario_runner::faults::unsupported_steps;
+use kvraft_known_bugs::KnownBug;
 use kvraft_sim::{Algorithm, Report, Schedule, Simulate, SimulationOptions};
 
 /// Run whole clusters in a simulator, and check Raft's guarantees
@@ -119,8 +119,8 @@ pub struct Sim {
 
 /// Returns a parser for the names of the known bugs.
 fn bug_parser() -> impl TypedValueParser<Value = KnownBug> {
-    let names = PossibleValuesParser::new(KnownBug::all().map(KnownBug::slug));
-    names.try_map(|name| KnownBug::all().find(|bug| bug.slug() == name).ok_or("unknown bug"))
+    let names = PossibleValuesParser::new(KnownBug::all().map(|bug| bug.row().slug));
+    names.try_map(|name| KnownBug::named(&name).ok_or("unknown bug"))
 }
 
 fn algorithm_parser() -> impl TypedValueParser<Value = Algorithm> {

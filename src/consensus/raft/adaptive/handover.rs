@@ -228,7 +228,7 @@ impl Raft {
     /// Returns the handover that this server must begin now, if any.
     fn due_handover(&self, now: Instant) -> Option<Handover> {
         let leader = self.leading().filter(|leader| leader.transfer.is_none())?;
-        if self.config.bugs.has_peer(PeerBug::SlowLeaderStays) {
+        if self.config.bugs.is(PeerBug::SlowLeaderStays) {
             return None;
         }
         let measured = self.measured.as_ref()?;

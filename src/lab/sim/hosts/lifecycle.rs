@@ -96,13 +96,13 @@ impl<C: SimulatedCore> World<C> {
         host.remembered = serves.then_some(own.cluster).or(host.remembered);
         host.has_served |= serves;
         let last = node_state.as_ref().and_then(|state| state.last_entry());
-        let last = last.filter(|_| !self.bugs.has_host(HostBug::OldCopyUnnoticed));
+        let last = last.filter(|_| !self.bugs.is(HostBug::OldCopyUnnoticed));
         match review((&host.name, &own), last, &record.rivals, &answers) {
-            _ if serves && self.bugs.has_host(HostBug::ReadyHostsStopAsking) => {}
+            _ if serves && self.bugs.is(HostBug::ReadyHostsStopAsking) => {}
             Verdict::Continue => record.rivals.clear(),
             Verdict::Rejoin { cluster, why } => self.leave_for(at, cluster, &why),
             Verdict::Removed { is_listed } if stays_removed(host.has_served, is_listed) => {
-                if !host.is_removed && !self.bugs.has_host(HostBug::RemovedHostKeepsClients) {
+                if !host.is_removed && !self.bugs.is(HostBug::RemovedHostKeepsClients) {
                     host.is_removed = true;
                     self.note_at(at, "stops its node, which was removed");
                     self.stop_node(at);
@@ -131,14 +131,14 @@ impl<C: SimulatedCore> World<C> {
             true => HostBug::RestoreStartsAlone,
             false => HostBug::RecoveryStartsAlone,
         };
-        if self.bugs.has_host(starts_alone) {
+        if self.bugs.is(starts_alone) {
             answers.clear();
         }
-        if self.bugs.has_host(HostBug::ObjectionsExpire) {
+        if self.bugs.is(HostBug::ObjectionsExpire) {
             record.objectors.clear();
         }
         let mut members = answers.iter().filter_map(|(_, it)| it.as_ref().ok()?.member());
-        let forgets = self.bugs.has_host(HostBug::SecondRestoreDiscarded)
+        let forgets = self.bugs.is(HostBug::SecondRestoreDiscarded)
             && members.any(|it| it.generation.backup == record.generation.backup);
         let remembered = host.remembered.filter(|_| !forgets);
         let own = Candidate { host: &host.name, cluster: Some(identity.cluster), remembered };
@@ -165,7 +165,7 @@ impl<C: SimulatedCore> World<C> {
             bugs: self.bugs,
             ..Config::new(node, self.random.bits())
         };
-        if self.bugs.has_host(HostBug::OneChunkInFlight) {
+        if self.bugs.is(HostBug::OneChunkInFlight) {
             config.max_in_flight_bytes = config.snapshot_chunk_bytes;
         }
         let name = self.hosts[at].name.to_string();

@@ -55,18 +55,18 @@ impl<C: SimulatedCore> Link<C> {
     pub fn send(&mut self, now: Instant, envelope: Envelope<C::Message>, bugs: EnabledBug) {
         let (from, to, mut message) = envelope;
         let (class, _) = format::class_and_size::<C>(&message);
-        if class == Class::Bulk && !bugs.has_host(HostBug::ResendsInFlight) {
+        if class == Class::Bulk && !bugs.is(HostBug::ResendsInFlight) {
             let undelivered = self.calls.iter().filter(|call| call.class == class).count();
             let Some(unsent) = self.resends.admit(message, undelivered) else { return };
             message = unsent;
         }
         let (_, bytes) = format::class_and_size::<C>(&message);
         let backlog = bytes + self.calls.iter().map(|call| call.bytes).sum::<usize>();
-        let bypasses = is_congested(backlog) && !bugs.has_host(HostBug::HeartbeatBehindBulk);
+        let bypasses = is_congested(backlog) && !bugs.is(HostBug::HeartbeatBehindBulk);
         let urgent_backlog = bytes + self.overtaking.iter().map(|(_, bytes)| bytes).sum::<usize>();
         let overtakes = self.calls.iter().any(|call| call.is_large_forward)
             && may_overtake(&message, urgent_backlog)
-            && !bugs.has_host(HostBug::RequestsBehindLargeWrite);
+            && !bugs.is(HostBug::RequestsBehindLargeWrite);
         let class = if overtakes { Class::Control } else { class };
         let lane = if bypasses { class } else { Class::Bulk };
         let arrives = self.rate.sent_at(&self.policy, lane, bytes, now) + self.policy.delay;
@@ -74,7 +74,7 @@ impl<C: SimulatedCore> Link<C> {
             self.overtaking.push_back((arrives + self.policy.delay, bytes));
         }
         if lane == Class::Bulk {
-            let counted = if bugs.has_host(HostBug::FixedDeliveryTimeout) { 0 } else { backlog };
+            let counted = if bugs.is(HostBug::FixedDeliveryTimeout) { 0 } else { backlog };
             let (returns, deadline) =
                 (arrives + self.policy.delay, now + delivery_timeout(counted));
             let is_large_forward = is_large_forward(&message);

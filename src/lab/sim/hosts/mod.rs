@@ -59,7 +59,7 @@ pub fn has_hosts(schedule: &Schedule) -> bool {
 
 /// Returns the search plan for a bug. It needs [`SEEDS`].
 pub fn search_for(bug: HostBug) -> BugSearch {
-    let bugs = EnabledBug::only_host(bug);
+    let bugs = EnabledBug::with(bug);
     let plan = SimulationOptions { nodes: (3, 3), bugs, ..SimulationOptions::default() };
     BugSearch { plan, seeds: 200, bias: "" }
 }

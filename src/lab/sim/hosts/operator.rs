@@ -121,7 +121,7 @@ impl<C: SimulatedCore> World<C> {
 
     /// Raises the revision of `machine` above all that were issued.
     fn bumped(&self, mut machine: StateMachine) -> StateMachine {
-        if !self.bugs.has_host(HostBug::RevisionsRepeat) {
+        if !self.bugs.is(HostBug::RevisionsRepeat) {
             let amount = (self.revision.0 + 1000).saturating_sub(machine.revision().0);
             bump_revision(&mut machine, amount).expect("revisions stay small");
         }
@@ -177,7 +177,7 @@ impl<C: SimulatedCore> World<C> {
             return Ok(None);
         }
         let machine = self.bumped(log.recovered_state(&mark, 0).expect("it is intact"));
-        let (cluster, record) = match self.bugs.has_host(HostBug::RecoveryKeepsId) {
+        let (cluster, record) = match self.bugs.is(HostBug::RecoveryKeepsId) {
             true => (Some(identity.cluster), record),
             false => (None, next),
         };
@@ -206,7 +206,7 @@ impl<C: SimulatedCore> World<C> {
         is_forced: bool,
         check: impl FnOnce(&[Answer]) -> Result<(), Refusal>,
     ) -> Result<bool, PropertyViolation> {
-        let asks = !self.bugs.has_host(HostBug::CommandsAskNobody);
+        let asks = !self.bugs.is(HostBug::CommandsAskNobody);
         let result = check(&if asks { self.answers(at) } else { Vec::new() });
         let flag = if is_forced { " with --force" } else { "" };
         match &result {

@@ -13,7 +13,7 @@ pub(super) fn search_for(bug: Bug) -> BugSearch {
     let unbiased = SimulationOptions {
         nodes: WITH_MINORITY,
         duration: Duration::from_secs(10),
-        bugs: EnabledBug::only(bug),
+        bugs: EnabledBug::with(bug),
         ..SimulationOptions::default()
     };
     let (seeds, bias, description) = biased(bug);

@@ -175,7 +175,7 @@ impl SimulatedCore for Simplex {
     }
 
     fn search_for(bug: ByzantineBug) -> BugSearch {
-        let (bugs, duration) = (EnabledBug::only_byzantine(bug), Duration::from_secs(10));
+        let (bugs, duration) = (EnabledBug::with(bug), Duration::from_secs(10));
         let plan = SimulationOptions { nodes: (4, 4), duration, bugs, ..Default::default() };
         BugSearch { plan, seeds: 500, bias: "" }
     }

@@ -119,7 +119,7 @@ impl<C: SteppedCore> Group<C> {
         let client = signer.or_else(|| self.clients.sender_of(&write));
         let earlier = client.and_then(|client| self.nodes[&id].machine.write_of(client));
         let repeated = client.map(name).zip(earlier.map(|it| it.index));
-        let is_skipped = repeated.is_some() && !self.setup.bugs.has(Bug::NoSessions);
+        let is_skipped = repeated.is_some() && !self.setup.bugs.is(Bug::NoSessions);
         match repeated {
             Some((client, first)) if is_skipped => {
                 let why = format!("the session of client {client} shows that entry {first} was");

@@ -296,7 +296,7 @@ impl CatchUpBatch {
         if machine.lacks_changes_at(from.0) {
             return HistoryRead::Compacted(Revision(from.0.0 + 1));
         }
-        let loses_deletions = enabled_bug(machine).has_store(StoreBug::EventLostAtCompaction);
+        let loses_deletions = enabled_bug(machine).is(StoreBug::EventLostAtCompaction);
         let filter = watch.event_filter;
         for change in found.changes {
             let (revision, _) = change.at;

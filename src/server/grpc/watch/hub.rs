@@ -248,7 +248,7 @@ impl Hub {
             return ScanResult::End;
         }
         let Ok(changes) = store.versions_left(state.at) else {
-            match enabled_bug(machine).has_store(StoreBug::WatchSkipsSnapshot) {
+            match enabled_bug(machine).is(StoreBug::WatchSkipsSnapshot) {
                 true => state.advance_to(now),
                 false => self.handle_compacted(state, now),
             }

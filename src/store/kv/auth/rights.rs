@@ -87,7 +87,7 @@ impl AuthStore {
             Caller::System => return Ok(None),
             Caller::Anonymous => return Err(AuthError::NoUser),
             Caller::Token { revision, .. }
-                if bugs.has_access(AccessBug::ChangeEndsAllTokens)
+                if bugs.is(AccessBug::ChangeEndsAllTokens)
                     && *revision < self.revision() =>
             {
                 return Err(AuthError::InvalidToken);
@@ -172,14 +172,14 @@ impl<'a> Rights<'a> {
                 self.cover_key(WRITE, &put.key)
                     && (!put.prev_kv
                         || self.cover_key(READ, &put.key)
-                        || self.bugs.has_access(AccessBug::PrevKvUnchecked))
+                        || self.bugs.is(AccessBug::PrevKvUnchecked))
                     && self.cover_lease(WRITE, put.lease, store)
             }
             RequestOp::DeleteRange(delete) => {
                 self.cover(WRITE, &delete.start, &delete.end)
                     && (!delete.prev_kv || self.cover(READ, &delete.start, &delete.end))
             }
-            RequestOp::Transaction(_) if self.bugs.has_access(AccessBug::NestedTxnUnchecked) => {
+            RequestOp::Transaction(_) if self.bugs.is(AccessBug::NestedTxnUnchecked) => {
                 true
             }
             RequestOp::Transaction(inner) => self.allow_transaction(inner, store),

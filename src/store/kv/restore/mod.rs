@@ -140,7 +140,7 @@ impl Restore {
         if computed != named {
             return Err(SnapshotError::WrongState { named, computed });
         }
-        if self.machine.options.bugs.has_access(AccessBug::RightsLostInRestore) {
+        if self.machine.options.bugs.is(AccessBug::RightsLostInRestore) {
             self.machine.auth.forget_key_sets();
         }
         Ok(self.machine)

@@ -68,7 +68,7 @@ fn idle_sessions_expire_from_version_two() {
 #[test]
 fn known_bugs_take_effect() {
     let with = |bug, replica| {
-        let bugs = EnabledBug::only(bug);
+        let bugs = EnabledBug::with(bug);
         StateMachine::with(StateMachineOptions { bugs, replica, ..StateMachineOptions::default() })
     };
     let mut forgetful = with(Bug::NoSessions, 1);

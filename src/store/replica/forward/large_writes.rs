@@ -54,7 +54,7 @@ impl LargeWrites {
         let Request::Write { command } = request else { return Some(timeout) };
         let is_tracked = is_large(request)
             && cx.capabilities().stable_leader
-            && !cx.options.consensus.bugs.has_host(HostBug::RetriesTravelAgain);
+            && !cx.options.consensus.bugs.is(HostBug::RetriesTravelAgain);
         let Some(stamp) = is_tracked.then(|| stamp_and_caller(command)).flatten() else {
             return Some(timeout);
         };

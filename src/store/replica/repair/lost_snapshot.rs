@@ -78,7 +78,7 @@ impl LostSnapshot {
         let mut older = log.snapshots().into_iter().rev();
         let base = older.find_map(|(index, _)| log.load_snapshot(index, &mut |_| Ok(())).ok());
         let base = base.unwrap_or_default();
-        let gap_end = match bugs.has_repair(RepairBug::LogNotReplayed) {
+        let gap_end = match bugs.is(RepairBug::LogNotReplayed) {
             true => index,
             false => log.status().first_index.previous(),
         };

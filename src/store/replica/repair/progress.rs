@@ -51,7 +51,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             .filter(|id| *id != self.id)
             .collect();
         let majority = C::FAULT_MODEL.quorum(voters.len());
-        let quorum = match self.options.consensus.bugs.has_repair(RepairBug::RepairNeedsMajority) {
+        let quorum = match self.options.consensus.bugs.is(RepairBug::RepairNeedsMajority) {
             true => majority,
             false => voters.len().saturating_sub(majority) + 1,
         };
@@ -83,7 +83,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     /// Requests entries from the gap that a lost snapshot has left, unless a snapshot is arriving.
     pub(super) fn fetch_gap(&mut self) {
         if self.fetch.progress().is_some()
-            || self.options.consensus.bugs.has_repair(RepairBug::EntriesNotFetched)
+            || self.options.consensus.bugs.is(RepairBug::EntriesNotFetched)
         {
             return;
         }

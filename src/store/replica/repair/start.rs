@@ -75,7 +75,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
         }
         if let Some(lost) = &repairing.lost {
             let can_ask =
-                !repairing.peers().is_empty() && !bugs.has_repair(RepairBug::SnapshotNotFetched);
+                !repairing.peers().is_empty() && !bugs.is(RepairBug::SnapshotNotFetched);
             if lost.needs_peers && !can_ask {
                 return Err(lost.unusable.clone().into());
             }

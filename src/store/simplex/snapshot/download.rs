@@ -178,7 +178,7 @@ impl Simplex {
 
     pub(crate) fn snapshot_rejected(&mut self, now: Instant, index: LogIndex) {
         if self.snapshots.download.take_if(|download| download.offer.index == index).is_some()
-            && !self.config.bugs.has_repair(RepairBug::SimplexSnapshotRefetched)
+            && !self.config.bugs.is(RepairBug::SimplexSnapshotRefetched)
         {
             self.snapshots.pace.note_rejection(now, self.config.election_timeout.start);
         }

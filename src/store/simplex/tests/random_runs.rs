@@ -126,7 +126,7 @@ fn every_known_bug_is_caught_within_its_limit() {
         let (property, limit) = expected(bug);
         let breaks = |seed| {
             let mut plan = Plan::draw(seed);
-            plan.bugs = EnabledBug::only_byzantine(bug);
+            plan.bugs = EnabledBug::with(bug);
             run(plan).is_err_and(|violation| violation.starts_with(property))
         };
         let seed = kvraft_sweep::catching_seed(&format!("simplex/{bug:?}"), 0..limit, breaks);

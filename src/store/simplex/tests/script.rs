@@ -111,7 +111,7 @@ fn setup(words: &[&str]) -> Outcome<Setup> {
     let named = |slug| ByzantineBug::ALL.iter().find(|bug| bug.slug() == slug).ok_or("unknown bug");
     let bug = option(words, "bug").map(named).transpose()?;
     Ok(Setup {
-        bugs: bug.map_or(EnabledBug::none(), |bug| EnabledBug::only_byzantine(*bug)),
+        bugs: bug.map_or(EnabledBug::none(), |bug| EnabledBug::with(*bug)),
         liar: option(words, "liar").map(str::parse).transpose()?.map(NodeId),
         has_manual_disks: option(words, "disks") == Some("by-hand"),
         snapshot_every: option(words, "snapshots").map(str::parse).transpose()?,

@@ -74,7 +74,7 @@ impl SnapshotFiles {
         wanted: Range<u64>,
         bytes: Option<Bytes>,
     ) -> Option<SnapshotChunk> {
-        let bytes = match self.bugs.has_repair(RepairBug::DamagedSnapshotSent) {
+        let bytes = match self.bugs.is(RepairBug::DamagedSnapshotSent) {
             true => bytes?,
             false => self.verified(read, bytes)?,
         };

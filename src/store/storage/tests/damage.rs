@@ -167,7 +167,7 @@ fn the_corruption_cut_bug_truncates_durable_entries() {
     let (name, _, end) = &segments[segments.len() - 1];
     assert!(disk.flip_bit(name, end - MARK_LEN - 30, 3));
     assert!(matches!(open(&disk), Err(LogError::Corrupt { .. })));
-    let options = LogOptions { bugs: EnabledBug::only(Bug::CorruptionCut), ..tiny() };
+    let options = LogOptions { bugs: EnabledBug::with(Bug::CorruptionCut), ..tiny() };
     let (_, recovered) = SegmentLog::open(disk.handle(), IDENTITY, options).unwrap();
     assert!(recovered.last_index < LogIndex(25), "{}", recovered.last_index);
 }

@@ -50,7 +50,7 @@ fn the_checker_notices_when_syncs_are_taken_out() {
 }
 
 fn with(bug: Bug) -> impl Fn(&mut CrashTest) {
-    move |trial| trial.options.bugs = EnabledBug::only(bug)
+    move |trial| trial.options.bugs = EnabledBug::with(bug)
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn any_failed_sync_is_fatal_and_loses_nothing_durable() {
 #[test]
 fn the_checker_notices_a_retried_sync() {
     let mut trial = CrashTest::new(Crash::LoseUnsynced);
-    trial.options.bugs = EnabledBug::only(Bug::SyncRetried);
+    trial.options.bugs = EnabledBug::with(Bug::SyncRetried);
     let lost = (0..).map_while(|syncs| sync_fails_after(syncs, &trial));
     let lost: Vec<String> = lost.filter_map(Result::err).collect();
     // Later groups were written, which proves that the lost write had been taken for durable.

@@ -100,7 +100,7 @@ impl Run<'_> {
     fn start(pattern: &Pattern, leader: Leader) -> Run<'_> {
         let (first, bugs) = match leader {
             Leader::ByRule => (0, EnabledBug::none()),
-            Leader::Fixed(node) => (node, EnabledBug::only_peer(PeerBug::SlowLeaderStays)),
+            Leader::Fixed(node) => (node, EnabledBug::with(PeerBug::SlowLeaderStays)),
         };
         let schedule = Schedule {
             seed: pattern.seed,

@@ -86,7 +86,7 @@ fn hindrance(step: &Step) -> Option<Commit> {
     let (index, term) = (entry.index, entry.term);
     let tally = tally_at(index);
     // No number of copies commits an entry of an earlier term (section 5.4.2).
-    Some(match term < own.term && !step.setup.bugs.has(Bug::CommitOldTerm) {
+    Some(match term < own.term && !step.setup.bugs.is(Bug::CommitOldTerm) {
         true => Commit::EarlierTerm { index, term, own_term: own.term, tally },
         false => Commit::LacksMajority { index, tally },
     })

@@ -70,7 +70,7 @@ fn input(step: &Step) -> Option<Reason> {
         Input::Campaign => election::campaign(step)?.into(),
         Input::Propose(_) if step.effects.is_empty() => Other::HoldsWrite.into(),
         Input::Transfer { .. } if after.transfer_to != before.transfer_to => {
-            let waits_for_log = !step.setup.bugs.has(Bug::TransferToLagging);
+            let waits_for_log = !step.setup.bugs.is(Bug::TransferToLagging);
             Other::Transfers { to: after.transfer_to?, waits_for_log }.into()
         }
         Input::SnapshotSaved { index } => Snapshot::Saves { index: *index }.into(),

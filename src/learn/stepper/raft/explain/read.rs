@@ -17,7 +17,7 @@ pub fn held(step: &Step) -> Option<Read> {
     if after.role != Role::Leader {
         return Some(Read::AwaitsLeader { leader: after.leader? });
     }
-    if !has_committed_own_entry(step) && !step.setup.bugs.has(Bug::ReadBeforeNoop) {
+    if !has_committed_own_entry(step) && !step.setup.bugs.is(Bug::ReadBeforeNoop) {
         return Some(Read::AwaitsOwnEntry);
     }
     Some(Read::AwaitsMajority { uses_leases: step.setup.leases })
@@ -39,7 +39,7 @@ pub fn confirmation(step: &Step, index: LogIndex) -> Confirmation {
             Confirmation::Asker(*from)
         }
         Input::Read { .. } | Input::Receive { message: Message::ReadIndex { .. }, .. } => {
-            if step.setup.bugs.has(Bug::UnconfirmedReads) {
+            if step.setup.bugs.is(Bug::UnconfirmedReads) {
                 Confirmation::Nobody
             } else {
                 Confirmation::Lease

@@ -71,7 +71,7 @@ fn match_at(step: &Step, index: LogIndex) -> Match {
 
 /// Explains why the entries after `index` have stayed.
 fn rest_after(step: &Step, index: LogIndex) -> Rest {
-    if !step.setup.bugs.has(Bug::ShortAppendTruncates) {
+    if !step.setup.bugs.is(Bug::ShortAppendTruncates) {
         return Rest::NoConflict;
     }
     range(index.next(), step.after.last_index).map_or(Rest::Empty, Rest::Committed)

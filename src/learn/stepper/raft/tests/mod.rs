@@ -63,7 +63,7 @@ fn run(seed: u64, bug: Option<Bug>) -> BTreeSet<String> {
         manual_disks: seed % 4 == 1,
         leases: seed % 3 == 2,
         skips_pre_vote: seed % 5 == 3,
-        bugs: bug.map_or(EnabledBug::none(), EnabledBug::only),
+        bugs: bug.map_or(EnabledBug::none(), EnabledBug::with),
         explains: true,
         ..Setup::default()
     };
