@@ -4,8 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::{
-    AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug, KnownBug, PeerBug, RepairBug,
-    StoreBug,
+    AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug, KnownBug, PeerBug,
+    RepairBug, StoreBug,
 };
 
 macro_rules! switches {

@@ -39,6 +39,7 @@
 
 use std::time::Duration;
 
+use super::adaptive::Adaptive;
 use super::progress::State;
 use super::state::{Leader, Raft, RoleState};
 use kvraft_types::{Instant, LogIndex, Random, WriteId};
@@ -58,7 +59,8 @@ impl Raft {
     /// If leases are enabled or the timeouts adapt, because both depend on the removed times.
     pub fn canonical(mut self) -> (Raft, WriteId) {
         assert!(self.config.lease.is_none(), "leases depend on clocks");
-        assert!(self.measured.is_none(), "measurements depend on clocks");
+        assert!(!self.adaptive.is_enabled, "measurements depend on clocks");
+        *self.adaptive = Adaptive::new(NOW, &self.config, false);
         self.random = Random::from_seed(0);
         self.drawn_timeout = Duration::ZERO;
         self.elections_started = 0;
@@ -73,8 +75,8 @@ impl Raft {
             | RoleState::Candidate { retry, deadline, .. } => (*retry, *deadline) = (NOW, FAR),
             RoleState::Leader(leader) => leader.normalize_times(),
         }
-        if let Some(question) = &mut self.questions.open {
-            question.again_at = NOW;
+        if let Some(request) = &mut self.forwarded_reads.open {
+            request.again_at = NOW;
         }
         let done = self.durability.done;
         let count = |seq: &mut WriteId| *seq = WriteId(seq.0.saturating_sub(done.0));
@@ -100,7 +102,7 @@ impl Leader {
             progress.last_heard = progress.last_heard.map(|_| LATE);
             progress.catching_up.since = NOW;
             progress.commit_notice_due = None;
-            progress.patience = 1;
+            progress.timeout_factor = 1;
             match &mut progress.state {
                 State::Probe { .. } => {}
                 State::Replicate(in_flight) => in_flight.since = NOW,

@@ -42,7 +42,7 @@
 use std::time::Duration;
 
 use super::progress::State;
-use super::state::{Leader, Raft};
+use super::state::{Leader, Raft, RoleState};
 use kvraft_known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, Term};
 
@@ -54,12 +54,13 @@ impl Raft {
     /// Schedules messages to the followers after the commit index has advanced.
     pub(super) fn schedule_commit_notices(&mut self, now: Instant) {
         let is_busy = self.log.last_index() > self.commit_index;
-        let Some((leader, timeouts)) = self.leader_and_timeouts() else { return };
+        let Raft { role: RoleState::Leader(leader), adaptive, .. } = self else { return };
         let due = if is_busy { now + INTERVAL } else { now.max(leader.last_commit + INTERVAL) };
         leader.last_commit = now;
         let since = leader.since;
         for (id, progress) in &mut leader.progress {
-            let is_alive = now.since(progress.last_heard.unwrap_or(since)) < timeouts.of(*id);
+            let is_alive =
+                now.since(progress.last_heard.unwrap_or(since)) < adaptive.response_timeout(*id);
             // A follower has nothing to commit while it receives a snapshot.
             if is_alive && !matches!(progress.state, State::Snapshot(_)) {
                 progress.commit_notice_due.get_or_insert(due);

@@ -156,7 +156,7 @@ impl Raft {
         let changed = term > self.term() || leader != self.known_leader();
         let forgets = self.has_bug(Bug::StepDownClearsVote) && self.role().is_candidate();
         if term > self.term() || leader.is_some() {
-            self.forget_rival();
+            self.adaptive.timeouts.forget_rival();
         }
         if term > self.term() || forgets {
             self.set_hard_state(HardState { term, voted_for: None });
@@ -230,7 +230,7 @@ impl Raft {
         let Some(leader) = self.leading() else { return };
         let heard = |other: NodeId| {
             let progress = leader.progress.get(&other);
-            let timeout = self.response_timeout(other);
+            let timeout = self.adaptive.response_timeout(other);
             other == id
                 || progress.is_some_and(|progress| {
                     now.since(progress.last_heard.unwrap_or(leader.since)) < timeout
@@ -287,7 +287,7 @@ impl Raft {
         let delay = self.config.heartbeat_interval * (1 + 5 * rank.count() as u32) / 10;
         let sooner = self.loyal_until.max(now) + delay;
         self.become_follower(now, term, None);
-        self.forget_peer(leader);
+        self.adaptive.meter.forget(leader);
         self.time_out_by(sooner);
     }
 
@@ -304,8 +304,8 @@ impl Raft {
         let deadline = self.election_deadline(now);
         let votes = BTreeMap::from([(self.id(), true)]);
         self.role = RoleState::PreCandidate { votes, retry: now, deadline };
-        // The answers to the probes then arrive before the pre-votes, and set the timeouts in time.
-        self.send_probes(now);
+        // The answers to the pings then arrive before the pre-votes, and set the timeouts in time.
+        self.send_pings(now);
         self.send_vote_requests(now);
         self.count_votes(now);
     }
@@ -323,7 +323,7 @@ impl Raft {
             next_term > self.term() && self.is_eligible(from, last) && !self.is_loyal(now);
         let own = (self.log.last_term(), self.log.last_index());
         if granted && (last, Reverse(from)) > (own, Reverse(self.id())) {
-            self.note_rival();
+            self.adaptive.timeouts.has_rival = true;
         }
         self.send(from, Message::PreVoteReply { term: self.term(), next_term, granted });
     }
@@ -364,7 +364,7 @@ impl Raft {
         self.abandon_forwarded_reads();
         let term = self.term().next();
         self.set_hard_state(HardState { term, voted_for: Some(self.id()) });
-        self.forget_rival();
+        self.adaptive.timeouts.forget_rival();
         self.elections_started += 1;
         let deadline = self.election_deadline(now);
         self.role = RoleState::Candidate { votes: BTreeMap::new(), retry: now, deadline, transfer };
@@ -490,7 +490,7 @@ impl Raft {
     }
 
     fn pre_vote_won(&mut self, now: Instant) {
-        if self.yield_to_rival() {
+        if self.adaptive.yield_to_rival() {
             let deadline = self.election_deadline(now);
             self.role = RoleState::Follower { leader: None, deadline };
         } else {

@@ -44,7 +44,7 @@
 //! [`quorum`] (majorities) and [`canonical`] (state reduction for the model checker).
 //!
 //! The directory `adaptive` goes beyond the paper, and a first reading can skip it. It measures
-//! the network and the disks with [probes](probe), for two further chapters: [`timeouts`] that
+//! the network and the disks with [pings](probe), for two further chapters: [`timeouts`] that
 //! follow these measurements, and the [`handover`] from a slow leader to a faster server.
 //!
 //! # Scripts
@@ -94,9 +94,12 @@ pub mod commit_index;
 pub mod durability;
 pub mod election;
 pub mod log;
+mod loss;
+mod measuring;
 pub mod membership;
 pub mod message;
 mod named;
+pub mod probe;
 pub mod progress;
 pub mod quorum;
 pub mod read_index;
@@ -111,11 +114,13 @@ pub mod transfer;
 pub mod validation;
 
 #[doc(hidden)]
-pub use adaptive::{Baseline, ProbeId, Report};
-pub use adaptive::{handover, probe, timeouts};
+pub use adaptive::handover::{Baseline, Report};
+pub use adaptive::{handover, timeouts};
 pub use message::{AppendResult, Message, ReadContext, SnapshotResult};
 #[doc(hidden)]
 pub use named::Named;
+#[doc(hidden)]
+pub use probe::Ping;
 #[doc(hidden)]
 pub use recovery::RecoveryAnswer;
 pub use state::{HardState, Raft};

@@ -6,8 +6,8 @@
 //!
 //! | name | travels as |
 //! |---|---|
-//! | `Probe` | `ReadIndex` in term 0, which no server leads |
-//! | `ProbeReply` | `ReadIndexReply` in term 0 |
+//! | `Ping` | `ReadIndex` in term 0, which no server leads |
+//! | `PingReply` | `ReadIndexReply` in term 0 |
 //! | `Report` | `ReadIndexReply` in term 0, for a request that no server has sent |
 //! | `RecoveryQuestion`, `RecoveryAnswer`, `Reminder` | `AppendEntriesReply` in term 0 |
 //! | `LeaderExited` | `TimeoutNow` from the server itself |
@@ -18,8 +18,9 @@
 use std::borrow::Borrow;
 use std::time::Duration;
 
-use super::adaptive::{Baseline, ProbeId, Report};
+use super::adaptive::handover::{Baseline, Report};
 use super::message::{AppendResult, Message, ReadContext};
+use super::probe::Ping;
 use super::recovery::RecoveryAnswer;
 use kvraft_types::{Instant, LogIndex, Term};
 
@@ -30,9 +31,9 @@ pub enum Named<M = Message> {
     /// Message of the paper or the dissertation.
     Raft(M),
     /// Request to answer at once, which measures a round trip.
-    Probe(ProbeId),
-    /// Response to a probe. `sync` is the time that the sender's disk needs for a write.
-    ProbeReply { probe: ProbeId, sync: Duration },
+    Ping(Ping),
+    /// Response to a ping. `sync` is the time that the sender's disk needs for a write.
+    PingReply { ping: Ping, sync: Duration },
     /// The sender's speed.
     Report(Report),
     /// Request of a [recovering](super::recovery) server for the receiver's state.
@@ -56,11 +57,11 @@ impl<M: Borrow<Message>> Named<M> {
     /// Decodes a message of another server.
     pub fn from_peer(message: M) -> Named<M> {
         match *message.borrow() {
-            Message::ReadIndex { term: NO_TERM, context } => Named::Probe(decode_probe(context)),
+            Message::ReadIndex { term: NO_TERM, context } => Named::Ping(decode_ping(context)),
             Message::ReadIndexReply { term: NO_TERM, context, at } => match context.incarnation {
                 REPORT_MARK => Named::Report(decode_report(context.counter, at.0)),
-                _ => Named::ProbeReply {
-                    probe: decode_probe(context),
+                _ => Named::PingReply {
+                    ping: decode_ping(context),
                     sync: Duration::from_micros(at.0),
                 },
             },
@@ -85,12 +86,10 @@ impl Named {
     pub(super) fn encode(self) -> Message {
         match self {
             Named::Raft(message) => message,
-            Named::Probe(probe) => {
-                Message::ReadIndex { term: NO_TERM, context: encode_probe(probe) }
-            }
-            Named::ProbeReply { probe, sync } => Message::ReadIndexReply {
+            Named::Ping(ping) => Message::ReadIndex { term: NO_TERM, context: encode_ping(ping) },
+            Named::PingReply { ping, sync } => Message::ReadIndexReply {
                 term: NO_TERM,
-                context: encode_probe(probe),
+                context: encode_ping(ping),
                 at: LogIndex(sync.as_micros() as u64),
             },
             Named::Report(report) => encode_report(report),
@@ -137,19 +136,19 @@ fn decode_recovery<M>(round: u64, result: AppendResult) -> Named<M> {
     Named::RecoveryAnswer { nonce, answer: RecoveryAnswer { term, last, is_leader, is_only_peer } }
 }
 
-fn encode_probe(probe: ProbeId) -> ReadContext {
-    ReadContext { incarnation: probe.incarnation, counter: probe.sent.0.as_micros() as u64 }
+fn encode_ping(ping: Ping) -> ReadContext {
+    ReadContext { incarnation: ping.incarnation, counter: ping.sent.0.as_micros() as u64 }
 }
 
-fn decode_probe(context: ReadContext) -> ProbeId {
+fn decode_ping(context: ReadContext) -> Ping {
     let sent = Instant(Duration::from_micros(context.counter));
-    ProbeId { incarnation: context.incarnation, sent }
+    Ping { incarnation: context.incarnation, sent }
 }
 
 // A report has two words. The first holds its two times. The second has the commit time of its
 // baseline in the lowest 32 bits, and then these fields:
 const IS_SUSPECT: u64 = 1 << 32;
-const HAS_LOST_PROBES: u64 = 1 << 33;
+const HAS_LOST_PINGS: u64 = 1 << 33;
 const IS_HANDING_OVER: u64 = 1 << 34;
 const IS_RECEIVER_CHOSEN: u64 = 1 << 35;
 const HAS_BASELINE: u64 = 1 << 36;
@@ -165,14 +164,14 @@ const NO_BASELINE: Baseline = Baseline { commit: Duration::from_millis(2), throu
 fn encode_report(report: Report) -> Message {
     let flags = [
         (IS_SUSPECT, report.is_suspect),
-        (HAS_LOST_PROBES, report.has_lost_probes),
+        (HAS_LOST_PINGS, report.has_lost_pings),
         (IS_HANDING_OVER, report.is_handing_over),
         (IS_RECEIVER_CHOSEN, report.is_receiver_chosen),
         (HAS_BASELINE, report.baseline.is_some()),
     ];
     let flags: u64 = flags.iter().filter(|(_, is_set)| *is_set).map(|(bit, _)| bit).sum();
     let baseline = report.baseline.unwrap_or(NO_BASELINE);
-    let throughput = baseline.throughput.map_or(0, |it| it / THROUGHPUT_UNIT);
+    let throughput = baseline.throughput.map_or(0, |bytes| bytes / THROUGHPUT_UNIT);
     let throughput = throughput.min(u64::MAX >> THROUGHPUT_SHIFT) << THROUGHPUT_SHIFT;
     let times = encode_time(report.commit) << 32 | encode_time(report.disk);
     Message::ReadIndexReply {
@@ -186,14 +185,14 @@ fn decode_report(times: u64, fields: u64) -> Report {
     let has = |bit: u64| fields & bit != 0;
     let baseline = Baseline {
         commit: decode_time(fields as u32).unwrap_or(Duration::MAX),
-        throughput: Some((fields >> THROUGHPUT_SHIFT) * THROUGHPUT_UNIT).filter(|it| *it > 0),
+        throughput: Some((fields >> THROUGHPUT_SHIFT) * THROUGHPUT_UNIT).filter(|bytes| *bytes > 0),
     };
     Report {
         commit: decode_time((times >> 32) as u32),
         disk: decode_time(times as u32),
         baseline: has(HAS_BASELINE).then_some(baseline),
         is_suspect: has(IS_SUSPECT),
-        has_lost_probes: has(HAS_LOST_PROBES),
+        has_lost_pings: has(HAS_LOST_PINGS),
         is_handing_over: has(IS_HANDING_OVER),
         is_receiver_chosen: has(IS_RECEIVER_CHOSEN),
     }
@@ -218,7 +217,7 @@ mod tests {
 
     #[test]
     fn every_name_and_field_survives_in_a_message() {
-        let probe = ProbeId { incarnation: 7, sent: Instant(TIME) };
+        let ping = Ping { incarnation: 7, sent: Instant(TIME) };
         let baseline = |throughput| Some(Baseline { commit: TIME, throughput });
         let empty = Report::default();
         let (nonce, term, last) = (u64::MAX >> 8, Term(4), (Term(3), LogIndex(9)));
@@ -230,10 +229,10 @@ mod tests {
             Named::RecoveryAnswer { nonce, answer },
             Named::RecoveryAnswer { nonce, answer: of_peer },
             Named::Reminder { term, entry: last },
-            Named::Probe(probe),
-            Named::ProbeReply { probe, sync: TIME },
+            Named::Ping(ping),
+            Named::PingReply { ping, sync: TIME },
             Named::Report(Report { commit: Some(TIME), is_suspect: true, ..empty }),
-            Named::Report(Report { disk: Some(TIME), has_lost_probes: true, ..empty }),
+            Named::Report(Report { disk: Some(TIME), has_lost_pings: true, ..empty }),
             Named::Report(Report { baseline: baseline(None), is_handing_over: true, ..empty }),
             Named::Report(Report {
                 baseline: baseline(Some(1 << 30)),

@@ -93,7 +93,7 @@ pub struct Progress {
     /// First index of the entries that are being read from disk for it.
     pub reading_from: Option<LogIndex>,
     /// Response timeout, in election timeouts.
-    pub(super) patience: u32,
+    pub(super) timeout_factor: u32,
     pub catching_up: CatchUpRound,
 }
 
@@ -179,7 +179,7 @@ impl Progress {
             last_heard: None,
             commit_notice_due: None,
             reading_from: None,
-            patience: 1,
+            timeout_factor: 1,
             catching_up: CatchUpRound { target: next_index.previous(), since: now, done: false },
         }
     }
@@ -240,8 +240,8 @@ impl Progress {
     /// Gives up on requests whose response is overdue. `timeout` is the longest election timeout.
     pub fn give_up_overdue(&mut self, now: Instant, timeout: std::time::Duration) {
         let State::Replicate(in_flight) = &self.state else { return };
-        if in_flight.overdue(now) > timeout * self.patience {
-            self.patience = (self.patience * 2).min(MAX_TIMEOUT_FACTOR);
+        if in_flight.overdue(now) > timeout * self.timeout_factor {
+            self.timeout_factor = (self.timeout_factor * 2).min(MAX_TIMEOUT_FACTOR);
             self.probe_from(self.match_index.next());
         }
     }
@@ -253,7 +253,7 @@ impl Progress {
             && index > self.match_index
             && in_flight.overdue(now) <= timeout
         {
-            self.patience = (self.patience / 2).max(1);
+            self.timeout_factor = (self.timeout_factor / 2).max(1);
         }
         self.match_index = self.match_index.max(index);
         match &mut self.state {

@@ -344,10 +344,10 @@ impl Raft {
         let leader = self.leader();
         if leader.is_none() {
             self.refuse(ticket, Refusal::NotLeader { leader });
-        } else if self.questions.pending() >= self.config.max_pending_reads {
+        } else if self.forwarded_reads.pending() >= self.config.max_pending_reads {
             self.refuse(ticket, Refusal::Busy);
         } else {
-            self.questions.waiting.push(ticket);
+            self.forwarded_reads.waiting.push(ticket);
             self.request_read_index(now);
         }
     }
@@ -355,14 +355,14 @@ impl Raft {
     /// Sends a request for all waiting reads, unless one is in flight.
     fn request_read_index(&mut self, now: Instant) {
         let Some(to) = self.leader() else { return };
-        if self.questions.open.is_some() || self.questions.waiting.is_empty() {
+        if self.forwarded_reads.open.is_some() || self.forwarded_reads.waiting.is_empty() {
             return;
         }
-        self.questions.last.counter += 1;
-        let context = self.questions.last;
-        let readers = std::mem::take(&mut self.questions.waiting);
+        self.forwarded_reads.last.counter += 1;
+        let context = self.forwarded_reads.last;
+        let readers = std::mem::take(&mut self.forwarded_reads.waiting);
         let again_at = now + self.read_retry_interval();
-        self.questions.open = Some(ReadIndexRequest { context, readers, again_at });
+        self.forwarded_reads.open = Some(ReadIndexRequest { context, readers, again_at });
         self.send_read_index(to, context);
     }
 
@@ -374,10 +374,18 @@ impl Raft {
         }
     }
 
+    /// Returns the time after which a follower repeats its request.
+    fn read_retry_interval(&self) -> Duration {
+        let timing = self.known_leader().and_then(|leader| self.peer_timing(leader));
+        let heartbeat = self.config.heartbeat_interval;
+        timing.map_or(heartbeat, |timing| timing.loss_timeout.min(heartbeat))
+    }
+
     /// Retries the current request when it is due: it or its response may be lost.
     pub(super) fn retry_read_index(&mut self, now: Instant) {
         let (leader, interval) = (self.leader(), self.read_retry_interval());
-        let Some(open) = self.questions.open.as_mut().filter(|open| now >= open.again_at) else {
+        let Some(open) = self.forwarded_reads.open.as_mut().filter(|open| now >= open.again_at)
+        else {
             return;
         };
         open.again_at = now + interval;
@@ -397,7 +405,7 @@ impl Raft {
         at: LogIndex,
     ) {
         let current = term == self.term() && self.leader() == Some(from);
-        let open = &mut self.questions.open;
+        let open = &mut self.forwarded_reads.open;
         let Some(ReadIndexRequest { readers, .. }) =
             open.take_if(|it| current && it.context == context)
         else {
@@ -412,8 +420,8 @@ impl Raft {
     /// Refuses all waiting reads after the leader has changed. Clients retry at the new leader.
     pub(super) fn abandon_forwarded_reads(&mut self) {
         let leader = self.leader();
-        let open = self.questions.open.take().map(|request| request.readers);
-        let waiting = std::mem::take(&mut self.questions.waiting);
+        let open = self.forwarded_reads.open.take().map(|request| request.readers);
+        let waiting = std::mem::take(&mut self.forwarded_reads.waiting);
         for ticket in open.unwrap_or_default().into_iter().chain(waiting) {
             self.refuse(ticket, Refusal::NotLeader { leader });
         }

@@ -22,10 +22,12 @@ impl Raft {
             }
             Named::Reminder { term, entry } => self.reminder(now, term, entry),
             // These only feed measurements. They have no term, and can depose no leader.
-            Named::Probe(probe) => self.probe(now, from, probe),
-            Named::ProbeReply { probe, sync } => self.probe_reply(now, from, probe, sync),
+            Named::Ping(ping) => self.ping(now, from, ping),
+            Named::PingReply { ping, sync } => self.ping_reply(now, from, ping, sync),
             Named::Report(report) => self.report(now, from, report),
-            Named::DiskChanged { is_full } => self.disk_changed(now, is_full),
+            Named::DiskChanged { is_full } => {
+                self.adaptive.meter.full_since = is_full.then_some(now)
+            }
         }
     }
 

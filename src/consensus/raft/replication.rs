@@ -103,7 +103,8 @@ impl Raft {
         let progress: BTreeMap<NodeId, Progress> =
             self.others().into_iter().map(|id| (id, Progress::new(now, first_of_term))).collect();
         self.elections_won += 1;
-        self.note_speed_at_election(now);
+        let view = self.view(now, self.log.configuration());
+        self.adaptive.handover.note_election(&view, &self.adaptive.meter);
         // A leader accepts no snapshots.
         self.receiving = None;
         self.role = RoleState::Leader(Box::new(Leader {
@@ -250,10 +251,10 @@ impl Raft {
         self.check_quorum(now);
         self.maintain_transfer(now);
         self.maintain_snapshot_transfers(now);
-        let Some((leader, timeouts)) = self.leader_and_timeouts() else { return };
+        let Raft { role: RoleState::Leader(leader), adaptive, .. } = self else { return };
         leader.heartbeat_due = due;
         for (id, progress) in &mut leader.progress {
-            progress.give_up_overdue(now, timeouts.of(*id));
+            progress.give_up_overdue(now, adaptive.response_timeout(*id));
         }
         self.begin_lease_round(now);
         self.send_heartbeats();
@@ -291,7 +292,7 @@ impl Raft {
         if term < self.term() {
             return;
         }
-        let timeout = self.response_timeout(from);
+        let timeout = self.adaptive.response_timeout(from);
         let limit = self.longest_election_timeout();
         let Raft { role: RoleState::Leader(leader), log, .. } = self else { return };
         let Some(progress) = leader.progress.get_mut(&from) else { return };
@@ -420,19 +421,19 @@ impl Raft {
 
 /// Fields that all AppendEntries requests of a leader share.
 #[derive(Clone, Copy)]
-struct AppendHeader {
+pub(super) struct AppendHeader {
     term: Term,
     leader_commit: LogIndex,
     round: u64,
 }
 
 impl AppendHeader {
-    fn of(raft: &Raft) -> AppendHeader {
+    pub fn of(raft: &Raft) -> AppendHeader {
         let round = raft.leading().map_or(0, |leader| leader.reads.newest_round());
         AppendHeader { term: raft.term(), leader_commit: raft.commit_index, round }
     }
 
-    fn append_entries(self, log: &Log, previous: LogIndex, entries: Vec<Entry>) -> Message {
+    pub fn append_entries(self, log: &Log, previous: LogIndex, entries: Vec<Entry>) -> Message {
         let AppendHeader { term, leader_commit, round } = self;
         // All servers have the discarded entries.
         let (prev_log_index, prev_log_term) =

@@ -231,7 +231,7 @@ impl Raft {
     /// Begins to send the snapshot to a follower whose next entries are discarded, if the follower
     /// responds.
     pub(super) fn begin_snapshot(&mut self, now: Instant, id: NodeId) {
-        let response_timeout = self.response_timeout(id);
+        let response_timeout = self.adaptive.response_timeout(id);
         let Raft { role: RoleState::Leader(leader), log, .. } = self else { return };
         let Some(progress) = leader.progress.get_mut(&id) else { return };
         let SnapshotMetadata { index, term, .. } = *log.snapshot();
@@ -318,10 +318,10 @@ impl Raft {
     /// Resends chunks without a response, and gives up on followers that are silent. Called with
     /// each heartbeat.
     pub(super) fn maintain_snapshot_transfers(&mut self, now: Instant) {
-        let Some((leader, timeouts)) = self.leader_and_timeouts() else { return };
+        let Raft { role: RoleState::Leader(leader), adaptive, .. } = self else { return };
         let mut again = Vec::new();
         for (id, progress) in &mut leader.progress {
-            let response_timeout = timeouts.of(*id);
+            let response_timeout = adaptive.response_timeout(*id);
             let silent =
                 progress.last_heard.is_none_or(|heard| now.since(heard) > response_timeout * 4);
             let State::Snapshot(sending) = &mut progress.state else { continue };
@@ -344,7 +344,7 @@ impl Raft {
         index: LogIndex,
         result: SnapshotResult,
     ) {
-        let (own_term, timeout) = (self.term(), self.response_timeout(from));
+        let (own_term, timeout) = (self.term(), self.adaptive.response_timeout(from));
         let Some(leader) = self.leading_mut().filter(|_| term == own_term) else { return };
         let Some(progress) = leader.progress.get_mut(&from) else { return };
         progress.last_heard = Some(now);

@@ -58,10 +58,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::adaptive::Measurements;
+use super::adaptive::Adaptive;
 use super::apply::ApplyProgress;
 use super::durability::Durability;
 use super::log::Log;
+use super::loss::Checks;
 use super::message::Message;
 use super::named::Named;
 use super::progress::Progress;
@@ -105,10 +106,12 @@ pub struct Raft {
     /// Random timeout with which the election timer was set. The timer ends later than the role's
     /// `deadline` by the time that this timeout has [grown](super::timeouts).
     pub(super) drawn_timeout: Duration,
-    /// `None` with fixed timeouts.
-    pub(super) measured: Option<Box<Measurements>>,
+    /// Measurements of links and disks, which the paper does not need.
+    pub(super) adaptive: Box<Adaptive>,
+    /// A leader's timers for messages that may be lost.
+    pub(super) checks: Checks,
     /// Reads on a follower that wait for an answer from the leader.
-    pub(super) questions: ForwardedReads,
+    pub(super) forwarded_reads: ForwardedReads,
     /// Snapshot that a leader is sending to this server.
     pub(super) receiving: Option<SnapshotReceive>,
     /// Present while this server [recovers](super::recovery) from a loss of data.
@@ -196,8 +199,9 @@ impl Consensus for Raft {
             role: RoleState::Follower { leader: None, deadline },
             loyal_until: now + loyal,
             drawn_timeout,
-            measured: None,
-            questions: ForwardedReads::new(config.seed),
+            adaptive: Box::new(Adaptive::new(now, &config, false)),
+            forwarded_reads: ForwardedReads::new(config.seed),
+            checks: Checks::new(),
             receiving: None,
             recovery: None,
             compactions: VecDeque::new(),
@@ -215,7 +219,9 @@ impl Consensus for Raft {
     }
 
     fn step(&mut self, now: Instant, input: Input<Raft>) -> Vec<Effect<Raft>> {
-        self.before_step(now);
+        if self.adaptive.is_enabled {
+            self.adaptive.meter.note_step(now);
+        }
         match input {
             Input::Elapsed => self.elapsed(now),
             Input::Receive { from, message } => self.receive(now, from, message),
@@ -239,7 +245,9 @@ impl Consensus for Raft {
             Input::LogRead { from, entries } => self.log_read(now, from, entries),
             Input::Compact { to } => self.discard_up_to(to),
         }
-        self.after_step(now);
+        if self.adaptive.is_enabled {
+            self.time_step(now);
+        }
         self.take_effects()
     }
 
@@ -291,7 +299,8 @@ impl Consensus for Raft {
                 Some(notice.map_or(leader.heartbeat_due, |due| due.min(leader.heartbeat_due)))
             }
         };
-        [role, self.questions.ask_again_at(), self.next_measurement()].into_iter().flatten().min()
+        let read = self.forwarded_reads.ask_again_at();
+        [role, read, self.next_measurement(), self.next_check()].into_iter().flatten().min()
     }
 
     fn leader(&self) -> Option<NodeId> {
@@ -312,23 +321,34 @@ impl Consensus for Raft {
     }
 
     fn adapt_timeouts(&mut self, now: Instant) {
-        self.begin_measuring(now);
+        if !self.adaptive.is_enabled {
+            *self.adaptive = Adaptive::new(now, &self.config, true);
+        }
     }
 
     fn timeouts(&self) -> Option<Timeouts> {
-        self.describe_timeouts()
+        let leads = self.leading().is_some();
+        self.adaptive
+            .is_enabled
+            .then(|| self.adaptive.describe_timeouts(self.known_leader(), leads))
     }
 
     fn speed(&self, now: Instant) -> Option<Speed> {
-        self.describe_speed(now)
+        let Adaptive { is_enabled, handover, meter, .. } = &*self.adaptive;
+        is_enabled.then(|| handover.speed(&self.view(now, self.log.configuration()), meter))
     }
 
     fn peer_timing(&self, peer: NodeId) -> Option<PeerTiming> {
-        self.describe_peer(peer)
+        let report = self.adaptive.meter.report_of(peer).unwrap_or_default();
+        self.adaptive.is_enabled.then(|| PeerTiming {
+            loss_timeout: self.loss_timeout(peer),
+            is_handing_over: report.is_handing_over,
+        })
     }
 
     fn disk_hint(&self, is_full: bool) -> Option<Message> {
-        self.disk_hint_for(is_full)
+        let has_changed = self.adaptive.meter.full_since.is_some() != is_full;
+        (self.adaptive.is_enabled && has_changed).then(|| Named::DiskChanged { is_full }.encode())
     }
 
     fn snapshots_in_use(&self) -> BTreeSet<LogIndex> {

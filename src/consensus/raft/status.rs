@@ -39,7 +39,7 @@ impl Raft {
             snapshot_index: self.log.snapshot().index,
             configuration: self.log.configuration().clone(),
             peers: leader.map(|l| l.peers(self.log.last_index())).unwrap_or_default(),
-            pending_reads: leader.map_or(self.questions.pending(), |l| l.reads.pending()),
+            pending_reads: leader.map_or(self.forwarded_reads.pending(), |l| l.reads.pending()),
             transfer_to: leader.and_then(|l| l.transfer.as_ref()).map(|transfer| transfer.to),
             uncommitted_bytes: leader.map_or(0, |leader| leader.proposed_bytes),
             elections_started: self.elections_started,

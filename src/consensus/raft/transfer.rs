@@ -86,7 +86,7 @@ impl Raft {
     pub(super) fn transfer(&mut self, now: Instant, ticket: RequestId, to: Option<NodeId>) {
         match self.transfer_target(now, to) {
             Ok(target) => {
-                self.note_choice(to);
+                self.adaptive.handover.choice = to.map(|id| (id, self.term().next()));
                 self.begin_transfer(now, Some(ticket), target, self.config.election_timeout.end);
             }
             Err(why) => self.refuse(ticket, why),
@@ -119,7 +119,14 @@ impl Raft {
         let leader = self.leading()?;
         let voters = self.log.configuration().voters.iter().copied();
         let mut candidates = voters.filter(|id| self.responds(now, *id)).collect();
-        self.keep_fastest(now, &mut candidates);
+        let has_caught_up = |id| {
+            let progress = &leader.progress[&id];
+            progress.match_index >= self.commit_index
+                || progress.has_caught_up(now, self.adaptive.response_timeout(id))
+        };
+        if self.adaptive.is_enabled {
+            self.adaptive.keep_fastest(&mut candidates, has_caught_up);
+        }
         candidates.into_iter().max_by_key(|id| leader.progress[id].match_index)
     }
 
@@ -128,7 +135,7 @@ impl Raft {
         let progress = self.leading().and_then(|leader| leader.progress.get(&id));
         let heard =
             progress.filter(|peer| peer.counted_index.is_none()).and_then(|peer| peer.last_heard);
-        heard.is_some_and(|heard| now.since(heard) < self.response_timeout(id))
+        heard.is_some_and(|heard| now.since(heard) < self.adaptive.response_timeout(id))
     }
 
     /// Begins a transfer. `ticket` is `None` for a [handover](super::handover).
@@ -214,7 +221,7 @@ impl Raft {
         // This election overrides the voters' loyalty, on which a leader's lease relies. So only
         // the current leader may ask for it, which has given up its lease.
         if term == self.term() && self.leader() == Some(from) {
-            self.send_probes(now);
+            self.send_pings(now);
             self.campaign(now, true);
         }
     }

@@ -21,9 +21,9 @@ impl Printer {
     fn named_message(&self, named: Named<&Message>) -> String {
         match named {
             Named::Raft(message) => self.paper_message(message),
-            Named::Probe(probe) => format!("probe of {:?}", probe.sent.0),
-            Named::ProbeReply { probe, sync } => {
-                format!("answer to the probe of {:?}, sync {sync:?}", probe.sent.0)
+            Named::Ping(ping) => format!("ping of {:?}", ping.sent.0),
+            Named::PingReply { ping, sync } => {
+                format!("answer to the ping of {:?}, sync {sync:?}", ping.sent.0)
             }
             Named::Report(Report { commit, disk, .. }) => {
                 let commit = commit.map_or("impossible".to_owned(), |time| format!("{time:?}"));

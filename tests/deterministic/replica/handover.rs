@@ -165,7 +165,7 @@ fn keep_busy(world: &mut World, clients: u32, bytes: usize, count: u32) -> TestR
 }
 
 #[test]
-fn entries_that_fill_all_links_cause_one_trial_but_hide_no_later_sickness() -> TestResult {
+fn entries_that_fill_all_links_cause_one_handover_but_hide_no_later_sickness() -> TestResult {
     let (mut world, _) = group_for_load(Some(128 << 10))?;
     let before = term(&world);
     for clients in [4, 12, 2] {
@@ -206,6 +206,18 @@ fn much_traffic_hides_neither_a_slow_leader_nor_a_slow_follower() -> TestResult 
     }
     assert_ne!(established(&world).unwrap().1, old);
     assert_eq!(impaired(&world), [old]);
+    Ok(())
+}
+
+#[test]
+fn a_few_large_values_do_not_shield_a_slow_leader() -> TestResult {
+    let (mut world, old) = group_for_load(None)?;
+    around(&mut world, old, delay(60))?;
+    for _ in 0..20 {
+        world.send(old, put(&[7; 40_000]), SECOND)?;
+        world.idle(300 * MILLI)?;
+    }
+    assert_ne!(established(&world).unwrap().1, old);
     Ok(())
 }
 

@@ -15,10 +15,10 @@ use crate::common::units;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
 use kvraft_advice::Command;
+use kvraft_known_bugs::KnownBug;
 use kvraft_sim::bug_search::WITH_MINORITY;
 use kvraft_sim::saved_run::SavedRun;
 use kvraft_sim::scenario_runner::faults::unsupported_steps;
-use kvraft_known_bugs::KnownBug;
 use kvraft_sim::{Algorithm, Report, Schedule, Simulate, SimulationOptions};
 
 /// Run whole clusters in a simulator, and check Raft's guarantees

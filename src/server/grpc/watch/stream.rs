@@ -316,8 +316,7 @@ impl WatchStream {
     /// is not older than the request.
     fn progress(&self) -> Option<Revision> {
         let wanted = self.progress_target?;
-        if self.hub.peek(enabled_bug).is_some_and(|it| it.is(StoreBug::ProgressBeforeEvents))
-        {
+        if self.hub.peek(enabled_bug).is_some_and(|it| it.is(StoreBug::ProgressBeforeEvents)) {
             return Some(wanted);
         }
         self.feed.caught_up().filter(|revision| *revision >= wanted)

@@ -87,8 +87,7 @@ impl AuthStore {
             Caller::System => return Ok(None),
             Caller::Anonymous => return Err(AuthError::NoUser),
             Caller::Token { revision, .. }
-                if bugs.is(AccessBug::ChangeEndsAllTokens)
-                    && *revision < self.revision() =>
+                if bugs.is(AccessBug::ChangeEndsAllTokens) && *revision < self.revision() =>
             {
                 return Err(AuthError::InvalidToken);
             }
@@ -179,9 +178,7 @@ impl<'a> Rights<'a> {
                 self.cover(WRITE, &delete.start, &delete.end)
                     && (!delete.prev_kv || self.cover(READ, &delete.start, &delete.end))
             }
-            RequestOp::Transaction(_) if self.bugs.is(AccessBug::NestedTxnUnchecked) => {
-                true
-            }
+            RequestOp::Transaction(_) if self.bugs.is(AccessBug::NestedTxnUnchecked) => true,
             RequestOp::Transaction(inner) => self.allow_transaction(inner, store),
         };
         transaction.compare.iter().all(|compare| self.cover(READ, &compare.start, &compare.end))

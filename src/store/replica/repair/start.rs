@@ -74,8 +74,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             return Err(lost.error.clone());
         }
         if let Some(lost) = &repairing.lost {
-            let can_ask =
-                !repairing.peers().is_empty() && !bugs.is(RepairBug::SnapshotNotFetched);
+            let can_ask = !repairing.peers().is_empty() && !bugs.is(RepairBug::SnapshotNotFetched);
             if lost.needs_peers && !can_ask {
                 return Err(lost.unusable.clone().into());
             }

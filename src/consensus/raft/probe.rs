@@ -1,28 +1,26 @@
-//! Probes: the messages with which servers measure each other, for their
-//! [timeouts](super::timeouts).
+//! Pings: the messages with which servers measure each other. They are unrelated to a follower's
+//! [probe state](super::progress).
 //!
 //! Raft's own responses cannot be timed. Requests are repeated, and a response does not say which
 //! copy it answers. After a partition, the first response would seem to have taken as long as the
-//! partition lasted. So a probe carries the time at which it was sent, and the reply returns it
+//! partition lasted. So a ping carries the time at which it was sent, and the reply returns it
 //! (as TCP's timestamps do, RFC 6298 §3).
 
 use std::time::Duration;
 
-use crate::raft::message::Message;
-use crate::raft::named::Named;
+use super::message::Message;
+use super::named::Named;
 use kvraft_types::Instant;
 
-/// Content of a probe, which its reply repeats.
+/// Content of a ping, which its reply repeats. [`Probe`] explains the fields.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ProbeId {
-    /// Identifier of the asking server's current run, in which `sent` has a meaning.
+pub struct Ping {
     pub incarnation: u64,
-    /// Time of the request, on the clock of the asking server.
     pub sent: Instant,
 }
 
-/// Request to answer at once, or the answer, for programs that look at a core's messages.
+/// Ping or its answer, for programs that look at a core's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Probe {
@@ -35,11 +33,11 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// Returns the probe that `message` carries, if it is one.
+    /// Returns the ping that `message` carries, if it is one.
     pub fn of(message: &Message) -> Option<Probe> {
-        let (ProbeId { incarnation, sent }, sync) = match Named::from_peer(message) {
-            Named::Probe(probe) => (probe, None),
-            Named::ProbeReply { probe, sync } => (probe, Some(sync)),
+        let (Ping { incarnation, sent }, sync) = match Named::from_peer(message) {
+            Named::Ping(ping) => (ping, None),
+            Named::PingReply { ping, sync } => (ping, Some(sync)),
             _ => return None,
         };
         Some(Probe { incarnation, sent, sync })
